@@ -31,6 +31,7 @@ version=$(sed -n 's/^ *"version": "\([^"]*\)",*$/\1/p' "$top/package.json")
 ceph_file=openebs-ceph-$version-linux-$architecture.image
 
 image_limit_mb=200
+ceph_limit_mb=320
 plugin_limit_mb=350
 
 say() { printf '%s\n' "$*"; }

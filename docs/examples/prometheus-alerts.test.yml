@@ -210,7 +210,21 @@ tests:
           - exp_labels: { severity: warning, job: openebs, pool: fast }
             exp_annotations:
               summary: Ceph pool fast has less than 15 % free space
-              description: Raise its quota, add OSDs, or delete snapshots.
+              description: Make it larger, or delete snapshots. Run "docker openebs status".
+
+  - interval: 1m
+    input_series:
+      - series: openebs_replicated_pool_copies{job="openebs", instance="web1", pool="safe"}
+        values: 3+0x19 2+0x20
+    alert_rule_test:
+      - { alertname: OpenEBSReplicatedPoolLacksCopy, eval_time: 34m, exp_alerts: [] }
+      - alertname: OpenEBSReplicatedPoolLacksCopy
+        eval_time: 35m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: openebs, pool: safe }
+            exp_annotations:
+              summary: Pool safe has fewer than three copies
+              description: Reboot no host. Run "docker openebs status".
 
   - interval: 1m
     input_series:

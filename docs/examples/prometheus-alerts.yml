@@ -105,7 +105,15 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'Ceph pool {{ $labels.pool }} has less than 15 % free space'
-          description: Raise its quota, add OSDs, or delete snapshots.
+          description: Make it larger, or delete snapshots. Run "docker openebs status".
+
+      - alert: OpenEBSReplicatedPoolLacksCopy
+        expr: max by (job, pool) (openebs_replicated_pool_copies) < 3
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: 'Pool {{ $labels.pool }} has fewer than three copies'
+          description: Reboot no host. Run "docker openebs status".
 
       - alert: OpenEBSProjectUnprotected
         expr: max by (job) (openebs_projects_unprotected) > 0

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Builds the optional Ceph client image: build/ceph/image.tar.gz and build/ceph/image.json, as image.sh does for the data plane.
+# Builds the optional Ceph image: build/ceph/image.tar.gz and build/ceph/image.json, as image.sh does for the data plane.
 # Does nothing if its inputs have not changed.
 . "$(dirname "$0")/../lib.sh"
 
@@ -44,7 +44,7 @@ try_role_files() {
 
 if is_root; then try_role_files; else say 'ceph: skipping the tests of scripts and programs, which need root'; fi
 
-check_size ceph "$tree" "$image_limit_mb"
+check_size ceph "$tree" "$ceph_limit_mb"
 tar_of "$tree" >"$result.new/image.tar"
 layer=$(sha256sum "$result.new/image.tar" | cut -c1-64)
 gzip -n -6 "$result.new/image.tar"

@@ -1,15 +1,13 @@
 #!/bin/sh
 # Prints the folder that contains the Ceph servers of a Debian release. Tests run them (LAB_CEPH, see test/support/ceph.ts).
 # Unpacks it on first use.
-# usage: ceph-folder.sh 16 | 20 | small   (small: only the monitor and the OSD of 20, see test/support/small-ceph.ts)
+# usage: ceph-folder.sh 16 | 20
 . "$(dirname "$0")/../lib.sh"
 
-recipe=ceph-server
 case ${1:-} in
 16) suite=bookworm ;;
 20) suite=forky ;;
-small) suite=forky recipe=small-ceph ;;
-*) die "Ceph version '${1:-}' is not supported" 'use 16, 20 or small' ;;
+*) die "Ceph version '${1:-}' is not supported" 'use 16 or 20' ;;
 esac
 folder=$cache/ceph-server$1
 mkdir -p "$cache"
@@ -19,7 +17,7 @@ flock 8
 if [ ! -e "$folder" ]; then
     say "unpacking Ceph $1 of Debian $suite" >&2
     rm -rf "$folder.new"
-    in_debian plugin/build/base/$recipe.sh "${folder#"$top"/}.new" "$suite" >&2 ||
+    in_debian plugin/build/base/ceph-server.sh "${folder#"$top"/}.new" "$suite" >&2 ||
         die "cannot unpack Ceph $1" 'see the messages above; this machine must reach deb.debian.org'
     mv "$folder.new" "$folder"
 fi

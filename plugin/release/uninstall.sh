@@ -1,7 +1,7 @@
 #!/bin/sh
 # Removes the Docker plugin openebs, its containers and the command `docker openebs`. Volumes and data stay in
 # /var/lib/openebs; they are available again after the plugin is installed again.
-# usage: sudo uninstall.sh [--purge | --force]     --purge also removes all volumes and their data, except in Ceph
+# usage: sudo uninstall.sh [--purge | --force]     --purge also removes all volumes and their data, except in your own Ceph
 # If this host is in a cluster, run `docker openebs cluster leave` first; --force removes the plugin anyway.
 set -eu
 
@@ -114,6 +114,13 @@ refuse_in_cluster() {
         'run docker openebs cluster leave first, or take down the whole cluster: docker openebs cluster down. If the other hosts no longer exist, remove them: docker openebs node rm NODE. If the cluster uses your own etcd, move the volumes of this host away (docker openebs node drain --move NODE), run this script with --force, and then remove this host on another one: docker openebs node rm NODE'
 }
 
+# Only the plugin knows whether the pool needs this copy, and which device has it.
+refuse_with_pool_copy() {
+    [ -n "$purge" ] && [ -e "$state_dir/replicated/member.json" ] || return 0
+    die 'this host has a copy of the replicated pool, which may be the last one' \
+        "enable the plugin, and run docker openebs cluster leave, which moves the copy to the other hosts, or docker openebs cluster down --purge, which deletes the whole pool. If nobody needs this copy, delete $state_dir/replicated/member.json"
+}
+
 # Running containers would lose their volumes without the plugin. So --purge removes these containers; without it, the script
 # ends here.
 remove_users() {
@@ -140,7 +147,7 @@ remove_volumes() {
         docker volume rm --force "$name" >/dev/null || say "the plugin cannot remove volume $name: this script deletes its files later"
     done
     [ ! -e "$ceph_dir" ] ||
-        say 'the volumes of Ceph pools and their trash stay in Ceph, as RBD images with the names openebs-*. If no other host needs them, delete them there: rbd ls, rbd snap purge, rbd rm'
+        say 'if you have used a Ceph of your own, its volumes and their trash stay there, as RBD images with the names openebs-*. If no other host needs them, delete them there: rbd ls, rbd snap purge, rbd rm'
 }
 
 # When the Docker engine removes a plugin, it deletes all files in the plugin's folder. A volume that is still mounted there
@@ -172,7 +179,7 @@ remove_data_plane() {
     # The containers end by themselves when their writes are complete, or after DRAIN_TIMEOUT. With --purge nobody needs the writes.
     limit=3700
     [ -z "$purge" ] || limit=20
-    for role in job initiator target keeper ceph etcd; do
+    for role in job initiator target keeper ceph-daemon ceph etcd; do
         ids=$(own_containers "$role")
         [ -n "$ids" ] || continue
         say "removing the $role containers"
@@ -283,11 +290,13 @@ remove_all_state() {
 }
 
 devices=
+is_in_swarm=$(grep -ls '"joined":{' "$state_dir/networks.json") || true
 check_engine
 check_data_dir
 if docker version >/dev/null 2>&1; then
     check_purge
     refuse_in_cluster
+    refuse_with_pool_copy
     remove_users
     [ -z "$purge" ] || remove_volumes
     remove_plugin
@@ -316,5 +325,6 @@ if [ -n "$purge" ] && [ -e "$state_dir" ]; then
     unmount_pools
     remove_all_state 2>/dev/null || say "not removed, usually because a disk or folder is mounted there: $(find "$state_dir" -maxdepth 3 2>/dev/null | tr '\n' ' ')"
 fi
+[ -z "$is_in_swarm" ] || say 'this host stays in the Swarm that the plugin has made, with its networks. To leave it: docker swarm leave --force'
 [ -n "$keep_command" ] || rm -rf "$link" "$command_dir" "$kept_dir" "$ceph_dir"
 [ -n "$purge" ] || [ ! -e "$state_dir" ] || say "volumes and data stay in ${data_dir:-$state_dir}: a new installation finds them, and its uninstall.sh --purge removes them"

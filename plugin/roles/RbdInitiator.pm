@@ -8,10 +8,11 @@ package RbdInitiator;
 # - Only a role that is stopping gives up, after Ceph has answered nothing for half of the drain time. The waiting writes then fail.
 # - This role stops trying after the image has shown a later epoch, or a live user of the same one. Otherwise a copy of a host would
 #   get the volume as soon as the original is silent for a moment.
+# - While it stops, it listens on the "drainport" of a replicated pool. That keeps the pool's daemons running if their hosts stop too.
 use strict;
 use warnings;
 use parent 'Initiator';
-use Role qw(line_of now);
+use Role qw(line_of listen_on now);
 
 my $LIBRARIES = join ':', map { "/usr/local/lib/openebs/libopenebs-$_.so" } qw(reopen lock queue);
 # The addresses that the monitors have now, for reopen.c.
@@ -114,11 +115,21 @@ sub stalled_seconds {
 sub drained {
     my ($self) = @_;
     return 1 if $self->SUPER::drained;
+    $self->announce_drain;
     my $seconds = $self->stalled_seconds;
     return 0 if $seconds <= $self->drain_seconds / 2;
     $self->say_log(sprintf 'Ceph has completed no request for %.0f s: giving up the writes that wait', $seconds);
     $self->{stop_at} = 0;
     return 0;
+}
+
+sub announce_drain {
+    my ($self) = @_;
+    my $port = $self->{spec}{drainport} or return;
+    my $listener = $self->{drain_listener} //= listen_on($port) or return;
+    accept my $caller, $listener or return;
+    close $caller;
+    return;
 }
 
 # QEMU ignores SIGTERM while it waits for Ceph, at its start or for a request. Without a device it has nothing to write.

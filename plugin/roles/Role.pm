@@ -27,9 +27,9 @@ use warnings;
 
 # POSIX and Socket would double the memory of a role, and the time of its start. These numbers are equal on x86-64 and ARM64.
 my ($AF_UNIX, $AF_INET, $AF_INET6, $SOCK_STREAM, $SOCK_NONBLOCK, $WNOHANG, $EINTR) = (1, 2, 10, 1, 0x800, 1, 4);
-my ($SOL_SOCKET, $SO_SNDTIMEO, $ECONNREFUSED) = (1, 21, 111);
+my ($SOL_SOCKET, $SO_REUSEPORT, $SO_SNDTIMEO, $ECONNREFUSED, $IPPROTO_IPV6, $IPV6_V6ONLY) = (1, 15, 21, 111, 41, 26);
 
-our @EXPORT_OK = qw(boot_id coded connect_to is_port_closed line_of now nap pack_address);
+our @EXPORT_OK = qw(accepts_connections boot_id coded connect_to is_port_closed line_of listen_on now nap pack_address);
 use Exporter qw(import);
 
 my $SPEC_DIR = '/spec';
@@ -54,6 +54,9 @@ my %ALLOWED = (
     admit => qr/$NAME $ACCOUNT $SECRET_FILE/, from => qr/[0-9a-fA-F.:]+/, direct => qr/yes/, local => qr/yes/, thick => qr/yes/,
     link => qr/used-\d+\.img/, refused => qr/yes/, mingeneration => qr/\d+/, identity => qr/\d+:\d+/,
     epoch => qr/\d+/, formed => qr/yes|no/, after => qr/\d+-\d+/, gate => qr/[0-9a-fA-F.:]+/, arg => qr/--[a-z-]+=\S+/,
+    daemon => qr/mon|mgr|osd/, id => qr/[a-z0-9][a-z0-9-]*/, start => qr/[0-9a-z-]+/, fsid => qr/[0-9a-f-]+/, uuid => qr/[0-9a-f-]+/,
+    format => qr/yes/, disk => qr{/[\w/.:+-]+}, host => qr/[0-9a-fA-F.:]+/, monitor => qr/[a-z0-9][a-z0-9-]* \[v2:[0-9a-fA-F.:\[\]]+\]/,
+    drainport => qr/\d+/,
 );
 
 # Seconds of a monotonic clock, in steps of 10 ms. perl-base has no Time::HiRes.
@@ -92,16 +95,34 @@ sub pack_address {
     return Socket::inet_pton($AF_INET6, $address);
 }
 
-# Returns true if the host at this address answers within 200 ms that nothing listens on the port.
-sub is_port_closed {
+# Tries for 200 ms to connect. Returns 0, or the number of the error.
+sub try_to_connect {
     my ($address, $port) = @_;
-    my $packed = pack_address($address) // return 0;
+    my $packed = pack_address($address) // return -1;
     my $family = length $packed == 4 ? $AF_INET : $AF_INET6;
-    socket my $socket, $family, $SOCK_STREAM, 0 or return 0;
+    socket my $socket, $family, $SOCK_STREAM, 0 or return $! + 0;
     # Limits the time of connect.
     setsockopt $socket, $SOL_SOCKET, $SO_SNDTIMEO, pack 'l!l!', 0, 200_000;
     my $peer = pack $family == $AF_INET ? 'S n a4 x8' : 'S n x4 a16 x4', $family, $port, $packed;
-    return !connect($socket, $peer) && $! == $ECONNREFUSED;
+    return connect($socket, $peer) ? 0 : $! + 0;
+}
+
+# Returns true if the host at this address answers that nothing listens on the port.
+sub is_port_closed { my ($address, $port) = @_; return try_to_connect($address, $port) == $ECONNREFUSED }
+
+sub accepts_connections { my ($address, $port) = @_; return try_to_connect($address, $port) == 0 }
+
+# Listens on a TCP port at all addresses, together with other roles. Returns the socket, which does not block; undefined if that fails.
+sub listen_on {
+    my ($port) = @_;
+    for my $family ($AF_INET6, $AF_INET) {
+        socket my $socket, $family, $SOCK_STREAM | $SOCK_NONBLOCK, 0 or next;
+        setsockopt $socket, $SOL_SOCKET, $SO_REUSEPORT, 1;
+        setsockopt $socket, $IPPROTO_IPV6, $IPV6_V6ONLY, 0 if $family == $AF_INET6;
+        my $own = pack $family == $AF_INET ? 'S n x12' : 'S n x24', $family, $port;
+        return $socket if bind $socket, $own and listen $socket, 64;
+    }
+    return;
 }
 
 # Waits until one of the files is readable. Returns false after the time, and after a signal.

@@ -1,6 +1,9 @@
 /** Collects what the services get from the rest of the plugin. */
 import path from 'node:path';
 import type { TrashRequests } from '../admin/routes/trash.js';
+import { keys } from '../cluster/state/keys.js';
+import { records } from '../cluster/state/records.js';
+import { decodeAll } from '../volumes/records/known-volumes.js';
 import { DiskWatch, writeTestByte } from '../dataplane/disk-watch.js';
 import { OwnEvents } from '../docker/own-events.js';
 import { VolumeUsers } from '../operations/volume-users.js';
@@ -67,6 +70,7 @@ export function buildCore({ cluster, driver, host, trashRequests, volumes }: Cor
     paths,
     engine: host.engine,
     jobs: host.jobs,
+    roles: host.roles,
     disks: createDiskWatch(host),
     events,
 
@@ -88,6 +92,10 @@ export function buildCore({ cluster, driver, host, trashRequests, volumes }: Cor
     scheduler: volumes.scheduler,
     scheduling: volumes.scheduling,
     duplicate: cluster.duplicate,
+    etcdHosts: () =>
+      decodeAll(records.peer, cluster.cache.list(keys.peers)).flatMap(({ member, node }) =>
+        member === null ? [] : node,
+      ),
     isAlone: cluster.isAlone,
     isBeingTakenDown: deps.isBeingTakenDown,
 
@@ -103,12 +111,16 @@ export function buildCore({ cluster, driver, host, trashRequests, volumes }: Cor
     populator,
     pauses: deps.pauses,
     stopping: deps.stopping,
+    awaitNetworks: (names) => {
+      volumes.waiting.awaitNetworks(names);
+    },
     releaseFromUnavailableHost: volumes.releaseFromUnavailableHost,
     restoreVolume: (id, name) => trashRequests.restore(id, name),
     denyVolumeOnce: (name, call) => driver.denyOnce(name, call),
 
     pools: deps.pools,
     cephPools: volumes.cephPools,
+    ceph: volumes.ceph,
     targets: deps.targets,
     fileSystems: volumes.fileSystems,
     grower: deps.grower,

@@ -86,7 +86,8 @@ export function detailsOf(operation: OperationMessage): string {
   const { state, error, remark } = operation;
   return [state === 'running' ? activityOf(operation) : '', error, remark]
     .filter((part) => part !== '')
-    .join('; ');
+    .join('; ')
+    .replaceAll(/\n\s*/g, ' ');
 }
 
 /** Returns a function that prints how many bytes a step has done, whenever that has advanced by a tenth. */

@@ -1,4 +1,5 @@
 import type { Ctx } from '../context.js';
+import type { HostPaths } from '../dataplane/host-paths.js';
 import type { State } from './state/state.js';
 
 /** What the cluster does with the keys of a service. State backups omit those below `keys.transient`. */
@@ -7,6 +8,10 @@ export interface ClusterExtension {
   readonly cachedPrefixes?: readonly string[];
   /** Returns the keys that are deleted with the record of a host that leaves, or is removed. */
   keysOfHost?(node: string): readonly string[];
+  /** Returns why this host may leave its cluster only by force, with the remedy. Null if it may leave. */
+  obstacleToLeave?(ctx: Ctx, state: State, node: string): Promise<string | null>;
+  /** Deletes its data on this host for `cluster down --purge`, when no role runs any more. Idempotent. */
+  purge?(ctx: Ctx, state: State, paths: HostPaths): Promise<void>;
   /** Changes to shared state that this host makes before it leaves its cluster. They must be idempotent. */
   readonly beforeLeave?: {
     run(ctx: Ctx, state: State, node: string): Promise<void>;

@@ -17,6 +17,8 @@ import { keys } from './state/keys.js';
 import { records, type TeardownRecord } from './state/records.js';
 import { type Operation, pauseUntilChange, type State } from './state/state.js';
 import { unchanged } from './state/transaction.js';
+import { cephPoolRecord } from './state/ceph-pool-record.js';
+import type { ClusterExtension } from './extension.js';
 import { ETCD_CONTAINER } from './members/etcd-container.js';
 import { readable } from './readable.js';
 import { decideTransition } from './transition.js';
@@ -29,6 +31,7 @@ export interface HostTeardownDeps {
   /** Only for shared pools: the teardown deletes the directories of this host directly. */
   readonly pools: Pools;
   readonly roles: Pick<RoleContainers, 'list' | 'remove'>;
+  readonly extensions?: readonly ClusterExtension[];
   readonly restart: (why: string) => void;
   readonly paceMs?: number;
   readonly graceMs?: number;
@@ -127,7 +130,7 @@ export class HostTeardown {
   }
 
   async #execute(ctx: Ctx, found: TeardownRecord): Promise<boolean> {
-    const { node, state } = this.#deps;
+    const { extensions = [], node, paths, state } = this.#deps;
     if (this.#current === null)
       ctx.log.warn({ cluster: found.cluster, purge: found.purge }, 'taking the cluster down');
     this.#current = found;
@@ -138,6 +141,7 @@ export class HostTeardown {
       this.#hasPurgedShared = true;
       // Deleting the shared volumes has restarted the Ceph client.
       await this.#stopServing(ctx);
+      for (const extension of extensions) await extension.purge?.(ctx, state, paths);
     }
     if (!this.#hasReported) {
       await failPoint('before teardown report');
@@ -215,7 +219,9 @@ async function deleteSharedVolumes(
     attachments.filter(({ node }) => !nodes.includes(node)).map(({ volumeId }) => volumeId),
   );
   const volumes = records.volume.decodeAll([...(await read(keys.volumes)), ...(await read(keys.trash))]);
-  const silentPools = new Set<string>();
+  // The daemons of a replicated pool have stopped, and its service deletes the whole pool.
+  const replicated = cephPoolRecord.decodeAll(await read(keys.cephPools)).filter((pool) => pool.replicated);
+  const silentPools = new Set(replicated.map(({ name }) => name));
   for (const { id: volumeId, name, replicas } of volumes.filter(({ id }) => !kept.has(id)))
     for (const { pool } of replicas.filter((one) => one.node === null && !silentPools.has(one.pool)))
       await pools

@@ -16,3 +16,15 @@ export function formatDuration(ms: number): string {
   const [unit, factor] = fitting.at(-1) ?? ['ms', 1];
   return `${String(ms / factor)}${unit}`;
 }
+
+const spans: readonly (readonly [seconds: number, unit: string])[] = [
+  [86_400, 'd'],
+  [3600, 'h'],
+  [60, 'min'],
+];
+
+/** Formats a duration, rounded down to one unit: `45 s`, `12 min`, `3 h`, `2 d`. */
+export function span(seconds: number): string {
+  const [factor, unit] = spans.find(([least]) => seconds >= 2 * least) ?? [1, 's'];
+  return `${String(Math.floor(seconds / factor))} ${unit}`;
+}

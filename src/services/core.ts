@@ -13,6 +13,8 @@ import type { HostPaths } from '../dataplane/host-paths.js';
 import type { Jobs } from '../dataplane/jobs/jobs.js';
 import type { HostPathOf } from '../dataplane/mounts/host-mounts.js';
 import type { Pools } from '../dataplane/pools/pools.js';
+import type { CephClient } from '../dataplane/pools/ceph/client/client.js';
+import type { RoleContainers } from '../dataplane/roles/role-container.js';
 import type { Targets } from '../dataplane/vsm/targets.js';
 import type { Engine } from '../docker/engine.js';
 import type { OwnEvents } from '../docker/own-events.js';
@@ -48,6 +50,7 @@ export interface Core {
   readonly paths: HostPaths;
   readonly engine: Engine;
   readonly jobs: Jobs;
+  readonly roles: RoleContainers;
   readonly disks: DiskWatch;
   readonly events: OwnEvents;
 
@@ -67,6 +70,8 @@ export interface Core {
   readonly scheduling: Scheduling;
   /** Another host that has the same node ID: records of this node may belong to that host. */
   readonly duplicate: { readonly host: string | null; readonly isChecked: boolean };
+  /** Returns the hosts that run a member of the plugin's own etcd. */
+  readonly etcdHosts: () => readonly string[];
   /** True if no other host can use shared state. */
   readonly isAlone: boolean;
   /** True once `cluster down` has begun on this host: then nothing may be repaired. */
@@ -86,6 +91,10 @@ export interface Core {
   readonly pauses: WritePauses;
   readonly stopping: StoppingContainers;
   /**
+   * A container that cannot attach to one of these networks then waits and starts, as it does for a volume.
+   */
+  readonly awaitNetworks: (names: readonly string[]) => void;
+  /**
    * Frees a volume whose user has been unavailable for FAILOVER_AFTER. Does nothing with any other volume.
    */
   readonly releaseFromUnavailableHost: (ctx: Ctx, volume: VolumeRecord) => Promise<unknown>;
@@ -97,6 +106,7 @@ export interface Core {
   // The data plane.
   readonly pools: Pools;
   readonly cephPools: CephPools;
+  readonly ceph: CephClient;
   readonly targets: Targets;
   readonly fileSystems: FileSystems;
   readonly grower: Grower;

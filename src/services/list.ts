@@ -11,6 +11,8 @@ export async function loadServices(): Promise<Service[]> {
     import('./imports/index.js'),
     import('./backups/index.js'),
     import('./failover/index.js'),
+    import('./replication/index.js'),
+    import('./networks/index.js'),
   ]);
   return modules.map(({ service }) => service);
 }

@@ -32,6 +32,6 @@ if (slowness >= 1.1)
   );
 if (!hasLongFigures)
   console.log(
-    'Skipped, because they take long: idle hosts, a cluster that forms and moves a volume, outages, and an aged database. Add LONG=1 for them.',
+    'Skipped, because they take long: idle hosts, a cluster that forms and moves a volume, a replicated pool, outages, and an aged database. Add LONG=1 for them.',
   );
 console.log(`The figures and the plot for docs/costs.md are in ${FOLDER}.`);

@@ -214,6 +214,7 @@ export const parts: readonly Part[] = [
           'undo/built',
           'undo/engine',
           'ceph/registry',
+          'networks/network',
         ],
       },
     ],
@@ -372,6 +373,18 @@ export const parts: readonly Part[] = [
     steps: [folder('moves')],
   },
   {
+    name: 'networks',
+    service: 'networks',
+    covers: [
+      'src/services/networks/',
+      'src/services/failover/',
+      'src/docker/swarm-control.ts',
+      'docs/networks.md',
+      'docs/address.md',
+    ],
+    steps: [folder('networks')],
+  },
+  {
     name: 'protection',
     service: 'backups',
     covers: [
@@ -388,6 +401,12 @@ export const parts: readonly Part[] = [
     covers: ['plugin/build/', 'plugin/release/', '.github/workflows/'],
     isLight: true,
     steps: [folder('release')],
+  },
+  {
+    name: 'replication',
+    service: 'replication',
+    covers: [...ofCeph, 'src/services/replication/', 'plugin/roles/CephDaemon.pm', 'docs/replicated-pool.md'],
+    steps: [folder('replication'), shortBench('replication')],
   },
   {
     name: 'services',

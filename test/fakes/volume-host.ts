@@ -28,7 +28,7 @@ import type { LinkCalls } from '../../src/cluster/link/link.js';
 import { keys } from '../../src/cluster/state/keys.js';
 import { records } from '../../src/cluster/state/records.js';
 import { createMemoryState } from './memory-state.js';
-import { openRecordCache } from '../../src/cluster/state/record-cache.js';
+import { openRecordCache, type RecordCache } from '../../src/cluster/state/record-cache.js';
 import type { State, Watch, WatchEvent } from '../../src/cluster/state/state.js';
 import { type ConnectedVolumes, connectVolumes } from '../../src/volumes/build.js';
 import { loadMountCounts } from '../../src/volumes/using/mount-counts.js';
@@ -70,6 +70,7 @@ export interface VolumeProcess {
 
 /** What kinds of operations get from their process. */
 export interface ProcessParts extends ConnectedVolumes {
+  readonly cache: RecordCache;
   readonly operations: Operations;
   readonly suspensions: Suspensions;
 }
@@ -355,7 +356,7 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
         },
       );
       if (host.kinds) {
-        const kinds = host.kinds(deps, { ...connected, operations, suspensions });
+        const kinds = host.kinds(deps, { ...connected, cache, operations, suspensions });
         const converge = (caller: Ctx, name: string) => connected.work.lockAndConverge(caller, name);
         const runner = {
           node: deps.node,
@@ -373,6 +374,7 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
       }
       return {
         ...connected,
+        cache,
         operations,
         suspensions,
         trash: deps.trash,

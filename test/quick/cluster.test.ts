@@ -7,13 +7,14 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { openebs, tokenIn, withCli } from '../support/cli.js';
+import { installCephClient } from '../support/ceph-client.js';
 import { onClusterOk } from '../support/cluster-api.js';
 import { ComposeProject } from '../support/compose-project.js';
 import { LONG_WAIT_MS, waitFor } from '../support/exec.js';
 import { closeAll, GRACE, waitForVoters } from '../support/forming.js';
 import type { LabHost } from '../support/lab.js';
 import { repository } from '../support/lab-seed.js';
-import { blockOf } from '../support/pages.js';
+import { withPublishedPorts } from '../support/pages.js';
 import { serversByRule, type TraefikDocument } from '../support/routes.js';
 import {
   createVolume,
@@ -25,6 +26,7 @@ import {
   statusOf,
   tryOn,
 } from '../support/product.js';
+import { commandsWith, typeOk } from '../support/replicated-pool.js';
 import { mibIn } from '../support/resize.js';
 import { createSequence } from '../support/sequence.js';
 import { ASLEEP, targetsOf, untilAsleep } from '../support/sleep.js';
@@ -171,7 +173,7 @@ test('docker commands on one host work for the containers of all hosts that allo
 });
 
 async function enableTraefik(): Promise<void> {
-  for (const host of hosts) await host.shellOk(blockOf('traefik', 'traefik.json').replaceAll('sudo ', ''));
+  for (const host of hosts) await host.shellOk(withPublishedPorts('traefik.json').replaceAll('sudo ', ''));
 }
 
 test('each host has a file for Traefik with the containers of all hosts, and the status names a wrong label', async () => {
@@ -311,8 +313,21 @@ placed('a removed volume is restored with its data, on any host', async () => {
   expect(await runOk(a, 'volume ls --deleted -q -f name=fast')).toBe('');
 });
 
+test('a host that does not share its engine makes no network for all hosts', async () => {
+  const { code, stderr } = await openebs(c, 'network create proxy --yes');
+  expect(code).toBe(1);
+  expect(stderr).toContain('the network needs the setting CLUSTER_API');
+  expect(await c.ok('info', '--format', '{{.Swarm.LocalNodeState}}')).toBe('inactive');
+});
+
 // These come last, because host two does not return.
 const losingHost = createSequence();
+
+losingHost('three hosts get a replicated pool', async () => {
+  await Promise.all(hosts.map(installCephClient));
+  await typeOk(c, commandsWith('pool create').replace('=safe db', '=safe -o size=32M ledger'));
+  expect(await runOk(a, 'pool ls')).toMatch(/^safe +\(all\) +replicated /m);
+});
 
 losingHost('a project with the label for failover gets a standby', async () => {
   await enableTraefik();
@@ -324,17 +339,17 @@ losingHost('a project with the label for failover gets a standby', async () => {
     restart: 'always',
     stop_signal: 'SIGKILL',
     ports: ['8080:80'],
-    volumes: ['orders:/data', './prices:/prices:ro'],
+    volumes: ['orders:/data', 'ledger:/ledger', './prices:/prices:ro'],
     labels: ['openebs.failover=true', 'traefik.enable=true', 'traefik.http.routers.shop.rule=Host(`shop`)'],
   };
   project.write('prices', 'tea');
   project.write('docker-compose.yml', {
     version: '3',
     services: { till },
-    volumes: { orders: { external: true } },
+    volumes: { orders: { external: true }, ledger: { external: true } },
   });
   expect(await b.compose(project.directory, 'up', '-d')).toMatchObject({ code: 0 });
-  await inside(b, 'till', 'echo paid > /data/order; sync /data/order');
+  await inside(b, 'till', 'echo paid | tee /data/order /ledger/order; sync /data/order /ledger/order');
   await waitFor('project ls shows the standby', async () =>
     /^shop .* two +one$/m.test(await runOk(c, 'project ls')),
   );
@@ -367,8 +382,11 @@ losingHost(
 );
 
 losingHost('the project of the host without power runs on its standby, and Traefik follows', async () => {
-  const read = () => inside(a, 'till', 'cat /data/order /prices');
-  expect(await waitFor('it runs there', read, { ignoreErrors: true })).toBe('paid\ntea');
+  const read = () => inside(a, 'till', 'cat /data/order /ledger/order /prices');
+  expect(await waitFor('it runs there', read, { ignoreErrors: true })).toBe('paid\npaid\ntea');
+  expect((await openebs(a, 'status')).stdout).toContain(
+    'pool safe: has 2 of 3 copies: host two does not answer',
+  );
   await waitFor('the file for Traefik names the standby', () =>
     readFileSync(join(c.run, 'openebs/traefik/openebs.yml'), 'utf8').includes(`http://${a.address}:8080`),
   );

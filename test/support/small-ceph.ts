@@ -7,10 +7,9 @@ import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node
 import { join } from 'node:path';
 import type { Ctx } from '../../src/context.js';
 import type { Ceph, CephPool } from '../../src/dataplane/pools/ceph/client/ceph.js';
-import { buildCephClient, runInTree, startLocalCeph } from './ceph-client.js';
-import { execOk, waitFor } from './exec.js';
+import { buildCephClient, cephClientTree, runInTree, startLocalCeph } from './ceph-client.js';
+import { waitFor } from './exec.js';
 import { labPlace } from './lab.js';
-import { repository } from './lab-seed.js';
 
 export interface SmallCeph {
   /** The network namespace in which it is reachable. */
@@ -27,19 +26,14 @@ const ADDRESS = '127.0.0.1';
 const MONITOR = `[v2:${ADDRESS}:3300]`;
 const RBD_POOL = 'docker';
 
-/** Starts it. The first call on a machine unpacks Debian's packages, and builds the client. */
+/** Starts it. The first call on a machine builds the plugin's Ceph image, which has its programs. */
 export async function startSmallCeph(ctx: Ctx): Promise<SmallCeph> {
-  const unpack = join(repository, 'plugin/dev/ceph-folder.sh');
-  const [tree, { dir, network }] = await Promise.all([
-    execOk(unpack, ['small'], { timeoutMs: 900_000 }),
-    labPlace(),
-    buildCephClient(),
-  ]);
+  const [{ dir, network }] = await Promise.all([labPlace(), buildCephClient()]);
   const [home, fsid, osd] = [join(dir, 'small-ceph'), randomUUID(), randomUUID()];
   mkdirSync(home, { recursive: true });
   writeFileSync(join(home, 'ceph.conf'), configuration(fsid));
   const client = await startLocalCeph(network, () => []);
-  const daemons = runInTree(tree, network, home, script(fsid, osd));
+  const daemons = runInTree(cephClientTree, network, home, script(fsid, osd));
   const close = async () => {
     await Promise.all([client.close(), daemons.kill()]);
     rmSync(home, { recursive: true });

@@ -137,10 +137,11 @@ keep_modules() {
 # Libraries that are loaded at run time, by glibc or by Node.
 runtime_libraries='libgcc_s.so libnss_files.so libnss_dns.so libresolv.so'
 
+# remove_unused_libraries [DIR...]: the modules below these further folders keep their libraries too.
 remove_unused_libraries() {
     {
         find "$tree/usr/bin" "$tree/usr/sbin" -type f
-        find "$tree/$libs" -mindepth 2 -type f -name '*.so*'
+        find "$tree/$libs" "$@" -mindepth 2 -type f -name '*.so*'
     } |
         while IFS= read -r file; do
             chroot "$tree" "$loader" --list "${file#"$tree"}" 2>/dev/null || true

@@ -116,6 +116,7 @@ function startOwnEtcdTasks(ctx: Ctx, parts: ClusteringParts, own: OwnCluster): O
     state,
     paths,
     pools: parts.pools,
+    extensions: parts.extensions,
     roles,
     restart,
   });

@@ -34,7 +34,7 @@ export const takeClusterDown: Run<DownOptions> = async (call, context) => {
   const nameOf = namesOfNodes((await askNodes(context)).nodes);
   const { cluster } = await waitUntilDown(context, request, { timeoutMs, nameOf });
   const data = purge
-    ? 'All volumes and their data are removed. If you use Ceph, check that with "rbd ls": a Ceph that did not answer keeps its images'
+    ? 'All volumes and their data are removed. If you use a Ceph of your own, check that with "rbd ls": a Ceph that did not answer keeps its images'
     : 'All data is kept. To start the cluster again, run "docker plugin enable openebs" on each host';
   const rest = force ? '. Hosts that were unavailable keep the data on their own disks' : '';
   return {

@@ -16,6 +16,8 @@ export interface Command {
   readonly details?: string;
   readonly arguments?: readonly Argument[];
   readonly options?: OptionTable;
+  /** Options that it does not declare count as arguments, for a command that runs another program. */
+  readonly passesOptionsOn?: boolean;
   /**
    * Set if the members of the group docker can run the command; a function decides that for each call. It may
    * then call only routes that have `isReadOnly`. All other commands need root.

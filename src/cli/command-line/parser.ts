@@ -93,7 +93,7 @@ class Subcommand extends commander.Command {
 
   unknownOption(typed: string): void {
     // A group reports the first wrong word itself, which is more often a command than an option.
-    if (this.#declared === undefined) return;
+    if (this.#declared === undefined || this.#declared.passesOptionsOn === true) return;
     const [given = ''] = typed.split('=');
     const known = Object.keys({ ...this.#declared.options, ...globalOptions }).map(longFormOf);
     if (known.includes(given)) throw this.#usage(`${given} takes no value`);

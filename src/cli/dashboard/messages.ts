@@ -14,7 +14,7 @@ export interface Overview {
   readonly layout: Layout;
   readonly findings: readonly Finding[];
   readonly hosts: readonly HostCard[];
-  readonly cephPools: readonly PoolUsage[];
+  readonly cephPools: readonly SharedPoolCard[];
   readonly volumes: readonly VolumeRow[];
   readonly trash: readonly DeletedVolumeView[];
   /** This and the next are null while etcd does not answer. */
@@ -95,6 +95,11 @@ export interface PoolUsage {
   readonly name: string;
   readonly sizeBytes: number;
   readonly freeBytes: number;
+}
+
+export interface SharedPoolCard extends PoolUsage {
+  /** Only for a replicated pool: its copies, and whether a host may be rebooted. */
+  readonly state?: string | undefined;
 }
 
 /** A copy of a volume outside of its pool, and what would be lost if the user had to restore from it. */

@@ -9,7 +9,7 @@ import type { ServiceViews } from '../service-views.js';
 import { cephSpaceOf } from '../status/ceph-findings.js';
 import { findingsOf } from '../status/cluster-findings.js';
 import { readStatus } from '../status/documents.js';
-import type { ReadSlow, Status } from '../status/finding.js';
+import { poolStatesOf, type ReadSlow, type Status } from '../status/finding.js';
 import type { HostCard, Layout, Overview, ProjectRow, VolumeNotes, VolumeRow } from './messages.js';
 import type { DashboardPart, OverviewPart, ProjectText } from './part.js';
 import { keepRecent, shareCalls } from './shared-calls.js';
@@ -75,7 +75,11 @@ function overviewOf(sources: Sources, layout: Layout): Overview {
     layout,
     findings: findingsOf(sources),
     hosts: nodes.nodes.map((node) => hostOf(node, nameOf(node.id), inventory)).sort(byName),
-    cephPools: (ceph?.pools ?? []).map((pool) => ({ name: pool.name, ...cephSpaceOf(pool) })),
+    cephPools: (ceph?.pools ?? []).map((pool) => ({
+      name: pool.name,
+      ...cephSpaceOf(pool),
+      state: poolStatesOf(sources).get(pool.name),
+    })),
     volumes: volumesOf(sources).sort(byName),
     trash: trash?.volumes ?? [],
     projects: projectsOf(sources, nameOf),

@@ -2,6 +2,8 @@
 import { roundSize } from '../../lib/size.js';
 import { plain } from '../../lib/text.js';
 
+export { span } from '../../lib/duration.js';
+
 /** Escapes control characters like `plain`, but keeps line breaks. All text output passes through it. */
 export function plainLines(text: string): string {
   return text.split('\n').map(plain).join('\n');
@@ -62,18 +64,6 @@ function escapeInvisible(jsonText: string): string {
 /** Formats a size in bytes, for example `73.42 GiB`. */
 export function size(bytes: number): string {
   return roundSize(bytes).text;
-}
-
-const spans: readonly (readonly [seconds: number, unit: string])[] = [
-  [86_400, 'd'],
-  [3600, 'h'],
-  [60, 'min'],
-];
-
-/** Formats a duration, rounded down to one unit: `45 s`, `12 min`, `3 h`, `2 d`. */
-export function span(seconds: number): string {
-  const [factor, unit] = spans.find(([least]) => seconds >= 2 * least) ?? [1, 's'];
-  return `${String(Math.floor(seconds / factor))} ${unit}`;
 }
 
 /** Formats a number with its noun: `1 volume`, `2 volumes`. */

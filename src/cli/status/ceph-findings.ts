@@ -25,6 +25,10 @@ const ADVICE: Readonly<Record<string, readonly [todo: string, meanwhile: string]
 /** Reports each problem of a pool once, with the hosts that have it. */
 export function* cephFindings({ ceph }: Documents): Generator<Finding> {
   for (const pool of ceph?.pools ?? []) {
+    if (pool.isReplicated) {
+      yield* findingsOfSingleHosts(pool);
+      continue;
+    }
     const troubled = pool.hosts.filter(({ state }) => state !== 'ok');
     for (const [problem, { remedy, state }] of new Map(troubled.map((one) => [one.problem, one]))) {
       const hosts = troubled.filter((one) => one.problem === problem).map(({ host }) => host);
@@ -33,6 +37,23 @@ export function* cephFindings({ ceph }: Documents): Generator<Finding> {
       yield wrong(`Ceph pool ${pool.name}`, `is ${state}${where}: ${problem}`, remedy ?? todo, meanwhile);
     }
     if (!troubled.some(({ state }) => state === 'full')) yield* spaceFindings(pool);
+  }
+}
+
+/** The service that runs a replicated pool reports what concerns all hosts. */
+function* findingsOfSingleHosts({ hosts, name }: CephPoolView): Generator<Finding> {
+  const worksElsewhere = hosts.some(({ state }) => state === 'ok');
+  const troubled = hosts.filter(({ state }) => state === 'unusable' || (worksElsewhere && state !== 'ok'));
+  for (const [problem, { state }] of new Map(troubled.map((one) => [one.problem, one]))) {
+    const names = troubled.filter((one) => one.problem === problem).map(({ host }) => host);
+    yield wrong(
+      `pool ${name}`,
+      `is ${state} on ${few(names)}: ${problem}`,
+      state === 'unusable'
+        ? 'fix the cause that is named above'
+        : 'check the network from there to the hosts of the pool',
+      ADVICE[state]?.[1],
+    );
   }
 }
 

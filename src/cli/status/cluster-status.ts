@@ -11,7 +11,7 @@ import { type Space, cephSpaceOf } from './ceph-findings.js';
 import { findingsOf } from './cluster-findings.js';
 import { readStatus } from './documents.js';
 import { etcdDetails, etcdLine, hasUnsettledMembers } from './etcd-status.js';
-import type { Documents, Finding, Status } from './finding.js';
+import { type Documents, type Finding, poolStatesOf, type Status } from './finding.js';
 import { pluginFindings } from './plugin-findings.js';
 
 interface StatusOptions {
@@ -83,6 +83,7 @@ export function textOf(
       ['hosts', hostsLine(nodes, nameOf)],
       ['volumes', volumesLine(volumes)],
       ...parts.flatMap(({ lines = [] }) => lines),
+      ...Array.from(poolStatesOf(documents), ([name, state]) => [`pool ${name}`, state] as const),
       ['registrator', registratorLine(health.observed?.registrator ?? null)],
       ['etcd', etcdLine(cluster)],
       ['records', recordsLine(cluster, now)],
@@ -182,7 +183,7 @@ function poolTable({ ceph, nodes: { nodes }, volumes: { volumes } }: Documents, 
     const totalSize = stored.reduce((sum, { status }) => sum + (status.sizeBytes ?? 0), 0);
     const used = sizeBytes === 0 ? 0 : Math.round((100 * (sizeBytes - freeBytes)) / sizeBytes);
     const space = node === '' && sizeBytes === 0 ? ['-', '-'] : [`${String(used)} %`, size(freeBytes)];
-    return [node === '' ? '(Ceph)' : nameOf(node), pool, ...space, String(stored.length), size(totalSize)];
+    return [node === '' ? '(all)' : nameOf(node), pool, ...space, String(stored.length), size(totalSize)];
   };
   const rows = [
     ...(ceph?.pools ?? []).map((pool) => row('', pool.name, cephSpaceOf(pool))),

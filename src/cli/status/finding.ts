@@ -9,6 +9,9 @@ import type {
 } from '../../admin/messages.js';
 import type { AdminClient, PlainPath } from '../clients.js';
 import type { Fact } from '../output/table.js';
+import type { Finding } from '../../lib/finding.js';
+
+export { type Finding, note, wrong } from '../../lib/finding.js';
 
 /** The answers of the plugin from which `status` draws its findings. */
 export interface Documents {
@@ -55,32 +58,14 @@ export interface StatusPart {
   readonly findings: readonly Finding[];
   /** Shown below the line about the volumes. */
   readonly lines?: readonly Fact[];
+  /** One line about each shared pool that the service runs, by its name. The dashboard shows it too. */
+  readonly poolStates?: Readonly<Record<string, string>>;
   /** Further fields of `volumes` in the JSON. */
   readonly volumeCounts?: Readonly<Record<string, number>>;
 }
 
-/** A problem or a note, with its remedy. */
-export interface Finding {
-  /** `wrong` means that something does not work, or is at risk. A `note` only informs. */
-  readonly level: 'wrong' | 'note';
-  /** What the finding is about, for example `etcd`, `host b` or `volume db`. */
-  readonly object: string;
-  /** The problem and its cause. */
-  readonly what: string;
-  /** The consequence, and what the plugin does about it. May be empty. */
-  readonly meanwhile: string;
-  /** What the user should do. May be empty for a note. */
-  readonly todo: string;
-}
-
-/** Returns a finding about something that does not work, or is at risk. */
-export function wrong(object: string, what: string, todo: string, meanwhile = ''): Finding {
-  return { level: 'wrong', object, what, meanwhile, todo };
-}
-
-/** Returns a finding that only informs. */
-export function note(object: string, what: string, todo = ''): Finding {
-  return { level: 'note', object, what, meanwhile: '', todo };
+export function poolStatesOf({ parts = [] }: Status): Map<string, string> {
+  return new Map(parts.flatMap(({ poolStates = {} }) => Object.entries(poolStates)));
 }
 
 /** What users call the maintenance tasks of the core. */

@@ -133,6 +133,13 @@ async function rejectDuringOperations(ctx: Ctx, { node, state }: RequestDeps): P
   );
 }
 
+async function rejectIfServiceNeedsHost(ctx: Ctx, { extensions, node, state }: RequestDeps): Promise<void> {
+  for (const extension of extensions) {
+    const obstacle = await extension.obstacleToLeave?.(ctx, state, node);
+    if (obstacle) throw new AppError('in_use', `this host is still needed: ${obstacle}`);
+  }
+}
+
 async function leaveNow(ctx: Ctx, deps: RequestDeps, { force }: { force: boolean }): Promise<ClusterChange> {
   const { extensions, formation, node, own, paths, restart, state } = deps;
   const tasks = extensions.flatMap(({ beforeLeave }) => beforeLeave ?? []);
@@ -141,6 +148,7 @@ async function leaveNow(ctx: Ctx, deps: RequestDeps, { force }: { force: boolean
     if (!force) {
       await rejectIfNodeInUse(ctx, state, { node, isLost: false });
       await rejectDuringOperations(ctx, deps);
+      await rejectIfServiceNeedsHost(ctx, deps);
     }
     await removeMember(ctx, deps);
     hasLeftEtcd = true;

@@ -21,6 +21,7 @@ export const cephPoolShape = z.object({
   secret: z.string().regex(/^[A-Za-z0-9+/]{20,400}={0,2}$/, 'not a key of Ceph'),
   rbdPool: z.string().regex(cephName, nameRule),
   namespace: z.union([z.literal(''), z.string().regex(cephName, nameRule)], nameRule),
+  replicated: z.object({ drainPort: z.int().min(1024).max(65_535) }).optional(),
 });
 
 export const cephPoolRecord = codec('Ceph pool', {

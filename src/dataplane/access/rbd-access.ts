@@ -97,7 +97,13 @@ function rbdProtocol(ceph: Pick<Ceph, 'find'>): InitiatorProtocol {
         ['epoch', String(spec.account.epoch)],
       ];
     },
-    loginOf: (spec) => [['cephuser', poolOf(spec).user]],
+    loginOf(spec) {
+      const { user, replicated } = poolOf(spec);
+      return [
+        ['cephuser', user],
+        ...(replicated ? [['drainport', String(replicated.drainPort)] as const] : []),
+      ];
+    },
     secretOf: (spec) => cephConfig(poolOf(spec), SETTINGS),
     epochOf: ({ settings }) => (settings.has('epoch') ? Number(settings.get('epoch')) : null),
   };

@@ -112,7 +112,10 @@ export interface OlderRole {
 
 const PARALLEL_QUERIES = 8;
 
-/** Returns the role containers that answer but run none of the current images. */
+/**
+ * Returns the role containers that answer but run none of the current images. Leaves out those whose spec
+ * says `pinned`: only a user's command gives them another image.
+ */
 export async function findOlderRoles(
   ctx: Ctx,
   roles: Pick<RoleContainers, 'list' | 'observe'>,
@@ -120,8 +123,9 @@ export async function findOlderRoles(
 ): Promise<OlderRole[]> {
   const found: OlderRole[] = [];
   await forEachConcurrently(await roles.list(), PARALLEL_QUERIES, async (container) => {
-    const { status } = await roles.observe(ctx, container);
-    if (status && !current.includes(status.image)) found.push({ container, image: status.image });
+    const { settings, status } = await roles.observe(ctx, container);
+    if (status && !settings.has('pinned') && !current.includes(status.image))
+      found.push({ container, image: status.image });
   });
   return found.toSorted((one, other) => one.container.localeCompare(other.container));
 }

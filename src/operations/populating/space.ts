@@ -49,7 +49,7 @@ export async function rejectUnlessRoom(
     const usableBytes = includesUndo ? -shortfallOf(disk) : disk.freeBytes - reserveOf(disk);
     const room = Math.max(0, usableBytes);
     if (needed <= room) continue;
-    const text = `${what} need about ${formatSize(needed)} more, but pool ${pool.name} has room for ${formatSize(room)}: free space on its disk, or ${otherwise}`;
+    const text = `${what} need ${formatSize(needed)} more, but pool ${pool.name} has room for ${formatSize(room)}: free space on its disk, or ${otherwise}`;
     throw new AppError('no_space', text + (await trash.hint(pool.name, needed - usableBytes)));
   }
 }

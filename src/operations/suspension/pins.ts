@@ -47,6 +47,8 @@ export function objectsOf(containers: readonly SavedContainer[]): DockerObjects 
   };
 }
 
+type PinnedObject = Exclude<Pinned, { readonly network: string }>;
+
 const PROGRAM = '/usr/bin/openebs-mounter';
 const PARALLEL_PINS = 4;
 
@@ -69,10 +71,14 @@ export class ContainerPins implements Pins {
   }
 
   async add(ctx: Ctx, operation: string, { images, volumes }: DockerObjects): Promise<void> {
-    const all: Pinned[] = [...images.map((image) => ({ image })), ...volumes.map((volume) => ({ volume }))];
+    const all: PinnedObject[] = [
+      ...images.map((image) => ({ image })),
+      ...volumes.map((volume) => ({ volume })),
+    ];
     await forEachConcurrently(all, PARALLEL_PINS, async (pinned) => {
       try {
-        if (await this.#isPrunable(ctx, pinned)) await this.#start(ctx, nameOf(operation, pinned), pinned);
+        if (await this.#isPrunable(ctx, pinned))
+          await startPin(ctx, this.#deps, nameOf(operation, pinned), pinned);
       } catch (err) {
         ctx.log.warn({ operation, ...pinned, err }, 'cannot protect an image or a volume from prunes');
       }
@@ -94,7 +100,7 @@ export class ContainerPins implements Pins {
   }
 
   /** A prune spares the volumes of other drivers, and local ones with options, such as mounts of NFS. */
-  async #isPrunable(ctx: Ctx, pinned: Pinned): Promise<boolean> {
+  async #isPrunable(ctx: Ctx, pinned: PinnedObject): Promise<boolean> {
     const { engine } = this.#deps;
     if ('image' in pinned) return (await engine.inspect(ctx, 'images', pinned.image)) !== null;
     // Inspects only local volumes. After an inspection, `registerVolume` can no longer label one of the
@@ -105,22 +111,27 @@ export class ContainerPins implements Pins {
     const volume = await engine.inspect(ctx, 'volumes', pinned.volume);
     return volume?.Driver === 'local' && Object.keys(volume.Options).length === 0;
   }
+}
 
-  async #start(ctx: Ctx, name: string, pinned: Pinned): Promise<void> {
-    const { cluster, engine, paths } = this.#deps;
-    const directory = childOf(paths.pins, name);
-    const program = paths.view(path.join(directory, path.basename(PROGRAM)));
-    await mkdir(paths.view(directory), { recursive: true, mode: 0o700 });
-    if (!(await exists(program)))
-      await writeFileAtomic(program, await readFile(PROGRAM), { mode: 0o700, uid: 0, gid: 0 });
-    await engine.startPin(ctx, {
-      name,
-      command: [path.join(SPEC_DIRECTORY, path.basename(PROGRAM)), 'idle'],
-      labels: { [ROLE_LABEL]: 'pin', 'openebs.cluster': cluster },
-      binds: [{ source: directory, target: SPEC_DIRECTORY }],
-      pinned,
-    });
-  }
+/** Starts a pin with this name, unless it runs. */
+export async function startPin(
+  ctx: Ctx,
+  { cluster, engine, paths }: ContainerPinsDeps,
+  name: string,
+  pinned: Pinned,
+): Promise<void> {
+  const directory = childOf(paths.pins, name);
+  const program = paths.view(path.join(directory, path.basename(PROGRAM)));
+  await mkdir(paths.view(directory), { recursive: true, mode: 0o700 });
+  if (!(await exists(program)))
+    await writeFileAtomic(program, await readFile(PROGRAM), { mode: 0o700, uid: 0, gid: 0 });
+  await engine.startPin(ctx, {
+    name,
+    command: [path.join(SPEC_DIRECTORY, path.basename(PROGRAM)), 'idle'],
+    labels: { [ROLE_LABEL]: 'pin', 'openebs.cluster': cluster },
+    binds: [{ source: directory, target: SPEC_DIRECTORY }],
+    pinned,
+  });
 }
 
 /** For a host whose plugin ends for good. The pins would otherwise run for ever. */
@@ -132,7 +143,7 @@ async function listPins({ paths }: RemovalDeps): Promise<string[]> {
   return (await unlessMissing(readdir(paths.view(paths.pins)))) ?? [];
 }
 
-async function removePin(ctx: Ctx, { engine, paths }: RemovalDeps, name: string): Promise<void> {
+export async function removePin(ctx: Ctx, { engine, paths }: RemovalDeps, name: string): Promise<void> {
   const directory = paths.view(childOf(paths.pins, name));
   if (!(await exists(directory))) return;
   await engine.removeContainer(ctx, name, 0);

@@ -67,6 +67,8 @@ export interface CephPoolView {
   /** The RBD pool, followed by `/NAMESPACE` if it has one. */
   readonly source: string;
   readonly isDefault: boolean;
+  /** The plugin runs its Ceph. */
+  readonly isReplicated?: boolean;
   /** Without those in the trash. */
   readonly volumes: number;
   /** This host first. Leaves out hosts that do not answer. */
@@ -129,6 +131,20 @@ export class CephPools {
 
   has(name: string): boolean {
     return this.#deps.records.cephPools.has(name);
+  }
+
+  isReplicated(name: string): boolean {
+    return this.#known(name)?.replicated !== undefined;
+  }
+
+  /**
+   * Checks the name for a new pool of the cluster.
+   * @throws `conflict`
+   */
+  rejectIfNameIsTaken(name: string): void {
+    if (this.has(name))
+      throw new AppError('conflict', `pool ${name} exists, and is in Ceph: choose another name`);
+    this.#rejectIfLocal(name);
   }
 
   /** Asks each running host to check each pool. Costs nothing without a Ceph pool. */
@@ -325,7 +341,7 @@ export class CephPools {
     if (owners[0] === undefined || this.has(name)) return;
     throw new AppError(
       'conflict',
-      `host ${records.nodeName(owners[0])} has a pool ${name} of its own: choose another name for the Ceph pool`,
+      `host ${records.nodeName(owners[0])} has a pool ${name} of its own: choose another name`,
     );
   }
 
@@ -361,7 +377,15 @@ export class CephPools {
       return health === null ? [] : [{ ...health, node: id, host: records.nodeName(id) }];
     });
     const volumes = records.volumes().filter((volume) => isIn(volume, name)).length;
-    return { name, source: sourceOf(pool), isDefault, volumes, hosts: (await Promise.all(answers)).flat() };
+    const hosts = (await Promise.all(answers)).flat();
+    return {
+      name,
+      source: sourceOf(pool),
+      isDefault,
+      ...(pool.replicated && { isReplicated: true }),
+      volumes,
+      hosts,
+    };
   }
 
   #stalledVolumes(pool: string): string[] {

@@ -29,12 +29,12 @@ export interface PoolServiceDeps {
   readonly pools: Pools;
   readonly records: Pick<VolumeRecords, 'nodeName' | 'nodeRecords' | 'trash' | 'volumes'>;
   readonly link: Pick<Link, 'request' | 'serveRequest'>;
-  readonly cephPools: Pick<CephPools, 'has' | 'list' | 'remove'>;
+  readonly cephPools: Pick<CephPools, 'has' | 'isReplicated' | 'list' | 'remove'>;
 }
 
 const poolFacts = z.object({
   name: z.string(),
-  /** `image`, `device`, `directory` or `ceph`; empty if its host does not answer. */
+  /** `image`, `device`, `directory`, `replicated` or `ceph`; empty if its host does not answer. */
   kind: z.string(),
   /** The path of the image, the device or the directory, or the RBD pool. */
   source: z.string(),
@@ -236,7 +236,13 @@ export class PoolService {
    * @throws `not_found`; `in_use` if it has volumes; what `ManagedPools.remove` throws
    */
   remove(ctx: Ctx, name: string, force = false): Promise<string> {
-    if (this.#deps.cephPools.has(name)) return this.#deps.cephPools.remove(ctx, name, force);
+    const { cephPools } = this.#deps;
+    // Its daemons and its data would stay.
+    if (cephPools.isReplicated(name))
+      return Promise.reject(
+        new AppError('conflict', `pool ${name} is replicated: use "docker openebs pool rm"`),
+      );
+    if (cephPools.has(name)) return cephPools.remove(ctx, name, force);
     return this.#withLock(ctx, async () => {
       await this.#requireExisting(name);
       if (name === 'default' && this.#deps.mounts.sourceOf(name) === undefined)
@@ -312,7 +318,7 @@ export class PoolService {
   }
 }
 
-function viewOfCephPool({ hosts, name, source, volumes }: CephPoolView): PoolView {
+function viewOfCephPool({ hosts, isReplicated, name, source, volumes }: CephPoolView): PoolView {
   const { sizeBytes = 0, freeBytes = 0 } = hosts.find((one) => one.sizeBytes > 0) ?? {};
   const unhealthy = Map.groupBy(
     hosts.filter(({ state }) => state !== 'ok'),
@@ -321,7 +327,8 @@ function viewOfCephPool({ hosts, name, source, volumes }: CephPoolView): PoolVie
   const problem = [...unhealthy]
     .map(([state, found]) => `${state} on ${few(found.map(({ host }) => host))}: ${found[0]?.problem ?? ''}`)
     .join('; ');
-  const facts = { ...UNKNOWN, name, kind: 'ceph', source, sizeBytes, freeBytes, hasInstantSnapshots: true };
+  const kind = isReplicated ? 'replicated' : 'ceph';
+  const facts = { ...UNKNOWN, name, kind, source, sizeBytes, freeBytes, hasInstantSnapshots: true };
   return { ...facts, problem, node: '', host: '', volumes };
 }
 

@@ -109,6 +109,6 @@ export class CephPoolRecords {
 
 /** Returns what the Ceph client needs of a record. */
 export function cephPoolOf(record: Omit<CephPool, 'key'> & { readonly secret: string }): CephPool {
-  const { name, fsid, monitors, user, secret, rbdPool, namespace } = record;
-  return { name, fsid, monitors, user, key: secret, rbdPool, namespace };
+  const { name, fsid, monitors, user, secret, rbdPool, namespace, replicated } = record;
+  return { name, fsid, monitors, user, key: secret, rbdPool, namespace, ...(replicated && { replicated }) };
 }

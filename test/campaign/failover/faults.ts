@@ -10,7 +10,7 @@ import { execOk, sleep, waitFor } from '../../support/exec.js';
 import { dropOutgoing, type FailoverLab, type Places } from '../../support/failover-lab.js';
 import { requireSoakImage, SHOP_PORT } from '../../support/failover-shop.js';
 import type { LabHost } from '../../support/lab.js';
-import { blockOf } from '../../support/pages.js';
+import { withPublishedPorts } from '../../support/pages.js';
 import { recordsOf } from '../../support/product.js';
 import { serversByRule, type TraefikDocument } from '../../support/routes.js';
 import { suspendProcesses } from '../../support/suspension.js';
@@ -86,7 +86,7 @@ export function testLostHost(lab: FailoverLab, places: () => Places): void {
     const { active, standby, third, number } = places();
     await requireSoakImage(third);
     for (const host of lab.hosts)
-      await host.shellOk(blockOf('traefik', 'traefik.json').replaceAll('sudo ', ''));
+      await host.shellOk(withPublishedPorts('traefik.json').replaceAll('sudo ', ''));
     await untilPublished(active, third);
     await lab.powerOff(active);
     await expectShop(lab, standby, number + 1);

@@ -81,19 +81,26 @@ it('docker openebs does not ask the engine for the reason if the error already s
 it.each([
   { warnings: [], seconds: 30 },
   { warnings: WARNINGS, seconds: 15 },
-])('a command waits $seconds s for a starting plugin that reports $warnings', async ({ warnings, seconds }) => {
-  let nowMs = 0;
-  const clock = vi.spyOn(performance, 'now').mockImplementation(() => nowMs);
-  onTestFinished(() => void clock.mockRestore());
-  const starting: EngineClient = {
-    ...engine(null),
-    ask(path) {
-      if (path === '/plugins') return Promise.resolve([plugin(true)]);
-      nowMs += 5000;
-      return Promise.resolve({ Warnings: warnings });
-    },
-  };
-  const send = createSender({ socketPath: '/missing/admin.sock', isGiven: false, engine: starting });
-  await expect(send({ method: 'GET', path: '/v1/health', input: {} })).rejects.toThrow('does not listen at');
-  expect(nowMs).toBe(seconds * 1000);
-});
+])(
+  'a command waits $seconds s for a starting plugin that reports $warnings',
+  async ({ warnings, seconds }) => {
+    let nowMs = 0;
+    const clock = vi.spyOn(performance, 'now').mockImplementation(() => nowMs);
+    onTestFinished(() => {
+      clock.mockRestore();
+    });
+    const starting: EngineClient = {
+      ...engine(null),
+      ask(path) {
+        if (path === '/plugins') return Promise.resolve([plugin(true)]);
+        nowMs += 5000;
+        return Promise.resolve({ Warnings: warnings });
+      },
+    };
+    const send = createSender({ socketPath: '/missing/admin.sock', isGiven: false, engine: starting });
+    await expect(
+      send({ method: 'GET', path: '/v1/health', input: {}, timeoutMs: undefined }),
+    ).rejects.toThrow('does not listen at');
+    expect(nowMs).toBe(seconds * 1000);
+  },
+);

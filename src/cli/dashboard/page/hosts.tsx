@@ -16,9 +16,12 @@ export function Hosts({ overview: { cephPools, hosts, volumes } }: OverviewProps
       ))}
       {cephPools.map((pool) => (
         <article key={pool.name} class="card" aria-label={`Ceph pool ${pool.name}`}>
-          <h3>Ceph</h3>
+          <h3>{pool.state === undefined ? 'Ceph' : 'Replicated'}</h3>
           <Pool pool={pool} />
-          <h4>Only if Ceph itself were lost, you would lose</h4>
+          {pool.state !== undefined && <p>{pool.state}</p>}
+          <h4>
+            Only if {pool.state === undefined ? 'Ceph itself' : 'all its copies'} were lost, you would lose
+          </h4>
           <Losses
             stored={volumes.filter(({ status }) => status.node === '' && status.pool === pool.name)}
             localVolumes={[]}

@@ -6,6 +6,7 @@ import { formatSize } from '../../../lib/size.js';
 import { sleep, unlessAborted } from '../../../lib/sleep.js';
 import { type PoolDisk, reserveOf } from '../pool-space.js';
 import type { Release, Replica } from '../pool.js';
+import { howToEnlarge } from './client/ceph.js';
 import type { ImageKind, RbdVolumeImage } from './names.js';
 import { type RbdDeps, RbdPool } from './rbd-pool.js';
 
@@ -125,7 +126,7 @@ export class RbdPools {
     if (disk.freeBytes >= reserveOf(disk)) return;
     // Fewer remedies work once Ceph itself calls the pool full.
     await this.open(name).rejectIfFull();
-    const text = `Ceph pool ${name} is full (it has less than ${formatSize(reserveOf(disk))} free): remove volumes or snapshots, empty its trash ("docker openebs volume ls --deleted"), raise its quota, or add disks to Ceph`;
+    const text = `Ceph pool ${name} is full (it has less than ${formatSize(reserveOf(disk))} free): remove volumes or snapshots, empty its trash ("docker openebs volume ls --deleted"), or ${howToEnlarge(this.open(name).record)}`;
     throw new AppError('no_space', text);
   }
 

@@ -18,6 +18,7 @@ import {
   type Snapshots,
 } from '../snapshots.js';
 import type { Replica, ReplicaKey } from '../pool.js';
+import { howToEnlarge } from './client/ceph.js';
 import { clone, findSnapshots, requireSnapshot } from './clone.js';
 import type { ImageExports } from './exports.js';
 import { formatSnapshotName, imageOf } from './names.js';
@@ -163,7 +164,7 @@ export class RbdSnapshots implements Snapshots {
     const neededBytes = others.reduce((sum, { bytes }) => sum + bytes, snapshot.allocatedBytes);
     const missingBytes = neededBytes + shortfallOf(disk);
     if (others.length > 0 && missingBytes > 0) {
-      const text = `Ceph pool ${pool.name} has room to roll back each volume, but needs at least ${formatSize(missingBytes)} more for all of them together: raise its quota, add disks to Ceph, remove snapshots, or delete volumes for good, also in the trash (docker openebs volume rm --now)`;
+      const text = `Ceph pool ${pool.name} has room to roll back each volume, but needs at least ${formatSize(missingBytes)} more for all of them together: ${howToEnlarge(pool.record)}, remove snapshots, or delete volumes for good, also in the trash (docker openebs volume rm --now)`;
       throw new AppError('no_space', text);
     }
     this.#prepared.set(replica.volumeId, { disk: disk.id, bytes: snapshot.allocatedBytes });

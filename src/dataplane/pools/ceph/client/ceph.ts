@@ -26,6 +26,30 @@ export interface CephPool {
   readonly rbdPool: string;
   /** Empty: the default namespace. */
   readonly namespace: string;
+  /** Set for a replicated pool: the plugin runs its Ceph, so no message may send the user to Ceph's tools. */
+  readonly replicated?: Replicated | undefined;
+}
+
+export interface Replicated {
+  /** The TCP port on which a stopping initiator keeps Ceph running (plugin/roles/RbdInitiator.pm). */
+  readonly drainPort: number;
+}
+
+/** Tells the user how a pool gets more space. */
+export function howToEnlarge({ name, replicated }: CephPool): string {
+  return replicated
+    ? `make it larger ("docker openebs pool resize ${name} SIZE")`
+    : 'raise its quota, or add disks to Ceph';
+}
+
+/** Returns the command that gives a pool its key and its mark again. */
+export function commandToRenew({ name, replicated }: CephPool): string {
+  return `docker openebs pool ${replicated ? 'repair' : 'create'} ${name}`;
+}
+
+export function describeRefusedKey(pool: CephPool): string {
+  const keyring = pool.replicated ? '' : ' again, with a valid keyring';
+  return `Ceph refuses user client.${pool.user}: run "${commandToRenew(pool)}"${keyring}`;
 }
 
 export interface CephOptions {
@@ -125,12 +149,11 @@ export class CephError extends AppError {
 }
 
 /** The cause is in the last lines, except after a crash: then a long dump follows it. */
-function causeIn({ name, user }: CephPool, stderr: string): string {
+function causeIn(pool: CephPool, stderr: string): string {
   const crash = CRASH.exec(stderr);
   if (crash) return `a program of the Ceph client has crashed (${crash[0]}): try again`;
   // Only `rbd` and `rados` say "connect". Callers of `ask` explain a refusal themselves.
-  if (/handle_auth_bad_method.*couldn't connect/s.test(stderr))
-    return `Ceph refuses user client.${user}: run "docker openebs pool create ${name}" again, with a valid keyring`;
+  if (/handle_auth_bad_method.*couldn't connect/s.test(stderr)) return describeRefusedKey(pool);
   return stderr
     .trim()
     .split(/[\r\n]+/)

@@ -143,8 +143,8 @@ class Runner {
     }
   }
 
-  #slotsOf({ name }: CephPool, kind: Kind): Slots {
-    const key = `${kind} ${name}`;
+  #slotsOf({ name, user }: CephPool, kind: Kind): Slots {
+    const key = `${kind} ${name} ${user}`;
     const slots = this.#slots.get(key) ?? new Slots(AT_ONCE[kind]);
     this.#slots.set(key, slots);
     return slots;
@@ -174,9 +174,13 @@ function programOf(pool: CephPool, command: readonly string[], input: string | B
 }
 
 /** Reports any timeout as a problem of Ceph, even if the caller's deadline expired first. */
-function lateError({ signal }: Ctx, { monitors, name }: CephPool, cause: unknown): AppError {
+function lateError({ signal }: Ctx, { monitors, name, replicated }: CephPool, cause: unknown): AppError {
   if (signal.aborted && !isTimeout(signal.reason))
     return new AppError('canceled', `the command for Ceph pool ${name} was canceled`, { cause });
+  if (replicated)
+    return new AppError('unavailable', `pool ${name} does not answer: "docker openebs status" says why`, {
+      cause,
+    });
   const text =
     `Ceph pool ${name} does not answer in time: check the network to its monitors (${monitors.join(', ')}) and OSDs, ` +
     'and run `docker openebs status`';

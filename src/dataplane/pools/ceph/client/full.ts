@@ -4,7 +4,7 @@
  * objects.
  */
 import { z } from 'zod';
-import type { CephPool } from './ceph.js';
+import { type CephPool, howToEnlarge } from './ceph.js';
 
 /** The monitor query whose answer `flagsOf` parses. */
 export const FLAGS_QUERY = { prefix: 'osd pool ls', detail: 'detail' } as const;
@@ -36,8 +36,11 @@ export function flagsOf({ rbdPool }: CephPool, answer: unknown): string[] | null
 }
 
 /** Returns null if the pool accepts writes. */
-export function fullPoolCauseOf({ rbdPool }: CephPool, flags: readonly string[]): FullPoolCause | null {
+export function fullPoolCauseOf(pool: CephPool, flags: readonly string[]): FullPoolCause | null {
+  const { rbdPool, replicated } = pool;
   if (!flags.includes('full')) return null;
+  if (replicated)
+    return { problem: 'a host has no space left for it', remedy: `${howToEnlarge(pool)}. ${DELETE}` };
   if (flags.includes('full_quota'))
     return {
       problem: `RBD pool ${rbdPool} has reached its quota`,

@@ -4,7 +4,7 @@ import { type Ctx, withDeadline } from '../../../../context.js';
 import { AppError } from '../../../../errors.js';
 import { unlessAborted } from '../../../../lib/sleep.js';
 import { few } from '../../../../lib/text.js';
-import { CephError, type CephPool } from './ceph.js';
+import { CephError, type CephPool, commandToRenew, describeRefusedKey } from './ceph.js';
 import type { CephClient } from './client.js';
 import { FLAGS_QUERY, flagsOf, fullPoolCauseOf } from './full.js';
 import { Ownership } from './ownership.js';
@@ -116,12 +116,9 @@ export function judge(pool: CephPool, host: HostFacts, answers: CephAnswers): Ce
   return { ...space, freeBytes: 0, state: 'full', ...fullness };
 }
 
-function judgeLogin({ monitors, name, user }: CephPool, failure: AppError): CephHealth {
-  if (isDenied(failure))
-    return unknownSpace(
-      'unusable',
-      `Ceph refuses user client.${user}: run "docker openebs pool create ${name}" again, with a valid keyring`,
-    );
+function judgeLogin(pool: CephPool, failure: AppError): CephHealth {
+  const { monitors } = pool;
+  if (isDenied(failure)) return unknownSpace('unusable', describeRefusedKey(pool));
   const why = failure instanceof CephError ? failure.message : `no monitor answers (${monitors.join(', ')})`;
   return unknownSpace('unreachable', why);
 }
@@ -135,11 +132,12 @@ function spaceOf(rbdPool: string, answer: unknown): Pick<CephHealth, 'freeBytes'
 }
 
 function judgeReads(
-  { name }: CephPool,
+  pool: CephPool,
   { cluster, stalled }: HostFacts,
   { checks: answer, owner }: CephAnswers,
 ): Pick<CephHealth, 'problem' | 'state'> {
-  const again = `run "docker openebs pool create ${name}" again`;
+  const { name, replicated } = pool;
+  const again = `run "${commandToRenew(pool)}"${replicated ? '' : ' again'}`;
   if (owner instanceof CephError)
     return { state: 'unusable', problem: `${owner.message}: ${again}, which tries each right` };
   const reported = checks.safeParse(answer).data?.checks ?? {};
@@ -154,6 +152,8 @@ function judgeReads(
   ];
   if (causes.length > 0) return { state: 'slow', problem: causes.join('; ') };
   if (owner === (cluster ?? owner) || owner === '') return { state: 'ok', problem: '' };
+  if (replicated)
+    return { state: 'unusable', problem: `it is marked as that of another cluster of this plugin: ${again}` };
   return {
     state: 'unusable',
     problem: `another cluster of this plugin has taken the pool, and can delete its trash. If it has replaced this cluster, run "docker openebs pool rm --force ${name}" here. Otherwise ${again}, with --force`,

@@ -54,9 +54,7 @@ export async function formatDevice(
   source: PoolSource,
   device: string,
 ): Promise<void> {
-  const use = await findUse(paths, device);
-  if (use !== null)
-    throw new AppError('in_use', `${device} ${use}, so it cannot become a pool: choose another device`);
+  await rejectIfUsed(paths, device);
   const note = unfinishedFile(paths, source);
   const noted = await unlessMissing(readUuid(paths, note));
   const signature = await readSignature(ctx, device);
@@ -74,6 +72,23 @@ export async function formatDevice(
   }
   await failPoint('before pool commit');
   await commitSource(paths, source);
+}
+
+async function rejectIfUsed(paths: HostPaths, device: string): Promise<void> {
+  const use = await findUse(paths, device);
+  if (use !== null)
+    throw new AppError('in_use', `${device} ${use}, so it cannot become a pool: choose another device`);
+}
+
+/**
+ * Checks that a device may be overwritten.
+ * @throws like `formatDevice`
+ */
+export async function requireBlankDevice(ctx: Ctx, paths: HostPaths, device: string): Promise<void> {
+  await rejectIfUsed(paths, device);
+  const signature = await readSignature(ctx, device);
+  if (signature !== null || (await readEnds(device)).some((byte) => byte !== 0))
+    throw await notBlank(device, signature?.type);
 }
 
 /** Returns the first and then the last bytes of a device. */

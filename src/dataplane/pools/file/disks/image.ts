@@ -37,7 +37,7 @@ import { makeXfs } from './xfs.js';
 /** ext4 needs some seconds for each TiB. */
 const ALLOCATE_MS = 10 * 60_000;
 
-interface Image extends HostFile {
+export interface Image extends HostFile {
   readonly pool: string;
 }
 
@@ -179,8 +179,11 @@ export async function extendImage(
   await allocate(ctx, await locate(paths, source, sourceFile(paths, source)), sizeBytes);
 }
 
-/** The size changes only after the file has all blocks, so a crash leaves no holes. */
-async function allocate(ctx: Ctx, image: Image, sizeBytes: number): Promise<void> {
+/**
+ * Gives a file at least this size, and all its blocks. The size changes last, so a crash leaves no holes.
+ * @throws like `createImage`
+ */
+export async function allocate(ctx: Ctx, image: Image, sizeBytes: number): Promise<void> {
   const file = image.inPlugin;
   // This frees the blocks that an interrupted or failed growth has left beyond the end.
   const trim = async () => truncate(file, (await lstat(file)).size);
@@ -198,12 +201,15 @@ async function allocate(ctx: Ctx, image: Image, sizeBytes: number): Promise<void
   await handle.sync();
 }
 
-/** Checks that the disk has this much space besides its reserve and the claims of other pools on it. */
-async function requireRoom({ pool, onHost, inPlugin }: Image, bytes: number): Promise<void> {
-  const directory = path.dirname(inPlugin);
+/** Returns the free bytes of a disk, without its reserve and the claims of pools on it. */
+export async function availableBytesIn(directory: string): Promise<number> {
   const [{ dev }, { bavail, blocks, bsize }] = await Promise.all([stat(directory), statfs(directory)]);
   const freeBytes = bavail * bsize - claimedBytesOn(String(dev));
-  const available = Math.max(0, -shortfallOf({ sizeBytes: blocks * bsize, freeBytes }));
+  return Math.max(0, -shortfallOf({ sizeBytes: blocks * bsize, freeBytes }));
+}
+
+async function requireRoom({ pool, onHost, inPlugin }: Image, bytes: number): Promise<void> {
+  const available = await availableBytesIn(path.dirname(inPlugin));
   if (bytes <= available) return;
   throw new AppError(
     'no_space',

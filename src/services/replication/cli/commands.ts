@@ -1,0 +1,142 @@
+import {
+  type Command,
+  flag,
+  optional,
+  type OptionTable,
+  withDefault,
+  withOptions,
+} from '../../../cli/command-line/declaration.js';
+import { port, text, wholeNumber } from '../../../cli/command-line/values.js';
+import type { Run } from '../../../cli/command.js';
+import { membershipCommands } from '../../../cli/commands/membership.js';
+import { poolCommands as ofCore } from '../../../cli/commands/pools.js';
+import { ABOUT_NODE, nodeName } from '../../../cli/commands/shared.js';
+import { nodeDrain } from '../../moves/cli/commands.js';
+
+const poolName = text('NAME', async (admin) => {
+  const { name } = await admin.get('/v1/replicated-pool/name');
+  return name === null ? [] : [name];
+});
+
+const yes = flag('Do not ask', 'y');
+
+export const poolCommands: readonly Command[] = [
+  withOptions({
+    name: 'pool add',
+    summary: 'Give the replicated pool another host, or a host a new copy',
+    details:
+      'The host gives as much space as the others, unless you name a size or a device. For a host whose disk is lost, the\n' +
+      `command replaces the copy. Writers go on while the data is copied. ${ABOUT_NODE}`,
+    arguments: [{ type: poolName }, { type: nodeName }],
+    options: {
+      size: optional(text('SIZE'), 'Keep the copy in a file of this size'),
+      device: optional(text('DEVICE'), 'Keep the copy on this empty disk or partition of that host'),
+      force: flag(
+        "Give up the host's present copy although it shows no fault, or only one other is complete",
+      ),
+      yes,
+    },
+    load: async () => (await import('./pools.js')).addHost,
+  }),
+  withOptions({
+    name: 'pool repair',
+    summary: 'Repair the replicated pool after a bad day',
+    details:
+      'Shows what it has found, and repairs it: new addresses, removed hosts, broken monitors, damaged blocks, and records\n' +
+      'that the cluster has lost. It asks before it continues with the last of three hosts.',
+    arguments: [{ type: poolName }],
+    options: { dryRun: flag('Only show what it would do'), yes },
+    load: async () => (await import('./pools.js')).repairPool,
+  }),
+  {
+    name: 'pool upgrade',
+    summary: 'Upgrade the Ceph of the replicated pool',
+    details:
+      'Upgrade the plugin on all hosts first: that leaves the pool on its version of Ceph. This command restarts one host after\n' +
+      'the other, while writers go on. There is no way back, so make backups first.',
+    arguments: [{ type: poolName }],
+    load: async () => (await import('./pools.js')).upgradePool,
+  },
+];
+
+export const cephCommand: Command = {
+  name: 'ceph',
+  summary: "Run Ceph's own tool on the replicated pool (for experts)",
+  details:
+    'For example: docker openebs ceph osd tree. If the first word is rbd or rados, it runs that tool. It has all rights, and\n' +
+    'can destroy the pool. It sees no file of this host, and prints its output when it has ended.',
+  arguments: [{ type: text('WORD'), isRepeated: true }],
+  passesOptionsOn: true,
+  load: async () => (await import('./pools.js')).runCeph,
+};
+
+interface Extension {
+  readonly summary?: string;
+  /** Comes before those of the command. */
+  readonly details: string;
+  readonly options?: OptionTable;
+  /** Gets the code of the command, and returns the new one. */
+  wrap(run: Run): Promise<Run<never>>;
+}
+
+/** Adds to a command of the core, or of an earlier service. */
+function extend(commands: readonly Command[], name: string, extension: Extension): Command[] {
+  return commands
+    .filter((command) => command.name === name)
+    .map((command) => ({
+      ...command,
+      summary: extension.summary ?? command.summary,
+      details: `${extension.details}\n${command.details ?? ''}`,
+      options: { ...command.options, ...extension.options },
+      // The cast: the options of both are declared here.
+      load: async () => (await extension.wrap(await command.load())) as Run,
+    }));
+}
+
+export const replacements: readonly Command[] = [
+  ...extend(ofCore, 'pool create', {
+    summary: 'Create a replicated pool or one on this host, or add a Ceph pool',
+    details:
+      'With --replicas 3, the data survives the loss of any host: each host gives --size or --device, and the plugin runs a\n' +
+      'Ceph on them. Run it once, on any host. Without that option, the pool is on this host, or in your own Ceph.',
+    options: {
+      replicas: optional(wholeNumber(1), 'Keep this many copies on different hosts; it must be 3'),
+      nodes: optional(
+        text('NODE,...'),
+        'With --replicas: use only these hosts, instead of all that are not drained',
+      ),
+      port: withDefault(port, 'With --replicas: use 16 TCP ports from this one on', '23794'),
+      unencrypted: flag('With --replicas: do not encrypt the traffic between the hosts'),
+    },
+    wrap: async (run) => (await import('./pools.js')).orCreateReplicated(run),
+  }),
+  ...extend(ofCore, 'pool resize', {
+    summary: 'Make the replicated pool or a pool of this host larger',
+    details:
+      'For the replicated pool, SIZE is what each host gives. Its hosts grow one after the other, while writers go on.',
+    wrap: async (run) => (await import('./pools.js')).orResizeReplicated(run),
+  }),
+  ...extend(ofCore, 'pool rm', {
+    summary: 'Remove empty pools',
+    details:
+      'For the replicated pool, it deletes the copies on all hosts. With --force, it also deletes the data that they still have.',
+    options: {
+      oldCopy: flag("Only delete this host's copy of a replicated pool that no longer uses it"),
+      yes,
+    },
+    wrap: async (run) => (await import('./pools.js')).orRemoveReplicated(run),
+  }),
+  ...extend([nodeDrain], 'node drain', {
+    details:
+      'For a host of the replicated pool, it says whether the host may be rebooted now. Its copy stays.',
+    wrap: async (run) => (await import('./hosts.js')).withRebootAdvice(run),
+  }),
+  ...extend(membershipCommands, 'cluster leave', {
+    details: 'A host of the replicated pool first moves its copy to the others, which needs three of them.',
+    wrap: async (run) => (await import('./hosts.js')).afterLeavingPool(run),
+  }),
+  ...extend(membershipCommands, 'cluster remove-node', {
+    details: 'It also takes the host out of the replicated pool, unless that still needs its copy.',
+    wrap: async (run) => (await import('./hosts.js')).withRemovalFromPool(run),
+  }),
+];

@@ -1,0 +1,324 @@
+/** Says in users' words how the pool is. Pure functions. */
+import { type Finding, note, wrong } from '../../lib/finding.js';
+import { roundSize } from '../../lib/size.js';
+import { span } from '../../lib/duration.js';
+import { compareVersions } from './ceph/admin.js';
+import {
+  bytesToCopy,
+  type CephState,
+  copiesOf,
+  hasGroupThatIs,
+  spaceOf,
+  survivesOneMore,
+  worksWithout,
+} from './ceph/state.js';
+import { MIN_FREE_BYTES } from './member/obstacles.js';
+import { COPIES, COPIES_FOR_WRITE, portsOf } from './record.js';
+import {
+  hasWorkingCopy,
+  hostsOf,
+  isInQuorum,
+  isServing,
+  newAddressOf,
+  type Survey,
+  type SurveyedMember,
+} from './survey.js';
+
+/** A full pool stops all its writers, so the warning must come early. */
+export const NEARLY_FULL = 0.75;
+
+/** The pool for users. Contains no secret. */
+export interface PoolView {
+  readonly name: string;
+  readonly members: readonly MemberView[];
+  /** How many complete copies each block has at least. Null if that is not known. */
+  readonly copies: number | null;
+  readonly bytesToCopy: number;
+  /** Writers go on if any one host stops now. */
+  readonly survivesOneMore: boolean;
+  /** What volumes can write; 0 if it is not known. */
+  readonly sizeBytes: number;
+  /** From 0 to 1. */
+  readonly usedShare: number;
+  /** One line. */
+  readonly summary: string;
+  readonly findings: readonly Finding[];
+}
+
+export interface MemberView {
+  /** Null if its host is not in the cluster. */
+  readonly node: string | null;
+  readonly host: string;
+  /** Its copy takes reads and writes. */
+  readonly isServing: boolean;
+  /** Writers go on if it stops now. */
+  readonly mayStop: boolean;
+}
+
+/** What the cluster knows besides the survey. */
+export interface ClusterFacts {
+  /** Volumes can be created in the pool. */
+  readonly isRegistered: boolean;
+  /** The name of the kind of the operation that changes it now. */
+  readonly change: string | null;
+  /** The sum of the sizes of its volumes. */
+  readonly promisedBytes: number;
+}
+
+/** What is wrong with one host. */
+interface Fault {
+  readonly what: string;
+  readonly todo: string;
+}
+
+export function viewOf(survey: Survey, facts: ClusterFacts): PoolView {
+  const { ceph, members, record } = survey;
+  const isCreating = facts.change === 'pool creation';
+  return {
+    name: record.name,
+    members: members.map((member) => ({
+      node: member.node,
+      host: member.host,
+      isServing: hasWorkingCopy(ceph, member),
+      mayStop: ceph !== null && worksWithout(ceph, member),
+    })),
+    copies: ceph && copiesOf(ceph),
+    bytesToCopy: ceph ? bytesToCopy(ceph) : 0,
+    survivesOneMore: ceph !== null && survivesOneMore(ceph),
+    ...(ceph ? spaceOf(ceph) : { sizeBytes: 0, usedShare: 0 }),
+    summary: isCreating ? 'is being created' : summaryOf(survey),
+    findings: isCreating || facts.change === 'pool removal' ? [] : [...findingsOf(survey, facts)],
+  };
+}
+
+function summaryOf({ ceph, members }: Survey): string {
+  if (ceph === null) return 'is down';
+  const serving = members.filter((member) => isServing(ceph, member)).map(({ host }) => host);
+  const healing = describeHealing(ceph);
+  const reboot = survivesOneMore(ceph)
+    ? 'any one host may be rebooted'
+    : 'do not reboot any of these hosts yet';
+  return [
+    `${describeCopies(ceph)} on ${serving.join(', ') || 'no host'}`,
+    ...(healing ? [healing] : []),
+    reboot,
+  ].join('; ');
+}
+
+function describeCopies(ceph: CephState): string {
+  const copies = copiesOf(ceph);
+  if (copies === null) return 'an unknown number of copies';
+  return copies === COPIES ? `${String(COPIES)} copies` : `${String(copies)} of ${String(COPIES)} copies`;
+}
+
+/** Null if nothing is being copied. */
+function describeHealing(ceph: CephState): string | null {
+  const bytes = bytesToCopy(ceph);
+  if (bytes === 0 || !hasGroupThatIs(ceph, 'recovering', 'recovery_wait', 'backfilling', 'backfill_wait'))
+    return null;
+  const { healedBytesPerSecond: speed } = ceph;
+  return `${roundSize(bytes).text} are being copied${speed > 0 ? `, for about ${span(Math.ceil(bytes / speed))} more` : ''}`;
+}
+
+function* findingsOf(survey: Survey, facts: ClusterFacts): Generator<Finding> {
+  const { ceph, members, record } = survey;
+  const object = `pool ${record.name}`;
+  const faults = members.flatMap((member) => faultOf(survey, member) ?? []);
+  yield* ceph === null ? [outageOf(survey, faults)] : findingsOnCopies(survey, ceph, faults);
+  if (!facts.isRegistered)
+    yield wrong(
+      object,
+      'takes no volumes, because its creation or its removal was interrupted',
+      `finish it with "docker openebs pool repair ${record.name}", or delete it with "docker openebs pool rm ${record.name}"`,
+    );
+  for (const { host, report } of members)
+    if (report !== null && report.freeBytes < MIN_FREE_BYTES)
+      yield wrong(
+        object,
+        `the disk of /var/lib/openebs on host ${host} has only ${roundSize(report.freeBytes).text} free`,
+        'free some space there, for example with "docker image prune --all"',
+        'when that disk is full, the monitor of this host stops. The pool stops with the second one',
+      );
+  if (ceph !== null) yield* findingsOnSpace(record.name, ceph, facts.promisedBytes);
+  if (ceph !== null) yield* findingsOfCeph(record.name, ceph);
+  yield* findingsOnVersions(survey);
+}
+
+function outageOf({ record }: Survey, faults: readonly Fault[]): Finding {
+  const unexplained = {
+    what: 'its hosts do not reach each other, or this host does not reach them',
+    todo: `check ${portsOf(record)} between the hosts`,
+  };
+  const { todo, what } = joined(faults.length > 0 ? faults : [unexplained]);
+  return wrong(
+    `pool ${record.name}`,
+    `is down: ${what}`,
+    todo,
+    'reads and writes of its volumes wait, and go on when most of its hosts are back',
+  );
+}
+
+function* findingsOnCopies(
+  { members, record }: Survey,
+  ceph: CephState,
+  faults: readonly Fault[],
+): Generator<Finding> {
+  const copies = copiesOf(ceph);
+  if (copies === COPIES && faults.length === 0) return;
+  const healing = describeHealing(ceph);
+  const tooFew = {
+    what: `it has only ${hostsOf(members)}`,
+    todo: `docker openebs pool add ${record.name} HOST`,
+  };
+  const inProgress = {
+    what: healing ?? 'its hosts are comparing their data',
+    todo: 'wait, and stop no host meanwhile',
+  };
+  const causes = [...faults, ...(members.length < COPIES ? [tooFew] : [])];
+  const { todo, what } = joined(causes.length > 0 ? causes : [inProgress]);
+  yield wrong(`pool ${record.name}`, `has ${describeCopies(ceph)}: ${what}`, todo, consequenceOf(ceph));
+}
+
+function consequenceOf(ceph: CephState): string {
+  const copies = copiesOf(ceph);
+  if (copies === null) return '';
+  if (copies === 0 || hasGroupThatIs(ceph, 'peered')) return 'reads and writes of its volumes wait';
+  if (ceph.copiesForWrite < COPIES_FOR_WRITE) return 'its volumes work, but one broken disk loses them';
+  if (survivesOneMore(ceph)) return 'its volumes work';
+  const serving = ceph.osds.filter(({ isUp }) => isUp).length;
+  const healing =
+    serving < COPIES
+      ? '. Nothing heals until a third host has a copy'
+      : serving < ceph.osds.filter(({ isIn }) => isIn).length
+        ? '. The other hosts copy the data of a host that has been away for 10 minutes'
+        : '';
+  return `its volumes work, but they wait if another host stops${healing}`;
+}
+
+function joined(faults: readonly Fault[]): Fault {
+  return {
+    what: faults.map(({ what }) => what).join('; '),
+    todo: [...new Set(faults.map(({ todo }) => todo))].join('. Also: '),
+  };
+}
+
+function faultOf(survey: Survey, member: SurveyedMember): Fault | null {
+  const { ceph, record } = survey;
+  const { copy, host, node, report } = member;
+  const [repair, add] = [
+    `docker openebs pool repair ${record.name}`,
+    `docker openebs pool add ${record.name}`,
+  ];
+  const works = isServing(ceph, member) && isInQuorum(ceph, member);
+  if (node === null)
+    return isServing(ceph, member)
+      ? {
+          what: `host ${host} is not in the cluster, but has one of them`,
+          todo: `let it join again, or run "${add} HOST" and "${repair}"`,
+        }
+      : { what: `host ${host} was removed from the cluster`, todo: repair };
+  if (report === null) {
+    const todo = ceph
+      ? `bring it back. If it is lost for good: "docker openebs node rm ${host}", and "${add} HOST" for another one`
+      : `bring its hosts back. If they are lost for good: "docker openebs node rm --force HOST" for each, and "${repair}"`;
+    return works ? null : { what: `host ${host} does not answer`, todo };
+  }
+  if (copy === null)
+    return {
+      what: `host ${host} has lost its files in /var/lib/openebs/replicated`,
+      todo: `mount their disk again. If they are lost: ${ceph ? `${add} ${host}` : repair}`,
+    };
+  const address = newAddressOf(member);
+  if (address !== null) return { what: `host ${host} has the new address ${address}`, todo: repair };
+  const { mgr, mon, osd } = copy.daemons;
+  if (osd?.problem !== null || mgr === undefined)
+    return {
+      what: `the copy on host ${host} does not work: ${osd?.problem ?? 'its setup has not finished'}`,
+      todo: `fix that. If its disk is lost, make a new copy: ${add} ${host}`,
+    };
+  if (mon?.problem !== null)
+    return {
+      what: `the monitor of host ${host} does not work: ${mon?.problem ?? 'it has none'}`,
+      todo: `fix that, or replace the monitor: ${repair}`,
+    };
+  if (mgr.problem !== null)
+    return { what: `the manager of host ${host} does not work: ${mgr.problem}`, todo: 'fix that' };
+  if (works || ceph === null) return null;
+  return {
+    what: `host ${host} is starting, or the others do not reach it`,
+    todo: `wait a minute, then check ${portsOf(record)} between the hosts`,
+  };
+}
+
+function* findingsOnSpace(name: string, ceph: CephState, promisedBytes: number): Generator<Finding> {
+  const { sizeBytes, usedShare } = spaceOf(ceph);
+  const object = `pool ${name}`;
+  const resize = `docker openebs pool resize ${name} SIZE`;
+  const size = roundSize(sizeBytes).text;
+  if (ceph.isFull)
+    yield wrong(object, 'is full', resize, 'all writes to its volumes wait, and go on when it is larger');
+  else if (hasGroupThatIs(ceph, 'backfill_toofull', 'recovery_toofull'))
+    yield wrong(object, 'has no room to heal', resize);
+  else if (usedShare >= NEARLY_FULL)
+    yield wrong(
+      object,
+      `is nearly full: ${String(Math.floor(100 * usedShare))} % of ${size} are used`,
+      `${resize}, or delete snapshots and the volumes in the trash`,
+      'when it is full, all writes to its volumes wait',
+    );
+  else if (sizeBytes > 0 && promisedBytes > sizeBytes)
+    yield note(
+      object,
+      `holds ${size}, but its volumes may grow to ${roundSize(promisedBytes).text}. It warns when three quarters are used`,
+    );
+}
+
+function* findingsOfCeph(name: string, { checks }: CephState): Generator<Finding> {
+  const object = `pool ${name}`;
+  const has = (...codes: string[]) => codes.some((code) => code in checks);
+  if (has('OBJECT_UNFOUND'))
+    yield wrong(
+      object,
+      'has recent writes that only a missing host has',
+      'bring that host back',
+      'reads of these blocks wait',
+    );
+  if (has('PG_DAMAGED', 'OSD_SCRUB_ERRORS'))
+    yield wrong(
+      object,
+      'has damaged blocks in one of its copies',
+      `docker openebs pool repair ${name}`,
+      'reads use an intact copy',
+    );
+  if (has('OSD_TOO_MANY_REPAIRS', 'BLUESTORE_SPURIOUS_READ_ERRORS'))
+    yield wrong(
+      object,
+      'has a disk that keeps returning wrong data',
+      'look for errors in "dmesg" on its hosts, and replace that disk',
+    );
+  if (has('MON_CLOCK_SKEW'))
+    yield wrong(
+      object,
+      'has hosts whose clocks differ by more than a second',
+      'turn on NTP on all hosts: timedatectl set-ntp true',
+    );
+  if (has('SLOW_OPS'))
+    yield wrong(
+      object,
+      'has requests that wait for more than 30 s',
+      'check the load of its hosts, their disks ("dmesg") and the network between them',
+    );
+}
+
+function* findingsOnVersions({ members, record }: Survey): Generator<Finding> {
+  for (const { copy, report } of members) {
+    const offered = report?.version ?? null;
+    const older = Object.values(copy?.daemons ?? {}).find(
+      ({ version }) => offered && compareVersions(version, offered) < 0,
+    );
+    if (older === undefined) continue;
+    const what = `runs Ceph ${older.version.number}, and the plugin has ${offered?.number ?? ''}`;
+    yield note(`pool ${record.name}`, what, `docker openebs pool upgrade ${record.name}`);
+    return;
+  }
+}

@@ -1,0 +1,67 @@
+import path from 'node:path';
+import { clockRoute } from '../../cluster/link/clock.js';
+import type { CephPool } from '../../dataplane/pools/ceph/client/ceph.js';
+import type { ServicePlugin } from '../service.js';
+import { replicationRoutes } from './admin-routes.js';
+import { HostCephAdmin, HostCephTools } from './ceph/admin.js';
+import { clusterExtension } from './cluster-extension.js';
+import { measureDisk } from './measure-disk.js';
+import { LocalMember } from './member/local-member.js';
+import { MEMBER_DIRECTORY } from './member/member-file.js';
+import { callHosts, serveMember } from './member/routes.js';
+import { replicationMetrics } from './metrics.js';
+import { ReplicatedPool } from './pool.js';
+import { PoolRequests, type RequestDeps } from './requests.js';
+import { PoolWatch, type WatchDeps } from './watch.js';
+
+const POLL_MS = 1000;
+
+export const plugin: ServicePlugin<Pick<PoolWatch, 'lastView'>> = {
+  files: [MEMBER_DIRECTORY],
+  cluster: clusterExtension,
+  metrics: [replicationMetrics],
+  start(ctx, core) {
+    const { cache, ceph, link, node, ownState, paths, records } = core;
+    const tools = new HostCephTools(ceph);
+    const member = new LocalMember(core, tools);
+    serveMember(ctx, link, member);
+    const call = callHosts(link, { node, name: () => records.nodeName(node) });
+    const ownFile = () => member.file();
+    const connect = (login: CephPool) => new HostCephAdmin(ceph, login);
+    const pool = new ReplicatedPool({ cache, ownState, records, call, connect, ownFile });
+    const deps: RequestDeps & WatchDeps = {
+      node,
+      pool,
+      call,
+      tools,
+      ownFile,
+      records,
+      operations: core.operations,
+      cephPools: core.cephPools,
+      events: core.events,
+      liveness: core.liveness,
+      notifications: core.notifications,
+      isBeingTakenDown: core.isBeingTakenDown,
+      readClock: (caller, other) => link.request(caller, other, clockRoute, undefined),
+      measureDisk: () => measureDisk(paths.view(path.join(paths.cache, 'commit-test'))),
+      pollMs: POLL_MS,
+    };
+    const requests = new PoolRequests(deps);
+    const watch = new PoolWatch(ctx, deps);
+    return {
+      api: watch,
+      kinds: requests.kinds,
+      routes: replicationRoutes({ ctx, requests, watch, poolName: () => pool.known()?.name ?? null }),
+      tasks: [
+        {
+          name: 'replicatedPool',
+          pace: 'repairs',
+          run(caller) {
+            watch.wake();
+            return member.maintain(caller, pool.known());
+          },
+        },
+      ],
+    };
+  },
+};

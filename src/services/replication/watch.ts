@@ -1,0 +1,158 @@
+/** Looks after the pool between commands. In a cluster without one, it does nothing. */
+import { type Finding, wrong } from '../../lib/finding.js';
+import { type Ctx, withDeadline } from '../../context.js';
+import { runRecurring } from '../../lib/recurring.js';
+import type { Core } from '../core.js';
+import { copiesOf, osdOf } from './ceph/state.js';
+import type { ChangeDeps } from './changes/change.js';
+import { NEARLY_FULL, type PoolView, viewOf } from './health.js';
+import type { MemberFile } from './member/member-file.js';
+import { COPIES, COPIES_FOR_WRITE, isOfNode, type PoolRecord } from './record.js';
+import type { Survey } from './survey.js';
+
+export type WatchDeps = ChangeDeps & Pick<Core, 'isBeingTakenDown' | 'liveness' | 'notifications'>;
+
+/** The answer of `GET /v1/replicated-pool`. */
+export interface ReplicationMessage {
+  /** Null if the cluster has none. */
+  readonly pool: PoolView | null;
+  /** About a copy on this host that the cluster's pool does not use. */
+  readonly findings: readonly Finding[];
+}
+
+const PACE = { fastMs: 10_000, slowMs: 60_000 };
+/** A scrape gets the last view, and asks for a new one if that is older. */
+const SCRAPE_REUSE_MS = 10_000;
+const OPERATIONS_MS = 2000;
+
+export class PoolWatch {
+  readonly #life: Ctx;
+  readonly #deps: WatchDeps;
+  #last: { readonly view: PoolView; readonly atMs: number } | null = null;
+  /** Callers share a survey that is in progress. */
+  #asking: Promise<{
+    readonly survey: Survey;
+    readonly view: PoolView;
+    readonly isChanging: boolean;
+  }> | null = null;
+  #isRunning = false;
+  #hasWarned = false;
+
+  constructor(life: Ctx, deps: WatchDeps) {
+    this.#life = life;
+    this.#deps = deps;
+  }
+
+  /** Starts the regular checks if the cluster has a pool now. They end with the pool. */
+  wake(): void {
+    const { pool } = this.#deps;
+    if (this.#isRunning || pool.known() === null) return;
+    this.#isRunning = true;
+    void runRecurring(this.#life, {
+      what: 'check the replicated pool',
+      every: PACE,
+      waitsFirst: true,
+      isIdle: () =>
+        this.#last === null ||
+        (this.#last.view.copies === COPIES && this.#last.view.usedShare < NEARLY_FULL - 0.1),
+      isDone: () => pool.known() === null,
+      run: () => this.#check(),
+    }).then(() => (this.#isRunning = false));
+  }
+
+  async report(): Promise<ReplicationMessage> {
+    const record = this.#deps.pool.known();
+    const [own, asked] = await Promise.all([this.#deps.ownFile(), record && this.#ask(record)]);
+    return {
+      pool: asked?.view ?? null,
+      findings: own ? findingsOnCopy(own, this.#deps.node, asked?.survey ?? null) : [],
+    };
+  }
+
+  /** Answers from memory. */
+  lastView(): PoolView | null {
+    const record = this.#deps.pool.known();
+    if (record === null) return null;
+    if (performance.now() - (this.#last?.atMs ?? -Infinity) > SCRAPE_REUSE_MS)
+      this.#ask(record).catch(() => undefined);
+    return this.#last?.view ?? null;
+  }
+
+  #ask(record: PoolRecord) {
+    const ask = async () => {
+      const [survey, change] = await Promise.all([
+        this.#deps.pool.survey(this.#life, record),
+        this.#runningChange(),
+      ]);
+      const { cephPools, records } = this.#deps;
+      const volumes = records
+        .volumes()
+        .filter(({ replicas }) => replicas.some(({ pool }) => pool === record.name));
+      const promisedBytes = volumes.reduce((sum, { wantedBytes }) => sum + wantedBytes, 0);
+      const view = viewOf(survey, { isRegistered: cephPools.has(record.name), change, promisedBytes });
+      this.#last = { view, atMs: performance.now() };
+      return { survey, view, isChanging: change !== null };
+    };
+    return (this.#asking ??= ask().finally(() => (this.#asking = null)));
+  }
+
+  async #runningChange(): Promise<string | null> {
+    const running = await this.#deps.operations
+      .running(withDeadline(this.#life, OPERATIONS_MS))
+      .catch(() => []);
+    return running.find(({ kind }) => kind.startsWith('pool '))?.kind ?? null;
+  }
+
+  /** Only the first member that is up does it, so that users get one notification. */
+  async #check(): Promise<void> {
+    const [ctx, deps] = [this.#life, this.#deps];
+    const record = deps.pool.known();
+    const isUp = (node: string | null) =>
+      node !== null && deps.liveness.unavailableMs(node) === 0 && !deps.liveness.isStopped(node);
+    const first = record?.members.map((member) => deps.pool.nodeOf(member)).find(isUp);
+    if (record === null || first !== deps.node || deps.isBeingTakenDown()) return;
+    const { isChanging, survey, view } = await this.#ask(record);
+    const { ceph } = survey;
+    if (ceph === null) return;
+    await deps.pool.noteMembers(ctx, record.fsid, ceph);
+    const admin = await deps.pool.admin(record);
+    if (ceph.copiesForWrite < COPIES_FOR_WRITE && (copiesOf(ceph) ?? 0) >= COPIES_FOR_WRITE)
+      await admin.setCopiesForWrite(ctx, COPIES_FOR_WRITE);
+    // A host that was about to leave has stayed.
+    for (const osd of ceph.osds) if (osd.isUp && !osd.isIn && !isChanging) await admin.setIn(ctx, osd, true);
+    await this.#warnOfSpace(view);
+  }
+
+  async #warnOfSpace({ name, usedShare }: PoolView): Promise<void> {
+    if (usedShare > 0 && usedShare < NEARLY_FULL - 0.05) this.#hasWarned = false;
+    if (usedShare < NEARLY_FULL || this.#hasWarned) return;
+    const text =
+      `Pool ${name} is ${String(Math.min(100, Math.floor(100 * usedShare)))} % full. At 100 %, all writes to its volumes wait. ` +
+      `To make it larger: docker openebs pool resize ${name} SIZE`;
+    await this.#deps.notifications.send(this.#life, { outcome: 'failure', text, otherProblems: [] });
+    this.#hasWarned = true;
+  }
+}
+
+/** @param survey of the cluster's pool */
+function findingsOnCopy(own: MemberFile, node: string, survey: Survey | null): Finding[] {
+  const { name } = own.pool;
+  const remove = `docker openebs pool rm --old-copy ${name}`;
+  if (!isOfNode(own, node))
+    return [wrong(`pool ${name}`, 'this host has the copy of the host from which it was cloned', remove)];
+  if (survey === null)
+    return [
+      wrong(
+        `pool ${name}`,
+        'this host has a copy of it, but its cluster has no record of it',
+        `if the records were lost, let all hosts of the pool join one cluster, and run "docker openebs pool repair ${name}". If the pool no longer needs this host: ${remove}`,
+      ),
+    ];
+  const { ceph, record } = survey;
+  const isJoining = own.daemons.osd === undefined;
+  const isOld =
+    record.fsid !== own.pool.fsid || (ceph !== null && !isJoining && osdOf(ceph, own)?.uuid !== own.osdUuid);
+  return isOld
+    ? [wrong(`pool ${name}`, 'this host has an old copy, which no pool of its cluster uses', remove)]
+    : [];
+}
