@@ -26,6 +26,8 @@ export interface EngineInfo {
   readonly logDrivers: readonly string[];
   /** The time on the engine's host, in milliseconds since 1970; NaN if the engine does not tell it. */
   readonly nowMs: number;
+  /** Missing if the engine is in no Swarm. `managers` has their node IDs. */
+  readonly swarm?: { readonly isManager: boolean; readonly managers: readonly string[] };
   /** The host's IDs of root in containers; missing without userns-remap. */
   readonly remappedRoot?: Owner;
   /** The plugins that decide which requests a user may send; missing if there are none. */
@@ -41,6 +43,7 @@ export function readInfo(ctx: Ctx, docker: Docker): Promise<EngineInfo> {
     const info = infoShape.parse(await request(docker, '/info', signal));
     const version = versionShape.parse(await request(docker, '/version', signal));
     const remappedRoot = remappedRootOf(info);
+    const managers = info.Swarm.RemoteManagers.map(({ NodeID }) => NodeID);
     const authorizationPlugins = info.Plugins.Authorization;
     return {
       id: info.ID,
@@ -59,10 +62,19 @@ export function readInfo(ctx: Ctx, docker: Docker): Promise<EngineInfo> {
       runtimes: Object.keys(info.Runtimes),
       logDrivers: info.Plugins.Log,
       nowMs: Date.parse(info.SystemTime),
+      ...(managers.length > 0 && { swarm: { isManager: info.Swarm.ControlAvailable, managers } }),
       ...(remappedRoot && { remappedRoot }),
       ...(authorizationPlugins.length > 0 && { authorizationPlugins }),
     };
   });
+}
+
+/**
+ * True if an engine is in the Swarm with these managers. A worker lists a network of its Swarm only while a
+ * container runs in it, but can use each.
+ */
+export function isInSwarmOf({ swarm }: Pick<EngineInfo, 'swarm'>, managers: readonly string[] = []): boolean {
+  return swarm?.managers.some((id) => managers.includes(id)) === true;
 }
 
 /**

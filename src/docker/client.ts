@@ -160,7 +160,11 @@ export abstract class DockerClient {
   /** The containers that do not run, also those that wait for a restart. Leaves out the plugin's own. */
   async stoppedContainers(ctx: Ctx): Promise<StoppedContainer[]> {
     const found = await this.list(ctx, 'containers', { status: STOPPED });
-    return found.filter(isOfUser).map((one) => ({ id: one.Id, volumes: pluginVolumesOf(one) }));
+    return found.filter(isOfUser).map((one) => ({
+      id: one.Id,
+      volumes: pluginVolumesOf(one),
+      networks: Object.keys(one.NetworkSettings.Networks),
+    }));
   }
 
   /** What the inspection of a container says about its last start. Null if there is no such container. */

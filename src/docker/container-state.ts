@@ -3,16 +3,18 @@ import { nameOf, pluginVolumesOf } from './containers.js';
 import type { Container, HostConfig } from './shapes.js';
 
 /**
- * mount: a volume was not found or not mounted. dependency: a container that it needs did not run. canceled:
- * the client that asked for the start has closed its connection.
+ * mount: a volume was not found or not mounted. network: the managers of a Swarm have not let it attach.
+ * dependency: a container that it needs did not run. canceled: the client that asked for the start has closed
+ * its connection.
  */
-export type StartFailure = 'mount' | 'dependency' | 'canceled';
+export type StartFailure = 'mount' | 'network' | 'dependency' | 'canceled';
 
 /** A container that does not run, as the engine lists it. */
 export interface StoppedContainer {
   readonly id: string;
   /** Names of its volumes, without those of the driver `local`. */
   readonly volumes: readonly string[];
+  readonly networks: readonly string[];
 }
 
 /** A container as `docker inspect` shows it. */
@@ -57,6 +59,9 @@ const FAILED_MOUNT = new RegExp(
   ].join('|'),
 );
 
+const FAILED_ATTACHMENT =
+  /could not attach to network|attaching to network failed|could not find a network matching network mode/i;
+
 /** The engine's words differ with its version, and with the kind of dependency. */
 const FAILED_DEPENDENCY = /non[- ]running container|container \S+ is (not running|restarting)/i;
 
@@ -73,6 +78,7 @@ export function containerStateOf(inspected: Container): ContainerState {
     id: Id,
     name: nameOf(inspected),
     volumes: pluginVolumesOf(inspected),
+    networks: Object.keys(inspected.NetworkSettings.Networks),
     state: stateOf(State),
     hasRestartPolicy: !['', 'no'].includes(HostConfig.RestartPolicy?.Name ?? ''),
     hasRun,
@@ -130,6 +136,7 @@ export function isFailedMount(error: string): boolean {
 /** Reads from the engine's error why a container has not started. */
 export function startFailureOf(error: string): StartFailure | null {
   if (FAILED_MOUNT.test(error)) return 'mount';
+  if (FAILED_ATTACHMENT.test(error)) return 'network';
   if (FAILED_DEPENDENCY.test(error)) return 'dependency';
   return error.includes(CANCELED) ? 'canceled' : null;
 }

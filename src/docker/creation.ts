@@ -33,6 +33,9 @@ export async function createNetworks(
   networks: readonly SavedNetwork[],
 ): Promise<void> {
   for (const network of networks) {
+    // A worker can neither see nor create the networks of its Swarm.
+    if (network.spec.Driver === 'overlay' && (await deps.engine.info(ctx)).swarm?.isManager === false)
+      continue;
     const isNew = await changeShared(ctx, deps.engine, `network ${network.name}`, async () => {
       const isMissing = !(await hasNetwork(ctx, deps, network));
       if (isMissing) await createNetwork(ctx, deps, network);

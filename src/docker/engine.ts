@@ -9,6 +9,7 @@ import { call, openEngine, refusalOf, request, statusOf } from './engine-call.js
 import { HttpDockerClient } from './http-client.js';
 import { OwnContainers } from './own-containers.js';
 import { type OwnImageState, OwnImage, type PackedImage } from './own-image.js';
+import { SwarmControl } from './swarm-control.js';
 
 /** A `DockerClient` that also runs the plugin's own containers. */
 export type Engine = Pick<HostEngine, keyof HostEngine>;
@@ -24,6 +25,7 @@ export function createEngine(
 
 class HostEngine extends HttpDockerClient {
   readonly cephImage: Pick<CephImage, keyof CephImage>;
+  readonly swarm: Pick<SwarmControl, keyof SwarmControl>;
   readonly #docker: Docker;
   readonly #image: OwnImage;
   readonly #own: OwnContainers;
@@ -32,6 +34,7 @@ class HostEngine extends HttpDockerClient {
     super(docker);
     const cephImage = new CephImage(docker, ceph);
     this.cephImage = cephImage;
+    this.swarm = new SwarmControl(docker);
     this.#docker = docker;
     this.#image = new OwnImage(docker, packed);
     this.#own = new OwnContainers(docker, this.#image, cephImage);

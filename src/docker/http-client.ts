@@ -146,6 +146,17 @@ export class HttpDockerClient extends DockerClient {
     return this.#post(ctx, `connect container ${container} to network ${network}`, path, { body });
   }
 
+  /** Also works for a stopped container, and if the network is gone. */
+  disconnect(ctx: Ctx, network: string, containerId: string): Promise<void> {
+    const body = { Container: containerId, Force: true };
+    return this.#post(
+      ctx,
+      `disconnect a container from network ${network}`,
+      `${pathOf('networks', network)}/disconnect`,
+      { body },
+    );
+  }
+
   readFile(ctx: Ctx, container: string, path: string): Promise<Buffer | null> {
     const archive = `${pathOf('containers', container)}/archive`;
     const read = async (signal: AbortSignal) =>

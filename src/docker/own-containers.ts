@@ -17,10 +17,16 @@ import type { OwnImage } from './own-image.js';
  */
 export type OnCreate = (how: 'created' | 'replaced') => void;
 
+/** An image that the engine has, and whose content the plugin has checked. */
+export interface ImageIdentity {
+  readonly id: string;
+  readonly name: string;
+}
+
 export interface OwnContainerSpec {
   readonly name: string;
-  /** `ceph`: the optional image with Ceph's client. By default, the data-plane image. */
-  readonly image?: 'ceph';
+  /** `ceph`: the optional Ceph image of this version. By default, the data-plane image. */
+  readonly image?: 'ceph' | ImageIdentity;
   readonly command: readonly string[];
   readonly labels: Readonly<Record<string, string>>;
   /** Sources must exist: the engine does not create them. */
@@ -60,7 +66,7 @@ export interface JobContainerMount {
 }
 
 /** The ID of an image, or the name of a volume that exists. */
-export type Pinned = { readonly image: string } | { readonly volume: string };
+export type Pinned = { readonly image: string } | { readonly volume: string } | { readonly network: string };
 
 export interface PinSpec extends Pick<OwnContainerSpec, 'name' | 'command' | 'labels' | 'binds'> {
   readonly pinned: Pinned;
@@ -227,9 +233,14 @@ export class OwnContainers {
   async #optionsOf(ctx: Ctx, spec: OwnContainerSpec): Promise<CreateOptions> {
     if (!this.#isVersionChecked) checkEngineVersion((await readInfo(ctx, this.#docker)).version);
     this.#isVersionChecked = true;
-    const own = spec.image === 'ceph' ? await this.#cephImage.require() : this.#image;
-    const image = { id: await own.ensure(ctx), name: own.reference };
+    const image = await this.#imageOf(ctx, spec);
     return createOptions(spec, image, Math.min(OPEN_FILES, await openFilesLimit()));
+  }
+
+  async #imageOf(ctx: Ctx, { image }: OwnContainerSpec): Promise<ImageIdentity> {
+    if (typeof image === 'object') return image;
+    const own = image === 'ceph' ? await this.#cephImage.require() : this.#image;
+    return { id: await own.ensure(ctx), name: own.reference };
   }
 
   /**
@@ -419,6 +430,8 @@ function asPin(
     HostConfig: {
       ...HostConfig,
       NetworkMode: 'none',
+      // A starting engine would wait for the managers of the network before it answers.
+      ...('network' in pinned && { NetworkMode: pinned.network, RestartPolicy: { Name: 'no' } }),
       Tmpfs: {},
       // dockerode's type asks for a source and for options that the engine does not need.
       Mounts: [...(HostConfig?.Mounts ?? []), ...covers, ...volumes] as Docker.MountSettings[],
@@ -427,11 +440,7 @@ function asPin(
   };
 }
 
-function createOptions(
-  spec: OwnContainerSpec,
-  image: { readonly id: string; readonly name: string },
-  openFiles: number,
-): CreateOptions {
+function createOptions(spec: OwnContainerSpec, image: ImageIdentity, openFiles: number): CreateOptions {
   return {
     name: spec.name,
     Image: image.id,

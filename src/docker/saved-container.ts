@@ -117,11 +117,17 @@ function isSamePath(one: string, other: string): boolean {
   return posix.resolve('/', one) === posix.resolve('/', other);
 }
 
+/** The objects of one engine have IDs of 64 characters. */
+const SWARM_ID = /^[0-9a-z]{25}$/;
+
 /** Keeps what the user has asked for, without the addresses that the engine has assigned. */
 function endpointsOf(inspected: Container): Record<string, Endpoint> {
   return Object.fromEntries(
     Object.entries(inspected.NetworkSettings.Networks).map(([name, endpoint]) => {
-      const { Aliases, DriverOpts, GwPriority, IPAMConfig, Links } = endpoint;
+      const { Aliases, DriverOpts, GwPriority, Links, NetworkID } = endpoint;
+      // In a Swarm, the engine shows an assigned address as if it were fixed. A lost host would still hold
+      // it.
+      const IPAMConfig = SWARM_ID.test(NetworkID ?? '') ? null : endpoint.IPAMConfig;
       const aliases = (Aliases ?? []).filter((alias) => alias !== shortIdOf(inspected));
       return [name, { Aliases: aliases, DriverOpts, GwPriority, IPAMConfig, Links }];
     }),

@@ -89,6 +89,7 @@ const endpoint = objectOf({
 });
 /** The connection of a container to a network. */
 export type Endpoint = z.infer<typeof endpoint>;
+export { endpoint as endpointShape };
 
 /** The body of a request to create a container. */
 export const containerSpecShape = z.looseObject({
@@ -251,6 +252,7 @@ export const infoShape = objectOf({
   SystemTime: text,
   SecurityOptions: listOf(text),
   Runtimes: mapOf(z.unknown()),
+  Swarm: objectOf({ ControlAvailable: flag, RemoteManagers: listOf(objectOf({ NodeID: text })) }),
   Plugins: objectOf({ Authorization: listOf(text), Log: listOf(text) }),
 });
 

@@ -84,7 +84,9 @@ export function describeEngine(title: string, ctx: Ctx, start: () => EngineUnder
         volumes: [],
         project: name,
       });
-      expect(await engine.stoppedContainers(ctx)).toContainEqual({ id, volumes: [] });
+      expect(await engine.stoppedContainers(ctx)).toContainEqual(
+        expect.objectContaining({ id, volumes: [] }),
+      );
       expect(await engine.mountedPaths(ctx)).not.toContain('/etc');
       await engine.startContainer(ctx, name);
       expect(await engine.containerState(ctx, name)).toMatchObject({ id, state: 'running', error: '' });

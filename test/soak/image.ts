@@ -5,7 +5,7 @@ import { execOk } from '../support/exec.js';
 import type { LabHost } from '../support/lab.js';
 import { cached, hashOf } from '../support/cache.js';
 
-const packages = 'postgresql-17,perl-base,dash,bash,coreutils,sed,grep,findutils,libc-bin';
+const SOAK_PACKAGES = 'postgresql-17,perl-base,dash,bash,coreutils,sed,grep,findutils,libc-bin';
 /** Makes the image smaller: removes the manuals, and LLVM, which PostgreSQL needs only to compile queries. */
 const prune =
   'rm -rf "$1"/usr/share/doc "$1"/usr/share/man "$1"/usr/share/locale "$1"/usr/lib/llvm* "$1"/usr/lib/*/libLLVM*';
@@ -15,8 +15,9 @@ const accounts =
 
 export const postgresPrograms = '/usr/lib/postgresql/17/bin';
 
-export async function importSoakImage(host: LabHost): Promise<void> {
-  const folder = await cached('soak-image', hashOf(packages, prune), async (unfinished) => {
+/** Gives the host an image with the files of these packages, whose names have commas between them. */
+export async function importDebianImage(host: LabHost, name: string, packages: string): Promise<void> {
+  const folder = await cached(`${name}-image`, hashOf(packages, prune), async (unfinished) => {
     mkdirSync(unfinished, { recursive: true });
     const tar = join(unfinished, 'root.tar');
     await execOk(
@@ -32,8 +33,22 @@ export async function importSoakImage(host: LabHost): Promise<void> {
       throw reason;
     });
   });
-  await host.ok('import', join(folder, 'root.tar'), 'soak-base:latest');
-  await host.ok('run', '--name', 'accounts', '--network', 'none', 'soak-base', 'sh', '-ec', accounts);
-  await host.ok('commit', 'accounts', 'soak:latest');
-  await host.ok('rm', 'accounts');
+  await host.ok('import', join(folder, 'root.tar'), `${name}-base:latest`);
+  await host.ok(
+    'run',
+    '--name',
+    `${name}-accounts`,
+    '--network',
+    'none',
+    `${name}-base`,
+    'sh',
+    '-ec',
+    accounts,
+  );
+  await host.ok('commit', `${name}-accounts`, `${name}:latest`);
+  await host.ok('rm', `${name}-accounts`);
+}
+
+export function importSoakImage(host: LabHost): Promise<void> {
+  return importDebianImage(host, 'soak', SOAK_PACKAGES);
 }

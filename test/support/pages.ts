@@ -13,3 +13,11 @@ export function blockOf(page: string, text: string): string {
   expect(found, `blocks with "${text}" in docs/${page}.md`).toHaveLength(1);
   return found[0]!;
 }
+
+/** A block of docs/traefik.md, changed as its section "With published ports" says. */
+export function withPublishedPorts(text: string): string {
+  const block = blockOf('traefik', text)
+    .replace(', "network": "proxy"', '')
+    .replace(/^networks:[^]*/m, '');
+  return block.replace('    networks: [proxy]\n', block.includes('ports:') ? '' : "    ports: ['80']\n");
+}

@@ -44,6 +44,8 @@ interface Match {
   readonly rank: number;
   /** The volume has the scope `global`, so every host has it. */
   readonly isShared?: boolean;
+  /** Containers run in this network, and it ends at this host. */
+  readonly hasNeighbours?: boolean;
   /** False if the host is only slow. */
   readonly isUnavailable?: boolean;
 }
@@ -127,6 +129,12 @@ export class Lookup {
     const [lost] = matches;
     if (lost && available.length === 0) throw unavailableError(`volume ${search.reference}`, lost.host);
     return available.map(({ host }) => host);
+  }
+
+  /** Returns the hosts on which containers run in a bridge network with this name. */
+  async hostsWithNeighbours(ctx: Ctx, network: string): Promise<readonly EngineHost[]> {
+    const matches = await this.#search(ctx, { collection: 'networks', reference: network });
+    return matches.filter(({ hasNeighbours }) => hasNeighbours).map(({ host }) => host);
   }
 
   /** Returns the best matches. A match on this host comes first. */
@@ -281,10 +289,11 @@ function matchOf(
   reference: string,
   { host, text }: { readonly host: EngineHost; readonly text: string },
 ): Match {
-  const { Id, ID, Name, Scope } = asObject(parseJson(text));
+  const { Containers, Driver, Id, ID, Name, Scope } = asObject(parseJson(text));
   if (asText(Id ?? ID) === reference) return { host, rank: FULL_ID };
   if (collection === 'volumes') return { host, rank: NAME, isShared: Scope === 'global' };
-  return { host, rank: asText(Name).replace(/^\//, '') === reference ? NAME : ID_PREFIX };
+  const hasNeighbours = Driver === 'bridge' && Object.keys(asObject(Containers)).length > 0;
+  return { host, rank: asText(Name).replace(/^\//, '') === reference ? NAME : ID_PREFIX, hasNeighbours };
 }
 
 /**

@@ -33,6 +33,8 @@ export interface Need {
   readonly why: string;
   /** Name of a local volume: each host has other data in it. */
   readonly localVolume?: string;
+  /** For a bridge network that several hosts have: those on which it has containers. */
+  readonly preferred?: readonly EngineHost[];
 }
 
 /** The other containers, the local volumes and the networks that the container uses. */
@@ -60,7 +62,10 @@ export async function findNeeds(
     const what = thing.collection === 'volumes' ? 'local volume' : 'network';
     // If no host has it, the engine creates the volume, or reports the missing network.
     const localVolume = thing.collection === 'volumes' && { localVolume: thing.reference };
-    if (hosts.length > 0) needs.push({ hosts, why: `${what} ${thing.reference} is there`, ...localVolume });
+    const isOpen = thing.collection === 'networks' && hosts.length > 1;
+    const preferred = isOpen && { preferred: await lookup.hostsWithNeighbours(ctx, thing.reference) };
+    if (hosts.length > 0)
+      needs.push({ hosts, why: `${what} ${thing.reference} is there`, ...localVolume, ...preferred });
   }
   return needs;
 }

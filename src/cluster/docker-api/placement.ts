@@ -267,7 +267,14 @@ function chooseByData(deps: PlacementDeps, { forecast, needs, possible, specs }:
   const [host] = possible;
   const why = needs[0]?.why ?? 'this host, because nothing demands another one';
   if (prefersThisHost(needs, forecast)) return { host, why };
-  return findData(deps, specs, possible) ?? { host, why };
+  // Its volumes work from any host, but its neighbours are reached only on theirs.
+  const together = possible.filter((one) =>
+    needs.every(({ preferred = [] }) => preferred.length === 0 || has({ hosts: preferred, why }, one)),
+  );
+  const [first = host] = together;
+  const fallback =
+    first === host ? { host, why } : { host: first, why: 'the other containers of its network are there' };
+  return findData(deps, specs, together.length > 0 ? together : possible) ?? fallback;
 }
 
 /**

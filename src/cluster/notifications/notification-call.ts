@@ -13,8 +13,10 @@ import type { NotificationKind } from './notification-kinds.js';
 
 /** What a notification says. */
 export interface Notice {
-  /** A `test` must not look like a success to a service that monitors successes. */
-  readonly outcome: 'success' | 'failure' | 'test';
+  /** A `test` and an `event` must not look like a success or a failure to a service that monitors backups. */
+  readonly outcome: 'success' | 'failure' | 'event' | 'test';
+  /** Further fields for a webhook. `event` says what has happened. */
+  readonly fields?: Readonly<Record<string, string>>;
   readonly text: string;
   /** What else is wrong, one sentence for each. */
   readonly otherProblems: readonly string[];
@@ -36,12 +38,19 @@ const TIMEOUT_MS = 10_000;
 const MAX_ANSWER_BYTES = 64 * 1024;
 /** ntfy turns a message of more than 4,096 bytes into an attachment. */
 const MAX_BODY_BYTES = 4000;
+/** So that the limit above never cuts the JSON. */
+const MAX_WEBHOOK_TEXT = 500;
 
 const services: Readonly<Record<NotificationKind, Service>> = {
   healthchecks: {
     // One check covers all volumes, so the success of one volume must not hide the failure of another.
     callFor(url, { outcome, text, otherProblems }) {
-      const suffixes = { test: '/log', failure: '/fail', success: otherProblems.length > 0 ? '/fail' : '' };
+      const suffixes = {
+        test: '/log',
+        event: '/log',
+        failure: '/fail',
+        success: otherProblems.length > 0 ? '/fail' : '',
+      };
       const target = new URL(url);
       target.pathname = url.pathname.replace(/\/$/, '') + suffixes[outcome];
       return { url: target, headers: {}, body: [text, ...otherProblems].join('\n') };
@@ -53,9 +62,17 @@ const services: Readonly<Record<NotificationKind, Service>> = {
       const headers = {
         success: { title: 'openebs: success', priority: 'low' },
         failure: { title: 'openebs: failure', priority: 'high', tags: 'warning' },
+        event: { title: 'openebs' },
         test: { title: 'openebs: test' },
       };
       return { url, headers: headers[outcome], body: text };
+    },
+    hasIgnored: () => false,
+  },
+  webhook: {
+    callFor(url, { fields, outcome, text }) {
+      const body = JSON.stringify({ event: outcome, ...fields, text: text.slice(0, MAX_WEBHOOK_TEXT) });
+      return { url, headers: { 'content-type': 'application/json' }, body };
     },
     hasIgnored: () => false,
   },
@@ -96,7 +113,7 @@ interface Answer {
 async function post(ctx: Ctx, { url, headers, body }: Call): Promise<Answer> {
   const { signal } = withDeadline(ctx, TIMEOUT_MS);
   const send = url.protocol === 'https:' ? requestHttps : requestHttp;
-  const allHeaders = { ...headers, 'content-type': 'text/plain; charset=utf-8' };
+  const allHeaders = { 'content-type': 'text/plain; charset=utf-8', ...headers };
   try {
     const options = { ...urlToHttpOptions(url), method: 'POST', headers: allHeaders, agent: false, signal };
     const response = await openHttp(send, options, Buffer.from(body).toString('utf8', 0, MAX_BODY_BYTES));

@@ -98,7 +98,7 @@ export class Notifications {
   async #sendTo(ctx: Ctx, entry: Entry, notice: Notice): Promise<void> {
     const notification = records.notification.decodeOrNull(entry);
     if (notification?.secretUrl === undefined) return;
-    if (notification.isForFailuresOnly && notice.outcome !== 'failure') return;
+    if (notification.isForFailuresOnly && notice.outcome === 'success') return;
     let failure: NotificationRecord['failure'];
     try {
       await this.#callWithRetries(ctx, notification.kind, new URL(notification.secretUrl), notice);

@@ -17,6 +17,11 @@ export const networkIdentityShape = z.object({
   names: z.array(z.string()).default([]),
   /** The names of its networks. Docker also resolves `NAME.NETWORK`. */
   networks: z.array(z.string()).default([]),
+  /**
+   * It is on the network of the option `network`. Traefik is there too, and knows the names of its
+   * containers.
+   */
+  isOnSharedNetwork: z.boolean().optional(),
   /** Those of its networks that other hosts do not reach, such as `172.18.0.5/16`. */
   subnets: z.array(z.string()).default([]),
   /** The address of its published ports. */
@@ -141,7 +146,7 @@ function warningAbout(
     };
   // No top-level domain has an underscore, but the networks of Compose do.
   const isOfDocker = /^[\w-]+$|_[\w-]*$/.test(name) || withoutNetwork(name, container) !== name;
-  if (!isOfDocker) return {};
+  if (!isOfDocker || container.isOnSharedNetwork) return {};
   return {
     warning: `only a Traefik on the network of ${quote(name)} finds that name: ${remedyFor(address, container)}. If it is no container, write its IP address`,
   };

@@ -11,4 +11,9 @@ export interface FailoverDeps extends SendingDeps {
   readonly liveness: Liveness;
   readonly failovers: FailoverRecords;
   readonly bundles: ReceivedBundles;
+  /**
+   * True if `project protect` has asked for the failover of this project, whose containers mount these
+   * volumes.
+   */
+  readonly isAskedByProtection: (name: string, volumes: readonly string[]) => boolean;
 }

@@ -33,6 +33,8 @@ export const failoverRecord = codec('failover', {
   former: z.looseObject({ standby: z.string(), version: bundleVersion, running: texts }).optional(),
   /** The files of Compose of which the standby has another version. A failover leaves those as they are. */
   differentFiles: texts.optional(),
+  /** From whom a failover would separate it, with the remedies. It fails over all the same. */
+  separations: texts.optional(),
   /** Why it cannot fail over now, with the remedies. */
   problems: texts,
   /** The names of the containers that should run. A shutdown of the host does not change them. */

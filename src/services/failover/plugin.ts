@@ -1,15 +1,13 @@
 import path from 'node:path';
 import { freemem } from 'node:os';
-import { keys } from '../../cluster/state/keys.js';
-import { records as codecs } from '../../cluster/state/records.js';
 import { settingOf } from '../../config/config.js';
 import { identifyEngineRun } from '../../docker/engine-run.js';
-import { decodeAll } from '../../volumes/records/known-volumes.js';
 import { plugin as projectsPlugin } from '../projects/plugin.js';
 import type { ServicePlugin } from '../service.js';
 import { failoverRoutes } from './admin-routes.js';
 import { ReceivedBundles } from './bundles.js';
 import { failoverMetrics } from './metrics.js';
+import { createProjectExtension, isAskedByProtection } from './project-extension.js';
 import type { ProtectionDeps } from './protection/deps.js';
 import { Protection } from './protection/protection.js';
 import { FailoverRecords } from './records.js';
@@ -36,7 +34,7 @@ export const plugin: ServicePlugin<Pick<Protection, 'views'>> = {
   metrics: [failoverMetrics],
   start(ctx, core, apiOf) {
     const { cache, cephPools, config, engine, node, paths } = core;
-    const { sending } = apiOf(projectsPlugin);
+    const { reports, sending, tracker } = apiOf(projectsPlugin);
     const deps: ProtectionDeps & TakeoverDeps = {
       node,
       duplicate: core.duplicate,
@@ -62,6 +60,7 @@ export const plugin: ServicePlugin<Pick<Protection, 'views'>> = {
       sharesEngine: sending.sharesEngine,
       failovers: new FailoverRecords(core.ownState, cache),
       bundles: new ReceivedBundles(paths.view(path.join(paths.state, STANDBY_DIRECTORY))),
+      isAskedByProtection: (name, volumes) => isAskedByProtection(reports.known(), { name, node, volumes }),
       bootHold: new BootHold(paths.view),
       engineRun: () => identifyEngineRun(paths.view, config.dockerSocket),
       isSettled: (name) => takeovers.isSettled(name),
@@ -69,10 +68,8 @@ export const plugin: ServicePlugin<Pick<Protection, 'views'>> = {
       isCutOffFromTarget: (caller, id, other) => isCutOffFromTarget(caller, core, id, other),
       reachesPool: (caller, pool) => cephPools.isReachable(caller, pool),
       prepareCephClient: (caller) => engine.cephImage.prepare(caller),
-      etcdHosts: () =>
-        decodeAll(codecs.peer, cache.list(keys.peers)).flatMap((peer) =>
-          peer.member === null ? [] : peer.node,
-        ),
+      etcdHosts: core.etcdHosts,
+      notifications: core.notifications,
       freeMemoryBytes: freemem,
     };
     serveTargetTest(ctx, core);
@@ -81,6 +78,18 @@ export const plugin: ServicePlugin<Pick<Protection, 'views'>> = {
     takeovers.onSettled((name) => {
       protection.check(name);
     });
+    tracker.onRecord((name) => {
+      protection.checkIfConcerned(name);
+    });
+    reports.extensions.push(
+      createProjectExtension(({ name, node: own }) =>
+        protection
+          .views()
+          .find(
+            (one) => one.kind === 'project' && one.name === name && one.host === core.records.nodeName(own),
+          ),
+      ),
+    );
     return {
       api: protection,
       routes: failoverRoutes(

@@ -23,6 +23,8 @@ export interface FailoverView {
   readonly problems: readonly string[];
   /** The files of Compose of which its standby has another version. */
   readonly differentFiles?: readonly string[];
+  /** From whom a failover would separate it, with the remedies. */
+  readonly separations?: readonly string[];
   readonly failovers: number;
 }
 
@@ -65,8 +67,9 @@ export function listFailovers(deps: Deps): FailoverView[] {
         problems: [problemOf(node)],
         failovers: 0,
       }));
-    const { differentFiles } = record;
-    return [{ ...view, ...(differentFiles && { differentFiles }) }, ...namesakes];
+    const { differentFiles, separations } = record;
+    const warnings = { ...(differentFiles && { differentFiles }), ...(separations && { separations }) };
+    return [{ ...view, ...warnings }, ...namesakes];
   });
 }
 

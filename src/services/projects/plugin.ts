@@ -99,6 +99,7 @@ export const plugin: ServicePlugin<ProjectsApi> = {
       syncOnHost: (hostPath) => syncOnHost(paths.view, hostPath),
       denyVolumeOnce: core.denyVolumeOnce,
       sharesEngine,
+      notifications: core.notifications,
       moves: apiOf(movesPlugin),
       settleMs: SETTLE_MS,
     };

@@ -20,7 +20,8 @@ export interface InspectionResult {
 
 /** What the caller wants to know. */
 export interface InspectionFilter {
-  readonly hasOwnVolume: (container: StoppedContainer) => boolean;
+  /** True if it has a volume of the plugin, or a network of all hosts. */
+  readonly mayWait: (container: StoppedContainer) => boolean;
   /**
    * IDs of the containers with a note. Their volumes may be gone, and the containers that they wait for may
    * run by now.
@@ -45,7 +46,7 @@ export class Inspection {
    * Inspects the stopped containers that are of interest, and those that they need.
    * @throws `unavailable` if the engine does not answer
    */
-  async run(ctx: Ctx, { hasOwnVolume, noted, starting }: InspectionFilter): Promise<InspectionResult> {
+  async run(ctx: Ctx, { mayWait, noted, starting }: InspectionFilter): Promise<InspectionResult> {
     const listed = await this.#engine.stoppedContainers(ctx);
     const ids = listed.map(({ id }) => id);
     const containers = new Map<string, ContainerState>();
@@ -56,7 +57,7 @@ export class Inspection {
         if (found) containers.set(key, found);
       });
     const failed = () => [...containers.values()].filter(({ failure }) => failure !== null);
-    await inspect(listed.filter((one) => hasOwnVolume(one) || noted.has(one.id)).map(({ id }) => id));
+    await inspect(listed.filter((one) => mayWait(one) || noted.has(one.id)).map(({ id }) => id));
     if (noted.size > 0 || failed().length > 0) await inspect(ids.filter((id) => !this.#independent.has(id)));
     await inspect(failed().flatMap(({ dependencies }) => dependencies));
     const isIndependent = (id: string) => {
@@ -80,6 +81,7 @@ export class Inspection {
       name: key,
       state: 'starting',
       volumes: [],
+      networks: [],
       dependencies: [],
       hasRestartPolicy: false,
       hasRun: false,

@@ -2,10 +2,10 @@
  * Decides which containers wait, and for what. These functions only read their arguments.
  *
  * A container waits if it has a restart policy, does not run, and its last start failed at the mount of a
- * volume, or because a container that it needs waits. It is held back instead, for good, if another host has
- * attached one of its volumes since: its service may have moved there, and this container would take the
- * volume from it. The same holds if a volume was removed: a new one of that name is empty, or somebody is
- * restoring a backup into it.
+ * volume, at a network of all hosts, or because a container that it needs waits. It is held back instead, for
+ * good, if another host has attached one of its volumes since: its service may have moved there, and this
+ * container would take the volume from it. The same holds if a volume was removed: a new one of that name is
+ * empty, or somebody is restoring a backup into it.
  */
 import type { ContainerState, StoppedContainer } from '../../docker/container-state.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
@@ -46,6 +46,8 @@ export interface Evidence {
   readonly containers: ReadonlyMap<string, ContainerState>;
   /** By container ID. */
   readonly failedStarts: ReadonlyMap<string, FailedStart>;
+  /** The names of the networks of all hosts. */
+  readonly networks: readonly string[];
 }
 
 /**
@@ -102,7 +104,9 @@ function judge(
   const isAboutVolumes = failure === 'mount' || (failure === 'canceled' && needed.length === 0);
   const isAffected = isAboutVolumes
     ? names.length > 0
-    : ofDependencies.length > 0 || hasWaited(container, needed, evidence);
+    : failure === 'network'
+      ? awaitedNetworksOf(container, evidence).length > 0
+      : ofDependencies.length > 0 || hasWaited(container, needed, evidence);
   if (!isAffected) return null;
   const all = [
     ...names.flatMap((name) => volumeVerdict(name, container, evidence) ?? []),
@@ -110,7 +114,11 @@ function judge(
     ...needed.flatMap((other) => (other?.state === 'starting' ? [waitsFor(other)] : [])),
     ...refusalVerdicts(container, evidence),
   ];
-  return all.find(({ kind }) => kind === 'held back') ?? all[0] ?? readyVerdict(names, container);
+  return all.find(({ kind }) => kind === 'held back') ?? all[0] ?? readyVerdict(names, container, evidence);
+}
+
+export function awaitedNetworksOf(container: StoppedContainer, { networks }: Evidence): string[] {
+  return container.networks.filter((name) => networks.includes(name));
 }
 
 /** True if it should run, and the engine has given up on it. */
@@ -148,7 +156,14 @@ function waitsFor({ name }: ContainerState): ContainerVerdict {
   return { kind: 'waiting', cause: `container ${name}` };
 }
 
-function readyVerdict(names: readonly string[], { failure }: ContainerState): ContainerVerdict {
+function readyVerdict(
+  names: readonly string[],
+  container: ContainerState,
+  evidence: Evidence,
+): ContainerVerdict {
+  const { failure } = container;
+  if (failure === 'network')
+    return { kind: 'ready', cause: `network ${awaitedNetworksOf(container, evidence).join(', ')}` };
   const volumes = `${names.length === 1 ? 'volume' : 'volumes'} ${names.join(', ')}`;
   return { kind: 'ready', cause: failure === 'mount' ? volumes : 'its next start' };
 }

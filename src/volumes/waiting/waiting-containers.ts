@@ -25,7 +25,13 @@ import { isDuplicateNode, UsedElsewhereError } from '../volume-errors.js';
 import { findDeadDeviceUsers } from './dead-device-users.js';
 import { FailedStarts, type SeenVolume } from './failed-starts.js';
 import { type InspectionResult, Inspection } from './inspection.js';
-import { type Evidence, pluginVolumeNames, type ContainerVerdict, containerVerdictOf } from './verdicts.js';
+import {
+  awaitedNetworksOf,
+  type Evidence,
+  pluginVolumeNames,
+  type ContainerVerdict,
+  containerVerdictOf,
+} from './verdicts.js';
 
 interface Deps extends Pick<
   VolumeDeps,
@@ -66,6 +72,7 @@ export class WaitingContainers {
   #pollAtMs = 0;
   #watchUntilMs = 0;
   #hasEngineStarted = false;
+  #networks: readonly string[] = [];
 
   constructor(deps: Deps) {
     this.#deps = deps;
@@ -93,6 +100,12 @@ export class WaitingContainers {
     return all.toSorted((one, other) => isHeldBack(one) - isHeldBack(other)).slice(0, MAX_REPORTED);
   }
 
+  /** Lets containers also wait for these networks. */
+  awaitNetworks(names: readonly string[]): void {
+    if (names.some((name) => !this.#networks.includes(name))) this.#watch();
+    this.#networks = names;
+  }
+
   /** Remembers the error that Docker gets for a volume that a container needs. */
   noteFailure(name: string, failure: AppError): void {
     const { node, records } = this.#deps;
@@ -117,6 +130,10 @@ export class WaitingContainers {
       return;
     }
     if (item.event.type === 'volume') this.#onVolumeEvent(item.event);
+    // A restart begins with this event, and its failure causes none.
+    const { action, attributes, type } = item.event;
+    if (type === 'network' && action === 'disconnect' && this.#networks.includes(attributes['name'] ?? ''))
+      this.#watch();
     if (item.event.type === 'container') this.#onContainerEvent(item.event);
   }
 
@@ -169,7 +186,8 @@ export class WaitingContainers {
     await this.#failedStarts.load(ctx);
     const known = this.#evidence();
     this.#inspected = await this.#inspection.run(ctx, {
-      hasOwnVolume: (container) => pluginVolumeNames(container, known).length > 0,
+      mayWait: (container) =>
+        pluginVolumeNames(container, known).length + awaitedNetworksOf(container, known).length > 0,
       noted: new Set(this.#failedStarts.notes.keys()),
       starting: this.#starts.running,
     });
@@ -226,7 +244,15 @@ export class WaitingContainers {
     const { node, records, liveness } = this.#deps;
     const volumes = new Map(records.volumes().map((volume) => [volume.name, volume]));
     const { containers } = this.#inspected;
-    return { node, records, liveness, volumes, containers, failedStarts: this.#failedStarts.notes };
+    return {
+      node,
+      records,
+      liveness,
+      volumes,
+      containers,
+      failedStarts: this.#failedStarts.notes,
+      networks: this.#networks,
+    };
   }
 
   /**
@@ -317,6 +343,9 @@ function problemOf(container: ContainerState, { kind, cause }: ContainerVerdict)
   const { name, failure } = container;
   if (kind !== 'ready') return { name, kind, cause };
   // Without a known obstacle, only the last error says what is wrong.
-  const error = failure === 'mount' ? `. Its last start failed: ${driverErrorOf(container)}` : '';
+  const error =
+    failure === 'mount' || failure === 'network'
+      ? `. Its last start failed: ${driverErrorOf(container)}`
+      : '';
   return { name, kind: 'waiting', cause: `${cause}${error}`.slice(0, MAX_CHARACTERS) };
 }

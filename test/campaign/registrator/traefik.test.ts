@@ -10,7 +10,7 @@ import { condaProgram, whyNoConda } from '../../support/conda.js';
 import { sleep, waitFor } from '../../support/exec.js';
 import { type LabHost, startLabHost } from '../../support/lab.js';
 import { repository } from '../../support/lab-seed.js';
-import { blockOf } from '../../support/pages.js';
+import { blockOf, withPublishedPorts } from '../../support/pages.js';
 import { askAdmin } from '../../support/product.js';
 import { createRandom } from '../../support/random.js';
 import { askEngine } from '../../support/registrator.js';
@@ -31,7 +31,7 @@ beforeAll(async () => {
   const [one, two] = cluster.hosts as [LabHost, LabHost];
   const alone = await startLabHost({ name: 'alone' });
   hosts = [one, two, alone];
-  for (const host of [one, two]) await follow(host, blockOf('traefik', 'traefik.json'));
+  for (const host of [one, two]) await follow(host, withPublishedPorts('traefik.json'));
   await alone.ok('load', '--input', join(repository, 'build/registrator.tar.gz'));
   // Lab hosts share /etc with this machine.
   await follow(
@@ -61,7 +61,7 @@ async function compose(host: LabHost, project: string, file: string, ...words: s
 function shopOn({ name }: LabHost): string {
   const [, volume, image, ...command] = webServer(name);
   const instead = `image: ${image!}\n    volumes: ['${volume!}']\n    command: ${JSON.stringify(command).replaceAll('$', '$$$$')}`;
-  return blockOf('traefik', 'image: nginx').replace('image: nginx', () => instead);
+  return withPublishedPorts('image: nginx').replace('image: nginx', () => instead);
 }
 
 /** Waits until the page's request, several times in a row, gets exactly these answers. */
@@ -86,7 +86,7 @@ withTraefik(
     await one.ok('cp', await condaProgram('traefik', '3.7.1'), 'image:/traefik');
     const entrypoint = 'ENTRYPOINT ["/traefik", "--global.checkNewVersion=false"]';
     await one.ok('commit', '--change', entrypoint, 'image', 'traefik:v3.7');
-    await compose(one, 'traefik', blockOf('traefik', 'image: traefik'), 'up', '-d');
+    await compose(one, 'traefik', withPublishedPorts('image: traefik'), 'up', '-d');
     for (const host of hosts) await compose(host, 'shop', shopOn(host), 'up', '-d');
     await waitForAnswers('alone', 'one', 'two');
 
@@ -107,7 +107,7 @@ withTraefik('Traefik also reads a file of the user, and follows changes beside i
   const [one, two] = hosts;
   const own = { http: { middlewares: { deny: { ipAllowList: { sourceRange: ['192.0.2.1'] } } } } };
   writeFileSync(join(one.dir, 'traefik/tls.yml'), JSON.stringify(own));
-  const file = blockOf('traefik', 'image: traefik').replace(/volumes: .*\n/, blockOf('traefik', './tls.yml'));
+  const file = withPublishedPorts('image: traefik').replace(/volumes: .*\n/, blockOf('traefik', './tls.yml'));
   await compose(one, 'traefik', file, 'up', '-d');
   await waitForAnswers('alone', 'one');
   const denied = `${shopOn(two)}      traefik.http.routers.shop.middlewares: deny@file\n      traefik.http.routers.shop.priority: '1000'\n`;

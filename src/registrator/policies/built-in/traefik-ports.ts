@@ -54,8 +54,15 @@ export function networkIdentityOf(subject: Subject, options: PortOptions): Netwo
     names: namesOf(subject),
     networks: forValue(Object.keys(holder.container?.networks ?? {})),
     subnets: forValue(subnets),
+    ...(isOnOverlay(holder, options.network) && { isOnSharedNetwork: true }),
     hostAddress: options.ip || subject.node.address,
   };
+}
+
+/** Docker resolves names across hosts only in the networks of a Swarm, whose IDs are short. */
+function isOnOverlay({ inspect }: Subject, network: string): boolean {
+  const endpoint = asObject(asObject(asObject(inspect['NetworkSettings'])['Networks'])[network]);
+  return asText(endpoint['NetworkID']).length === 25;
 }
 
 function inspectedNetworksOf({ inspect }: Subject): JsonObject[] {

@@ -48,7 +48,7 @@ const config = z.strictObject({
     .string()
     .default('')
     .describe(
-      'network that all hosts reach, such as macvlan: use the addresses of containers on it, instead of published ports',
+      'network that all hosts reach, such as an overlay: use the addresses of containers on it, instead of published ports',
     ),
   hostPorts: z
     .boolean()

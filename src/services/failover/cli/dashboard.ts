@@ -1,7 +1,7 @@
 /** Adds the standbys to the dashboard's table of projects. */
 import { getIfAnswered } from '../../../cli/clients.js';
 import type { DashboardPart } from '../../../cli/dashboard/part.js';
-import { standbyOf } from './standbys.js';
+import { standbyOf } from '../standby-text.js';
 
 export const dashboard: DashboardPart = {
   async readOverview(admin) {

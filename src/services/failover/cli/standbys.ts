@@ -1,5 +1,6 @@
 /** Shows for each project its standby, or why it has none. */
 import type { FailoversMessage } from '../admin-routes.js';
+import { standbyOf } from '../standby-text.js';
 import type { FailoverView } from '../view.js';
 
 type Row = readonly string[];
@@ -34,19 +35,4 @@ export function withStandbys(rows: readonly Row[], { failovers, host }: Failover
 function rowsOf(start: Row, view: FailoverView): Row[] {
   const more = view.problems.slice(1).map((problem) => ['', ...NO_FIGURES, '', problem]);
   return [[...start, view.host, standbyOf(view)], ...more];
-}
-
-/** Names the standby, or says why there is none. */
-export function standbyOf({ state, standby, problems: [problem] }: FailoverView): string {
-  const cause = problem === undefined ? '' : `: ${problem}`;
-  const texts: Record<FailoverView['state'], string> = {
-    protected: standby ?? '',
-    preparing: 'in preparation',
-    unprotected: standby === null ? `none${cause}` : `${standby}, but ${problem ?? ''}`,
-    down: `${standby ?? ''}, but only with the version from before its update`,
-    stopped: 'none: it is stopped',
-    starting: `none: it is failing over${cause}`,
-    failed: `none: it does not start after its failover${cause}`,
-  };
-  return texts[state];
 }

@@ -17,14 +17,15 @@ export async function readStatus({ admin }: StatusSources): Promise<StatusPart> 
 
 /** Reports nothing about those that are protected or stopped. */
 export function* failoverFindings(failovers: readonly FailoverView[]): Generator<Finding> {
-  for (const { differentFiles = [], kind, name, host, standby, state, problems } of failovers) {
+  for (const failover of failovers) {
+    const { differentFiles = [], kind, name, host, separations = [], standby, state, problems } = failover;
     const object = `${kind} ${name}`;
     const cause = problems.map((problem) => `: ${problem}`).join('');
     if (state === 'unprotected')
       yield wrong(
         object,
         `cannot fail over from host ${host}: ${problems.join('; ')}`,
-        'fix the cause that is named above, or remove the label openebs.failover',
+        `fix the cause that is named above, or remove the label openebs.failover${kind === 'project' ? ` (without one: docker openebs project protect ${name} -o failover=false)` : ''}`,
         'it stops if that host is lost. The plugin checks again every 15 s',
       );
     if (state === 'down')
@@ -39,6 +40,13 @@ export function* failoverFindings(failovers: readonly FailoverView[]): Generator
         `its standby ${standby ?? ''} has another version of ${few(differentFiles)}`,
         `on host ${standby ?? ''}, remove that version, or make both equal`,
         'a failover leaves it there, and the next "docker compose up" would use it',
+      );
+    if (state === 'protected' && separations.length > 0)
+      yield wrong(
+        object,
+        `a failover to host ${standby ?? ''} would cut it off: ${separations.join('; ')}`,
+        'fix the cause that is named above',
+        'it would start there, but not reach those containers',
       );
     if (state === 'failed')
       yield wrong(

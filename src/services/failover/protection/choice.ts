@@ -8,7 +8,8 @@ import { type Delivered, deliver } from './delivery.js';
 import type { ProtectionDeps } from './deps.js';
 import type { Assessment } from './needs.js';
 import type { StandbyAssignment } from './record-changes.js';
-import { checkRoute } from './routes.js';
+import { type Partner, separationsOf } from './partners.js';
+import { checkRoute, type Neighbour } from './routes.js';
 
 /** A project that needs a standby. */
 export interface StandbySearch {
@@ -19,6 +20,12 @@ export interface StandbySearch {
   readonly promisedBytes: (node: string) => number;
   /** Node -> the last copy that its engine has refused. The search adds to it. */
   readonly failedCopies: Map<string, FailedCopy>;
+  /** The hosts that cannot be its standby. The search updates it. */
+  readonly unfitHosts: Set<string>;
+  /** The other projects that must get the same standby, by their names. */
+  readonly partners: readonly Partner[];
+  /** The containers in its networks that do not fail over. */
+  readonly neighbours: readonly Neighbour[];
 }
 
 /**
@@ -48,6 +55,7 @@ interface Refusal {
 /** A host has become the standby. */
 interface Acceptance extends Delivered {
   readonly differentFiles: readonly string[];
+  readonly neighbours: readonly Neighbour[];
 }
 
 /** A host that the scheduler has judged. */
@@ -84,12 +92,16 @@ export async function chooseStandby(
   let keepsStandby = false;
   for (const candidate of await rankCandidates(ctx, deps, search)) {
     const result = await tryHost(ctx, deps, search, candidate);
+    if ('version' in result) search.unfitHosts.delete(candidate.host);
+    else if (!result.isInconclusive) search.unfitHosts.add(candidate.host);
     if ('version' in result) {
       const { differentFiles, version } = result;
+      const separations = separationsOf(deps, search, candidate.host, result.neighbours);
       const assignment = {
         standby: candidate.host,
         version,
         problems: quorumProblems(deps),
+        ...(separations.length > 0 && { separations: separations.slice(0, MAX_PROBLEMS) }),
         ...(differentFiles.length > 0 && { differentFiles: differentFiles.slice(0, MAX_PROBLEMS) }),
       };
       return { assignment, delivered: result };
@@ -104,13 +116,13 @@ export async function chooseStandby(
 }
 
 /**
- * A host that stores a volume of the project comes last, because the project could not fail over again from
- * there.
+ * Partners rank the hosts in the same order, so they end up with the same one. A host that stores a volume of
+ * the project comes last, because the project could not fail over again from there.
  */
 async function rankCandidates(
   ctx: Ctx,
   deps: ProtectionDeps,
-  { record, assessment }: StandbySearch,
+  { record, assessment, partners, unfitHosts }: StandbySearch,
 ): Promise<Candidate[]> {
   const { constraints, storingNodes } = assessment;
   const workload = { ...anywhere, constraints, name: record.name, needs: {} };
@@ -120,10 +132,15 @@ async function rankCandidates(
     constraints.length > 0
       ? await scheduling.rankForContainer(ctx, workload, new Map())
       : records.nodes().map((host) => ({ host, isPossible: !records.isDrained(host), reason: 'is drained' }));
-  const others = deps.failovers.all().filter(({ name }) => name !== record.name);
+  const own = { name: record.name, standby: record.standby, storingNodes, unfitHosts };
+  const group = [own, ...partners].toSorted((one, other) => one.name.localeCompare(other.name));
+  const others = deps.failovers.all().filter(({ name }) => !group.some((one) => one.name === name));
+  const present = group.find(({ standby }) => standby !== null)?.standby;
+  // Its own refusals do not count: it has to ask again to learn that a cause is gone.
   const keysOf = ({ host }: Candidate) => [
-    Number(storingNodes.includes(host)),
-    Number(host !== record.standby),
+    partners.filter((one) => one.unfitHosts.has(host)).length,
+    Number(group.some((one) => one.storingNodes.includes(host))),
+    Number(host !== present),
     others.filter(({ standby }) => standby === host).length,
   ];
   const compare = (one: Candidate, other: Candidate) =>
@@ -184,7 +201,7 @@ async function checkAndDeliver(
       });
     throw reason;
   });
-  return { ...delivered, differentFiles: verdict.differentFiles };
+  return { ...delivered, differentFiles: verdict.differentFiles, neighbours: verdict.neighbours };
 }
 
 /** A failover needs a transaction, and so a majority of etcd without this host. */

@@ -10,6 +10,8 @@ import type { Network } from '../../../docker/shapes.js';
 import { AppError } from '../../../errors.js';
 import { labelsOf, PROJECT_LABEL } from '../../../docker/container-labels.js';
 import { ambiguousNetworkText } from '../../../docker/creation.js';
+import { isInSwarmOf } from '../../../docker/about-engine.js';
+import { notInSwarmText } from '../../projects/sending/preflight.js';
 import { problemOfPort } from '../../projects/sending/ports.js';
 import { digestOf, isReplaceable } from '../archives.js';
 import { inspectContainersOf } from '../members.js';
@@ -38,7 +40,8 @@ export async function obstaclesTo(ctx: Ctx, deps: ProtectionDeps, needs: Needs):
     ...(await lackingResources(ctx, deps, needs)),
     ...(await lackingFeatures(ctx, deps, needs)),
   ];
-  for (const network of needs.networks) obstacles.push(...(await networkObstacles(ctx, deps, name, network)));
+  for (const network of needs.networks)
+    obstacles.push(...(await networkObstacles(ctx, deps, needs, network)));
   for (const path of needs.paths) obstacles.push(...(await pathObstacles(ctx, deps, name, path)));
   return obstacles;
 }
@@ -102,20 +105,23 @@ async function lackingFeatures(ctx: Ctx, { engine }: ProtectionDeps, needs: Need
 async function networkObstacles(
   ctx: Ctx,
   deps: ProtectionDeps,
-  project: string,
+  { name: project, swarmManagers }: Needs,
   need: NetworkNeed,
 ): Promise<string[]> {
   const { name, isOwn, driver, addresses } = need;
   const here = await deps.engine.inspect(ctx, 'networks', name);
+  if (driver === 'overlay' && here && here.Driver !== driver)
+    return [`has another network with the name ${name}: remove it`];
+  if (driver === 'overlay')
+    return isInSwarmOf(await deps.engine.info(ctx), swarmManagers) ? [] : [notInSwarmText(name)];
   // The takeover removes the duplicates that no container uses.
   if (here && (await deps.engine.networksNamed(ctx, name)).filter(({ isUsed }) => isUsed).length > 1)
     return [ambiguousNetworkText(name)];
   if (here && isOwn && labelsOf(here)[PROJECT_LABEL] !== project)
     return [`has another network with the name ${name}: remove it`];
   if (here) return addresses.flatMap((address) => addressObstacles(here, address));
-  // Other drivers depend on the interfaces of a host, or on a swarm.
-  if (driver === 'overlay' || (!isOwn && driver !== 'bridge'))
-    return [`lacks the ${driver} network ${name}: create it there`];
+  // Other drivers depend on the interfaces of a host.
+  if (!isOwn && driver !== 'bridge') return [`lacks the ${driver} network ${name}: create it there`];
   // Without fixed addresses, the network can have any subnet.
   if (addresses.length === 0) return [];
   const overlaps = (other: string) =>

@@ -69,6 +69,9 @@ export async function assess(
     images: await imagesOf(ctx, deps, observed, problems),
     ports: containers.filter(({ wasRunning }) => wasRunning).flatMap(({ spec }) => portsOf(spec)),
     networks: networks.map((network) => networkNeedOf(observed, network)),
+    swarmManagers: networks.some(({ spec }) => spec.Driver === 'overlay')
+      ? ((await deps.engine.info(ctx)).swarm?.managers ?? [])
+      : [],
     volumes: observed.volumes.map(({ name: volume, id, spec }) => ({
       name: volume,
       origin: id === null ? originOf(spec.DriverOpts) : null,
@@ -133,7 +136,7 @@ function volumeProblemOf(deps: ProtectionDeps, observed: Observed, volume: Saved
       : foreignVolumeProblemOf(observed, volume);
   const record = deps.records.volume(name);
   if (record && storingNode(record) === deps.node)
-    return `the data of volume ${name} is only on its own host: move it to a Ceph pool or to another host with "docker openebs volume move --restart"`;
+    return `the data of volume ${name} is only on its own host: move it to a replicated pool, to Ceph or to another host with "docker openebs volume move --restart"`;
   // Two projects that share a volume could get different standbys, but only one host at a time can use it.
   const other = deps.failovers
     .all()

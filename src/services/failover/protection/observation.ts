@@ -27,21 +27,34 @@ export interface Observed extends ProjectObjects {
   readonly unstarted: readonly string[];
 }
 
-type Deps = Pick<FailoverDeps, 'engine' | 'records'>;
+type Deps = Pick<FailoverDeps, 'engine' | 'isAskedByProtection' | 'records'>;
 
-/** True if an inspected container has the label, also with an invalid value. */
-export function asksForFailover(container: Container): boolean {
+/** True if the inspected containers of a project ask for failover, by a label or by its protection. */
+export function asksForFailover(
+  deps: Pick<Deps, 'isAskedByProtection'>,
+  name: string,
+  members: readonly Container[],
+): boolean {
+  return members.some(hasLabel) || (members.length > 0 && deps.isAskedByProtection(name, volumesOf(members)));
+}
+
+function volumesOf(members: readonly Container[]): string[] {
+  return members.flatMap(({ Mounts }) => Mounts.map(({ Name }) => Name));
+}
+
+/** True also for an invalid value. */
+function hasLabel(container: Container): boolean {
   return (labelsOf(container)[FAILOVER_LABEL] ?? 'false') !== 'false';
 }
 
 /** Returns null if this host has no container of that name or project that asks for failover. */
 export async function observe(ctx: Ctx, deps: Deps, name: string): Promise<Observed | null> {
   const members = await inspectContainersOf(ctx, deps, name);
-  const asking = members.filter(asksForFailover);
-  if (asking.length === 0) return null;
-  const labelProblems = await labelProblemsOf(ctx, deps, asking);
+  if (!asksForFailover(deps, name, members)) return null;
   // It needs all volumes that it mounts, also those of other projects.
-  const required = members.flatMap(({ Mounts }) => Mounts.map(({ Name }) => Name));
+  const required = volumesOf(members);
+  const labeled = deps.isAskedByProtection(name, required) ? [] : members.filter(hasLabel);
+  const labelProblems = await labelProblemsOf(ctx, deps, labeled);
   const objects = await observeObjects(ctx, deps, { project: name, members }, { required });
   const unstarted = members.filter(({ State }) => State.Error !== '').map(nameOf);
   const volumes = objects.volumes.filter(({ isMounted }) => isMounted);

@@ -43,6 +43,8 @@ import {
   withLocalProject,
   type Writer,
 } from './record-changes.js';
+import { bridgesOf, connectedTo, neighboursIn, type Partner } from './partners.js';
+import type { Neighbour } from './routes.js';
 import { Standby } from './standby.js';
 import { failoverKeys } from '../keys.js';
 
@@ -63,6 +65,8 @@ interface Project {
   delivered?: Delivered | null;
   memoryBytes?: number;
   failedCopies?: Map<string, FailedCopy>;
+  unfitHosts?: Set<string>;
+  storingNodes?: readonly string[];
 }
 
 /**
@@ -101,6 +105,11 @@ export class Protection {
     if (failoverName.safeParse(name).success) this.#recordings.add(name);
   }
 
+  /** Like `check`, for a project whose protection may have changed. */
+  checkIfConcerned(name: string): void {
+    if (this.#recordings.has(name) || this.#deps.isAskedByProtection(name, [])) this.check(name);
+  }
+
   /** Returns the projects of all hosts that have asked for failover. */
   views(): FailoverView[] {
     return listFailovers(this.#deps);
@@ -116,10 +125,15 @@ export class Protection {
   #onDockerEvent({ type, action, attributes }: DockerEvent): void {
     if (type === 'network')
       for (const [name, { observed }] of this.#projects)
-        if (observed.containers.some(({ id }) => id === attributes['container'])) this.check(name);
+        if (
+          observed.containers.some(({ id }) => id === attributes['container']) ||
+          bridgesOf(observed).includes(attributes['name'] ?? '')
+        )
+          this.check(name);
     if (type !== 'container' || !ACTIONS.has(action)) return;
     for (const name of namesOf(attributes[PROJECT_LABEL], [attributes['name'], attributes['oldName']]))
-      if (FAILOVER_LABEL in attributes || this.#recordings.has(name)) this.check(name);
+      if (FAILOVER_LABEL in attributes) this.check(name);
+      else this.checkIfConcerned(name);
   }
 
   #isAboutThisHost(record: FailoverRecord | null): boolean {
@@ -186,8 +200,10 @@ export class Protection {
       this.#projects.delete(name);
       return;
     }
+    const isNew = !this.#projects.has(name);
     this.#projects.set(name, Object.assign(this.#projects.get(name) ?? {}, { observed }));
-    this.#preparations.add(name);
+    // They may have taken its containers for neighbours that stay behind.
+    for (const one of [{ name }, ...(isNew ? this.#partnersOf(name) : [])]) this.#preparations.add(one.name);
     this.#watch.add('');
   }
 
@@ -209,6 +225,8 @@ export class Protection {
       [assignment.standby, assignment.problems],
       [record.standby, record.problems],
     );
+    if (assignment.standby !== record.standby)
+      for (const one of this.#partnersOf(name)) this.#preparations.add(one.name);
     if (isNews && isDeepStrictEqual(after?.problems, assignment.problems)) this.#report(name, assignment);
     return assignment.problems.length > 0 ? UNPROTECTED_MS : null;
   }
@@ -230,10 +248,44 @@ export class Protection {
       [...this.#projects]
         .filter(([name]) => name !== record.name && deps.failovers.get(name)?.standby === standby)
         .reduce((sum, [, { memoryBytes = 0 }]) => sum + memoryBytes, 0);
+    project.storingNodes = assessment.storingNodes;
+    const unfitHosts = (project.unfitHosts ??= new Set<string>());
+    const unfitBefore = [...unfitHosts].join();
+    const partners = this.#partnersOf(record.name);
+    const neighbours = await this.#stayingNeighbours(assessment);
     const search = { record, assessment, last: project.delivered ?? null, promisedBytes, failedCopies };
-    const { assignment, delivered } = await chooseStandby(ctx, deps, search);
+    const { assignment, delivered } = await chooseStandby(ctx, deps, {
+      ...search,
+      unfitHosts,
+      partners,
+      neighbours,
+    });
     project.delivered = delivered;
+    if ([...unfitHosts].join() !== unfitBefore) for (const { name } of partners) this.#preparations.add(name);
     return assignment;
+  }
+
+  #partnersOf(name: string): Partner[] {
+    const networks = new Map(Array.from(this.#projects, ([key, { observed }]) => [key, bridgesOf(observed)]));
+    return Array.from(connectedTo(name, networks), ([other, network]) => {
+      const { storingNodes = [], unfitHosts = new Set<string>() } = this.#projects.get(other) ?? {};
+      return {
+        name: other,
+        network,
+        standby: this.#deps.failovers.get(other)?.standby ?? null,
+        storingNodes,
+        unfitHosts,
+      };
+    });
+  }
+
+  async #stayingNeighbours({ needs }: Assessment): Promise<Neighbour[]> {
+    const moving = new Set(
+      [...this.#projects.values()].flatMap(({ observed }) => observed.containers.map(({ name }) => name)),
+    );
+    return (await neighboursIn(this.#ctx, this.#deps, needs.networks)).filter(
+      ({ container }) => !moving.has(container),
+    );
   }
 
   #report(name: string, { standby, problems }: StandbyAssignment): void {

@@ -14,7 +14,10 @@ export interface LocalProject extends Pick<FailoverRecord, 'name' | 'running' | 
 }
 
 /** The result of the search for a standby. */
-export type StandbyAssignment = Pick<FailoverRecord, 'standby' | 'version' | 'problems' | 'differentFiles'>;
+export type StandbyAssignment = Pick<
+  FailoverRecord,
+  'standby' | 'version' | 'problems' | 'differentFiles' | 'separations'
+>;
 
 /** The host that writes. */
 export interface Writer {
@@ -134,7 +137,13 @@ export function withAssignment(
   if (record?.node !== node || record.takeover) return record;
   if (!describes(record, local)) return record;
   const former = assignment.version === null ? record.former : undefined;
-  return unlessEqual(record, { ...record, differentFiles: undefined, ...assignment, former });
+  return unlessEqual(record, {
+    ...record,
+    differentFiles: undefined,
+    separations: undefined,
+    ...assignment,
+    former,
+  });
 }
 
 /**

@@ -40,6 +40,8 @@ const needsShape = z.object({
     .array(z.object({ address: z.string(), port: z.int().min(1).max(65_535), protocol: z.string() }))
     .readonly(),
   networks: z.array(networkNeed).readonly(),
+  /** The node IDs of the managers of its host's Swarm, if it has an overlay network. */
+  swarmManagers: texts.default([]),
   /** `origin` is null for an openebs volume. */
   volumes: z.array(z.object({ name: z.string(), origin: z.string().nullable() })).readonly(),
   runtimes: texts,
@@ -60,6 +62,10 @@ const needsShape = z.object({
  */
 export type Needs = z.infer<typeof needsShape>;
 
+const neighbourShape = z.object({ network: z.string(), container: z.string() });
+/** A running container that shares a network of one host with a project. */
+export type Neighbour = z.infer<typeof neighbourShape>;
+
 const verdictShape = z.object({
   /** Why the host cannot be the standby. Each completes a message that starts with "host NAME ". */
   obstacles: texts,
@@ -69,6 +75,8 @@ const verdictShape = z.object({
   missingDirectories: texts,
   /** The files of Compose of which it has another version. */
   differentFiles: texts.default([]),
+  /** Its containers that run in the project's bridge networks. */
+  neighbours: z.array(neighbourShape).readonly().default([]),
   /** The bundles of the project that it has. */
   versions: texts,
 });

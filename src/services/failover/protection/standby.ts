@@ -15,6 +15,7 @@ import type { FailoverRecord } from '../failover-record.js';
 import { type BundleKey, standbyBundleShape } from '../bundles.js';
 import type { ProtectionDeps } from './deps.js';
 import { differentFilesOf, missingParents, obstaclesTo } from './eligibility.js';
+import { neighboursIn } from './partners.js';
 import { STANDBY_IMAGES } from './needs.js';
 import { QUEUE_PACE } from './pace.js';
 import { checkRoute, type Needs, bundleRoute, type Verdict } from './routes.js';
@@ -83,7 +84,14 @@ export class Standby {
       if (!(await this.#deps.reachesPool(ctx, pool)))
         obstacles.push(`cannot use pool ${pool}: run "docker openebs status" there`);
     if (obstacles.length > 0)
-      return { obstacles, isInconclusive, missingDirectories: [], differentFiles: [], versions: [] };
+      return {
+        obstacles,
+        isInconclusive,
+        missingDirectories: [],
+        differentFiles: [],
+        neighbours: [],
+        versions: [],
+      };
     if (!this.#expected.has(name)) this.#tidying?.add('');
     this.#expected.set(name, {
       tags: images.map(({ tag }) => tag),
@@ -97,6 +105,7 @@ export class Standby {
       isInconclusive: false,
       versions,
       missingDirectories: await missingParents(ctx, this.#deps, copies),
+      neighbours: await neighboursIn(ctx, this.#deps, needs.networks),
       differentFiles: await differentFilesOf(ctx, this.#deps, needs),
     };
   }

@@ -6,6 +6,7 @@ import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';
+import { announceNewHost } from '../../projects/sending/announcement.js';
 import type { FailoverRecord } from '../failover-record.js';
 import { titleOf } from '../records.js';
 import { unpackReceived } from '../unpacking.js';
@@ -55,6 +56,11 @@ export class Activation {
       await this.#start(ctx, record).catch((reason: unknown) => this.#fail(ctx, record, failures, reason));
     else if (!(await this.#hasUserActed(ctx, record, failures))) return;
     await failPoint('after failover has started a project');
+    // Before the record changes, so that a crash repeats the call rather than loses it.
+    const { from = '' } = record.takeover ?? {};
+    // The user may have removed the containers, to run them elsewhere.
+    if ((await savedContainersOf(ctx, this.#deps, name)).length > 0)
+      await announceNewHost(ctx, this.#deps, { event: 'failover', name, from, to: record.node });
     await this.#update(ctx, record, failures.attempts < MAX_ATTEMPTS ? activated : () => TAKEN_BY_USER);
     this.#failures.delete(name);
     ctx.log.info({ project: titleOf(name) }, 'the failover has ended');

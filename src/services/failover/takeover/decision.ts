@@ -120,6 +120,7 @@ function takenBy({ to: node, isFinal = false }: Transfer, record: FailoverRecord
     standby: null,
     former: undefined,
     differentFiles: undefined,
+    separations: undefined,
     problems: [],
     number: record.number + 1,
     takeover: { from: record.node, state: 'starting', isFinal: isFinal || record.takeover !== undefined },

@@ -1,3 +1,4 @@
+import type { Notifications } from '../../../cluster/notifications/notifications.js';
 import type { Config } from '../../../config/config.js';
 import type { Ctx } from '../../../context.js';
 import type { RecordCache } from '../../../cluster/state/record-cache.js';
@@ -10,6 +11,7 @@ export interface TakeoverDeps extends FailoverDeps, Pick<Config, 'failoverAfterM
   readonly failoverPauseMs: number;
   readonly state: Pick<State, 'get' | 'lease' | 'transact'>;
   readonly cache: Pick<RecordCache, 'get' | 'list' | 'onChange' | 'record' | 'refresh'>;
+  readonly notifications: Pick<Notifications, 'send'>;
   readonly bootHold: Pick<BootHold, 'held' | 'read' | 'save'>;
   readonly volumes: Pick<LocalVolumeService, 'mount' | 'unmount'>;
   /** Resolves with true if this host cannot write to a Ceph pool, but the other one can. */

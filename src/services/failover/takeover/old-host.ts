@@ -57,7 +57,7 @@ export async function giveUp(ctx: Ctx, deps: TakeoverDeps, eviction: ProjectEvic
 }
 
 /**
- * Spares a newer project that only has the same name. If it has the failover label, it may be an update made
+ * Spares a newer project that only has the same name. If it asks for failover, it may be an update made
  * while this host was cut off, so it is evicted too.
  */
 async function evictedContainers(
@@ -68,7 +68,7 @@ async function evictedContainers(
   const members = await inspectContainersOf(ctx, deps, eviction.name);
   const containers = inDependencyOrder(members.map(saveContainer));
   const isRecorded = containers.some(({ id }) => eviction.containers?.includes(id) ?? true);
-  return isRecorded || members.some(asksForFailover) ? containers : [];
+  return isRecorded || asksForFailover(deps, eviction.name, members) ? containers : [];
 }
 
 async function removeWithNetworks(

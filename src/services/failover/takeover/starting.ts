@@ -1,7 +1,7 @@
 /** Starts the containers of a project, but only when its volumes are mounted. */
 import type { Ctx } from '../../../context.js';
 import { volumesOf } from '../../../docker/container-spec.js';
-import { isFailedMount } from '../../../docker/container-state.js';
+import { startFailureOf } from '../../../docker/container-state.js';
 import { AppError, hasCode, isTemporary } from '../../../errors.js';
 import { startContainers } from '../../../docker/lifecycle.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';
@@ -40,7 +40,8 @@ export async function startWithVolumes(
   }
 }
 
-/** True if a start has failed because of a volume, etcd or the engine. */
+/** True if a start has failed because of a volume, the managers of a network, etcd or the engine. */
 export function isWaiting(reason: unknown): boolean {
-  return isFailedMount(AppError.from(reason).message) || isTemporary(reason) || hasCode(reason, 'canceled');
+  const failure = startFailureOf(AppError.from(reason).message);
+  return failure === 'mount' || failure === 'network' || isTemporary(reason) || hasCode(reason, 'canceled');
 }

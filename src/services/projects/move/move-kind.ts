@@ -14,6 +14,7 @@
  */
 import { z } from 'zod';
 import type { Ctx } from '../../../context.js';
+import { announceNewHost } from '../sending/announcement.js';
 import { AppError, hasCode, isTemporary } from '../../../errors.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import { few } from '../../../lib/text.js';
@@ -266,6 +267,12 @@ async function handOver(ctx: Ctx, deps: ProjectMoveDeps, operation: Running): Pr
   const plan = await findMovedPlan(deps, parameters);
   if (plan === null) return;
   rejectIfRemoved(deps, plan);
+  await announceNewHost(ctx, deps, {
+    event: 'move',
+    name: parameters.project,
+    from: deps.node,
+    to: parameters.node,
+  });
   await operation.saveCheckpoint(ctx, { uncopied: await copyComposeFiles(ctx, deps, plan) });
   await handOverHistory(ctx, deps, plan).catch(unfinished(deps, parameters));
 }

@@ -4,6 +4,7 @@
  * project may run elsewhere.
  */
 import { z } from 'zod';
+import type { Notifications } from '../../../cluster/notifications/notifications.js';
 import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
 import type { Moves } from '../../moves/moves.js';
@@ -23,6 +24,7 @@ export const PROJECT_GATHERING = 'volume gathering';
 
 export interface ProjectMoveDeps extends ProjectDeps, SendingDeps {
   readonly moves: Moves;
+  readonly notifications: Pick<Notifications, 'send'>;
   readonly liveness: Pick<Liveness, 'unavailableMs'>;
   /** How long all containers must keep running on the new host. */
   readonly settleMs: number;

@@ -1,5 +1,7 @@
 /** Finds out whether a project can run on another host, and what it would lack there. Changes nothing. */
 import type { Ctx } from '../../../context.js';
+import { isInSwarmOf } from '../../../docker/about-engine.js';
+import type { Network } from '../../../docker/shapes.js';
 import type { DockerClient } from '../../../docker/client.js';
 import { usedContainersOf, portsOf } from '../../../docker/container-spec.js';
 import { isSameImage, runsOn } from '../../../docker/images.js';
@@ -160,15 +162,38 @@ async function checkNetwork(ctx: Ctx, subject: Subject, network: SavedNetwork): 
   const { deps, bundle, engine, host } = subject;
   const { name } = network;
   const there = await engine.inspect(ctx, 'networks', name);
-  if (!isOwnNetwork(bundle.project, network))
-    return there ? [] : [obstacle(`host ${host} lacks the external network ${name}: create it there`)];
-  if (there && labelsOf(there)[PROJECT_LABEL] !== bundle.project)
+  if (network.spec.Driver === 'overlay') return checkOverlay(ctx, subject, name, there);
+  const isOwn = isOwnNetwork(bundle.project, network);
+  if (!isOwn && !there) return [obstacle(`host ${host} lacks the external network ${name}: create it there`)];
+  // A network such as macvlan is that of the hosts.
+  if (!isOwn && network.spec.Driver !== 'bridge') return [];
+  if (isOwn && there && labelsOf(there)[PROJECT_LABEL] !== bundle.project)
     return [obstacle(`host ${host} has another network with the name ${name}: remove it`)];
   const joined = Object.entries((await deps.engine.inspect(ctx, 'networks', name))?.Containers ?? {});
   const others = joined
     .filter(([id]) => !bundle.containers.some((one) => one.id === id))
     .map(([, endpoint]) => endpoint.Name);
-  return others.length === 0 ? [] : [note(`${few(others)} in its network ${name} will no longer reach it`)];
+  const remedy = `to keep them connected, make it a network of all hosts: docker openebs network create ${name}`;
+  return others.length === 0
+    ? []
+    : [note(`${few(others)} in its network ${name} will stay behind, and no longer reach it; ${remedy}`)];
+}
+
+async function checkOverlay(
+  ctx: Ctx,
+  { deps, engine, host }: Subject,
+  name: string,
+  there: Network | null,
+): Promise<PreflightFinding[]> {
+  if (there && there.Driver !== 'overlay')
+    return [obstacle(`host ${host} has another network with the name ${name}: remove it`)];
+  if (isInSwarmOf(await engine.info(ctx), (await deps.engine.info(ctx)).swarm?.managers)) return [];
+  return [obstacle(`host ${host} ${notInSwarmText(name)}`)];
+}
+
+/** Follows "host NAME ". */
+export function notInSwarmText(network: string): string {
+  return `is not in the Swarm of network ${network}: see "docker openebs network ls", or let it join your own Swarm`;
 }
 
 /** True also for an openebs volume that belongs to another project. */

@@ -53,6 +53,7 @@ beforeEach(async () => {
   engine = new MemoryEngine();
   const { cache, records, state } = host;
   deps = stub<TakeoverDeps>({
+    isAskedByProtection: () => false,
     node: 'one',
     cache,
     engine,

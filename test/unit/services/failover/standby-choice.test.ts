@@ -18,7 +18,8 @@ import {
   type Observed,
 } from '../../../../src/services/failover/protection/observation.js';
 import type { StandbyAssignment } from '../../../../src/services/failover/protection/record-changes.js';
-import { checkRoute } from '../../../../src/services/failover/protection/routes.js';
+import { connectedTo, type Partner } from '../../../../src/services/failover/protection/partners.js';
+import { checkRoute, type Neighbour } from '../../../../src/services/failover/protection/routes.js';
 import type { JsonObject } from '../../../../src/lib/json.js';
 import type { FailoverRecord } from '../../../../src/services/failover/failover-record.js';
 import type { OperationRecord } from '../../../../src/cluster/state/records.js';
@@ -51,6 +52,8 @@ let two: Host;
 let three: Host;
 let etcdHosts: readonly string[];
 let failedCopies: Map<string, FailedCopy>;
+let partners: Partner[];
+let neighbours: Neighbour[];
 
 function filesOf(own: string): ProtectionDeps['hosts'] {
   return stub<ProtectionDeps['hosts']>({
@@ -94,6 +97,7 @@ function depsOf(node: string): ProtectionDeps {
     sharesEngine: true,
     disks: stub<ProtectionDeps['disks']>({ problem: () => hosts[node]!.diskProblem }),
     isSettled: () => true,
+    isAskedByProtection: () => false,
     etcdHosts: () => etcdHosts,
     freeMemoryBytes: () => 2 ** 30,
     scheduling: stub<ProtectionDeps['scheduling']>({}),
@@ -126,7 +130,16 @@ async function coverOf(
   const observed = (await observe(ctx, deps, NAME))!;
   const assessment = await assess(ctx, deps, observed, await readComposeFiles(ctx, deps, observed));
   const record = stub<FailoverRecord>({ name: NAME, standby: null, version: null, ...before });
-  const search = { record, assessment, last: null, promisedBytes: () => 0, failedCopies };
+  const search = {
+    record,
+    assessment,
+    last: null,
+    promisedBytes: () => 0,
+    failedCopies,
+    unfitHosts: new Set<string>(),
+    partners,
+    neighbours,
+  };
   return (await chooseStandby(ctx, deps, search)).assignment;
 }
 
@@ -135,6 +148,7 @@ beforeEach(() => {
   hosts = { one, two, three };
   etcdHosts = NODES;
   failedCopies = new Map();
+  [partners, neighbours] = [[], []];
   // A constraint from the image does not count: the scheduler of this test would throw.
   one.engine.images.set('image', { 'openebs.constraint': 'node==three' });
 });
@@ -267,5 +281,42 @@ describe('a container that has stopped', () => {
       volumes: [{ name: 'data', id: '1', isMounted: true, spec: {} }],
     });
     expect(await isInterrupted(ctx, { ...depsOf('one'), operations }, observed)).toBe(shouldRun);
+  });
+});
+
+describe('projects that share a bridge network', () => {
+  const partner = (changes: Partial<Partner>): Partner => ({
+    name: 'app',
+    network: 'backend',
+    standby: null,
+    storingNodes: [],
+    unfitHosts: new Set(),
+    ...changes,
+  });
+
+  it('are partners, also through a third one', () => {
+    const networks = new Map(Object.entries({ db: ['a'], app: ['a', 'b'], proxy: ['b'], blog: ['c'] }));
+    expect(Object.fromEntries(connectedTo('db', networks))).toEqual({ app: 'a', proxy: 'b' });
+  });
+
+  it('follow the standby of the first one, and avoid a host that does not fit another', async () => {
+    partners = [partner({ standby: 'two' })];
+    expect(await coverOf({}, { standby: 'three' })).toMatchObject({ standby: 'two', problems: [] });
+    partners = [partner({ name: 'shop', standby: 'three', unfitHosts: new Set(['two']) })];
+    expect(await coverOf({}, { standby: 'two' })).toMatchObject({ standby: 'three', problems: [] });
+  });
+
+  it('are reported if no host fits both, and so is a neighbour that would stay behind', async () => {
+    partners = [partner({ standby: 'three', unfitHosts: new Set(['two']) })];
+    neighbours = [{ network: 'backend', container: 'db' }];
+    three.isDrained = true;
+    expect(await coverOf()).toMatchObject({
+      standby: 'two',
+      problems: [],
+      separations: [
+        expect.stringContaining('db in its network backend would stay behind'),
+        expect.stringContaining('project app in its network backend cannot follow it to host two'),
+      ],
+    });
   });
 });

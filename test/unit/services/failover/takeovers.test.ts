@@ -91,6 +91,8 @@ class Host {
     const stopping = new AbortController();
     const held = () => [...engine.containers.values()].map(({ id }) => ({ id, isManuallyStopped: false }));
     this.deps = stub<TakeoverDeps>({
+      isAskedByProtection: () => false,
+      notifications: { send: () => Promise.resolve() },
       cache,
       engine,
       liveness,

@@ -34,14 +34,14 @@ export const backupWatchCommands: readonly Command[] = [
   }),
   withOptions({
     name: 'backup notify set',
-    summary: 'Call a URL after each backup and verification',
+    summary: 'Call a URL after each backup, verification and failover',
     details:
-      'Takes the ping URL of a check at healthchecks.io, or the URL of a topic at ntfy; your own servers work too. It sends a test\n' +
-      'first. The URL is a secret, so it comes from a file or from standard input.',
+      'Takes the ping URL of a check at healthchecks.io, the URL of a topic at ntfy, or that of a webhook, which gets JSON.\n' +
+      'It sends a test first. The URL is a secret, so it comes from a file or from standard input.',
     arguments: [service],
     options: {
       urlFile: withDefault(text('FILE'), 'File with the URL; - is standard input', '-'),
-      failuresOnly: flag('For ntfy: do not report successes'),
+      failuresOnly: flag('For ntfy and a webhook: do not report successes'),
     },
     load: async () => (await import('../notifications.js')).setNotification,
   }),

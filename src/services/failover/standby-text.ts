@@ -1,0 +1,17 @@
+/** The command uses this module too, so it imports only types. */
+import type { FailoverView } from './view.js';
+
+/** Names the standby, or says why there is none. */
+export function standbyOf({ state, standby, problems: [problem] }: FailoverView): string {
+  const cause = problem === undefined ? '' : `: ${problem}`;
+  const texts: Record<FailoverView['state'], string> = {
+    protected: standby ?? '',
+    preparing: 'in preparation',
+    unprotected: standby === null ? `none${cause}` : `${standby}, but ${problem ?? ''}`,
+    down: `${standby ?? ''}, but only with the version from before its update`,
+    stopped: 'none: it is stopped',
+    starting: `none: it is failing over${cause}`,
+    failed: `none: it does not start after its failover${cause}`,
+  };
+  return texts[state];
+}

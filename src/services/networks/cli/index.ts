@@ -1,0 +1,46 @@
+import { type Command, flag, withOptions } from '../../../cli/command-line/declaration.js';
+import { text } from '../../../cli/command-line/values.js';
+import type { CliExtension } from '../../../cli/extension.js';
+
+const networkName = text('NAME', async (admin) =>
+  (await admin.get('/v1/networks')).networks.map(({ name }) => name),
+);
+
+const commands: readonly Command[] = [
+  withOptions({
+    name: 'network create',
+    summary: 'Create a network of all hosts, in which containers find each other by name',
+    details:
+      "It is an attachable overlay of Docker's, which Compose files join as an external network. It uses the Swarm of the\n" +
+      'hosts, or makes one. A bridge network with this name is converted with its containers. The command asks first.',
+    arguments: [{ type: text('NAME') }],
+    options: {
+      internal: flag('Give its containers no way out through this network'),
+      encrypted: flag('Let Docker encrypt its traffic between the hosts, with IPsec'),
+      yes: flag('Do not ask', 'y'),
+    },
+    load: async () => (await import('./networks.js')).createNetwork,
+  }),
+  withOptions({
+    name: 'network ls',
+    alias: 'network list',
+    summary: 'List the networks of all hosts',
+    options: { quiet: flag('Only display names', 'q') },
+    isReadOnly: true,
+    load: async () => (await import('./networks.js')).listNetworks,
+  }),
+  withOptions({
+    name: 'network rm',
+    alias: 'network remove',
+    summary: 'Remove networks of all hosts',
+    details: 'With the last one, the hosts leave the Swarm that the plugin has made.',
+    arguments: [{ type: networkName, isRepeated: true }],
+    options: { force: flag('Do it although a host does not answer', 'f') },
+    load: async () => (await import('./networks.js')).removeNetworks,
+  }),
+];
+
+export const cli: CliExtension = {
+  commands: [{ section: 'Networks', commands }],
+  taskNames: { networks: 'networks of all hosts' },
+};

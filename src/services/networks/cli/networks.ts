@@ -1,0 +1,96 @@
+/** The commands `network ...`. */
+import { exitCodes, type Run } from '../../../cli/command.js';
+import { requireConsent } from '../../../cli/consent.js';
+import { forEachName } from '../../../cli/inspect.js';
+import { table } from '../../../cli/output/table.js';
+import { few } from '../../../lib/text.js';
+import type { CreationPlan } from '../plan.js';
+
+/** The engine waits 20 s for each step that a Swarm does not answer. */
+const REQUEST_MS = 10 * 60_000;
+
+interface CreateOptions {
+  readonly internal: boolean;
+  readonly encrypted: boolean;
+  readonly yes: boolean;
+}
+
+export const createNetwork: Run<CreateOptions> = async ({ names: [name = ''], options }, context) => {
+  const request = { name, isInternal: options.internal, isEncrypted: options.encrypted };
+  const plan = await context.admin.post('/v1/networks/plans', request, REQUEST_MS);
+  if (plan.swarm === 'new' || plan.conversions.length > 0) {
+    context.printError(describePlan(name, plan));
+    await requireConsent(context, options, { question: 'Continue?', outcome: 'nothing was changed' });
+  }
+  context.printError(`connecting ${few(plan.hosts, 9)}\n`);
+  const agreed = plan.conversions.map(({ node }) => node);
+  const { managers, networks } = await context.admin.post('/v1/networks', { ...request, agreed }, REQUEST_MS);
+  const network = networks.find((one) => one.name === name);
+  const missing = plan.hosts.filter((host) => !network?.hosts.includes(host));
+  const projects = new Set(
+    plan.conversions.map(({ project }) => project).filter((project) => project !== ''),
+  );
+  return {
+    document: network ?? { name },
+    text: `${name}\n`,
+    notes: [
+      ...(missing.length > 0 ? (network?.problems ?? []) : plan.notes),
+      ...(managers.length < 3
+        ? [
+            `the Swarm has ${String(managers.length)} of three managers: without ${few(managers)}, no container can start in the network`,
+          ]
+        : []),
+      ...Array.from(
+        projects,
+        (project) =>
+          `project ${project} has created the former network: give it "external: true" there before the next "compose up"`,
+      ),
+      `To use it in a Compose file: networks: { ${name}: { external: true } }`,
+    ],
+    exitCode: missing.length > 0 ? exitCodes.failed : exitCodes.ok,
+  };
+};
+
+function describePlan(name: string, { conversions, hosts, swarm }: CreationPlan): string {
+  const costs = [
+    `This turns Docker's Swarm mode on for ${few(hosts, 9)}, only to carry the network:`,
+    '  - TCP 2377, TCP and UDP 7946, and UDP 4789 must be open between the hosts, and closed to all others.',
+    "  - Docker's setting live-restore can no longer be used.",
+    '  - A container can start in the network only while most managers of the Swarm are up. Running ones go on.',
+  ];
+  const converted = conversions.map(({ containers, host }) =>
+    containers.length === 0
+      ? `Host ${host} has a network ${name}, which is replaced.`
+      : `Host ${host} has a network ${name}, which is replaced. These containers lose their connections in it, and get new addresses: ${few(containers, 9)}`,
+  );
+  return [...(swarm === 'new' ? costs : []), ...converted, ''].join('\n');
+}
+
+export const listNetworks: Run<{ readonly quiet: boolean }> = async ({ options }, { admin }) => {
+  const document = await admin.get('/v1/networks', {}, REQUEST_MS);
+  const { networks } = document;
+  const rows = networks.map(({ containers, hosts, name }) => [
+    name,
+    few(hosts, 9),
+    String(containers.length),
+  ]);
+  return {
+    document,
+    items: networks,
+    text: options.quiet
+      ? networks.map(({ name }) => `${name}\n`).join('')
+      : table(['NETWORK', 'HOSTS', 'CONTAINERS'], rows),
+    notes: [...new Set(networks.flatMap(({ problems }) => problems))],
+  };
+};
+
+export const removeNetworks: Run<{ readonly force: boolean }> = async (
+  { names, options: { force } },
+  { admin },
+) => {
+  const notes: string[] = [];
+  const output = await forEachName(names, 'removed', async (name) => {
+    notes.push(...(await admin.post('/v1/networks/removals', { name, force }, REQUEST_MS)).notes);
+  });
+  return { ...output, notes: [...notes, ...(output.notes ?? [])] };
+};

@@ -1,0 +1,115 @@
+/** The containers of this host in a network. They keep running while the network below them is replaced. */
+import type { Ctx } from '../../context.js';
+import { isOwnContainer, PROJECT_LABEL } from '../../docker/container-labels.js';
+import { endpointsOf } from '../../docker/container-spec.js';
+import { nameOf } from '../../docker/containers.js';
+import { saveContainer } from '../../docker/saved-container.js';
+import type { Container, Network } from '../../docker/shapes.js';
+import { failPoint } from '../../lib/fail-points.js';
+import { asText } from '../../lib/json.js';
+import type { NetworkDeps } from './deps.js';
+import type { LocalNetwork } from './routes.js';
+
+type Deps = Pick<NetworkDeps, 'engine' | 'file'>;
+
+export function pinNameOf(network: string): string {
+  return `openebs-network-${network}`;
+}
+
+export async function isPinned(ctx: Ctx, { engine }: Deps, network: string): Promise<boolean> {
+  const pin = await engine.inspect(ctx, 'containers', pinNameOf(network));
+  return pin?.State.Running === true && network in pin.NetworkSettings.Networks;
+}
+
+/** Returns those of this host first. A worker has that of the Swarm only while a container runs in it. */
+export async function networksNamed(ctx: Ctx, { engine }: Deps, name: string): Promise<Network[]> {
+  const all = (await engine.list(ctx, 'networks', { name: [name] })).filter(({ Name }) => Name === name);
+  return all.toSorted((one, other) => Number(isOverlay(one)) - Number(isOverlay(other)));
+}
+
+export function isOverlay({ Driver }: Network): boolean {
+  return Driver === 'overlay';
+}
+
+async function usersOf(ctx: Ctx, { engine }: Deps, network: string): Promise<Container[]> {
+  const listed = (await engine.list(ctx, 'containers')).filter(
+    (one) => network in one.NetworkSettings.Networks && !isOwnContainer(one),
+  );
+  const inspected = await Promise.all(listed.map(({ Id }) => engine.inspect(ctx, 'containers', Id)));
+  return inspected.flatMap((one) => one ?? []);
+}
+
+/** Returns null if the engine has neither such a network nor containers for it. */
+export async function describeNetwork(ctx: Ctx, deps: Deps, name: string): Promise<LocalNetwork | null> {
+  const [[network], users] = await Promise.all([networksNamed(ctx, deps, name), usersOf(ctx, deps, name)]);
+  if (network === undefined && users.length === 0) return null;
+  return {
+    name,
+    driver: network?.Driver ?? 'overlay',
+    isInternal: network?.['Internal'] === true,
+    containers: users.map(nameOf),
+    project: network?.Labels[PROJECT_LABEL] ?? '',
+    obstacles: network ? obstaclesOf(network, users) : [],
+    isPinned: await isPinned(ctx, deps, name),
+  };
+}
+
+function obstaclesOf(network: Network, users: readonly Container[]): string[] {
+  const { Attachable, Driver, Id, Name } = network;
+  if (isOverlay(network))
+    return Attachable === true
+      ? []
+      : [`the Swarm has a network ${Name} that takes no containers: choose another name`];
+  if (Driver !== 'bridge') return [`it has a ${Driver} network ${Name}: choose another name`];
+  return users.flatMap((user) => {
+    const mode = user.HostConfig.NetworkMode ?? '';
+    const fixed = Object.values(user.NetworkSettings.Networks[Name]?.IPAMConfig ?? {})
+      .map(asText)
+      .join('');
+    if (fixed !== '')
+      return `container ${nameOf(user)} has a fixed address in ${Name}: create it without one`;
+    return mode.length >= 12 && Id.startsWith(mode)
+      ? `container ${nameOf(user)} names ${Name} by its ID: remove it, and create it again afterwards`
+      : [];
+  });
+}
+
+/** A worker may not have the network any more. Then no way out is the safe guess. */
+async function isInternalNetwork(ctx: Ctx, deps: Deps, name: string): Promise<boolean> {
+  const [network] = await networksNamed(ctx, deps, name);
+  return network?.['Internal'] !== false;
+}
+
+/** Disconnects all containers from a network. `reconnect` brings them back, also after a crash. */
+export async function disconnectAll(ctx: Ctx, deps: Deps, network: string): Promise<void> {
+  const { engine, file } = deps;
+  const users = await usersOf(ctx, deps, network);
+  const isInternal = await isInternalNetwork(ctx, deps, network);
+  const added = users.map((user) => {
+    const endpoint = endpointsOf(saveContainer(user).spec)[network] ?? {};
+    return { network, isInternal, container: user.Id, endpoint: { ...endpoint, IPAMConfig: null } };
+  });
+  const earlier = (await file.read()).disconnected.filter(
+    (one) => one.network !== network || !users.some(({ Id }) => Id === one.container),
+  );
+  await file.change({ disconnected: [...earlier, ...added] });
+  for (const { Id } of users) await engine.disconnect(ctx, network, Id);
+  await failPoint('after containers have left a network');
+}
+
+/** One container that fails does not keep the others from their network. */
+export async function reconnect(ctx: Ctx, { engine, file }: Deps, network: string): Promise<void> {
+  const due = (await file.read()).disconnected.filter((one) => one.network === network);
+  if (due.length === 0) return;
+  const results = await Promise.allSettled(
+    due.map(async ({ container, endpoint }) => {
+      const found = await engine.inspect(ctx, 'containers', container);
+      if (found && !(network in found.NetworkSettings.Networks))
+        await engine.connect(ctx, network, container, endpoint);
+    }),
+  );
+  const done = due.filter((_one, index) => results[index]?.status === 'fulfilled');
+  await file.change({ disconnected: (await file.read()).disconnected.filter((one) => !done.includes(one)) });
+  const failed = results.find((result) => result.status === 'rejected');
+  if (failed) throw failed.reason;
+}

@@ -1,0 +1,65 @@
+/** What a host remembers in /var/lib/openebs/networks.json, also after it has left its cluster. */
+import { z } from 'zod';
+import { endpointShape } from '../../docker/shapes.js';
+import type { SwarmState } from '../../docker/swarm-control.js';
+import { readJsonFile, removeDurably, writeFileAtomic } from '../../lib/files.js';
+
+export const HOST_FILE = 'networks.json';
+
+const connectionShape = z.object({
+  network: z.string(),
+  /** A bridge that takes the place of an internal network must not give its containers a way out. */
+  isInternal: z.boolean(),
+  container: z.string(),
+  endpoint: endpointShape,
+});
+export type Connection = z.infer<typeof connectionShape>;
+
+const shape = z.object({
+  schema: z.literal(1),
+  /**
+   * Set from before the plugin lets the engine join a Swarm until that has left it. `nodeId` is empty until
+   * the engine has one.
+   */
+  joined: z.object({ cluster: z.string(), key: z.string(), nodeId: z.string() }).nullable(),
+  /** The networks that have a pin. */
+  pinned: z.array(z.string()).readonly(),
+  /** Saved before the plugin disconnects these containers, and dropped when it has connected them again. */
+  disconnected: z.array(connectionShape).readonly(),
+});
+export type HostState = Omit<z.infer<typeof shape>, 'schema'>;
+
+const NOTHING: HostState = { joined: null, pinned: [], disconnected: [] };
+
+export function isEmpty({ disconnected, joined, pinned }: HostState): boolean {
+  return joined === null && pinned.length + disconnected.length === 0;
+}
+
+/**
+ * Returns null if the engine is another node than the one that the plugin has made: its Swarm is the user's.
+ */
+export function joinedAs({ joined }: HostState, { nodeId }: SwarmState): HostState['joined'] {
+  return nodeId !== '' && joined !== null && ![nodeId, ''].includes(joined.nodeId) ? null : joined;
+}
+
+export class HostFile {
+  readonly #file: string;
+  #state: HostState | null = null;
+
+  constructor(file: string) {
+    this.#file = file;
+  }
+
+  /** Only the first call reads the disk. */
+  async read(): Promise<HostState> {
+    const damaged = `/var/lib/openebs/${HOST_FILE} is damaged: remove it`;
+    return (this.#state ??= (await readJsonFile(this.#file, shape, damaged)) ?? NOTHING);
+  }
+
+  async change(changes: Partial<HostState>): Promise<void> {
+    const state = { ...(await this.read()), ...changes };
+    if (isEmpty(state)) await removeDurably(this.#file);
+    else await writeFileAtomic(this.#file, JSON.stringify({ ...state, schema: 1 }));
+    this.#state = state;
+  }
+}

@@ -1,0 +1,31 @@
+/** Hosts that share their engines, with Compose 5 and 2 in turn, and the pages about networks. */
+import { startApplicationHost } from './applications.js';
+import { condaProgram } from './conda.js';
+import type { LabHost } from './lab.js';
+import { blockOf } from './pages.js';
+import { PoolLab } from './replicated-pool.js';
+
+export function createNetworkLab(settings: Record<string, string> = {}): PoolLab {
+  const start = ({ name = '' }) =>
+    startApplicationHost(name, { CLUSTER_API: 'on', ...settings }, /[24]$/.test(name) ? '2.40.1' : '5.5.1');
+  return new PoolLab({ start });
+}
+
+/** Returns a block of a page with the addresses of the lab's LAN. */
+export function blockInLab(page: string, text: string): string {
+  return blockOf(page, text).replaceAll('10.0.0.', '10.99.0.');
+}
+
+/** Gives the host the image `traefik:v3.7`. */
+export async function installTraefik(host: LabHost): Promise<void> {
+  await host.ok('create', '--name', 'image', 'lab');
+  await host.ok('cp', await condaProgram('traefik', '3.7.1'), 'image:/traefik');
+  await host.ok(
+    'commit',
+    '--change',
+    'ENTRYPOINT ["/traefik", "--global.checkNewVersion=false"]',
+    'image',
+    'traefik:v3.7',
+  );
+  await host.ok('rm', 'image');
+}
