@@ -53,6 +53,7 @@ async function openHost() {
     disks: stub<ProtectionDeps['disks']>({ require: testDisks }),
     events: new OwnEvents(),
     isSettled: () => true,
+    isAskedByProtection: () => false,
     etcdHosts: () => [],
     bundles: new ReceivedBundles(join(directory, 'standby')),
     link: stub<ProtectionDeps['link']>({ serveRequest: () => undefined, serveStream: () => undefined }),

@@ -46,7 +46,7 @@ async function protect(cluster: BackupCluster, changes: Partial<Protection> = {}
   };
   await tracker.change(ctx, 'shop', (now) => ({ ...now, protection }));
   await eventually(() => {
-    expect(reports.owners()[0]?.protection).toEqual(protection);
+    expect(reports.owners()[0]?.protection).toMatchObject(protection);
   });
 }
 
