@@ -173,6 +173,8 @@ export function departureKind(deps: ChangeDeps): OperationKind<DepartureParamete
   const takeOut = step('taking the host out of the pool', async (change) => {
     const member = await find(change);
     if (member) await dropMember(change, member, COPIES);
+    // An interrupted try has taken it out of Ceph, but not out of the record.
+    else await deps.pool.noteMembers(change.ctx, change.fsid, await change.until(() => null));
   });
   return {
     name: 'pool reduction',
