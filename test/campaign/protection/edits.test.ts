@@ -23,12 +23,12 @@ it('follows services without containers, a moved directory and a restore', async
     docker compose run --rm dump cp /in/file /out/
     docker openebs backup create --project shop`);
 
-  await shop.run('docker openebs backup restore --project shop --files-in /srv/copy --yes --restart');
+  await shop.run('docker compose down; docker openebs backup restore --project shop --files-in /srv/copy --yes');
   expect(await shop.run('cd /srv/copy/shop; cat dumps/file; echo; readlink var/data')).toBe(
     'rows\n/proc/moved-to-openebs-volume/shop_data',
   );
 
-  await shop.run('docker compose down; mv /srv/shop /srv/moved');
+  await shop.run('mv /srv/shop /srv/moved');
   const moved = new Application(host, 'moved');
   await moved.run('docker compose up -d');
   expect(await moved.run('docker openebs project inspect shop')).toMatch(
