@@ -100,11 +100,10 @@ beforeAll(async () => {
       `set -e; ${commandsWith('pool create').split('\n')[0]!}; ${blockOf('traefik', 'network create').trim()} --yes`,
     ),
     ...[one, two].map(importSoakImage),
-    ...lab.hosts.flatMap((host) => [
-      installTraefik(host),
-      importDebianImage(host, 'keepalived', 'keepalived,curl,dash,coreutils'),
-    ]),
+    ...lab.hosts.map(installTraefik),
   ]);
+  for (const host of lab.hosts)
+    await importDebianImage(host, 'keepalived', 'keepalived,curl,base-files,dash,coreutils');
   const edge = blockInLab('address', 'vrrp_instance').replace(/build:[^]*? curl\n/, 'image: keepalived\n');
   const database = running(
     blockOf('networks', 'POSTGRES'),
