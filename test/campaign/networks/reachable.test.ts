@@ -149,14 +149,12 @@ for (const number of [1, 2, 3])
     const other = lab.host((number % 3) + 1);
     await survives(`web${String(number)} without power`, async () => {
       await host.powerOff();
-      await waitFor(
-        'no project is on it',
-        async () => !new RegExp(` ${host.name} +\\S+`).test(await typeOk(other, 'docker openebs project ls')),
-        {
-          timeoutMs: LONG_WAIT_MS,
-          everyMs: 3000,
-        },
-      );
+      const hasMoved = async () => {
+        const listed = await typeOk(other, 'docker openebs project ls');
+        expect(listed).not.toMatch(new RegExp(`^(orders|shop) .* ${host.name} +\\S+`, 'm'));
+        return true;
+      };
+      await waitFor('no project is on it', hasMoved, { timeoutMs: LONG_WAIT_MS, everyMs: 3000 });
       await untilAnswers();
       await host.powerOn();
     });

@@ -2,8 +2,11 @@
 import { type CommandContext, exitCodes, Failure, type Output, type Run } from '../../../cli/command.js';
 import { type DrainOptions, resolveNode } from '../../../cli/node-settings.js';
 import { followMove } from '../../../cli/operations.js';
+import { waitFor } from '../../../cli/wait.js';
 import type { MemberView, PoolView } from '../health.js';
 import { REQUEST_MS } from './pools.js';
+
+const SETTLING_MS = 30_000;
 
 interface ForceOption {
   readonly force: boolean;
@@ -21,6 +24,19 @@ async function membershipOf({ admin }: CommandContext, node: string): Promise<Me
   return pool && member ? { pool, member } : null;
 }
 
+/** While all hosts work, they need each other only for moments, such as after `pool add` or a reboot. */
+function settledMembership(context: CommandContext, node: string): Promise<Membership | null> {
+  const endMs = performance.now() + SETTLING_MS;
+  const isSettling = ({ member, pool }: Membership) =>
+    !member.mayStop && pool.members.every(({ isServing }) => isServing) && performance.now() < endMs;
+  return waitFor(context, {
+    timeoutMs: Infinity,
+    poll: () => membershipOf(context, node),
+    missing: (found) =>
+      found && isSettling(found) ? `waiting for the copies of pool ${found.pool.name}` : null,
+  });
+}
+
 function withNotes(output: Output, ...notes: string[]): Output {
   return { ...output, notes: [...(output.notes ?? []), ...notes] };
 }
@@ -29,7 +45,7 @@ export function withRebootAdvice(drain: Run): Run<DrainOptions> {
   return async (call, context) => {
     const output = await drain(call, context);
     if (call.options.undo) return output;
-    const found = await membershipOf(context, (await resolveNode(context, call.names[0] ?? '')).node.id);
+    const found = await settledMembership(context, (await resolveNode(context, call.names[0] ?? '')).node.id);
     if (found === null) return output;
     const { member, pool } = found;
     if (member.mayStop)
