@@ -23,7 +23,9 @@ it('follows services without containers, a moved directory and a restore', async
     docker compose run --rm dump cp /in/file /out/
     docker openebs backup create --project shop`);
 
-  await shop.run('docker compose down; docker openebs backup restore --project shop --files-in /srv/copy --yes');
+  await shop.run(
+    'docker compose down; docker openebs backup restore --project shop --files-in /srv/copy --yes',
+  );
   expect(await shop.run('cd /srv/copy/shop; cat dumps/file; echo; readlink var/data')).toBe(
     'rows\n/proc/moved-to-openebs-volume/shop_data',
   );
