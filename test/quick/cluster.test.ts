@@ -349,7 +349,7 @@ losingHost('a project with the label for failover gets a standby', async () => {
     volumes: { orders: { external: true }, ledger: { external: true } },
   });
   expect(await b.compose(project.directory, 'up', '-d')).toMatchObject({ code: 0 });
-  await inside(b, 'till', 'echo paid | tee /data/order /ledger/order; sync /data/order /ledger/order');
+  await inside(b, 'till', 'for file in /data/order /ledger/order; do echo paid >$file; sync $file; done');
   await waitFor('project ls shows the standby', async () =>
     /^shop .* two +one$/m.test(await runOk(c, 'project ls')),
   );
