@@ -176,6 +176,8 @@ async function prepare(
   const { target, kept } = rollback;
   const { project } = target;
   await keepImages(ctx, deps, kept);
+  // No container uses the older images yet, and `prune --all` ignores their tags.
+  await operation.containers.pin(ctx, objectsOf(target.containers));
   const { replaced } = volumesOf(rollback);
   await operation.children.begin(ctx, VOLUMES, async (parent) => {
     if (await haveSnapshots(ctx, deps, kept, replaced)) return null;
@@ -189,8 +191,6 @@ async function prepare(
       parent: { ...parent, step: SWITCH },
     });
   });
-  // No container uses the older images yet, and `prune --all` ignores their tags. The child copies meanwhile.
-  await operation.containers.pin(ctx, objectsOf(target.containers));
   await operation.children.awaitSuccess(ctx, [VOLUMES], PREPARED);
   await limitSnapshots(ctx, deps, rollback);
 }
