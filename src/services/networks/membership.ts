@@ -31,12 +31,12 @@ export async function askManagers(ctx: Ctx, deps: NetworkDeps, { key }: OwnSwarm
   });
 }
 
-/** @param isInDoubt a container cannot attach, so the managers may have removed this node */
+/** @param cannotAttach a container has failed to attach, so the managers may have removed this node */
 export async function ensureMember(
   ctx: Ctx,
   deps: NetworkDeps,
   swarm: OwnSwarm,
-  isInDoubt: boolean,
+  cannotAttach: boolean,
 ): Promise<void> {
   const { clusterId, engine, file, networks, node } = deps;
   const [state, { joined }, own] = await Promise.all([
@@ -51,7 +51,7 @@ export async function ensureMember(
     );
   const isOurs = state.isMember && joined?.key === swarm.key;
   const isCurrent = isOurs && state.address === own.address;
-  if (isCurrent && !isInDoubt && swarm.founder !== node) return;
+  if (isCurrent && !cannotAttach && swarm.founder !== node) return;
   if (state.hasLiveRestore)
     throw new AppError('conflict', 'Docker allows no Swarm with its setting live-restore: turn that off');
   const facts = swarm.founder === node ? null : await askManagers(ctx, deps, swarm);

@@ -6,12 +6,14 @@ import { writeSpec } from '../../../../src/dataplane/roles/role-directory.js';
 
 const IMAGE = join(import.meta.dirname, '../../../../plugin/roles');
 
+const WRITTEN_BY_PLUGIN = ['spec', 'ceph.conf'];
+
 /** The files beside the spec that the code of the roles names. */
 function notesOfRoles(): Set<string> {
   const modules = readdirSync(IMAGE).filter((file) => file.endsWith('.pm'));
   const code = modules.map((file) => readFileSync(join(IMAGE, file), 'utf8')).join('\n');
   const names = [...code.matchAll(/(?:secret_path\('|'\/spec\/|\$SPEC_DIR\/)([\w.-]+)/g)];
-  return new Set(names.map(([, name]) => name!).filter((name) => name !== 'spec'));
+  return new Set(names.map(([, name]) => name!).filter((name) => !WRITTEN_BY_PLUGIN.includes(name)));
 }
 
 it('a file that a role creates neither damages its spec, nor is removed with the next spec', async () => {
