@@ -151,7 +151,7 @@ for (const number of [1, 2, 3])
       await host.powerOff();
       const hasMoved = async () => {
         const listed = await typeOk(other, 'docker openebs project ls');
-        expect(listed).not.toMatch(new RegExp(`^(orders|shop) .* ${host.name} +\\S+`, 'm'));
+        expect(listed).not.toMatch(new RegExp(`^(orders|shop) .*  ${host.name}  `, 'm'));
         return true;
       };
       await waitFor('no project is on it', hasMoved, { timeoutMs: LONG_WAIT_MS, everyMs: 3000 });
