@@ -139,7 +139,9 @@ async function untilServing(
   output: () => string,
 ): Promise<void> {
   for (let waited = 0; waited < 30_000; waited += 50) {
-    if (child.exitCode !== null) throw new Error(`consul exited during its start:\n${output()}`);
+    // The cause follows a long banner, and the summary of the tests shows only the first lines of an error.
+    const lastLines = output().trim().split('\n').slice(-4).join('\n');
+    if (child.exitCode !== null) throw new Error(`consul exited during its start:\n${lastLines}`);
     const leader = await api('GET', '/v1/status/leader').catch(() => '');
     if (leader !== '') return;
     await delay(50);
