@@ -191,11 +191,13 @@ describe('after a prune', () => {
 
   it('creates them although the records have no leader for a while', async () => {
     const create = vi.spyOn(engine, 'create');
-    await whileSuspended(() => {
+    const { state } = await whileSuspended(() => {
       engine.pruneAll();
-      create.mockRejectedValue(new AppError('no_leader', 'etcd has no leader'));
+      // The outage is counted in attempts, like the plugin's limit. It outlasts the operation.
+      for (let attempt = 0; attempt < 30; attempt += 1)
+        create.mockRejectedValueOnce(new AppError('no_leader', 'etcd has no leader'));
     });
-    create.mockRestore();
+    expect(state).toBe('failed');
     await expectNothingLeft();
     expect(running()).toEqual(BOTH);
   });
