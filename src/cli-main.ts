@@ -16,7 +16,7 @@ const metadata = {
   SchemaVersion: '0.1.0',
   Vendor: 'openebs',
   Version: version,
-  ShortDescription: 'Manage openebs volumes, nodes and clusters',
+  ShortDescription: 'Manage volumes, snapshots and backups',
 };
 
 async function main(args: readonly string[]): Promise<number> {
@@ -34,6 +34,7 @@ async function main(args: readonly string[]): Promise<number> {
     extensions: await loadCliExtensions(),
     version,
     isRoot: process.getuid?.() === 0,
+    isOnScreen: isatty(1) && isatty(2),
     input: {
       get isTerminal() {
         return isatty(0);

@@ -10,12 +10,13 @@ import { startSampleCluster } from './support/sample-cluster.js';
 import { drawSession, type Exchange } from './support/terminal-picture.js';
 
 const FOLDER = 'docs/pictures';
+const WIDTH = 1040;
 
 const COMMANDS = [
   'docker exec shop-db ls /orders',
   'docker openebs snapshot create orders noon --yes',
   'docker exec shop-db rm /orders/2026.csv    # a mistake',
-  'docker openebs snapshot rollback orders@noon --restart 2>/dev/null',
+  'docker openebs snapshot rollback orders --at noon --restart 2>/dev/null',
   'docker exec shop-db ls /orders',
   'docker openebs volume ls',
 ];
@@ -23,12 +24,17 @@ const COMMANDS = [
 async function shootDashboard(host: LabHost): Promise<void> {
   const { link } = await startDashboard(host);
   await using browser = await startBrowser(host);
-  const page = await browser.newPage({ viewport: { width: 1200, height: 800 }, deviceScaleFactor: 1.5 });
+  const page = await browser.newPage({ viewport: { width: WIDTH, height: 800 }, deviceScaleFactor: 1.5 });
   page.setDefaultTimeout(LONG_WAIT_MS);
   await page.goto(link);
   await page.getByRole('heading', { name: 'All is well' }).waitFor();
+  await page.getByRole('link', { name: 'shop' }).first().click();
   await page.getByText('in preparation').waitFor({ state: 'detached' });
-  await page.screenshot({ path: `${FOLDER}/dashboard.png`, fullPage: true });
+  await page.getByText('Before update').click();
+  await page.locator('summary', { hasText: 'Backup' }).first().waitFor();
+  const { y, height } = (await page.getByRole('region', { name: 'Timeline' }).boundingBox())!;
+  const clip = { x: 0, y: 0, width: WIDTH, height: y + height + 20 };
+  await page.screenshot({ path: `${FOLDER}/dashboard.png`, fullPage: true, clip });
 }
 
 async function recordSession(host: LabHost): Promise<void> {

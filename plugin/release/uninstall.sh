@@ -72,7 +72,7 @@ check_engine() {
     engine_host=$(docker info --format '{{.Name}}' 2>/dev/null || true)
     [ -z "$engine_host" ] || [ "$engine_host" = "$(uname -n)" ] ||
         die "docker uses the engine of host $engine_host, not the one on this host" "$remedy"
-    docker plugin inspect openebs >/dev/null 2>&1 || ! "$command" node ls >/dev/null 2>&1 ||
+    docker plugin inspect openebs >/dev/null 2>&1 || ! "$command" host ls >/dev/null 2>&1 ||
         die "the plugin is running on this host, but docker does not find it in the engine at $endpoint" \
             'start that engine, or set DOCKER_HOST to the engine that runs the plugin. Then run the same command again'
 }
@@ -98,7 +98,7 @@ volume_users() {
 # Other hosts may use volumes that this host stores. And a volume that one host removes is removed for the whole cluster.
 refuse_in_cluster() {
     [ -z "$force" ] || return 0
-    if ! nodes=$("$command" node ls --format '{{.Self}}' 2>/dev/null); then
+    if ! nodes=$("$command" host ls --format '{{.Self}}' 2>/dev/null); then
         # The whole cluster was taken down, or this host has neither the plugin nor its containers: nobody uses volumes of this host.
         [ ! -e "$state_dir/finished-teardown.json" ] || return 0
         docker plugin inspect openebs >/dev/null 2>&1 || [ -n "$(own_containers)" ] || return 0
@@ -111,7 +111,7 @@ refuse_in_cluster() {
     # Hosts without a heartbeat count, too: their containers can still use volumes.
     others=$(printf '%s\n' "$nodes" | grep -c '^false') || return 0
     die "this host is in a cluster with $others other host(s), which may use its volumes" \
-        'run docker openebs cluster leave first, or take down the whole cluster: docker openebs cluster down. If the other hosts no longer exist, remove them: docker openebs node rm NODE. If the cluster uses your own etcd, move the volumes of this host away (docker openebs node drain --move NODE), run this script with --force, and then remove this host on another one: docker openebs node rm NODE'
+        'run docker openebs cluster leave first, or take down the whole cluster: docker openebs cluster down. If the other hosts no longer exist, remove them: docker openebs host rm NODE. If the cluster uses your own etcd, move the volumes of this host away (docker openebs host drain --move NODE), run this script with --force, and then remove this host on another one: docker openebs host rm NODE'
 }
 
 # Only the plugin knows whether the pool needs this copy, and which device has it.

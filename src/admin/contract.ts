@@ -7,6 +7,7 @@ import type { z } from 'zod';
 import type { Method } from './route.js';
 import type { clusterRoutes } from './routes/cluster.js';
 import type { nodeRoutes } from './routes/nodes.js';
+import type { notificationRoutes } from './routes/notifications.js';
 import type { operationRoutes } from './routes/operations.js';
 import type { placementRoutes } from './routes/placement.js';
 import type { poolRoutes } from './routes/pools.js';
@@ -19,6 +20,7 @@ import type { workloadRoutes } from './routes/workloads.js';
 export interface RouteGroups {
   readonly cluster: typeof clusterRoutes;
   readonly nodes: typeof nodeRoutes;
+  readonly notifications: typeof notificationRoutes;
   readonly operations: typeof operationRoutes;
   readonly placement: typeof placementRoutes;
   readonly pools: typeof poolRoutes;

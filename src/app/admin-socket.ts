@@ -5,6 +5,7 @@ import type { VolumesMessage } from '../admin/messages.js';
 import type { AdminRoute } from '../admin/route.js';
 import { clusterRoutes } from '../admin/routes/cluster.js';
 import { nodeRoutes } from '../admin/routes/nodes.js';
+import { notificationRoutes } from '../admin/routes/notifications.js';
 import { operationRoutes } from '../admin/routes/operations.js';
 import { placementRoutes } from '../admin/routes/placement.js';
 import { poolRoutes } from '../admin/routes/pools.js';
@@ -29,7 +30,8 @@ import { queryIo } from '../volumes/space/io-query.js';
 import type { ClusterState } from './cluster-state.js';
 import type { Host } from './host.js';
 import type { Services } from './services.js';
-import type { OwnEvents } from '../docker/own-events.js';
+import type { Core } from '../services/core.js';
+import { startNotifier } from './notifier.js';
 
 /** The parts that the routes of every plugin need, also of one that only lists its volumes. */
 export interface AdminParts {
@@ -45,7 +47,7 @@ export interface Serving {
   readonly nodeRequests: NodeRequests;
   readonly trashRequests: TrashRequests;
   readonly resize: VolumeRouteDeps['resize'];
-  readonly events: OwnEvents;
+  readonly core: Core;
   readonly services: Services;
 }
 
@@ -84,8 +86,10 @@ export function openAdminSocket(ctx: Ctx, parts: AdminParts, mode: Serving | Ref
     registry: () => maintenance.registry(),
     metrics: () => maintenance.metrics(),
   });
+  const routes = serving ? [...reports, ...servingRoutes(ctx, parts, serving)] : reports;
+  if (serving) startNotifier(ctx, serving.core, routes, serving.services.plugins);
   const admin = createAdminServer({
-    routes: serving ? [...reports, ...servingRoutes(ctx, parts, serving)] : reports,
+    routes,
     refusal: 'refusal' in mode ? mode.refusal : null,
     log: ctx.log,
   });
@@ -112,7 +116,7 @@ function servingRoutes(ctx: Ctx, parts: AdminParts, serving: Serving): AdminRout
     ...trashRoutes(serving.trashRequests),
     ...poolRoutes({
       ctx,
-      events: serving.events,
+      events: serving.core.events,
       pools: volumes.poolService,
       cephPools: volumes.cephPools,
       importImage: volumes.importImage,
@@ -121,6 +125,7 @@ function servingRoutes(ctx: Ctx, parts: AdminParts, serving: Serving): AdminRout
     ...placementRoutes(volumes.scheduling),
     ...operationRoutes({ ctx, operations, nameOf: (node) => records.nodeName(node) }),
     ...workloadRoutes({ ctx, state: host.shared.state, sampleIo: (volume) => queryIo(ctx, cluster, volume) }),
+    ...notificationRoutes(ctx, serving.core.notifications),
     ...nodeRoutes(serving.nodeRequests),
     ...clusterRoutes(serving.clustering.requests),
     ...services.routes,
@@ -142,7 +147,7 @@ async function listVolumes(
       !VOLUME_ID.test(id) || pool === undefined || pools.of(pool).isRemote
         ? null
         : await pools.of(pool).allocatedBytes({ pool, volumeId: id });
-    return { ...volume, usedBytes: used };
+    return { ...volume, allocatedBytes: used };
   });
   return { volumes: await Promise.all(found) };
 }

@@ -156,8 +156,7 @@ async function startServing(ctx: Ctx, opened: Opened): Promise<Running> {
   const core = buildCore(parts);
   volumes.trash.earlyDeletions.start(ctx, {
     events: core.events,
-    notify: (caller, text) =>
-      core.notifications.send(caller, { outcome: 'failure', text, otherProblems: [] }),
+    notify: (caller, text) => core.notifications.send(caller, { outcome: 'warning', text }),
   });
   const services = startServices(ctx, core, plugin.services);
   const { takeOverFromLostHosts, resize, suspensions } = startOperations(ctx, parts, core, services.kinds);
@@ -181,7 +180,7 @@ async function startServing(ctx: Ctx, opened: Opened): Promise<Running> {
     operations: cluster.operations,
     extensions: cluster.extensions,
   });
-  const serving = { clustering, nodeRequests, trashRequests, resize, events: core.events, services };
+  const serving = { clustering, nodeRequests, trashRequests, resize, core, services };
   return { maintenance, admin: openAdminSocket(ctx, { host, cluster, volumes, maintenance }, serving) };
 }
 

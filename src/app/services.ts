@@ -11,6 +11,7 @@ import type { RunningService, ServicePlugin, ServiceTask } from '../services/ser
 
 /** All running services as one. `RunningService` describes the members. */
 export interface Services {
+  readonly plugins: readonly ServicePlugin[];
   readonly kinds: readonly OperationKind[];
   readonly tasks: readonly ServiceTask[];
   readonly metrics: readonly MetricGroup<unknown>[];
@@ -35,6 +36,7 @@ export function startServices(ctx: Ctx, core: Core, plugins: readonly ServicePlu
   const schedules = all.flatMap((service) => service.schedules ?? []);
   startSchedules(ctx, core, schedules);
   return {
+    plugins,
     kinds: all.flatMap((service) => service.kinds ?? []),
     tasks: all.flatMap((service) => service.tasks ?? []),
     metrics: plugins.flatMap((plugin) =>

@@ -3,10 +3,10 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { ErrorMessage } from '../admin/messages.js';
 import { parseJson } from '../lib/json.js';
 import { askSocket, notListening, type SocketRequest } from './socket-request.js';
-import { exitCodes, Failure } from './command.js';
+import { exitCodes, Failure, NotFound } from './command.js';
 import { needsGroup, needsRoot } from './sudo.js';
 import { explainUnreachable, PluginStarting, type SocketSituation } from './unreachable.js';
-import type { AdminCall, SendCall } from './clients.js';
+import type { AdminCall, SendCall } from '../admin/client.js';
 
 /** Where the plugin listens, unless `--socket` names another path. */
 export const DEFAULT_SOCKET = '/run/openebs/admin.sock';
@@ -125,6 +125,7 @@ function failureFrom(
     return new Failure(exitCodes.unreachable, text);
   }
   if (error.code === 'needs_root') return needsRoot(`${error.message}, so this command needs root`, sudoLine);
+  if (error.code === 'not_found') return new NotFound(error.message);
   if (error.code === 'unknown_route') {
     const text = `the plugin on this host is older than docker openebs and does not support ${method} ${path}: upgrade the plugin`;
     return new Failure(exitCodes.failed, text);

@@ -1,5 +1,5 @@
 /** What the code of a command gets, and what it returns or throws. */
-import type { AdminClient, EngineClient } from './clients.js';
+import type { AdminClient } from '../admin/client.js';
 import type { ServiceViews } from './service-views.js';
 
 /**
@@ -20,14 +20,12 @@ export interface CommonOptions {
   readonly socket?: string | undefined;
 }
 
-export interface QuietOption {
-  readonly quiet: boolean;
-}
-
 /** What a command prints at its end. */
 export interface Output {
   /** The output for people. */
   readonly text: string;
+  /** Replaces a `text` that is only a name, if a person reads the output. Scripts get the name. */
+  readonly sentence?: string;
   /** The output for programs, printed as JSON. If it is missing, each item is a line of JSON. */
   readonly document?: unknown;
   /** The objects to which a template of the user applies. By default it applies to the document. */
@@ -51,10 +49,22 @@ export interface ProcessContext {
   readonly version: string;
   readonly isRoot: boolean;
   readonly input: Input;
+  /** True if both outputs go to a terminal, where results must look different from progress. */
+  readonly isOnScreen?: boolean;
   /** Writes to standard error: progress, and questions. */
   printError(text: string): void;
   /** Writes to standard output while the command runs. Resolves when the reader of the output keeps up. */
   print(text: string): Promise<void> | void;
+}
+
+/** The Docker engine that the docker command uses. */
+export interface EngineClient {
+  /** Its address, for example `unix:///var/run/docker.sock`. */
+  readonly endpoint: string;
+  /** The path of its socket on this host; null if the endpoint is not a unix socket. */
+  readonly socketPath: string | null;
+  /** Sends a GET request and parses the answer. Rejects with an error of node:http or with a Failure. */
+  ask(path: string): Promise<unknown>;
 }
 
 /** Everything that a command can use besides its arguments. */
@@ -89,6 +99,21 @@ export class Failure extends Error {
     this.name = 'Failure';
     this.exitCode = exitCode;
   }
+}
+
+/** The object that the user has named does not exist. */
+export class NotFound extends Failure {
+  constructor(message: string) {
+    super(exitCodes.failed, message);
+  }
+}
+
+/** Says on standard error what the command is doing. */
+export function printProgress(
+  context: Pick<ProcessContext, 'isOnScreen' | 'printError'>,
+  text: string,
+): void {
+  context.printError(`${context.isOnScreen === true ? ' => ' : ''}${text}\n`);
 }
 
 /** The user may not use the socket or the route that the command needs. */

@@ -1,8 +1,7 @@
 /** Client of the Docker engine's API, used for example to find out whether the plugin is enabled. */
 import { type ApiVersions, apiPrefix } from '../docker/engine-api.js';
 import type { HttpAnswer } from '../lib/http-call.js';
-import { exitCodes, Failure } from './command.js';
-import type { EngineClient } from './clients.js';
+import { type EngineClient, exitCodes, Failure } from './command.js';
 import { askSocket, type SocketRequest } from './socket-request.js';
 
 const TIMEOUT_MS = 5000;

@@ -1,7 +1,8 @@
 /** Shows past Docker events from the journals of all hosts. */
 import type { EventMessage } from '../admin/messages.js';
 import { Failure, type Run } from './command.js';
-import { askNodes, findNode, namesOfNodes } from './nodes.js';
+import { askNodes, findNode } from './nodes.js';
+import { namesOfNodes } from '../admin/host-names.js';
 import { count, table } from './output/table.js';
 
 interface EventsOptions {
@@ -10,13 +11,13 @@ interface EventsOptions {
   readonly type: readonly string[];
   readonly action: readonly string[];
   readonly actor: string | undefined;
-  readonly node: string | undefined;
+  readonly host: string | undefined;
   readonly limit: string | undefined;
 }
 
 export const showEvents: Run<EventsOptions> = async (call, context) => {
   const { nodes } = await askNodes(context);
-  const name = call.options.node;
+  const name = call.options.host;
   const node = name === undefined ? undefined : findNode(nodes, name);
   if (node instanceof Failure) throw node;
   const { events, truncated, damaged } = await context.admin.get('/v1/events', {

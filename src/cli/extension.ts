@@ -8,7 +8,9 @@ import type { ServiceViews } from './service-views.js';
  * Each start of the command loads this object, so keep it small: a command loads its code only when it runs.
  */
 export interface CliExtension extends ServiceViews {
-  readonly commands?: readonly CommandGroup[];
+  readonly commands?: readonly Command[];
+  /** The summary of each new group in the help, by the first word of its commands. */
+  readonly groups?: Readonly<Record<string, string>>;
   /** Each takes the place of the command with its name, to add options or output to it. */
   readonly replacements?: readonly Command[];
   /** Commands for other programs, by their first word. They parse their own arguments, and have no help. */
@@ -17,15 +19,6 @@ export interface CliExtension extends ServiceViews {
   readonly eventTypes?: readonly string[];
   /** Its options of volumes that can change, which the help of `volume update` lists. */
   readonly changeableOptions?: readonly string[];
-}
-
-/** Commands, and their place in the help. */
-export interface CommandGroup {
-  /** The title of a section. A new one comes after the volumes, and after those of earlier services. */
-  readonly section: string;
-  /** The name of a command in that section. By default, they come last. */
-  readonly before?: string;
-  readonly commands: readonly Command[];
 }
 
 /** The code of a hidden command. */

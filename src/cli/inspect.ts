@@ -1,10 +1,14 @@
 /** What the commands that take names of objects have in common. */
 import { few, nearest, quote } from '../lib/text.js';
-import { type Call, exitCodes, Failure, type Output } from './command.js';
+import { type Call, exitCodes, Failure, NotFound, type Output } from './command.js';
 import { json } from './output/table.js';
 
 export interface InspectOptions {
   readonly pretty: boolean;
+}
+
+export interface ForceOption {
+  readonly force: boolean;
 }
 
 /**
@@ -31,11 +35,13 @@ export function showFound<Thing extends object>(
  * Sends a request for each object that the user names. Continues after a failure, unless the plugin does not
  * answer.
  * @param field lists the objects whose request has succeeded in the JSON output
+ * @param isHarmless true for a failure that is shown, but does not count for the exit code
  */
 export async function forEachName(
   names: readonly string[],
   field: string,
   remove: (name: string) => Promise<unknown>,
+  isHarmless: (failure: Failure) => boolean = () => false,
 ): Promise<Output> {
   const removed: string[] = [];
   const failures: Failure[] = [];
@@ -52,18 +58,27 @@ export async function forEachName(
   return {
     document: { [field]: removed },
     text: removed.map((name) => `${name}\n`).join(''),
+    ...(removed.length > 0 && { sentence: `${field} ${removed.join(', ')}` }),
     notes: failures.map(({ message }) => message),
-    exitCode: failures.at(-1)?.exitCode ?? exitCodes.ok,
+    exitCode: failures.findLast((failure) => !isHarmless(failure))?.exitCode ?? exitCodes.ok,
   };
+}
+
+/** Runs a command `rm`. As in Docker, with `--force` it is no error if an object does not exist. */
+export function removeEach(
+  { names, options }: Call<ForceOption>,
+  remove: (name: string) => Promise<unknown>,
+): Promise<Output> {
+  return forEachName(names, 'removed', remove, (failure) => options.force && failure instanceof NotFound);
 }
 
 /**
  * Returns the failure for an unknown name. It suggests the most similar name, or lists the names that exist.
- * @param kind `volume` or `node`
+ * @param kind for example `volume`
  */
 export function notFound(kind: string, name: string, names: readonly string[]): Failure {
   const similar = nearest(name, names);
   const existing = names.length === 0 ? `there are no ${kind}s` : `existing ${kind}s: ${few(names)}`;
   const hint = similar === undefined ? existing : `did you mean ${similar}?`;
-  return new Failure(exitCodes.failed, `there is no ${kind} ${quote(name)}; ${hint}`);
+  return new NotFound(`there is no ${kind} ${quote(name)}; ${hint}`);
 }

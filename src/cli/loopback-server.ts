@@ -10,6 +10,8 @@ import { listenBounded } from '../lib/bounded-listener.js';
 import { answerOnce, WaitingRoom } from '../lib/waiting-room.js';
 
 export interface LoopbackOptions {
+  /** Only if the user asks for another IP address than 127.0.0.1. */
+  readonly address?: string | undefined;
   /** 0: any free one. */
   readonly port: number;
   readonly secret: string;
@@ -54,7 +56,7 @@ export async function serveOnLoopback(options: LoopbackOptions): Promise<Loopbac
     kindOfCaller: (greeting) =>
       Promise.resolve(hasSecret(greeting.toString('latin1')) ? 'trusted' : 'unauthenticated'),
   });
-  await listenBounded(server, { host: '127.0.0.1', port: options.port });
+  await listenBounded(server, { host: options.address ?? '127.0.0.1', port: options.port });
   // Later errors concern single connections, for example if there are no more file descriptors.
   server.on('error', () => undefined);
   return {

@@ -4,9 +4,10 @@ import type { NodeMessage } from '../admin/messages.js';
 import type { NodeChange } from '../cluster/requests/nodes.js';
 import { quote } from '../lib/text.js';
 import { type CommandContext, exitCodes, Failure, type Run } from './command.js';
-import { askNodes, findNode, namesOfNodes } from './nodes.js';
+import { askNodes, findNode } from './nodes.js';
+import { namesOfNodes } from '../admin/host-names.js';
 import { count } from './output/table.js';
-import { votersFor } from './status/etcd-findings.js';
+import { votersFor } from '../admin/status/etcd-findings.js';
 import { waitFor } from './wait.js';
 
 export interface DrainOptions {

@@ -1,21 +1,19 @@
 /** Lists and inspects nodes, and finds them by the names that users type. */
-import type { NodeMessage, NodesMessage, VolumeMessage } from '../admin/messages.js';
-import { type NameOf, namesOfHosts } from '../lib/host-names.js';
+import type { NodeMessage, NodesMessage } from '../admin/messages.js';
+import { namesOfNodes } from '../admin/host-names.js';
 import { few, quote } from '../lib/text.js';
-import { type CommandContext, exitCodes, Failure, type QuietOption, type Run } from './command.js';
+import { type CommandContext, exitCodes, Failure, type Run } from './command.js';
 import { type InspectOptions, notFound, showFound } from './inspect.js';
-import { facts, size, span, table } from './output/table.js';
+import { type ListOptions, listOf } from './output/listing.js';
+import { facts, size, span } from './output/table.js';
 
-export const listNodes: Run<QuietOption> = async (call, context) => {
+export const listNodes: Run<ListOptions> = async (call, context) => {
   const { nodes, problem } = await askNodes(context);
   const nameOf = namesOfNodes(nodes);
-  const rows = nodes.map((node) => row(node, nameOf(node.id)));
+  const items = nodes.map((node) => ({ ...node, name: nameOf(node.id), host: nameOf(node.id) }));
+  const heads = ['HOST', 'STATE', 'ADDRESS', 'ENGINE', 'PLUGIN', 'FREE'];
   return {
-    document: { nodes, problem },
-    items: nodes,
-    text: call.options.quiet
-      ? nodes.map(({ id }) => `${id}\n`).join('')
-      : table(['HOST', 'STATE', 'ADDRESS', 'ENGINE', 'PLUGIN', 'FREE'], rows),
+    ...listOf({ items, heads, rowOf: (node) => row(node, node.name), idOf: ({ id }) => id }, call.options),
     notes: problem === null ? [] : [`the state of the hosts is unknown: ${problem}`],
   };
 };
@@ -43,24 +41,9 @@ export function findNode(nodes: readonly NodeMessage[], name: string): NodeMessa
   const [only] = found;
   if (only && found.length === 1) return only;
   const namesOf = (some: readonly NodeMessage[]) => some.map(({ id }) => nameOf(id));
-  if (!only) return notFound('node', name, namesOf(nodes));
-  const text = `${quote(name)} matches more than one node: use one of ${few(namesOf(found))}`;
+  if (!only) return notFound('host', name, namesOf(nodes));
+  const text = `${quote(name)} matches more than one host: use one of ${few(namesOf(found))}`;
   return new Failure(exitCodes.failed, text);
-}
-
-/**
- * Returns the function that names a node for users.
- * @param volumes supply the names of removed hosts that still store volumes
- */
-export function namesOfNodes(nodes: readonly NodeMessage[], volumes: readonly VolumeMessage[] = []): NameOf {
-  const removed = new Map(
-    volumes.flatMap(({ status }) => [
-      [status.node, status.host],
-      [status.attachedTo, status.attachedHost],
-    ]),
-  );
-  const nameOf = namesOfHosts(nodes);
-  return (id) => (nodes.some((node) => node.id === id) ? nameOf(id) : (removed.get(id) ?? id));
 }
 
 /** Returns the state of a node for users. A stopped plugin is shown as a separate state. */

@@ -1,18 +1,32 @@
 /** Lists, follows and cancels operations. */
 import type { OperationMessage } from '../admin/messages.js';
-import { type CommandContext, exitCodes, Failure, type QuietOption, type Run } from './command.js';
+import { type CommandContext, exitCodes, Failure, printProgress, type Run } from './command.js';
 import { forEachName } from './inspect.js';
-import { size, table } from './output/table.js';
+import { type ListOptions, listOf } from './output/listing.js';
+import { size } from './output/table.js';
 import { waitFor } from './wait.js';
 
-export const listOperations: Run<QuietOption> = async (call, context) => {
-  const { operations } = await context.admin.get('/v1/operations');
-  const rows = operations.map((one) => [one.id, one.kind, one.subject, one.host, one.state, detailsOf(one)]);
-  const text = call.options.quiet
-    ? operations.map(({ id }) => `${id}\n`).join('')
-    : table(['OPERATION', 'KIND', 'SUBJECT', 'HOST', 'STATE', 'DETAILS'], rows);
-  return { document: { operations }, items: operations, text };
+export const listOperations: Run<ListOptions> = async ({ options }, { admin }) => {
+  const { operations } = await admin.get('/v1/operations');
+  const heads = ['OPERATION', 'KIND', 'SUBJECT', 'HOST', 'STATE', 'DETAILS'];
+  const rowOf = (one: OperationMessage) => [
+    one.id,
+    one.kind,
+    one.subject,
+    one.host,
+    one.state,
+    detailsOf(one),
+  ];
+  return listOf({ items: operations, heads, rowOf }, options);
 };
+
+/** Says that the plugin does the work, which Ctrl-C therefore does not end. */
+export function explainInterrupt(context: CommandContext, work: string, id: string): void {
+  printProgress(
+    context,
+    `Ctrl-C does not stop the ${work}. To cancel it: docker openebs operation cancel ${id}`,
+  );
+}
 
 export const cancelOperations: Run = ({ names }, { admin }) =>
   forEachName(names, 'canceled', (id) => admin.remove('/v1/operations/:id', { id }));
@@ -40,7 +54,7 @@ export function followMove(context: CommandContext, id: string): Promise<Operati
   const onSeen = (seen: OperationMessage) => {
     const { state, ending, error } = seen;
     if (state !== 'running' || ending !== null || error === '' || error === printed) return;
-    context.printError(`retrying: ${error}\n`);
+    printProgress(context, `retrying: ${error}`);
     printed = error;
   };
   return follow(context, id, { timeoutMs: Infinity, onSeen });
@@ -57,13 +71,13 @@ async function follow(
   id: string,
   { timeoutMs, lastSteps = [], onSeen }: Following,
 ): Promise<OperationMessage> {
-  const printProgress = progressPrinter(context);
+  const printBytes = progressPrinter(context);
   const operation = await waitFor(context, {
     timeoutMs,
     async poll(limitMs) {
       const { operations } = await context.admin.get('/v1/operations', { id }, limitMs);
       const seen = operations.find((one) => one.id === id);
-      if (seen) printProgress(seen);
+      if (seen) printBytes(seen);
       if (seen) onSeen?.(seen);
       return seen;
     },
@@ -97,7 +111,7 @@ function progressPrinter(context: CommandContext): (operation: OperationMessage)
     const { state, step, progress } = operation;
     if (state !== 'running' || progress === null) return;
     const tenth = `${progress.activity ?? step} ${String(Math.floor((10 * progress.doneBytes) / progress.totalBytes))}`;
-    if (tenth !== printed) context.printError(`${activityOf(operation)}\n`);
+    if (tenth !== printed) printProgress(context, activityOf(operation));
     printed = tenth;
   };
 }
@@ -105,7 +119,7 @@ function progressPrinter(context: CommandContext): (operation: OperationMessage)
 function stepOf({ step, ending, error }: OperationMessage): string {
   if (ending !== null) return 'cleaning up';
   if (step !== '') return step;
-  return error === '' ? 'waiting for its host' : 'queued behind another operation';
+  return error === '' ? 'starting' : 'queued behind another operation';
 }
 
 function activityOf(operation: OperationMessage): string {

@@ -9,9 +9,8 @@ import path from 'node:path';
 import { CLUSTER_SOCKET } from '../cluster/docker-api/docker-contexts.js';
 import { asObject, asText } from '../lib/json.js';
 import { DEFAULT_SOCKET } from './admin-client.js';
-import type { EngineClient } from './clients.js';
 import { DEFAULT_ENGINE } from './command-line/docker-globals.js';
-import { exitCodes, Failure } from './command.js';
+import { type EngineClient, exitCodes, Failure } from './command.js';
 import { createEngineClient, findPlugin } from './engine-client.js';
 
 /** What identifies the host on which the command runs. */

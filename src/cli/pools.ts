@@ -4,8 +4,9 @@ import type { InputOf } from '../admin/contract.js';
 import type { PoolView } from '../volumes/pools/pool-service.js';
 import { readCephFiles } from './ceph-files.js';
 import { type Call, type CommandContext, exitCodes, Failure, type Output, type Run } from './command.js';
-import { forEachName } from './inspect.js';
-import { size, table } from './output/table.js';
+import { type ForceOption, removeEach } from './inspect.js';
+import { type ListOptions, listOf } from './output/listing.js';
+import { size } from './output/table.js';
 
 /** Longer than the plugin waits for another host. */
 const LIST_MS = 30_000;
@@ -25,15 +26,12 @@ interface CreateOptions {
   readonly force: boolean;
 }
 
-export const listPools: Run<{ readonly quiet: boolean }> = async ({ options: { quiet } }, { admin }) => {
+export const listPools: Run<ListOptions> = async ({ options }, { admin }) => {
   const { pools } = await admin.get('/v1/pools', {}, LIST_MS);
-  const names = [...new Set(pools.map(({ name }) => `${name}\n`))];
   const heads = ['NAME', 'HOST', 'KIND', 'SIZE', 'FREE', 'RESERVED', 'VOLUMES', 'SNAPSHOTS'];
   const problems = pools.filter(({ problem }) => problem !== '');
   return {
-    document: pools,
-    items: pools,
-    text: quiet ? names.join('') : table(heads, pools.map(row)),
+    ...listOf({ items: pools, heads, rowOf: row }, options),
     notes: problems.map(({ name, host, problem }) =>
       host === '' ? `${name} is ${problem}` : `${name} on ${host}: ${problem}`,
     ),
@@ -60,7 +58,7 @@ export const createPool: Run<CreateOptions> = async (call, context) => {
     );
   if (!isLocal && (namesCeph || name === 'ceph')) return createCephPool(call, context);
   await context.admin.post('/v1/pools', { name, size: wanted, device, directory }, CHANGE_MS);
-  return { document: { name }, text: `${name}\n` };
+  return { document: { name }, text: `${name}\n`, sentence: `created pool ${name}` };
 };
 
 async function createCephPool(
@@ -99,10 +97,10 @@ export const resizePool: Run = async ({ names: [name = '', newSize] }, { admin }
   return { document: { name }, text: `${name}\n` };
 };
 
-export const removePools: Run<{ readonly force: boolean }> = async ({ names, options }, { admin }) => {
+export const removePools: Run<ForceOption> = async (call, { admin }) => {
   const remarks: string[] = [];
-  const output = await forEachName(names, 'removed', async (name) => {
-    const body = options.force ? { name, force: true } : { name };
+  const output = await removeEach(call, async (name) => {
+    const body = call.options.force ? { name, force: true } : { name };
     const { remark } = await admin.post('/v1/pools/remove', body, CHANGE_MS);
     if (remark !== '') remarks.push(remark);
   });

@@ -1,10 +1,17 @@
 /** Runs one command line and returns its exit code. */
 import { CLUSTER_SOCKET } from '../cluster/docker-api/docker-contexts.js';
 import { createSender, DEFAULT_SOCKET, READ_ONLY_SOCKET } from './admin-client.js';
-import { adminClientOf, type EngineClient, type SendCall } from './clients.js';
+import { adminClientOf, type SendCall } from '../admin/client.js';
 import { isReadOnlyCall } from './command-line/declaration.js';
 import { parseCommandLine } from './command-line/parser.js';
-import { type CommandContext, type ExitCode, exitCodes, Failure, type ProcessContext } from './command.js';
+import {
+  type CommandContext,
+  type EngineClient,
+  type ExitCode,
+  exitCodes,
+  Failure,
+  type ProcessContext,
+} from './command.js';
 import { complete, socketOf } from './command-line/completion.js';
 import {
   configFolder,
@@ -92,7 +99,8 @@ async function run(program: CliProcess): Promise<ExitCode> {
   const isLimited = !program.isRoot && call.options.socket === undefined && command.name !== 'install';
   if (isLimited && !isReadOnlyCall(command, call)) throw needsRoot('this command needs root', withSudo(rest));
   const output = await runCommand(call, context);
-  await program.print(format(output));
+  const hasSentence = program.isOnScreen === true && output.sentence !== undefined;
+  await program.print(format(hasSentence ? { ...output, text: `${output.sentence}\n` } : output));
   for (const note of output.notes ?? []) program.printError(`${note}\n`);
   return output.exitCode ?? exitCodes.ok;
 }

@@ -2,13 +2,9 @@
 import type { VolumeMessage } from '../admin/messages.js';
 import type { DashboardPart } from './dashboard/part.js';
 import type { Fact } from './output/table.js';
-import type { StatusPart, StatusSources } from './status/finding.js';
+import type { HasStatus } from '../admin/status/documents.js';
 
-export interface ServiceViews {
-  /** Its part of `status`. The dashboard shows the same findings. */
-  readonly readStatus?: (sources: StatusSources) => Promise<StatusPart>;
-  /** What users call the tasks and problems that the service reports in `/v1/health`. */
-  readonly taskNames?: Readonly<Record<string, string>>;
+export interface ServiceViews extends HasStatus {
   /** For `volume ls`. */
   readonly volumeColumns?: readonly VolumeColumn[];
   /** For `volume inspect --pretty`. */
@@ -19,9 +15,4 @@ export interface ServiceViews {
 export interface VolumeColumn {
   readonly title: string;
   readonly textOf: (volume: VolumeMessage) => string;
-}
-
-/** Joins the `taskNames` of all services. */
-export function taskNamesOf(services: readonly ServiceViews[]): Readonly<Record<string, string>> {
-  return Object.fromEntries(services.flatMap(({ taskNames = {} }) => Object.entries(taskNames)));
 }

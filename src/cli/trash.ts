@@ -1,17 +1,29 @@
 /** The commands that remove volumes and restore them, and the table of `volume ls --deleted`. */
 import type { DeletedVolumeView } from '../volumes/trash/deleted-volumes.js';
-import type { Run } from './command.js';
-import { forEachName } from './inspect.js';
-import { count, size, span, table } from './output/table.js';
+import type { AdminClient } from '../admin/client.js';
+import { exitCodes, Failure, type Run } from './command.js';
+import { type ForceOption, removeEach } from './inspect.js';
+import { count, size, span } from './output/table.js';
+import { findPoint, TIME_FORMS } from './point-in-time.js';
 
 /** Longer than the plugin waits for the host with the data. */
 const TIMEOUT_MS = 60_000;
 
-export const removeVolumes: Run<{ readonly now: boolean }> = ({ names, options: { now } }, { admin }) =>
-  forEachName(names, 'removed', (name) => admin.post('/v1/trash/remove', { name, now }, TIMEOUT_MS));
+interface RemoveOptions extends ForceOption {
+  readonly now: boolean;
+}
 
-export const restoreVolume: Run = async ({ names: [name = '', newName] }, { admin }) => {
-  const answer = await admin.post('/v1/trash/restore', { name, newName }, TIMEOUT_MS);
+interface RestoreOptions {
+  readonly at: string | undefined;
+  readonly as: string | undefined;
+}
+
+export const removeVolumes: Run<RemoveOptions> = (call, { admin }) =>
+  removeEach(call, (name) => admin.post('/v1/trash/remove', { name, now: call.options.now }, TIMEOUT_MS));
+
+export const restoreVolume: Run<RestoreOptions> = async ({ names: [typed = ''], options }, { admin }) => {
+  const name = options.at === undefined ? typed : await findDeleted(admin, typed, options.at);
+  const answer = await admin.post('/v1/trash/restore', { name, newName: options.as }, TIMEOUT_MS);
   const { restored, others, purged } = answer;
   const note =
     `this is the volume ${restored.name} that was deleted last (${restored.deletedAt}). The trash still has ` +
@@ -21,15 +33,26 @@ export const restoreVolume: Run = async ({ names: [name = '', newName] }, { admi
     notes.push(
       `this volume was removed at ${restored.deletedAt}. Another one with its name is gone: ${purged}`,
     );
-  return { document: answer, text: `${answer.name}\n`, notes };
+  return { document: answer, text: `${answer.name}\n`, sentence: `restored volume ${answer.name}`, notes };
 };
 
-/** Formats deleted volumes for people. */
-export function deletedTable(volumes: readonly DeletedVolumeView[]): string {
-  return table(['NAME', 'ID', 'SIZE', 'ON DISK', 'DATA ON', 'DELETED', 'KEPT FOR'], volumes.map(row));
+/** Returns the ID of the volume with this name that was removed last, up to that point. */
+async function findDeleted(admin: AdminClient, name: string, at: string): Promise<string> {
+  const { volumes } = await admin.get('/v1/trash');
+  const points = volumes
+    .filter((volume) => volume.name === name)
+    .map(({ deletedAt, id }) => ({ name: id, createdAt: deletedAt }));
+  const found = findPoint(points, at, `removed volume ${name}`);
+  if (found) return found.name;
+  throw new Failure(
+    exitCodes.failed,
+    `invalid --at: use an ID of ${name} from "volume ls --deleted", ${TIME_FORMS}`,
+  );
 }
 
-function row(volume: DeletedVolumeView): readonly string[] {
+export const deletedHeads = ['NAME', 'ID', 'SIZE', 'ON DISK', 'DATA ON', 'DELETED', 'KEPT FOR'];
+
+export function deletedRow(volume: DeletedVolumeView): readonly string[] {
   const { name, id, sizeBytes, allocatedBytes, host, deletedAt, expiresAt } = volume;
   const between = (fromMs: number, toMs: number) => span(Math.max(0, toMs - fromMs) / 1000);
   const age = between(Date.parse(deletedAt), Date.now());

@@ -2,15 +2,15 @@
  * Explains why nothing answers at the admin socket and what to do. Asks the engine whether the plugin is
  * installed and enabled.
  */
+import { LOG_COMMAND } from '../lib/finding.js';
 import { UNINSTALL_SCRIPT } from '../lib/command-files.js';
 import { exists } from '../lib/files.js';
 import { asList, asObject, asText } from '../lib/json.js';
 import { readRejectedSettings } from '../config/rejected-settings.js';
 import { explainEngine } from './doctor/engine.js';
-import type { EngineClient } from './clients.js';
 import { findPlugin } from './engine-client.js';
 import { notListening } from './socket-request.js';
-import { exitCodes, Failure, NoPermission } from './command.js';
+import { type EngineClient, exitCodes, Failure, NoPermission } from './command.js';
 
 /** Where the command has looked for the plugin. */
 export interface SocketSituation {
@@ -24,8 +24,6 @@ export interface SocketSituation {
 export const HOW_TO_INSTALL =
   'run "docker plugin install --alias openebs --grant-all-permissions NAME", with the name from the notes of the release, or install.sh from its archive';
 
-/** The command that shows the log of the plugin, if the engine logs to the journal. */
-export const LOG_COMMAND = 'journalctl -u docker | grep plugin=';
 /** Explains the error that Docker reports while a process of the stopped plugin still exists. */
 export const STUCK_PLUGIN_HINT =
   'if Docker reports "id already in use", the stopped plugin still waits for a disk or another host: "ps -eLo stat,args | grep ^D" ' +

@@ -1,7 +1,7 @@
 /** Waits for a change that the plugin makes in the background. Polls the plugin and prints the progress. */
 import { setTimeout as delay } from 'node:timers/promises';
 import { formatDuration } from '../lib/duration.js';
-import { type CommandContext, exitCodes, Failure } from './command.js';
+import { type CommandContext, exitCodes, Failure, printProgress } from './command.js';
 
 /** What to poll, and how to tell that the change is complete. */
 export interface Wait<Seen> {
@@ -65,7 +65,7 @@ function printEachOnce(context: CommandContext): (text: string) => void {
   const printed = new Set<string>();
   return (text) => {
     const kind = text.replaceAll(/\d+/g, '#');
-    if (!printed.has(kind)) context.printError(`${text}\n`);
+    if (!printed.has(kind)) printProgress(context, text);
     printed.add(kind);
   };
 }
@@ -84,8 +84,7 @@ function timedOut<Seen>(
   seen: Seen | Failure,
   status: string,
 ): Failure {
-  const progress =
-    '. The plugin continues in the background: "docker openebs cluster status" shows the progress';
+  const progress = '. The plugin continues in the background: "docker openebs status" shows the progress';
   const text = `not finished within ${formatDuration(timeoutMs)}${isUndone ? '' : progress}`;
   if (seen instanceof Failure && seen.exitCode === exitCodes.unreachable)
     return new Failure(seen.exitCode, `${text}. ${seen.message}`);

@@ -70,8 +70,8 @@ async function decide(
   if (away.length > 0 && !force)
     throw new AppError(
       'unavailable',
-      `${away.join(', ')} ${away.length > 1 ? 'are' : 'is'} unavailable: start each unavailable host again, or remove it with "docker openebs cluster ` +
-        'remove-node". With --force, the other hosts are taken down, and hosts that are unavailable keep the data on their own disks',
+      `${away.join(', ')} ${away.length > 1 ? 'are' : 'is'} unavailable: start each unavailable host again, or remove it with "docker openebs ` +
+        'host rm". With --force, the other hosts are taken down, and hosts that are unavailable keep the data on their own disks',
     );
   // With `force`, ignores containers on hosts that are unavailable or were removed.
   const counts = force ? (node: string) => alive.includes(node) : () => true;

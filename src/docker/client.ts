@@ -152,6 +152,7 @@ export abstract class DockerClient {
         image: container.Image,
         volumes: pluginVolumesOf(container),
         ...(project !== '' && { project }),
+        ...(['running', 'paused'].includes(container.State) && { isRunning: true }),
       });
     }
     return listed;

@@ -14,6 +14,8 @@ export interface ListedContainer {
   readonly volumes: readonly string[];
   /** Its Compose project. */
   readonly project?: string | undefined;
+  /** Also while it is paused, but not while it waits for a restart. */
+  readonly isRunning?: true | undefined;
 }
 
 export { PROJECT_LABEL } from './container-labels.js';

@@ -1,5 +1,5 @@
 /**
- * Where users want a volume: `-o node=`, `constraint=`, `affinity=` and `strategy=`, and the defaults for
+ * Where users want a volume: `-o host=`, `constraint=`, `affinity=` and `strategy=`, and the defaults for
  * these options.
  */
 import { isDeepStrictEqual } from 'node:util';
@@ -58,7 +58,8 @@ export function joinConditions(options: Texts): Texts {
  * @throws `invalid_argument` that names the option, the value and what is allowed
  */
 export function parsePlacement(options: Texts, defaults: readonly Texts[]): Placement | null {
-  const all = [options, ...defaults];
+  // The labels of containers have Swarm's word, `node`.
+  const all: readonly Texts[] = [{ node: options['host'] ?? '', ...options }, ...defaults];
   const named = all.findIndex((source) => (source['node'] ?? '') !== '');
   const sources = named < 0 ? all : all.slice(0, named + 1);
   const read = (name: PlacementOption) =>
@@ -88,7 +89,7 @@ export const anywhere: Placement = {
 export function parsePlacementDefaults(text: string): Texts {
   const options: Record<string, string> = {};
   for (const item of text.split(/\s+/).filter((part) => part !== '')) {
-    const [, name = '', value = ''] = /^([a-z]+)=(.+)$/s.exec(item) ?? [];
+    const [, name = '', value = ''] = /^([a-z]+)=(.+)$/s.exec(item.replace(/^host=/, 'node=')) ?? [];
     if (!isPlacementOption(name) || (name in options && !LISTS.includes(name))) {
       const allowed = `${placementOptions.join('=..., ')}=..., separated by spaces`;
       throw new AppError('invalid_argument', `${quote(item)} is not allowed; allowed: ${allowed}`);

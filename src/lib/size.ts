@@ -41,3 +41,8 @@ export function roundSize(bytes: number): RoundedSize {
   const rounded = Math.round(value * 100) / 100;
   return { text: `${String(rounded)} ${unit}`, isExact: rounded === value };
 }
+
+/** Formats a size in bytes, for example `73.42 GiB`. */
+export function size(bytes: number): string {
+  return roundSize(bytes).text;
+}

@@ -60,3 +60,8 @@ export function nearest(text: string, candidates: readonly string[]): string | u
     .sort((a, b) => a.typos - b.typos);
   return ranked[0]?.candidate;
 }
+
+/** Formats a number with its noun: `1 volume`, `2 volumes`. */
+export function count(number: number, thing: string, things = `${thing}s`): string {
+  return `${String(number)} ${number === 1 ? thing : things}`;
+}

@@ -47,7 +47,7 @@ export function isRoutineEvent(event: DockerEvent): boolean {
   if (name === 'health_status') return roleInEvent(event.attributes) === '';
   // The plugin reads files through a container that has no image, and so cannot run. For a protected project
   // it does so every minute.
-  const { image, name: container = '' } = event.attributes;
+  const { image = '', name: container = '' } = event.attributes;
   return routineActions.includes(name) || (image === '' && container.startsWith('openebs-files-'));
 }
 

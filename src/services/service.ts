@@ -1,5 +1,6 @@
 /** What a service gives to the rest of the program. README.md in this folder shows how to add one. */
 import type { AdminRoute } from '../admin/route.js';
+import type { HasStatus } from '../admin/status/documents.js';
 import type { CliExtension } from '../cli/extension.js';
 import type { Setting } from '../config/config.js';
 import type { Ctx } from '../context.js';
@@ -37,7 +38,7 @@ export interface BootTask {
 }
 
 /** The part of a service that runs in the plugin. `Api` is what it offers to the services after it. */
-export interface ServicePlugin<Api = unknown> {
+export interface ServicePlugin<Api = unknown> extends HasStatus {
   /** Its options and fields of volumes, and its rules for requests about them. */
   readonly volumes?: VolumeExtension;
   /** What the cluster does with its keys in shared state. */

@@ -93,7 +93,7 @@ export function drainedNodeError(volume: string, host: string): AppError {
   return new AppError(
     'conflict',
     `volume ${volume} cannot be created here because host ${host} is drained: create it on another host, or run ` +
-      `"docker openebs node drain ${host} --undo" first`,
+      `"docker openebs host drain ${host} --undo" first`,
   );
 }
 

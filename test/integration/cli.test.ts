@@ -11,6 +11,7 @@ import { runProgram } from '../../src/cli/run.js';
 import { AppError } from '../../src/errors.js';
 import { createLog } from '../../src/log.js';
 import type { VolumeView } from '../../src/volumes/requests/volume-service.js';
+import { rowsIn } from '../support/cli.js';
 import { eventually } from '../support/eventually.js';
 
 let folder: string;
@@ -186,7 +187,10 @@ describe('docker openebs volume', () => {
         'web    ready   10 GiB           xfs    a         b\n',
       err: '',
     });
-    expect(await json('volume', 'ls')).toMatchObject({ volumes: [{ name: 'db' }, { name: 'web' }] });
+    expect(rowsIn((await run('volume', 'ls', '--format', 'json')).out)).toMatchObject([
+      { name: 'db', state: 'ready', dataOn: 'a' },
+      { name: 'web', attachedTo: 'b' },
+    ]);
     expect((await run('volume', 'ls', '-q')).out).toBe('db\nweb\n');
     expect((await run('volume', 'ls', '--format', '{{.Name}} {{.Status.FS}}')).out).toBe(
       'db ext4\nweb xfs\n',
@@ -199,8 +203,8 @@ describe('docker openebs volume', () => {
     [['attached=b'], 'web\n'],
     [['attached=ID-B', 'fs=ext4'], ''],
     [['fs=ext4', 'fs=xfs'], 'db\nweb\n'],
-    [['node=a', 'state=ready', 'pool=default'], 'db\nweb\n'],
-    [['node=unknown'], ''],
+    [['host=a', 'state=ready', 'pool=default'], 'db\nweb\n'],
+    [['host=unknown'], ''],
     [['unhealthy=true'], 'db\n'],
     [['unhealthy=false'], 'web\n'],
   ])('ls --filter %j lists the matching volumes', async (filters, out) => {
@@ -211,17 +215,20 @@ describe('docker openebs volume', () => {
     });
   });
 
-  it.each(['size=1', 'name', 'toString=x', 'unhealthy=yes'])('ls rejects the filter %s', async (filter) => {
-    const { code, out, err } = await run('volume', 'ls', '--filter', filter);
-    expect(code).toBe(2);
-    expect(out).toBe('');
-    expect(err).toMatch(/^invalid --filter .*use /);
-  });
+  it.each(['colour=red', 'name', 'toString=x', 'unhealthy=yes'])(
+    'ls rejects the filter %s',
+    async (filter) => {
+      const { code, out, err } = await run('volume', 'ls', '--filter', filter);
+      expect(code).toBe(2);
+      expect(out).toBe('');
+      expect(err).toMatch(/^invalid --filter .*use /);
+    },
+  );
 
   it('ls and status name a removed host, and report its volumes once', async () => {
     const lost = volume('db', { node: 'ID-C', host: 'c', state: 'lost', error: 'its host was removed' });
     await restartWith({ volumes: () => Promise.resolve({ volumes: [lost] }) });
-    expect((await run('volume', 'ls', '-f', 'node=c', '-f', 'state=lost')).out).toMatch(
+    expect((await run('volume', 'ls', '-f', 'host=c', '-f', 'state=lost')).out).toMatch(
       /^db +lost .* c +its host/m,
     );
     const { out } = await run('status');
@@ -272,7 +279,7 @@ describe('docker openebs node', () => {
     expect(code).toBe(0);
     expect(err).toBe('the state of the hosts is unknown: etcd does not answer\n');
     expect(out).toContain('unknown');
-    expect(await json('node', 'ls')).toMatchObject({ problem: 'etcd does not answer' });
+    expect(await json('node', 'ls')).toMatchObject({ host: 'a', state: 'unknown' });
   });
 
   it('inspect finds a node by host name, ID, or the start of an ID, and shows no secret', async () => {
@@ -280,7 +287,7 @@ describe('docker openebs node', () => {
     const { code, out, err } = await run('node', 'inspect', 'b', 'ID', 'c', '--pretty');
     expect(code).toBe(1);
     expect(out).toContain('labels    rack=7 api-token=[redacted]\n');
-    expect(err).toMatch(/^"ID" matches more than one node: use one of a, b\nthere is no node "c"; /);
+    expect(err).toMatch(/^"ID" matches more than one host: use one of a, b\nthere is no host "c"; /);
   });
 });
 
@@ -297,7 +304,7 @@ describe('docker openebs events', () => {
 
   it('sends its options to the plugin', async () => {
     const options = ['--since', '1767323045', '--type', 'container', '--type', 'volume', '--action', 'die'];
-    await run('events', ...options, '--actor', 'web', '--node', 'b', '-n', '5');
+    await run('events', ...options, '--actor', 'web', '--host', 'b', '-n', '5');
     const types = ['container', 'volume'];
     const sinceNano = 1_767_323_045_000_000_000n;
     expect(queries).toEqual([{ sinceNano, types, actions: ['die'], actor: 'web', node: 'ID-B', limit: 5 }]);
@@ -318,14 +325,14 @@ describe('docker openebs events', () => {
     const wrong = await run('events', '--since', 'tomorrow');
     expect(wrong.code).toBe(2);
     expect(wrong.err).toMatch(/^since is "tomorrow": give a time like /);
-    const unknown = await run('events', '--node', 'x');
+    const unknown = await run('events', '--host', 'x');
     expect(unknown.code).toBe(1);
-    expect(unknown.err).toEqual(expect.stringMatching(/^there is no node "x"/));
+    expect(unknown.err).toEqual(expect.stringMatching(/^there is no host "x"/));
     expect(queries).toEqual([]);
   });
 });
 
-describe('docker openebs cluster status', () => {
+describe('docker openebs status', () => {
   it('exits with 0 without problems, and with 1 otherwise', async () => {
     const withProblem = await run('cluster', 'status');
     expect(withProblem.code).toBe(1);

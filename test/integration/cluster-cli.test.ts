@@ -230,7 +230,7 @@ describe('docker openebs cluster init', () => {
     expect(out).toBe('');
     expect(err).toBe(
       'waiting for etcd to start\n' +
-        'not finished within 600ms. The plugin continues in the background: "docker openebs cluster status" shows the progress. ' +
+        'not finished within 600ms. The plugin continues in the background: "docker openebs status" shows the progress. ' +
         'Last status: waiting for etcd to start: port 23790 is taken\n',
     );
   });
@@ -440,7 +440,7 @@ describe('docker openebs cluster token', () => {
         't1      2026-01-02T03:04:05Z   2026-01-02T04:04:05Z   0 of 1\n',
     );
     expect((await run('cluster', 'token', 'ls', '-q')).out).toBe('t1\n');
-    expect(await json('cluster', 'token', 'ls')).toEqual({ tokens: [listed] });
+    expect(await json('cluster', 'token', 'ls')).toMatchObject(listed);
   });
 
   it('revoke continues after a token that does not exist', async () => {
@@ -454,7 +454,7 @@ describe('docker openebs cluster token', () => {
       err: 'there is no token "no"\n',
     });
     expect(changes().map(([call]) => call)).toContain('DELETE /v1/cluster/tokens/..%2Fx');
-    expect(await json('cluster', 'token', 'revoke', 't1')).toEqual({ revoked: ['t1'] });
+    expect(await json('cluster', 'token', 'revoke', 't1')).toEqual({ removed: ['t1'] });
   });
 });
 
@@ -732,7 +732,7 @@ describe('docker openebs cluster recover, restore', () => {
         '/var/lib/openebs/backups/1.json   2026-01-02T03:04:05Z   c1        7      2 KiB   12\n',
     );
     expect((await run('cluster', 'state-backup', 'ls', '-q')).out).toBe(`${backup.file}\n`);
-    expect(await json('cluster', 'state-backup', 'ls')).toEqual({ backups: [backup] });
+    expect(await json('cluster', 'state-backup', 'ls')).toMatchObject(backup);
     plugin.routes = { 'POST /v1/cluster/state-backups': answer({ backups: [] }) };
     expect(await run('cluster', 'state-backup')).toEqual({
       code: 1,
@@ -806,7 +806,7 @@ describe('docker openebs: nodes and voters', () => {
   });
   const settings = answer({ labels: { rack: '7' }, drained: true });
 
-  it('node label and drain send only the changes', async () => {
+  it('host label and drain send only the changes', async () => {
     plugin.routes = {
       'GET /v1/nodes': nodes,
       'GET /v1/cluster': answer(clusterWith({})),
@@ -829,7 +829,7 @@ describe('docker openebs: nodes and voters', () => {
       ['POST /v1/nodes/ID-A/settings', { drained: false }],
     ]);
     const unknown = await run('node', 'drain', 'c');
-    expect(unknown).toEqual({ code: 1, out: '', err: like(/^there is no node "c"/) });
+    expect(unknown).toEqual({ code: 1, out: '', err: like(/^there is no host "c"/) });
     expect(await run('node', 'label', 'a', 'x')).toEqual({
       code: 2,
       out: '',
@@ -837,12 +837,12 @@ describe('docker openebs: nodes and voters', () => {
     });
   });
 
-  it('node ls shows which nodes are drained', async () => {
+  it('host ls shows which nodes are drained', async () => {
     plugin.routes = { 'GET /v1/nodes': nodes };
     expect((await run('node', 'ls')).out).toMatch(/\nb +alive, drained +10/);
   });
 
-  it('cluster remove-node removes a node by its name, or prints why the plugin refuses', async () => {
+  it('host rm removes a node by its name, or prints why the plugin refuses', async () => {
     const withMember = { formation: { members: [{ node: null, healthy: false }] } };
     plugin.routes = {
       'GET /v1/nodes': nodes,
@@ -873,7 +873,7 @@ describe('docker openebs: nodes and voters', () => {
   });
 });
 
-describe('docker openebs cluster status', () => {
+describe('docker openebs status', () => {
   it('prints the field "formation" in JSON, or null if the plugin does not return it', async () => {
     plugin.routes = {
       'GET /v1/health': answer({

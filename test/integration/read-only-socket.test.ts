@@ -6,7 +6,7 @@ import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import type { AdminApi } from '../../src/admin/router.js';
 import { type AdminServer, createAdminServer } from '../../src/admin/server.js';
 import { createSender } from '../../src/cli/admin-client.js';
-import { adminClientOf } from '../../src/cli/clients.js';
+import { adminClientOf } from '../../src/admin/client.js';
 import { createEngineClient } from '../../src/cli/engine-client.js';
 import { askSocket, type SocketRequest } from '../../src/cli/socket-request.js';
 import { AppError } from '../../src/errors.js';
@@ -60,7 +60,9 @@ const decisions: Record<string, Record<string, string>> = {
   },
   backups: {
     '/v1/backup-default': READ_ONLY,
+    '/v1/backup-plans': 'a part of the dashboard',
     '/v1/notifications': READ_ONLY,
+    '/v1/applications': READ_ONLY,
     '/v1/repositories': READ_ONLY,
     '/v1/repositories/backups': READ_ONLY,
     '/v1/backup-runs/:id': 'a part of "backup create"',

@@ -47,21 +47,19 @@ test('the dashboard listens on 127.0.0.1, and shows the volumes only to the owne
   const { host: address, port } = new URL(origin);
   expect(await host.shellOk(`ss -Hltn sport = ${port} | awk '{ print $4 }'`)).toBe(address);
   expect(await get('/script.js')).toContain('If this host died');
-  expect(await get('/api/overview')).toContain('incomplete or has expired');
+  expect(await get('/api/overview')).toContain('missing or has expired');
   expect(JSON.parse(await get('/api/overview', secret))).toMatchObject({
     hosts: [{ name: 'cli' }],
     volumes: [{ name: 'db', fallback: null }, { name: 'web' }],
-    projects: [],
+    applications: [],
   });
   await dashboard.stop();
 });
 
 test('docker lists the command and shows its help', async () => {
-  expect(await host.shellOk('docker --help')).toMatch(
-    /openebs\*? +Manage openebs volumes, nodes and clusters/,
-  );
+  expect(await host.shellOk('docker --help')).toMatch(/openebs\*? +Manage volumes, snapshots and backups/);
   const help = await runOk('--help');
-  for (const command of ['cluster status', 'volume inspect', 'doctor', 'completion'])
+  for (const command of ['status', 'snapshot rollback', 'doctor', 'completion'])
     expect(help).toContain(command);
   expect(await host.shellOk('docker help openebs')).toBe(help.trim());
   expect(await runOk('events --help')).toContain('--since TIME');
@@ -95,11 +93,11 @@ test('volume ls lists and filters volumes, and volume inspect shows one', async 
   expect(absent).toMatchObject({ code: 1, stderr: 'there is no volume "dbb"; did you mean db?\n' });
 });
 
-test('node ls marks this host, and node inspect shows it', async () => {
+test('host ls marks this host, and host inspect shows it', async () => {
   const self = await host.ok('info', '--format', '{{.ID}}');
-  expect(await runOk('node ls')).toMatch(/\ncli \* +alive +127\.0\.0\.1 +\d+\./);
-  expect(await json('node inspect cli')).toMatchObject([{ id: self, self: true, state: 'alive' }]);
-  expect(await openebs('node inspect other')).toMatchObject({ code: 1 });
+  expect(await runOk('host ls')).toMatch(/\ncli \* +alive +127\.0\.0\.1 +\d+\./);
+  expect(await json('host inspect cli')).toMatchObject([{ id: self, self: true, state: 'alive' }]);
+  expect(await openebs('host inspect other')).toMatchObject({ code: 1 });
 });
 
 test('events filters by type, action and object', async () => {
@@ -129,10 +127,10 @@ test("docker's own completion and the script for bash complete names of volumes"
   expect((await host.shell(`bash -s`, { input: `${script}\n${typed}\n` })).stdout).toBe('web\n');
 });
 
-describe('cluster status', () => {
+describe('status', () => {
   test('reports a healthy host', async () => {
     await untilHealthy();
-    const status = await runOk('cluster status');
+    const status = await runOk('status --verbose');
     expect(status).toMatch(/^etcd +healthy, runs on this host$/m);
     expect(status).toMatch(/^hosts +1 alive: cli \(this host\)$/m);
     // On a busy machine, VSMs have fallen asleep by now.
@@ -179,7 +177,7 @@ test("the group of Docker's socket can look, and only root can change something"
     member('docker openebs doctor'),
     member('docker openebs __complete volume inspect d'),
     member('docker openebs volume rm --now web'),
-    user('--clear-groups', 'docker openebs node ls'),
+    user('--clear-groups', 'docker openebs host ls'),
     member('stat /run/openebs/admin.sock'),
     member('curl -s --unix-socket /run/openebs-read-only.sock http://x/v1/records'),
   ]);
@@ -190,7 +188,7 @@ test("the group of Docker's socket can look, and only root can change something"
   expect(removal.code).toBe(3);
   expect(removal.stderr).toBe('this command needs root. Run:\n  sudo docker openebs volume rm --now web\n');
   expect(stranger.stderr).toMatch(
-    /^no permission .* join the group docker .*\n {2}sudo docker openebs node ls\n$/,
+    /^no permission .* join the group docker .*\n {2}sudo docker openebs host ls\n$/,
   );
   expect(directory.stderr).toContain('Permission denied');
   expect(records.stdout).toContain('needs_root');

@@ -65,8 +65,8 @@ async function runOk(host: LabHost, words: string, input = ''): Promise<string> 
 }
 
 test('hosts join a cluster with the token that cluster init prints, and then use its volumes', async () => {
-  expect(await runOk(b, 'cluster status')).toMatch(/^All is well\.[^]*healthy, runs on 3 hosts/);
-  expect((await runOk(c, 'node ls -q')).split('\n')).toHaveLength(3);
+  expect(await runOk(b, 'status -v')).toMatch(/^All is well\.[^]*healthy, runs on 3 hosts/);
+  expect((await runOk(c, 'host ls -q')).split('\n')).toHaveLength(3);
   // A purge on one host would remove the volumes of the whole cluster.
   const refused = await b.shell(`${repository}/plugin/release/uninstall.sh --purge`);
   expect(refused.code).toBe(1);
@@ -118,7 +118,7 @@ sleeping('a VSM sleeps, also while its own host uses the volume, and all places 
   await c.ok('restart', '-t', '0', 'user');
   expect(await targetsOf(c, 'one')).toBe('openebs-target-asleep created');
   await waitFor('the other host knows it', async () => (await statusOf(b, 'one')).vsm === ASLEEP);
-  expect((await openebs(c, 'status')).stdout).toMatch(/\d VSMs asleep until another host needs them/);
+  expect((await openebs(c, 'status -v')).stdout).toMatch(/\d VSMs asleep until another host needs them/);
   await untilRegistered('asleep');
   await c.ok('rm', '-f', 'user');
 });
@@ -154,7 +154,7 @@ test('docker commands on one host work for the containers of all hosts that allo
   expect((await shell('docker --context three ps')).stderr).toMatch(
     /host three: its setting CLUSTER_API is off/,
   );
-  expect(await ok('docker openebs schedule explain --container -v far:/data')).toMatch(
+  expect(await ok('docker openebs placement explain --container -v far:/data')).toMatch(
     /two +chosen +the data of volume far is there/,
   );
   await ok('docker --context openebs run -d --name beside -v far:/data lab sleep 1000');
@@ -286,14 +286,14 @@ test('a volume of a stopped container cannot be removed on another host', async 
 const placed = createSequence();
 
 placed('a constraint selects the host that stores a volume, no matter which host creates it', async () => {
-  await runOk(a, 'node label two disk=ssd');
+  await runOk(a, 'host label two disk=ssd');
   const explained = await waitFor('the scheduler on host three knows the label', async () => {
-    const { stdout } = await openebs(c, 'schedule explain -o size=200M -o constraint=disk==ssd');
+    const { stdout } = await openebs(c, 'placement explain -o size=200M -o constraint=disk==ssd');
     return /two +chosen/.test(stdout) && stdout;
   });
   expect(explained).toMatch(/one +no +does not meet disk==ssd: it has no disk/);
   await createVolume(c, 'fast', { size: '200M', constraint: 'disk==ssd' });
-  expect(await runOk(a, 'volume ls --filter node=two')).toContain('fast');
+  expect(await runOk(a, 'volume ls --filter host=two')).toContain('fast');
   expect(await runOn(a, 'fast', 'echo word > /data/word; cat /data/word')).toBe('word');
   const refused = await a.docker('volume', 'create', '-d', 'openebs', '-o', 'constraint=disk==tape', 'slow');
   expect(refused.stderr).toMatch(
@@ -384,7 +384,7 @@ losingHost(
 losingHost('the project of the host without power runs on its standby, and Traefik follows', async () => {
   const read = () => inside(a, 'till', 'cat /data/order /ledger/order /prices');
   expect(await waitFor('it runs there', read, { ignoreErrors: true })).toBe('paid\npaid\ntea');
-  expect((await openebs(a, 'status')).stdout).toContain(
+  expect((await openebs(a, 'status --verbose')).stdout).toContain(
     'pool safe: has 2 of 3 copies: host two does not answer',
   );
   await waitFor('the file for Traefik names the standby', () =>
@@ -395,7 +395,7 @@ losingHost('the project of the host without power runs on its standby, and Traef
 losingHost(
   'a volume of a container on a host without power can be removed only after that host has left the cluster',
   async () => {
-    const remedy = /belongs to user on host two: .*"(docker openebs node rm two)"/;
+    const remedy = /belongs to user on host two: .*"(docker openebs host rm two)"/;
     const { stderr } = await a.docker('volume', 'rm', 'db');
     expect(stderr).toMatch(remedy);
     // Created after the host had lost its power, so no container there can have it.

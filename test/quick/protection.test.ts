@@ -39,12 +39,12 @@ describe.skipIf(whyNoConda !== null)('project protect', () => {
     await wiki.write({ 'compose.yaml': composeFile('2') });
     await wiki.run('docker compose up -d');
     await wiki.inside('app', 'echo migrated >/data/page');
-    const asked = await wiki.try('docker openebs project rollback wiki');
+    const asked = await wiki.try('docker openebs snapshot rollback -p wiki');
     expect(asked).toMatchObject({
       code: 2,
       stdout: expect.stringContaining('does not have /srv/wiki/library') as string,
     });
-    await wiki.run('docker openebs project rollback wiki --yes');
+    await wiki.run('docker openebs snapshot rollback -p wiki --yes');
     expect(await read()).toBe('1 text picture');
   });
 

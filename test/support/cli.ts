@@ -50,13 +50,21 @@ export function tokenIn(printed: string): string {
   return token;
 }
 
+interface StatusFinding {
+  readonly object: string;
+  readonly what: string;
+  readonly level: string;
+  readonly consequences?: readonly StatusFinding[];
+}
+
 export interface ClusterStatus {
   readonly healthy: boolean;
-  readonly findings: readonly { readonly object: string; readonly what: string; readonly level: string }[];
+  /** Each is followed by its consequences. */
+  readonly findings: readonly StatusFinding[];
 }
 
 /**
- * Waits until `cluster status` answers and fulfills the condition, and returns it. The plugin checks all its
+ * Waits until `status` answers and fulfills the condition, and returns it. The plugin checks all its
  * volumes every 15 s.
  */
 export function untilStatus(
@@ -65,8 +73,9 @@ export function untilStatus(
   is: (status: ClusterStatus) => boolean,
 ): Promise<ClusterStatus> {
   const ask = async () => {
-    const { stdout } = await openebs(host, 'cluster status --format json');
-    const status = JSON.parse(stdout) as ClusterStatus;
+    const { stdout } = await openebs(host, 'status --format json');
+    const { findings, healthy } = JSON.parse(stdout) as ClusterStatus;
+    const status = { healthy, findings: findings.flatMap((one) => [one, ...(one.consequences ?? [])]) };
     if (is(status)) return status;
     throw new Error(JSON.stringify(status.findings));
   };
@@ -80,4 +89,12 @@ export async function checksOf(host: LabHost): Promise<ReadonlyMap<string, strin
     checks: readonly { readonly name: string; readonly state: string; readonly found: string }[];
   };
   return new Map(checks.map(({ name, state, found }) => [name, `${state} ${found}`]));
+}
+
+/** Parses the output of a command `ls` with `--format json`. */
+export function rowsIn<Row>(printed: string): Row[] {
+  return printed
+    .split('\n')
+    .filter((line) => line.startsWith('{'))
+    .map((line) => JSON.parse(line) as Row);
 }

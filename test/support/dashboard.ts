@@ -24,5 +24,7 @@ export function startBrowser(host: LabHost): Promise<Browser> {
   const executablePath = join(host.dir, 'chromium');
   const script = `#!/bin/sh\nexec nsenter --net=${dirname(host.root)}/ns/net chromium "$@"\n`;
   writeFileSync(executablePath, script, { mode: 0o755 });
-  return chromium.launch({ executablePath, args: ['--disable-gpu'] });
+  // A proxy on that host can serve the names of the documentation.
+  const args = ['--disable-gpu', '--no-proxy-server', '--host-resolver-rules=MAP *example.com 127.0.0.1'];
+  return chromium.launch({ executablePath, args });
 }

@@ -2,16 +2,26 @@
 import { readFileSync } from 'node:fs';
 import { expect } from 'vitest';
 
-/** The one code block of docs/PAGE.md that contains the text, without the indentation of its list. */
-export function blockOf(page: string, text: string): string {
+/** The code blocks of docs/PAGE.md, without the indentation of their lists. */
+export function blocksOf(page: string): { language: string; code: string }[] {
   const markdown = readFileSync(new URL(`../../docs/${page}.md`, import.meta.url), 'utf8');
-  const blocks = Array.from(
-    markdown.matchAll(/^( *)```\w+\n([^]*?)^\1```$/gm),
-    ([, indent = '', block = '']) => block.replaceAll(new RegExp(`^${indent}`, 'gm'), ''),
+  return Array.from(
+    markdown.matchAll(/^( *)```(\w+)\n([^]*?)^\1```$/gm),
+    ([, indent = '', language = '', code = '']) => ({
+      language,
+      code: code.replaceAll(new RegExp(`^${indent}`, 'gm'), ''),
+    }),
   );
-  const found = blocks.filter((block) => block.includes(text));
+}
+
+/**
+ * The one code block of docs/PAGE.md that contains the text. Give both as literals, so that
+ * unit/pages.test.ts finds the call.
+ */
+export function blockOf(page: string, text: string): string {
+  const found = blocksOf(page).filter(({ code }) => code.includes(text));
   expect(found, `blocks with "${text}" in docs/${page}.md`).toHaveLength(1);
-  return found[0]!;
+  return found[0]!.code;
 }
 
 /** A block of docs/traefik.md, changed as its section "With published ports" says. */

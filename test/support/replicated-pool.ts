@@ -118,7 +118,7 @@ export function untilHealed(host: LabHost): Promise<PoolView> {
  */
 export async function untilProblem(host: LabHost, pattern: RegExp): Promise<string> {
   const ask = async () => {
-    const { stdout } = await openebs(host, 'status');
+    const { stdout } = await openebs(host, 'status --verbose');
     expect(stdout).toMatch(pattern);
     return stdout;
   };

@@ -2,11 +2,10 @@
  * Three hosts with a little of everything, for the tests of the dashboard and the pictures of the
  * documentation.
  */
-import { mkdirSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { addRepository, startSftpServer } from './backup-servers.js';
 import { openebsOk, withCli } from './cli.js';
-import { failure } from './exec.js';
+import { ComposeProject, installCompose } from './compose-project.js';
+import { waitFor } from './exec.js';
 import { initCluster, joinCluster, waitForVoters } from './forming.js';
 import { type LabHost, startLabHost } from './lab.js';
 import { createVolume, runOn, startProductHost } from './product.js';
@@ -14,8 +13,8 @@ import { createVolume, runOn, startProductHost } from './product.js';
 export type ThreeHosts = [web1: LabHost, web2: LabHost, web3: LabHost];
 
 /**
- * `shop` runs on web1, with a standby and its data on web3. `blog` runs on web2, where `uploads` has no
- * backup.
+ * `shop` runs on web1, with a standby and its data on web3. It is protected, and has had an update and a
+ * rehearsal. `blog` runs on web2, where `uploads` has no backup. Needs micromamba (`whyNoConda`).
  * @param hosts gets each host at its start, so that the caller can close them after a failure
  */
 export async function startSampleCluster(hosts: LabHost[]): Promise<ThreeHosts> {
@@ -39,13 +38,23 @@ export async function startSampleCluster(hosts: LabHost[]): Promise<ThreeHosts> 
     await createVolume(host, name, { size });
     await runOn(host, name, `head -c ${String(usedMib)}M /dev/urandom > /data/.content`);
   }
-  await startProject(web1, 'shop', ['orders'], 8080);
+  const shop = await startProject(web1, 'shop', ['orders'], 8080);
   await startProject(web2, 'blog', ['posts', 'uploads'], 8081);
+  await shop.run('docker openebs project protect shop --yes');
   const offsite = await startLabHost({ name: 'offsite', images: false });
   hosts.push(offsite);
   await addRepository(web1, 'offsite', await startSftpServer(offsite));
-  await openebsOk(web1, 'snapshot create orders before-update --yes');
-  for (const name of ['orders', 'posts', 'notes']) await openebsOk(web1, `backup create ${name} --yes`);
+  for (const name of ['--project shop', 'posts', 'notes'])
+    await openebsOk(web1, `backup create ${name} --yes`);
+  await openebsOk(web1, 'backup verify --project shop');
+  // The schedule starts within a minute. It must not run in the middle of the update, or of a test.
+  await waitFor(
+    'the scheduled backup of shop has run',
+    async () => /scheduled backup +shop .*succeeded/.test(await openebsOk(web1, 'operation ls')),
+    { everyMs: 3000 },
+  );
+  await shop.run('docker openebs snapshot create --project shop --yes');
+  await shop.run('sed -i s/shop:1.4/shop:1.5/ compose.yaml && docker compose up -d');
   return [web1, web2, web3];
 }
 
@@ -54,7 +63,12 @@ async function startProject(
   name: string,
   volumes: readonly string[],
   port: number,
-): Promise<void> {
+): Promise<ComposeProject> {
+  await installCompose(host, '5.5.1');
+  const id = await host.ok('create', 'lab');
+  for (const tag of ['1.4', '1.5'])
+    await host.ok('commit', '--change', `ENV VERSION=${tag}`, id, `${name}:${tag}`);
+  await host.ok('rm', id);
   const labels = {
     SERVICE_NAME: name,
     'traefik.enable': 'true',
@@ -62,16 +76,23 @@ async function startProject(
     ...(name === 'shop' && { 'openebs.failover': 'true' }),
   };
   const services = {
-    web: { image: 'lab', container_name: `${name}-web`, ports: [`${String(port)}:80`], labels },
-    db: { image: 'lab', container_name: `${name}-db`, volumes: volumes.map((one) => `${one}:/${one}`) },
+    web: {
+      image: `${name}:1.4`,
+      init: true,
+      container_name: `${name}-web`,
+      ports: [`${String(port)}:80`],
+      labels,
+    },
+    db: {
+      image: 'lab',
+      init: true,
+      container_name: `${name}-db`,
+      volumes: volumes.map((one) => `${one}:/${one}`),
+    },
   };
   const external = Object.fromEntries(volumes.map((one) => [one, { external: true }]));
-  const directory = join(host.dir, name);
-  mkdirSync(directory);
-  writeFileSync(
-    join(directory, 'docker-compose.yml'),
-    JSON.stringify({ version: '3', services, volumes: external }),
-  );
-  const result = await host.compose(directory, 'up', '-d');
-  if (result.code !== 0) throw new Error(failure('compose up', result));
+  const project = new ComposeProject(host, name);
+  project.write('compose.yaml', { name, services, volumes: external });
+  await project.run('docker compose up -d');
+  return project;
 }

@@ -7,8 +7,8 @@ import { dirname, join } from 'node:path';
 import { format, resolveConfig } from 'prettier';
 import { describe, expect, it } from 'vitest';
 import { z } from 'zod';
-import { globalOptions, isReadOnlyCall } from '../../src/cli/command-line/declaration.js';
-import { termOfOption, usageOf } from '../../src/cli/command-line/help.js';
+import { isReadOnlyCall } from '../../src/cli/command-line/declaration.js';
+import { usageOf } from '../../src/cli/command-line/help.js';
 import { parseCommandLine } from '../../src/cli/command-line/parser.js';
 import { parseConfig, pluginConfigWith } from '../../src/config/config.js';
 import { createHostPaths } from '../../src/dataplane/host-paths.js';
@@ -56,22 +56,9 @@ function settingsTable(all: Readonly<Record<string, readonly [string, string]>>)
   return table(['Setting', 'Default', 'Meaning'], rows);
 }
 
-function optionsTable(): string {
-  const rows = [
-    ...commands.map(({ name, options = {} }) => [name, options] as const),
-    ['all', globalOptions] as const,
-  ];
-  return table(
-    ['Command', 'Option', 'Meaning'],
-    rows.flatMap(([name, options]) =>
-      Object.entries(options).map(([field, option]) => [
-        name,
-        code(termOfOption(field, option)),
-        option.description,
-      ]),
-    ),
-  );
-}
+/** The settings that no user should need. docs/tuning.md has them. */
+const TUNING =
+  /^(NODE_ID|ACCESS|MEMBER_GRACE|MAX_VOLUMES|TARGET_ADDRESS|VSM_IDLE|SCHEDULER_FAILURE|REGISTRY_AT_STOP|BACKUP_MAX_HOLD|\w+_TIMEOUT|(EVENTS|STATE_BACKUP)_\w+)$/;
 
 function policyTable<Config>({ config }: PolicyDefinition<Config>): string {
   const schema = z.toJSONSchema(config, { io: 'input' }) as {
@@ -104,6 +91,14 @@ async function metricsTable(): Promise<string> {
 
 async function tables(): Promise<Readonly<Record<string, string>>> {
   const { env } = pluginConfigWith(await loadSettings());
+  const settingsOf = (isTuning: boolean) =>
+    settingsTable(
+      Object.fromEntries(
+        env
+          .filter(({ name }) => TUNING.test(name) === isTuning)
+          .map(({ name, value, description }) => [name, [value, description]]),
+      ),
+    );
   return {
     'volume-options': table(
       ['Option', 'Default', 'Meaning', 'Allowed'],
@@ -117,9 +112,8 @@ async function tables(): Promise<Readonly<Record<string, string>>> {
         allowed === 'see below' ? 'a list for each file system: `-o help` prints it' : allowed,
       ]),
     ),
-    settings: settingsTable(
-      Object.fromEntries(env.map(({ name, value, description }) => [name, [value, description]])),
-    ),
+    settings: settingsOf(false),
+    tuning: settingsOf(true),
     'registrator-settings': settingsTable(registratorSettings),
     commands: table(
       ['Command', 'What it does'],
@@ -128,7 +122,6 @@ async function tables(): Promise<Readonly<Record<string, string>>> {
         command.summary,
       ]),
     ),
-    'command-options': optionsTable(),
     'policy-services': policyTable(services),
     'policy-traefik': policyTable(traefik),
     'policy-skydns': policyTable(skydns),
@@ -153,6 +146,16 @@ describe('the documentation', () => {
     const index = textOf('docs/README.md');
     const missing = globSync('*.md', { cwd: 'docs' }).filter((page) => !index.includes(`](${page})`));
     expect(missing).toEqual(['README.md']);
+  });
+
+  it('has how-to pages that fit two screens', () => {
+    const [howTo = ''] = textOf('docs/README.md').split('## Reference');
+    const sizes = Array.from(howTo.matchAll(/\]\((.*)\)/g), ([, page = '']) => {
+      const text = textOf(`docs/${page}`);
+      return { page, lines: text.split('\n').length, words: text.match(/\S*\w\S*/g)?.length ?? 0 };
+    });
+    expect(sizes.length).toBeGreaterThan(20);
+    expect(sizes.filter(({ lines, words }) => lines > 110 || words > 750)).toEqual([]);
   });
 
   it('has a README.md of at most 150 lines', () => {
@@ -261,7 +264,7 @@ describe('the documentation', () => {
         .replaceAll(/<!-- table[^]*?\/table -->/g, '')
         .matchAll(command),
     ]);
-    expect(shown.length).toBeGreaterThan(150);
+    expect(shown.length).toBeGreaterThan(100);
     const wrong = shown.filter(([, sudo, line = '']) => (sudo !== undefined) !== needsRoot(line));
     expect(wrong.map(([text]) => text)).toEqual([]);
   });

@@ -22,9 +22,9 @@ function entriesOf(section: string): string[][] {
 const plain = new Set(
   `action add address and answer at attributes belongs by cancel commands completion container create created
   damaged dashboard data default deleted details directory doctor down download error expires explain file for free from goes health
-  here id in init inspect install into its join joined kind label last leave limit logs ls maintenance mode mounted
+  here history id in init inspect install into its join joined kind label last leave limit logs ls maintenance mode mounted
   mounts name network newest notes notified notify object of on other owner plan problem progress reads reason remove repair
-  resize revoke rm rule server set size skipped started state status step subject system tags time to token type
+  repositories resize revoke rm rule server set size skipped started state status step subject system tags test time to token type
   undo update upgrade upload url used verified version writes`.split(/\s+/),
 );
 

@@ -11,5 +11,5 @@ export interface VolumeMessage extends VolumeView {
    * Disk space that the volume takes in its pool; `status.usedBytes` is what its files use. Null unless this
    * host stores the volume.
    */
-  readonly usedBytes?: number | null;
+  readonly allocatedBytes?: number | null;
 }

@@ -6,7 +6,7 @@ import { AppError } from '../../errors.js';
 import { get, post, remove } from '../route.js';
 
 const NO_OWN_ETCD =
-  'this command works only if the plugin runs etcd itself, but on this host it runs no etcd now: "docker openebs cluster status" shows the reason';
+  'this command works only if the plugin runs etcd itself, but on this host it runs no etcd now: "docker openebs status" shows the reason';
 
 const voters = z.literal(voterCounts, 'must be 1, 3 or 5');
 /** The ID of the cluster. */

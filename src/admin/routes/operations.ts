@@ -53,5 +53,6 @@ function messageOf(operation: OperationRecord, nameOf: NameOf): OperationMessage
     remark,
     createdAt,
     endedAt,
+    ...(operation.parent && { parent: operation.parent.id }),
   };
 }

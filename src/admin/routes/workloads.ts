@@ -1,5 +1,6 @@
 /** The routes that report what runs on the hosts. They change nothing. */
 import { z } from 'zod';
+import { applicationsOf } from '../../cluster/inventory/applications.js';
 import { listInventories } from '../../cluster/inventory/inventory.js';
 import type { State } from '../../cluster/state/state.js';
 import type { Ctx } from '../../context.js';
@@ -17,6 +18,17 @@ export interface WorkloadRouteDeps {
 export function workloadRoutes({ ctx, state, sampleIo }: WorkloadRouteDeps) {
   return [
     get('/v1/inventory', { handle: async () => ({ hosts: await listInventories(ctx, state) }) }),
+    get('/v1/applications', {
+      // Only the names of projects, containers and volumes.
+      isReadOnly: true,
+      async handle() {
+        const hosts = await listInventories(ctx, state);
+        const stops = hosts.flatMap(({ node, stoppedAt }) =>
+          stoppedAt === undefined ? [] : { node, secondsAgo: (Date.now() - Date.parse(stoppedAt)) / 1000 },
+        );
+        return { applications: hosts.flatMap(applicationsOf), stops };
+      },
+    }),
     get('/v1/services', {
       handle: async () => ({
         services: await listServices(ctx, state),

@@ -235,7 +235,7 @@ async function describeNode(ctx: Ctx, deps: ReporterDeps): Promise<NodeDescripti
     engineVersion: info.version,
     pluginVersion: deps.version,
     pools: await readPools(paths),
-    // Labels from `docker openebs node label` override the setting NODE_LABELS, which overrides labels of the
+    // Labels from `docker openebs host label` override the setting NODE_LABELS, which overrides labels of the
     // engine.
     labels: { ...info.labels, ...config.nodeLabels, ...nodeSettingsOf(cache, identity.node).labels },
     facts: info.facts,

@@ -4,7 +4,7 @@ import { AppError } from '../../errors.js';
 import { findEtcdError } from '../../cluster/state/etcd-error.js';
 
 /**
- * One step of the background work. `name` is its key in the health report (cli/status/finding.ts has its
+ * One step of the background work. `name` is its key in the health report (admin/status/finding.ts has its
  * title).
  */
 export interface Task {

@@ -104,7 +104,7 @@ export async function saveCluster(paths: IdentityPath, cluster: string): Promise
 }
 
 function read(paths: IdentityPath): Promise<NodeIdentity | null> {
-  const damaged = `${paths.identity} is damaged: restore it, or set NODE_ID to the former node ID of this host ("docker openebs node ls" on another host shows it) and remove the file`;
+  const damaged = `${paths.identity} is damaged: restore it, or set NODE_ID to the former node ID of this host ("docker openebs host ls" on another host shows it) and remove the file`;
   return readJsonFile(paths.view(paths.identity), shape, damaged);
 }
 

@@ -183,6 +183,7 @@ export async function openRecords(
       keys.allNodeSettings,
       keys.placement,
       keys.cephPools,
+      keys.notifications,
       ...extensions.flatMap(({ cachedPrefixes = [] }) => cachedPrefixes),
     ],
     file: paths.view(paths.recordCache),

@@ -54,8 +54,6 @@ export const setVoters: Run = async (call, context) => {
   return {
     document: request,
     text: `etcd will run on ${count(request.voters, 'host')}, if the cluster has that many\n`,
-    notes: [
-      'the plugin changes the etcd members one by one: "docker openebs cluster status" shows the progress',
-    ],
+    notes: ['the plugin changes the etcd members one by one: "docker openebs status" shows the progress'],
   };
 };

@@ -1,7 +1,8 @@
 /** Creates and lists state backups: copies of the records of the cluster. recovery.ts restores them. */
-import { exitCodes, Failure, type QuietOption, type Run } from '../command.js';
-import { count, size, table } from '../output/table.js';
-import { LOG_COMMAND } from '../unreachable.js';
+import { exitCodes, Failure, type Run } from '../command.js';
+import { type ListOptions, listOf } from '../output/listing.js';
+import { count, size } from '../output/table.js';
+import { LOG_COMMAND } from '../../lib/finding.js';
 
 /** This is enough for a large etcd on a slow disk. */
 const BACKUP_MS = 300_000;
@@ -23,21 +24,19 @@ export const makeStateBackup: Run = async (_call, context) => {
   return { document: created, text: `${file}\n`, notes: [note] };
 };
 
-export const listStateBackups: Run<QuietOption> = async (call, context) => {
+export const listStateBackups: Run<ListOptions> = async (call, context) => {
   const { backups } = await context.admin.get('/v1/cluster/state-backups');
-  const rows = backups.map(({ file, createdAt, cluster, keys, bytes, revision }) => [
+  const heads = ['FILE', 'CREATED', 'CLUSTER', 'KEYS', 'SIZE', 'REVISION'];
+  const rowOf = ({ file, createdAt, cluster, keys, bytes, revision }: (typeof backups)[number]) => [
     file,
     createdAt,
     cluster,
     String(keys),
     size(bytes),
     String(revision),
-  ]);
-  const text = call.options.quiet
-    ? backups.map(({ file }) => `${file}\n`).join('')
-    : table(['FILE', 'CREATED', 'CLUSTER', 'KEYS', 'SIZE', 'REVISION'], rows);
+  ];
   const notes = call.options.quiet
     ? []
     : ['these files contain the records of the cluster, but not the data in volumes'];
-  return { document: { backups }, items: backups, text, notes };
+  return { ...listOf({ items: backups, heads, rowOf }, call.options), notes };
 };

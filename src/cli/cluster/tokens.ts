@@ -1,9 +1,9 @@
 /** Creates, lists and revokes join tokens. */
 import type { InputOf } from '../../admin/contract.js';
 import type { NewToken } from '../../cluster/requests/tokens.js';
-import type { CommandContext, QuietOption, Run } from '../command.js';
-import { forEachName } from '../inspect.js';
-import { table } from '../output/table.js';
+import type { CommandContext, Run } from '../command.js';
+import { type ForceOption, removeEach } from '../inspect.js';
+import { type ListOptions, listOf } from '../output/listing.js';
 
 interface CreateOptions {
   readonly hosts: number | undefined;
@@ -23,22 +23,20 @@ export const createToken: Run<CreateOptions> = async (call, context) => {
   };
 };
 
-export const listTokens: Run<QuietOption> = async (call, context) => {
+export const listTokens: Run<ListOptions> = async (call, context) => {
   const { tokens } = await context.admin.get('/v1/cluster/tokens');
-  const rows = tokens.map(({ id, createdAt, expiresAt, joined, hosts }) => [
+  const heads = ['TOKEN', 'CREATED', 'EXPIRES', 'JOINED'];
+  const rowOf = ({ id, createdAt, expiresAt, joined, hosts }: (typeof tokens)[number]) => [
     id,
     createdAt,
     expiresAt,
     `${String(joined)} of ${String(hosts)}`,
-  ]);
-  const text = call.options.quiet
-    ? tokens.map(({ id }) => `${id}\n`).join('')
-    : table(['TOKEN', 'CREATED', 'EXPIRES', 'JOINED'], rows);
-  return { document: { tokens }, items: tokens, text };
+  ];
+  return listOf({ items: tokens, heads, rowOf }, call.options);
 };
 
-export const revokeTokens: Run = ({ names }, { admin }) =>
-  forEachName(names, 'revoked', (id) => admin.remove('/v1/cluster/tokens/:id', { id }));
+export const revokeTokens: Run<ForceOption> = (call, { admin }) =>
+  removeEach(call, (id) => admin.remove('/v1/cluster/tokens/:id', { id }));
 
 export function requestToken(
   { admin }: CommandContext,

@@ -4,7 +4,7 @@
  * a number whose bits are flags.
  */
 import * as commander from 'commander';
-import type { AdminClient } from '../clients.js';
+import type { AdminClient } from '../../admin/client.js';
 import type { CommandTable } from './command-table.js';
 import { argumentAt, commonOptions, globalOptions, longFormOf, type OptionTable } from './declaration.js';
 import { toCommanderOption } from './parser.js';

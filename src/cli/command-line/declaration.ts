@@ -8,12 +8,18 @@ import { always, text, type ValueType } from './values.js';
 export interface Command {
   /** The words that the user types, for example `volume ls`. */
   readonly name: string;
-  /** A second name, to match other docker commands. */
-  readonly alias?: string;
+  /** Other names that users try. command-table.ts adds Docker's synonyms, such as `list` for `ls`. */
+  readonly aliases?: readonly string[];
+  /** Another name, after which the first argument is the value of `--project`. */
+  readonly projectAlias?: string;
+  /** Its place among the common commands, with which the help begins. The others are only in their groups. */
+  readonly commonRank?: number;
   /** One line for the list of commands. */
   readonly summary: string;
   /** More lines for the help of this command. */
   readonly details?: string;
+  /** Each is the words after `docker openebs`, and may end with a comment. */
+  readonly examples: readonly [string, ...string[]];
   readonly arguments?: readonly Argument[];
   readonly options?: OptionTable;
   /** Options that it does not declare count as arguments, for a command that runs another program. */
@@ -64,6 +70,29 @@ interface CommandWithOptions<Options> extends Omit<Command, 'options' | 'isReadO
  */
 export function withOptions<Options>(command: CommandWithOptions<Options>): Command {
   return command as Command;
+}
+
+/** What a later service adds to a command. */
+export interface Addition extends Partial<Omit<Command, 'name' | 'load'>> {
+  /** Gets the code of the command, and returns the new one. */
+  wrap(run: Run): Promise<Run<never>>;
+}
+
+/**
+ * Returns a replacement for the command with this name. Its new details come first, and its options are
+ * added. Other fields replace those of the command.
+ */
+export function extend(commands: readonly Command[], name: string, addition: Addition): Command {
+  const command = commands.find((one) => one.name === name);
+  if (command === undefined) throw new TypeError(`there is no command ${name}`);
+  return {
+    ...command,
+    ...addition,
+    details: [addition.details, command.details].filter(Boolean).join('\n'),
+    options: { ...command.options, ...addition.options },
+    // The cast: the options of both are declared here.
+    load: async () => (await addition.wrap(await command.load())) as Run,
+  };
 }
 
 /** True if this call of the command needs no root. */

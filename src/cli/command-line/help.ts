@@ -2,7 +2,7 @@
  * Lays out the help as docker does. The layout of commander would list only the first word of each command.
  */
 import { facts } from '../output/table.js';
-import { beginsWith, type CommandTable } from './command-table.js';
+import type { CommandTable } from './command-table.js';
 import {
   type Argument,
   type Command,
@@ -13,15 +13,13 @@ import {
   type OptionTable,
 } from './declaration.js';
 
-const DOCKER_COMMANDS = `Docker's own commands create volumes and run containers:\n${facts([
-  ['  docker volume create -d openebs -o size=10G NAME', 'Create a volume'],
-  ['  docker --context openebs ps', 'Use all hosts as one engine (needs the setting CLUSTER_API=on)'],
-])}`;
+const CREATE_VOLUME = 'To create a volume: docker volume create -d openebs -o size=10G NAME\n';
 
 /** Returns the help of a command, of a group such as `volume`, or of all commands if `words` is empty. */
 export function helpOf(table: CommandTable, words: readonly string[]): string {
   const command = table.find(words);
-  return command === undefined ? helpOfGroup(table, words) : helpOfCommand(command);
+  if (command) return helpOfCommand(table, command);
+  return words.length === 0 ? helpOfProgram(table) : helpOfGroup(table, words);
 }
 
 /** Returns how a command is called, for example `volume inspect [OPTIONS] NAME...`. */
@@ -48,39 +46,54 @@ function termOfArgument({ type, isOptional, isRepeated }: Argument): string {
   return isOptional === true ? `[${term}]` : term;
 }
 
-function helpOfGroup({ sections }: CommandTable, words: readonly string[]): string {
-  const lists = sections.flatMap(({ title, commands }) => {
-    const shown = commands.filter(({ name }) => beginsWith(name, words));
-    return shown.length === 0 ? [] : [`${title}:\n${commandRows(shown)}`];
-  });
-  const usage = ['docker openebs', ...words, 'COMMAND'].join(' ');
+function helpOfProgram({ commands, groups }: CommandTable): string {
+  const common = commands
+    .filter(({ commonRank }) => commonRank !== undefined)
+    .toSorted((one, other) => (one.commonRank ?? 0) - (other.commonRank ?? 0));
+  const others = commands
+    .filter((command) => !common.includes(command) && !Object.hasOwn(groups, groupOf(command)))
+    .map(({ name }) => name);
+  const groupRows = Object.entries(groups)
+    .toSorted(([one], [other]) => one.localeCompare(other))
+    .map(([word, summary]) => [`  ${word}`, summary] as const);
   return [
-    `Usage:  ${usage}\n\nManage volumes, nodes and the cluster of the volume driver openebs\n`,
-    ...(words.length === 0 || words[0] === 'volume' ? [DOCKER_COMMANDS] : []),
-    ...lists,
-    `Global options:\n${optionRows(globalOptions)}`,
-    'The members of the group docker can run status, doctor, events, ls and inspect. Changes need sudo.\n',
-    'Exit codes: 0 success, 1 failed or not found, 2 wrong usage, 3 the plugin does not answer, or no permission\n',
-    `Run '${usage} --help' for more information on a command.\n`,
+    'Usage:  docker openebs COMMAND\n',
+    `Common commands:\n${commandRows(common)}`,
+    `Groups of commands:\n${facts(groupRows)}`,
+    `Other commands: ${others.join(', ')}\n`,
+    `${CREATE_VOLUME}Changes need sudo. Add --help to a group or a command for its options and examples.\n`,
   ].join('\n');
 }
 
-function helpOfCommand(command: Command): string {
-  const { summary, details, options } = command;
+function groupOf({ name }: Command): string {
+  return name.split(' ')[0] ?? '';
+}
+
+function helpOfGroup(table: CommandTable, words: readonly string[]): string {
+  const commands = table.commandsOf(words);
+  const usage = ['docker openebs', ...words, 'COMMAND'].join(' ');
+  return [
+    `Usage:  ${usage}\n`,
+    `Commands:\n${commandRows(commands)}`,
+    `${words[0] === 'volume' ? CREATE_VOLUME : ''}Add --help to a command for its options and examples.\n`,
+  ].join('\n');
+}
+
+function helpOfCommand(table: CommandTable, command: Command): string {
+  const { name, summary, details = '', examples, isReadOnly, options } = command;
+  const sudo = isReadOnly === true ? '' : 'sudo ';
+  const longer = table.commandsOf(name.split(' ')).filter((other) => other !== command);
   return [
     `Usage:  docker openebs ${usageOf(command)}\n\n${summary}\n`,
-    ...(details === undefined ? [] : [`${details}\n`]),
+    ...(details === '' ? [] : [`${details}\n`]),
+    `Examples:\n${examples.map((line) => `  ${sudo}docker openebs ${line}\n`).join('')}`,
     `Options:\n${optionRows({ ...options, ...globalOptions })}`,
+    ...(longer.length === 0 ? [] : [`Commands:\n${commandRows(longer)}`]),
   ].join('\n');
 }
 
 function commandRows(commands: readonly Command[]): string {
-  return facts(
-    commands.map(({ name, alias, summary }) => [
-      `  ${name}`,
-      alias === undefined ? summary : `${summary} (alias: ${alias})`,
-    ]),
-  );
+  return facts(commands.map(({ name, summary }) => [`  ${name}`, summary]));
 }
 
 function optionRows(options: OptionTable): string {

@@ -26,6 +26,12 @@ export type Parsed =
 /** Commands of `docker volume` that users also try here. */
 const DOCKER_VOLUME_COMMANDS = ['create', 'prune'];
 
+/** Other names that users try for options. The help does not show them. */
+const OPTION_SYNONYMS: Readonly<Record<string, readonly string[]>> = {
+  host: ['--node', '--nodes'],
+  at: ['--id'],
+};
+
 /**
  * Finds the command that the arguments name, and checks and converts its options.
  * @throws Failure `usage` that says what is allowed
@@ -56,6 +62,8 @@ class Subcommand extends commander.Command {
   readonly #table: CommandTable;
   readonly #words: readonly string[];
   readonly #declared: Command | undefined;
+  /** True if the user has typed the `projectAlias` of the command. */
+  readonly #startsWithProject: boolean;
 
   constructor(table: CommandTable, words: readonly string[], finish: (parsed: Parsed) => void) {
     super(words.at(-1));
@@ -63,6 +71,7 @@ class Subcommand extends commander.Command {
     this.#table = table;
     this.#declared = declared;
     this.#words = declared?.name.split(' ') ?? words;
+    this.#startsWithProject = declared?.projectAlias === words.join(' ');
     this.exitOverride().allowExcessArguments();
     this.configureOutput({
       writeOut: (text) => {
@@ -82,6 +91,16 @@ class Subcommand extends commander.Command {
     });
     for (const word of table.acceptedWordsAfter(words))
       this.addCommand(new Subcommand(table, [...words, word], finish));
+  }
+
+  override parseOptions(args: string[]): commander.ParseOptionsResult {
+    const synonyms = Object.keys(this.#declared?.options ?? {}).flatMap((field) =>
+      (OPTION_SYNONYMS[field] ?? []).map((synonym) => [synonym, longFormOf(field)] as const),
+    );
+    const longForms = new Map(synonyms);
+    return super.parseOptions(
+      args.map((arg) => arg.replace(/^--\w+(?==|$)/, (one) => longForms.get(one) ?? one)),
+    );
   }
 
   override helpInformation(): string {
@@ -141,6 +160,10 @@ class Subcommand extends commander.Command {
 
   #readCall(command: Command): Call {
     const { name, arguments: wanted = [], options = {} } = command;
+    if (this.#startsWithProject) {
+      if (this.args.length === 0) throw this.#usage(`${command.projectAlias ?? name} needs PROJECT`);
+      this.setOptionValue('project', this.args.shift());
+    }
     const needed = wanted.filter(({ isOptional }) => isOptional !== true);
     if (this.args.length < needed.length)
       throw this.#usage(`${name} needs ${needed.map(({ type }) => type.placeholder).join(' ')}`);

@@ -1,6 +1,6 @@
 /** The types of the values that options and arguments take. */
 import { parseDuration } from '../../lib/duration.js';
-import type { AdminClient } from '../clients.js';
+import type { AdminClient } from '../../admin/client.js';
 
 /** Finds the values that shell completion offers. */
 export type Suggest = (admin: Pick<AdminClient, 'get'>) => Promise<readonly string[]>;

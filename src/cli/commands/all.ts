@@ -1,44 +1,47 @@
-/**
- * Collects the commands. A group of the core is declared in a file of this folder, and named in a section.
- */
+/** Collects the commands. Those of the core are declared in the files of this folder. */
 import { CommandTable } from '../command-line/command-table.js';
 import type { Command } from '../command-line/declaration.js';
-import type { CliExtension, CommandGroup } from '../extension.js';
+import type { CliExtension } from '../extension.js';
 import { healthCommands } from './health.js';
+import { hostCommands } from './hosts.js';
 import { maintenanceCommands } from './maintenance.js';
 import { membershipCommands } from './membership.js';
-import { nodeCommands } from './nodes.js';
+import { notifyCommands } from './notify.js';
 import { operationCommands } from './operations.js';
+import { placementCommands } from './placement.js';
 import { poolCommands } from './pools.js';
-import { scheduleCommands } from './schedule.js';
 import { setupCommands } from './setup.js';
 import { volumeCommands } from './volumes.js';
 
-/** Returns the commands of the core and of the services, in the order in which users need them. */
+const GROUPS = {
+  cluster: 'Connect hosts, and maintain their cluster',
+  host: 'List, drain and remove hosts',
+  notify: 'Send problems to ntfy, healthchecks.io or a webhook',
+  operation: 'List and cancel long work',
+  placement: 'Choose the host of new volumes',
+  pool: 'Manage the disks that store volumes',
+  volume: 'Manage volumes and the trash',
+};
+
+/** Returns the commands of the core and of the services. */
 export function commandTableOf(extensions: readonly CliExtension[]): CommandTable {
-  const eventTypes = extensions.flatMap((extension) => extension.eventTypes ?? []);
-  const changeable = extensions.flatMap((extension) => extension.changeableOptions ?? []);
-  const first = new Map<string, readonly Command[]>([
-    ['Volumes', [...volumeCommands(changeable), ...poolCommands, ...operationCommands, ...scheduleCommands]],
-  ]);
-  const later = new Map<string, readonly Command[]>([
-    ['Health', healthCommands(eventTypes)],
-    ['Hosts', [...nodeCommands, ...membershipCommands]],
-    ['Cluster maintenance', maintenanceCommands],
-    ['Other commands', setupCommands],
-  ]);
-  for (const group of extensions.flatMap((extension) => extension.commands ?? [])) {
-    const part = later.has(group.section) ? later : first;
-    part.set(group.section, insert(group, part.get(group.section) ?? []));
-  }
+  const commands = [
+    ...volumeCommands(extensions.flatMap((extension) => extension.changeableOptions ?? [])),
+    ...healthCommands(extensions.flatMap((extension) => extension.eventTypes ?? [])),
+    ...hostCommands,
+    ...maintenanceCommands,
+    ...membershipCommands,
+    ...notifyCommands,
+    ...operationCommands,
+    ...placementCommands,
+    ...poolCommands,
+    ...setupCommands,
+    ...extensions.flatMap((extension) => extension.commands ?? []),
+  ];
   const replacements = extensions.flatMap((extension) => extension.replacements ?? []);
   const replace = (command: Command) => replacements.findLast(({ name }) => name === command.name) ?? command;
-  return new CommandTable(
-    [...first, ...later].map(([title, commands]) => ({ title, commands: commands.map(replace) })),
+  const groups = Object.fromEntries(
+    extensions.flatMap((extension) => Object.entries(extension.groups ?? {})),
   );
-}
-
-function insert({ before, commands }: CommandGroup, section: readonly Command[]): Command[] {
-  const index = section.findIndex(({ name }) => name === before);
-  return section.toSpliced(index < 0 ? section.length : index, 0, ...commands);
+  return new CommandTable(commands.map(replace), { ...GROUPS, ...groups });
 }

@@ -7,8 +7,9 @@ import {
   withDefault,
   withOptions,
 } from '../command-line/declaration.js';
-import { always, duration, port, text, wholeNumber } from '../command-line/values.js';
-import { nodeName } from './shared.js';
+import { always, text, wholeNumber } from '../command-line/values.js';
+import { idleTime, listenAddress, publicUrl } from '../dashboard/options.js';
+import { hostName } from './shared.js';
 
 const DOCKER_EVENT_TYPES = ['container', 'image', 'plugin', 'volume', 'network', 'daemon'];
 
@@ -22,31 +23,46 @@ export function healthCommands(eventTypes: readonly string[]): readonly Command[
 
 const reportCommands: readonly Command[] = [
   withOptions({
-    name: 'cluster status',
-    alias: 'status',
-    summary: 'Show the state of the cluster, its problems and how to fix them',
+    name: 'status',
+    aliases: ['cluster status'],
+    summary: 'Show what is down or at risk, and how to fix it',
+    commonRank: 1,
+    examples: ['status'],
     details:
       'Shows the cluster as this host sees it, with the volume problems that other hosts report. The exit\n' +
       'code is 0 if there are no problems, and 1 if there are some.',
-    options: { verbose: flag('Also show the cluster ID and the details of a healthy etcd', 'v') },
+    options: {
+      verbose: flag('Also show the consequences of each problem, and the parts of the plugin', 'v'),
+    },
     isReadOnly: true,
     load: async () => (await import('../status/cluster-status.js')).showStatus,
   }),
   withOptions({
     name: 'dashboard',
     summary: 'Print a link to a web page that shows the cluster',
+    commonRank: 2,
+    examples: [
+      'dashboard',
+      'dashboard --listen 127.0.0.1:876 --url https://openebs.example.com --secret-file /etc/openebs-dashboard --idle never',
+    ],
     details:
-      'Serves the page on 127.0.0.1 until you press Ctrl-C, or nobody looks at it any more. The link contains a secret: whoever\n' +
-      'has it and reaches the port can see the cluster, take snapshots and backups, resize volumes, and restore them from the trash.',
+      'Serves the page until you press Ctrl-C, or nobody looks at it any more. The link contains a secret: whoever has it and\n' +
+      'reaches the port can see the cluster, take snapshots and backups, resize volumes, and restore them from the trash.',
     options: {
-      port: optional(port, 'Listen on this TCP port instead of a random one', 'p'),
-      idle: withDefault(duration, 'End when no browser has shown the page for this long', '15m'),
+      listen: optional(listenAddress, 'Listen here instead of on a random port of 127.0.0.1'),
+      url: optional(publicUrl, 'The address at which your proxy serves the page'),
+      secretFile: optional(
+        text('FILE'),
+        'Keep the secret in this file, and create the file if it is missing',
+      ),
+      idle: withDefault(idleTime, 'End when no browser has shown the page for this long, or "never"', '15m'),
     },
     load: async () => (await import('../dashboard/command.js')).runDashboard,
   }),
   {
     name: 'doctor',
     summary: 'Check whether this host can run volumes, and show how to fix problems',
+    examples: ['doctor'],
     details:
       'Works without the plugin and etcd. Writes one temporary file to measure the disk and changes nothing else. The exit\n' +
       'code is 1 if a check fails. Without root, it skips the checks that need root.',
@@ -56,6 +72,7 @@ const reportCommands: readonly Command[] = [
   withOptions({
     name: 'logs',
     summary: 'Show the logs of containers on all hosts, in the order of time',
+    examples: ['logs --follow --project shop'],
     details:
       'Without NAME, shows all containers except those of the plugin. With --follow, also those that start later. Needs the setting\n' +
       'CLUSTER_API=on. The order is as exact as the clocks of the hosts.',
@@ -65,9 +82,9 @@ const reportCommands: readonly Command[] = [
       since: optional(text('TIME'), 'Only show lines since this time, such as 2026-01-02T03:04:05Z or 10m'),
       tail: optional(wholeNumber(0), 'Show at most the newest NUMBER lines of each container', 'n'),
       timestamps: flag('Show the time of each line', 't'),
-      project: repeated(text('PROJECT'), 'Only show containers of this Compose project'),
+      project: repeated(text('PROJECT'), 'Only show containers of this Compose project', 'p'),
       label: repeated(text('KEY=VALUE'), 'Only show containers with this label'),
-      host: repeated(text('HOST'), 'Only show containers of this host'),
+      host: repeated(hostName, 'Only show containers of this host'),
     },
     load: async () => (await import('../logs.js')).showLogs,
   }),
@@ -77,6 +94,7 @@ function eventsCommand(eventTypes: readonly string[]): Command {
   return withOptions({
     name: 'events',
     summary: 'Show past Docker events of all hosts',
+    examples: ['events --since 1h --type volume'],
     details:
       'The newest event is last. TIME is a date such as 2026-01-02T03:04:05Z, seconds since 1970, or an age such as 10m or\n' +
       '1h30m. With --format json each line is one event.',
@@ -95,7 +113,7 @@ function eventsCommand(eventTypes: readonly string[]): Command {
         text('OBJECT'),
         'Only display events of the container, volume or other object with this ID or name',
       ),
-      node: optional(nodeName, 'Only display events of this host'),
+      host: optional(hostName, 'Only display events of this host'),
       limit: optional(
         text('NUMBER'),
         'Show at most the newest NUMBER events (default 1000, maximum 10000)',

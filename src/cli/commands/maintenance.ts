@@ -1,7 +1,7 @@
 /** Declares the commands that maintain the cluster as a whole. */
 import { type Command, flag, withOptions } from '../command-line/declaration.js';
 import { text } from '../command-line/values.js';
-import { confirm, timeout, voterCount } from './shared.js';
+import { confirm, listOptions, timeout, voterCount } from './shared.js';
 
 const ASKS_FOR_ID = 'The command asks you to type the cluster ID.';
 
@@ -14,12 +14,14 @@ export const maintenanceCommands: readonly Command[] = [
   {
     name: 'cluster voters',
     summary: 'Set the number of hosts that run a voting etcd member: 1, 3 or 5',
+    examples: ['cluster voters 5'],
     arguments: [{ type: voterCount }],
     load: async () => (await import('../cluster/init.js')).setVoters,
   },
   withOptions({
     name: 'cluster ca',
     summary: 'Show or rotate the certificate authority of the cluster',
+    examples: ['cluster ca --rotate'],
     details:
       'With --rotate all hosts first trust the new authority too, then get certificates from it, then stop trusting the old\n' +
       'one. Volumes stay in use; the etcd members restart one by one. All hosts must be up. Existing join tokens become\n' +
@@ -37,6 +39,7 @@ export const maintenanceCommands: readonly Command[] = [
   {
     name: 'cluster state-backup',
     summary: 'Back up the records of the cluster (not the data in volumes) to a file on this host',
+    examples: ['cluster state-backup'],
     details:
       'The file contains the records of all volumes, hosts and registrations. Back up the data in volumes separately.',
     load: async () => (await import('../cluster/state-backups.js')).makeStateBackup,
@@ -44,13 +47,15 @@ export const maintenanceCommands: readonly Command[] = [
   withOptions({
     name: 'cluster state-backup ls',
     summary: 'List the state backups (records, not the data in volumes) on this host, newest first',
-    options: { quiet: flag('Only display paths', 'q') },
+    examples: ['cluster state-backup ls'],
+    options: listOptions('paths'),
     isReadOnly: true,
     load: async () => (await import('../cluster/state-backups.js')).listStateBackups,
   }),
   withOptions({
     name: 'cluster state-backup restore',
     summary: 'Restore the records of the cluster from a state backup; later changes are lost',
+    examples: ['cluster state-backup restore ./records.json.gz'],
     details: `FILE is a path on this host. Data in volumes does not change. ${ASKS_FOR_ID}`,
     arguments: [{ type: stateBackupFile }],
     options: { confirm, timeout: timeout('2m') },
@@ -59,6 +64,7 @@ export const maintenanceCommands: readonly Command[] = [
   withOptions({
     name: 'cluster recover',
     summary: 'Restart etcd with the data of this host after most voting members are permanently lost',
+    examples: ['cluster recover'],
     details: `Run the command on one host only: one that was running when the others failed, because it has the newest data.\nThe other hosts then use its etcd.\n${ASKS_FOR_ID}`,
     options: { confirm, timeout: timeout('2m') },
     load: async () => (await import('../cluster/recovery.js')).recoverCluster,
@@ -66,13 +72,17 @@ export const maintenanceCommands: readonly Command[] = [
   withOptions({
     name: 'cluster down',
     summary: 'Take the whole cluster down and keep all data',
+    examples: ['cluster down'],
     details:
       'Every host stops its volumes, then etcd, and disables its plugin. The command fails, and lists the reasons, if containers\n' +
       'use volumes or if hosts are unavailable. To start the cluster again, run "docker plugin enable openebs" on each host.\n' +
       'With --purge the command also removes all volumes and data, and asks you to type the cluster ID.',
     options: {
       purge: flag('Also remove all volumes, their data and all records'),
-      force: flag('Continue even if hosts are unavailable; these hosts keep the data on their own disks'),
+      force: flag(
+        'Continue even if hosts are unavailable; these hosts keep the data on their own disks',
+        'f',
+      ),
       confirm,
       timeout: timeout('5m'),
     },

@@ -1,7 +1,7 @@
 /** Declares the commands with which hosts form, join and leave a cluster. */
 import { type Command, flag, optional, required, withOptions } from '../command-line/declaration.js';
 import { always, duration, text, wholeNumber } from '../command-line/values.js';
-import { nodeName, timeout, voterCount } from './shared.js';
+import { ignoreMissing, listOptions, timeout, voterCount } from './shared.js';
 
 const hosts = optional(wholeNumber(1), 'Number of hosts that can join with the token, 1 to 100 (default 1)');
 
@@ -14,6 +14,7 @@ export const membershipCommands: readonly Command[] = [
   withOptions({
     name: 'cluster init',
     summary: 'Initialize a cluster on this host and print the command that other hosts join with',
+    examples: ['cluster init --advertise 10.0.0.1 --hosts 2'],
     details:
       'Volumes and containers keep running while the plugin restarts. Run the command again with the same address to get\n' +
       'another token; nothing else changes then.',
@@ -31,6 +32,7 @@ export const membershipCommands: readonly Command[] = [
   withOptions({
     name: 'cluster join',
     summary: 'Join a cluster with a token from one of its hosts',
+    examples: ['cluster join -   # then paste the token'],
     details:
       'Other users of the host can see the arguments of a running command. To hide the token from them,\n' +
       'use - as TOKEN: the command then reads the token from standard input.\n' +
@@ -52,6 +54,7 @@ export const membershipCommands: readonly Command[] = [
   withOptions({
     name: 'cluster token create',
     summary: 'Create a join token and print the command that other hosts join with',
+    examples: ['cluster token create --hosts 2'],
     options: {
       hosts,
       ttl: optional(duration, 'Time until the token expires, 1m to 7d (default 1h)'),
@@ -62,39 +65,32 @@ export const membershipCommands: readonly Command[] = [
   withOptions({
     name: 'cluster token ls',
     summary: 'List valid join tokens',
-    options: { quiet: flag('Only display IDs', 'q') },
+    examples: ['cluster token ls'],
+    options: listOptions('IDs'),
     isReadOnly: true,
     load: async () => (await import('../cluster/tokens.js')).listTokens,
   }),
-  {
-    name: 'cluster token revoke',
-    alias: 'cluster token rm',
+  withOptions({
+    name: 'cluster token rm',
+    aliases: ['cluster token revoke'],
     summary: 'Revoke one or more join tokens',
+    examples: ['cluster token rm 3f2a91c0'],
     details: 'Hosts that have already joined stay in the cluster.',
     arguments: [{ type: tokenId, isRepeated: true }],
+    options: { force: ignoreMissing },
     load: async () => (await import('../cluster/tokens.js')).revokeTokens,
-  },
+  }),
   withOptions({
     name: 'cluster leave',
     summary: 'Leave the cluster; this host continues as a cluster of its own',
+    examples: ['cluster leave'],
     details:
       'The command fails, and lists the volumes, if volumes store their data on this host or are attached here. It also fails\n' +
       'if the cluster does not answer. With --force the cluster loses the volumes that this host stores.',
     options: {
-      force: flag('Leave even if the cluster loses volumes or does not answer'),
+      force: flag('Leave even if the cluster loses volumes or does not answer', 'f'),
       timeout: timeout('2m'),
     },
     load: async () => (await import('../cluster/membership.js')).leaveCluster,
-  }),
-  withOptions({
-    name: 'cluster remove-node',
-    alias: 'node rm',
-    summary: 'Remove a lost host from the cluster',
-    details:
-      'NODE is a name from "node ls", or a node ID. The command fails if the host is alive. It also fails, and lists the\n' +
-      'volumes, if volumes would lose their data.',
-    arguments: [{ type: nodeName }],
-    options: { force: flag('Remove the host even if volumes lose their data') },
-    load: async () => (await import('../node-settings.js')).removeNode,
   }),
 ];

@@ -1,6 +1,7 @@
 /** Declares the commands for operations. */
-import { type Command, flag, withOptions } from '../command-line/declaration.js';
+import { type Command, withOptions } from '../command-line/declaration.js';
 import { text } from '../command-line/values.js';
+import { listOptions } from './shared.js';
 
 const runningOperation = text('OPERATION', async (admin) => {
   const { operations } = await admin.get('/v1/operations');
@@ -11,14 +12,16 @@ export const operationCommands: readonly Command[] = [
   withOptions({
     name: 'operation ls',
     summary: 'List long work on volumes',
-    details: 'Shows the operations of all hosts: those that run, and the last 50 that have ended.',
-    options: { quiet: flag('Only display IDs', 'q') },
+    examples: ['operation ls --filter state=running'],
+    details: 'Shows the operations of all hosts: those that run, and those that have ended within a day.',
+    options: listOptions('IDs'),
     isReadOnly: true,
     load: async () => (await import('../operations.js')).listOperations,
   }),
   {
     name: 'operation cancel',
     summary: 'Cancel operations',
+    examples: ['operation cancel 3f2a91c07b5d'],
     details:
       'The host of the operation stops it and cleans up. An operation whose last steps cannot be undone is not canceled.',
     arguments: [{ type: runningOperation, isRepeated: true }],

@@ -1,6 +1,7 @@
 /** Declares the commands for pools. */
 import { type Command, flag, optional, withOptions } from '../command-line/declaration.js';
 import { text } from '../command-line/values.js';
+import { listOptions } from './shared.js';
 
 const poolName = text('NAME', async (admin) => {
   const { pools } = await admin.get('/v1/pools');
@@ -11,16 +12,18 @@ export const poolCommands: readonly Command[] = [
   withOptions({
     name: 'pool ls',
     summary: 'List the pools of all hosts, and the Ceph pools',
+    examples: ['pool ls'],
     details:
       'SNAPSHOTS is instant if the pool shares blocks, and otherwise copy. RESERVED is the space that volumes need to overwrite\n' +
       'data which they share with snapshots and clones. FREE does not include it.',
-    options: { quiet: flag('Only display names', 'q') },
+    options: listOptions('names'),
     isReadOnly: true,
     load: async () => (await import('../pools.js')).listPools,
   }),
   withOptions({
     name: 'pool create',
     summary: 'Create a pool on this host, or add a Ceph pool to the cluster',
+    examples: ['pool create fast --device /dev/sdb'],
     details:
       'With --size or --device, the plugin formats it with XFS, which has instant snapshots, and mounts it at each start.\n' +
       'With --rbd-pool, it tries each right that it needs in Ceph, and all hosts get the key. It finds the files of Proxmox and\n' +
@@ -42,13 +45,14 @@ export const poolCommands: readonly Command[] = [
       keyring: optional(text('FILE'), "Read Ceph's key from this keyring"),
       user: optional(text('USER'), 'Log in to Ceph as this user, if there are keys for several'),
       default: flag('Make the Ceph pool the default of the cluster'),
-      force: flag('Take the RBD pool although another cluster of this plugin has used it'),
+      force: flag('Take the RBD pool although another cluster of this plugin has used it', 'f'),
     },
     load: async () => (await import('../pools.js')).createPool,
   }),
   {
     name: 'pool default',
     summary: 'Show or set the pool of new volumes for the cluster',
+    examples: ['pool default safe'],
     details:
       'NAME is a Ceph pool, or "default" for the pool of each host. The option pool and the setting DEFAULT_POOL override it.',
     arguments: [{ type: poolName, isOptional: true }],
@@ -58,6 +62,7 @@ export const poolCommands: readonly Command[] = [
   {
     name: 'pool resize',
     summary: 'Make a pool of this host larger',
+    examples: ['pool resize fast 200G'],
     details:
       'SIZE is the new size of an image. For a device, extend the device first, and give no size. Works while containers use\n' +
       'the volumes. A pool cannot shrink.',
@@ -66,13 +71,13 @@ export const poolCommands: readonly Command[] = [
   },
   withOptions({
     name: 'pool rm',
-    alias: 'pool remove',
     summary: 'Remove empty pools of this host, or of Ceph',
+    examples: ['pool rm fast'],
     details:
       'Deletes the image, or leaves the device empty. Refuses a pool that has volumes, also in its trash, or other files.\n' +
       'The RBD pool of a Ceph pool stays.',
     arguments: [{ type: poolName, isRepeated: true }],
-    options: { force: flag('For a Ceph that is lost: forget its volumes, and delete no data') },
+    options: { force: flag('For a Ceph that is lost: forget its volumes, and delete no data', 'f') },
     load: async () => (await import('../pools.js')).removePools,
   }),
 ];

@@ -6,16 +6,17 @@ export const setupCommands: readonly Command[] = [
   {
     name: 'set',
     summary: 'Change settings of the plugin on this host',
+    examples: ['set CLUSTER_API=on DEFAULT_SIZE=50G'],
     details:
       'Restarts the plugin; containers keep their volumes. If it does not start with the new settings, the command restores the\n' +
-      'previous ones. NAME= restores the default. To see all settings: docker plugin inspect openebs\n\n' +
-      'Example:  sudo docker openebs set CLUSTER_API=on DEFAULT_SIZE=50G',
+      'previous ones. NAME= restores the default. To see all settings: docker plugin inspect openebs',
     arguments: [{ type: text('NAME=VALUE'), isRepeated: true }],
     load: async () => (await import('../install/settings.js')).setSettings,
   },
   withOptions({
     name: 'install',
     summary: 'Install or upgrade the plugin from an unpacked release archive',
+    examples: ['install ./plugin DATA_DIR=/mnt/disk/openebs'],
     details:
       'install.sh in the archive runs this command. FOLDER is the folder "plugin" of the archive, NAME=VALUE changes a\n' +
       'setting of the plugin. During an upgrade containers keep their volumes, and the plugin keeps its other settings. If the\n' +
@@ -33,12 +34,14 @@ export const setupCommands: readonly Command[] = [
   {
     name: 'version',
     summary: 'Show the versions of this command and of the plugin',
+    examples: ['version'],
     isReadOnly: true,
     load: async () => (await import('../version.js')).showVersion,
   },
   {
     name: 'completion',
     summary: 'Generate the completion script for a shell',
+    examples: ['completion bash'],
     details: 'In ~/.bashrc:  source <(docker openebs completion bash)',
     arguments: [{ type: oneOf(['bash', 'zsh']) }],
     isReadOnly: true,

@@ -1,6 +1,14 @@
 /** Options and types of values that several groups of commands use. */
 import { namesOfHosts } from '../../lib/host-names.js';
-import { flag, type Option, optional, withDefault } from '../command-line/declaration.js';
+import type { ListOptions } from '../output/listing.js';
+import {
+  flag,
+  type Option,
+  optional,
+  type OptionsFor,
+  repeated,
+  withDefault,
+} from '../command-line/declaration.js';
 import { duration, oneOf, text } from '../command-line/values.js';
 
 /** The name of an existing volume. */
@@ -9,14 +17,30 @@ export const volumeName = text('NAME', async (admin) => {
   return volumes.map(({ name }) => name);
 });
 
-/** The name or ID of a node. */
-export const nodeName = text('NODE', async (admin) => {
+/** The name or ID of a host. */
+export const hostName = text('HOST', async (admin) => {
   const { nodes } = await admin.get('/v1/nodes');
   return nodes.map(({ id }) => id).map(namesOfHosts(nodes));
 });
 
-/** Explains `nodeName` in the help. */
-export const ABOUT_NODE = 'NODE is a name from "node ls", or a node ID.';
+/** The value of `--at`: see point-in-time.ts. */
+export const point = text('POINT');
+
+/** Explains `point` in the help. */
+export const ABOUT_POINT =
+  'POINT is a name or ID from the list, or a time: 2026-12-24, "2026-12-24 18:30", or an age such as 3h or 7d.\n' +
+  'A time means the newest one up to then.';
+
+/** The options of each command `ls`. */
+export function listOptions(ids: string): OptionsFor<ListOptions> {
+  return {
+    filter: repeated(text('COLUMN=VALUE'), 'Only display the rows that match', 'f'),
+    quiet: flag(`Only display ${ids}`, 'q'),
+  };
+}
+
+/** The option `--force` of a command `rm` that has nothing else to force. */
+export const ignoreMissing = flag('Do not fail if it does not exist', 'f');
 
 /** The number of voting etcd members. */
 export const voterCount = oneOf([1, 3, 5]);

@@ -2,24 +2,24 @@
  * All requests that the page can make. The page has no direct access to the admin socket, so its secret
  * cannot be used to destroy data or to read a key.
  */
-import type { AdminClient } from '../clients.js';
-import { eventRow } from '../events.js';
-import { namesOfNodes } from '../nodes.js';
+import type { AdminClient } from '../../admin/client.js';
 import type { ServiceViews } from '../service-views.js';
-import type { EventRows } from './messages.js';
+import { readEvents } from './events.js';
 import { createOverviewReader } from './overview.js';
 import { type Api, SLOW_MS } from './part.js';
-import { shareCalls } from './shared-calls.js';
-
-const EVENTS = 200;
+import { shareCalls } from '../../lib/shared-calls.js';
 
 export function createApi(admin: AdminClient, services: readonly ServiceViews[]): Api {
   const ofServices = services.flatMap(({ dashboard }) => Object.entries(dashboard?.createApi?.(admin) ?? {}));
+  const [allEvents, userEvents] = [
+    shareCalls(() => readEvents(admin, { hidesOwn: false })),
+    shareCalls(() => readEvents(admin, { hidesOwn: true })),
+  ];
   return {
     ...Object.fromEntries(ofServices),
     'GET /api/overview': createOverviewReader(admin, services),
     'GET /api/services': shareCalls(() => admin.get('/v1/services')),
-    'GET /api/events': shareCalls(() => readEvents(admin)),
+    'GET /api/events': ({ all }) => (all === 'true' ? allEvents() : userEvents()),
     'GET /api/io': ({ volume = '' }) => admin.get('/v1/io', { volume }),
     'POST /api/resize'({ volume = '', size: wanted = '' }) {
       return admin.post('/v1/resizes', { volume, size: wanted });
@@ -29,13 +29,4 @@ export function createApi(admin: AdminClient, services: readonly ServiceViews[])
       return {};
     },
   };
-}
-
-async function readEvents(admin: AdminClient): Promise<EventRows> {
-  const [{ nodes }, { events }] = await Promise.all([
-    admin.get('/v1/nodes'),
-    admin.get('/v1/events', { limit: String(EVENTS) }),
-  ]);
-  const nameOf = namesOfNodes(nodes);
-  return events.map((event) => eventRow(event, nameOf(event.node))).reverse();
 }

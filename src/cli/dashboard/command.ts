@@ -3,9 +3,13 @@
  * has ended.
  */
 import { hostname } from 'node:os';
+import { hostPort, isLoopback } from '../../lib/addresses.js';
+import { newSecret } from '../../lib/secrets.js';
 import { exitCodes, Failure, type Run } from '../command.js';
 import { span } from '../output/table.js';
 import { createApi } from './api.js';
+import type { ListenAddress } from './options.js';
+import { readSecretFile } from './secret-file.js';
 import { serveDashboard } from './server.js';
 
 /** The build defines both from page/ (plugin/build/cli.sh). */
@@ -13,35 +17,58 @@ declare const DASHBOARD_SCRIPT: string;
 declare const DASHBOARD_STYLE: string;
 
 interface DashboardOptions {
-  readonly port: number | undefined;
-  /** In milliseconds. */
+  readonly listen: ListenAddress | undefined;
+  readonly url: URL | undefined;
+  readonly secretFile: string | undefined;
+  /** In milliseconds. Can be infinite. */
   readonly idle: number;
 }
 
-/** An open page sends requests more often than this. */
-const MIN_IDLE_MS = 5000;
-const MAX_IDLE_MS = 7 * 24 * 3_600_000;
-
 /** Prints the link, and serves the page until it has been idle for the given time. */
 export const runDashboard: Run<DashboardOptions> = async ({ options }, context) => {
-  if (options.idle < MIN_IDLE_MS || options.idle > MAX_IDLE_MS)
-    throw new Failure(exitCodes.usage, 'invalid --idle: use a time from 5s to 168h');
+  const { idle, listen = { address: '127.0.0.1', port: 0 }, secretFile } = options;
+  checkOptions(options);
   // Without the plugin, or without the right to ask it, the link would lead to an error.
   await context.admin.get('/v1/health');
-  const { link, port, ended } = await serveDashboard({
+  const secret = secretFile === undefined ? newSecret() : await readSecretFile(secretFile);
+  const { url, port, ended } = await serveDashboard({
     api: createApi(context.admin, context.services),
     script: DASHBOARD_SCRIPT,
     style: DASHBOARD_STYLE,
-    port: options.port ?? 0,
-    idleMs: options.idle,
+    secret,
+    listen,
+    url: options.url,
+    idleMs: idle,
   });
-  const idle = span(options.idle / 1000);
-  await context.print(`${link}\n`);
-  context.printError(
-    `Open this link in a browser. It contains a secret, so do not share it.\n` +
-      `On another computer, first run: ssh -N -L ${String(port)}:127.0.0.1:${String(port)} ${hostname()}\n` +
-      `The dashboard ends with Ctrl-C, or when nobody has had it on a screen for ${idle}.\n`,
-  );
+  // A lasting secret is never printed, because the output of a service goes to the journal. A new one is in
+  // the fragment, which browsers send to no server.
+  await context.print(secretFile === undefined ? `${url}#secret=${secret}\n` : `${url}\n`);
+  const tunnel = `ssh -N -L ${String(port)}:${hostPort(listen.address, port)} ${hostname()}`;
+  const hints = [
+    secretFile === undefined
+      ? 'Open this link in a browser. It contains a secret, so do not share it.'
+      : `Open this link in a browser, and enter the secret from ${secretFile}.`,
+    ...(options.url ? [] : [`On another computer, first run: ${tunnel}`]),
+    ...(idle === Infinity
+      ? []
+      : [`The dashboard ends with Ctrl-C, or when nobody has had it on a screen for ${span(idle / 1000)}.`]),
+  ];
+  context.printError(`${hints.join('\n')}\n`);
   await ended;
-  return { text: '', items: [], notes: [`The dashboard has ended after ${idle} without a visitor.`] };
+  return {
+    text: '',
+    items: [],
+    notes: [`The dashboard has ended after ${span(idle / 1000)} without a visitor.`],
+  };
 };
+
+function checkOptions({ idle, listen, secretFile, url }: DashboardOptions): void {
+  const usage = (text: string) => new Failure(exitCodes.usage, text);
+  if (idle === Infinity && secretFile === undefined)
+    throw usage('--idle never needs --secret-file, so that the secret does not end up in a log');
+  if (url && !listen) throw usage('--url needs --listen, so that your proxy knows the port');
+  if (listen && !isLoopback(listen.address) && !url)
+    throw usage(
+      `the dashboard has no TLS, so other machines must reach ${listen.address} through your proxy: name it with --url`,
+    );
+}

@@ -4,7 +4,7 @@
  */
 import type { OperationMessage, VolumeMessage } from '../../admin/messages.js';
 import type { DeletedVolumeView } from '../../volumes/trash/deleted-volumes.js';
-import type { Finding } from '../status/finding.js';
+import type { Finding } from '../../lib/finding.js';
 
 /** GET /api/overview */
 export interface Overview {
@@ -12,67 +12,143 @@ export interface Overview {
   readonly nowMs: number;
   readonly version: string;
   readonly layout: Layout;
-  readonly findings: readonly Finding[];
+  /** The first line of `status`. */
+  readonly verdict: string;
+  readonly problems: readonly ProblemCard[];
   readonly hosts: readonly HostCard[];
   readonly cephPools: readonly SharedPoolCard[];
   readonly volumes: readonly VolumeRow[];
   readonly trash: readonly DeletedVolumeView[];
   /** This and the next are null while etcd does not answer. */
-  readonly projects: readonly ProjectRow[] | null;
+  readonly applications: readonly ApplicationRow[] | null;
   readonly operations: readonly OperationRow[] | null;
-  readonly projectColumns: readonly ProjectColumn[];
 }
 
 /** What the services add to the page. It does not change while the dashboard runs. */
 export interface Layout {
   readonly times: readonly ShownTime[];
-  readonly actions: readonly VolumeAction[];
+  /** The titles of the ways in which an application can be protected. */
+  readonly protections: readonly string[];
+  readonly actions: readonly Action[];
   readonly histories: readonly HistorySource[];
-  readonly commands: readonly VolumeCommand[];
+  /** For the view of a volume. */
+  readonly commands: readonly ShownCommand[];
+  readonly pages: readonly ServicePage[];
 }
 
 /** A time that volumes have in `VolumeRow.times`. */
 export interface ShownTime {
   readonly title: string;
-  /** The table of volumes shows it, and the table of projects shows the oldest among their volumes. */
+  /** The table of volumes shows it. */
   readonly isColumn: boolean;
   /** The view of one volume shows it. */
   readonly isFact: boolean;
 }
 
-/** A button in the view of a volume. It must not destroy data. */
-export interface VolumeAction {
+/** Something that has a view of its own. */
+export interface Subject {
+  readonly kind: 'project' | 'container' | 'volume' | 'host';
+  readonly name: string;
+  /** Only for a project or a container: two hosts can use the same name. */
+  readonly host?: string;
+}
+
+/** What decides whether the buttons and commands of a volume or an application can work. */
+export interface SubjectState {
+  /** Why its data cannot be reached, such as `host b is unavailable`. No button works then. */
+  readonly obstacle: string | null;
+  /** The `request` of an action -> another reason why it cannot work. */
+  readonly disabled: Readonly<Record<string, string>>;
+}
+
+/** A button. It must not destroy data. */
+export interface Action {
   readonly label: string;
-  /** POST /api/REQUEST?volume=NAME */
+  readonly kind: 'volume' | 'project';
+  /** POST /api/REQUEST?volume=NAME, or ?project=NAME&host=HOST */
   readonly request: string;
+  /** The command that does the same. A problem that names it offers the button. */
+  readonly command: string;
   /** Shown in its dialog. */
   readonly text?: string;
-  /** GET /api/COST?volume=NAME answers with a `Cost`, which the dialog shows. */
+  /** GET /api/COST with the same query answers with a `Cost`, which the dialog shows. */
   readonly cost?: string;
 }
 
-/** One kind of entries in the timeline of a volume. */
-export interface HistorySource {
-  /** Their name in the plural. GET /api/THINGS?volume=NAME answers with a `VolumeHistory`. */
-  readonly things: string;
-  /** Comes before the name of an entry. */
-  readonly label: string;
-  readonly tone: Tone;
+/** A request that the page repeats. */
+export interface Polling {
   readonly everyMs: number;
+  /** The page repeats it at once when an operation of these kinds ends. Default: of any kind. */
+  readonly changedBy?: readonly string[];
 }
 
-/** A command that the view of a volume offers for copying. */
-export interface VolumeCommand {
+/** One kind of entries in a timeline. */
+export interface HistorySource extends Polling {
+  /**
+   * Their name in the plural. GET /api/THINGS?volumes=A,B answers with a `History`. For a project, the query
+   * also has `project` and `host`.
+   */
+  readonly things: string;
+  /** They are stored with the data, so nobody can list them while that is unavailable. */
+  readonly needsData: boolean;
+}
+
+/** A view of a service, which consists of tables. */
+export interface ServicePage {
+  readonly title: string;
+  readonly tables: readonly TableSource[];
+}
+
+export interface TableSource extends Polling {
+  readonly title: string;
+  /** GET /api/REQUEST answers with a `Listing`. */
+  readonly request: string;
+  /** Shown instead of a table without rows. */
+  readonly empty: string;
+}
+
+export interface Listing {
+  /** Each has its cells by the titles of the columns. */
+  readonly rows: readonly Readonly<Record<string, Cell>>[];
+  /** Why some may be missing. */
+  readonly problems: readonly string[];
+}
+
+/** A short text in a table. */
+export interface Cell {
+  readonly text: string;
+  /** A second line. */
+  readonly detail?: string | undefined;
+  /** For `AGE` in either line. */
+  readonly time?: string | undefined;
+  /** `absent`: the text says that something does not exist, which is no problem. */
+  readonly tone?: Tone | 'absent' | undefined;
+  /** The text links to it. */
+  readonly subject?: Subject;
+}
+
+/** A command that a view offers for copying. */
+export interface ShownCommand {
   readonly purpose: string;
   /** The arguments of `docker openebs`. */
   readonly words: readonly string[];
 }
 
-/** In the words of a `VolumeCommand`, the page replaces this with the name of the volume. */
+/** In the words of a `ShownCommand`, the page replaces this with the name of the volume. */
 export const VOLUME = '{volume}';
 
-/** In the text of a `Fallback`, the page replaces this with the age of its time. */
+/** In a `Cell` or a `Fallback`, the page replaces this with the distance of its time from now: `3 h`. */
 export const AGE = '{age}';
+
+/** A problem or a note of `status`. */
+export interface ProblemCard extends Pick<Finding, 'level' | 'meanwhile' | 'object' | 'todo' | 'what'> {
+  /** For example `wiki is down`. May be empty. */
+  readonly lead: string;
+  readonly consequences: readonly string[];
+  readonly subjects: readonly Subject[];
+  /** The buttons that can fix it. `request` is that of an action. */
+  readonly remedies: readonly { readonly request: string; readonly subject: Subject }[];
+}
 
 /** Each tone has a colour and a sign, for people who cannot tell the colours apart. */
 export type Tone = 'good' | 'warn' | 'bad' | 'busy';
@@ -116,8 +192,7 @@ export interface VolumeNotes {
   /** By the title in `Layout.times`. */
   readonly times: Readonly<Record<string, VolumeTime>>;
   readonly problems: readonly string[];
-  /** By the `things` of a history. When this changes, the page reads that history at once. */
-  readonly historyVersions: Readonly<Record<string, string>>;
+  readonly disabled: SubjectState['disabled'];
   /** Null: it has no copy. */
   readonly fallback: Fallback | null;
 }
@@ -130,31 +205,30 @@ export interface VolumeTime {
 }
 
 /** A volume, and who uses it. */
-export interface VolumeRow extends Pick<VolumeMessage, 'name' | 'createdAt' | 'status'>, VolumeNotes {
+export interface VolumeRow
+  extends Pick<VolumeMessage, 'name' | 'createdAt' | 'status'>, VolumeNotes, SubjectState {
   readonly containers: readonly string[];
-  readonly projects: readonly string[];
+  readonly applications: readonly Subject[];
 }
 
-/** A Compose project on one host, or a single container for which a service reports something. */
-export interface ProjectRow {
-  readonly name: string;
+/** A Compose project on one host, or a container outside of any project that has a volume. */
+export interface ApplicationRow extends Subject, SubjectState {
   readonly kind: 'project' | 'container';
   readonly host: string;
-  readonly containers: number;
+  /** `down`: a problem keeps it from working. `unknown`: the plugin of its host does not report. */
+  readonly state: 'running' | 'partly running' | 'stopped' | 'down' | 'unknown';
+  readonly containers: readonly string[];
+  /** Those of its containers that do not run. */
+  readonly stopped: readonly string[];
   readonly volumes: readonly string[];
-  /** Compose has also created a volume of Docker's own driver for it. */
-  readonly hasLocalVolume: boolean;
-  /** By the title of a `ProjectColumn`. */
-  readonly texts: Readonly<Record<string, string>>;
+  /** By the title in `Layout.protections`. */
+  readonly protections: Readonly<Record<string, Cell>>;
+  readonly gaps: readonly Gap[];
+  readonly commands: readonly ShownCommand[];
 }
 
-/** A column that a service adds to the table of projects. */
-export interface ProjectColumn {
-  readonly title: string;
-  /** Shown for a project that has no text in this column, with the hint as a tooltip. */
-  readonly empty: string;
-  readonly hint: string;
-}
+/** Data of an application that its protection misses. */
+export type Gap = Pick<Finding, 'todo' | 'what'>;
 
 export interface OperationRow extends OperationMessage {
   readonly details: string;
@@ -164,19 +238,30 @@ export interface OperationRow extends OperationMessage {
 export type EventRows = readonly (readonly string[])[];
 
 /** See `HistorySource`. */
-export interface VolumeHistory {
+export interface History {
   readonly points: readonly PointInTime[];
   /** Why some may be missing. */
   readonly problems: readonly string[];
 }
 
-/** A state to which a volume can return. */
+/** A state to which a volume or an application can return. */
 export interface PointInTime {
+  /** For example `Backup`. */
+  readonly label: string;
+  readonly tone: Tone;
   readonly name: string;
   readonly time: string;
   readonly details: string;
-  /** The arguments of `docker openebs` that return the volume to it. */
-  readonly command: readonly string[];
+  readonly wayBack: WayBack;
+  /** Replaces `wayBack` while the present data is unavailable. */
+  readonly withoutData?: WayBack;
+}
+
+export interface WayBack {
+  /** What the commands do, or why there are none. */
+  readonly text: string;
+  /** Each has the arguments of `docker`. */
+  readonly commands: readonly (readonly string[])[];
 }
 
 /** How long an action makes the writers of a volume wait. */

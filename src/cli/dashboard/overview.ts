@@ -1,28 +1,30 @@
 /** Joins the answers of the plugin into the overview. Its problems are those of `status`. */
-import type { AnswerOf } from '../../admin/contract.js';
+import { type AdminClient, getIfAnswered } from '../../admin/client.js';
 import type { NodeMessage, VolumeMessage } from '../../admin/messages.js';
-import type { NameOf } from '../../lib/host-names.js';
-import { type AdminClient, getIfAnswered, type PlainPath } from '../clients.js';
-import { namesOfNodes, shownState, stateOf } from '../nodes.js';
+import { namesOfNodes } from '../../admin/host-names.js';
+import { cephSpaceOf } from '../../admin/status/ceph-findings.js';
+import { createSlowReader, readStatus } from '../../admin/status/documents.js';
+import { poolStatesOf } from '../../admin/status/finding.js';
+import { problemsOf, verdictOf } from '../../admin/status/problems.js';
+import { shareCalls } from '../../lib/shared-calls.js';
+import { shownState, stateOf } from '../nodes.js';
 import { detailsOf } from '../operations.js';
 import type { ServiceViews } from '../service-views.js';
-import { cephSpaceOf } from '../status/ceph-findings.js';
-import { findingsOf } from '../status/cluster-findings.js';
-import { readStatus } from '../status/documents.js';
-import { poolStatesOf, type ReadSlow, type Status } from '../status/finding.js';
-import type { HostCard, Layout, Overview, ProjectRow, VolumeNotes, VolumeRow } from './messages.js';
-import type { DashboardPart, OverviewPart, ProjectText } from './part.js';
-import { keepRecent, shareCalls } from './shared-calls.js';
+import { applicationRowsOf, COPIES } from './applications.js';
+import type {
+  Action,
+  ApplicationRow,
+  HostCard,
+  Layout,
+  Overview,
+  VolumeNotes,
+  VolumeRow,
+} from './messages.js';
+import type { DashboardPart, OverviewPart } from './part.js';
+import { cardOf } from './problem-cards.js';
+import { obstacleOf, type Sources } from './sources.js';
 
-/** The status, and what only the dashboard shows. An answer is missing if the plugin could not give it. */
-interface Sources extends Status {
-  readonly inventory: AnswerOf<'GET', '/v1/inventory'> | undefined;
-  readonly trash: AnswerOf<'GET', '/v1/trash'> | undefined;
-  readonly overviewParts: readonly OverviewPart[];
-}
-
-type Inventory = AnswerOf<'GET', '/v1/inventory'>['hosts'][number];
-type Container = Inventory['containers'][number];
+const RESIZE: Action = { label: 'Resize', kind: 'volume', request: 'resize', command: 'volume resize' };
 
 /** A check of Ceph, for example, starts programs on all hosts, and takes long while Ceph is unreachable. */
 const SLOW_EVERY_MS = 15_000;
@@ -34,7 +36,7 @@ export function createOverviewReader(
 ): () => Promise<Overview> {
   const dashboards = services.flatMap(({ dashboard }) => dashboard ?? []);
   const layout = layoutOf(dashboards);
-  const readSlow = createSlowReader(admin);
+  const readSlow = createSlowReader(admin, SLOW_EVERY_MS);
   return shareCalls(async () => {
     const status = await readStatus(admin, services, readSlow);
     const [trash, inventory, overviewParts] = await Promise.all([
@@ -46,45 +48,39 @@ export function createOverviewReader(
   });
 }
 
-function createSlowReader(admin: AdminClient): ReadSlow {
-  const readers = new Map<PlainPath, () => Promise<unknown>>();
-  return <Path extends PlainPath>(path: Path) => {
-    const read = readers.get(path) ?? keepRecent(() => getIfAnswered(admin, path), SLOW_EVERY_MS);
-    readers.set(path, read);
-    // The cast: each reader asks for its own path.
-    return read() as Promise<AnswerOf<'GET', Path> | undefined>;
-  };
-}
-
 function layoutOf(dashboards: readonly DashboardPart[]): Layout {
   const layouts = dashboards.flatMap(({ layout }) => layout ?? []);
   return {
     times: layouts.flatMap(({ times = [] }) => times),
-    actions: layouts.flatMap(({ actions = [] }) => actions),
+    protections: [...layouts.flatMap(({ protections = [] }) => protections), COPIES],
+    actions: [...layouts.flatMap(({ actions = [] }) => actions), RESIZE],
     histories: layouts.flatMap(({ histories = [] }) => histories),
     commands: layouts.flatMap(({ commands = [] }) => commands),
+    pages: layouts.flatMap(({ pages = [] }) => pages),
   };
 }
 
 function overviewOf(sources: Sources, layout: Layout): Overview {
   const { ceph, health, inventory, nodes, operations, trash } = sources;
   const nameOf = namesOfNodes(nodes.nodes);
+  const problems = problemsOf(sources);
+  const applications = applicationRowsOf(sources, problems)?.sort(byName) ?? null;
   return {
     nowMs: Date.now(),
     version: health.version,
     layout,
-    findings: findingsOf(sources),
+    verdict: verdictOf(problems),
+    problems: problems.map((problem) => cardOf(problem, applications ?? [], layout.actions)),
     hosts: nodes.nodes.map((node) => hostOf(node, nameOf(node.id), inventory)).sort(byName),
     cephPools: (ceph?.pools ?? []).map((pool) => ({
       name: pool.name,
       ...cephSpaceOf(pool),
       state: poolStatesOf(sources).get(pool.name),
     })),
-    volumes: volumesOf(sources).sort(byName),
+    volumes: volumesOf(sources, applications ?? []).sort(byName),
     trash: trash?.volumes ?? [],
-    projects: projectsOf(sources, nameOf),
+    applications,
     operations: operations?.operations.map((one) => ({ ...one, details: detailsOf(one) })) ?? null,
-    projectColumns: sources.overviewParts.flatMap(({ projectColumn }) => projectColumn ?? []),
   };
 }
 
@@ -111,26 +107,34 @@ function hostOf(node: NodeMessage, name: string, inventory: Sources['inventory']
   };
 }
 
-function volumesOf({ inventory, overviewParts, volumes }: Sources): VolumeRow[] {
-  const users = new Map<string, Container[]>();
-  for (const container of inventory?.hosts.flatMap((host) => host.containers) ?? [])
-    for (const volume of container.volumes) users.set(volume, [...(users.get(volume) ?? []), container]);
-  return volumes.volumes.map((volume) => {
-    const { name, createdAt, status } = volume;
-    const containers = users.get(name) ?? [];
+function volumesOf(sources: Sources, applications: readonly ApplicationRow[]): VolumeRow[] {
+  const containersOf = byVolume(sources.inventory?.hosts.flatMap((host) => host.containers) ?? []);
+  const applicationsOf = byVolume(applications);
+  return sources.volumes.volumes.map((volume) => {
+    const { createdAt, status } = volume;
     return {
-      name,
+      name: volume.name,
       createdAt,
       status,
-      ...notesOn(volume, overviewParts),
-      containers: containers.map((container) => container.name),
-      projects: projectNamesOf(containers),
+      ...notesOn(volume, sources.overviewParts),
+      obstacle: obstacleOf(volume),
+      containers: [...new Set(containersOf.get(volume.name)?.map(({ name }) => name))],
+      applications: (applicationsOf.get(volume.name) ?? []).map(({ host, kind, name }) => ({
+        host,
+        kind,
+        name,
+      })),
     };
   });
 }
 
-function projectNamesOf(containers: readonly Container[]): string[] {
-  return [...new Set(containers.flatMap(({ project }) => project ?? []))];
+function byVolume<User extends { readonly volumes: readonly string[] }>(
+  all: readonly User[],
+): Map<string, User[]> {
+  const users = new Map<string, User[]>();
+  for (const user of all)
+    for (const volume of user.volumes) users.set(volume, [...(users.get(volume) ?? []), user]);
+  return users;
 }
 
 function notesOn(volume: VolumeMessage, parts: readonly OverviewPart[]): VolumeNotes {
@@ -138,53 +142,7 @@ function notesOn(volume: VolumeMessage, parts: readonly OverviewPart[]): VolumeN
   return {
     times: Object.fromEntries(all.flatMap(({ times = {} }) => Object.entries(times))),
     problems: all.flatMap(({ problems = [] }) => problems),
-    historyVersions: Object.fromEntries(
-      all.flatMap(({ historyVersions = {} }) => Object.entries(historyVersions)),
-    ),
+    disabled: Object.fromEntries(all.flatMap(({ disabled = {} }) => Object.entries(disabled))),
     fallback: all.find(({ fallback }) => fallback)?.fallback ?? null,
   };
-}
-
-/** A text, with the title of its column. */
-interface ProjectCell extends ProjectText {
-  readonly title: string;
-}
-
-function projectsOf({ inventory, overviewParts }: Sources, nameOf: NameOf): ProjectRow[] | null {
-  if (!inventory) return null;
-  const cells = overviewParts.flatMap(({ projectColumn, projectTexts = [] }) =>
-    projectColumn ? projectTexts.map((text) => ({ ...text, title: projectColumn.title })) : [],
-  );
-  return inventory.hosts
-    .flatMap((reported) => {
-      const host = nameOf(reported.node);
-      return projectsOfHost(
-        host,
-        reported,
-        cells.filter((cell) => cell.host === host),
-      );
-    })
-    .sort(byName);
-}
-
-function projectsOfHost(
-  host: string,
-  { containers, localVolumes }: Inventory,
-  cells: readonly ProjectCell[],
-): ProjectRow[] {
-  const rowOf = (kind: ProjectRow['kind'], name: string): ProjectRow => {
-    const members = containers.filter((one) => (kind === 'project' ? one.project : one.name) === name);
-    const volumes = [...new Set(members.flatMap((member) => member.volumes))].sort();
-    const hasLocalVolume = kind === 'project' && localVolumes.some(({ project }) => project === name);
-    const own = cells.filter((cell) => cell.kind === kind && cell.name === name);
-    const texts = Object.fromEntries(own.map(({ title, text }) => [title, text]));
-    return { name, kind, host, containers: members.length, volumes, hasLocalVolume, texts };
-  };
-  const namesOf = (kind: ProjectRow['kind']) =>
-    cells.filter((cell) => cell.kind === kind).map(({ name }) => name);
-  const projects = new Set([...namesOf('project'), ...projectNamesOf(containers)]);
-  return [
-    ...Array.from(new Set(namesOf('container')), (name) => rowOf('container', name)),
-    ...Array.from(projects, (name) => rowOf('project', name)),
-  ];
 }

@@ -1,8 +1,10 @@
 /** What a service adds to the dashboard. The page has no code of a service: it shows this data. */
 import type { VolumeMessage } from '../../admin/messages.js';
-import type { AdminClient } from '../clients.js';
-import type { Documents } from '../status/finding.js';
-import type { Layout, ProjectColumn, ProjectRow, VolumeNotes } from './messages.js';
+import type { AdminClient } from '../../admin/client.js';
+import type { Documents } from '../../admin/status/finding.js';
+import { count } from '../../lib/text.js';
+import { parseSchedule } from '../../lib/time-schedule.js';
+import type { ApplicationRow, Cell, Gap, Layout, ShownCommand, VolumeNotes } from './messages.js';
 
 /**
  * The handlers, by method and path: `GET /api/overview`. Each returns a JSON value, or rejects with a message
@@ -14,7 +16,7 @@ export interface DashboardPart {
   readonly layout?: Partial<Layout>;
   /**
    * The handlers that its layout names. Anybody with the page's secret can call them, so none may destroy
-   * data or read a key.
+   * data or read a key. A handler replaces that of an earlier service with the same path.
    */
   readonly createApi?: (admin: AdminClient) => Api;
   /** Runs for each overview, every few seconds. A failed request must not hide the rest. */
@@ -23,13 +25,44 @@ export interface DashboardPart {
 
 export interface OverviewPart {
   readonly notesOn?: (volume: VolumeMessage) => Partial<VolumeNotes>;
-  readonly projectColumn?: ProjectColumn;
-  /** The texts in that column. A project or container that has no row yet gets one. */
-  readonly projectTexts?: readonly ProjectText[];
+  /** Its texts replace those of an earlier service with the same title. */
+  readonly notesOnApplication?: (
+    application: KnownApplication,
+    volumes: readonly VolumeMessage[],
+  ) => ApplicationNotes;
+  /** The Compose projects that have no containers now, and that users still expect to see. */
+  readonly stoppedProjects?: readonly Pick<ApplicationRow, 'host' | 'name' | 'volumes'>[];
 }
 
-export interface ProjectText extends Pick<ProjectRow, 'host' | 'kind' | 'name'> {
-  readonly text: string;
+export type KnownApplication = Pick<ApplicationRow, 'host' | 'kind' | 'name'>;
+
+export interface ApplicationNotes {
+  /** By the title in `Layout.protections`. */
+  readonly protections?: Readonly<Record<string, Cell>>;
+  readonly gaps?: readonly Gap[];
+  readonly commands?: readonly ShownCommand[];
+  /** See `SubjectState`. */
+  readonly disabled?: Readonly<Record<string, string>>;
+}
+
+/** Returns the volumes of a request for a `History`. */
+export function volumesIn({ volumes = '' }: Readonly<Record<string, string>>): string[] {
+  return volumes.split(',').filter(Boolean);
+}
+
+/** Returns the oldest time, or undefined if one is missing. */
+export function oldestOf(times: readonly (string | undefined)[]): string | undefined {
+  return times.includes(undefined) ? undefined : times.toSorted()[0];
+}
+
+/** For example `1 of 2 volumes`. */
+export function shareOfVolumes(some: readonly unknown[], all: readonly unknown[]): string {
+  return `${String(some.length)} of ${count(all.length, 'volume')}`;
+}
+
+/** Turns `hourly:24,daily:7` into `hourly, daily`. Empty if there is no schedule. */
+export function periodsOf(schedule = ''): string {
+  return [...(parseSchedule(schedule)?.keys() ?? [])].join(', ');
 }
 
 /** The time limit of requests that wait for another host, or for a server. */

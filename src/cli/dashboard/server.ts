@@ -6,25 +6,40 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { gzipSync } from 'node:zlib';
 import { serveOnLoopback } from '../loopback-server.js';
-import { newSecret } from '../../lib/secrets.js';
+import { hostPort } from '../../lib/addresses.js';
 import { exitCodes, Failure } from '../command.js';
+import type { ListenAddress } from './options.js';
 import type { Api } from './part.js';
 
 export interface DashboardSettings {
   readonly api: Api;
   readonly script: string;
   readonly style: string;
-  /** 0: any free one. */
-  readonly port: number;
-  /** The server closes after this time without a request that has the secret. */
+  readonly secret: string;
+  /** Port 0: any free one. */
+  readonly listen: ListenAddress;
+  /** Where a proxy serves the page. */
+  readonly url?: URL | undefined;
+  /** The server closes after this time without a request that has the secret. Can be infinite. */
   readonly idleMs: number;
 }
 
 export interface Dashboard {
-  /** The secret is in its fragment, which browsers send to no server. */
-  readonly link: string;
+  /** The address of the page, without the secret. */
+  readonly url: string;
   readonly port: number;
   readonly ended: Promise<unknown>;
+  close(): void;
+}
+
+interface Site {
+  readonly api: Api;
+  readonly files: ReadonlyMap<string, Answer>;
+  /**
+   * The allowed values of the Host header, against DNS rebinding, in which a site's own name resolves to
+   * 127.0.0.1. Any port is allowed, because an SSH tunnel can use another one.
+   */
+  readonly hostNames: readonly (string | undefined)[];
 }
 
 interface Answer {
@@ -33,14 +48,15 @@ interface Answer {
   readonly body: string | Buffer;
 }
 
+/** All URLs of the page are relative, so that a proxy can serve it below a path. */
 const PAGE = `<!doctype html>
 <html lang="en">
 <meta charset="utf-8">
 <meta name="viewport" content="width=device-width, initial-scale=1">
 <title>openebs</title>
 <link rel="icon" href="data:,">
-<link rel="stylesheet" href="/style.css">
-<script defer src="/script.js"></script>
+<link rel="stylesheet" href="style.css">
+<script defer src="script.js"></script>
 <body><noscript>The dashboard needs JavaScript.</noscript><div id="app"></div></body>
 </html>`;
 
@@ -55,43 +71,46 @@ const HEADERS = {
   'cache-control': 'no-store',
 };
 
-/**
- * Checks the Host header against DNS rebinding, in which a site's own name resolves to 127.0.0.1. Any port is
- * allowed, because an SSH tunnel can use another one.
- */
-const LOOPBACK = /^(127\.0\.0\.1|localhost|\[::1\])(:\d+)?$/;
+const LOOPBACK_NAMES = ['127.0.0.1', 'localhost', '[::1]'];
+/** Proxies such as Caddy keep this header out of their logs. */
 const SECRET_HEADER = /^authorization: Bearer (\S+)\r$/im;
 /** Larger answers are compressed, because an SSH tunnel can be slow. */
 const LARGE_CHARACTERS = 100_000;
 
 /**
- * Starts the server on 127.0.0.1, with a new secret.
+ * Starts the server.
  * @throws Failure if it cannot listen
  */
 export async function serveDashboard(settings: DashboardSettings): Promise<Dashboard> {
-  const secret = newSecret();
-  const files = filesOf(settings);
+  const { api, idleMs, listen, secret, url } = settings;
+  const hostNames = [...LOOPBACK_NAMES, withoutPort(hostPort(listen.address, 0)), url?.hostname];
+  const site = { api, files: filesOf(settings), hostNames };
   const server = await serveOnLoopback({
-    port: settings.port,
+    ...listen,
     secret,
     secretPattern: SECRET_HEADER,
     answer(request, response, isAllowed) {
-      if (isAllowed) idle.refresh();
-      void answerTo(request, { api: settings.api, files }, isAllowed)
+      if (isAllowed) idle?.refresh();
+      void answerTo(request, site, isAllowed)
         .catch((reason: unknown) => refusal(502, (reason as Error).message))
         .then((answer) => {
           send(response, answer, isAllowed && /\bgzip\b/.test(request.headers['accept-encoding'] ?? ''));
         });
     },
   }).catch((cause: unknown) => {
-    const text = `the dashboard cannot listen (${(cause as Error).message}): choose another --port, or leave it out`;
+    const text = `the dashboard cannot listen (${(cause as Error).message}): choose another --listen, or leave it out`;
     throw new Failure(exitCodes.failed, text, { cause });
   });
-  const idle = setTimeout(() => {
+  const close = () => {
     server.close();
-  }, settings.idleMs);
+  };
+  const idle = idleMs === Infinity ? undefined : setTimeout(close, idleMs);
   const { port, ended } = server;
-  return { link: `http://127.0.0.1:${String(port)}/#secret=${secret}`, port, ended };
+  return { url: url?.href ?? `http://${hostPort(listen.address, port)}/`, port, ended, close };
+}
+
+function withoutPort(host: string): string {
+  return host.replace(/:\d+$/, '').toLowerCase();
 }
 
 /**
@@ -109,11 +128,14 @@ function filesOf({ script, style }: DashboardSettings): ReadonlyMap<string, Answ
 
 async function answerTo(
   { headers: { host = '' }, method, url }: IncomingMessage,
-  { api, files }: { readonly api: Api; readonly files: ReadonlyMap<string, Answer> },
+  { api, files, hostNames }: Site,
   isAllowed: boolean,
 ): Promise<Answer> {
-  if (!LOOPBACK.test(host))
-    return refusal(403, 'The dashboard answers only at 127.0.0.1: use an SSH tunnel.');
+  if (!hostNames.includes(withoutPort(host)))
+    return refusal(
+      403,
+      'The dashboard does not answer at this name: start it with --url, or use an SSH tunnel.',
+    );
   const { pathname, searchParams } = new URL(String(url), 'http://127.0.0.1');
   const call = `${String(method)} ${pathname}`;
   const file = files.get(call);
@@ -121,7 +143,7 @@ async function answerTo(
   if (!isAllowed)
     return refusal(
       401,
-      'This link is incomplete or has expired. Open the one that "docker openebs dashboard" prints.',
+      'The secret is missing or has expired. Open the link that "docker openebs dashboard" prints, or enter the secret.',
     );
   const handler = api[call];
   if (!handler) return refusal(404, `The dashboard has no ${call}.`);

@@ -1,7 +1,7 @@
 /** Checks the Docker engine. */
 import { isOlder } from '../../docker/engine-api.js';
 import type { RemapFacts } from '../../docker/user-remap.js';
-import type { EngineClient } from '../clients.js';
+import type { EngineClient } from '../command.js';
 import { notListening } from '../socket-request.js';
 import { type Check, fail, ok, warn } from '../../dataplane/host-checks/check.js';
 import { checkUserRemap } from './user-remap.js';

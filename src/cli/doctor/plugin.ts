@@ -2,15 +2,17 @@
 import type { HealthMessage, NodesMessage } from '../../admin/messages.js';
 import type { NeighbourReport } from '../../cluster/neighbours.js';
 import { few } from '../../lib/text.js';
-import type { AdminClient } from '../clients.js';
+import type { AdminClient } from '../../admin/client.js';
 import { NoPermission } from '../command.js';
 import type { InstalledPlugin } from '../engine-client.js';
 import { count } from '../output/table.js';
-import { type ServiceViews, taskNamesOf } from '../service-views.js';
-import { nameOfTask } from '../status/finding.js';
-import { ownMemberFailure } from '../status/member-failure.js';
+import { taskNamesOf } from '../../admin/status/documents.js';
+import type { ServiceViews } from '../service-views.js';
+import { nameOfTask } from '../../admin/status/finding.js';
+import { ownMemberFailure } from '../../admin/status/member-failure.js';
 import { pluginFindings } from '../status/plugin-findings.js';
-import { HOW_TO_INSTALL, LOG_COMMAND, STUCK_PLUGIN_HINT } from '../unreachable.js';
+import { HOW_TO_INSTALL, STUCK_PLUGIN_HINT } from '../unreachable.js';
+import { LOG_COMMAND } from '../../lib/finding.js';
 import { type Check, fail, ok, skip, warn } from '../../dataplane/host-checks/check.js';
 
 /**
@@ -43,7 +45,7 @@ export function checkPluginNames(plugins: readonly InstalledPlugin[]): Check[] {
   );
 }
 
-const seeStatus = 'run "docker openebs cluster status": it shows the causes and what to do';
+const seeStatus = 'run "docker openebs status": it shows the causes and what to do';
 
 /** Checks that the plugin answers. */
 export async function checkAdminSocket(

@@ -4,7 +4,7 @@ import { basename } from 'node:path';
 import { attempt } from '../../lib/attempt.js';
 import { isOwnContainer, ROLE_LABEL } from '../../docker/container-labels.js';
 import { few } from '../../lib/text.js';
-import type { EngineClient } from '../clients.js';
+import type { EngineClient } from '../command.js';
 import { count } from '../output/table.js';
 import { type Check, fail, ok, skip, warn } from '../../dataplane/host-checks/check.js';
 import { readDirectoryOrEmpty, readFileOrEmpty } from '../../dataplane/host-checks/system-files.js';

@@ -5,7 +5,7 @@ import { COMMAND_FILE, COMMAND_LINK, LINK_BY_HAND } from '../../lib/command-file
 import { exists } from '../../lib/files.js';
 import type { CommandContext, Run } from '../command.js';
 import { settingsOf } from '../engine-client.js';
-import { LOG_COMMAND } from '../unreachable.js';
+import { LOG_COMMAND } from '../../lib/finding.js';
 import { type Archive, readArchive } from './archive.js';
 import { installCephClient, removeOtherCephClients } from './ceph-client.js';
 import { pluginsOf } from './plugins.js';

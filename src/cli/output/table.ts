@@ -1,8 +1,9 @@
 /** Formats text for a terminal: tables, sizes and durations. Escapes control characters in values. */
-import { roundSize } from '../../lib/size.js';
 import { plain } from '../../lib/text.js';
 
 export { span } from '../../lib/duration.js';
+export { size } from '../../lib/size.js';
+export { count } from '../../lib/text.js';
 
 /** Escapes control characters like `plain`, but keeps line breaks. All text output passes through it. */
 export function plainLines(text: string): string {
@@ -59,14 +60,4 @@ function escapeInvisible(jsonText: string): string {
       (_, index) => `\\u${character.charCodeAt(index).toString(16).padStart(4, '0')}`,
     ).join('');
   return jsonText.replaceAll(/[^\P{C}\n]|[\p{Zl}\p{Zp}]/gu, escape);
-}
-
-/** Formats a size in bytes, for example `73.42 GiB`. */
-export function size(bytes: number): string {
-  return roundSize(bytes).text;
-}
-
-/** Formats a number with its noun: `1 volume`, `2 volumes`. */
-export function count(number: number, thing: string, things = `${thing}s`): string {
-  return `${String(number)} ${number === 1 ? thing : things}`;
 }

@@ -5,13 +5,14 @@ import { few } from '../../lib/text.js';
 import { exitCodes, type Run } from '../command.js';
 import { listPlugins } from '../engine-client.js';
 import { untilStarted } from '../install/usable.js';
-import { namesOfNodes, shownState } from '../nodes.js';
-import { count, facts, size, span, table } from '../output/table.js';
-import { type Space, cephSpaceOf } from './ceph-findings.js';
-import { findingsOf } from './cluster-findings.js';
-import { readStatus } from './documents.js';
-import { etcdDetails, etcdLine, hasUnsettledMembers } from './etcd-status.js';
-import { type Documents, type Finding, poolStatesOf, type Status } from './finding.js';
+import { shownState } from '../nodes.js';
+import { namesOfNodes } from '../../admin/host-names.js';
+import { count, type Fact, facts, size, span, table } from '../output/table.js';
+import { type Space, cephSpaceOf } from '../../admin/status/ceph-findings.js';
+import { leadOf, type Problem, problemsOf, verdictOf } from '../../admin/status/problems.js';
+import { readStatus } from '../../admin/status/documents.js';
+import { etcdDetails, etcdLine } from './etcd-status.js';
+import { type Documents, type Finding, poolStatesOf, type Status } from '../../admin/status/finding.js';
 import { pluginFindings } from './plugin-findings.js';
 
 interface StatusOptions {
@@ -23,7 +24,7 @@ export const showStatus: Run<StatusOptions> = async (call, context) => {
   // With --socket, the engine may be another host's.
   const listing = call.options.socket === undefined ? listPlugins(context.engine).catch(() => []) : [];
   const documents = await readStatus(context.admin, context.services);
-  const findings = [...pluginFindings(await listing), ...findingsOf(documents)];
+  const findings = problemsOf(documents, pluginFindings(await listing));
   const healthy = !findings.some(({ level }) => level === 'wrong');
   return {
     document: { healthy, findings, ...summaryOf(documents) },
@@ -63,11 +64,11 @@ function summaryOf({ health, cluster, nodes, volumes: { volumes }, ceph, parts =
 
 /**
  * Formats the verdict first, then what the cluster consists of.
- * @param isVerbose shows the details of etcd even if it is healthy
+ * @param isVerbose also shows the consequences of each problem, and the parts of the plugin
  */
 export function textOf(
   documents: Status,
-  findings: readonly Finding[],
+  findings: readonly Problem[],
   now = Date.now(),
   isVerbose = false,
 ): string {
@@ -77,33 +78,65 @@ export function textOf(
   const nameOf = namesOfNodes(nodes);
   const wrong = findings.filter(({ level }) => level === 'wrong');
   const notes = findings.filter(({ level }) => level === 'note');
+  const mechanism: Fact[] = [
+    ['registrator', registratorLine(health.observed?.registrator ?? null)],
+    ['etcd', etcdLine(cluster)],
+    ['records', recordsLine(cluster, now)],
+    ['plugin', health.version],
+  ];
   return [
-    wrong.length === 0 ? 'All is well.\n' : `${count(wrong.length, 'problem')}:\n${blocks(wrong)}`,
+    `${verdictOf(findings)}${wrong.length === 0 ? '.' : ':'}\n${blocks(wrong, isVerbose)}`,
     facts([
       ['hosts', hostsLine(nodes, nameOf)],
-      ['volumes', volumesLine(volumes)],
+      ['volumes', volumesLine(volumes, isVerbose)],
       ...parts.flatMap(({ lines = [] }) => lines),
       ...Array.from(poolStatesOf(documents), ([name, state]) => [`pool ${name}`, state] as const),
-      ['registrator', registratorLine(health.observed?.registrator ?? null)],
-      ['etcd', etcdLine(cluster)],
-      ['records', recordsLine(cluster, now)],
-      ['plugin', health.version],
+      ...(isVerbose ? mechanism : []),
     ]),
     poolTable(documents, nameOf),
-    isVerbose || hasUnsettledMembers(cluster) ? etcdDetails(documents, nameOf) : '',
-    notes.length === 0 ? '' : `Notes:\n${blocks(notes)}`,
+    isVerbose ? etcdDetails(documents, nameOf) : '',
+    notes.length === 0 ? '' : `Notes:\n${blocks(notes, isVerbose)}`,
   ]
     .filter((part) => part !== '')
     .join('\n');
 }
 
-function blocks(findings: readonly Finding[]): string {
-  return findings
-    .map(({ object, what, meanwhile, todo }) => {
-      const impact = meanwhile === '' ? '' : `      meanwhile: ${meanwhile}\n`;
-      return `  ${object}: ${what}\n${impact}${todo === '' ? '' : `      to do: ${todo}\n`}`;
-    })
+function blocks(problems: readonly Problem[], isVerbose: boolean): string {
+  return problems
+    .map((problem) =>
+      linesOf(problem, isVerbose)
+        .map((line) => `  ${line}\n`)
+        .join(''),
+    )
     .join('');
+}
+
+function linesOf(problem: Problem, isVerbose: boolean): string[] {
+  const { consequences } = problem;
+  const lead = leadOf(problem);
+  const [cause = '', ...advice] = describe(problem);
+  const more = isVerbose ? consequences.flatMap(describeConsequence) : hintAt(consequences);
+  if (lead === '') return [cause, ...[...advice, ...more].map(indent)];
+  return [lead, ...[`cause: ${cause}`, ...advice, ...more].map(indent)];
+}
+
+function describeConsequence(finding: Finding): string[] {
+  const [first = '', ...advice] = describe(finding);
+  return [`therefore, ${first}`, ...advice.map(indent)];
+}
+
+function hintAt({ length }: readonly Finding[]): string[] {
+  return length === 0 ? [] : [`${count(length, 'consequence')}: docker openebs status --verbose`];
+}
+
+function describe({ object, what, meanwhile, todo }: Finding): string[] {
+  return [`${object}: ${what}`, meanwhile && `meanwhile: ${meanwhile}`, todo && `to do: ${todo}`].filter(
+    Boolean,
+  );
+}
+
+function indent(line: string): string {
+  return `    ${line}`;
 }
 
 const MAX_HOSTS = 10;
@@ -111,7 +144,7 @@ const MAX_HOSTS = 10;
 /** For example `2 alive: a (this host), b; 1 unavailable: c`. */
 function hostsLine(nodes: readonly NodeMessage[], nameOf: NameOf): string {
   // The script also runs on Node 20, which has no Map.groupBy.
-  return Array.from(new Set(nodes.map(shownState)), (state) => {
+  return Array.from(new Set(nodes.map(shownState).toSorted()), (state) => {
     const found = nodes.filter((node) => shownState(node) === state);
     const names = found.map(({ id, self }) => (self ? `${nameOf(id)} (this host)` : nameOf(id)));
     return `${String(found.length)} ${state}: ${few(names, MAX_HOSTS)}`;
@@ -125,12 +158,12 @@ function recordsLine({ formation }: ClusterMessage, now: number): string {
   return `saved ${age} ago, without the data in volumes`;
 }
 
-function volumesLine(volumes: readonly VolumeMessage[]): string {
+function volumesLine(volumes: readonly VolumeMessage[], isVerbose: boolean): string {
   if (volumes.length === 0) return '0';
   const attached = `${String(volumes.filter(isAttached).length)} attached`;
   const sleeping = volumes.filter(isAsleep).length;
   const asleep =
-    sleeping === 0
+    sleeping === 0 || !isVerbose
       ? ''
       : `; ${count(sleeping, 'VSM')} asleep until another host needs ${sleeping === 1 ? 'it' : 'them'}`;
   return `${String(volumes.length)}: ${listed(volumes.map(stateOf))}; ${attached}${asleep}`;

@@ -3,7 +3,7 @@ import type { ClusterMessage, EtcdMessage, FormationMessage, HealthMessage } fro
 import type { MemberReport } from '../../cluster/members/formation-view.js';
 import type { NameOf } from '../../lib/host-names.js';
 import { count, facts, size, span, table } from '../output/table.js';
-import type { Documents } from './finding.js';
+import type { Documents } from '../../admin/status/finding.js';
 
 /** Describes the state of etcd in one line. */
 export function etcdLine(cluster: ClusterMessage): string {

@@ -1,6 +1,6 @@
 /** Finds installations of the plugin under another name than `openebs`. */
 import type { InstalledPlugin } from '../engine-client.js';
-import { type Finding, wrong } from './finding.js';
+import { type Finding, wrong } from '../../admin/status/finding.js';
 
 const NAME = 'openebs:latest';
 

@@ -341,6 +341,6 @@ export function ambiguousError(reference: string, matches: readonly Pick<Match, 
 export function unavailableError(what: string, { name }: EngineHost): AppError {
   return new AppError(
     'unavailable',
-    `${what} is on host ${name}, which does not answer: start it or reconnect it. If it is lost, run "docker openebs node rm ${name}"`,
+    `${what} is on host ${name}, which does not answer: start it or reconnect it. If it is lost, run "docker openebs host rm ${name}"`,
   );
 }

@@ -38,7 +38,7 @@ const kinds: readonly (readonly [kind: RequestKind, pattern: RegExp])[] = [
   ['commit', /^POST \/commit$/],
   ['pull', /^POST \/images\/create$/],
   ['rename', /^POST \/containers\/[^/]+\/rename$/],
-  // For `docker openebs schedule explain --container`. Docker's API has no such request.
+  // For `docker openebs placement explain --container`. Docker's API has no such request.
   ['explain', /^POST \/openebs\/explain$/],
   ['prune', /^POST \/(containers|networks|volumes)\/prune$/],
   ['volume', /^(GET|DELETE) \/volumes\/[^/]+$/],

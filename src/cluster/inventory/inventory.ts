@@ -59,7 +59,7 @@ export function createInventory(state: Pick<State, 'get' | 'transact'>): Invento
 }
 
 /** The last report of a host, for users. */
-export interface ListedInventory extends Pick<InventoryRecord, 'containers' | 'localVolumes'> {
+export interface ListedInventory extends Pick<InventoryRecord, 'containers' | 'localVolumes' | 'stoppedAt'> {
   readonly node: string;
 }
 
@@ -73,7 +73,8 @@ export async function listInventories(ctx: Ctx, state: Pick<State, 'range'>): Pr
     const record = records.inventory.decodeOrNull(entry);
     if (!record) return [];
     const node = entry.key.slice(keys.inventories.length);
-    return { node, containers: record.containers, localVolumes: record.localVolumes };
+    const { containers, localVolumes, stoppedAt } = record;
+    return { node, containers, localVolumes, stoppedAt };
   });
 }
 

@@ -59,11 +59,16 @@ export class InventoryReporter {
   #request = 0;
   /** Number of reports that have failed since the last success. */
   #failures = 0;
+  /** Counts the start, and the events that may have added or removed a container. */
+  #changes = 1;
+  /** How many of these the record includes. */
+  #reportedChanges = 0;
 
   constructor(options: InventoryReporterOptions) {
     this.#options = options;
     this.#subscription = options.stream.subscribe((item) => {
-      if (mayChangeList(item)) this.#changed.abort();
+      if (mayChangeList(item)) this.#changes += 1;
+      if (mayChangeList(item) || isStartOrEnd(item)) this.#changed.abort();
     });
     this.#watch = options.state.watch(keys.inventoryRequest, (event) => {
       this.#request = putEntries(event).at(-1)?.modRevision ?? 0;
@@ -110,8 +115,10 @@ export class InventoryReporter {
   async #tryReport(ctx: Ctx): Promise<boolean> {
     // Replaced before the containers are listed: a later event or request causes another report.
     [this.#changed, this.#asked] = [new AbortController(), new AbortController()];
+    const changes = this.#changes;
     try {
       await this.#report(withDeadline(ctx, REPORT_MS), false);
+      this.#reportedChanges = changes;
       if (this.#failures >= FAILURES) ctx.log.info('reporting the containers of this host works again');
       this.#failures = 0;
       return true;
@@ -139,7 +146,7 @@ export class InventoryReporter {
     const listed = await this.#list(ctx, isFinal ? known : null);
     const now: InventoryRecord = { schema: 1, listedAt: revision, ...listed, isFinal };
     if (entry && known && isSame(known, now) && isNewerThan(entry, known, request)) return;
-    await this.#write(ctx, entry, now);
+    await this.#write(ctx, entry, isFinal ? { ...now, stoppedAt: new Date().toISOString() } : now);
   }
 
   async #write(ctx: Ctx, before: Entry | null, now: InventoryRecord): Promise<void> {
@@ -175,7 +182,8 @@ export class InventoryReporter {
           .toSorted((one, other) => (one.name < other.name ? -1 : 1)),
       };
     } catch (reason) {
-      const isOutdated = this.#changed.signal.aborted || this.#failures > 0;
+      // A shutdown ends all containers. That does not make the list incomplete.
+      const isOutdated = this.#changes > this.#reportedChanges;
       if (last === null || isOutdated) throw reason;
       return { containers: last.containers, localVolumes: last.localVolumes };
     }
@@ -200,4 +208,10 @@ function mayChangeList(item: StreamItem): boolean {
   const { type, action, attributes } = item.event;
   if (roleInEvent(attributes) !== '') return false;
   return ['container', 'volume'].includes(type) && ['create', 'destroy', 'rename'].includes(action);
+}
+
+function isStartOrEnd(item: StreamItem): boolean {
+  if (item.kind === 'gap') return false;
+  const { type, action, attributes } = item.event;
+  return type === 'container' && ['start', 'die'].includes(action) && roleInEvent(attributes) === '';
 }

@@ -106,7 +106,7 @@ export class Answers {
     if ((headers[FOR_NODE] ?? node) !== node)
       throw new AppError(
         'unavailable',
-        'another host has its address now. To find out why, run: docker openebs cluster status',
+        'another host has its address now. To find out why, run: docker openebs status',
       );
     const gone = new AbortController();
     socket.once('close', () => {

@@ -172,7 +172,7 @@ export class Client {
 export function unknownHost(node: string, { action }: Route<unknown>): AppError {
   return new AppError(
     'unavailable',
-    `cannot ${action} host ${node}: it is not in this cluster. "docker openebs node ls" lists all hosts`,
+    `cannot ${action} host ${node}: it is not in this cluster. "docker openebs host ls" lists all hosts`,
   );
 }
 

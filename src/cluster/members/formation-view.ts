@@ -1,4 +1,4 @@
-/** What a host reports about the etcd members, for `docker openebs cluster status`. */
+/** What a host reports about the etcd members, for `docker openebs status`. */
 import type { LocalMember } from './local-member.js';
 import type { MemberFailure } from './member-failure.js';
 import type { RestartView } from './member-restart.js';
@@ -11,7 +11,7 @@ export function roleOf({ memberId, lost }: LocalMember, members: readonly Member
   return members.some(({ id, learner }) => learner && id === memberId) ? 'learner' : 'voter';
 }
 
-/** One etcd member, as `docker openebs cluster status` shows it. */
+/** One etcd member, as `docker openebs status` shows it. */
 export interface MemberReport {
   readonly id: string;
   readonly peerUrl: string;

@@ -13,13 +13,15 @@ import type { NotificationKind } from './notification-kinds.js';
 
 /** What a notification says. */
 export interface Notice {
-  /** A `test` and an `event` must not look like a success or a failure to a service that monitors backups. */
-  readonly outcome: 'success' | 'failure' | 'event' | 'test';
+  /**
+   * - `outage`, `problem`: a problem has begun. With the first, applications are down.
+   * - `resolved`: a problem has ended. For healthchecks: all have.
+   * - `warning`, `event`, `success`: something has happened that has no end, such as a failover or a backup.
+   */
+  readonly outcome: 'outage' | 'problem' | 'resolved' | 'warning' | 'event' | 'success' | 'test';
   /** Further fields for a webhook. `event` says what has happened. */
   readonly fields?: Readonly<Record<string, string>>;
   readonly text: string;
-  /** What else is wrong, one sentence for each. */
-  readonly otherProblems: readonly string[];
 }
 
 interface Call {
@@ -37,23 +39,20 @@ interface Service {
 const TIMEOUT_MS = 10_000;
 const MAX_ANSWER_BYTES = 64 * 1024;
 /** ntfy turns a message of more than 4,096 bytes into an attachment. */
-const MAX_BODY_BYTES = 4000;
-/** So that the limit above never cuts the JSON. */
-const MAX_WEBHOOK_TEXT = 500;
+const MAX_NTFY_BYTES = 4000;
 
 const services: Readonly<Record<NotificationKind, Service>> = {
   healthchecks: {
-    // One check covers all volumes, so the success of one volume must not hide the failure of another.
-    callFor(url, { outcome, text, otherProblems }) {
-      const suffixes = {
-        test: '/log',
-        event: '/log',
-        failure: '/fail',
-        success: otherProblems.length > 0 ? '/fail' : '',
+    // Only problems change the state of the check.
+    callFor(url, { outcome, text }) {
+      const suffixes: Partial<Record<Notice['outcome'], string>> = {
+        outage: '/fail',
+        problem: '/fail',
+        resolved: '',
       };
       const target = new URL(url);
-      target.pathname = url.pathname.replace(/\/$/, '') + suffixes[outcome];
-      return { url: target, headers: {}, body: [text, ...otherProblems].join('\n') };
+      target.pathname = url.pathname.replace(/\/$/, '') + (suffixes[outcome] ?? '/log');
+      return { url: target, headers: {}, body: text };
     },
     hasIgnored: (answer) => answer.startsWith('OK ('),
   },
@@ -61,17 +60,20 @@ const services: Readonly<Record<NotificationKind, Service>> = {
     callFor(url, { outcome, text }) {
       const headers = {
         success: { title: 'openebs: success', priority: 'low' },
-        failure: { title: 'openebs: failure', priority: 'high', tags: 'warning' },
+        outage: { title: 'openebs: outage', priority: 'urgent', tags: 'rotating_light' },
+        problem: { title: 'openebs: problem', priority: 'high', tags: 'warning' },
+        resolved: { title: 'openebs: resolved', tags: 'white_check_mark' },
+        warning: { title: 'openebs: warning', priority: 'high', tags: 'warning' },
         event: { title: 'openebs' },
         test: { title: 'openebs: test' },
       };
-      return { url, headers: headers[outcome], body: text };
+      return { url, headers: headers[outcome], body: Buffer.from(text).toString('utf8', 0, MAX_NTFY_BYTES) };
     },
     hasIgnored: () => false,
   },
   webhook: {
     callFor(url, { fields, outcome, text }) {
-      const body = JSON.stringify({ event: outcome, ...fields, text: text.slice(0, MAX_WEBHOOK_TEXT) });
+      const body = JSON.stringify({ event: outcome, ...fields, text });
       return { url, headers: { 'content-type': 'application/json' }, body };
     },
     hasIgnored: () => false,
@@ -116,7 +118,7 @@ async function post(ctx: Ctx, { url, headers, body }: Call): Promise<Answer> {
   const allHeaders = { 'content-type': 'text/plain; charset=utf-8', ...headers };
   try {
     const options = { ...urlToHttpOptions(url), method: 'POST', headers: allHeaders, agent: false, signal };
-    const response = await openHttp(send, options, Buffer.from(body).toString('utf8', 0, MAX_BODY_BYTES));
+    const response = await openHttp(send, options, body);
     return {
       status: response.statusCode ?? 0,
       answer: await readText(response, 'the answer', MAX_ANSWER_BYTES),

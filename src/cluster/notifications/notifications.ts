@@ -1,13 +1,14 @@
 /** Keeps the URLs that the plugin calls to report to its users, and calls them. */
+import { isDeepStrictEqual } from 'node:util';
 import type { Ctx } from '../../context.js';
 import { AppError, hasCode } from '../../errors.js';
-import type { NotificationKind } from './notification-kinds.js';
 import { sleep } from '../../lib/sleep.js';
 import { keys } from '../state/keys.js';
 import { type NotificationRecord, records } from '../state/records.js';
-import type { Entry, State } from '../state/state.js';
+import type { State } from '../state/state.js';
 import { unchanged } from '../state/transaction.js';
 import { callService, type Notice, parseNotificationUrl } from './notification-call.js';
+import type { NotificationKind } from './notification-kinds.js';
 
 export interface NotificationRequest {
   readonly kind: NotificationKind;
@@ -24,11 +25,15 @@ export interface NotificationView {
    */
   readonly server?: string;
   readonly isForFailuresOnly: boolean;
-  /** When and why the last call has failed; missing if it has not. */
+  /** Since when and why its calls fail; missing if the last one has not. */
   readonly failure?: NotificationRecord['failure'];
 }
 
+/** A notification that has a URL. */
+export type Receiver = NotificationRecord & { readonly secretUrl: string };
+
 const RETRY_PAUSES_MS = [1000, 5000];
+const TEST: Notice = { outcome: 'test', text: 'This is a test: openebs reports its problems here.' };
 
 /** The notifications of the cluster: one of each kind at most. */
 export class Notifications {
@@ -46,15 +51,18 @@ export class Notifications {
    */
   async set(ctx: Ctx, { kind, url: text, isForFailuresOnly }: NotificationRequest): Promise<void> {
     const url = parseNotificationUrl(text);
-    if (kind === 'healthchecks' && isForFailuresOnly)
-      throw new AppError(
-        'invalid_argument',
-        'healthchecks needs the successes too, because it warns when they stop: leave out --failures-only',
-      );
-    const test = 'This is a test: openebs will report its backups here.';
-    await callService(ctx, kind, url, { outcome: 'test', text: test, otherProblems: [] });
+    await callService(ctx, kind, url, TEST);
     const value = records.notification.encode({ schema: 1, kind, secretUrl: url.href, isForFailuresOnly });
     await this.#state.transact(ctx, { if: [], then: [{ put: keys.notification(kind), value }] });
+  }
+
+  /** @throws `not_found`; `unavailable` or `conflict` if the call fails */
+  async test(ctx: Ctx, kind: string): Promise<void> {
+    const receiver = (await this.receivers(ctx)).find((one) => one.kind === kind);
+    if (receiver === undefined) throw missing(kind);
+    const failure = await this.deliver(ctx, receiver, TEST, []);
+    await this.record(ctx, receiver, failure);
+    if (failure) throw failure;
   }
 
   /**
@@ -71,11 +79,7 @@ export class Notifications {
   /** @throws `not_found` */
   async remove(ctx: Ctx, kind: string): Promise<void> {
     const key = keys.notification(kind);
-    if ((await this.#state.get(ctx, key)) === null)
-      throw new AppError(
-        'not_found',
-        `no URL is set for ${kind}: "docker openebs backup notify ls" lists all`,
-      );
+    if ((await this.#state.get(ctx, key)) === null) throw missing(kind);
     await this.#state.transact(ctx, { if: [], then: [{ delete: key }] });
   }
 
@@ -87,43 +91,77 @@ export class Notifications {
     });
   }
 
+  async receivers(ctx: Ctx): Promise<Receiver[]> {
+    const { entries } = await this.#state.range(ctx, keys.notifications);
+    return records.notification.decodeAll(entries).filter(isReceiver);
+  }
+
   /**
-   * Calls all URLs. A call that fails is recorded, for `status`. Rejects only if shared state is unavailable.
+   * Tells all URLs of an event. Problems are no events: admin/status/notifier.ts reports them. A call that
+   * fails is recorded, for `status`. Rejects only if shared state is unavailable.
    */
   async send(ctx: Ctx, notice: Notice): Promise<void> {
-    const { entries } = await this.#state.range(ctx, keys.notifications);
-    await Promise.all(entries.map((entry) => this.#sendTo(ctx, entry, notice)));
+    const all = await this.receivers(ctx);
+    const wanting = all.filter((one) => notice.outcome !== 'success' || !one.isForFailuresOnly);
+    await Promise.all(
+      wanting.map(async (one) => this.record(ctx, one, await this.deliver(ctx, one, notice))),
+    );
   }
 
-  async #sendTo(ctx: Ctx, entry: Entry, notice: Notice): Promise<void> {
-    const notification = records.notification.decodeOrNull(entry);
-    if (notification?.secretUrl === undefined) return;
-    if (notification.isForFailuresOnly && notice.outcome === 'success') return;
-    let failure: NotificationRecord['failure'];
+  /** Calls one URL, also without shared state. Resolves to the error if that fails, and else to null. */
+  async deliver(
+    ctx: Ctx,
+    receiver: Receiver,
+    notice: Notice,
+    retryPausesMs = this.#retryPausesMs,
+  ): Promise<AppError | null> {
     try {
-      await this.#callWithRetries(ctx, notification.kind, new URL(notification.secretUrl), notice);
+      await callService(ctx, receiver.kind, new URL(receiver.secretUrl), notice);
+      return null;
     } catch (reason) {
       ctx.signal.throwIfAborted();
-      failure = { at: new Date().toISOString(), reason: AppError.from(reason).message };
-      ctx.log.warn({ kind: notification.kind, reason: failure.reason }, 'cannot send a notification');
+      const [pauseMs, ...later] = retryPausesMs;
+      if (pauseMs === undefined || !hasCode(reason, 'unavailable')) return AppError.from(reason);
+      await sleep(pauseMs, ctx.signal);
+      return this.deliver(ctx, receiver, notice, later);
     }
-    if (failure === undefined && notification.failure === undefined) return;
-    // If the record has changed meanwhile, it is about another URL or a later call.
-    const value = records.notification.encode({ ...notification, failure });
-    await this.#state.transact(ctx, { if: [unchanged(entry.key, entry)], then: [{ put: entry.key, value }] });
   }
 
-  async #callWithRetries(ctx: Ctx, kind: NotificationKind, url: URL, notice: Notice): Promise<void> {
-    const call = () => callService(ctx, kind, url, notice);
-    for (const pauseMs of this.#retryPausesMs) {
-      try {
-        await call();
-        return;
-      } catch (reason) {
-        if (!hasCode(reason, 'unavailable')) throw reason;
-      }
-      await sleep(pauseMs, ctx.signal);
+  /**
+   * Records how the last call has ended, unless the user has set another URL meanwhile.
+   * @param change returns the problems that the receiver now knows
+   */
+  async record(
+    ctx: Ctx,
+    { kind, secretUrl }: Receiver,
+    error: AppError | null,
+    change = (announced: NotificationRecord['announced']) => announced,
+  ): Promise<void> {
+    const key = keys.notification(kind);
+    for (;;) {
+      const entry = await this.#state.get(ctx, key);
+      const now = entry && records.notification.decodeOrNull(entry);
+      if (now?.secretUrl !== secretUrl) return;
+      const isNew = error !== null && error.message !== now.failure?.reason;
+      if (isNew) ctx.log.warn({ kind, reason: error.message }, 'cannot send a notification');
+      const known = error === null ? undefined : now.failure;
+      const failure = isNew ? { at: new Date().toISOString(), reason: error.message } : known;
+      const announced = change(now.announced);
+      if (isDeepStrictEqual([failure, announced ?? []], [now.failure, now.announced ?? []])) return;
+      const value = records.notification.encode({ ...now, failure, announced });
+      const { ok } = await this.#state.transact(ctx, {
+        if: [unchanged(key, entry)],
+        then: [{ put: key, value }],
+      });
+      if (ok) return;
     }
-    await call();
   }
+}
+
+export function isReceiver(record: NotificationRecord): record is Receiver {
+  return record.secretUrl !== undefined;
+}
+
+function missing(kind: string): AppError {
+  return new AppError('not_found', `no URL is set for ${kind}: "docker openebs notify ls" lists all`);
 }

@@ -137,6 +137,6 @@ function rejectIfHostsMissing(participants: readonly Participant[]): void {
     'unavailable',
     `cannot rotate the certificate authority, because all hosts must take part: ${missing.join(', ')}. Nothing was ` +
       'changed. Wait for a host that is joining. Bring back a host that is unavailable, or remove it with ' +
-      '"docker openebs cluster remove-node"',
+      '"docker openebs host rm"',
   );
 }

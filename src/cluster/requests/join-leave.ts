@@ -204,6 +204,6 @@ function explainWait({ doing, members, problem }: FormationView, peers: readonly
   if (!down) return doing ?? problem ?? 'no host can change the etcd members now';
   return (
     `the member on host ${down.hostname} does not answer. Bring it back ("docker openebs status" shows how), or if that host is ` +
-    `lost, run "docker openebs node rm ${down.hostname}". Then run this command again`
+    `lost, run "docker openebs host rm ${down.hostname}". Then run this command again`
   );
 }

@@ -144,10 +144,10 @@ async function deleteJournal(ctx: Ctx, state: State, node: string): Promise<void
 }
 
 function unknownNode(node: string): AppError {
-  return new AppError('not_found', `host ${node} does not exist: "docker openebs node ls" lists all hosts`);
+  return new AppError('not_found', `host ${node} does not exist: "docker openebs host ls" lists all hosts`);
 }
 
-const MOVE = 'Move them with "docker openebs node drain --move HOST", or remove them';
+const MOVE = 'Move them with "docker openebs host drain --move HOST", or remove them';
 const RESCUE =
   'The host is unavailable, and no other host has this data. If the host or its disk can be repaired, bring it back instead of removing it';
 

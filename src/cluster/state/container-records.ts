@@ -43,6 +43,8 @@ export const containerRecords = {
           volumes: z.array(z.string()).readonly(),
           /** Its Compose project. */
           project: z.string().optional(),
+          /** Only for display. It is outdated while the plugin of that host does not run. */
+          isRunning: z.literal(true).optional(),
         }),
       )
       .readonly(),
@@ -50,6 +52,8 @@ export const containerRecords = {
     localVolumes: z.array(z.object({ name: z.string(), project: z.string().optional() })).readonly(),
     /** The plugin has stopped: until it runs again, the host gets no container with one of its volumes. */
     isFinal: z.boolean(),
+    /** When that was, by the clock of the host. Only for display. */
+    stoppedAt: z.string().optional(),
   }),
   inventoryRequest: codec('inventory request', {}),
   containerName: codec('container name', { node: z.string() }),

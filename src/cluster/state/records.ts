@@ -432,6 +432,18 @@ export const records = {
     isForFailuresOnly: z.boolean(),
     /** Missing once a call has succeeded again. */
     failure: z.object({ at: z.string(), reason: z.string() }).optional(),
+    /** The problems whose beginning it has been told. `node` is empty unless only that host can find one. */
+    announced: z
+      .array(
+        z.object({
+          id: z.string(),
+          node: z.string(),
+          subject: z.string(),
+          title: z.string(),
+          isOutage: z.boolean(),
+        }),
+      )
+      .optional(),
   }),
 } as const;
 

@@ -4,8 +4,8 @@
  *
  * To add an option, add an entry to `volumeOptions`. That entry defines the validation of the value, the
  * field of the volume's record (cluster/state/records.ts), the comparison when the volume is created again,
- * `docker volume inspect`, `-o help` and the table in docs/volumes.md. The functions get the options of
- * services as a parameter. Their values are further fields of the same objects.
+ * `docker volume inspect`, `-o help` and the table in docs/volume-options.md. The functions get the options
+ * of services as a parameter. Their values are further fields of the same objects.
  */
 import { isDeepStrictEqual } from 'node:util';
 import { z } from 'zod';
@@ -223,7 +223,7 @@ function textOf<T>(option: VolumeOption<T>, value: T): string {
   return option.show ? option.show(value) : String(value);
 }
 
-/** Name, default, meaning and allowed values of each option, for `-o help` and docs/volumes.md. */
+/** Name, default, meaning and allowed values of each option, for `-o help` and docs/volume-options.md. */
 export function optionTable(
   defaults: OptionDefaults,
   ofServices: ServiceOptions = {},
@@ -317,7 +317,9 @@ export function parseOptions(
   const described = [...entries.map(([, option]) => option), ...otherOptions];
   const given = new Map(Object.entries(options));
   if (given.has('help')) throw new AppError('invalid_argument', describeOptions(defaults, ofServices));
-  const unknown = [...given.keys()].find((name) => !described.some((known) => known.name === name));
+  // `node` is Swarm's word for the option `host`.
+  const isKnown = (name: string) => name === 'node' || described.some((known) => known.name === name);
+  const unknown = [...given.keys()].find((name) => !isKnown(name));
   if (unknown !== undefined) throw unknownOption(unknown, given.get(unknown) ?? '', described);
   const fs = parseValue(volumeOptions.fs, given.get('fs') ?? defaults.fs, defaults.fs);
   const values = entries.map((entry) => {

@@ -1,20 +1,19 @@
 /** The routes for repositories, and for making, verifying and restoring backups. */
 import { z } from 'zod';
-import { get, post, remove } from '../../admin/route.js';
+import { get, post } from '../../admin/route.js';
 import { repositoryAccessShape } from './repositories/repository-record.js';
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
-import { notificationKinds } from '../../cluster/notifications/notification-kinds.js';
 import { changeBackupDefault, type DefaultsDeps, readBackupDefault } from './defaults.js';
 import { type Backup, backupShape } from './format.js';
 import type { BackupService } from './making/backup-service.js';
+import { listPlans, type PlanListDeps } from './plan-list.js';
 import type { Rehearsals } from './projects/rehearsal.js';
 import type { Catalog } from './repositories/catalog.js';
 import type { Integrity } from './repositories/integrity.js';
 import { chooseRepository, type Repositories } from './repositories/repositories.js';
 import type { RepositoryService } from './repositories/repository-service.js';
 import { beginRequestShape, type RestoreRequests, restoreRequestShape } from './restore/restore-requests.js';
-import type { Notifications } from '../../cluster/notifications/notifications.js';
 import type { Verifications } from './watch/verification.js';
 
 declare module '../../admin/contract.js' {
@@ -22,6 +21,7 @@ declare module '../../admin/contract.js' {
     readonly repositories: typeof repositoryRoutes;
     readonly backupRuns: typeof backupRunRoutes;
     readonly backupWatch: typeof backupWatchRoutes;
+    readonly backupPlans: typeof backupPlanRoutes;
     readonly restores: typeof restoreRoutes;
     readonly projectBackups: typeof projectBackupRoutes;
   }
@@ -155,14 +155,17 @@ export function backupRunRoutes(deps: BackupRunRouteDeps) {
   ];
 }
 
+export function backupPlanRoutes(deps: PlanListDeps) {
+  return [get('/v1/backup-plans', { handle: () => listPlans(deps, new Date()) })];
+}
+
 export interface BackupWatchRouteDeps {
   readonly ctx: Ctx;
-  readonly notifications: Pick<Notifications, 'list' | 'set' | 'remove'>;
   readonly integrity: Pick<Integrity, 'repair'>;
   readonly verifications: Verifications;
 }
 
-export function backupWatchRoutes({ ctx, integrity, notifications, verifications }: BackupWatchRouteDeps) {
+export function backupWatchRoutes({ ctx, integrity, verifications }: BackupWatchRouteDeps) {
   return [
     post('/v1/verifications', {
       input: z.strictObject({
@@ -176,23 +179,6 @@ export function backupWatchRoutes({ ctx, integrity, notifications, verifications
     post('/v1/repositories/repair', {
       input: z.strictObject({ name: z.string().min(1), removal: z.enum(['none', 'replaced', 'all']) }),
       handle: ({ name, removal }) => integrity.repair(ctx, name, removal),
-    }),
-    get('/v1/notifications', {
-      // The server of each URL, without its path and login.
-      isReadOnly: true,
-      handle: async () => ({ notifications: await notifications.list(ctx) }),
-    }),
-    post('/v1/notifications', {
-      input: z.strictObject({
-        kind: z.enum(notificationKinds),
-        url: z.string().max(2000),
-        isForFailuresOnly: z.boolean(),
-      }),
-      handle: (request) => notifications.set(ctx, request),
-    }),
-    remove('/v1/notifications/:kind', {
-      input: z.strictObject({ kind: z.string() }),
-      handle: ({ kind }) => notifications.remove(ctx, kind),
     }),
   ];
 }

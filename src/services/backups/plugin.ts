@@ -11,6 +11,7 @@ import { plugin as projectsPlugin } from '../projects/plugin.js';
 import type { ServicePlugin } from '../service.js';
 import { plugin as snapshotsPlugin } from '../snapshots/plugin.js';
 import {
+  backupPlanRoutes,
   backupRunRoutes,
   backupWatchRoutes,
   projectBackupRoutes,
@@ -29,6 +30,7 @@ import { maxHoldSetting } from './settings.js';
 import { buildBackupWatch } from './watch/build.js';
 import { volumeExtension } from './volume-extension.js';
 import { clusterExtension } from './records.js';
+import { status } from './status.js';
 
 /** Lists the URLs of the repositories that root on this host has named. */
 const ALLOWED_FILE = 'allowed-repositories';
@@ -36,6 +38,7 @@ const ALLOWED_FILE = 'allowed-repositories';
 const SETTLE_MS = 5000;
 
 export const plugin: ServicePlugin<BackupsHealth> = {
+  status,
   files: [ALLOWED_FILE],
   volumes: volumeExtension,
   cluster: clusterExtension,
@@ -79,7 +82,6 @@ export const plugin: ServicePlugin<BackupsHealth> = {
       events,
       pools,
       populator,
-      projectReports,
       repositories,
       restic,
     });
@@ -163,7 +165,8 @@ export const plugin: ServicePlugin<BackupsHealth> = {
       routes: [
         ...backupRunRoutes({ ctx, service: making.service, state, repositories }),
         ...repositoryRoutes({ ctx, service: repositoryService, repositories, catalog }),
-        ...backupWatchRoutes({ ctx, notifications, integrity, verifications }),
+        ...backupWatchRoutes({ ctx, integrity, verifications }),
+        ...backupPlanRoutes({ records, summaries, projectReports }),
         ...restoreRoutes({ ctx, restores }),
         ...forwarding.share(projectBackupRoutes({ ctx, service: making.service, rehearsals })),
       ],

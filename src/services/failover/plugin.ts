@@ -19,11 +19,13 @@ import { Takeovers } from './takeover/takeovers.js';
 import { isCutOffFromTarget, serveTargetTest } from './takeover/target-test.js';
 import { rejectIfFailedOver } from './takeover/evictions.js';
 import { clusterExtension } from './cluster-extension.js';
+import { status } from './status.js';
 
 /** Has a file for each project of which this host is the standby, with its configuration. */
 const STANDBY_DIRECTORY = 'standby';
 
 export const plugin: ServicePlugin<Pick<Protection, 'views'>> = {
+  status,
   files: [STANDBY_DIRECTORY],
   volumes: {
     checkMount({ node, records }, volume) {

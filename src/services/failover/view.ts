@@ -21,6 +21,8 @@ export interface FailoverView {
   readonly standby: string | null;
   /** Why it is unprotected or does not start, with the remedies. */
   readonly problems: readonly string[];
+  /** The host whose loss has left it unprotected. */
+  readonly unavailableHost?: string;
   /** The files of Compose of which its standby has another version. */
   readonly differentFiles?: readonly string[];
   /** From whom a failover would separate it, with the remedies. */
@@ -58,7 +60,8 @@ export function listFailovers(deps: Deps): FailoverView[] {
         ? `it is a stray copy of the one on host ${view.host}: remove it with "${removal}"`
         : `host ${view.host} runs one with the same name: rename one of them`;
     const namesakes = record.namesakes
-      .filter((node) => deps.records.isOfCluster(node))
+      // After a failover, the old host removes its copy when it is back.
+      .filter((node) => deps.records.isOfCluster(node) && !isUnavailable(deps.liveness, node))
       .map((node): FailoverView => ({
         ...view,
         host: nameOf(node),
@@ -83,7 +86,7 @@ export function isDown({ liveness }: Pick<Deps, 'liveness'>, record: FailoverRec
 function stateOf(
   { liveness, records }: Deps,
   record: FailoverRecord,
-): Pick<FailoverView, 'state' | 'problems'> {
+): Pick<FailoverView, 'state' | 'problems' | 'unavailableHost'> {
   const { takeover, node, problems, running, standby, version } = record;
   if (takeover) return { state: takeover.state, problems: [takeover.problem ?? []].flat() };
   if (isDown({ liveness }, record)) return { state: 'down', problems: [] };
@@ -91,7 +94,8 @@ function stateOf(
   if (problems.length > 0) return { state: 'unprotected', problems };
   const isReady = standby !== null && version !== null;
   const needed = isReady ? standby : node;
+  const unavailableHost = records.nodeName(needed);
   if (isUnavailable(liveness, needed))
-    return { state: 'unprotected', problems: [`host ${records.nodeName(needed)} is unavailable`] };
+    return { state: 'unprotected', problems: [`host ${unavailableHost} is unavailable`], unavailableHost };
   return { state: isReady ? 'protected' : 'preparing', problems: [] };
 }

@@ -126,7 +126,7 @@ async function rejectUnlessDrained(ctx: Ctx, { records, state }: DrainDeps, node
 function rejectIfLost({ failoverAfterMs, liveness, node, records }: DrainDeps, other: string): void {
   if (other === node || !isUnavailable(liveness, other, failoverAfterMs)) return;
   const host = records.nodeName(other);
-  const text = `its move waits for host ${host}, which is unavailable: bring it back. If it is permanently lost, run "docker openebs node rm ${host}"`;
+  const text = `its move waits for host ${host}, which is unavailable: bring it back. If it is permanently lost, run "docker openebs host rm ${host}"`;
   throw new AppError('conflict', text);
 }
 

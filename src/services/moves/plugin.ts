@@ -3,8 +3,10 @@ import { moveRoutes } from './admin-routes.js';
 import { startMoves } from './build.js';
 import { createDrains } from './drain.js';
 import type { Moves } from './moves.js';
+import { status } from './status.js';
 
 export const plugin: ServicePlugin<Moves> = {
+  status,
   start(ctx, core) {
     const moves = startMoves(ctx, core);
     const drains = createDrains({

@@ -10,10 +10,12 @@ import { NetworkHost } from './network-host.js';
 import { NetworkRecords, NETWORKS_KEY } from './record.js';
 import { NetworkRequests } from './requests.js';
 import { applyRoute, reportRoute, swarmRoute } from './routes.js';
+import { status } from './status.js';
 
 const POLL_MS = 1000;
 
 export const plugin: ServicePlugin<null> = {
+  status,
   files: [HOST_FILE],
   cluster: { cachedPrefixes: [NETWORKS_KEY] },
   start(ctx, core) {

@@ -31,6 +31,7 @@ import { ProjectService } from './project-service.js';
 import type { SendingDeps } from './sending/deps.js';
 import type { ProjectHosts } from './sending/project-hosts.js';
 import { TunneledProjectHosts } from './sending/tunneled-hosts.js';
+import { status } from './status.js';
 
 /** Most programs that lack something on their host exit within this time. */
 const SETTLE_MS = 5000;
@@ -49,6 +50,7 @@ export interface ProjectsApi {
 const PROJECTS_DIRECTORY = 'projects';
 
 export const plugin: ServicePlugin<ProjectsApi> = {
+  status,
   files: [PROJECTS_DIRECTORY],
   cluster: clusterExtension,
   metrics: [projectMetrics],
@@ -75,9 +77,7 @@ export const plugin: ServicePlugin<ProjectsApi> = {
       records,
       definitions,
       projectRecords,
-      reports,
       scan: createScanner(core.jobs),
-      notifications: core.notifications,
       sharesEngine,
     });
     const deps: ProjectMoveDeps = {

@@ -29,7 +29,7 @@ export async function problemsOf(
     project,
     kind: 'snapshot',
     what: `snapshot ${name} cannot be used: its file in /var/lib/openebs/projects/${project} is damaged`,
-    todo: `to list the other snapshots: docker openebs project ls ${project}`,
+    todo: `to list the other snapshots: docker openebs snapshot ls -p ${project}`,
   }));
   return [...(await rollbackProblems(ctx, deps, project)), ...ofSnapshots.flat(), ...ofFiles];
 }
@@ -47,7 +47,7 @@ async function snapshotProblems(check: UsabilityCheck, manifest: Manifest): Prom
     usable === 'no'
       ? `${which} cannot be used: ${[...obstacles, ...warnings].join('; ')}`
       : `${which} is at risk: ${warnings.join('; ')}`;
-  const removal = `If you no longer need its data, delete it: docker openebs project rm ${project} ${name}`;
+  const removal = `If you no longer need its data, delete it: docker openebs snapshot rm -p ${project} ${name}`;
   const todo = usable === 'no' ? [describeDataRecovery(intactParts), removal].filter(Boolean).join('. ') : '';
   return [{ project, kind: 'snapshot', what, todo }];
 }
@@ -57,7 +57,7 @@ async function rollbackProblems(ctx: Ctx, deps: ProjectDeps, project: string): P
   if (interruption === null || interruption.files.length === 0) return [];
   const { files, lacksOnlyFiles, snapshot } = interruption;
   const what = `its rollback to ${snapshot} was interrupted, and has not restored ${few(files)}`;
-  const rollback = `docker openebs project rollback ${project} ${snapshot}`;
+  const rollback = `docker openebs snapshot rollback -p ${project} --at ${snapshot}`;
   if (lacksOnlyFiles) {
     const risk =
       'The data and the containers are rolled back, so "docker compose up" would repeat the update';
@@ -65,6 +65,6 @@ async function rollbackProblems(ctx: Ctx, deps: ProjectDeps, project: string): P
   }
   const todo =
     `to roll back again, also the data: ${rollback}. ` +
-    `To keep the project as it is now: docker openebs project snapshot ${project}`;
+    `To keep the project as it is now: docker openebs snapshot create -p ${project}`;
   return [{ project, kind: 'rollback', what: `${what}. Its containers have changed since`, todo }];
 }

@@ -391,7 +391,7 @@ export class ProjectService implements ProjectRequests {
     if (manifest?.state === 'complete') return manifest;
     throw new AppError(
       'not_found',
-      `project ${project} has no snapshot ${snapshot} on this host: "docker openebs project ls ${project}" lists its snapshots`,
+      `project ${project} has no snapshot ${snapshot} on this host: "docker openebs snapshot ls -p ${project}" lists its snapshots`,
     );
   }
 

@@ -3,7 +3,7 @@
  * memory, so any host can report a project whose host is down.
  */
 import type { VolumeRecords } from '../../volumes/records/volume-records.js';
-import { ownerOf, type ProjectRecord, type ProjectRecords } from './hosts/records.js';
+import { ownerOf, type ProjectRecord, type ProjectRecords, volumesOf } from './hosts/records.js';
 import { type Gap, gapOf } from './places/place.js';
 
 /** What a later service, such as backups, promises for projects. */
@@ -34,6 +34,12 @@ export interface ProjectReport {
   /** The name of its host. */
   readonly host: string;
   readonly hasContainers: boolean;
+  /** Its openebs volumes. */
+  readonly volumes: readonly string[];
+  /** The option `snapshots` of `project protect`; missing: it is not protected. */
+  readonly snapshotSchedule?: string | undefined;
+  /** The keys of the places whose data a rollback does not restore. */
+  readonly placesWithoutUndo: readonly string[];
   readonly isPromised: boolean;
   readonly gaps: readonly Gap[];
   readonly problems: readonly Gap[];
@@ -43,6 +49,8 @@ export interface ReportDeps {
   readonly records: Pick<VolumeRecords, 'nodeName' | 'readableVolume' | 'usedBy'>;
   readonly projectRecords: Pick<ProjectRecords, 'known'>;
 }
+
+const KINDS_WITHOUT_UNDO = ['directory', 'local volume', 'foreign volume'];
 
 export class ProjectReports {
   readonly extensions: ProjectExtension[] = [];
@@ -71,14 +79,19 @@ export class ProjectReports {
     return ownerOf(this.#deps.records, record, this.#deps.projectRecords.known());
   }
 
-  /** Returns the gaps in what was promised. Who has asked for no protection has none. */
-  gapsOf(record: ProjectRecord): readonly Gap[] {
-    return this.reportOn(record).gaps;
-  }
-
+  /** Who has asked for no protection has no gaps. */
   reportOn(record: ProjectRecord): ProjectReport {
     const { hasContainers, name, node, places, protection } = record;
-    const known = { name, host: this.#deps.records.nodeName(node), hasContainers };
+    const known = {
+      name,
+      host: this.#deps.records.nodeName(node),
+      hasContainers,
+      volumes: volumesOf(record),
+      snapshotSchedule: protection?.options['snapshots'],
+      placesWithoutUndo: places
+        .filter(({ isLeftOut, kind }) => !isLeftOut && KINDS_WITHOUT_UNDO.includes(kind))
+        .map(({ key }) => key),
+    };
     const owner = this.ownerOf(record);
     if (owner)
       return { ...known, isPromised: false, gaps: [], problems: this.#problemsOfCopy(record, owner) };

@@ -132,7 +132,7 @@ async function adviseOnRoom(
   const spared = await firstThatFree(ctx, deps, shortage, [...all.filter(isReplaceable), ...ofRollbacks]);
   if (spared.length === 0) return 'The snapshots that the project could give up would not free enough';
   const names = spared.map(({ name }) => name).join(' ');
-  return `Only if the project works now and has all its data, give up its ways back for good: "docker openebs project rm ${project} ${names}"`;
+  return `Only if the project works now and has all its data, give up its ways back for good: "docker openebs snapshot rm -p ${project} ${names}"`;
 }
 
 /**

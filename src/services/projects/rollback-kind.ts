@@ -244,7 +244,7 @@ async function stop(
   const replaced = kept.containers.filter(({ id }) => !unchanged.has(id));
   await operation.containers.suspend(ctx, kept.containers, {
     withoutRestart: replaced,
-    danger: `its rollback has not finished, and may have replaced the data. Run "docker openebs project rollback ${target.project} ${target.name}"`,
+    danger: `its rollback has not finished, and may have replaced the data. Run "docker openebs snapshot rollback -p ${target.project} --at ${target.name}"`,
   });
   // The undo of this rollback needs these snapshots, from the same point in time as those of the replaced
   // data.
@@ -300,7 +300,7 @@ async function checkFiles(
 export function describeUnrestoredFiles({ project, name }: Manifest, files: readonly string[]): string {
   return (
     `the data and the containers are rolled back, but not ${few(files)}, so "docker compose up" would repeat the update: ` +
-    `run "docker openebs project rollback ${project} ${name}" to restore the files`
+    `run "docker openebs snapshot rollback -p ${project} --at ${name}" to restore the files`
   );
 }
 

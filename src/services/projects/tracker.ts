@@ -8,7 +8,6 @@
  * - While no container is created or removed, it reads only from memory.
  */
 import { randomBytes } from 'node:crypto';
-import type { Notifications } from '../../cluster/notifications/notifications.js';
 import type { Ctx } from '../../context.js';
 import { projectFilter } from '../../docker/client.js';
 import { labelsOf, PROJECT_LABEL } from '../../docker/container-labels.js';
@@ -34,14 +33,11 @@ import { isBackedUpInPlace } from './places/place.js';
 import { placesOf, type ServiceLabels } from './places/places.js';
 import type { Scan, Scanner } from './places/scan.js';
 import type { Place, ProjectState } from './places/shapes.js';
-import type { ProjectReports } from './reports.js';
 
 export interface TrackerDeps extends ProjectHostDeps {
   readonly definitions: Definitions;
   readonly projectRecords: ProjectRecords;
-  readonly reports: Pick<ProjectReports, 'gapsOf'>;
   readonly scan: Scanner;
-  readonly notifications: Pick<Notifications, 'send'>;
   /** The setting CLUSTER_API of this host. */
   readonly sharesEngine: boolean;
 }
@@ -240,15 +236,9 @@ export class ProjectTracker {
   }
 
   async #publish(ctx: Ctx, summary: ProjectSummary): Promise<void> {
-    const { node, notifications, projectRecords, reports } = this.#deps;
-    const former = await projectRecords.change(ctx, summary.name, () => summary);
+    await this.#deps.projectRecords.change(ctx, summary.name, () => summary);
     this.#published.add(summary.name);
     for (const listener of this.#listeners) listener(summary.name);
-    const textsOf = (one: ProjectSummary) => reports.gapsOf({ ...one, node }).map(({ what }) => what);
-    const added = textsOf(summary).filter((what) => !(former && textsOf(former).includes(what)));
-    if (added.length === 0) return;
-    const text = `Project ${summary.name}: ${added.join('. Also, ')}. "docker openebs status" says what to do.`;
-    await notifications.send(ctx, { outcome: 'failure', text, otherProblems: [] });
   }
 
   async #withdraw(ctx: Ctx, project: string): Promise<void> {

@@ -136,7 +136,7 @@ function stateOfRemoved(deps: ProjectDeps, manifest: Manifest, volume: SavedVolu
   const { id, isMounted, name } = volume;
   const deleted = findDeletedVolume(deps, volume);
   if (deleted) {
-    const restore = `docker openebs volume restore ${deleted.volume.id} ${nameOutOfTrash(deps, manifest, volume)}`;
+    const restore = `docker openebs volume restore ${deleted.volume.id} --as ${nameOutOfTrash(deps, manifest, volume)}`;
     const text =
       `its volume ${name} is in the trash, and its data is lost when that expires, at ${deleted.deletion.expiresAt} or earlier: ` +
       `to keep it, run "${restore}"`;

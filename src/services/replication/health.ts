@@ -1,5 +1,5 @@
 /** Says in users' words how the pool is. Pure functions. */
-import { type Finding, note, wrong } from '../../lib/finding.js';
+import { about, type Finding, note, wrong } from '../../lib/finding.js';
 import { roundSize } from '../../lib/size.js';
 import { span } from '../../lib/duration.js';
 import { compareVersions } from './ceph/admin.js';
@@ -150,19 +150,12 @@ function outageOf({ record }: Survey, faults: readonly Fault[]): Finding {
     todo: `check ${portsOf(record)} between the hosts`,
   };
   const { todo, what } = joined(faults.length > 0 ? faults : [unexplained]);
-  return wrong(
-    `pool ${record.name}`,
-    `is down: ${what}`,
-    todo,
-    'reads and writes of its volumes wait, and go on when most of its hosts are back',
-  );
+  const meanwhile = 'reads and writes of its volumes wait, and go on when most of its hosts are back';
+  return about({ isOutage: true }, wrong(`pool ${record.name}`, `is down: ${what}`, todo, meanwhile));
 }
 
-function* findingsOnCopies(
-  { members, record }: Survey,
-  ceph: CephState,
-  faults: readonly Fault[],
-): Generator<Finding> {
+function* findingsOnCopies(survey: Survey, ceph: CephState, faults: readonly Fault[]): Generator<Finding> {
+  const { members, record } = survey;
   const copies = copiesOf(ceph);
   if (copies === COPIES && faults.length === 0) return;
   const healing = describeHealing(ceph);
@@ -176,7 +169,14 @@ function* findingsOnCopies(
   };
   const causes = [...faults, ...(members.length < COPIES ? [tooFew] : [])];
   const { todo, what } = joined(causes.length > 0 ? causes : [inProgress]);
-  yield wrong(`pool ${record.name}`, `has ${describeCopies(ceph)}: ${what}`, todo, consequenceOf(ceph));
+  const causedBy = members.filter((member) => faultOf(survey, member)).map(({ host }) => host);
+  const finding = wrong(
+    `pool ${record.name}`,
+    `has ${describeCopies(ceph)}: ${what}`,
+    todo,
+    consequenceOf(ceph),
+  );
+  yield about({ causedBy }, finding);
 }
 
 function consequenceOf(ceph: CephState): string {
@@ -219,8 +219,8 @@ function faultOf(survey: Survey, member: SurveyedMember): Fault | null {
       : { what: `host ${host} was removed from the cluster`, todo: repair };
   if (report === null) {
     const todo = ceph
-      ? `bring it back. If it is lost for good: "docker openebs node rm ${host}", and "${add} HOST" for another one`
-      : `bring its hosts back. If they are lost for good: "docker openebs node rm --force HOST" for each, and "${repair}"`;
+      ? `bring it back. If it is lost for good: "docker openebs host rm ${host}", and "${add} HOST" for another one`
+      : `bring its hosts back. If they are lost for good: "docker openebs host rm --force HOST" for each, and "${repair}"`;
     return works ? null : { what: `host ${host} does not answer`, todo };
   }
   if (copy === null)
@@ -256,7 +256,10 @@ function* findingsOnSpace(name: string, ceph: CephState, promisedBytes: number):
   const resize = `docker openebs pool resize ${name} SIZE`;
   const size = roundSize(sizeBytes).text;
   if (ceph.isFull)
-    yield wrong(object, 'is full', resize, 'all writes to its volumes wait, and go on when it is larger');
+    yield about(
+      { isOutage: true },
+      wrong(object, 'is full', resize, 'all writes to its volumes wait, and go on when it is larger'),
+    );
   else if (hasGroupThatIs(ceph, 'backfill_toofull', 'recovery_toofull'))
     yield wrong(object, 'has no room to heal', resize);
   else if (usedShare >= NEARLY_FULL)

@@ -13,10 +13,12 @@ import { replicationMetrics } from './metrics.js';
 import { ReplicatedPool } from './pool.js';
 import { PoolRequests, type RequestDeps } from './requests.js';
 import { PoolWatch, type WatchDeps } from './watch.js';
+import { status } from './status.js';
 
 const POLL_MS = 1000;
 
 export const plugin: ServicePlugin<Pick<PoolWatch, 'lastView'>> = {
+  status,
   files: [MEMBER_DIRECTORY],
   cluster: clusterExtension,
   metrics: [replicationMetrics],
@@ -40,7 +42,6 @@ export const plugin: ServicePlugin<Pick<PoolWatch, 'lastView'>> = {
       cephPools: core.cephPools,
       events: core.events,
       liveness: core.liveness,
-      notifications: core.notifications,
       isBeingTakenDown: core.isBeingTakenDown,
       readClock: (caller, other) => link.request(caller, other, clockRoute, undefined),
       measureDisk: () => measureDisk(paths.view(path.join(paths.cache, 'commit-test'))),

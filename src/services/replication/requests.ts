@@ -232,7 +232,7 @@ export class PoolRequests {
     if (nodes.length > MAX_MEMBERS)
       throw new AppError(
         'invalid_argument',
-        `a replicated pool can have ${String(MAX_MEMBERS)} hosts: choose them with --nodes`,
+        `a replicated pool can have ${String(MAX_MEMBERS)} hosts: choose them with --host`,
       );
     return nodes;
   }

@@ -10,7 +10,7 @@ import type { MemberFile } from './member/member-file.js';
 import { COPIES, COPIES_FOR_WRITE, isOfNode, type PoolRecord } from './record.js';
 import type { Survey } from './survey.js';
 
-export type WatchDeps = ChangeDeps & Pick<Core, 'isBeingTakenDown' | 'liveness' | 'notifications'>;
+export type WatchDeps = ChangeDeps & Pick<Core, 'isBeingTakenDown' | 'liveness'>;
 
 /** The answer of `GET /v1/replicated-pool`. */
 export interface ReplicationMessage {
@@ -36,8 +36,6 @@ export class PoolWatch {
     readonly isChanging: boolean;
   }> | null = null;
   #isRunning = false;
-  #hasWarned = false;
-
   constructor(life: Ctx, deps: WatchDeps) {
     this.#life = life;
     this.#deps = deps;
@@ -103,7 +101,7 @@ export class PoolWatch {
     return running.find(({ kind }) => kind.startsWith('pool '))?.kind ?? null;
   }
 
-  /** Only the first member that is up does it, so that users get one notification. */
+  /** Only the first member that is up does it. */
   async #check(): Promise<void> {
     const [ctx, deps] = [this.#life, this.#deps];
     const record = deps.pool.known();
@@ -111,7 +109,7 @@ export class PoolWatch {
       node !== null && deps.liveness.unavailableMs(node) === 0 && !deps.liveness.isStopped(node);
     const first = record?.members.map((member) => deps.pool.nodeOf(member)).find(isUp);
     if (record === null || first !== deps.node || deps.isBeingTakenDown()) return;
-    const { isChanging, survey, view } = await this.#ask(record);
+    const { isChanging, survey } = await this.#ask(record);
     const { ceph } = survey;
     if (ceph === null) return;
     await deps.pool.noteMembers(ctx, record.fsid, ceph);
@@ -120,17 +118,6 @@ export class PoolWatch {
       await admin.setCopiesForWrite(ctx, COPIES_FOR_WRITE);
     // A host that was about to leave has stayed.
     for (const osd of ceph.osds) if (osd.isUp && !osd.isIn && !isChanging) await admin.setIn(ctx, osd, true);
-    await this.#warnOfSpace(view);
-  }
-
-  async #warnOfSpace({ name, usedShare }: PoolView): Promise<void> {
-    if (usedShare > 0 && usedShare < NEARLY_FULL - 0.05) this.#hasWarned = false;
-    if (usedShare < NEARLY_FULL || this.#hasWarned) return;
-    const text =
-      `Pool ${name} is ${String(Math.min(100, Math.floor(100 * usedShare)))} % full. At 100 %, all writes to its volumes wait. ` +
-      `To make it larger: docker openebs pool resize ${name} SIZE`;
-    await this.#deps.notifications.send(this.#life, { outcome: 'failure', text, otherProblems: [] });
-    this.#hasWarned = true;
   }
 }
 

@@ -8,6 +8,7 @@ import type { SnapshotService } from './snapshot-service.js';
 import type { Summaries } from './summaries.js';
 import { startUndo } from './undo.js';
 import { volumeExtension } from './volume-extension.js';
+import { status } from './status.js';
 
 export interface SnapshotsApi {
   readonly snapshots: SnapshotService;
@@ -17,6 +18,7 @@ export interface SnapshotsApi {
 }
 
 export const plugin: ServicePlugin<SnapshotsApi> = {
+  status,
   volumes: volumeExtension,
   metrics: [snapshotMetrics],
   start(ctx, core) {

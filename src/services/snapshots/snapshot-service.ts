@@ -73,6 +73,6 @@ export function rejectPartOfProject(
   throw new AppError(
     'conflict',
     `${volume}@${name} is a part of snapshot ${name} of project ${project}, which cannot be rolled back without it. To delete that whole ` +
-      `snapshot, run "docker openebs project rm ${project} ${name}" on the host of the project. To delete only this part, use --force`,
+      `snapshot, run "docker openebs snapshot rm -p ${project} ${name}" on the host of the project. To delete only this part, use --force`,
   );
 }

@@ -24,7 +24,7 @@ export async function forgetVolume(ctx: Ctx, records: VolumeRecords, name: strin
     throw new AppError(
       'conflict',
       `no running host reports that the directory or the whole pool of volume ${name} is missing. To remove the volume with its data, use "docker volume rm". If the host with ` +
-        'the data has just started, try again in a minute. If that host is lost, use "docker openebs node rm"',
+        'the data has just started, try again in a minute. If that host is lost, use "docker openebs host rm"',
     );
   await records.delete(ctx, volume, true);
   ctx.log.warn({ volume: name, ...reported }, 'removed the records of a volume whose data is lost');

@@ -138,5 +138,5 @@ function unknownError(deps: ConnectedDeps, name: string, silent: readonly string
 
 function describeUnavailable({ records }: ConnectedDeps, node: string): string {
   const host = records.nodeName(node);
-  return `Host ${host} is unavailable: start it or reconnect it. If it is lost, run "docker openebs node rm ${host}" first`;
+  return `Host ${host} is unavailable: start it or reconnect it. If it is lost, run "docker openebs host rm ${host}" first`;
 }

@@ -173,7 +173,7 @@ export function removalPending({ records, node, liveness }: ConnectedDeps, volum
   return beingRemovedError(
     name,
     `host ${records.nodeName(host)}, which stores its data, is unavailable. The removal finishes when that host is back. If the host is lost, ` +
-      `run "docker openebs node rm ${records.nodeName(host)}" to free the name`,
+      `run "docker openebs host rm ${records.nodeName(host)}" to free the name`,
   );
 }
 

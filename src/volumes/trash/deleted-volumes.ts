@@ -66,7 +66,7 @@ export function restoreHint(name: string, restorable: readonly DeletedVolume[]):
   const more = older.length === 0 ? '' : '. "docker openebs volume ls --deleted" also lists older ones';
   return (
     `an earlier volume ${name} was deleted at ${deletedAt}, and can be restored until ${expiresAt} unless writes need its ` +
-    `space: docker openebs volume restore ${newest.volume.id} NEW_NAME${more}`
+    `space: docker openebs volume restore ${newest.volume.id} --as NEW_NAME${more}`
   );
 }
 

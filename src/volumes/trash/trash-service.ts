@@ -125,7 +125,7 @@ export class TrashService {
     if (!(await this.#deps.engine.localVolumes(ctx)).has(name)) return;
     const text =
       `this host has a local volume of Docker with the name ${name}, which would hide the restored one: remove the local volume, or restore ` +
-      `the deleted one under another name ("docker openebs volume restore ${volume.id} NEW_NAME")`;
+      `the deleted one under another name ("docker openebs volume restore ${volume.id} --as NEW_NAME")`;
     throw new AppError('conflict', text);
   }
 
@@ -199,7 +199,7 @@ export class TrashService {
     const existing = await records.fetch(ctx, name);
     if (existing?.id === id && existing.status === 'ready') return;
     if (existing !== null) {
-      const text = `volume ${name} already exists: restore the deleted one under another name ("docker openebs volume restore ${id} NEW_NAME")`;
+      const text = `volume ${name} already exists: restore the deleted one under another name ("docker openebs volume restore ${id} --as NEW_NAME")`;
       throw new AppError('conflict', text);
     }
     await records.rejectDuringTeardown(ctx, name);

@@ -1,6 +1,6 @@
 /** The types that the command derives from the declarations of routes. The compiler checks these tests. */
 import { expect, expectTypeOf, it } from 'vitest';
-import { type AdminCall, adminClientOf } from '../../../src/cli/clients.js';
+import { type AdminCall, adminClientOf } from '../../../src/admin/client.js';
 
 const calls: AdminCall[] = [];
 const admin = adminClientOf((call) => Promise.resolve(calls.push(call)));

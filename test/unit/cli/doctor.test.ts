@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import type { HealthMessage } from '../../../src/admin/messages.js';
-import { adminClientOf } from '../../../src/cli/clients.js';
+import { adminClientOf } from '../../../src/admin/client.js';
 import { Failure } from '../../../src/cli/command.js';
 import type { NeighbourReport } from '../../../src/cluster/neighbours.js';
 import { type Check, skip } from '../../../src/dataplane/host-checks/check.js';

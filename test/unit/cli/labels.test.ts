@@ -7,7 +7,7 @@ it.each([
   [['a-'], { a: null }],
   [['a-=b'], { 'a-': 'b' }],
   [['a--'], { 'a-': null }],
-])('"node label" parses the labels %j', (texts, labels) => {
+])('"host label" parses the labels %j', (texts, labels) => {
   expect(parseLabelChanges(texts)).toEqual(labels);
 });
 
@@ -16,6 +16,6 @@ it.each([
   [['=b'], 'invalid label "=b": use KEY=VALUE to set it, or KEY- to remove it'],
   [['-'], 'invalid label "-": use KEY=VALUE to set it, or KEY- to remove it'],
   [['a=b', 'a-'], 'label "a" is given more than once'],
-])('"node label" rejects the labels %j', (texts, message) => {
+])('"host label" rejects the labels %j', (texts, message) => {
   expect(() => parseLabelChanges(texts)).toThrow(expect.objectContaining({ exitCode: 2, message }) as Error);
 });

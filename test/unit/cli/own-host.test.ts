@@ -2,7 +2,7 @@ import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, it } from 'vitest';
-import type { EngineClient } from '../../../src/cli/clients.js';
+import type { EngineClient } from '../../../src/cli/command.js';
 import { createEngineClient } from '../../../src/cli/engine-client.js';
 import { requireOwnEngine } from '../../../src/cli/own-host.js';
 

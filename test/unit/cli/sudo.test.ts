@@ -1,6 +1,6 @@
 /** What `docker openebs` does for a user who is not root. */
 import { expect, it } from 'vitest';
-import { type AdminClient, adminClientOf } from '../../../src/cli/clients.js';
+import { type AdminClient, adminClientOf } from '../../../src/admin/client.js';
 import { isReadOnlyCall } from '../../../src/cli/command-line/declaration.js';
 import { parseCommandLine } from '../../../src/cli/command-line/parser.js';
 import type { CommandContext } from '../../../src/cli/command.js';
@@ -14,7 +14,7 @@ it.each([
   'cluster down --purge',
   'cluster join -',
   'pool default fast',
-  'schedule default --clear',
+  'placement default --clear',
   'cluster ca --rotate',
   'dashboard',
 ])('"%s" only prints the same command with sudo', async (line) => {

@@ -1,6 +1,6 @@
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { createSender } from '../../../src/cli/admin-client.js';
-import type { EngineClient } from '../../../src/cli/clients.js';
+import type { EngineClient } from '../../../src/cli/command.js';
 import { explainUnreachable } from '../../../src/cli/unreachable.js';
 
 const socketPath = '/run/openebs/admin.sock';

@@ -1,9 +1,12 @@
 /** Calls the server of the dashboard (../api.ts). */
 import { useEffect, useState } from 'preact/hooks';
+import type { OperationRow, Polling } from '../messages.js';
 
 const SECRET = '#secret=';
+/** A proxy can serve the dashboards of several clusters, each below its own path. */
+const STORED = `secret ${location.pathname}`;
 const NO_SERVER =
-  'The dashboard does not answer. If its command has ended, run "docker openebs dashboard" again, and open the new link.';
+  'The dashboard does not answer. If its command has ended, start "docker openebs dashboard" again.';
 /** Longer than the server waits for the plugin. */
 const TIMEOUT_MS = 130_000;
 
@@ -13,44 +16,61 @@ const TIMEOUT_MS = 130_000;
  */
 export function keepSecret(): void {
   if (!location.hash.startsWith(SECRET)) return;
-  localStorage.setItem('secret', location.hash.slice(SECRET.length));
+  storeSecret(location.hash.slice(SECRET.length));
   history.replaceState(null, '', '#/');
 }
 
+export function storeSecret(secret: string): void {
+  localStorage.setItem(STORED, secret);
+}
+
+/** The server has rejected the secret. */
+class Unauthorized extends Error {}
+
 export function pathOf(name: string, query: Readonly<Record<string, string>> = {}): string {
-  return `/api/${name}?${new URLSearchParams(query).toString()}`;
+  return `api/${name}?${new URLSearchParams(query).toString()}`;
 }
 
 /** Sends a request. Rejects with a message for the user. */
 export async function call<Answer>(method: 'GET' | 'POST', path: string): Promise<Answer> {
-  const headers = { authorization: `Bearer ${localStorage.getItem('secret') ?? ''}` };
+  // A header with other characters would fail before the server can reject it.
+  const headers = {
+    authorization: `Bearer ${(localStorage.getItem(STORED) ?? '').replaceAll(/[^!-~]/g, '')}`,
+  };
   const response = await fetch(path, { method, headers, signal: AbortSignal.timeout(TIMEOUT_MS) }).catch(
     () => null,
   );
   if (response?.ok) return (await response.json()) as Answer;
-  return Promise.reject(new Error(response ? await response.text() : NO_SERVER));
+  // Any other type comes from a proxy.
+  const text = response?.headers.get('content-type')?.startsWith('text/plain') ? await response.text() : '';
+  return Promise.reject(response?.status === 401 ? new Unauthorized(text) : new Error(text || NO_SERVER));
 }
 
 /** The last answer to a request, and the error of the last try. */
 export interface Polled<Answer> {
   readonly value?: Answer | undefined;
   readonly error?: string | undefined;
+  readonly needsSecret?: boolean;
 }
 
 /**
  * Repeats a request while the page is visible.
+ * @param path null: sends none
  * @param version any change of it repeats the request at once
  */
-export function usePolled<Answer>(path: string, everyMs: number, version = ''): Polled<Answer> {
+export function usePolled<Answer>(path: string | null, everyMs: number, version = ''): Polled<Answer> {
   const [polled, setPolled] = useState<Polled<Answer>>({});
   const isVisible = useFromEvent('visibilitychange', () => !document.hidden);
   useEffect(() => {
-    if (!isVisible) return undefined;
+    if (!isVisible || path === null) return undefined;
     let [isWanted, timer] = [true, 0];
     const poll = async () => {
       const news: Polled<Answer> = await call<Answer>('GET', path).then(
-        (value) => ({ value, error: undefined }),
-        (reason: unknown) => ({ error: (reason as Error).message }),
+        (value) => ({ value, error: undefined, needsSecret: false }),
+        (reason: unknown) => ({
+          error: (reason as Error).message,
+          needsSecret: reason instanceof Unauthorized,
+        }),
       );
       if (!isWanted) return;
       setPolled((before) => ({ ...before, ...news }));
@@ -62,7 +82,15 @@ export function usePolled<Answer>(path: string, everyMs: number, version = ''): 
       clearTimeout(timer);
     };
   }, [path, everyMs, version, isVisible]);
-  return polled;
+  return path === null ? {} : polled;
+}
+
+/** Returns a `version` for `usePolled` that changes when one of these operations ends. */
+export function versionOf({ changedBy }: Polling, operations: readonly OperationRow[]): string {
+  const ended = operations.filter(
+    ({ kind, state }) => state !== 'running' && (changedBy?.includes(kind) ?? true),
+  );
+  return ended.at(-1)?.id ?? '';
 }
 
 /** Returns the result of `read`, and calls it again after each such event of the window. */

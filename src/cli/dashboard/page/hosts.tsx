@@ -2,10 +2,17 @@
 import type { VNode } from 'preact';
 import { few } from '../../../lib/text.js';
 import { count } from '../../output/table.js';
-import { AGE, type Fallback, type HostCard, type PoolUsage, type Tone, type VolumeRow } from '../messages.js';
-import { Age, Badge, UsageBar, type OverviewProps, VolumeLinks } from './parts.js';
+import { type Fallback, type HostCard, type PoolUsage, type Tone, type VolumeRow } from '../messages.js';
+import { ApplicationTable } from './applications.js';
+import { Badge, Link, Links, type OverviewProps, Section, UsageBar, WithAge } from './parts.js';
+import { Problems } from './problems.js';
+import { VolumeTable } from './volumes.js';
 
-const WITHOUT_FALLBACK: Fallback = { tone: 'bad', text: 'All of these, which have no backup', time: '' };
+const WITHOUT_FALLBACK: Fallback = {
+  tone: 'bad',
+  text: 'These volumes, which have no backup',
+  time: '',
+};
 const WORST_FIRST: readonly Tone[] = ['bad', 'warn', 'busy', 'good'];
 
 export function Hosts({ overview: { cephPools, hosts, volumes } }: OverviewProps): VNode {
@@ -32,16 +39,41 @@ export function Hosts({ overview: { cephPools, hosts, volumes } }: OverviewProps
   );
 }
 
+/** The view of one host. */
+export function HostDetails({ name, overview }: OverviewProps & { name: string }): VNode {
+  const host = overview.hosts.find((one) => one.name === name);
+  if (!host) return <p class="card">The cluster has no such host.</p>;
+  const stored = overview.volumes.filter(({ status }) => status.node === host.id);
+  const applications = overview.applications?.filter((one) => one.host === name) ?? [];
+  return (
+    <>
+      <h1>Host {name}</h1>
+      <Problems overview={overview} about={{ kind: 'host', name }} />
+      <Host host={host} stored={stored} />
+      {applications.length > 0 && (
+        <Section title="Applications">
+          <ApplicationTable overview={overview} applications={applications} />
+        </Section>
+      )}
+      {stored.length > 0 && (
+        <Section title="Volumes">
+          <VolumeTable overview={overview} volumes={stored} />
+        </Section>
+      )}
+    </>
+  );
+}
+
 function Host({ host, stored }: { host: HostCard; stored: readonly VolumeRow[] }): VNode {
   return (
     <article class="card" aria-label={`Host ${host.name}`}>
       <h3>
-        {host.name} <Badge tone={host.isWell ? 'good' : 'bad'}>{host.state}</Badge>
+        <Link kind="host" name={host.name} /> <Badge tone={host.isWell ? 'good' : 'bad'}>{host.state}</Badge>
       </h3>
       {host.pools.map((pool) => (
         <Pool pool={pool} />
       ))}
-      <h4>If this host died, you would lose</h4>
+      <h4>{host.isWell ? 'If this host died, you would lose' : 'If this host does not return, you lose'}</h4>
       <Losses stored={stored} localVolumes={host.localVolumes} />
     </article>
   );
@@ -75,13 +107,10 @@ function Losses({
     const found = stored.filter(({ fallback }) => (fallback ?? WITHOUT_FALLBACK).text === text);
     if (found.length === 0) return null;
     const [oldest] = found.map(({ fallback }) => fallback?.time).sort();
-    const [before, after] = text.split(AGE);
     return (
       <li key={text} class={tone}>
-        {before}
-        {after !== undefined && <Age time={oldest} />}
-        {after}
-        <VolumeLinks names={found.map(({ name }) => name)} />
+        <WithAge text={text} time={oldest} />
+        <Links subjects={found.map(({ name }) => ({ kind: 'volume', name }))} />
       </li>
     );
   });

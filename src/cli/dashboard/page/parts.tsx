@@ -1,8 +1,8 @@
 /** Small elements that several views use. */
 import { type ComponentChildren, createContext, type VNode } from 'preact';
-import { useContext, useState } from 'preact/hooks';
+import { useContext, useRef, useState } from 'preact/hooks';
 import { size, span } from '../../output/table.js';
-import type { Overview, Tone } from '../messages.js';
+import { AGE, type Cell, type Overview, type ShownCommand, type Subject, type Tone } from '../messages.js';
 
 /** The properties of a view that needs only the overview. */
 export interface OverviewProps {
@@ -12,7 +12,7 @@ export interface OverviewProps {
 /** The time of the host, in milliseconds since 1970. */
 export const Now = createContext(0);
 
-export function Badge({ tone, children }: { tone: Tone; children: ComponentChildren }): VNode {
+export function Badge({ tone, children }: { tone: Tone | 'absent'; children: ComponentChildren }): VNode {
   return <span class={`badge ${tone}`}>{children}</span>;
 }
 
@@ -44,6 +44,51 @@ export function Age({ time }: { time: string | undefined }): VNode {
   );
 }
 
+/** Shows a text, with the distance of the time from now in place of `AGE`. */
+export function WithAge({ text, time }: Pick<Cell, 'text' | 'time'>): VNode {
+  const nowMs = useContext(Now);
+  const [before, after] = text.split(AGE);
+  if (after === undefined || time === undefined) return <>{text}</>;
+  return (
+    <>
+      {before}
+      <time dateTime={time} title={time}>
+        {span(Math.abs(nowMs - Date.parse(time)) / 1000)}
+      </time>
+      {after}
+    </>
+  );
+}
+
+export function CellText({ cell }: { cell: Cell | undefined }): VNode | null {
+  if (!cell || cell.text === '') return null;
+  const { detail, subject, text, time, tone = '' } = cell;
+  return (
+    <span class={`cell ${tone}`}>
+      <span>{subject ? <Link {...subject} /> : <WithAge text={text} time={time} />}</span>
+      {detail !== undefined && (
+        <small>
+          <WithAge text={detail} time={time} />
+        </small>
+      )}
+    </span>
+  );
+}
+
+/** Shows values below their titles. */
+export function Facts({ facts }: { facts: Readonly<Record<string, ComponentChildren>> }): VNode {
+  return (
+    <dl class="card facts">
+      {Object.entries(facts).map(([title, value]) => (
+        <div>
+          <dt>{title}</dt>
+          <dd>{value}</dd>
+        </div>
+      ))}
+    </dl>
+  );
+}
+
 /** Shows how full something is. */
 export function UsageBar({
   usedBytes,
@@ -67,8 +112,10 @@ export function UsageBar({
   );
 }
 
-export function VolumeLink({ name }: { name: string }): VNode {
-  return <a href={`#/volumes/${encodeURIComponent(name)}`}>{name}</a>;
+/** Links to the view of something. main.tsx reads these addresses. */
+export function Link({ host, kind, name }: Subject): VNode {
+  const parts = [`${kind}s`, name, ...(host === undefined ? [] : [host])];
+  return <a href={`#/${parts.map(encodeURIComponent).join('/')}`}>{name}</a>;
 }
 
 /** Shows the first items, and a button for the others. */
@@ -89,40 +136,65 @@ export function Few({ items, most = 6 }: { items: readonly VNode[]; most?: numbe
   );
 }
 
-export function VolumeLinks({ names }: { names: readonly string[] }): VNode {
+export function Links({ subjects }: { subjects: readonly Subject[] }): VNode {
   return (
     <span class="names">
       <Few
-        items={names.map((name) => (
-          <VolumeLink key={name} name={name} />
+        items={subjects.map((subject) => (
+          <Link key={JSON.stringify(subject)} {...subject} />
         ))}
       />
     </span>
   );
 }
 
-/** Shows a command of `docker openebs`, with a button that copies it. */
-export function Command({ words }: { words: readonly string[] }): VNode {
+/** Shows commands of `docker`, with a button that copies them. */
+export function Command({ lines }: { lines: readonly (readonly string[])[] }): VNode {
   const [label, setLabel] = useState('Copy');
-  const line = `sudo docker openebs ${words.map(forShell).join(' ')}`;
-  const copy = () =>
-    void navigator.clipboard
-      .writeText(line)
-      .then(
-        () => 'Copied',
-        () => 'Not allowed',
-      )
-      .then(setLabel);
+  const code = useRef<HTMLElement>(null);
+  // A failed command must end the sequence, also if the user pastes all lines at once.
+  const text = lines.map((words) => `sudo docker ${words.map(forShell).join(' ')}`).join(' &&\n');
+  const copy = async () => {
+    try {
+      await navigator.clipboard.writeText(text);
+      setLabel('Copied');
+    } catch {
+      // A page without HTTPS has no clipboard.
+      if (code.current) getSelection()?.selectAllChildren(code.current);
+      setLabel('Press Ctrl-C');
+    }
+  };
   const reset = () => {
     setLabel('Copy');
   };
   return (
     <span class="command">
-      <code>{line}</code>
-      <button class="link" onClick={copy} onBlur={reset}>
+      <code ref={code}>
+        {/* A line must not break at the hyphens of an option. */}
+        {text.split(/(?<= )(--[\w-]+)/).map((part, index) => (index % 2 === 0 ? part : <span>{part}</span>))}
+      </code>
+      <button class="link" onClick={() => void copy()} onBlur={reset}>
         {label}
       </button>
     </span>
+  );
+}
+
+export function Commands({ commands }: { commands: readonly ShownCommand[] }): VNode | null {
+  if (commands.length === 0) return null;
+  return (
+    <Section title="Commands">
+      <dl class="card commands">
+        {commands.map(({ purpose, words }) => (
+          <>
+            <dt>{purpose}</dt>
+            <dd>
+              <Command lines={[['openebs', ...words]]} />
+            </dd>
+          </>
+        ))}
+      </dl>
+    </Section>
   );
 }
 

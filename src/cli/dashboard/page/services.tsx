@@ -15,7 +15,7 @@ const NO_ROUTES =
 const serviceColumns: readonly Column<ListedService>[] = [
   { title: 'Service', value: ({ name }) => name },
   { title: 'Address', value: ({ endpoint }) => endpoint },
-  { title: 'ID', value: ({ id }) => id },
+  { title: 'ID', value: ({ id }) => id, isLong: true },
   { title: 'Tags', value: ({ tags }) => tags.join(', ') },
 ];
 
@@ -23,7 +23,7 @@ const stateOf = ({ isServing }: ListedRoute) => (isServing ? 'serving' : 'not se
 
 const routeColumns: readonly Column<ListedRoute>[] = [
   { title: 'Router', value: ({ name }) => name },
-  { title: 'Rule', value: ({ rule }) => rule, show: ({ rule }) => <code>{rule}</code> },
+  { title: 'Rule', value: ({ rule }) => rule, show: ({ rule }) => <code>{rule}</code>, isLong: true },
   { title: 'Container', value: ({ container }) => container },
   { title: 'Host', value: ({ host }) => host },
   {

@@ -11,6 +11,8 @@ export interface Column<Row> {
   readonly value: (row: Row) => string | number;
   /** Default: the value. */
   readonly show?: (row: Row) => ComponentChildren;
+  /** Its words can be longer than a line, so they may break. */
+  readonly isLong?: boolean;
 }
 
 interface TableProps<Row> {
@@ -59,8 +61,8 @@ export function Table<Row>({ things, rows, columns, keyOf, empty }: TableProps<R
         <tbody>
           {found.slice(page * PAGE_ROWS, (page + 1) * PAGE_ROWS).map((row) => (
             <tr key={keyOf?.(row)}>
-              {columns.map(({ title, value, show = value }) => (
-                <td data-title={title}>
+              {columns.map(({ title, value, isLong, show = value }) => (
+                <td data-title={title} class={isLong ? 'long' : undefined}>
                   <div>{show(row)}</div>
                 </td>
               ))}

@@ -1,61 +1,104 @@
-/** The states to which a volume can return, the newest first. */
+/** The states to which a volume or an application can return, the newest first. */
 import type { VNode } from 'preact';
-import type { VolumeHistory, HistorySource, PointInTime, VolumeRow } from '../messages.js';
-import { pathOf, type Polled, usePolled } from './client.js';
-import { Age, Command, Few, Problem } from './parts.js';
+import type { History, HistorySource, PointInTime, Subject, SubjectState } from '../messages.js';
+import { pathOf, type Polled, usePolled, versionOf } from './client.js';
+import { Age, Command, Few, type OverviewProps, Section } from './parts.js';
+import { WithCommands } from './problems.js';
 
-interface TimelineProps {
-  readonly volume: VolumeRow;
-  readonly sources: readonly HistorySource[];
+interface TimelineProps extends OverviewProps, Pick<SubjectState, 'obstacle'> {
+  readonly volumes: readonly string[];
+  readonly project?: Subject | undefined;
 }
 
-export function Timeline({ volume: { name: volume, historyVersions }, sources }: TimelineProps): VNode {
+export function Timeline({ obstacle, overview, project, volumes }: TimelineProps): VNode | null {
+  const query = {
+    volumes: volumes.join(),
+    ...(project && { project: project.name, host: project.host ?? '' }),
+  };
+  const users = overview.volumes
+    .filter(({ name }) => volumes.includes(name))
+    .flatMap((one) => one.applications);
+  const subjects = [...volumes, project?.name, ...users.map(({ name }) => name)];
+  const operations = (overview.operations ?? []).filter(({ subject }) => subjects.includes(subject));
   // Hooks in a loop are safe here: the sources do not change while the dashboard runs.
-  const histories = sources.map((source) => {
-    const { things, everyMs } = source;
-    return {
-      source,
-      polled: usePolled<VolumeHistory>(pathOf(things, { volume }), everyMs, historyVersions[things]),
-    };
+  const histories = overview.layout.histories.map((source) => {
+    const path = source.needsData && obstacle !== null ? null : pathOf(source.things, query);
+    return { source, polled: usePolled<History>(path, source.everyMs, versionOf(source, operations)) };
   });
+  if (histories.length === 0) return null;
   const points = histories
-    .flatMap(({ source, polled }) => (polled.value?.points ?? []).map((point) => ({ ...point, source })))
+    .flatMap(({ polled }) => polled.value?.points ?? [])
     .sort((one, other) => Date.parse(other.time) - Date.parse(one.time));
   return (
-    <div class="card timeline">
-      <Few
-        most={12}
-        items={points.map((point) => (
-          <Point key={point.source.things + point.name} {...point} />
+    <Section title="Timeline">
+      <div class="card timeline">
+        <Few
+          most={12}
+          items={points.map((point) => (
+            <Point
+              key={JSON.stringify([point.time, point.name, point.wayBack.commands])}
+              point={point}
+              hasData={obstacle === null}
+            />
+          ))}
+        />
+        {histories.map(({ source, polled }) => (
+          <Missing source={source} obstacle={obstacle} {...polled} />
         ))}
-      />
-      {histories.map(({ source, polled }) => (
-        <Gaps things={source.things} {...polled} />
-      ))}
-    </div>
+      </div>
+    </Section>
   );
 }
 
-/** Says why the timeline lacks these things. */
-function Gaps({ things, value, error }: Polled<VolumeHistory> & { things: string }): VNode | null {
+/** Says why the timeline lacks the entries of a source. */
+function Missing(
+  props: Polled<History> & Pick<SubjectState, 'obstacle'> & { source: HistorySource },
+): VNode | null {
+  const {
+    error,
+    obstacle,
+    source: { needsData, things },
+    value,
+  } = props;
+  if (needsData && obstacle !== null)
+    return (
+      <p class="muted">
+        The {things} cannot be listed while {obstacle}.
+      </p>
+    );
   const problem = error ?? value?.problems.join('; ') ?? '';
-  if (problem !== '') return <Problem text={`Cannot list the ${things}: ${problem}`} />;
+  if (problem !== '')
+    return (
+      <p class="notice warn" role="alert">
+        Cannot list all {things}: <WithCommands text={problem} />
+      </p>
+    );
   if (!value) return <p class="muted">Loading the {things}…</p>;
-  return value.points.length === 0 ? <p class="muted">It has no {things}.</p> : null;
+  return value.points.length === 0 ? <p class="muted">There are no {things} yet.</p> : null;
 }
 
-function Point({ command, details, name, time, source }: PointInTime & { source: HistorySource }): VNode {
+function Point({ point, hasData }: { point: PointInTime; hasData: boolean }): VNode {
+  const { details, label, name, time, tone, wayBack, withoutData = wayBack } = point;
+  const { commands, text } = hasData ? wayBack : withoutData;
   return (
-    <details class={source.tone}>
+    <details class={tone}>
       <summary>
         <Age time={time} />
-        <strong>
-          {source.label} {name}
-        </strong>
-        <span class="muted">{details}</span>
+        <strong>{label}</strong>
+        <span>{details}</span>
+        <span class="muted">{name}</span>
       </summary>
-      <p>This restarts the containers of the volume with the data of {new Date(time).toLocaleString()}:</p>
-      <Command words={command} />
+      <div>
+        <p>
+          <small>
+            State of {new Date(time).toLocaleString(undefined, { dateStyle: 'medium', timeStyle: 'long' })}
+          </small>
+        </p>
+        <p>
+          <WithCommands text={text} />
+        </p>
+        {commands.length > 0 && <Command lines={commands} />}
+      </div>
     </details>
   );
 }

@@ -1,21 +1,15 @@
 /** The view of one volume. */
 import type { ComponentChildren, VNode } from 'preact';
 import { few } from '../../../lib/text.js';
-import {
-  type HistorySource,
-  type ShownTime,
-  VOLUME,
-  type VolumeCommand,
-  type VolumeRow,
-} from '../messages.js';
-import { VolumeButtons } from './actions.js';
-import { Operations } from './activity.js';
+import { type ShownCommand, type ShownTime, type Subject, VOLUME, type VolumeRow } from '../messages.js';
+import { Buttons } from './actions.js';
+import { LastOperation } from './activity.js';
 import { LiveIo } from './live-io.js';
-import { Age, Command, type OverviewProps, Problem, Section } from './parts.js';
+import { Age, Commands, Facts, Links, type OverviewProps, Problem, Section } from './parts.js';
 import { Timeline } from './timeline.js';
 import { State, Used, VolumeAge } from './volumes.js';
 
-const REMOVE: VolumeCommand = { purpose: 'Remove it', words: ['volume', 'rm', VOLUME] };
+const REMOVE: ShownCommand = { purpose: 'Remove it', words: ['volume', 'rm', VOLUME] };
 
 export function VolumeDetails({ name, overview }: OverviewProps & { name: string }): VNode {
   const volume = overview.volumes.find((one) => one.name === name);
@@ -25,83 +19,53 @@ export function VolumeDetails({ name, overview }: OverviewProps & { name: string
         There is no such volume. It may be in the <a href="#/volumes">trash</a>.
       </p>
     );
-  const { clone, error, populating, resize } = volume.status;
-  const { actions, commands, histories, times } = overview.layout;
-  const own = (overview.operations ?? []).filter(({ subject }) => subject === name);
-  const operations = own.filter((one) => one.state === 'running' || one === own.at(-1));
+  const { obstacle, problems, status } = volume;
+  const { clone, error, populating, resize } = status;
+  const subject: Subject = { kind: 'volume', name };
+  const commands = [...overview.layout.commands, REMOVE].map(({ purpose, words }) => ({
+    purpose,
+    words: words.map((word) => (word === VOLUME ? name : word)),
+  }));
+  // While its data is unavailable, its other problems follow from that.
+  const errors = obstacle === null ? [error, ...problems] : [error];
   return (
     <>
       <div class="title">
         <h1>
           {name} <State {...volume} />
         </h1>
-        <VolumeButtons volume={volume} actions={actions} />
+        <Buttons subject={subject} overview={overview} />
       </div>
-      {[error, ...volume.problems].map((text) => (
+      {errors.map((text) => (
         <Problem text={text} />
       ))}
       {[clone, populating, resize].map((text) => text !== undefined && <p class="notice busy">{text}</p>)}
-      <Facts volume={volume} times={times.filter(({ isFact }) => isFact)} />
-      {operations.length > 0 && (
-        <Section title="Last operation">
-          <Operations operations={operations} />
+      <Facts facts={factsOf(volume, overview.layout.times)} />
+      <LastOperation overview={overview} subject={name} />
+      {obstacle === null && (
+        <Section title="Reads and writes">
+          <LiveIo volume={name} />
         </Section>
       )}
-      <Section title="Reads and writes">
-        <LiveIo volume={name} />
-      </Section>
-      {histories.length > 0 && (
-        <Section title={titleOf(histories)}>
-          <Timeline volume={volume} sources={histories} />
-        </Section>
-      )}
-      <Section title="Commands">
-        <Commands name={name} commands={[...commands, REMOVE]} />
-      </Section>
+      <Timeline overview={overview} volumes={[name]} obstacle={obstacle} />
+      {obstacle === null && <Commands commands={commands} />}
     </>
   );
 }
 
-function titleOf(histories: readonly HistorySource[]): string {
-  const text = histories.map(({ things }) => things).join(' and ');
-  return text.charAt(0).toUpperCase() + text.slice(1);
-}
-
-function Facts({ volume, times }: { volume: VolumeRow; times: readonly ShownTime[] }): VNode {
-  const { containers, createdAt, status } = volume;
+function factsOf(volume: VolumeRow, times: readonly ShownTime[]): Record<string, ComponentChildren> {
+  const { applications, containers, createdAt, status } = volume;
   const { attachedHost = '', host = '', pool = '' } = status;
   const facts: Record<string, ComponentChildren> = {
     Used: <Used {...volume} />,
     'Data on': `${host || 'Ceph'}, pool ${pool}`,
     'Attached to': attachedHost || 'no host',
+    'Belongs to': applications.length === 0 ? '–' : <Links subjects={applications} />,
     Containers: few(containers) || '–',
     'File system': status.fs,
     Created: <Age time={createdAt} />,
   };
-  for (const { title } of times) facts[title] = <VolumeAge volume={volume} title={title} />;
-  return (
-    <dl class="card facts">
-      {Object.entries(facts).map(([title, value]) => (
-        <div>
-          <dt>{title}</dt>
-          <dd>{value}</dd>
-        </div>
-      ))}
-    </dl>
-  );
-}
-
-function Commands({ name, commands }: { name: string; commands: readonly VolumeCommand[] }): VNode {
-  return (
-    <dl class="card commands">
-      {commands.map(({ purpose, words }) => (
-        <>
-          <dt>{purpose}</dt>
-          <dd>
-            <Command words={words.map((word) => (word === VOLUME ? name : word))} />
-          </dd>
-        </>
-      ))}
-    </dl>
-  );
+  for (const { isFact, title } of times)
+    if (isFact) facts[title] = <VolumeAge volume={volume} title={title} />;
+  return facts;
 }

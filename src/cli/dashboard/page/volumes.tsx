@@ -6,13 +6,13 @@ import type { DeletedVolumeView } from '../../../volumes/trash/deleted-volumes.j
 import { size, span } from '../../output/table.js';
 import type { ShownTime, VolumeRow } from '../messages.js';
 import { RestoreButton } from './actions.js';
-import { Age, Badge, UsageBar, Now, type OverviewProps, Section, VolumeLink } from './parts.js';
+import { Age, Badge, UsageBar, Now, type OverviewProps, Section, Link, Links } from './parts.js';
 import { type Column, Table } from './table.js';
 
 type Status = VolumeRow['status'];
 
 /** Names the host that stores a volume, or its Ceph pool. */
-export function placeOf({ host = '', pool = '' }: Status): string {
+function placeOf({ host = '', pool = '' }: Status): string {
   return host === '' && pool !== '' ? `pool ${pool}` : host;
 }
 
@@ -51,14 +51,15 @@ export function VolumeAge({ volume, title }: { volume: VolumeRow; title: string 
 const timeOf = (time = '') => Date.parse(time) || 0;
 
 const volumeColumns: readonly Column<VolumeRow>[] = [
-  { title: 'Volume', value: ({ name }) => name, show: VolumeLink },
+  { title: 'Volume', value: ({ name }) => name, show: ({ name }) => <Link kind="volume" name={name} /> },
   { title: 'State', value: ({ status }) => status.state ?? '', show: State },
   { title: 'Used', value: ({ status }) => shareOf(status), show: Used },
   { title: 'Data on', value: ({ status }) => placeOf(status) },
   { title: 'Attached to', value: ({ status }) => status.attachedHost ?? '' },
   {
     title: 'Belongs to',
-    value: ({ containers, projects }) => few(projects.length > 0 ? projects : containers, 2),
+    value: ({ applications }) => few(applications.map(({ name }) => name)),
+    show: ({ applications }) => applications.length > 0 && <Links subjects={applications} />,
   },
 ];
 
@@ -87,7 +88,12 @@ function TimeLeft({ until }: { until: string }): VNode {
   return <>up to {span(Math.max(0, Date.parse(until) - useContext(Now)) / 1000)}</>;
 }
 
-export function VolumeTable({ overview: { layout, volumes } }: OverviewProps): VNode {
+/** Shows the given volumes, or all. */
+export function VolumeTable({
+  overview,
+  volumes = overview.volumes,
+}: OverviewProps & { volumes?: readonly VolumeRow[] }): VNode {
+  const { layout } = overview;
   const columns = [...volumeColumns, ...layout.times.filter(({ isColumn }) => isColumn).map(timeColumn)];
   const empty = 'There are no volumes yet. Create one: docker volume create -d openebs -o size=20G db';
   return <Table things="volumes" rows={volumes} columns={columns} keyOf={({ name }) => name} empty={empty} />;

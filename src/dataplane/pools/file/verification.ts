@@ -50,7 +50,7 @@ function missingDirectory(file: string, offer: string): AppError {
 function inTrash({ location }: StoredReplica): AppError {
   const text =
     `the volume's data is in the trash (${location}). The plugin moves it back as soon as it has read the records from etcd: ` +
-    '"docker openebs cluster status" shows whether etcd is available';
+    '"docker openebs status" shows whether etcd is available';
   return new AppError('unavailable', text);
 }
 

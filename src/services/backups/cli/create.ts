@@ -3,7 +3,7 @@ import type { InputOf } from '../../../admin/contract.js';
 import { splitPair } from '../../../lib/text.js';
 import { exitCodes, Failure, type Run } from '../../../cli/command.js';
 import { forEachName } from '../../../cli/inspect.js';
-import { followOperation } from '../../../cli/operations.js';
+import { explainInterrupt, followOperation } from '../../../cli/operations.js';
 import { size, table } from '../../../cli/output/table.js';
 import { openProject } from '../../projects/cli/open-project.js';
 import { confirmSnapshotCost, UNASKED_HOLD_MS, type YesOption } from '../../snapshots/cli/cost.js';
@@ -41,9 +41,7 @@ export const createBackup: Run<CreateOptions> = async ({ names: [volume], option
     ? await confirmSnapshotCost(context, `${type} ${name}`, cost, options)
     : UNASKED_HOLD_MS;
   const { id } = await admin.post('/v1/backup-runs', { ...request, maxHoldMs }, BEGIN_TIMEOUT_MS);
-  context.printError(
-    `The backup goes on without this command. To cancel it: docker openebs operation cancel ${id}\n`,
-  );
+  explainInterrupt(context, 'backup', id);
   await followOperation(context, id, UPLOAD_TIMEOUT_MS);
   const result = await admin.get('/v1/backup-runs/:id', { id });
   const rows = result.backups.map((one) => [

@@ -1,18 +1,18 @@
 /** The command `backup ls`. */
 import type { BackupMessage } from '../admin-routes.js';
 import { exitCodes, type Run } from '../../../cli/command.js';
-import { size, table } from '../../../cli/output/table.js';
+import { type ListOptions, listOf } from '../../../cli/output/listing.js';
+import { size } from '../../../cli/output/table.js';
 
 /** Longer than the plugin waits for a repository that does not answer. */
 const LIST_MS = 10 * 60_000;
 
-interface ListOptions {
+interface BackupListOptions extends ListOptions {
   readonly project: string | undefined;
   readonly repo: string | undefined;
-  readonly quiet: boolean;
 }
 
-export const listBackups: Run<ListOptions> = async ({ names: [volume], options }, { admin }) => {
+export const listBackups: Run<BackupListOptions> = async ({ names: [volume], options }, { admin }) => {
   const query = { repository: options.repo };
   const answer = await admin.get('/v1/repositories/backups', query, LIST_MS);
   const backups = answer.backups
@@ -20,10 +20,15 @@ export const listBackups: Run<ListOptions> = async ({ names: [volume], options }
     .filter(({ project }) => options.project === undefined || project === options.project);
   const heads = ['ID', 'VOLUME', 'PROJECT', 'TIME', 'KIND', 'SIZE', 'ADDED', 'REPOSITORY'];
   return {
-    document: backups,
-    items: backups,
-    text: options.quiet ? backups.map((one) => `${shortId(one)}\n`).join('') : table(heads, backups.map(row)),
-    notes: answer.problems,
+    ...listOf({ items: backups, heads, rowOf: row }, options),
+    notes: [
+      ...answer.problems,
+      ...(backups.length === 0 &&
+      volume !== undefined &&
+      answer.backups.some(({ project }) => project === volume)
+        ? [`${volume} is a Compose project: write --project ${volume}`]
+        : []),
+    ],
     exitCode: answer.problems.length === 0 ? exitCodes.ok : exitCodes.failed,
   };
 };

@@ -41,7 +41,7 @@ function adviceFor(repository: string, damaged: Damaged): string[] {
     .map(({ name, type }) => `${type === 'project' ? '--project ' : ''}${name}`)
     .map((subject) => `  docker openebs backup create ${subject} --repo ${repository}`);
   const rescue =
-    '"docker openebs backup restore VOLUME --id ID --to DIRECTORY" saves the files that a damaged backup still has';
+    '"docker openebs backup restore VOLUME --at ID --to DIRECTORY" saves the files that a damaged backup still has';
   if (commands.length > 0)
     return [
       'No backup is removed while one of these has no later one that is intact. Make new backups, which upload the lost data again. Then repeat this command.',

@@ -3,10 +3,11 @@ import type { InputOf } from '../../../admin/contract.js';
 import { newSecret } from '../../../lib/secrets.js';
 import { forShell } from '../../../lib/text.js';
 import type { RepositoryView } from '../repositories/repository-service.js';
-import { type CommandContext, exitCodes, Failure, type QuietOption, type Run } from '../../../cli/command.js';
-import { forEachName } from '../../../cli/inspect.js';
-import { size, table } from '../../../cli/output/table.js';
-import { readLine, readText } from './secret-files.js';
+import { type CommandContext, exitCodes, Failure, type Run } from '../../../cli/command.js';
+import { removeEach } from '../../../cli/inspect.js';
+import { type ListOptions, listOf } from '../../../cli/output/listing.js';
+import { size } from '../../../cli/output/table.js';
+import { readLine, readText } from '../../../cli/secret-files.js';
 
 /** Longer than the plugin waits for a repository that does not answer. */
 const CHANGE_MS = 10 * 60_000;
@@ -94,24 +95,23 @@ export const updateRepository: Run<UpdateOptions> = async ({ names: [name = ''],
   return { document: { name }, text: `${name}\n` };
 };
 
-export const listRepositories: Run<QuietOption> = async ({ options: { quiet } }, { admin }) => {
+export const listRepositories: Run<ListOptions> = async ({ options }, { admin }) => {
   const { repositories } = await admin.get('/v1/repositories');
   const limit = (bytes: number) => (bytes === 0 ? '-' : `${size(bytes)}/s`);
-  const rows = repositories.map(({ downloadLimit, isDefault, name, uploadLimit, url }) => [
+  const rowOf = ({ downloadLimit, isDefault, name, uploadLimit, url }: (typeof repositories)[number]) => [
     name,
     url,
     isDefault ? 'yes' : 'no',
     limit(uploadLimit),
     limit(downloadLimit),
-  ]);
+  ];
   const heads = ['NAME', 'URL', 'DEFAULT', 'UPLOAD LIMIT', 'DOWNLOAD LIMIT'];
-  const text = quiet ? repositories.map(({ name }) => `${name}\n`).join('') : table(heads, rows);
-  return { document: repositories, items: repositories, text };
+  return listOf({ items: repositories, heads, rowOf }, options);
 };
 
-export const removeRepositories: Run<RemoveOptions> = ({ names, options }, { admin }) =>
-  forEachName(names, 'removed', async (name) => {
-    await admin.post('/v1/repositories/remove', { name, isForced: options.force });
+export const removeRepositories: Run<RemoveOptions> = (call, { admin }) =>
+  removeEach(call, async (name) => {
+    await admin.post('/v1/repositories/remove', { name, isForced: call.options.force });
   });
 
 async function readAccess(options: AccessOptions, context: CommandContext): Promise<Access> {

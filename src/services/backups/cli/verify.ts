@@ -7,7 +7,7 @@ import { followOperation } from '../../../cli/operations.js';
 const BEGIN_TIMEOUT_MS = 120_000;
 
 interface VerifyOptions {
-  readonly node: string | undefined;
+  readonly host: string | undefined;
   readonly pool: string | undefined;
   readonly readAll: boolean;
   readonly project: string | undefined;
@@ -16,9 +16,9 @@ interface VerifyOptions {
 
 /** Verifies one volume after the other, and prints the names of those that have passed. */
 export const verifyBackups: Run<VerifyOptions> = async ({ names, options }, context) => {
-  const { node, pool, project, readAll } = options;
+  const { host: node, pool, project, readAll } = options;
   if (project !== undefined && (names.length > 0 || node !== undefined || readAll))
-    throw new Failure(exitCodes.usage, '--project works without VOLUME, --node and --read-all');
+    throw new Failure(exitCodes.usage, '--project works without VOLUME, --host and --read-all');
   if (project !== undefined) return rehearse(context, project, options);
   if (options.repo !== undefined) throw new Failure(exitCodes.usage, '--repo works only with --project');
   const volumes = names.length > 0 ? names : await volumesWithBackups(context);

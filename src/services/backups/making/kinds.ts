@@ -149,6 +149,9 @@ async function removeOld(ctx: Ctx, deps: MakingDeps, running: RunningBackup): Pr
     await run.note(ctx, [`old backups stay: ${message}`]);
     // An append-only repository refuses deletions by design, so that is not a failure.
     if (!hasProblem(err, 'append-only')) failure = message;
+    // Volumes record the damage of their repository. A project with only directories has none.
+    if (hasProblem(err, 'damaged') && running.volumes.length === 0)
+      await noteProjectFailure(ctx, deps, running, message);
   }
   await deps.reports.retentionEnded(ctx, running.volumes, failure);
 }
@@ -261,9 +264,6 @@ async function reportDrops(
         return { name, text, sequence: after.sequence ?? 0 };
       }),
   );
-  const known = knownSummary(deps.summaries, { ...key, node: deps.node }).drops ?? [];
-  for (const { text } of drops.filter((drop) => !known.some((one) => one.text === drop.text)))
-    await deps.reports.projectAtRisk(ctx, key.name, text);
   await changeSummary(ctx, deps, key, (now) => ({ ...now, drops: drops.length > 0 ? drops : undefined }));
 }
 
@@ -314,15 +314,20 @@ async function undo(ctx: Ctx, deps: MakingDeps, running: RunningBackup): Promise
       `the interrupted upload may have left a backup that lacks files: ${AppError.from(reason).message}`,
     ]);
   });
-  const { failure, parameters, volumes } = running;
-  const subject = parameters.project ?? volumes[0]?.name ?? '';
+  const { failure, volumes } = running;
   if (failure === null) return;
-  const state =
-    parameters.project === undefined
-      ? null
-      : await deps.files.findState(parameters.project).catch(() => null);
-  const failed = { at: new Date().toISOString(), reason: failure.slice(0, 1000) };
-  if (state)
-    await changeSummary(ctx, deps, { id: state.id, name: subject }, (now) => ({ ...now, failure: failed }));
-  await deps.reports.backupFailed(ctx, { subject, volumes, reason: failure });
+  await noteProjectFailure(ctx, deps, running, failure);
+  await deps.reports.backupFailed(ctx, { volumes, reason: failure });
+}
+
+async function noteProjectFailure(
+  ctx: Ctx,
+  deps: MakingDeps,
+  { parameters: { project } }: RunningBackup,
+  reason: string,
+): Promise<void> {
+  if (project === undefined) return;
+  const state = await deps.files.findState(project).catch(() => null);
+  const failure = { at: new Date().toISOString(), reason: reason.slice(0, 1000) };
+  if (state) await changeSummary(ctx, deps, { id: state.id, name: project }, (now) => ({ ...now, failure }));
 }

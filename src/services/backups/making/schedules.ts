@@ -157,7 +157,7 @@ export class BackupSchedules implements Schedule {
    */
   async #report(ctx: Ctx, volume: VolumeRecord, reason: string): Promise<Outcome> {
     try {
-      await this.#deps.reports.backupFailed(ctx, { subject: volume.name, volumes: [keyOf(volume)], reason });
+      await this.#deps.reports.backupFailed(ctx, { volumes: [keyOf(volume)], reason });
       return 'failed';
     } catch {
       return 'postponed';

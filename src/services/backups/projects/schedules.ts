@@ -116,7 +116,6 @@ export class ProjectBackupSchedules implements Schedule {
         ...now,
         failure: { at: new Date().toISOString(), reason },
       }));
-      await deps.reports.backupFailed(ctx, { subject: project.name, volumes: [], reason });
       return 'failed';
     }
   }

@@ -153,7 +153,7 @@ function describeNamesakes(directories: readonly Backup[]): string[] {
     .map(
       ([project]) =>
         `different projects have had the name ${project}, and only the one with the last backup is restored: ` +
-        `choose another one with --id, from "docker openebs backup ls --project ${project}"`,
+        `choose another one with --at, from "docker openebs backup ls --project ${project}"`,
     );
 }
 
@@ -282,7 +282,7 @@ function describeAmbiguity(name: string, backups: readonly Backup[]): string {
     .flatMap((one) => newestOf(one) ?? [])
     .map(
       ({ id, time, sizeBytes, fileCount }) =>
-        `  --id ${id.slice(0, 8)}   ${timeOf(time)}, ${formatSize(sizeBytes)} in ${String(fileCount)} files`,
+        `  --at ${id.slice(0, 8)}   ${timeOf(time)}, ${formatSize(sizeBytes)} in ${String(fileCount)} files`,
     );
   return [
     `${String(series.length)} different volumes have had the name ${name}, and the newest one may be empty or a test copy. ` +
@@ -320,7 +320,7 @@ function describeFailedRuns(volumes: readonly Backup[], eligible: readonly Backu
         (one) => one.type === 'volume' && one.name === name && one.lineage === lineage && !one.isOfFailedRun,
       );
       const other = good
-        ? `. The last run that succeeded has --id ${good.id.slice(0, 8)}, of ${timeOf(good.time)}`
+        ? `. The last run that succeeded has --at ${good.id.slice(0, 8)}, of ${timeOf(good.time)}`
         : '';
       return `the backup of ${name} is from a run that failed, so a dump in it may be missing or old${other}`;
     });

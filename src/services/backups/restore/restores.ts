@@ -236,7 +236,7 @@ export class Restores implements RestoreRequests {
     for (const kind of notificationKinds.filter((one) => description.notifications?.includes(one)))
       if (await notifications.noteFormer(ctx, kind))
         notes.push(
-          `the backups were reported to ${kind}, whose URL is in no backup. To set it again: docker openebs backup notify set ${kind}`,
+          `the backups were reported to ${kind}, whose URL is in no backup. To set it again: docker openebs notify add ${kind}`,
         );
     return notes;
   }
@@ -412,7 +412,7 @@ export class Restores implements RestoreRequests {
     const remove = `remove its containers, run "docker volume rm ${name}"`;
     const remedy =
       state === 'unavailable'
-        ? `host ${host} is unavailable. If it is lost for good, run "docker openebs node rm --force ${host}", which gives up all its volumes, ${remove}`
+        ? `host ${host} is unavailable. If it is lost for good, run "docker openebs host rm --force ${host}", which gives up all its volumes, ${remove}`
         : `its data ${place} is lost. First ${records.isOfCluster(node) ? `run "docker openebs volume forget ${name}"` : remove}`;
     throw new AppError(
       'conflict',
@@ -429,7 +429,7 @@ export class Restores implements RestoreRequests {
   ): Promise<void> {
     const { name } = volume;
     if (request.volume !== undefined && (request.node ?? request.pool) !== undefined) {
-      const text = `volume ${name} exists, and a restore does not move it: leave --node and --pool out, or add --as`;
+      const text = `volume ${name} exists, and a restore does not move it: leave --host and --pool out, or add --as`;
       throw new AppError('invalid_argument', text);
     }
     if (request.size !== undefined) {
@@ -451,7 +451,7 @@ export class Restores implements RestoreRequests {
   async #rejectUnknownPlace(ctx: Ctx, { node, pool }: RestoreRequest): Promise<void> {
     const { records } = this.#deps;
     if (node !== undefined && !records.nodeRecords().some((one) => hasName(one, node)))
-      throw new AppError('not_found', `there is no host ${quote(node)}: "docker openebs node ls" lists all`);
+      throw new AppError('not_found', `there is no host ${quote(node)}: "docker openebs host ls" lists all`);
     if (pool === undefined) return;
     const hasPool = await this.#poolCheckOf(ctx, node ?? this.#deps.node);
     if (hasPool(pool)) return;
@@ -506,7 +506,7 @@ function leaveAlone(volume: VolumeRecord, backup: Backup): null {
   throw new AppError(
     'conflict',
     `volume ${name} is not restored, because another volume has its name, perhaps an empty one from "docker compose up". ` +
-      `To replace its files, run "docker openebs backup restore ${name} --id ${backup.id.slice(0, 8)}"`,
+      `To replace its files, run "docker openebs backup restore ${name} --at ${backup.id.slice(0, 8)}"`,
   );
 }
 

@@ -7,9 +7,9 @@ import type { Repository } from '../restic/restic.js';
 import type { KnownBackup } from '../volume-fields.js';
 
 /**
- * Records the end of a run in the summary of its volumes and in the journal, and calls the URLs that users
- * have set. Each call can be repeated, and ignores volumes that were removed. It rejects only if shared state
- * is unavailable, never because of a URL.
+ * Records the end of a run in the summary of its volumes and in the journal, and announces a success. Each
+ * call can be repeated, and ignores volumes that were removed. It rejects only if shared state is
+ * unavailable, never because of a URL.
  */
 export interface BackupReports {
   /** Call it once for the whole run, when the repository has all of it. */
@@ -18,7 +18,6 @@ export interface BackupReports {
   backupFailed(ctx: Ctx, run: FailedRun): Promise<void>;
   /**
    * Call it when a schedule has removed the old backups of these volumes, or has failed to for this reason.
-   * It calls no URL.
    */
   retentionEnded(ctx: Ctx, volumes: readonly VolumeKey[], failure: string | null): Promise<void>;
   /**
@@ -26,15 +25,13 @@ export interface BackupReports {
    * is intact.
    */
   repositoryChecked(ctx: Ctx, repository: string, damage: string | null): Promise<void>;
-  /** Call it after each scheduled backup with all sharp drops of the volume. It announces the new ones. */
+  /** Call it after each scheduled backup with all sharp drops of the volume. */
   dropsFound(
     ctx: Ctx,
     volume: VolumeKey,
     repository: Pick<Repository, 'id' | 'name'>,
     drops: readonly Decline<Backup>[],
   ): Promise<void>;
-  /** Announces something about a project that its record shows too. The text completes "Project shop: ". */
-  projectAtRisk(ctx: Ctx, project: string, text: string): Promise<void>;
   /**
    * Call it after restoring a backup of the volume's own lineage. That backup becomes its last one, unless it
    * has a newer one.
@@ -55,8 +52,6 @@ export interface VolumeBackup {
 }
 
 export interface FailedRun {
-  /** What users call its object: the name of a volume or of a project. */
-  readonly subject: string;
   readonly volumes: readonly VolumeKey[];
   /** For users, with the remedy, and without secrets. */
   readonly reason: string;

@@ -7,8 +7,7 @@ import { Reports, type ReportsDeps } from './reports.js';
 import { VerificationSchedules } from './verification-schedules.js';
 import { type VerificationDeps, Verifications } from './verification.js';
 
-export interface WatchParts
-  extends Omit<VerificationDeps, 'reports'>, Pick<ReportsDeps, 'events' | 'projectReports'> {
+export interface WatchParts extends Omit<VerificationDeps, 'reports'>, Pick<ReportsDeps, 'events'> {
   readonly restic: Restic;
   readonly notifications: Notifications;
   readonly operations: Operations;
@@ -23,7 +22,7 @@ export interface BackupWatch {
 
 export function buildBackupWatch(parts: WatchParts): BackupWatch {
   const { events, node, notifications, operations, populator, records, repositories, restic, pools } = parts;
-  const reports = new Reports({ records, notifications, events, projectReports: parts.projectReports });
+  const reports = new Reports({ records, notifications, events });
   const verifications = new Verifications({
     node,
     records,

@@ -1,14 +1,13 @@
 /**
  * Writes the ends of backups, restores and verifications into the records of their volumes, and announces
- * them.
+ * successes. Failures reach users as problems of `status`.
  */
 import type { Ctx } from '../../../context.js';
 import type { OwnEvents } from '../../../docker/own-events.js';
 import { hasCode } from '../../../errors.js';
 import type { Decline } from '../../../lib/sharp-drops.js';
-import { backupHealthOfAll, describeDrop, releasedUpTo } from '../backup-health.js';
+import { releasedUpTo } from '../backup-health.js';
 import type { VolumeKey, VolumeRecords } from '../../../volumes/records/volume-records.js';
-import type { ProjectReports } from '../../projects/reports.js';
 import type { Backup } from '../format.js';
 import type { Repository } from '../restic/restic.js';
 import type { BackupReports, FailedRun, RestoreReport, VolumeBackup } from './backup-reports.js';
@@ -20,7 +19,6 @@ export interface ReportsDeps {
   readonly records: CachedRecords & Pick<VolumeRecords, 'change' | 'volumes'>;
   readonly notifications: Pick<Notifications, 'send'>;
   readonly events: Pick<OwnEvents, 'note'>;
-  readonly projectReports: Pick<ProjectReports, 'all'>;
 }
 
 /**
@@ -43,16 +41,15 @@ export class Reports implements BackupReports {
       await this.#change(ctx, volume, (now) => ({ ...now, last: backup, failure: undefined }));
       this.#note('create', volume, { backup: backup.id, repository: backup.repository });
     }
-    await this.#announce(ctx, 'success', `The backup of ${subject} has succeeded.`);
+    await this.#announce(ctx, `The backup of ${subject} has succeeded.`);
   }
 
-  async backupFailed(ctx: Ctx, { subject, volumes, reason }: FailedRun): Promise<void> {
+  async backupFailed(ctx: Ctx, { volumes, reason }: FailedRun): Promise<void> {
     const failure = failureOf(reason);
     for (const volume of volumes) {
       await this.#change(ctx, volume, (now) => ({ ...now, failure }));
       this.#note('fail', volume, { reason: failure.reason });
     }
-    await this.#announce(ctx, 'failure', `The backup of ${subject} has failed: ${failure.reason}`);
   }
 
   async retentionEnded(ctx: Ctx, volumes: readonly VolumeKey[], failure: string | null): Promise<void> {
@@ -76,7 +73,6 @@ export class Reports implements BackupReports {
       await this.#change(ctx, volume, (now) => ({ ...now, damage }));
     const attributes = { reason: damage.reason };
     this.#deps.events.note({ type: 'repository', action: 'damage', actorId: repository, attributes });
-    await this.#announce(ctx, 'failure', `Backups may not be restorable: ${damage.reason}`);
   }
 
   async dropsFound(
@@ -91,12 +87,8 @@ export class Reports implements BackupReports {
     const drops = found
       .filter((drop, index) => index < MAX_OLD_DROPS || drop === found.at(-1))
       .map((drop) => sizeDropOf(drop, repository));
-    // Notifies before writing the record, so that a crash duplicates the notification instead of losing it.
-    for (const drop of drops.filter(({ before }) => !known.some((one) => one.before.id === before.id))) {
+    for (const drop of drops.filter(({ before }) => !known.some((one) => one.before.id === before.id)))
       this.#note('keep', volume, { backup: drop.before.id, repository: repository.name });
-      const remedy = '"docker openebs status" says how to restore or release it';
-      await this.#announce(ctx, 'failure', `Volume ${volume.name}: ${describeDrop(drop)}. ${remedy}.`);
-    }
     await this.#change(ctx, volume, (now) => {
       const open = drops.filter(({ after }) => after.sequence > releasedUpTo(now, repository.id));
       return { ...now, drops: open.length > 0 ? open : undefined };
@@ -122,7 +114,7 @@ export class Reports implements BackupReports {
       damage: undefined,
     }));
     this.#note('verify', volume, { backup: backup.id, repository: backup.repository });
-    await this.#announce(ctx, 'success', `The verification of the backup of ${volume.name} has succeeded.`);
+    await this.#announce(ctx, `The verification of the backup of ${volume.name} has succeeded.`);
   }
 
   /** Call it also if a schedule cannot begin the verification, but not for a cancellation. */
@@ -130,20 +122,10 @@ export class Reports implements BackupReports {
     const verifyFailure = failureOf(reason);
     await this.#change(ctx, volume, (now) => ({ ...now, verifyFailure }));
     this.#note('verify-fail', volume, { reason: verifyFailure.reason });
-    const text = `The verification of the backup of ${volume.name} has failed: ${verifyFailure.reason}`;
-    await this.#announce(ctx, 'failure', text);
-  }
-
-  projectAtRisk(ctx: Ctx, project: string, text: string): Promise<void> {
-    return this.#announce(
-      ctx,
-      'failure',
-      `Project ${project}: ${text}. "docker openebs status" says what to do.`,
-    );
   }
 
   /** Call it at the end of a rehearsal, but not for a cancellation. */
-  rehearsed(
+  async rehearsed(
     ctx: Ctx,
     project: string,
     { isSuccess, text }: { readonly isSuccess: boolean; readonly text: string },
@@ -155,23 +137,11 @@ export class Reports implements BackupReports {
       actorId: project,
       attributes: { result: text.slice(0, MAX_REASON_LENGTH) },
     });
-    const result = `The rehearsal of project ${project} has ${isSuccess ? 'succeeded' : 'failed'}: ${text}`;
-    return this.#announce(ctx, isSuccess ? 'success' : 'failure', result);
+    if (isSuccess) await this.#announce(ctx, `The rehearsal of project ${project} has succeeded: ${text}`);
   }
 
-  #announce(ctx: Ctx, outcome: 'success' | 'failure', text: string): Promise<void> {
-    const { notifications, projectReports, records } = this.#deps;
-    const problems = Object.entries(backupHealthOfAll(records)).flatMap(([name, health]) =>
-      health.problems.map((problem) => `volume ${name}: ${problem.text}`),
-    );
-    const gaps = projectReports
-      .all()
-      .flatMap(({ gaps, name }) => gaps.map(({ what }) => `project ${name}: ${what}`));
-    return notifications.send(ctx, {
-      outcome,
-      text,
-      otherProblems: outcome === 'success' ? [...problems, ...gaps] : [],
-    });
+  #announce(ctx: Ctx, text: string): Promise<void> {
+    return this.#deps.notifications.send(ctx, { outcome: 'success', text });
   }
 
   async #change(ctx: Ctx, volume: VolumeKey, change: (now: BackupSummary) => BackupSummary): Promise<void> {

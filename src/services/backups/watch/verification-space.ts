@@ -18,7 +18,7 @@ export interface VerificationSpace {
 }
 
 const WATCH_MS = 250;
-const REMEDY = 'Make room, or use another place: "docker openebs backup verify" takes --pool and --node';
+const REMEDY = 'Make room, or use another place: "docker openebs backup verify" takes --pool and --host';
 
 /**
  * Runs `work`, which may use half of the pool's free space above the reserve. Aborts it if less than the

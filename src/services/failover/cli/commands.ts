@@ -1,9 +1,11 @@
 import { type Command, flag, withOptions } from '../../../cli/command-line/declaration.js';
-import { ABOUT_SNAPSHOT_LIST, projectName } from '../../projects/cli/commands.js';
+import { listOptions } from '../../../cli/commands/shared.js';
+import { projectName } from '../../projects/cli/commands.js';
 
 export const projectFailover: Command = withOptions({
   name: 'project failover',
   summary: 'Start a project whose host was lost during an update',
+  examples: ['project failover shop'],
   details:
     'Its standby has only the version from before the update, which may not understand the data any more. So that failover\n' +
     'needs this command. All others happen by themselves.',
@@ -15,12 +17,12 @@ export const projectFailover: Command = withOptions({
 /** Adds the hosts and the standbys to the command of the service projects. */
 export const projectList: Command = withOptions({
   name: 'project ls',
-  summary: 'List Compose projects with their standbys, or the snapshots of one',
+  summary: 'List Compose projects',
+  commonRank: 3,
+  examples: ['project ls'],
   details:
-    'Lists the projects of this host, and all projects and containers of the cluster with the label openebs.failover=true.\n' +
-    ABOUT_SNAPSHOT_LIST,
-  arguments: [{ type: projectName, isOptional: true }],
-  options: { quiet: flag('Only display names', 'q') },
+    'Lists the projects of this host, and all projects and containers of the cluster that fail over, with their standbys.',
+  options: listOptions('names'),
   isReadOnly: true,
   load: async () => (await import('./list.js')).listProjectsWithStandbys,
 });

@@ -1,20 +1,37 @@
-/** Adds the standbys to the dashboard's table of projects. */
-import { getIfAnswered } from '../../../cli/clients.js';
+/** Adds the standby of each application to the dashboard. */
+import { getIfAnswered } from '../../../admin/client.js';
+import type { Cell } from '../../../cli/dashboard/messages.js';
 import type { DashboardPart } from '../../../cli/dashboard/part.js';
-import { standbyOf } from '../standby-text.js';
+import type { FailoverView } from '../view.js';
+
+const STANDBY = 'Standby';
 
 export const dashboard: DashboardPart = {
+  layout: { protections: [STANDBY] },
   async readOverview(admin) {
     const answer = await getIfAnswered(admin, '/v1/failovers');
     return {
-      projectColumn: {
-        title: 'Standby',
-        empty: 'not requested',
-        hint: 'It needs the label openebs.failover=true',
+      notesOnApplication({ host, kind, name }) {
+        const view = answer?.failovers.find(
+          (one) => one.host === host && one.kind === kind && one.name === name,
+        );
+        const absent: Cell = { text: answer ? 'none' : 'unknown', tone: 'absent' };
+        return { protections: { [STANDBY]: view ? standbyOf(view) : absent } };
       },
-      projectTexts: (answer?.failovers ?? []).map((view) => {
-        return { host: view.host, kind: view.kind, name: view.name, text: standbyOf(view) };
-      }),
     };
   },
 };
+
+/** The problems of the first screen give the causes. */
+function standbyOf({ standby, state }: FailoverView): Cell {
+  const cells: Record<FailoverView['state'], Cell> = {
+    protected: { text: standby ?? '', tone: 'good' },
+    preparing: { text: 'in preparation', tone: 'busy' },
+    unprotected: { text: standby ?? 'none', tone: 'bad', detail: 'cannot fail over' },
+    down: { text: standby ?? 'none', tone: 'bad', detail: 'has an older version' },
+    stopped: { text: 'none', tone: 'absent', detail: 'while it is stopped' },
+    starting: { text: 'failing over', tone: 'busy' },
+    failed: { text: 'failover failed', tone: 'bad' },
+  };
+  return cells[state];
+}

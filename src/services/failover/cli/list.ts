@@ -1,24 +1,26 @@
 /** The command `project ls`, with standbys. */
-import type { QuietOption, Run } from '../../../cli/command.js';
-import { table } from '../../../cli/output/table.js';
+import type { Run } from '../../../cli/command.js';
+import { type ListOptions, listOf } from '../../../cli/output/listing.js';
 import {
-  listProjects,
   notesOnOtherHosts,
   projectHeads,
+  projectItemOf,
   projectRow,
   readProjects,
 } from '../../projects/cli/snapshots.js';
-import { withStandbys } from './standbys.js';
+import { type StandbyItem, withStandbys } from './standbys.js';
 
-export const listProjectsWithStandbys: Run<QuietOption> = async (call, context) => {
-  if (call.names.length > 0 || call.options.quiet) return listProjects(call, context);
-  const projects = await readProjects(context);
-  const standbys = await context.admin.get('/v1/failovers');
-  const text = table([...projectHeads, 'HOST', 'STANDBY'], withStandbys(projects.map(projectRow), standbys));
+export const listProjectsWithStandbys: Run<ListOptions> = async ({ options }, context) => {
+  const projects = (await readProjects(context)).map(projectItemOf);
+  const items = withStandbys(projects, await context.admin.get('/v1/failovers'));
+  const heads = [...projectHeads, 'HOST', 'STANDBY'];
+  const rowOf = (item: StandbyItem) => [...projectRow(item), item.host, item.standby];
+  const isListed = (name: string) => items.some((item) => item.name === name);
   return {
-    document: { projects, failovers: standbys.failovers },
-    items: projects,
-    text,
-    notes: await notesOnOtherHosts(context),
+    ...listOf(
+      { items: options.quiet ? items.filter(({ kind }) => kind === 'project') : items, heads, rowOf },
+      options,
+    ),
+    notes: options.quiet ? [] : await notesOnOtherHosts(context, isListed),
   };
 };

@@ -1,38 +1,43 @@
 /** Shows for each project its standby, or why it has none. */
+import type { ProjectItem } from '../../projects/cli/snapshots.js';
 import type { FailoversMessage } from '../admin-routes.js';
 import { standbyOf } from '../standby-text.js';
 import type { FailoverView } from '../view.js';
 
-type Row = readonly string[];
+export interface StandbyItem extends ProjectItem, Pick<FailoverView, 'host' | 'kind'> {
+  readonly standby: string;
+}
 
 const NOT_ASKED = 'none: needs the label openebs.failover=true';
 /** Empty cells for the numbers that only the project's host knows. */
-const NO_FIGURES = ['', '', ''];
+const NO_FIGURES = { containers: '', snapshots: '', newest: '' };
 
 /**
- * Adds the host and the standby to each row, and rows for the single containers and the projects of other
- * hosts.
- * @param rows the name and three figures of each project of this host
+ * Adds the host and the standby to each project of this host, and adds the single containers and the projects
+ * of other hosts.
  */
-export function withStandbys(rows: readonly Row[], { failovers, host }: FailoversMessage): Row[] {
-  const viewOf = ([name]: Row) =>
+export function withStandbys(
+  projects: readonly ProjectItem[],
+  { failovers, host }: FailoversMessage,
+): StandbyItem[] {
+  const viewOf = ({ name }: ProjectItem) =>
     failovers.find((one) => one.kind === 'project' && one.host === host && one.name === name);
-  const shown = new Set(rows.map(viewOf));
+  const shown = new Set(projects.map(viewOf));
   return [
-    ...rows.flatMap((row) => {
-      const view = viewOf(row);
-      return view ? rowsOf(row, view) : [[...row, host, NOT_ASKED]];
+    ...projects.map((project): StandbyItem => {
+      const view = viewOf(project);
+      return view ? itemOf(project, view) : { ...project, kind: 'project', host, standby: NOT_ASKED };
     }),
     ...failovers
       .filter((view) => !shown.has(view))
-      .flatMap((view) =>
-        rowsOf([view.kind === 'project' ? view.name : `${view.name} (container)`, ...NO_FIGURES], view),
-      ),
+      .map((view) => {
+        const name = view.kind === 'project' ? view.name : `${view.name} (container)`;
+        return itemOf({ name, ...NO_FIGURES }, view);
+      }),
   ];
 }
 
-/** Each further problem has a row of its own. */
-function rowsOf(start: Row, view: FailoverView): Row[] {
-  const more = view.problems.slice(1).map((problem) => ['', ...NO_FIGURES, '', problem]);
-  return [[...start, view.host, standbyOf(view)], ...more];
+function itemOf(project: ProjectItem, view: FailoverView): StandbyItem {
+  const standby = [standbyOf(view), ...view.problems.slice(1)].join('; ');
+  return { ...project, kind: view.kind, host: view.host, standby };
 }

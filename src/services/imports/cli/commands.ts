@@ -14,6 +14,7 @@ const opt = repeated(text('KEY=VALUE'), 'Set an option of each new volume, such 
 export const volumeImport: Command = withOptions({
   name: 'volume import',
   summary: 'Turn a local volume, a directory or an RBD image into an openebs volume',
+  examples: ['volume import db --recreate', 'volume import uploads --from /srv/uploads'],
   details:
     'Chooses a size, copies the files with their owners, links, attributes and holes, and compares them. A local volume keeps\n' +
     'its name, and its original stays as NAME-original until you remove it. Run it on the host that has the files.\n' +
@@ -33,6 +34,11 @@ const place = text('PLACE');
 export const projectProtect: Command = withOptions({
   name: 'project protect',
   summary: 'Give a Compose project undo and backups',
+  commonRank: 4,
+  examples: [
+    'project protect shop',
+    'project protect shop --pool safe   # also survive the loss of its host',
+  ],
   details:
     'Shows its plan, and asks. Turns data directories, local and anonymous volumes into openebs volumes, with a short stop and\n' +
     'no edit of your files. Media and what other programs use stay, and are backed up in place. Sets schedules for snapshots\n' +
@@ -62,6 +68,7 @@ export const projectProtect: Command = withOptions({
 export const projectUnprotect: Command = withOptions({
   name: 'project unprotect',
   summary: 'Take a Compose project back to directories and local volumes',
+  examples: ['project unprotect shop'],
   details:
     'Copies the present data back, deletes the override file, and ends the schedules. Its backups stay.',
   arguments: [{ type: projectName }],

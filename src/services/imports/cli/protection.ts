@@ -118,7 +118,7 @@ async function takeFirstSnapshot(
 ): Promise<string[]> {
   const { places } = await admin.post('/v1/projects/inspections', { project }, CHANGE_TIMEOUT_MS);
   if (!places.some(({ kind }) => kind === 'volume')) return [];
-  const byHand = `before each update, run "docker openebs project snapshot ${project}"`;
+  const byHand = `before each update, run "docker openebs snapshot create -p ${project}"`;
   const cost = await admin.get('/v1/projects/:name/cost', { name: project });
   if (cost.holdMs > UNASKED_HOLD_MS)
     return [`no snapshot was taken, because writers would wait for its copy: ${byHand}`];
@@ -127,7 +127,7 @@ async function takeFirstSnapshot(
     const { operation, snapshot } = await admin.post('/v1/projects/snapshots', request, CHANGE_TIMEOUT_MS);
     await followOperation(context, operation, OPERATION_TIMEOUT_MS);
     return [
-      `took snapshot ${snapshot.name}; to undo the next update: docker openebs project rollback ${project}`,
+      `took snapshot ${snapshot.name}; to undo the next update: docker openebs snapshot rollback -p ${project}`,
     ];
   } catch (reason) {
     if (!(reason instanceof Failure)) throw reason;
@@ -155,7 +155,7 @@ function describePlan({ view }: OpenProject, plan: ProtectionPlan, pool = ''): s
       [
         'snapshots',
         schedule === 'none'
-          ? `no schedule: run "docker openebs project snapshot ${view.name}" before each update`
+          ? `no schedule: run "docker openebs snapshot create -p ${view.name}" before each update`
           : schedule,
       ],
       ['pool', pool],

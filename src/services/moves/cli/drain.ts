@@ -1,4 +1,4 @@
-/** The command `node drain`, which can also move the volumes of the host away. */
+/** The command `host drain`, which can also move the volumes of the host away. */
 import { type CommandContext, exitCodes, Failure, type Output, type Run } from '../../../cli/command.js';
 import {
   changeSettings,

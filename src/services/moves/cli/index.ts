@@ -1,11 +1,12 @@
 import { VOLUME } from '../../../cli/dashboard/messages.js';
 import type { CliExtension } from '../../../cli/extension.js';
 import { nodeDrain, volumeMove } from './commands.js';
+import { status } from '../status.js';
 
 export const cli: CliExtension = {
-  commands: [{ section: 'Volumes', before: 'volume update', commands: [volumeMove] }],
+  commands: [volumeMove],
   replacements: [nodeDrain],
-  taskNames: { moves: 'clean-up after moves' },
+  status,
   dashboard: {
     layout: {
       commands: [

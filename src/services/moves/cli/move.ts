@@ -1,6 +1,6 @@
 /** The command `volume move`. */
 import type { Run } from '../../../cli/command.js';
-import { followMove } from '../../../cli/operations.js';
+import { explainInterrupt, followMove } from '../../../cli/operations.js';
 
 export interface MoveOptions {
   readonly pool: string | undefined;
@@ -16,9 +16,7 @@ export const moveVolume: Run<MoveOptions> = async ({ names: [volume = '', node],
     restart: options.restart,
   });
   if (id === null) return { document: {}, text: `${volume}\n`, notes: [`volume ${volume} is there already`] };
-  context.printError(
-    `The move goes on without this command. To cancel it: docker openebs operation cancel ${id}\n`,
-  );
+  explainInterrupt(context, 'move', id);
   const move = await followMove(context, id);
-  return { document: move, text: `${volume}\n`, notes: [move.remark] };
+  return { document: move, text: `${volume}\n`, sentence: `moved volume ${volume}`, notes: [move.remark] };
 };

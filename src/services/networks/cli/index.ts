@@ -1,6 +1,8 @@
 import { type Command, flag, withOptions } from '../../../cli/command-line/declaration.js';
 import { text } from '../../../cli/command-line/values.js';
+import { listOptions } from '../../../cli/commands/shared.js';
 import type { CliExtension } from '../../../cli/extension.js';
+import { status } from '../status.js';
 
 const networkName = text('NAME', async (admin) =>
   (await admin.get('/v1/networks')).networks.map(({ name }) => name),
@@ -10,6 +12,7 @@ const commands: readonly Command[] = [
   withOptions({
     name: 'network create',
     summary: 'Create a network of all hosts, in which containers find each other by name',
+    examples: ['network create proxy'],
     details:
       "It is an attachable overlay of Docker's, which Compose files join as an external network. It uses the Swarm of the\n" +
       'hosts, or makes one. A bridge network with this name is converted with its containers. The command asks first.',
@@ -23,16 +26,16 @@ const commands: readonly Command[] = [
   }),
   withOptions({
     name: 'network ls',
-    alias: 'network list',
     summary: 'List the networks of all hosts',
-    options: { quiet: flag('Only display names', 'q') },
+    examples: ['network ls'],
+    options: listOptions('names'),
     isReadOnly: true,
     load: async () => (await import('./networks.js')).listNetworks,
   }),
   withOptions({
     name: 'network rm',
-    alias: 'network remove',
     summary: 'Remove networks of all hosts',
+    examples: ['network rm proxy'],
     details: 'With the last one, the hosts leave the Swarm that the plugin has made.',
     arguments: [{ type: networkName, isRepeated: true }],
     options: { force: flag('Do it although a host does not answer', 'f') },
@@ -41,6 +44,7 @@ const commands: readonly Command[] = [
 ];
 
 export const cli: CliExtension = {
-  commands: [{ section: 'Networks', commands }],
-  taskNames: { networks: 'networks of all hosts' },
+  commands,
+  groups: { network: 'Connect containers of different hosts' },
+  status,
 };

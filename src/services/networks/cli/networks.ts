@@ -1,8 +1,8 @@
 /** The commands `network ...`. */
 import { exitCodes, type Run } from '../../../cli/command.js';
 import { requireConsent } from '../../../cli/consent.js';
-import { forEachName } from '../../../cli/inspect.js';
-import { table } from '../../../cli/output/table.js';
+import { type ForceOption, removeEach } from '../../../cli/inspect.js';
+import { type ListOptions, listOf } from '../../../cli/output/listing.js';
 import { few } from '../../../lib/text.js';
 import type { CreationPlan } from '../plan.js';
 
@@ -33,6 +33,7 @@ export const createNetwork: Run<CreateOptions> = async ({ names: [name = ''], op
   return {
     document: network ?? { name },
     text: `${name}\n`,
+    sentence: `created network ${name}`,
     notes: [
       ...(missing.length > 0 ? (network?.problems ?? []) : plan.notes),
       ...(managers.length < 3
@@ -66,30 +67,24 @@ function describePlan(name: string, { conversions, hosts, swarm }: CreationPlan)
   return [...(swarm === 'new' ? costs : []), ...converted, ''].join('\n');
 }
 
-export const listNetworks: Run<{ readonly quiet: boolean }> = async ({ options }, { admin }) => {
-  const document = await admin.get('/v1/networks', {}, REQUEST_MS);
-  const { networks } = document;
-  const rows = networks.map(({ containers, hosts, name }) => [
+export const listNetworks: Run<ListOptions> = async ({ options }, { admin }) => {
+  const { networks } = await admin.get('/v1/networks', {}, REQUEST_MS);
+  const heads = ['NETWORK', 'HOSTS', 'CONTAINERS'];
+  const rowOf = ({ containers, hosts, name }: (typeof networks)[number]) => [
     name,
     few(hosts, 9),
     String(containers.length),
-  ]);
+  ];
   return {
-    document,
-    items: networks,
-    text: options.quiet
-      ? networks.map(({ name }) => `${name}\n`).join('')
-      : table(['NETWORK', 'HOSTS', 'CONTAINERS'], rows),
+    ...listOf({ items: networks, heads, rowOf }, options),
     notes: [...new Set(networks.flatMap(({ problems }) => problems))],
   };
 };
 
-export const removeNetworks: Run<{ readonly force: boolean }> = async (
-  { names, options: { force } },
-  { admin },
-) => {
+export const removeNetworks: Run<ForceOption> = async (call, { admin }) => {
+  const { force } = call.options;
   const notes: string[] = [];
-  const output = await forEachName(names, 'removed', async (name) => {
+  const output = await removeEach(call, async (name) => {
     notes.push(...(await admin.post('/v1/networks/removals', { name, force }, REQUEST_MS)).notes);
   });
   return { ...output, notes: [...notes, ...(output.notes ?? [])] };

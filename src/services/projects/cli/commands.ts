@@ -1,79 +1,95 @@
-import { type Command, flag, withOptions } from '../../../cli/command-line/declaration.js';
+import { type Command, extend, flag, optional, withOptions } from '../../../cli/command-line/declaration.js';
 import { text } from '../../../cli/command-line/values.js';
-import { ABOUT_NODE, nodeName } from '../../../cli/commands/shared.js';
+import { hostName, listOptions } from '../../../cli/commands/shared.js';
+import { snapshotCommands, volume } from '../../snapshots/cli/commands.js';
 
 export const projectName = text('PROJECT', async (admin) => {
   const { projects } = await admin.get('/v1/projects');
   return projects.map(({ name }) => name);
 });
 
-const snapshot = text('SNAPSHOT', async (admin) => {
-  const { projects } = await admin.get('/v1/projects');
-  return [...new Set(projects.flatMap(({ snapshots }) => snapshots.map(({ name }) => name)))];
-});
+const project = optional(projectName, 'Act on this Compose project instead of a volume', 'p');
+const optionalVolume = { type: volume, isOptional: true };
+const optionalName = { type: text('NAME'), isOptional: true };
 
-/** Explains the table of `project ls PROJECT` in the help. */
-export const ABOUT_SNAPSHOT_LIST =
-  'KIND is manual, schedule, update (taken by "docker compose up") or rollback (the state that a rollback has replaced).\n' +
-  'USABLE says whether the images and the data of a snapshot still exist.';
+/** Adds `--project` to the commands for the snapshots of volumes. */
+export const snapshotCommandsWithProjects: readonly Command[] = [
+  extend(snapshotCommands, 'snapshot create', {
+    projectAlias: 'project snapshot',
+    summary: 'Take a snapshot of a project or a volume',
+    details:
+      'That of a project has its openebs volumes at one point in time, its images, its containers, its Compose files and .env.\n' +
+      'For a project on another host, both need CLUSTER_API=on.',
+    examples: [
+      'snapshot create --project shop',
+      'snapshot create --project shop before-update',
+      'snapshot create db',
+    ],
+    arguments: [optionalVolume, optionalName],
+    options: { project },
+    wrap: async (run) => (await import('./either.js')).createForEither(run),
+  }),
+  extend(snapshotCommands, 'snapshot ls', {
+    summary: 'List the snapshots of a project, or of volumes',
+    details:
+      'KIND is manual, schedule, update (taken by "docker compose up") or rollback (the state that a rollback has replaced).',
+    examples: ['snapshot ls --project shop', 'snapshot ls db'],
+    options: { project },
+    wrap: async (run) => (await import('./either.js')).listForEither(run),
+  }),
+  extend(snapshotCommands, 'snapshot rollback', {
+    projectAlias: 'project rollback',
+    summary: 'Take a project or a volume back to a snapshot',
+    details:
+      'A project gets its data, images, containers and files back, and starts again. That needs no registry. For a day after an\n' +
+      'update, the default is the snapshot from before that update.',
+    examples: [
+      'snapshot rollback --project shop   # undo the last update',
+      'snapshot rollback --project shop --at 3h',
+      'snapshot rollback db --at before-update --restart',
+    ],
+    arguments: [optionalVolume],
+    options: { project, yes: flag('Do not ask if directories or local volumes keep their newer data', 'y') },
+    wrap: async (run) => (await import('./either.js')).rollBackEither(run),
+  }),
+  extend(snapshotCommands, 'snapshot rm', {
+    details: 'With --project, give only their names. It also deletes the images that only they have kept.',
+    examples: ['snapshot rm db@before-update', 'snapshot rm --project shop before-update'],
+    options: { project },
+    wrap: async (run) => (await import('./either.js')).removeForEither(run),
+  }),
+];
 
 export const projectCommands: readonly Command[] = [
   {
     name: 'project inspect',
-    summary: 'Show each place where a Compose project keeps data, and what protects it',
+    summary: 'Show where a project keeps data, and what protects it',
+    commonRank: 5,
+    examples: ['project inspect shop'],
     details: 'A gap is data that no backup brings back. "docker openebs project protect" closes most gaps.',
     arguments: [{ type: projectName }],
     load: async () => (await import('./inspect.js')).inspectProject,
   },
   withOptions({
-    name: 'project snapshot',
-    summary: 'Take a snapshot of a Compose project',
-    details:
-      'Keeps the openebs volumes of the project at one point in time, its images, the configuration of its containers, its\n' +
-      'Compose files and .env. Names what it cannot keep. For a project on another host, both need CLUSTER_API=on.',
-    arguments: [{ type: projectName }, { type: text('NAME'), isOptional: true }],
-    options: { yes: flag('Do not ask, however long writers will wait', 'y') },
-    load: async () => (await import('./snapshots.js')).snapshotProject,
-  }),
-  withOptions({
-    name: 'project rollback',
-    summary: 'Take a Compose project back to a snapshot',
-    details:
-      'Restores data, images, containers and files, and starts what ran before. It needs no registry. It keeps the newer state\n' +
-      'as a snapshot, so you can undo the rollback. By default, SNAPSHOT is the newest one that no rollback has made. For a\n' +
-      'day after an update, scheduled snapshots of the updated project do not count.',
-    arguments: [{ type: projectName }, { type: snapshot, isOptional: true }],
-    options: { yes: flag('Do not ask if directories or local volumes keep their newer data', 'y') },
-    load: async () => (await import('./snapshots.js')).rollBackProject,
-  }),
-  withOptions({
     name: 'project move',
     summary: 'Move a Compose project to another host',
+    examples: ['project move shop web2'],
     details:
       'Copies its images and volumes while it runs, and stops it only for the last changes. Its snapshots, its Compose files and\n' +
       'small files that it mounts read-only go along. If it does not start there, it runs on its old host again.\n' +
       'If you name the host on which it runs, only its volumes move there.\n' +
-      `Both hosts need CLUSTER_API=on. ${ABOUT_NODE}`,
-    arguments: [{ type: projectName }, { type: nodeName }],
-    options: { force: flag('Move it although local volumes or files stay behind') },
+      'Both hosts need CLUSTER_API=on.',
+    arguments: [{ type: projectName }, { type: hostName }],
+    options: { force: flag('Move it although local volumes or files stay behind', 'f') },
     load: async () => (await import('./move.js')).moveProject,
   }),
   withOptions({
     name: 'project ls',
-    summary: 'List the Compose projects of this host, or the snapshots of one',
-    details: ABOUT_SNAPSHOT_LIST,
-    arguments: [{ type: projectName, isOptional: true }],
-    options: { quiet: flag('Only display names', 'q') },
+    summary: 'List the Compose projects of this host',
+    commonRank: 3,
+    examples: ['project ls'],
+    options: listOptions('names'),
     isReadOnly: true,
     load: async () => (await import('./snapshots.js')).listProjects,
   }),
-  {
-    name: 'project rm',
-    alias: 'project remove',
-    summary: 'Delete snapshots of a Compose project',
-    details:
-      'Also deletes the snapshots of the volumes, and images that only they have kept. The project does not change.',
-    arguments: [{ type: projectName }, { type: snapshot, isRepeated: true }],
-    load: async () => (await import('./snapshots.js')).removeProjectSnapshots,
-  },
 ];

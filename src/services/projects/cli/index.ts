@@ -1,11 +1,14 @@
 import type { CliExtension } from '../../../cli/extension.js';
-import { projectCommands } from './commands.js';
-import { readStatus } from './status.js';
+import { projectCommands, snapshotCommandsWithProjects } from './commands.js';
+import { dashboard } from './dashboard.js';
+import { status } from '../status.js';
 
 export const cli: CliExtension = {
-  commands: [{ section: 'Undo', before: 'snapshot create', commands: projectCommands }],
+  commands: projectCommands,
+  replacements: snapshotCommandsWithProjects,
+  groups: { project: 'Protect and move Compose projects' },
   hiddenCommands: { compose: async () => (await import('./provider.js')).answerCompose },
   eventTypes: ['project'],
-  taskNames: { projects: 'definitions of Compose projects' },
-  readStatus,
+  status,
+  dashboard,
 };

@@ -1,7 +1,8 @@
 /** The command that moves a Compose project to another host. */
 import type { InputOf } from '../../../admin/contract.js';
 import { Failure, type Run } from '../../../cli/command.js';
-import { askNodes, findNode, namesOfNodes } from '../../../cli/nodes.js';
+import { askNodes, findNode } from '../../../cli/nodes.js';
+import { namesOfNodes } from '../../../admin/host-names.js';
 import { followMove } from '../../../cli/operations.js';
 import { readConfiguration, toComposeProject } from './configuration.js';
 import { openProject } from './open-project.js';

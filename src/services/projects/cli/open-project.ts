@@ -1,7 +1,7 @@
 /** Connects a command to the host that has a project, and to the host that has its files. */
 import type { InputOf } from '../../../admin/contract.js';
-import { type AdminClient, adminClientOf, type SendCall } from '../../../cli/clients.js';
-import type { CommandContext } from '../../../cli/command.js';
+import { type AdminClient, adminClientOf, getIfAnswered, type SendCall } from '../../../admin/client.js';
+import { type CommandContext, NotFound, type Run } from '../../../cli/command.js';
 import type { ProjectView } from '../project-requests.js';
 
 /** A project, and how to reach it. */
@@ -48,7 +48,23 @@ export async function openProject(
   };
 }
 
-function forwardingTo(admin: AdminClient, node: string): AdminClient {
+/** Explains `--project` to a user who has given the name of a project where a command expects a volume. */
+export function withProjectHint<Options>(run: Run<Options>): Run<Options> {
+  return async (call, context) => {
+    const [name] = call.names;
+    try {
+      return await run(call, context);
+    } catch (reason) {
+      if (!(reason instanceof NotFound) || name === undefined) throw reason;
+      const { projects = [] } = (await getIfAnswered(context.admin, '/v1/project-reports')) ?? {};
+      if (!projects.some((project) => project.name === name)) throw reason;
+      throw new NotFound(`${reason.message}\nFor the Compose project, write: --project ${name}`);
+    }
+  };
+}
+
+/** Returns a client that calls the routes for projects on this node, and all others on this host. */
+export function forwardingTo(admin: AdminClient, node: string): AdminClient {
   // The cast: `adminClientOf` gives the calls their types again.
   const untyped = admin as unknown as Record<
     'get' | 'post' | 'remove',

@@ -14,7 +14,7 @@ import {
 import path from 'node:path';
 import { type FileRights, unlessMissing, writeFileAtomic } from '../../../lib/files.js';
 import type { SavedFile } from '../manifest.js';
-import type { AdminClient } from '../../../cli/clients.js';
+import type { AdminClient } from '../../../admin/client.js';
 import { exitCodes, Failure } from '../../../cli/command.js';
 
 /** No snapshot has a larger file. */

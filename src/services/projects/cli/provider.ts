@@ -177,7 +177,7 @@ async function awaitSnapshot(context: CommandContext, project: string, begun: Be
   const { remark } = await followOperation(context, operation, OPERATION_TIMEOUT_MS, handover);
   for (const note of [...snapshot.notes, remark]) if (note !== '') context.printError(note);
   context.printError(
-    `took snapshot ${snapshot.name}; to undo the update: docker openebs project rollback ${project}`,
+    `took snapshot ${snapshot.name}; to undo the update: docker openebs snapshot rollback -p ${project}`,
   );
 }
 

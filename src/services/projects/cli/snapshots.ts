@@ -17,15 +17,17 @@ import {
   exitCodes,
   Failure,
   type Output,
-  type QuietOption,
+  printProgress,
   type Run,
 } from '../../../cli/command.js';
-import { forEachName, notFound } from '../../../cli/inspect.js';
+import { type ForceOption, notFound, removeEach } from '../../../cli/inspect.js';
 import { followOperation } from '../../../cli/operations.js';
-import { span, table } from '../../../cli/output/table.js';
+import { type ListOptions, listOf } from '../../../cli/output/listing.js';
+import { span } from '../../../cli/output/table.js';
+import { findPoint } from '../../../cli/point-in-time.js';
 import { confirmSnapshotCost, type YesOption } from '../../snapshots/cli/cost.js';
 import { requireConsent } from '../../../cli/consent.js';
-import { getIfAnswered } from '../../../cli/clients.js';
+import { getIfAnswered } from '../../../admin/client.js';
 import { readConfiguration, toComposeProject } from './configuration.js';
 import { type OpenProject, openProject } from './open-project.js';
 import { type RestoredFiles, restoreFiles, restoreFilesOn } from './project-files.js';
@@ -41,7 +43,9 @@ export const OPERATION_TIMEOUT_MS = 24 * 3_600_000;
 /** For this time after an update, a rollback without a name undoes that update. */
 const RECENT_MS = 24 * 3_600_000;
 
-/** Runs `project snapshot`. The snapshot continues if the command is interrupted. */
+/**
+ * Takes the names of the project and of the snapshot. The snapshot continues if the command is interrupted.
+ */
 export const snapshotProject: Run<YesOption> = async ({ names: [project = '', name], options }, context) => {
   const open = await openProject(context, project);
   const { admin } = open;
@@ -51,12 +55,17 @@ export const snapshotProject: Run<YesOption> = async ({ names: [project = '', na
   const request: InputOf<'POST', '/v1/projects/snapshots'> = { project, name, configuration, maxHoldMs };
   const { operation, snapshot } = await admin.post('/v1/projects/snapshots', request, CHANGE_TIMEOUT_MS);
   await followOperation(context, operation, OPERATION_TIMEOUT_MS);
-  return { document: snapshot, text: `${snapshot.name}\n`, notes: snapshot.notes };
+  return {
+    document: snapshot,
+    text: `${snapshot.name}\n`,
+    sentence: `took snapshot ${snapshot.name} of project ${project}`,
+    notes: snapshot.notes,
+  };
 };
 
 /**
- * Runs `project rollback`. The plugin finishes the data and the containers without this command, but not the
- * files.
+ * Takes the name of the project, and a point in time. The plugin finishes the data and the containers without
+ * this command, but not the files.
  */
 export const rollBackProject: Run<YesOption> = async ({ names: [project = '', name], options }, context) => {
   const open = await openProject(context, project);
@@ -81,10 +90,11 @@ export const rollBackProject: Run<YesOption> = async ({ names: [project = '', na
   };
   const begun = await open.admin.post('/v1/projects/rollbacks', request, CHANGE_TIMEOUT_MS);
   const { keptAs, firstKeptAs, volumes, unchangedVolumes, skippedVolumes, setAside } = begun;
-  for (const done of begun.preparations) context.printError(`${done}\n`);
+  for (const done of begun.preparations) printProgress(context, done);
   if (!begun.lacksOnlyFiles)
-    context.printError(
-      `rolling ${project}${open.isHere ? '' : ` on host ${open.host}`} back to ${snapshot.name} of ${ageOf(snapshot)}; if this command is interrupted, repeat it\n`,
+    printProgress(
+      context,
+      `rolling ${project}${open.isHere ? '' : ` on host ${open.host}`} back to ${snapshot.name} of ${ageOf(snapshot)}; if this command is interrupted, repeat it`,
     );
   const { changed, problems, remark } = await finishRollback(context, open, begun);
   const done = {
@@ -97,6 +107,7 @@ export const rollBackProject: Run<YesOption> = async ({ names: [project = '', na
   return {
     document: { project, snapshot: snapshot.name, keptAs, firstKeptAs, ...done },
     text: `${snapshot.name}\n`,
+    sentence: `rolled project ${project} back to snapshot ${snapshot.name}`,
     notes: [
       ...notesOnVolumes(begun),
       ...changed.map((file) => `rolled back ${file}`),
@@ -188,7 +199,7 @@ function notesOnContainers(
 }
 
 function waysBack(project: string, { keptAs, firstKeptAs }: BegunRollback): string[] {
-  const newer = `the newer state is kept; to return to it: docker openebs project rollback ${project} ${firstKeptAs ?? keptAs}`;
+  const newer = `the newer state is kept; to return to it: docker openebs snapshot rollback -p ${project} --at ${firstKeptAs ?? keptAs}`;
   if (firstKeptAs === undefined) return [newer];
   return [`what the project has written since the rollback that failed is in snapshot ${keptAs}`, newer];
 }
@@ -239,12 +250,15 @@ export function defaultSnapshot(
 
 function chooseSnapshot(view: ProjectView, name?: string): ProjectSnapshotView {
   const { name: project, snapshots, damaged } = view;
-  const found =
-    name === undefined ? defaultSnapshot(view, Date.now()) : snapshots.find((one) => one.name === name);
-  // The damaged one may be the newest.
-  const mayBeDamaged = name === undefined ? damaged.length > 0 : damaged.includes(name);
+  // The time of a damaged one is unknown, so only a name is safe.
+  const isNamed = snapshots.some((one) => one.name === name);
+  const mayBeDamaged = damaged.length > 0 && !isNamed;
   if (mayBeDamaged)
     throw new Failure(exitCodes.failed, `${damagedNote(project, damaged)}, or name another snapshot`);
+  const found =
+    name === undefined
+      ? defaultSnapshot(view, Date.now())
+      : findPoint(snapshots, name, `snapshot of project ${project}`);
   if (found) return found;
   if (name !== undefined && snapshots.length > 0)
     throw notFound(
@@ -257,24 +271,26 @@ function chooseSnapshot(view: ProjectView, name?: string): ProjectSnapshotView {
 }
 
 function damagedNote(project: string, damaged: readonly string[]): string {
-  return `the file of snapshot ${few(damaged)} in /var/lib/openebs/projects/${project} is damaged: delete it with "docker openebs project rm ${project} ${damaged.join(' ')}", which leaves the snapshots of its volumes`;
+  return `the file of snapshot ${few(damaged)} in /var/lib/openebs/projects/${project} is damaged: delete it with "docker openebs snapshot rm -p ${project} ${damaged.join(' ')}", which leaves the snapshots of its volumes`;
 }
 
-export const listProjects: Run<QuietOption> = async ({ names: [project], options }, context) => {
-  const projects = await readProjects(context);
-  const names = projects.map(({ name }) => name);
-  if (project !== undefined) {
-    const view = projects.find(({ name }) => name === project) ?? (await findElsewhere(context, project));
-    if (!view) throw notFound('project', project, names);
-    return listSnapshots(view, options);
-  }
-  const text = options.quiet ? lines(names) : table(projectHeads, projects.map(projectRow));
+export const listProjects: Run<ListOptions> = async ({ options }, context) => {
+  const items = (await readProjects(context)).map(projectItemOf);
   return {
-    document: { projects },
-    items: projects,
-    text,
+    ...listOf({ items, heads: projectHeads, rowOf: projectRow }, options),
     notes: options.quiet ? [] : await notesOnOtherHosts(context),
   };
+};
+
+export const listProjectSnapshots: Run<ListOptions> = async ({ names: [project = ''], options }, context) => {
+  const projects = await readProjects(context);
+  const view = projects.find(({ name }) => name === project) ?? (await findElsewhere(context, project));
+  if (view) return listSnapshots(view, options);
+  throw notFound(
+    'project',
+    project,
+    projects.map(({ name }) => name),
+  );
 };
 
 /** Only root may ask another host. */
@@ -285,9 +301,14 @@ async function findElsewhere(context: CommandContext, project: string): Promise<
 }
 
 /** Names the projects of the other hosts that have an openebs volume, or are protected. */
-export async function notesOnOtherHosts({ admin }: CommandContext): Promise<string[]> {
+export async function notesOnOtherHosts(
+  { admin }: CommandContext,
+  isListed: (name: string) => boolean = () => false,
+): Promise<string[]> {
   const { host, projects = [] } = (await getIfAnswered(admin, '/v1/project-reports')) ?? {};
-  const others = projects.filter((one) => one.host !== host).map((one) => `${one.name} (${one.host})`);
+  const others = projects
+    .filter((one) => one.host !== host && !isListed(one.name))
+    .map((one) => `${one.name} (${one.host})`);
   return others.length === 0 ? [] : [`on other hosts: ${few(others.toSorted(), 50)}`];
 }
 
@@ -299,31 +320,40 @@ export async function readProjects({ admin }: CommandContext): Promise<ListedPro
 
 export const projectHeads = ['PROJECT', 'CONTAINERS', 'SNAPSHOTS', 'NEWEST'];
 
-export function projectRow(project: ListedProject): readonly string[] {
-  const newest = project.snapshots.at(-1);
-  return [
-    project.name,
-    String(project.containers.length),
-    countSnapshots(project),
-    newest ? ageOf(newest) : '',
-  ];
+/** A line of `project ls`. */
+export interface ProjectItem {
+  readonly name: string;
+  readonly containers: string;
+  readonly snapshots: string;
+  readonly newest: string;
 }
 
-function listSnapshots({ name, snapshots, damaged }: ListedProject, { quiet }: QuietOption): Output {
-  const rows = snapshots.map((one) => [
+export function projectItemOf(project: ListedProject): ProjectItem {
+  const newest = project.snapshots.at(-1);
+  return {
+    name: project.name,
+    containers: String(project.containers.length),
+    snapshots: countSnapshots(project),
+    newest: newest ? ageOf(newest) : '',
+  };
+}
+
+export function projectRow({ name, containers, snapshots, newest }: ProjectItem): readonly string[] {
+  return [name, containers, snapshots, newest];
+}
+
+function listSnapshots({ name, snapshots, damaged }: ListedProject, options: ListOptions): Output {
+  const heads = ['SNAPSHOT', 'CREATED', 'KIND', 'USABLE', 'VOLUMES', 'IMAGES'];
+  const rowOf = (one: ListedSnapshot) => [
     one.name,
     ageOf(one),
     one.kind,
     one.usable,
     few(one.volumes),
     few(one.images),
-  ]);
+  ];
   return {
-    document: { snapshots },
-    items: snapshots,
-    text: quiet
-      ? lines(snapshots.map((one) => one.name))
-      : table(['SNAPSHOT', 'CREATED', 'KIND', 'USABLE', 'VOLUMES', 'IMAGES'], rows),
+    ...listOf({ items: snapshots, heads, rowOf }, options),
     notes: [
       ...snapshots.flatMap(notesOnUsability),
       ...(damaged.length > 0 ? [damagedNote(name, damaged)] : []),
@@ -343,17 +373,16 @@ function countSnapshots({ snapshots, damaged }: ListedProject): string {
   return unusable === 0 ? all : `${all} (${String(unusable)} unusable)`;
 }
 
-export const removeProjectSnapshots: Run = async ({ names: [project = '', ...names] }, context) => {
+export const removeProjectSnapshots: Run<ForceOption> = async (
+  { names: [project = '', ...names], options },
+  context,
+) => {
   const { admin } = await openProject(context, project);
-  return forEachName(names, 'removed', (snapshot) =>
+  return removeEach({ names, options }, (snapshot) =>
     admin.post('/v1/projects/remove', { project, snapshot }, CHANGE_TIMEOUT_MS),
   );
 };
 
 function ageOf({ createdAt }: ProjectSnapshotView): string {
   return `${span(Math.max(0, Date.now() - Date.parse(createdAt)) / 1000)} ago`;
-}
-
-function lines(texts: readonly string[]): string {
-  return texts.map((text) => `${text}\n`).join('');
 }

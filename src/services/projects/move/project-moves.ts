@@ -160,7 +160,7 @@ export class ProjectMoves implements ProjectMoveRequests {
     if (!deps.records.isOfCluster(node))
       throw new AppError(
         'invalid_argument',
-        `the cluster has no host ${node}: "docker openebs node ls" lists all`,
+        `the cluster has no host ${node}: "docker openebs host ls" lists all`,
       );
     const configuration = request.configuration ?? (await deps.definitions.capture(ctx, project))?.deployment;
     const bundle = configuration && (await packProject(ctx, deps, project, configuration));

@@ -33,7 +33,7 @@ export async function announceNewHost(
     const { address = '' } = records.nodeRecords().find(({ id }) => id === change.to) ?? {};
     const text = `${kind} ${name} has ${event === 'move' ? 'moved' : 'failed over'} from host ${from} to ${host} (${address}).`;
     const fields = { event, [kind.toLowerCase()]: name, from, host, address };
-    await notifications.send(ctx, { outcome: 'event', text, fields, otherProblems: [] });
+    await notifications.send(ctx, { outcome: 'event', text, fields });
   } catch (err) {
     ctx.log.warn({ project: name, err }, 'cannot announce the new host of a project');
   }

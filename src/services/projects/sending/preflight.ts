@@ -96,7 +96,7 @@ async function askPlugin(
   const { snapshots, portProblems } = await deps.link.request(ctx, node, preflightRoute, { project, ports });
   const findings = portProblems.map((problem) => obstacle(`${problem} on host ${host}`));
   if (snapshots.length === 0) return findings;
-  const text = `host ${host} has snapshots of another project ${project}. If nobody needs their data, delete them there for good: "docker openebs project rm ${project} ${snapshots.join(' ')}"`;
+  const text = `host ${host} has snapshots of another project ${project}. If nobody needs their data, delete them there for good: "docker openebs snapshot rm -p ${project} ${snapshots.join(' ')}"`;
   return [...findings, obstacle(text)];
 }
 

@@ -73,7 +73,7 @@ export class TunneledProjectHosts implements ProjectHosts {
     if (host) return host;
     throw new AppError(
       'unavailable',
-      'the other host has not reported its address: check "docker openebs node ls"',
+      'the other host has not reported its address: check "docker openebs host ls"',
     );
   }
 }

@@ -149,7 +149,7 @@ export async function rejectIfNotFirst({ ctx, deps, operation }: Change): Promis
   throw new AppError(
     'conflict',
     `the ${first.kind} of ${first.subject} still runs on host ${deps.records.nodeName(first.node)}: wait for its end, ` +
-      `or run "docker openebs operation cancel ${first.id}". If that host is lost, run "docker openebs node rm" for it`,
+      `or run "docker openebs operation cancel ${first.id}". If that host is lost, run "docker openebs host rm" for it`,
   );
 }
 

@@ -121,7 +121,7 @@ function findObstacle(
       : `the monitors of pool ${record.name} do not answer, for a reason that this command cannot repair: see "docker openebs status"`;
   if (kept.length === 0)
     return `no host has a monitor of pool ${record.name} any more: remove the pool, and restore the backups`;
-  return `pool ${record.name} needs ${hostsOf(silent)}. If a host is lost for good, run "docker openebs node rm --force HOST", and then this command again`;
+  return `pool ${record.name} needs ${hostsOf(silent)}. If a host is lost for good, run "docker openebs host rm --force HOST", and then this command again`;
 }
 
 function warningForRunning([member]: readonly SurveyedMember[]): string | null {

@@ -24,7 +24,7 @@ interface MediumOptions {
 
 interface CreateOptions extends MediumOptions {
   readonly replicas: number | undefined;
-  readonly nodes: string | undefined;
+  readonly host: readonly string[];
   readonly port: number;
   readonly unencrypted: boolean;
   readonly default: boolean;
@@ -35,12 +35,12 @@ const OF_OTHER_POOLS = ['rbdPool', 'namespace', 'cephConf', 'keyring', 'user', '
 
 export function orCreateReplicated(other: Run): Run<CreateOptions> {
   return (call, context) => {
-    const { directory, nodes, replicas, unencrypted } = call.options;
+    const { directory, host, replicas, unencrypted } = call.options;
     const given = Object.entries(call.options).filter(([, value]) => value !== undefined && value !== false);
-    if (replicas === undefined && (nodes !== undefined || unencrypted))
+    if (replicas === undefined && (host.length > 0 || unencrypted))
       throw new Failure(
         exitCodes.usage,
-        '--nodes and --unencrypted are for a replicated pool: add --replicas 3',
+        '--host and --unencrypted are for a replicated pool: add --replicas 3',
       );
     if (replicas === undefined) return other(call, context);
     if (given.some(([name]) => OF_OTHER_POOLS.includes(name)))
@@ -63,7 +63,7 @@ async function createPool(
   replicas: number,
 ) {
   const { device, port, size } = options;
-  const nodes = await chooseNodes(context, options.nodes);
+  const nodes = await chooseNodes(context, options.host);
   const request = {
     name,
     replicas,
@@ -91,14 +91,16 @@ async function createPool(
   ]);
 }
 
-async function chooseNodes(context: CommandContext, listed: string | undefined): Promise<string[]> {
+async function chooseNodes(context: CommandContext, listed: readonly string[]): Promise<string[]> {
   const { nodes } = await askNodes(context);
-  if (listed === undefined) return nodes.filter(({ drained }) => !drained).map(({ id }) => id);
-  return listed.split(',').map((name) => {
-    const found = findNode(nodes, name.trim());
-    if (found instanceof Failure) throw found;
-    return found.id;
-  });
+  if (listed.length === 0) return nodes.filter(({ drained }) => !drained).map(({ id }) => id);
+  return listed
+    .flatMap((names) => names.split(','))
+    .map((name) => {
+      const found = findNode(nodes, name.trim());
+      if (found instanceof Failure) throw found;
+      return found.id;
+    });
 }
 
 /** Ends a command with the state of the pool. */

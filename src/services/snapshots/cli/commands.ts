@@ -1,10 +1,10 @@
-import { type Command, flag, withOptions } from '../../../cli/command-line/declaration.js';
+import { type Command, flag, optional, withOptions } from '../../../cli/command-line/declaration.js';
 import { text } from '../../../cli/command-line/values.js';
-import { pretty, volumeName } from '../../../cli/commands/shared.js';
+import { ABOUT_POINT, listOptions, point, pretty, volumeName } from '../../../cli/commands/shared.js';
 
-const volume = text('VOLUME', volumeName.suggest);
+export const volume = text('VOLUME', volumeName.suggest);
 
-const snapshotReference = text('VOLUME@NAME', async (admin) => {
+export const snapshotReference = text('VOLUME@NAME', async (admin) => {
   const { volumes } = await admin.get('/v1/volumes');
   const lists = volumes
     .filter(({ status }) => status.snapshots !== undefined)
@@ -18,6 +18,8 @@ export const snapshotCommands: readonly Command[] = [
   withOptions({
     name: 'snapshot create',
     summary: 'Take a snapshot of a volume',
+    commonRank: 6,
+    examples: ['snapshot create db'],
     details:
       'Works on any host, also while containers use the volume: their writes wait meanwhile. In a pool that shares blocks (XFS,\n' +
       'btrfs) that takes a moment. In other pools the snapshot is a copy, and the command asks first if writers would wait for\n' +
@@ -29,17 +31,20 @@ export const snapshotCommands: readonly Command[] = [
   withOptions({
     name: 'snapshot ls',
     summary: 'List snapshots',
+    commonRank: 7,
+    examples: ['snapshot ls db'],
     details:
       'Lists the snapshots of one volume, or of all, the oldest first. SIZE is the size that the volume had. ON DISK is the space\n' +
       'of a copy; "shared" means that the snapshot takes space only as the volume changes.',
     arguments: [{ type: volume, isOptional: true }],
-    options: { quiet: flag('Only display VOLUME@NAME', 'q') },
+    options: listOptions('VOLUME@NAME'),
     isReadOnly: true,
     load: async () => (await import('./snapshots.js')).listSnapshots,
   }),
   withOptions({
     name: 'snapshot inspect',
     summary: 'Display detailed information on one or more snapshots',
+    examples: ['snapshot inspect db@before-update --pretty'],
     arguments: [{ type: snapshotReference, isRepeated: true }],
     options: { pretty },
     isReadOnly: true,
@@ -48,22 +53,28 @@ export const snapshotCommands: readonly Command[] = [
   withOptions({
     name: 'snapshot rollback',
     summary: 'Return a volume to a snapshot',
+    commonRank: 8,
+    examples: ['snapshot rollback db --at 3h --restart'],
     details:
-      'Works on any host. The data that it replaces is kept as a new snapshot, so you can undo the rollback. The volume keeps its\n' +
-      'size and all of its snapshots. While containers use the volume, the command names them and changes nothing.',
-    arguments: [{ type: snapshotReference }],
-    options: { restart: flag('Stop the containers that use the volume, and start them again afterwards') },
+      'Works on any host. What it replaces is kept as a new snapshot, so you can undo the rollback. A volume keeps its size and\n' +
+      'its snapshots. While containers use a volume, the command names them and changes nothing.\n' +
+      ABOUT_POINT,
+    arguments: [{ type: volume }],
+    options: {
+      at: optional(point, 'Take this snapshot (default: the newest one that no rollback has made)'),
+      restart: flag('Stop the containers that use a volume, and start them again afterwards'),
+    },
     load: async () => (await import('./snapshots.js')).rollBack,
   }),
   withOptions({
     name: 'snapshot rm',
-    alias: 'snapshot remove',
     summary: 'Delete snapshots',
+    examples: ['snapshot rm db@before-update'],
     details:
       'Deletes them for good: snapshots do not go to the trash. The volume and its other snapshots do not change.',
     arguments: [{ type: snapshotReference, isRepeated: true }],
     options: {
-      force: flag('Also delete a part of a project snapshot, which can then no longer be rolled back'),
+      force: flag('Also delete a part of a project snapshot, which can then no longer be rolled back', 'f'),
     },
     load: async () => (await import('./snapshots.js')).removeSnapshots,
   }),

@@ -1,35 +1,76 @@
 /** What the dashboard shows about snapshots, and its button that takes one. */
+import type { AdminClient } from '../../../admin/client.js';
 import type { VolumeMessage } from '../../../admin/messages.js';
-import type { AdminClient } from '../../../cli/clients.js';
-import type { Cost, VolumeHistory, PointInTime, VolumeNotes } from '../../../cli/dashboard/messages.js';
-import type { DashboardPart } from '../../../cli/dashboard/part.js';
+import {
+  AGE,
+  type Cell,
+  type Cost,
+  type History,
+  type PointInTime,
+  type VolumeNotes,
+} from '../../../cli/dashboard/messages.js';
+import {
+  type DashboardPart,
+  oldestOf,
+  periodsOf,
+  shareOfVolumes,
+  volumesIn,
+} from '../../../cli/dashboard/part.js';
 import { size } from '../../../cli/output/table.js';
+import type { SnapshotCost } from '../../../dataplane/pools/snapshots.js';
+import type { SnapshotMessage } from '../admin-routes.js';
 import { describeCost, UNASKED_HOLD_MS } from './cost.js';
 
 const LAST_SNAPSHOT = { title: 'Last snapshot', isColumn: true, isFact: false };
+/** The title of the protection that snapshots give. */
+export const UNDO = 'Undo';
 
 export const dashboard: DashboardPart = {
   layout: {
     times: [LAST_SNAPSHOT],
-    actions: [{ label: 'Snapshot', request: 'snapshot', cost: 'cost' }],
-    histories: [{ things: 'snapshots', label: 'Snapshot', tone: 'busy', everyMs: 30_000 }],
+    protections: [UNDO],
+    actions: [
+      { label: 'Snapshot', kind: 'volume', request: 'snapshot', command: 'snapshot create', cost: 'cost' },
+    ],
+    histories: [{ things: 'snapshots', needsData: true, everyMs: 30_000 }],
   },
   createApi: (admin) => ({
-    'GET /api/snapshots': ({ volume = '' }) => readSnapshots(admin, volume),
-    'GET /api/cost': ({ volume = '' }) => readCost(admin, volume),
+    'GET /api/snapshots': (query) => readSnapshots(admin, volumesIn(query)),
+    'GET /api/cost': async ({ volume = '' }) =>
+      costOf(`volume ${volume}`, await admin.get('/v1/snapshots/cost', { volume })),
     'POST /api/snapshot': ({ volume = '', yes }) =>
       admin.post('/v1/snapshots', { volume, maxHoldMs: maxHoldMsOf(yes) }),
   }),
-  readOverview: () => Promise.resolve({ notesOn }),
+  readOverview: () =>
+    Promise.resolve({
+      notesOn,
+      notesOnApplication: (_application, volumes) => ({ protections: { [UNDO]: undoOf(volumes) } }),
+    }),
 };
 
-function notesOn({ status }: VolumeMessage): Partial<VolumeNotes> {
-  const { lastSnapshotAt, skippedSnapshot, snapshots, state } = status;
+function notesOn({ status: { lastSnapshotAt, skippedSnapshot } }: VolumeMessage): Partial<VolumeNotes> {
   return {
     times: { [LAST_SNAPSHOT.title]: { time: lastSnapshotAt } },
     problems: skippedSnapshot === undefined ? [] : [skippedSnapshot],
-    historyVersions: { snapshots: [snapshots, lastSnapshotAt, state].join() },
   };
+}
+
+/**
+ * Says how often the volumes of an application get a snapshot, and how old the last one is.
+ * @param schedule one that covers all of them
+ */
+export function undoOf(volumes: readonly VolumeMessage[], schedule?: string): Cell {
+  const time = oldestOf(volumes.map(({ status }) => status.lastSnapshotAt));
+  const detail = time === undefined ? undefined : `last ${AGE} ago`;
+  const scheduled = volumes
+    .map(({ status }) => periodsOf(schedule) || periodsOf(status.snapshotSchedule))
+    .filter(Boolean);
+  const [text] = scheduled;
+  if (text === undefined)
+    return { text: time === undefined ? 'none' : 'no schedule', tone: 'absent', detail, time };
+  return scheduled.length === volumes.length
+    ? { text, tone: 'good', detail, time }
+    : { text: shareOfVolumes(scheduled, volumes), tone: 'warn', detail, time };
 }
 
 /** @param yes the parameter with which the page reports the consent of its user */
@@ -37,18 +78,30 @@ export function maxHoldMsOf(yes: string | undefined): number | undefined {
   return yes === 'true' ? undefined : UNASKED_HOLD_MS;
 }
 
-async function readCost(admin: AdminClient, volume: string): Promise<Cost> {
-  const cost = await admin.get('/v1/snapshots/cost', { volume });
-  return { text: describeCost(`volume ${volume}`, cost), needsConsent: cost.holdMs > UNASKED_HOLD_MS };
+/** @param subject such as `volume db` */
+export function costOf(subject: string, cost: SnapshotCost): Cost {
+  return { text: describeCost(subject, cost), needsConsent: cost.holdMs > UNASKED_HOLD_MS };
 }
 
-async function readSnapshots(admin: AdminClient, volume: string): Promise<VolumeHistory> {
-  const { snapshots } = await admin.get('/v1/snapshots', { volume });
-  const points = snapshots.map(({ allocatedBytes, createdAt, kind, name }): PointInTime => ({
-    name,
-    time: createdAt,
-    details: `${kind}, ${size(allocatedBytes)}`,
-    command: ['snapshot', 'rollback', `${volume}@${name}`, '--restart'],
-  }));
+/** Lists the snapshots of these volumes, each with the command that rolls back only its volume. */
+export async function readSnapshots(
+  admin: AdminClient,
+  volumes: readonly string[],
+  isWanted: (snapshot: SnapshotMessage) => boolean = () => true,
+): Promise<History> {
+  const lists = await Promise.all(volumes.map((volume) => admin.get('/v1/snapshots', { volume })));
+  const points = lists
+    .flatMap(({ snapshots }) => snapshots.filter(isWanted))
+    .map(({ allocatedBytes, createdAt, kind, name, volume }): PointInTime => ({
+      label: 'Snapshot',
+      tone: 'busy',
+      name,
+      time: createdAt,
+      details: `${kind}, volume ${volume}, ${size(allocatedBytes)}`,
+      wayBack: {
+        text: `This restarts the containers of volume ${volume} with the data of that time, and keeps the newer data as a snapshot:`,
+        commands: [['openebs', 'snapshot', 'rollback', volume, '--at', name, '--restart']],
+      },
+    }));
   return { points, problems: [] };
 }

@@ -1,14 +1,15 @@
 import type { CliExtension } from '../../../cli/extension.js';
 import { snapshotCommands } from './commands.js';
 import { dashboard } from './dashboard.js';
-import { readStatus } from './status.js';
+import { status } from '../status.js';
 import { volumeFacts } from './volumes.js';
 
 export const cli: CliExtension = {
-  commands: [{ section: 'Undo', commands: snapshotCommands }],
+  commands: snapshotCommands,
+  groups: { snapshot: 'Manage the snapshots of volumes and projects' },
   eventTypes: ['snapshot'],
   changeableOptions: ['snapshots'],
-  readStatus,
+  status,
   volumeFacts,
   dashboard,
 };

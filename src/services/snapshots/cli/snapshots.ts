@@ -1,11 +1,19 @@
 /** The commands that take, list, inspect and remove snapshots, and roll back to them. */
 import { parseSnapshotName, parseSnapshotReference } from '../../../lib/snapshot-names.js';
 import type { SnapshotMessage } from '../admin-routes.js';
-import type { AdminClient } from '../../../cli/clients.js';
-import { exitCodes, Failure, type QuietOption, type Run } from '../../../cli/command.js';
-import { forEachName, type InspectOptions, notFound, showFound } from '../../../cli/inspect.js';
-import { followOperation } from '../../../cli/operations.js';
-import { facts, size, span, table } from '../../../cli/output/table.js';
+import type { AdminClient } from '../../../admin/client.js';
+import { exitCodes, Failure, NotFound, type Run } from '../../../cli/command.js';
+import {
+  type ForceOption,
+  type InspectOptions,
+  notFound,
+  removeEach,
+  showFound,
+} from '../../../cli/inspect.js';
+import { explainInterrupt, followOperation } from '../../../cli/operations.js';
+import { type ListOptions, listOf } from '../../../cli/output/listing.js';
+import { facts, size, span } from '../../../cli/output/table.js';
+import { findPoint } from '../../../cli/point-in-time.js';
 import { confirmSnapshotCost, type YesOption } from './cost.js';
 
 /** A copy of a large volume takes hours. */
@@ -22,44 +30,65 @@ export const createSnapshot: Run<YesOption> = async ({ names: [volume = '', name
   const { id } = await admin.post('/v1/snapshots', { volume, name, maxHoldMs });
   await followOperation(context, id, COPY_TIMEOUT_MS);
   const snapshot = (await snapshotsOf(admin, volume)).find(({ operation }) => operation === id);
-  if (snapshot) return { document: snapshot, text: `${referenceOf(snapshot)}\n` };
+  if (snapshot) {
+    const reference = referenceOf(snapshot);
+    return { document: snapshot, text: `${reference}\n`, sentence: `took snapshot ${reference}` };
+  }
   throw new Failure(exitCodes.failed, `somebody has already removed the new snapshot of volume ${volume}`);
 };
 
 interface RollbackOptions {
+  readonly at: string | undefined;
   readonly restart: boolean;
 }
 
 /** Runs `snapshot rollback`. The rollback continues if the command is interrupted. */
-export const rollBack: Run<RollbackOptions> = async (
-  { names: [snapshot = ''], options: { restart } },
-  context,
-) => {
-  const { volume } = asUsage(() => parseSnapshotReference(snapshot));
-  const { id } = await context.admin.post('/v1/snapshots/rollback', { snapshot, restart });
-  context.printError(
-    `The rollback goes on without this command. To cancel it: docker openebs operation cancel ${id}\n`,
-  );
+export const rollBack: Run<RollbackOptions> = async ({ names: [typed = ''], options }, context) => {
+  const snapshot = await chooseSnapshot(context.admin, typed, options.at);
+  const { volume, name } = asUsage(() => parseSnapshotReference(snapshot));
+  const { id } = await context.admin.post('/v1/snapshots/rollback', { snapshot, restart: options.restart });
+  explainInterrupt(context, `rollback to ${name}`, id);
   const rollback = await followOperation(context, id, COPY_TIMEOUT_MS);
-  return { document: rollback, text: `${volume}\n`, notes: [rollback.remark] };
+  const sentence = `rolled volume ${volume} back to snapshot ${name}`;
+  return { document: rollback, text: `${volume}\n`, sentence, notes: [rollback.remark] };
 };
+
+/**
+ * Returns VOLUME@NAME.
+ * @param typed a volume, or a snapshot as `snapshot ls` shows it
+ */
+async function chooseSnapshot(admin: AdminClient, typed: string, at: string | undefined): Promise<string> {
+  if (typed.includes('@')) {
+    if (at === undefined) return typed;
+    throw new Failure(exitCodes.usage, `${typed} already names a snapshot: leave out --at`);
+  }
+  const all = await snapshotsOf(admin, typed);
+  const found =
+    at === undefined
+      ? all.findLast(({ kind }) => kind !== 'rollback')
+      : findPoint(all, at.replace(`${typed}@`, ''), `snapshot of volume ${typed}`);
+  if (found) return referenceOf(found);
+  if (at === undefined) throw new NotFound(`volume ${typed} has no snapshot to go back to`);
+  throw notFound(
+    'snapshot',
+    at,
+    all.map(({ name }) => name),
+  );
+}
 
 /**
  * Runs `snapshot ls`. A volume whose host does not answer is reported, and does not hide the snapshots of
  * others.
  */
-export const listSnapshots: Run<QuietOption> = async ({ names, options }, { admin }) => {
+export const listSnapshots: Run<ListOptions> = async ({ names, options }, { admin }) => {
   const volumes = names.length > 0 ? names : await volumesWithSnapshots(admin);
   const lists = await Promise.all(volumes.map((volume) => snapshotsOf(admin, volume).catch(asFailure)));
   const failures = lists.filter((list) => list instanceof Failure);
   if (names.length > 0 && failures[0]) throw failures[0];
   const snapshots = lists.flatMap((list) => (list instanceof Failure ? [] : list));
+  const heads = ['SNAPSHOT', 'CREATED', 'KIND', 'SIZE', 'ON DISK'];
   return {
-    document: { snapshots },
-    items: snapshots,
-    text: options.quiet
-      ? snapshots.map((snapshot) => `${referenceOf(snapshot)}\n`).join('')
-      : table(['SNAPSHOT', 'CREATED', 'KIND', 'SIZE', 'ON DISK'], snapshots.map(rowOf)),
+    ...listOf({ items: snapshots, heads, rowOf }, options),
     notes: failures.map(({ message }) => message),
     exitCode: failures[0]?.exitCode ?? exitCodes.ok,
   };
@@ -76,12 +105,10 @@ export const inspectSnapshots: Run<InspectOptions> = async (call, { admin }) => 
   return showFound(call, await Promise.all(results.map((result) => result.catch(asFailure))), detailsOf);
 };
 
-export const removeSnapshots: Run<{ readonly force: boolean }> = (
-  { names, options: { force } },
-  { admin },
-) => {
-  for (const text of names) asUsage(() => parseSnapshotReference(text));
-  return forEachName(names, 'removed', (snapshot) =>
+export const removeSnapshots: Run<ForceOption> = (call, { admin }) => {
+  const { force } = call.options;
+  for (const text of call.names) asUsage(() => parseSnapshotReference(text));
+  return removeEach(call, (snapshot) =>
     admin.post('/v1/snapshots/remove', { snapshot, force }, REMOVE_TIMEOUT_MS),
   );
 };

@@ -61,8 +61,6 @@ export class BackupCluster extends UndoCluster {
   readonly reported: string[] = [];
   /** The same for each removal of old backups: null, or why it has failed. */
   readonly retentions: (string | null)[] = [];
-  /** The texts of the notifications about failures. */
-  readonly alarms: string[] = [];
   /** What the labels of the containers say about the files of their project. */
   source: ComposeSource = { directory: '/srv/shop', files: ['/srv/shop/compose.yml'], envFiles: [] };
   /** The paths of the host that each container mounts. `:ro` at the end makes one read-only. */
@@ -126,12 +124,11 @@ export class BackupCluster extends UndoCluster {
           : this.scans.get(source) === null
             ? null
             : { ...this.scans.get(source) },
-      notify: (text) => this.alarms.push(text),
     });
     this.trackings.set(node, tracking);
     const summaries = createProjectSummaries({ node, state: this.memory, cache: records.cache });
     tracking.reports.extensions.push(createProjectExtension({ records, summaries }));
-    const reports = this.#reports(parts, tracking);
+    const reports = this.#reports(parts);
     const repositories = fakeRepositories(this.repositories);
     const integrity = new Integrity({ restic: this.restic, repositories, reports });
     this.integrities.set(node, integrity);
@@ -178,16 +175,10 @@ export class BackupCluster extends UndoCluster {
     return { ...request, dataDirectory: file };
   }
 
-  #reports({ records }: PluginParts, { reports: projectReports }: Tracking): BackupReports {
+  #reports({ records }: PluginParts): BackupReports {
     const real = new Reports({
       records,
-      projectReports,
-      notifications: {
-        send: (_ctx, { outcome, text }) => {
-          if (outcome === 'failure') this.alarms.push(text);
-          return Promise.resolve();
-        },
-      },
+      notifications: { send: () => Promise.resolve() },
       events: { note: () => undefined },
     });
     const note = (lines: readonly string[]) => Promise.resolve(void this.reported.push(...lines));
@@ -198,7 +189,6 @@ export class BackupCluster extends UndoCluster {
       },
       repositoryChecked: real.repositoryChecked.bind(real),
       dropsFound: real.dropsFound.bind(real),
-      projectAtRisk: real.projectAtRisk.bind(real),
       retentionEnded: (_ctx, _volumes, failure) => Promise.resolve(void this.retentions.push(failure)),
       backupFailed: async (caller, run) => {
         await real.backupFailed(caller, run);

@@ -12,9 +12,9 @@ import {
 import { type RestoreDeps, Restores } from '../../../../src/services/backups/restore/restores.js';
 import { Notifications } from '../../../../src/cluster/notifications/notifications.js';
 import { Reports } from '../../../../src/services/backups/watch/reports.js';
-import { adminClientOf, type EngineClient } from '../../../../src/cli/clients.js';
+import { adminClientOf } from '../../../../src/admin/client.js';
 import { parseCommandLine } from '../../../../src/cli/command-line/parser.js';
-import type { CommandContext, Output } from '../../../../src/cli/command.js';
+import type { CommandContext, EngineClient, Output } from '../../../../src/cli/command.js';
 import type { Ctx } from '../../../../src/context.js';
 import type { Job } from '../../../../src/dataplane/jobs/jobs.js';
 import type { VolumeMetadata } from '../../../../src/docker/client.js';
@@ -162,7 +162,6 @@ export class RestoreCluster extends UndoCluster {
       notifications: new Notifications(this.memory),
       reports: new Reports({
         ...parts,
-        projectReports: { all: () => [] },
         notifications: { send: () => Promise.resolve() },
       }),
     });

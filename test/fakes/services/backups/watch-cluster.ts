@@ -7,7 +7,7 @@ import { type Backup, VOLUME_FILE } from '../../../../src/services/backups/forma
 import { type BackupWatch, buildBackupWatch } from '../../../../src/services/backups/watch/build.js';
 import { Notifications } from '../../../../src/cluster/notifications/notifications.js';
 import type { VerificationRequest } from '../../../../src/services/backups/watch/verification.js';
-import { backupFindings } from '../../../../src/services/backups/cli/status.js';
+import { backupFindings } from '../../../../src/services/backups/status.js';
 import type { Ctx } from '../../../../src/context.js';
 import type { OperationKind } from '../../../../src/operations/operation.js';
 import type { BuiltSnapshots } from '../../../../src/services/snapshots/build.js';
@@ -125,8 +125,7 @@ export class WatchCluster extends UndoCluster {
   async findings(): Promise<string[]> {
     await this.on('two', ({ deps }) => deps.records.fetch(ctx, 'db'));
     const volumes = this.plugin('two').service.inspectAll();
-    const notifications = await this.notifications.list(ctx);
-    const found = backupFindings(volumes, notifications);
+    const found = backupFindings(volumes);
     return Array.from(found, ({ object, what }) => `${object}: ${what}`);
   }
 
@@ -151,7 +150,6 @@ export class WatchCluster extends UndoCluster {
       repositories,
       restic,
       notifications,
-      projectReports: { all: () => [] },
     });
     const rehearsals = new Rehearsals({
       ...parts,

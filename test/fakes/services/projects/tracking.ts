@@ -25,8 +25,6 @@ export interface TrackedHost {
   readonly directory: string;
   /** Returns null for a place that does not exist. By default, each is a small directory. */
   readonly scanOf?: (source: string) => Partial<Scan> | null;
-  /** Gets the text of each notification. */
-  readonly notify?: (text: string) => void;
   readonly sharesEngine?: boolean;
 }
 
@@ -62,7 +60,6 @@ export function createTracking(ctx: Ctx, host: TrackedHost): Tracking {
       records,
       definitions,
       projectRecords,
-      reports,
       sharesEngine,
       scan: (_ctx, places) =>
         Promise.resolve(
@@ -73,7 +70,6 @@ export function createTracking(ctx: Ctx, host: TrackedHost): Tracking {
             }),
           ),
         ),
-      notifications: { send: (_ctx, { text }) => Promise.resolve(host.notify?.(text)) },
     },
   );
   return { files, definitions, projectRecords, reports, tracker };

@@ -1,6 +1,6 @@
 import { execFileSync } from 'node:child_process';
 import { describe, expect, it } from 'vitest';
-import { adminClientOf } from '../../../../src/cli/clients.js';
+import { adminClientOf } from '../../../../src/admin/client.js';
 import { scripts } from '../../../../src/cli/command-line/completion-scripts.js';
 import { complete, socketOf } from '../../../../src/cli/command-line/completion.js';
 import { commandTableOf } from '../../../../src/cli/commands/all.js';
@@ -29,29 +29,14 @@ describe('completion', () => {
   it.each([
     [
       [''],
-      [
-        'volume',
-        'pool',
-        'operation',
-        'schedule',
-        'cluster',
-        'dashboard',
-        'doctor',
-        'logs',
-        'events',
-        'node',
-        'context',
-        'set',
-        'install',
-        'version',
-        'completion',
-        ':4',
-      ],
+      'cluster completion context dashboard doctor events host install logs notify operation placement pool set status version volume :4'.split(
+        ' ',
+      ),
     ],
-    [['v'], ['volume', 'version', ':4']],
+    [['v'], ['version', 'volume', ':4']],
     [
       ['volume', ''],
-      ['ls', 'inspect', 'rm', 'restore', 'resize', 'update', 'forget', ':4'],
+      ['forget', 'inspect', 'ls', 'resize', 'restore', 'rm', 'update', ':4'],
     ],
     [
       ['volume', 'inspect', 'd'],
@@ -83,7 +68,7 @@ describe('completion', () => {
       ['a', 'same-ID2', 'same-ID3', ':4'],
     ],
     [
-      ['events', '--node', ''],
+      ['events', '--host', ''],
       ['a', 'same-ID2', 'same-ID3', ':4'],
     ],
     [
@@ -99,7 +84,7 @@ describe('completion', () => {
     [['completion', 'bash', ''], [':4']],
     [
       ['cluster', 'token', ''],
-      ['create', 'ls', 'revoke', ':4'],
+      ['create', 'ls', 'rm', ':4'],
     ],
     [
       ['cluster', 'token', 'revoke', 't1', ''],

@@ -88,12 +88,12 @@ describe('parseCommandLine', () => {
   });
 
   it.each([
-    ['status', 'cluster status'],
-    ['node rm', 'cluster remove-node'],
-    ['cluster token rm', 'cluster token revoke'],
+    ['cluster status', 'status'],
+    ['node rm', 'host rm'],
+    ['cluster token revoke', 'cluster token rm'],
   ])('treats %s as an alias of %s', (alias, words) => {
     expect(helpOf(commandTable, alias.split(' '))).toBe(helpOf(commandTable, words.split(' ')));
-    expect(callOf(...alias.split(' '), ...(words === 'cluster status' ? [] : ['x'])).words).toBe(words);
+    expect(callOf(...alias.split(' '), ...(words === 'status' ? [] : ['x'])).words).toBe(words);
   });
 
   it('treats --version as the command version', () => {
@@ -102,7 +102,6 @@ describe('parseCommandLine', () => {
 
   it.each([
     [['volum', 'ls'], 'unknown command "volum"; did you mean volume? (see docker openebs --help)'],
-    [['volume', 'list'], 'unknown command "list" (see docker openebs volume --help)'],
     [['volume', 'lss'], 'unknown command "lss"; did you mean ls? (see docker openebs volume --help)'],
     [['help', 'volume', 'x'], 'unknown command "x" (see docker openebs volume --help)'],
     [['--frobnicate'], 'unknown option "--frobnicate" (see docker openebs --help)'],
@@ -147,7 +146,7 @@ describe('parseCommandLine', () => {
       ['cluster', 'state-backup', 'sl'],
       'unexpected argument "sl" (see docker openebs cluster state-backup --help)',
     ],
-    [['node', 'label', 'a'], 'node label needs NODE KEY=VALUE (see docker openebs node label --help)'],
+    [['node', 'label', 'a'], 'host label needs HOST KEY=VALUE (see docker openebs host label --help)'],
     [['completion'], 'completion needs bash|zsh (see docker openebs completion --help)'],
   ])('rejects %j with a message that says what is allowed', (args, message) => {
     const failure = failureOf(...args);
@@ -157,16 +156,9 @@ describe('parseCommandLine', () => {
 });
 
 describe('the help', () => {
-  it("begins with Docker's own commands and with volumes, and has the maintenance of the cluster near the end", () => {
-    expect(helpOf(commandTable, [])).toMatch(
-      /docker volume create -d openebs[^]*--context openebs[^]*Volumes:\n {2}volume ls[^]*doctor[^]*cluster init[^]*cluster ca/,
-    );
-  });
-
-  it('lists all commands, or those of a group', () => {
-    for (const command of commands) expect(helpOf(commandTable, [])).toContain(`  ${command.name} `);
+  it('lists the commands of a group', () => {
     expect(helpOf(commandTable, ['volume'])).toContain('volume inspect');
-    expect(helpOf(commandTable, ['volume'])).not.toContain('node ls');
+    expect(helpOf(commandTable, ['volume'])).not.toContain('host ls');
   });
 
   it('lists all options of a command', () => {
@@ -185,7 +177,7 @@ describe('the help', () => {
     expect(commands.map(usageOf)).toEqual(
       expect.arrayContaining([
         'cluster init --advertise ADDR [OPTIONS]',
-        'node label NODE KEY=VALUE...',
+        'host label HOST KEY=VALUE...',
         'logs [OPTIONS] [NAME...]',
         'cluster voters 1|3|5',
       ]),

@@ -1,53 +1,153 @@
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { adminClientOf } from '../../../../src/cli/clients.js';
+import { adminClientOf } from '../../../../src/admin/client.js';
+import type { NodeMessage } from '../../../../src/admin/messages.js';
+import { about, type Finding, note, wrong } from '../../../../src/admin/status/finding.js';
 import { createOverviewReader } from '../../../../src/cli/dashboard/overview.js';
-import { keepRecent } from '../../../../src/cli/dashboard/shared-calls.js';
+import type { DashboardPart } from '../../../../src/cli/dashboard/part.js';
 import type { ServiceViews } from '../../../../src/cli/service-views.js';
-import { note } from '../../../../src/cli/status/finding.js';
+import { applicationsOf } from '../../../../src/cluster/inventory/applications.js';
+import type { ListedContainer } from '../../../../src/docker/containers.js';
+import { keepRecent } from '../../../../src/lib/shared-calls.js';
+import { fullText } from '../../../../src/volumes/space/volume-use.js';
 import { aliveNode } from '../../../support/messages.js';
 
-const inventory = {
-  node: 'a',
-  containers: [{ name: 'shop-db', project: 'shop', volumes: ['db'] }],
-  localVolumes: [],
-};
-const answers: Record<string, unknown> = {
-  '/v1/health': { version: '1', problems: {} },
-  '/v1/cluster': { node: 'a', etcd: { usable: true } },
-  '/v1/nodes': { nodes: [aliveNode('a', 'web1', { self: true })] },
-  '/v1/volumes': { volumes: [{ name: 'db', status: {} }] },
-  '/v1/inventory': { hosts: [inventory] },
-};
+interface Cluster {
+  /** By node: `a` is web1, and `b` is web2. */
+  readonly containers: Record<string, readonly ListedContainer[]>;
+  readonly b?: Partial<NodeMessage>;
+  /** The status of the volume `db`. */
+  readonly db?: object;
+}
 
-it('joins what the services say, and reuses their slow answers', async () => {
-  const asked: string[] = [];
+const web = { id: '1', name: 'shop-web', image: '', project: 'shop', volumes: [] };
+const db = { id: '2', name: 'shop-db', image: '', project: 'shop', volumes: ['db'] };
+const running = [web, db].map((one) => ({ ...one, isRunning: true as const }));
+const LOST = { state: 'unavailable', unavailableSeconds: 60 } as const;
+
+function readerOf(cluster: Cluster, services: readonly ServiceViews[] = [], asked: string[] = []) {
+  const hosts = Object.entries(cluster.containers).map(([node, containers]) => ({
+    node,
+    containers,
+    localVolumes: [],
+    isFinal: false,
+  }));
+  const answers: Record<string, unknown> = {
+    '/v1/health': { version: '1', problems: {} },
+    '/v1/cluster': { node: 'a', etcd: { usable: true } },
+    '/v1/nodes': { nodes: [aliveNode('a', 'web1', { self: true }), aliveNode('b', 'web2', cluster.b)] },
+    '/v1/volumes': { volumes: [{ name: 'db', status: { state: 'ready', ...cluster.db } }] },
+    '/v1/inventory': { hosts },
+    '/v1/applications': { applications: hosts.flatMap(applicationsOf), stops: [] },
+  };
   const admin = adminClientOf(({ path }) => {
     asked.push(path);
     return path in answers ? Promise.resolve(answers[path]) : Promise.reject(new Error('no answer'));
   });
-  const serviceOf = (title: string): ServiceViews => ({
-    async readStatus({ readSlow }) {
+  return createOverviewReader(admin, services);
+}
+
+const serviceWith = (dashboard: DashboardPart, ...findings: Finding[]): ServiceViews => ({
+  dashboard,
+  status: {
+    async read({ readSlow }) {
       await readSlow('/v1/services');
-      return { findings: [note(title, 'works')] };
+      return { findings };
     },
-    dashboard: {
-      layout: { times: [{ title, isColumn: true, isFact: false }] },
-      readOverview: () =>
-        Promise.resolve({
-          notesOn: ({ name }) => ({
-            times: { [title]: { time: 'noon' } },
-            problems: [`${title} of ${name}`],
-          }),
-          projectColumn: { title, empty: '', hint: '' },
-          projectTexts: [{ host: 'web1', kind: 'container', name: 'single', text: 'yes' }],
-        }),
-    },
+  },
+});
+
+it.each<[string, Cluster, readonly string[]]>([
+  ['all containers run', { containers: { b: running } }, ['web2 running']],
+  ['one container has ended', { containers: { b: [running[0]!, db] } }, ['web2 partly running']],
+  ['all containers have ended', { containers: { b: [web, db] } }, ['web2 stopped']],
+  ['its host is lost', { containers: { b: running }, b: LOST }, ['web2 down']],
+  [
+    'the plugin of its host is stopped',
+    { containers: { b: running }, b: { isStopped: true } },
+    ['web2 unknown'],
+  ],
+  [
+    'the host with its data is lost',
+    { containers: { a: running }, b: LOST, db: { node: 'b', state: 'unavailable' } },
+    ['web1 down'],
+  ],
+  [
+    'it has failed over',
+    { containers: { a: running, b: running }, b: LOST, db: { attachedTo: 'a' } },
+    ['web1 running'],
+  ],
+  [
+    'a lost host has one with the same name',
+    { containers: { a: running, b: [running[0]!] }, b: LOST },
+    ['web1 running', 'web2 down'],
+  ],
+])('shows the state of a project if %s', async (_case, cluster, expected) => {
+  const { applications } = await readerOf(cluster)();
+  expect(applications?.map(({ host, state }) => `${host} ${state}`)).toEqual(expected);
+});
+
+it('says why no button of an unavailable volume and its application works, and links the problem to both', async () => {
+  const cluster = { containers: { a: running }, b: LOST, db: { node: 'b', state: 'unavailable' } };
+  const { applications, problems, volumes } = await readerOf(cluster)();
+  const obstacle = 'volume db is unavailable';
+  expect([...applications!, ...volumes]).toMatchObject([{ obstacle }, { obstacle }]);
+  expect(problems[0]).toMatchObject({
+    lead: 'shop is down',
+    subjects: [
+      { name: 'shop', host: 'web1' },
+      { kind: 'host', name: 'web2' },
+      { kind: 'volume', name: 'db' },
+    ],
+    remedies: [],
   });
-  const read = createOverviewReader(admin, [serviceOf('One'), serviceOf('Two')]);
+});
+
+it('offers the button whose command a problem names', async () => {
+  const actions = [
+    { label: 'Save', kind: 'volume', request: 'save', command: 'save' },
+    { label: 'Save', kind: 'project', request: 'save-project', command: 'save --project' },
+  ] as const;
+  const service = serviceWith(
+    { layout: { actions } },
+    about({ volumes: ['db'] }, wrong('volume db', 'is not saved', 'docker openebs save db')),
+    about(
+      { application: 'shop' },
+      wrong('project shop', 'is not saved', 'docker openebs save --project shop'),
+    ),
+  );
+  const error = fullText('space', { name: 'db', pool: 'default', sizeBytes: 1024 }, 1);
+  const { problems } = await readerOf({ containers: { a: running }, db: { state: 'full', error } }, [
+    service,
+  ])();
+  const offered = problems.flatMap(({ remedies }) =>
+    remedies.map(({ request, subject }) => `${request} ${subject.name}`),
+  );
+  expect(offered.toSorted()).toEqual(['resize db', 'save db', 'save-project shop']);
+});
+
+it('joins what the services say, and reuses their slow answers', async () => {
+  const serviceOf = (title: string) =>
+    serviceWith(
+      {
+        layout: { times: [{ title, isColumn: true, isFact: false }], protections: [title] },
+        readOverview: () =>
+          Promise.resolve({
+            notesOn: ({ name }) => ({
+              times: { [title]: { time: 'noon' } },
+              problems: [`${title} of ${name}`],
+            }),
+            notesOnApplication: () => ({ protections: { [title]: { text: 'yes' } } }),
+            stoppedProjects: title === 'One' ? [{ name: 'wiki', host: 'web2', volumes: [] }] : [],
+          }),
+      },
+      note(title, 'works'),
+    );
+  const asked: string[] = [];
+  const read = readerOf({ containers: { a: running } }, [serviceOf('One'), serviceOf('Two')], asked);
   await read();
   expect(await read()).toMatchObject({
-    findings: [{ object: 'One' }, { object: 'Two' }],
-    layout: { times: [{ title: 'One' }, { title: 'Two' }] },
+    problems: [{ object: 'One' }, { object: 'Two' }],
+    layout: { times: [{ title: 'One' }, { title: 'Two' }], protections: ['One', 'Two', 'Copies'] },
     volumes: [
       {
         times: { One: { time: 'noon' }, Two: { time: 'noon' } },
@@ -55,9 +155,9 @@ it('joins what the services say, and reuses their slow answers', async () => {
         fallback: null,
       },
     ],
-    projects: [
-      { name: 'shop', volumes: ['db'] },
-      { name: 'single', texts: { One: 'yes', Two: 'yes' } },
+    applications: [
+      { name: 'shop', volumes: ['db'], protections: { One: { text: 'yes' }, Two: { text: 'yes' } } },
+      { name: 'wiki', state: 'stopped' },
     ],
   });
   expect(asked.filter((path) => path === '/v1/services')).toHaveLength(1);

@@ -1,25 +1,37 @@
 import { once } from 'node:events';
 import { request } from 'node:http';
 import { connect } from 'node:net';
-import { afterAll, beforeAll, beforeEach, expect, it, vi } from 'vitest';
-import type { AdminClient } from '../../../../src/cli/clients.js';
+import { afterAll, beforeAll, beforeEach, expect, it, onTestFinished, vi } from 'vitest';
+import type { AdminClient } from '../../../../src/admin/client.js';
 import { createApi } from '../../../../src/cli/dashboard/api.js';
-import { type Dashboard, serveDashboard } from '../../../../src/cli/dashboard/server.js';
+import {
+  type Dashboard,
+  type DashboardSettings,
+  serveDashboard,
+} from '../../../../src/cli/dashboard/server.js';
 import { callHttp } from '../../../../src/lib/http-call.js';
 import { extensions } from '../../../support/commands.js';
 
 const IDLE_MS = 60_000;
 const asked = vi.fn().mockResolvedValue({});
 const admin: AdminClient = { get: asked, post: asked, remove: asked };
-const start = (port = 0) =>
-  serveDashboard({ api: createApi(admin, extensions), script: '', style: '', port, idleMs: IDLE_MS });
+const SECRET = 'a-secret';
+const start = (port = 0, more: Partial<DashboardSettings> = {}) =>
+  serveDashboard({
+    api: createApi(admin, extensions),
+    script: '',
+    style: '',
+    secret: SECRET,
+    listen: { address: '127.0.0.1', port },
+    idleMs: IDLE_MS,
+    ...more,
+  });
+const allowed = { authorization: `Bearer ${SECRET}` };
 let dashboard: Dashboard;
-let allowed: { authorization: string };
 
 beforeAll(async () => {
   vi.useFakeTimers({ toFake: ['setTimeout'] });
   dashboard = await start();
-  allowed = { authorization: `Bearer ${dashboard.link.split('=')[1]!}` };
 });
 
 beforeEach(() => {
@@ -31,9 +43,13 @@ afterAll(() => {
   vi.useRealTimers();
 });
 
-async function statusOf(call: string, headers: Record<string, string> = allowed): Promise<number> {
+async function statusOf(
+  call: string,
+  headers: Record<string, string> = allowed,
+  { port } = dashboard,
+): Promise<number> {
   const [method, path] = call.split(' ');
-  const options = { host: '127.0.0.1', port: dashboard.port, agent: false, method, path, headers };
+  const options = { host: '127.0.0.1', port, agent: false, method, path, headers };
   return (await callHttp(request, options, { maxBytes: Infinity })).status;
 }
 
@@ -103,7 +119,19 @@ it('sets no bounds for the owner, also if the secret arrives late', async () => 
 });
 
 it('names the remedy if the port is taken', async () => {
-  await expect(start(dashboard.port)).rejects.toThrow(/EADDRINUSE.*choose another --port/);
+  await expect(start(dashboard.port)).rejects.toThrow(/EADDRINUSE.*choose another --listen/);
+});
+
+it('answers at the name of its URL, and at no other one', async () => {
+  const proxied = await start(0, { url: new URL('https://ops.example.com/openebs/'), idleMs: Infinity });
+  onTestFinished(() => {
+    proxied.close();
+  });
+  expect(proxied.url).toBe('https://ops.example.com/openebs/');
+  expect(await statusOf('GET /api/services', { ...allowed, host: 'ops.example.com' }, proxied)).toBe(200);
+  expect(await statusOf('GET /api/services', { host: 'ops.example.com' }, proxied)).toBe(401);
+  expect(await statusOf('GET /', { host: 'ops.example.com.evil.org' }, proxied)).toBe(403);
+  expect(await statusOf('GET /', { host: 'ops.example.com' })).toBe(403);
 });
 
 it('stays for a visitor, but not for an unauthenticated caller', async () => {

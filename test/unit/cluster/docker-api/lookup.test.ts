@@ -44,7 +44,7 @@ describe('a container', () => {
     two.lastSeen = [{ id: 'abcd', name: 'db' }];
     for (const reference of ['abcd', 'db', 'ab'])
       await expect(find(reference)).rejects.toThrow(
-        /container \w+ is on host two, which does not answer.*node rm two/,
+        /container \w+ is on host two, which does not answer.*host rm two/,
       );
   });
 

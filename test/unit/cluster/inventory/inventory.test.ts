@@ -105,6 +105,19 @@ it('lists the containers again for each request, even if no event has reported t
   });
 });
 
+it('reports the end of a container, and still has a final list if the engine stops right after it', async () => {
+  containers = [{ ...web, isRunning: true }];
+  const reporter = start();
+  await untilReported({ ...web, isRunning: true });
+  containers = [web];
+  hear('die');
+  await untilReported(web);
+  containers = null;
+  hear('die');
+  await reporter.close();
+  expect((await reported())?.isCurrent(await createInventory(state).ask(ctx))).toBe(true);
+});
+
 it('reports the local volumes that have a name', async () => {
   start();
   await untilReported(web);

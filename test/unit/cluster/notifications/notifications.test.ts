@@ -1,4 +1,4 @@
-/** The URLs that are called after a backup, with a real HTTP server. */
+/** The URLs that get notifications, with a real HTTP server. */
 import { expect, it, onTestFinished } from 'vitest';
 import { redactText } from '../../../../src/admin/redact.js';
 import type { Notice } from '../../../../src/cluster/notifications/notification-call.js';
@@ -10,8 +10,8 @@ import { startPingServer } from '../../../fakes/ping-server.js';
 import { ctx } from '../../../fakes/volume-host.js';
 
 const SECRET = 'c0ffee-1234';
-const success: Notice = { outcome: 'success', text: 'backed up db', otherProblems: [] };
-const failure: Notice = { outcome: 'failure', text: 'the backup of db failed', otherProblems: [] };
+const success: Notice = { outcome: 'success', text: 'backed up db' };
+const failure: Notice = { outcome: 'problem', text: 'the backup of db failed' };
 
 async function start() {
   const state = createMemoryState();
@@ -28,12 +28,12 @@ it('tells healthchecks of a failure by the path, and keeps the query', async () 
   await set('healthchecks', `${server.url}/${SECRET}/?create=1\n`);
   await notifications.send(ctx, success);
   await notifications.send(ctx, failure);
-  await notifications.send(ctx, { ...success, otherProblems: ['volume wiki: overdue'] });
+  await notifications.send(ctx, { outcome: 'resolved', text: 'well' });
   expect(server.calls.map(({ path, body }) => `${path} ${body}`)).toEqual([
-    `/${SECRET}/log?create=1 This is a test: openebs will report its backups here.`,
-    `/${SECRET}?create=1 backed up db`,
+    `/${SECRET}/log?create=1 This is a test: openebs reports its problems here.`,
+    `/${SECRET}/log?create=1 backed up db`,
     `/${SECRET}/fail?create=1 the backup of db failed`,
-    `/${SECRET}/fail?create=1 backed up db\nvolume wiki: overdue`,
+    `/${SECRET}?create=1 well`,
   ]);
 });
 
@@ -64,16 +64,15 @@ it('keeps the former URL if the new one is invalid or fails its test, and never 
     await errorOf(set('healthchecks')),
     await errorOf(set('healthchecks', `http://127.0.0.1:1/${SECRET}`)),
     await errorOf(set('healthchecks', `hc-ping.com/${SECRET}`)),
-    await errorOf(set('healthchecks', undefined, true)),
   ];
   expect(errors).toEqual(
-    ['status 404', 'has ignored the call', 'ECONNREFUSED', 'is invalid', '--failures-only'].map(
-      (text): unknown => expect.stringContaining(text),
+    ['status 404', 'has ignored the call', 'ECONNREFUSED', 'is invalid'].map((text): unknown =>
+      expect.stringContaining(text),
     ),
   );
   expect(errors.join()).not.toContain(SECRET);
   await notifications.send(ctx, success);
-  expect(server.calls.at(-1)?.path).toBe('/first');
+  expect(server.calls.at(-1)?.path).toBe('/first/log');
 });
 
 it('retries a call, and records its failure until one succeeds', async () => {
@@ -89,6 +88,17 @@ it('retries a call, and records its failure until one succeeds', async () => {
   expect(await failureAfter(503, 503, 502)).toContain('status 502');
   expect(await failureAfter(403)).toContain('status 403');
   expect(await failureAfter(200)).toBeUndefined();
+});
+
+it('sends a test, which reports and clears a failure', async () => {
+  const { notifications, server, set } = await start();
+  await expect(notifications.test(ctx, 'ntfy')).rejects.toThrow('no URL is set for ntfy');
+  await set('ntfy');
+  server.answers.push({ status: 403, body: '' });
+  await expect(notifications.test(ctx, 'ntfy')).rejects.toThrow('status 403');
+  expect((await notifications.list(ctx))[0]?.failure).toBeDefined();
+  await notifications.test(ctx, 'ntfy');
+  expect((await notifications.list(ctx))[0]?.failure).toBeUndefined();
 });
 
 it('shows the URL in no listing, and calls it no more after its removal', async () => {

@@ -156,7 +156,7 @@ describe('leave while the member of another host is down', () => {
     const left = of.leave({ force: false });
     await expect.poll(() => seen().leaving).toBe(true);
     deadline.abort();
-    await expect(left).rejects.toThrow(/host web2 does not answer.*"docker openebs node rm web2"/);
+    await expect(left).rejects.toThrow(/host web2 does not answer.*"docker openebs host rm web2"/);
     timeout.mockRestore();
   });
 });

@@ -1,7 +1,7 @@
 /** What `project ls` and `status` make of the records. */
 import { describe, expect, it } from 'vitest';
 import { withStandbys } from '../../../../src/services/failover/cli/standbys.js';
-import { failoverFindings } from '../../../../src/services/failover/cli/status.js';
+import { failoverFindings } from '../../../../src/services/failover/status.js';
 import type { FailoverDeps } from '../../../../src/services/failover/deps.js';
 import { listFailovers } from '../../../../src/services/failover/view.js';
 import type { FailoverRecord } from '../../../../src/services/failover/failover-record.js';
@@ -19,6 +19,8 @@ const shop: FailoverRecord = {
   number: 0,
   namesakes: [],
 };
+
+const row = { name: 'shop', containers: '1', snapshots: '0', newest: '' };
 
 function messageOf(...changes: Partial<FailoverRecord>[]) {
   const failovers = listFailovers({
@@ -48,7 +50,9 @@ describe('the standby of a project', () => {
     ],
   ])('with %o is "%s"', (change, shown, levels) => {
     const failovers = messageOf(change);
-    expect(withStandbys([['shop', '1', '0', '']], failovers)).toEqual([['shop', '1', '0', '', 'one', shown]]);
+    expect(withStandbys([row], failovers)).toEqual([
+      { ...row, kind: 'project', host: 'one', standby: shown },
+    ]);
     expect([...failoverFindings(failovers.failovers)].map(({ level }) => level)).toEqual(levels);
   });
 
@@ -58,11 +62,10 @@ describe('the standby of a project', () => {
       { name: 'container.shop' },
       { name: 'lost', node: 'removed', standby: null, version: null },
     );
-    expect(withStandbys([['shop', '1', '0', '']], message)).toEqual([
-      ['shop', '1', '0', '', 'one', 'none: needs the label openebs.failover=true'],
-      ['shop (container)', '', '', '', 'one', 'two'],
-      ['shop', '', '', '', 'two', 'none: first'],
-      ['', '', '', '', '', 'second'],
+    expect(withStandbys([row], message)).toMatchObject([
+      { ...row, host: 'one', standby: 'none: needs the label openebs.failover=true' },
+      { name: 'shop (container)', containers: '', host: 'one', standby: 'two' },
+      { name: 'shop', containers: '', host: 'two', standby: 'none: first; second' },
     ]);
   });
 });

@@ -392,7 +392,7 @@ describe('a rollback', () => {
       'a rollback without room for a copy has made it the live data',
     );
     shop.room = 0;
-    await expect(beginUpdate(second)).rejects.toThrow(new RegExp(`project rm shop .*${keptAs}`));
+    await expect(beginUpdate(second)).rejects.toThrow(new RegExp(`snapshot rm -p shop .*${keptAs}`));
     const back = await succeeded(beginRollback(keptAs));
     expect(stateOf()).toEqual(after);
     await succeeded(beginRollback(back.keptAs));
@@ -502,7 +502,7 @@ describe('a rollback after new volumes have taken the names', () => {
     await purge(shop.process.trashService.list().find(({ name }) => name === 'files')!.id);
     shop.engine.changes.length = 0;
     await expect(beginRollback('good', first)).rejects.toThrow(
-      /its volume files was removed, and is no longer in the trash \(the present volume files is another one\); [^;]*volume restore \w+ data-good"$/,
+      /its volume files was removed, and is no longer in the trash \(the present volume files is another one\); [^;]*volume restore \w+ --as data-good"$/,
     );
     expect(shop.engine.changes).toEqual([]);
     expect(inTrash()).toEqual(['data']);
@@ -626,7 +626,8 @@ describe('a snapshot that cannot be used', () => {
     shop.pull('web:latest', 'new');
     await replaceVolumes();
     pruneAll();
-    const [, id = '', name = ''] = /volume restore (\w+) (data.*?)"/.exec((await problems()).join()) ?? [];
+    const [, id = '', name = ''] =
+      /volume restore (\w+) --as (data.*?)"/.exec((await problems()).join()) ?? [];
     await shop.restoreVolume(id, name);
     expect(await listed()).toMatchObject([{ usable: 'no', intactParts: [] }]);
     await expect(beginRollback('good', first)).rejects.toThrow('that data is in data-good@good');
@@ -683,7 +684,7 @@ describe('a rollback whose command was killed', () => {
     await shop.settled();
     shop.contents.set('data', 'written since');
   });
-  const remedy = 'docker openebs project rollback shop good';
+  const remedy = 'docker openebs snapshot rollback -p shop --at good';
 
   it('has failed and is a problem until the next command has restored the files, and only these', async () => {
     expect((await shop.settled())?.state).toBe('failed');
@@ -971,7 +972,7 @@ describe('an update', () => {
     expect(await snapshotNames()).toEqual(['manual', a, b, c]);
     shop.room = 3;
     await expect(beginUpdate(edited('d'), { keep: 1 })).rejects.toThrow(
-      `"docker openebs project rm shop ${a}"`,
+      `"docker openebs snapshot rm -p shop ${a}"`,
     );
     expect(await snapshotNames()).toEqual(['manual', a, c]);
     expect(shop.engine.changes.filter((change) => change.startsWith('stop'))).toEqual([]);
@@ -985,7 +986,7 @@ describe('an update', () => {
     };
     await expect(lacking(2)).rejects.toThrow(new RegExp(`to 2 or less, which deletes snapshot ${b}$`));
     await expect(lacking(4)).rejects.toThrow(new RegExp(`to 1 or less, which deletes snapshot ${b}.* ${c}$`));
-    await expect(lacking(8)).rejects.toThrow(`project rm shop ${a} ${b} ${c} ${d}"`);
+    await expect(lacking(8)).rejects.toThrow(`snapshot rm -p shop ${a} ${b} ${c} ${d}"`);
     await expect(lacking(9)).rejects.toThrow(/^no room\. The snapshots .* would not free enough$/);
   });
 

@@ -2,9 +2,9 @@
  * Schedules and `volume update` on two hosts in memory. Host one stores the volume. The tests set the clock.
  */
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { volumeFindings } from '../../../../src/cli/status/volume-findings.js';
-import type { Documents } from '../../../../src/cli/status/finding.js';
-import { snapshotFindings } from '../../../../src/services/snapshots/cli/status.js';
+import { volumeFindings } from '../../../../src/admin/status/volume-findings.js';
+import type { Documents } from '../../../../src/admin/status/finding.js';
+import { snapshotFindings } from '../../../../src/services/snapshots/status.js';
 import { updateVolume } from '../../../../src/volumes/requests/update.js';
 import { VolumeUse } from '../../../../src/volumes/space/volume-use.js';
 import { UndoCluster } from '../../../fakes/services/snapshots/undo-cluster.js';

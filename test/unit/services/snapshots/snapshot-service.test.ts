@@ -12,6 +12,6 @@ it('refuses a part of a project snapshot, and no other snapshot of its volume', 
   const check = (name: string) => () => {
     rejectPartOfProject(all, { volume: 'db', name });
   };
-  expect(check('good')).toThrow('docker openebs project rm shop good');
+  expect(check('good')).toThrow('docker openebs snapshot rm -p shop good');
   expect(check('own')).not.toThrow();
 });

@@ -167,7 +167,7 @@ describe('create', () => {
       code: 'conflict',
       message:
         'volume more cannot be created here because host node-a is drained: create it on another host, or run ' +
-        '"docker openebs node drain node-a --undo" first',
+        '"docker openebs host drain node-a --undo" first',
     });
     expect(await storedKeys()).not.toContain(keys.volume('more'));
     await service.create(ctx, 'db', { size: '1G' });
@@ -863,7 +863,7 @@ describe('a host that was removed from the cluster', () => {
   it('frees the name of a volume that was removed while the host was unavailable', async () => {
     const two = await afterLoss(nothing);
     await two.remove(ctx, 'db');
-    await expect(two.create(ctx, 'db', {})).rejects.toThrow('node rm node-a" to free the name');
+    await expect(two.create(ctx, 'db', {})).rejects.toThrow('host rm node-a" to free the name');
     await removeNodeA();
     await eventually(() => two.create(ctx, 'db', { size: '2G' }));
   });

@@ -90,7 +90,7 @@ it.each<[string, Readonly<Record<string, Other>>, RegExp]>([
   [
     'on a host that is switched off',
     { b: { has: ['db'], goneAt: 7 } },
-    /belongs to web on host host-b: .* Host host-b is unavailable: .* "docker openebs node rm host-b"/,
+    /belongs to web on host host-b: .* Host host-b is unavailable: .* "docker openebs host rm host-b"/,
   ],
 ])('a volume of a container %s cannot be removed', async (_where, others, expected) => {
   await expect(remove(others)).rejects.toMatchObject({
@@ -118,7 +118,7 @@ it.each<[string, Other]>([
   await expect(remove({ b })).rejects.toMatchObject({
     code: 'unavailable',
     message: expect.stringMatching(
-      /a container on host host-b may have it.*"docker openebs node rm host-b"/,
+      /a container on host host-b may have it.*"docker openebs host rm host-b"/,
     ) as string,
   });
   expect(reads).toBe(1);

@@ -171,7 +171,7 @@ describe('a removed volume', () => {
   it('is named in the status of a new volume with its name, and needs another name then', async () => {
     const id = await deleted('db');
     const newId = await create('db');
-    expect((await statusOf('db')).restorable).toContain(`docker openebs volume restore ${id} NEW_NAME`);
+    expect((await statusOf('db')).restorable).toContain(`docker openebs volume restore ${id} --as NEW_NAME`);
     await expect(restore('db')).rejects.toMatchObject({ code: 'conflict' });
     await expect(restore('db', '../x')).rejects.toMatchObject({ code: 'invalid_argument' });
     await restore(id, 'db-old');

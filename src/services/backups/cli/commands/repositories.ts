@@ -1,6 +1,7 @@
 import { parseSize } from '../../../../lib/size.js';
 import { type Command, flag, optional, withOptions } from '../../../../cli/command-line/declaration.js';
 import { text, type ValueType } from '../../../../cli/command-line/values.js';
+import { listOptions } from '../../../../cli/commands/shared.js';
 
 /** The name of an existing repository. */
 export const repositoryName = text('NAME', async (admin) => {
@@ -31,6 +32,10 @@ export const repositoryCommands: readonly Command[] = [
   withOptions({
     name: 'backup repo add',
     summary: 'Add a place for backups: a directory, S3, SFTP or a REST server',
+    examples: [
+      'backup repo add nas /mnt/nas/backups',
+      'backup repo add cloud s3:https://s3.example.com/backups --user KEY --secret-file -',
+    ],
     details:
       'URL is /DIRECTORY, s3:https://HOST/BUCKET, sftp:USER@HOST:/PATH, sftp://USER@HOST:PORT//PATH or rest:https://HOST/PATH.\n' +
       'Creates a restic repository there, and shows its password once. With --password-file, adds a repository that exists.',
@@ -44,13 +49,15 @@ export const repositoryCommands: readonly Command[] = [
   withOptions({
     name: 'backup repo ls',
     summary: 'List the repositories',
-    options: { quiet: flag('Only display names', 'q') },
+    examples: ['backup repo ls'],
+    options: listOptions('names'),
     isReadOnly: true,
     load: async () => (await import('../repositories.js')).listRepositories,
   }),
   withOptions({
     name: 'backup repo update',
     summary: 'Change the login, the URL or the limits of a repository',
+    examples: ['backup repo update cloud --limit-upload 10M'],
     details:
       'Tries the new settings first. To change the password itself, run "restic key passwd" before this command.',
     arguments: [{ type: repositoryName }],
@@ -64,6 +71,7 @@ export const repositoryCommands: readonly Command[] = [
   withOptions({
     name: 'backup repo repair',
     summary: 'Repair a repository that has lost files',
+    examples: ['backup repo repair nas'],
     details:
       'Lets the next backups upload the lost data again, which also heals older backups of the same data. Lists the backups that\n' +
       'are still damaged. First put back the files that you can still get, for example from a copy of the repository.',
@@ -79,8 +87,8 @@ export const repositoryCommands: readonly Command[] = [
   }),
   withOptions({
     name: 'backup repo rm',
-    alias: 'backup repo remove',
     summary: 'Stop using repositories',
+    examples: ['backup repo rm nas'],
     details:
       'Their backups stay. The cluster forgets the password, which you need to add a repository again.',
     arguments: [{ type: repositoryName, isRepeated: true }],

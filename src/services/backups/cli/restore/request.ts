@@ -3,6 +3,8 @@ import path from 'node:path';
 import type { RestoreRequest } from '../../restore/restore-requests.js';
 import { longFormOf } from '../../../../cli/command-line/declaration.js';
 import { type Call, exitCodes, Failure } from '../../../../cli/command.js';
+import { parsePointInTime, TIME_FORMS } from '../../../../cli/point-in-time.js';
+import { quote } from '../../../../lib/text.js';
 import type { FileChoices } from './compose-files.js';
 import type { ConsentOptions } from './consent.js';
 
@@ -10,12 +12,11 @@ export interface RestoreOptions extends FileChoices, ConsentOptions {
   readonly project: string | undefined;
   readonly all: boolean;
   readonly repo: string | undefined;
-  readonly at: number | undefined;
-  readonly id: readonly string[];
+  readonly at: readonly string[];
   readonly path: readonly string[];
   readonly as: string | undefined;
   readonly to: string | undefined;
-  readonly node: string | undefined;
+  readonly host: string | undefined;
   readonly pool: string | undefined;
   readonly size: string | undefined;
   readonly restart: boolean;
@@ -27,28 +28,43 @@ export interface RestoreOptions extends FileChoices, ConsentOptions {
  * @throws Failure `usage` if the options do not fit together
  */
 export function requestOf({ names: [volume], options }: Call<RestoreOptions>): RestoreRequest {
-  const { project, all, repo, at, id, as, to, node, pool, size, restart } = options;
+  const { project, all, repo, at, as, to, host, pool, size, restart } = options;
   if ([volume !== undefined, project !== undefined, all].filter(Boolean).length !== 1)
     throw new Failure(exitCodes.usage, 'say what to restore: either VOLUME, --project NAME or --all');
   if (volume === undefined)
     reject(options, ['path', 'as', 'to', 'size', 'restart'], 'works only with one VOLUME');
   else reject(options, ['files', 'filesIn'], 'works only with --project or --all');
-  if (to !== undefined) reject(options, ['as', 'node', 'pool', 'size', 'restart'], 'does not work with --to');
+  if (to !== undefined) reject(options, ['as', 'host', 'pool', 'size', 'restart'], 'does not work with --to');
   const directory = to === undefined ? undefined : path.resolve(to, volume ?? '');
   return {
     repository: repo,
     volume,
     project,
-    atMs: at,
-    ids: id,
+    ...readPoints(at),
     paths: options.path,
     as,
     directory,
-    node,
+    node: host,
     pool,
     size,
     restart,
   };
+}
+
+/** The values of `--at` are IDs, and at most one time. */
+function readPoints(typed: readonly string[]): Pick<RestoreRequest, 'atMs' | 'ids'> {
+  // An ID such as 1234567d also looks like an age. A shorter one could be an age without its unit.
+  const ids = typed.filter((text) => /^[0-9a-f]{8,}$/.test(text));
+  const times = typed.filter((text) => !ids.includes(text));
+  const [atMs, ...more] = times.map((text) => parsePointInTime(text, Date.now()));
+  const invalid = times.find((text) => parsePointInTime(text, 0) === undefined);
+  if (invalid !== undefined)
+    throw new Failure(
+      exitCodes.usage,
+      `invalid --at ${quote(invalid)}: use an ID from "backup ls", ${TIME_FORMS}`,
+    );
+  if (more.length > 0) throw new Failure(exitCodes.usage, '--at takes several IDs, but only one time');
+  return { atMs, ids };
 }
 
 function reject(options: RestoreOptions, fields: readonly (keyof RestoreOptions)[], why: string): void {

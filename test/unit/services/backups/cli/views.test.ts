@@ -1,11 +1,11 @@
 /** What the commands of the core and the dashboard show about backups. */
 import { expect, it } from 'vitest';
 import type { EtcdMessage } from '../../../../../src/admin/messages.js';
-import { adminClientOf } from '../../../../../src/cli/clients.js';
+import { adminClientOf } from '../../../../../src/admin/client.js';
 import type { CommandContext } from '../../../../../src/cli/command.js';
-import type { Documents, StatusSources } from '../../../../../src/cli/status/finding.js';
+import type { Documents, StatusSources } from '../../../../../src/admin/status/finding.js';
 import { listVolumes } from '../../../../../src/cli/volumes.js';
-import { dashboard } from '../../../../../src/services/backups/cli/dashboard.js';
+import { dashboard } from '../../../../../src/services/backups/cli/dashboard/part.js';
 import { fallbackKindOf } from '../../../../../src/services/backups/cli/fallback.js';
 import { cli } from '../../../../../src/services/backups/cli/index.js';
 import type { RepositoryView } from '../../../../../src/services/backups/repositories/repository-service.js';
@@ -52,7 +52,7 @@ it('adds the last backup to "volume ls", and a line to "status"', async () => {
   expect(text).toMatch(/ATTACHED TO +LAST BACKUP +PROBLEM\ndb +ready +none\n/);
   const cluster = stub<Documents['cluster']>({ etcd: stub<EtcdMessage>({ usable: false }) });
   const documents = Promise.resolve(stub<Documents>({ cluster, volumes: { volumes } }));
-  expect(await cli.readStatus!(stub<StatusSources>({ documents }))).toEqual({
+  expect(await cli.status!.read!(stub<StatusSources>({ documents }))).toEqual({
     findings: [],
     lines: [['backups', 'none: no volume has a backup ("docker openebs backup --help")']],
     volumeCounts: { backedUp: 0 },

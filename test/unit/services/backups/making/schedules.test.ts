@@ -5,7 +5,7 @@ import { identityOf, tagsOf, VOLUME_FILE } from '../../../../../src/services/bac
 import type { Removal } from '../../../../../src/services/backups/repositories/integrity.js';
 import { RepositoryError } from '../../../../../src/services/backups/restic/restic.js';
 import { repairRepository } from '../../../../../src/services/backups/cli/repair.js';
-import type { AdminClient } from '../../../../../src/cli/clients.js';
+import type { AdminClient } from '../../../../../src/admin/client.js';
 import type { CommandContext } from '../../../../../src/cli/command.js';
 import { PROJECT_LABEL } from '../../../../../src/docker/container-labels.js';
 import { backupHealthOf } from '../../../../../src/services/backups/backup-health.js';
@@ -375,7 +375,7 @@ it('keeps and reports the backup from before a volume has shrunk, until the user
   await checkOn(cluster, '2026-03-02', '2026-03-03');
   const text = `shrunk from 8 KiB to 10 bytes, so backup ${full.backup.id.slice(0, 8)}`;
   expect(cluster.restic.stored).toContain(full);
-  expect([await problemsOf(cluster), cluster.alarms]).toEqual(Array(2).fill([expect.stringContaining(text)]));
+  expect(await problemsOf(cluster)).toEqual([expect.stringContaining(text)]);
   await release(false);
   expect(await problemsOf(cluster)).toEqual([]);
   const refilled = await checkFullOn('2026-03-04');
@@ -397,7 +397,6 @@ it('announces each drop, and keeps the record of a volume small', async () => {
   const drops = backupFields.of((await cluster.read('db'))!).backups?.drops;
   expect(drops?.map(({ after }) => after.sequence)).toEqual([2, 4, 6, 8, 12]);
   expect(cluster.restic.stored.length).toBe(12);
-  expect(cluster.alarms.length).toBe(6);
 });
 
 function runRepair(cluster: BackupCluster, removeDamaged: boolean, force = false) {
@@ -440,7 +439,6 @@ it('reports a damaged repository, and removes nothing until the advice of the re
   expect(daysOf(cluster)).toEqual(['2026-03-01', '2026-03-02']);
   expect(cluster.restic.isLocked).toBe(true);
   expect(await problemsOf(cluster)).toEqual(['damaged: repository main is damaged']);
-  expect(cluster.alarms).toEqual([expect.stringContaining('repository main is damaged')]);
   const first = await repair(false);
   expect(first.exitCode).toBe(1);
   expect(first.notes?.join()).toEqual(expect.stringContaining('backup create db'));
@@ -461,7 +459,6 @@ it('removes nothing if the check cannot run, or while a verification has failed'
   };
   await checkOn(cluster, '2026-03-01', '2026-03-02');
   expect(cluster.retentions).toEqual(['no answer', 'no answer']);
-  expect(cluster.alarms).toEqual([]);
   cluster.restic.before = () => undefined;
   const verifyFailure = { at: '2026-03-02T02:00:00Z', reason: 'it is damaged' };
   const volume = (await cluster.read('db'))!;

@@ -89,7 +89,6 @@ it('keeps the last backup before a disk went missing, until the user releases it
   await checkOn(cluster, '2026-03-02', '2026-03-03', '2026-03-04');
   expect(daysOf(cluster, 'directory')).toContain('01');
   await expectReported(cluster, 'has shrunk from 20');
-  expect(cluster.alarms).toEqual([expect.stringContaining('has shrunk')]);
   await cluster.making('one').service.releaseDirectories(ctx, 'shop', false);
   await expectReported(cluster);
   await checkOn(cluster, '2026-03-05');
@@ -101,7 +100,6 @@ it('reports a database that it reads while it runs, on each host and in a notifi
   cluster.scans.set(LIBRARY, { database: 'PG_VERSION' });
   await checkOn(cluster, '2026-03-01');
   await expectReported(cluster, `backups read the database in ${LIBRARY} while it runs`);
-  expect(cluster.alarms).toEqual([expect.stringContaining('Project shop: backups read the database')]);
 });
 
 it('reports no gap to a user who has asked for no protection', async () => {
@@ -110,7 +108,6 @@ it('reports no gap to a user who has asked for no protection', async () => {
   const { notes } = await cluster.backUp('shop', { type: 'project' });
   expect(notes).toEqual([expect.stringContaining('gap: backups read the database')]);
   await expectReported(cluster);
-  expect(cluster.alarms).toEqual([]);
 });
 
 it('stops the database of a protected project only while it reads that, also if the upload fails', async () => {

@@ -37,7 +37,7 @@ describe('a volume', () => {
     const failed = [...all, backup('shop_db', 5, { isOfFailedRun: true })];
     expect(choose(failed, { volume: 'shop_db' })).toMatchObject({
       hours: [5],
-      notes: [expect.stringMatching(/a run that failed.* --id 04aaaaaa/)],
+      notes: [expect.stringMatching(/a run that failed.* --at 04aaaaaa/)],
     });
     expect(choose(failed, { volume: 'shop_db', ids: ['04'] }).notes).toEqual([]);
   });
@@ -66,7 +66,7 @@ describe('several volumes with one name', () => {
 
   it('leave the choice to the user', () => {
     expect(() => choose(afterFire, { volume: 'db' })).toThrow(
-      /--id 01aaaaaa .* 2 files\n.*--id 03aaaaaa .* 0 files/,
+      /--at 01aaaaaa .* 2 files\n.*--at 03aaaaaa .* 0 files/,
     );
     expect(choose(afterFire, { volume: 'db', ids: ['01'] }).hours).toEqual([1]);
     expect(choose(afterFire, { volume: 'db', atMs: hour(2) }).hours).toEqual([1]);
@@ -93,7 +93,7 @@ describe('a volume that was restored elsewhere', () => {
 
   it('is ambiguous if the original has gone on, or is still there', () => {
     const both = [original(1), copy(2), original(3), copy(4)];
-    expect(() => choose(both, { volume: 'db' })).toThrow(/--id 03a.*\n.*--id 04a/);
+    expect(() => choose(both, { volume: 'db' })).toThrow(/--at 03a.*\n.*--at 04a/);
     expect(() => choose([original(1), copy(2)], { volume: 'db' }, 'first')).toThrow('test copy');
     expect(choose(both, { volume: 'db' }, 'first', 'copy').hours).toEqual([4]);
   });

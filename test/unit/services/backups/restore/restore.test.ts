@@ -11,7 +11,7 @@ import {
 } from '../../../../../src/services/backups/format.js';
 import { NoRoomError, RepositoryError } from '../../../../../src/services/backups/restic/restic.js';
 import { Notifications } from '../../../../../src/cluster/notifications/notifications.js';
-import { backupFindings } from '../../../../../src/services/backups/cli/status.js';
+import { backupFindings } from '../../../../../src/services/backups/status.js';
 import { reserveOf } from '../../../../../src/dataplane/pools/pool-space.js';
 import type { FailPoint } from '../../../../../src/lib/fail-points.js';
 import { sleep } from '../../../../../src/lib/sleep.js';
@@ -60,7 +60,7 @@ const downloads = ({ restic }: RestoreCluster) => restic.calls.filter((call) => 
 describe('a volume that is missing', () => {
   const labels = { 'com.docker.compose.project': 'shop', team: 'a' };
 
-  it.each(['db --node two', 'db --node two --pool fast'])(
+  it.each(['db --host two', 'db --host two --pool fast'])(
     'goes into a pool that its host has not recorded yet: %s',
     async (words) => {
       const cluster = await start({ options: { pool: 'fast' } });
@@ -92,20 +92,15 @@ describe('a volume that is missing', () => {
     const notifications = new Notifications(cluster.memory);
     const findings = async () => {
       const volumes = [await cluster.on('one', ({ service }) => service.get(ctx, 'db'))];
-      return Array.from(
-        backupFindings(volumes, await notifications.list(ctx)),
-        ({ object, what }) => `${object}: ${what}`,
-      );
+      return Array.from(backupFindings(volumes), ({ object, what }) => `${object}: ${what}`);
     };
     expect((await cluster.restore('db')).notes).toEqual([
       expect.stringMatching(/: docker openebs backup default backup=daily:7$/),
-      expect.stringMatching(/: docker openebs backup notify set ntfy$/),
+      expect.stringMatching(/: docker openebs notify add ntfy$/),
     ]);
-    expect(await findings()).toEqual([
-      'volume db: the restore has not brought back backup=daily:7',
-      expect.stringContaining('notification ntfy: the restore has not brought back'),
-    ]);
-    await notifications.send(ctx, { outcome: 'failure', text: '', otherProblems: [] });
+    expect(await findings()).toEqual(['volume db: the restore has not brought back backup=daily:7']);
+    expect(await notifications.list(ctx)).toEqual([{ kind: 'ntfy', isForFailuresOnly: false }]);
+    await notifications.send(ctx, { outcome: 'warning', text: '' });
     await notifications.remove(ctx, 'ntfy');
     await changeBackupDefault(
       ctx,
@@ -230,9 +225,9 @@ describe('a volume that exists', () => {
         'has no "/missing". Choose an earlier one with --at, or check the path: it begins in the volume, which has "/file"',
       ],
       ['db --path .', 'names the whole volume'],
-      ['db --node one', 'a restore does not move it'],
+      ['db --host one', 'a restore does not move it'],
       ['db --as x/y', 'x/y'],
-      ['db --as copy --node three', 'there is no host "three"'],
+      ['db --as copy --host three', 'there is no host "three"'],
       ['db --as copy --pool fast', 'host one has no pool "fast"'],
       ['db --repo other', 'there is no backup repository "other"'],
       ['db --all', 'either VOLUME, --project NAME or --all'],
@@ -255,7 +250,7 @@ describe('a volume that exists', () => {
   it('says how to go on if its host is lost', async () => {
     const cluster = await startWithVolume();
     cluster.away.add('two');
-    await expect(cluster.restore('db')).rejects.toThrow('docker openebs node rm --force two');
+    await expect(cluster.restore('db')).rejects.toThrow('docker openebs host rm --force two');
     expect((await cluster.restore('db --as copy')).exitCode).toBe(0);
   });
 

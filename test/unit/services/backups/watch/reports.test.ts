@@ -3,7 +3,7 @@
  * without the data.
  */
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { backupsLine } from '../../../../../src/services/backups/cli/status.js';
+import { backupsLine } from '../../../../../src/services/backups/status.js';
 import type { EventStreamStats } from '../../../../../src/docker/event-stream.js';
 import { createMetrics } from '../../../../../src/registrator/metrics.js';
 import { backupHealthOfAll } from '../../../../../src/services/backups/backup-health.js';
@@ -152,7 +152,7 @@ it('counts a restored backup as the last one unless there is a newer one, and gi
   );
 });
 
-it('keeps a check down while any volume has a problem, and reports a URL that fails', async () => {
+it('announces successes, and leaves failures to the notifier', async () => {
   const cluster = await WatchCluster.withVolume();
   await cluster.create('one', 'wiki', 'pages');
   const server = await startPingServer();
@@ -165,15 +165,10 @@ it('keeps a check down while any volume has a problem, and reports a URL that fa
   await cluster.failBackup('no room', 'wiki');
   await cluster.backUp('db');
   await cluster.backUp('wiki');
-  server.answers.push({ status: 404, body: '' });
   await cluster.verify();
   expect(server.calls.slice(1).map(({ path, body }) => `${path} ${body}`)).toEqual([
-    '/id/fail The backup of wiki has failed: no room',
-    '/id/fail The backup of db has succeeded.\nvolume wiki: its backup failed at 2026-03-02T00:00:00.000Z: no room',
-    '/id The backup of wiki has succeeded.',
-    '/id The verification of the backup of db has succeeded.',
-  ]);
-  expect(await cluster.findings()).toEqual([
-    expect.stringMatching(/^notification healthchecks: .* status 404/),
+    '/id/log The backup of db has succeeded.',
+    '/id/log The backup of wiki has succeeded.',
+    '/id/log The verification of the backup of db has succeeded.',
   ]);
 });

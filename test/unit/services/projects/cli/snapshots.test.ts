@@ -1,10 +1,11 @@
 /** What `project rollback` and `project ls` print. */
 import { expect, it } from 'vitest';
-import { adminClientOf } from '../../../../../src/cli/clients.js';
+import { adminClientOf } from '../../../../../src/admin/client.js';
 import type { CommandContext } from '../../../../../src/cli/command.js';
 import {
   defaultSnapshot,
   listProjects,
+  listProjectSnapshots,
   rollBackProject,
 } from '../../../../../src/services/projects/cli/snapshots.js';
 import type { BegunRollback, ListedSnapshot } from '../../../../../src/services/projects/project-requests.js';
@@ -77,7 +78,10 @@ function contextWith(snapshot: Partial<ListedSnapshot>, begun: Partial<BegunRoll
 const rollBack = (context: CommandContext, yes = false) =>
   rollBackProject({ names: ['shop'], options: { yes } }, context);
 const list = (context: CommandContext, ...names: string[]) =>
-  listProjects({ names, options: { quiet: false } }, context);
+  (names.length > 0 ? listProjectSnapshots : listProjects)(
+    { names, options: { filter: [], quiet: false } },
+    context,
+  );
 
 it('asks before a rollback that leaves data behind', async () => {
   const context = contextWith({ leftBehind: ['/srv/shop/data'] });
@@ -131,7 +135,7 @@ it('says which volumes a rollback has set aside, rolled back and skipped', async
     expect.stringContaining('kept as snapshot data@kept'),
     expect.stringContaining('volume logs has the data that it had last'),
     expect.stringContaining('not rolled back: volume files'),
-    expect.stringContaining('docker openebs project rollback shop kept'),
+    expect.stringContaining('docker openebs snapshot rollback -p shop --at kept'),
   ]);
 });
 
@@ -154,6 +158,6 @@ it('marks a snapshot that cannot be used in both lists, and names the way to its
 
 it('calls a snapshot unusable whose containers mount a path that is gone', async () => {
   const context = contextWith({ boundPaths: ['/no/such/path'] });
-  expect((await list(context, 'shop')).document).toMatchObject({ snapshots: [{ usable: 'no' }] });
+  expect((await list(context, 'shop')).items).toMatchObject([{ usable: 'no' }]);
   await expect(rollBack(context)).rejects.toThrow('/no/such/path, which no longer exists');
 });

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { adminClientOf } from '../../../../../src/cli/clients.js';
+import { adminClientOf } from '../../../../../src/admin/client.js';
 import { dashboard } from '../../../../../src/services/snapshots/cli/dashboard.js';
 
 it('lets a snapshot hold writers for long only with consent', async () => {

@@ -1,6 +1,6 @@
 /** What `snapshot create` says and asks before it begins, and how the other commands treat failures. */
 import { expect, it } from 'vitest';
-import { adminClientOf } from '../../../../../src/cli/clients.js';
+import { adminClientOf } from '../../../../../src/admin/client.js';
 import { type CommandContext, exitCodes, Failure } from '../../../../../src/cli/command.js';
 import {
   createSnapshot,
@@ -73,7 +73,7 @@ it.each([
 });
 
 it('lists the snapshots of other volumes if one host does not answer', async () => {
-  const output = await listSnapshots({ names: [], options: { quiet: true } }, setUp({}).context);
+  const output = await listSnapshots({ names: [], options: { filter: [], quiet: true } }, setUp({}).context);
   expect(output).toMatchObject({ text: 'db@first\n', notes: ['host web2 does not answer'], exitCode: 1 });
 });
 

@@ -1,0 +1,135 @@
+/** Decides which problems have begun and ended. The code here only computes. */
+import { createHash } from 'node:crypto';
+import { z } from 'zod';
+import type { NotificationRecord } from '../../cluster/state/records.js';
+import type { Finding } from './finding.js';
+import { leadOf, type Problem } from './problems.js';
+
+/** A problem of which a receiver knows. */
+export type Announcement = NonNullable<NotificationRecord['announced']>[number];
+
+const MAX_TITLE_LENGTH = 300;
+const MAX_TEXT_LENGTH = 2000;
+const MAX_ALERTS = 100;
+
+const alertShape = z.object({
+  id: z.string().max(64),
+  /** The application, or else the volumes, or else the object. */
+  subject: z.string().max(MAX_TITLE_LENGTH),
+  title: z.string().max(MAX_TITLE_LENGTH),
+  text: z.string().max(MAX_TEXT_LENGTH),
+  isOutage: z.boolean(),
+});
+
+/** A problem, as a notification tells it. */
+export type Alert = z.infer<typeof alertShape>;
+
+export const observationShape = z.object({
+  /** The worst first. */
+  alerts: z.array(alertShape).max(MAX_ALERTS),
+  /** The IDs of all findings. One that has become a note, or the consequence of another, has not ended. */
+  present: z.array(z.string()),
+  /** False if a request has failed, so that problems may be missing. */
+  isComplete: z.boolean(),
+});
+
+/** What one check has found. */
+export type Observation = z.infer<typeof observationShape>;
+
+/** @param host the name of the host that has found them */
+export function observationOf(problems: readonly Problem[], host: string, isComplete: boolean): Observation {
+  const alerts = problems
+    .filter(({ level }) => level === 'wrong')
+    .slice(0, MAX_ALERTS)
+    .map((problem): Alert => {
+      const { down, isLocal, meanwhile, object, todo, what } = problem;
+      const cause = `${isLocal ? `on host ${host}, ` : ''}${object}: ${what}`;
+      const lead = leadOf(problem);
+      const lines = [
+        ...(lead === '' ? [cause] : [lead, `Cause: ${cause}`]),
+        meanwhile && `Meanwhile: ${meanwhile}`,
+        todo && `To do: ${todo}`,
+        `Reported by host ${host}.`,
+      ];
+      return {
+        id: idOf(problem, host),
+        subject: subjectOf(problem).slice(0, MAX_TITLE_LENGTH),
+        title: cause.slice(0, MAX_TITLE_LENGTH),
+        text: lines.filter(Boolean).join('\n').slice(0, MAX_TEXT_LENGTH),
+        isOutage: down.length > 0,
+      };
+    });
+  const findings = problems.flatMap((problem) => [problem, ...problem.consequences]);
+  return { alerts, present: findings.map((finding) => idOf(finding, host)), isComplete };
+}
+
+function subjectOf({ application, host, object, volumes = [] }: Finding): string {
+  const isAboutVolumes = host === undefined && volumes.length > 0;
+  return application ?? (isAboutVolumes ? volumes.map((name) => `volume ${name}`).join(', ') : object);
+}
+
+/**
+ * Recognizes a problem in the next check, although its text has other times and sizes then. It takes the
+ * first clause, without numbers and their units, but with counts such as "2 of 3". A wrong guess costs one
+ * notification more or less.
+ */
+function idOf(finding: Finding, host: string): string {
+  const [clause = ''] = finding.what.replace(/^on host \S+: /, '').split(/[:;,] | \(/);
+  const kind = clause.replaceAll(/(?<![\w/-]|\d of )(?!\d+ of \d)\d\S*(?: (?:\w{1,3}|%|days?)\b)?/g, '');
+  const parts = [finding.isLocal ? host : '', finding.application ?? finding.object, kind];
+  return createHash('sha256').update(parts.join('\n')).digest('hex').slice(0, 16);
+}
+
+/** The last two observations of the cluster, or of what only one host can find. */
+export class Source {
+  #last: Observation[] = [];
+
+  /** @param observation null if the check has failed */
+  add(observation: Observation | null): void {
+    this.#last = observation === null ? [] : [...this.#last.slice(-1), observation];
+  }
+
+  /** Returns the problems that both checks have found. Shorter ones heal by themselves. */
+  lasting(): Alert[] {
+    const [earlier, later] = this.#last;
+    return later?.alerts.filter(({ id }) => earlier?.alerts.some((one) => one.id === id)) ?? [];
+  }
+
+  /** False until two checks in a row have succeeded. */
+  get isKnown(): boolean {
+    return this.#last.length === 2;
+  }
+
+  hasEnded(id: string): boolean {
+    return this.isKnown && this.#last.every((one) => one.isComplete && !one.present.includes(id));
+  }
+}
+
+export interface Changes {
+  /** Also those that have become an outage. */
+  readonly begun: readonly (Alert & Announcement)[];
+  readonly ended: readonly Announcement[];
+  /** They have ended, but their subject has another problem. So nobody is told that it is well. */
+  readonly replaced: readonly Announcement[];
+}
+
+/**
+ * Compares what a receiver knows with what the checks have found.
+ * @param sources by node ID, or by '' for the cluster. The problems of any other node have ended
+ */
+export function changesOf(announced: readonly Announcement[], sources: ReadonlyMap<string, Source>): Changes {
+  const lasting = [...sources].flatMap(([node, source]) => source.lasting().map((one) => ({ ...one, node })));
+  const distinct = lasting.filter((one) => lasting.find(({ id }) => id === one.id) === one);
+  const begun = distinct.filter(
+    ({ id, isOutage }) => !announced.some((one) => one.id === id && (one.isOutage || !isOutage)),
+  );
+  const over = announced.filter(({ id, node }) => sources.get(node)?.hasEnded(id) ?? true);
+  const replaced = over.filter(({ subject }) =>
+    begun.some((one) => one.subject.split(', ').some((part) => subject.split(', ').includes(part))),
+  );
+  return {
+    begun: begun.slice(0, Math.max(0, MAX_ALERTS - announced.length)),
+    ended: over.filter((one) => !replaced.includes(one)),
+    replaced,
+  };
+}

@@ -1,0 +1,48 @@
+/** Declares the commands for notifications. */
+import { notificationKinds } from '../../cluster/notifications/notification-kinds.js';
+import { type Command, flag, withDefault, withOptions } from '../command-line/declaration.js';
+import { oneOf, text } from '../command-line/values.js';
+import { ignoreMissing, listOptions } from './shared.js';
+
+const service = oneOf(notificationKinds);
+
+export const notifyCommands: readonly Command[] = [
+  withOptions({
+    name: 'notify add',
+    summary: 'Call a URL when a problem begins or ends, and after a failover',
+    details:
+      'Takes the URL of a topic at ntfy, the ping URL of a check at healthchecks.io, or a webhook, which gets JSON. It replaces\n' +
+      'the former URL of that service, and sends a test first. The URL is a secret, so the command asks for it.',
+    examples: ['notify add ntfy', 'notify add webhook --url-file url.txt'],
+    arguments: [{ type: service }],
+    options: {
+      urlFile: withDefault(text('FILE'), 'File with the URL; - is standard input', '-'),
+      successes: flag('Also report each backup and verification that has succeeded'),
+    },
+    load: async () => (await import('../notify.js')).addNotification,
+  }),
+  withOptions({
+    name: 'notify ls',
+    summary: 'List the servers that get notifications',
+    examples: ['notify ls'],
+    options: listOptions('names'),
+    isReadOnly: true,
+    load: async () => (await import('../notify.js')).listNotifications,
+  }),
+  {
+    name: 'notify test',
+    summary: 'Send a test notification',
+    details: 'Without an argument, it calls all URLs.',
+    examples: ['notify test'],
+    arguments: [{ type: service, isOptional: true }],
+    load: async () => (await import('../notify.js')).testNotifications,
+  },
+  withOptions({
+    name: 'notify rm',
+    summary: 'Stop calling a URL',
+    examples: ['notify rm ntfy'],
+    arguments: [{ type: service, isRepeated: true }],
+    options: { force: ignoreMissing },
+    load: async () => (await import('../notify.js')).removeNotifications,
+  }),
+];

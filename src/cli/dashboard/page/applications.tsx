@@ -1,0 +1,138 @@
+/** The table of the applications, and the view of one. */
+import type { VNode } from 'preact';
+import { count, few } from '../../../lib/text.js';
+import type { ApplicationRow, Subject, Tone } from '../messages.js';
+import { Buttons } from './actions.js';
+import { LastOperation } from './activity.js';
+import { Badge, CellText, Commands, Facts, Link, type OverviewProps, Section } from './parts.js';
+import { isSame, Problems, problemsFor, WithCommands } from './problems.js';
+import { type Column, Table } from './table.js';
+import { Timeline } from './timeline.js';
+import { VolumeTable } from './volumes.js';
+
+/** The worst is first. */
+const TONES = new Map<ApplicationRow['state'], Tone | 'absent'>([
+  ['down', 'bad'],
+  ['unknown', 'warn'],
+  ['partly running', 'warn'],
+  ['running', 'good'],
+  ['stopped', 'absent'],
+]);
+
+const rankOf = ({ state }: ApplicationRow) => [...TONES.keys()].indexOf(state);
+
+function State({ state }: ApplicationRow): VNode {
+  return <Badge tone={TONES.get(state) ?? 'warn'}>{state}</Badge>;
+}
+
+function Name(application: ApplicationRow): VNode {
+  const { gaps, kind } = application;
+  return (
+    <span class="cell">
+      <strong>
+        <Link {...application} />
+      </strong>
+      {kind === 'container' && <small>container</small>}
+      {gaps.length > 0 && <small class="toned bad">{count(gaps.length, 'gap')}</small>}
+    </span>
+  );
+}
+
+const firstColumns: readonly Column<ApplicationRow>[] = [
+  { title: 'Application', value: ({ name }) => name, show: Name },
+  { title: 'State', value: ({ state }) => state, show: State },
+  { title: 'Host', value: ({ host }) => host },
+];
+
+interface TableProps extends OverviewProps {
+  /** Null: they are unknown. */
+  readonly applications: readonly ApplicationRow[] | null;
+}
+
+export function ApplicationTable({ applications, overview }: TableProps): VNode {
+  const columns = overview.layout.protections.map((title): Column<ApplicationRow> => ({
+    title,
+    value: ({ protections }) => protections[title]?.text ?? '',
+    show: ({ protections }) => <CellText cell={protections[title]} />,
+  }));
+  return (
+    <Table
+      things="applications"
+      rows={applications?.toSorted((one, other) => rankOf(one) - rankOf(other)) ?? []}
+      columns={[...firstColumns, ...columns]}
+      keyOf={({ host, kind, name }) => `${host} ${kind} ${name}`}
+      empty={
+        applications
+          ? 'No host has a Compose project, or a container with an openebs volume.'
+          : 'Unknown while etcd does not answer.'
+      }
+    />
+  );
+}
+
+export function ApplicationDetails({ subject, overview }: OverviewProps & { subject: Subject }): VNode {
+  const named = overview.applications?.filter(
+    ({ kind, name }) => kind === subject.kind && name === subject.name,
+  );
+  // A bookmark still works after a move or a failover.
+  const application = named?.find((one) => isSame(one, subject)) ?? named?.[0];
+  if (!application)
+    return (
+      <p class="card">
+        {named ? 'No host has a container of this application.' : 'Unknown while etcd does not answer.'}
+      </p>
+    );
+  const { commands, gaps, host, name, protections } = application;
+  const volumes = overview.volumes.filter((volume) => application.volumes.includes(volume.name));
+  const facts = overview.layout.protections.map(
+    (title) => [title, <CellText cell={protections[title]} />] as const,
+  );
+  // Most gaps are problems too.
+  const shown = problemsFor({ overview, about: application }).map(({ what }) => what);
+  return (
+    <>
+      <div class="title">
+        <div>
+          <h1>
+            {name} <State {...application} />
+          </h1>
+          <Summary {...application} />
+        </div>
+        <Buttons subject={application} overview={overview} />
+      </div>
+      <Problems overview={overview} about={application} />
+      {gaps
+        .filter(({ what }) => !shown.includes(what))
+        .map(({ todo, what }) => (
+          <p class="notice warn">
+            <strong>Gap:</strong> {what}. <strong>To do:</strong> <WithCommands text={todo} />
+          </p>
+        ))}
+      <Facts facts={Object.fromEntries(facts)} />
+      <Timeline
+        key={host}
+        overview={overview}
+        volumes={application.volumes}
+        project={application.kind === 'project' ? application : undefined}
+        obstacle={application.obstacle}
+      />
+      {volumes.length > 0 && (
+        <Section title="Volumes">
+          <VolumeTable overview={overview} volumes={volumes} />
+        </Section>
+      )}
+      <LastOperation overview={overview} subject={name} />
+      {application.obstacle === null && <Commands commands={commands} />}
+    </>
+  );
+}
+
+function Summary({ containers, host, kind, state, stopped }: ApplicationRow): VNode {
+  return (
+    <p class="muted">
+      {kind === 'project' ? `Compose project with ${count(containers.length, 'container')}` : 'Container'} on{' '}
+      <Link kind="host" name={host} />
+      {state === 'partly running' && `. Not running: ${few(stopped)}`}
+    </p>
+  );
+}

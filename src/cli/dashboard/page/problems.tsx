@@ -1,0 +1,90 @@
+/** The problems and the notes of `status`, with links and buttons. */
+import type { VNode } from 'preact';
+import type { ProblemCard, Subject } from '../messages.js';
+import { ActionButton } from './actions.js';
+import { Few, Link, type OverviewProps } from './parts.js';
+
+interface ProblemsProps extends OverviewProps {
+  /** Default: `wrong`. */
+  readonly level?: ProblemCard['level'];
+  /** Shows only those that link to this. */
+  readonly about?: Subject;
+}
+
+export function problemsFor({ about, level = 'wrong', overview }: ProblemsProps): ProblemCard[] {
+  return overview.problems.filter(
+    (problem) => problem.level === level && (!about || problem.subjects.some((one) => isSame(one, about))),
+  );
+}
+
+export function isSame(one: Subject, other: Subject): boolean {
+  return one.kind === other.kind && one.name === other.name && one.host === other.host;
+}
+
+export function Problems(props: ProblemsProps): VNode {
+  // The key keeps an open dialog with its problem when another one ends.
+  const items = problemsFor(props).map((problem) => (
+    <Card key={problem.object + problem.todo} problem={problem} {...props} />
+  ));
+  return <Few items={items} most={4} />;
+}
+
+function Card({ about, overview, problem }: ProblemsProps & { problem: ProblemCard }): VNode {
+  const { consequences, lead, level, meanwhile, object, remedies, subjects, todo, what } = problem;
+  const hidden = [...(meanwhile === '' ? [] : [meanwhile]), ...consequences];
+  const others = subjects.filter((one) => !about || !isSame(one, about));
+  const buttons = remedies.flatMap(({ request, subject }) =>
+    overview.layout.actions
+      .filter((action) => action.request === request)
+      .map((action) => (
+        <ActionButton
+          key={request + subject.name}
+          action={action}
+          subject={subject}
+          overview={overview}
+          isNamed
+        />
+      )),
+  );
+  return (
+    <article class={`card problem ${level === 'wrong' ? 'bad' : 'busy'}`}>
+      {lead !== '' && <h3>{lead}</h3>}
+      <p>
+        <strong>{object}:</strong> <WithCommands text={what} />
+      </p>
+      {todo !== '' && (
+        <p>
+          <strong>To do:</strong> <WithCommands text={todo} />
+        </p>
+      )}
+      {hidden.length > 0 && (
+        <details>
+          <summary>Consequences</summary>
+          <ul>
+            {hidden.map((text) => (
+              <li>{text}</li>
+            ))}
+          </ul>
+        </details>
+      )}
+      {buttons.length + others.length > 0 && (
+        <div class="buttons">
+          {buttons}
+          <Few
+            items={others.map((subject) => (
+              <span class="muted">
+                {subject.kind} <Link {...subject} />
+              </span>
+            ))}
+          />
+        </div>
+      )}
+    </article>
+  );
+}
+
+/** Shows the quoted commands of a text as code. */
+export function WithCommands({ text }: { text: string }): VNode {
+  const parts = text.split(/"((?:sudo )?docker [^"]+)"/);
+  return <>{parts.map((part, index) => (index % 2 === 0 ? part : <code>{part}</code>))}</>;
+}

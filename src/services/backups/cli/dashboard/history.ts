@@ -1,0 +1,133 @@
+/**
+ * The backups in the timelines and in the history of the dashboard. A run of a project counts as one backup.
+ */
+import type { OperationMessage } from '../../../../admin/messages.js';
+import {
+  AGE,
+  type Cell,
+  type History,
+  type Listing,
+  type PointInTime,
+} from '../../../../cli/dashboard/messages.js';
+import { size } from '../../../../cli/output/table.js';
+import type { BackupMessage, BackupsMessage } from '../../admin-routes.js';
+
+/** The kinds of the operations that make backups. */
+export const BACKUP_KINDS = ['backup', 'scheduled backup'];
+
+/** An application or a volume. */
+interface Selection {
+  readonly project: string | undefined;
+  readonly host: string | undefined;
+  readonly volumes: readonly string[];
+}
+
+/** Returns the backups of the project, and those of its volumes that are not a part of one. */
+export function historyOf(
+  { backups, problems }: BackupsMessage,
+  { host = '', project, volumes }: Selection,
+): History {
+  const points = (project === undefined ? backups : joinRuns(backups)).flatMap((backup) => {
+    if (backup.type === 'project' && backup.name === project) return projectPoint(backup, host);
+    return backup.type === 'volume' && volumes.includes(backup.name) ? volumePoint(backup) : [];
+  });
+  return { points, problems };
+}
+
+/** Returns the backups of all repositories, and the recent runs that have failed. The newest is first. */
+export function listRuns(
+  { backups, problems }: BackupsMessage,
+  operations: readonly OperationMessage[],
+): Listing {
+  const made = joinRuns(backups).map((backup) => ({
+    Time: { text: `${AGE} ago`, time: backup.time },
+    Name: { text: backup.name, detail: backup.type },
+    Result: {
+      text: backup.isOfFailedRun ? 'partly failed' : 'succeeded',
+      tone: backup.isOfFailedRun ? 'warn' : 'good',
+    } satisfies Cell,
+    Kind: { text: backup.kind },
+    Size: { text: size(backup.sizeBytes), detail: `${size(backup.addedBytes)} added` },
+    Repository: { text: backup.repository },
+    ID: { text: shortId(backup) },
+  }));
+  const failed = operations
+    .filter(({ kind, state }) => BACKUP_KINDS.includes(kind) && state === 'failed')
+    .map(({ createdAt, error, kind, subject }) => ({
+      Time: { text: `${AGE} ago`, time: createdAt },
+      Name: { text: subject },
+      Result: { text: 'failed', tone: 'bad', detail: error } satisfies Cell,
+      Kind: { text: kind === 'backup' ? 'manual' : 'schedule' },
+    }));
+  const rows = [...made, ...failed].toSorted(
+    (one, other) => Date.parse(other.Time.time) - Date.parse(one.Time.time),
+  );
+  return { rows, problems };
+}
+
+/** Replaces the backups of each run of a project by that of its files, with the size of all. */
+function joinRuns(backups: readonly BackupMessage[]): BackupMessage[] {
+  const keyOf = ({ project, repository, run }: BackupMessage) => JSON.stringify([repository, run, project]);
+  const runs = new Map(
+    backups
+      .filter(({ type }) => type === 'project')
+      .map((one) => [keyOf(one), { ...one, sizeBytes: 0, addedBytes: 0 }]),
+  );
+  const singles: BackupMessage[] = [];
+  for (const backup of backups) {
+    const run = runs.get(keyOf(backup));
+    if (run) {
+      run.sizeBytes += backup.sizeBytes;
+      run.addedBytes += backup.addedBytes;
+    } else singles.push(backup);
+  }
+  return [...runs.values(), ...singles];
+}
+
+function shortId({ id }: BackupMessage): string {
+  return id.slice(0, 8);
+}
+
+function pointOf(backup: BackupMessage): Omit<PointInTime, 'wayBack'> {
+  const { kind, name, repository, sizeBytes, time, type } = backup;
+  const details = [
+    kind,
+    ...(type === 'volume' ? [`volume ${name}`] : []),
+    `${size(sizeBytes)} in ${repository}`,
+  ];
+  return { label: 'Backup', tone: 'good', name: shortId(backup), time, details: details.join(', ') };
+}
+
+function restoreOf(backup: BackupMessage, ...subject: readonly string[]): string[] {
+  return ['openebs', 'backup', 'restore', ...subject, '--repo', backup.repository, '--at', shortId(backup)];
+}
+
+function volumePoint(backup: BackupMessage): PointInTime {
+  const restore = restoreOf(backup, backup.name);
+  return {
+    ...pointOf(backup),
+    wayBack: {
+      text: `This restarts the containers of volume ${backup.name} with the data of that time, and keeps the newer data as a snapshot:`,
+      commands: [[...restore, '--restart']],
+    },
+    withoutData: {
+      text: 'This restores the backup into a new volume, because the present one is unavailable:',
+      commands: [[...restore, '--as', `${backup.name}-restored`]],
+    },
+  };
+}
+
+function projectPoint(backup: BackupMessage, host: string): PointInTime {
+  const restore = [...restoreOf(backup, '--project', backup.name), '--files', 'replace'];
+  return {
+    ...pointOf(backup),
+    wayBack: {
+      text: `This restores the data and the Compose files, and keeps what it replaces. Run it on ${host}, in the directory of the project:`,
+      commands: [['compose', 'down'], restore, ['compose', 'up', '-d']],
+    },
+    withoutData: {
+      text: 'The project cannot be restored while its host or one of its volumes is unavailable. First follow the remedy of that problem.',
+      commands: [],
+    },
+  };
+}

@@ -1,0 +1,84 @@
+/**
+ * Lists the schedule, the next run and the last result of each project and volume. It reads only from memory.
+ */
+import type { VolumeRecord } from '../../cluster/state/records.js';
+import { duePeriods, formatSchedule, periods, type Schedule } from '../../lib/time-schedule.js';
+import type { KnownVolumes } from '../../volumes/records/known-volumes.js';
+import type { VolumeRecords } from '../../volumes/records/volume-records.js';
+import type { ProjectReports } from '../projects/reports.js';
+import { backupPlanOf } from './backup-plan.js';
+import { type PlanRecords, projectPlanOf, volumeRecordsOf } from './projects/plan.js';
+import { knownSummary, type ProjectBackupSummary, type ProjectSummaries } from './projects/summaries.js';
+import { knownDefault } from './records.js';
+import { backupFields, summaryOf } from './volume-fields.js';
+
+export interface PlanListDeps {
+  readonly records: PlanRecords & Pick<KnownVolumes, 'volumes'> & Pick<VolumeRecords, 'nodeName'>;
+  readonly summaries: Pick<ProjectSummaries, 'known'>;
+  readonly projectReports: Pick<ProjectReports, 'owners'>;
+}
+
+export interface ListedPlan extends Pick<ProjectBackupSummary, 'failure' | 'last'> {
+  readonly name: string;
+  /** Empty: it has none. */
+  readonly schedule: string;
+  /** RFC 3339. `due`: a backup is due or is being retried. Null: it has no schedule. */
+  readonly nextAt: string | null;
+}
+
+export interface ListedProjectPlan
+  extends ListedPlan, Pick<ProjectBackupSummary, 'rehearsal' | 'rehearsalFailure'> {
+  readonly host: string;
+}
+
+export interface PlanList {
+  readonly projects: readonly ListedProjectPlan[];
+  readonly volumes: readonly ListedPlan[];
+}
+
+const HOUR_MS = 3_600_000;
+
+export function listPlans({ projectReports, records, summaries }: PlanListDeps, now: Date): PlanList {
+  const defaults = knownDefault(records);
+  const planOf = (volume: VolumeRecord): ListedPlan => {
+    const { schedule } = backupPlanOf(volume, defaults);
+    const { failure, last } = summaryOf(volume);
+    const nextAt = nextRunOf(schedule, backupFields.of(volume).scheduledBackup?.at, now);
+    return { name: volume.name, schedule: formatSchedule(schedule), nextAt, last, failure };
+  };
+  const projects = projectReports.owners().map((project): ListedProjectPlan => {
+    const { schedule } = projectPlanOf(records, project);
+    const { failure, last, rehearsal, rehearsalFailure, scheduled } = knownSummary(summaries, project);
+    // The schedules of its volumes start the backups of a project that is not protected.
+    const runs = project.protection
+      ? [nextRunOf(schedule, scheduled?.at, now)]
+      : volumeRecordsOf(records, project.places).map((volume) => planOf(volume).nextAt);
+    return {
+      name: project.name,
+      host: records.nodeName(project.node),
+      schedule: formatSchedule(schedule),
+      nextAt: runs.includes('due') ? 'due' : (runs.filter(Boolean).toSorted()[0] ?? null),
+      last,
+      failure,
+      rehearsal,
+      rehearsalFailure,
+    };
+  });
+  return { projects, volumes: records.volumes().map(planOf) };
+}
+
+/**
+ * Returns `ListedPlan.nextAt`.
+ * @param lastAt the time of the last scheduled backup
+ */
+export function nextRunOf(schedule: Schedule, lastAt: string | undefined, now: Date): string | null {
+  if (schedule.size === 0) return null;
+  const isDue = (copyAt: string, time: Date) =>
+    duePeriods(schedule, [{ createdAt: copyAt, periods }], time).length > 0;
+  if (lastAt === undefined || isDue(lastAt, now)) return 'due';
+  // Each period begins with an hour, and each longer one with a day.
+  const stepMs = schedule.has('hourly') ? HOUR_MS : 24 * HOUR_MS;
+  let nextMs = (Math.floor(now.getTime() / stepMs) + 1) * stepMs;
+  while (!isDue(lastAt, new Date(nextMs))) nextMs += stepMs;
+  return new Date(nextMs).toISOString();
+}

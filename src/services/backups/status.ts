@@ -1,0 +1,94 @@
+/** What `status` says about the backups of volumes. */
+import type { VolumeMessage } from '../../admin/messages.js';
+import { count, few } from '../../lib/text.js';
+import { span } from '../../lib/duration.js';
+import {
+  about,
+  type Finding,
+  type ServiceStatus,
+  type StatusPart,
+  type StatusSources,
+  wrong,
+} from '../../admin/status/finding.js';
+
+type Problem = NonNullable<VolumeMessage['status']['backupProblems']>[number];
+
+const remedies: Readonly<Record<Problem['kind'], (volume: string) => string>> = {
+  damaged: () => 'run that command, and follow what it says. Until then, no old backup is removed',
+  'schedule lost': (volume) =>
+    `give these options to "docker openebs backup default", or with -o to "docker openebs volume update ${volume}". The value none ends this report too`,
+  shrunk: (volume) =>
+    `to look at the former files: docker openebs backup restore ${volume} --at ID --as ${volume}-before. If nothing is missing: docker openebs backup release ${volume}`,
+  failed: (volume) =>
+    `remove the cause, then: docker openebs backup create ${volume}. If it needs no backups: docker openebs volume update ${volume} -o backup=none`,
+  overdue: (volume) =>
+    `check the host with its data, and "docker openebs operation ls". To see why it fails: docker openebs backup create ${volume}`,
+  'verification failed': (volume) => `remove the cause, then: docker openebs backup verify ${volume}`,
+  'verification overdue': (volume) => `to see why it fails: docker openebs backup verify ${volume}`,
+  'retention failed': () =>
+    'remove the cause before the repository is full. The next scheduled backup tries again',
+};
+
+export const status: ServiceStatus = { read };
+
+async function read({ documents }: StatusSources): Promise<StatusPart> {
+  const { volumes } = (await documents).volumes;
+  return {
+    findings: [...backupFindings(volumes)],
+    lines: [['backups', backupsLine(volumes, Date.now())]],
+    volumeCounts: { backedUp: volumes.filter(({ status }) => status.lastBackupAt !== undefined).length },
+  };
+}
+
+/** Reports backups and verifications that have failed or are overdue. */
+export function* backupFindings(volumes: readonly VolumeMessage[]): Generator<Finding> {
+  const all = volumes.flatMap(({ name, status }) =>
+    withoutConsequences(status.backupProblems ?? []).map((problem) => ({ ...problem, name, status })),
+  );
+  // A damaged repository, or the failed backup of a project, gives several volumes the same problem.
+  for (const cause of new Set(all.map(({ text }) => text))) {
+    const affected = all.filter(({ text }) => text === cause);
+    const [first] = affected;
+    if (first === undefined) continue;
+    const { kind, status } = first;
+    const names = affected.map(({ name }) => name);
+    const isSingle = names.length === 1;
+    const last =
+      status.lastBackupAt === undefined
+        ? 'it has no backup'
+        : `its last backup is from ${status.lastBackupAt}`;
+    const finding = wrong(
+      `${isSingle ? 'volume' : 'volumes'} ${few(names)}`,
+      cause,
+      remedies[kind](isSingle ? first.name : 'VOLUME'),
+      kind === 'failed' && isSingle ? last : '',
+    );
+    const causedBy =
+      kind === 'overdue' || kind === 'failed' ? affected.map((one) => one.status.host ?? '') : [];
+    yield about({ volumes: names, causedBy }, finding);
+  }
+}
+
+/** Omits problems that follow from another one. For example, a failed backup is also overdue. */
+function withoutConsequences(problems: readonly Problem[]): Problem[] {
+  const has = (wanted: Problem['kind']) => problems.some(({ kind }) => kind === wanted);
+  return problems.filter(
+    ({ kind }) =>
+      !(kind === 'overdue' && has('failed')) &&
+      !(kind === 'retention failed' && has('damaged')) &&
+      !(kind === 'verification overdue' && has('verification failed')),
+  );
+}
+
+/** For example `of 2 volumes, at most 5 h old; none of cache`. Empty without volumes. */
+export function backupsLine(volumes: readonly VolumeMessage[], now: number): string {
+  if (volumes.length === 0) return '';
+  const times = volumes.flatMap(({ status: { lastBackupAt } }) =>
+    lastBackupAt === undefined ? [] : Date.parse(lastBackupAt),
+  );
+  if (times.length === 0) return 'none: no volume has a backup ("docker openebs backup --help")';
+  const age = span(Math.max(0, now - Math.min(...times)) / 1000);
+  const missing = volumes.filter(({ status }) => status.lastBackupAt === undefined).map(({ name }) => name);
+  const saved = `of ${count(times.length, 'volume')}, at most ${age} old`;
+  return missing.length === 0 ? saved : `${saved}; none of ${few(missing)}`;
+}

@@ -1,0 +1,168 @@
+/**
+ * What the dashboard shows about Compose projects: their gaps, their snapshots, and the updates between
+ * these.
+ */
+import { type AdminClient, getIfAnswered } from '../../../admin/client.js';
+import { namesOfNodes } from '../../../admin/host-names.js';
+import type { VolumeMessage } from '../../../admin/messages.js';
+import { NotFound } from '../../../cli/command.js';
+import type { Cell, History, PointInTime, WayBack } from '../../../cli/dashboard/messages.js';
+import {
+  type ApplicationNotes,
+  type DashboardPart,
+  SLOW_MS,
+  volumesIn,
+} from '../../../cli/dashboard/part.js';
+import { few } from '../../../lib/text.js';
+import { costOf, maxHoldMsOf, readSnapshots, UNDO, undoOf } from '../../snapshots/cli/dashboard.js';
+import type { ListedProject, ListedSnapshot } from '../project-requests.js';
+import type { ProjectReport } from '../reports.js';
+import { forwardingTo } from './open-project.js';
+
+type Query = Readonly<Record<string, string>>;
+/** What ran at some time. */
+type Version = Pick<ListedSnapshot, 'images' | 'version'>;
+
+export const dashboard: DashboardPart = {
+  layout: {
+    actions: [
+      {
+        label: 'Snapshot',
+        kind: 'project',
+        request: 'project-snapshot',
+        command: 'snapshot create --project',
+        cost: 'project-cost',
+      },
+    ],
+  },
+  createApi(admin) {
+    const hostOf = async (query: Query) => forwardingTo(admin, await findNode(admin, query));
+    return {
+      'GET /api/snapshots': (query) =>
+        query['project'] === undefined ? readSnapshots(admin, volumesIn(query)) : readHistory(admin, query),
+      async 'GET /api/project-cost'(query) {
+        const { project: name = '' } = query;
+        return costOf(
+          `project ${name}`,
+          await (await hostOf(query)).get('/v1/projects/:name/cost', { name }),
+        );
+      },
+      async 'POST /api/project-snapshot'(query) {
+        const request = { project: query['project'] ?? '', maxHoldMs: maxHoldMsOf(query['yes']) };
+        const { operation } = await (await hostOf(query)).post('/v1/projects/snapshots', request, SLOW_MS);
+        return { operation };
+      },
+    };
+  },
+  async readOverview(admin) {
+    const { projects = [] } = (await getIfAnswered(admin, '/v1/project-reports')) ?? {};
+    return {
+      stoppedProjects: projects.filter(({ hasContainers, isPromised }) => isPromised && !hasContainers),
+      notesOnApplication({ host, kind, name }, volumes) {
+        const report = projects.find((one) => one.name === name && one.host === host);
+        return kind === 'project' ? notesOn(name, report, volumes) : {};
+      },
+    };
+  },
+};
+
+function notesOn(
+  name: string,
+  report: ProjectReport | undefined,
+  volumes: readonly VolumeMessage[],
+): ApplicationNotes {
+  const { gaps = [], placesWithoutUndo = [], snapshotSchedule } = report ?? {};
+  const undo = undoOf(volumes, snapshotSchedule);
+  const partial: Cell = { ...undo, tone: 'warn', text: `${undo.text}, without ${few(placesWithoutUndo, 1)}` };
+  return {
+    protections: { [UNDO]: undo.tone === 'good' && placesWithoutUndo.length > 0 ? partial : undo },
+    gaps,
+    commands: [
+      ...(snapshotSchedule === undefined
+        ? [{ purpose: 'Protect it', words: ['project', 'protect', name] }]
+        : []),
+      { purpose: 'List all its data', words: ['project', 'inspect', name] },
+    ],
+  };
+}
+
+async function findNode(admin: AdminClient, { host = '' }: Query): Promise<string> {
+  const { nodes } = await admin.get('/v1/nodes');
+  const nameOf = namesOfNodes(nodes);
+  const node = nodes.find(({ id }) => nameOf(id) === host);
+  if (node) return node.id;
+  throw new NotFound(`the cluster has no host ${host}`);
+}
+
+/** Lists the snapshots of a project, and those of its volumes that are not a part of one. */
+async function readHistory(admin: AdminClient, query: Query): Promise<History> {
+  const { host = '', project: name = '' } = query;
+  const node = await findNode(admin, query);
+  const problems: string[] = [];
+  const [listed, { hosts }] = await Promise.all([
+    forwardingTo(admin, node)
+      .get('/v1/projects', {}, SLOW_MS)
+      .catch((reason: unknown) => {
+        problems.push(
+          `only host ${host} has the snapshots of project ${name}, and ${(reason as Error).message}`,
+        );
+      }),
+    admin.get('/v1/inventory'),
+  ]);
+  const project = listed?.projects.find((one) => one.name === name);
+  const containers = hosts.find((one) => one.node === node)?.containers ?? [];
+  const images = containers.filter((one) => one.project === name).map(({ image }) => image);
+  const ofVolumes = await readSnapshots(
+    admin,
+    volumesIn(query),
+    (snapshot) => snapshot.project !== name && !project?.snapshots.some((one) => one.name === snapshot.name),
+  );
+  return { points: [...(project ? pointsOf(project, host, images) : []), ...ofVolumes.points], problems };
+}
+
+/** @param images those of its present containers */
+function pointsOf(project: ListedProject, host: string, images: readonly string[]): PointInTime[] {
+  const { containers, snapshots, version } = project;
+  const present = containers.length > 0 ? { images, version } : undefined;
+  return snapshots.map((snapshot, index) => ({
+    name: snapshot.name,
+    time: snapshot.createdAt,
+    ...describe(snapshot, snapshots[index + 1] ?? present),
+    wayBack: wayBackTo(snapshot, project.name, host),
+  }));
+}
+
+/** An update has followed a snapshot if the next one, or the present project, has another version. */
+function describe(
+  snapshot: ListedSnapshot,
+  next: Version = snapshot,
+): Pick<PointInTime, 'details' | 'label' | 'tone'> {
+  const { images, kind, version } = snapshot;
+  if (kind === 'rollback') return { label: 'Before rollback', tone: 'warn', details: few(images, 3) };
+  if (kind !== 'update' && next.version === version)
+    return { label: 'Snapshot', tone: 'busy', details: kind };
+  const removed = images.filter((image) => !next.images.includes(image));
+  // The engine lists an ID if the tag of a container's image has moved.
+  const added = [...new Set(next.images)].filter(
+    (image) => !images.includes(image) && !image.startsWith('sha256:'),
+  );
+  const isNamed = removed.length > 0 && added.length > 0;
+  return {
+    label: 'Before update',
+    tone: 'warn',
+    details: isNamed ? `${few(removed, 2)} → ${few(added, 2)}` : few(images, 3),
+  };
+}
+
+function wayBackTo(
+  { leftBehind, name, obstacles, usable }: ListedSnapshot,
+  project: string,
+  host: string,
+): WayBack {
+  if (usable === 'no') return { text: `This snapshot cannot be used: ${obstacles.join('; ')}`, commands: [] };
+  const exception = leftBehind.length === 0 ? '' : ` It does not restore ${few(leftBehind)}.`;
+  return {
+    text: `This restores the data, the images and the Compose files, and keeps the newer state as a snapshot.${exception} Run it on ${host}:`,
+    commands: [['openebs', 'snapshot', 'rollback', '--project', project, '--at', name]],
+  };
+}

@@ -1,0 +1,66 @@
+/** Lets the commands `snapshot ...` act on a project if the user gives `--project`, and else on a volume. */
+import { type Call, exitCodes, Failure, type Run } from '../../../cli/command.js';
+import type { ForceOption } from '../../../cli/inspect.js';
+import type { ListOptions } from '../../../cli/output/listing.js';
+import { quote } from '../../../lib/text.js';
+import type { YesOption } from '../../snapshots/cli/cost.js';
+import { withProjectHint } from './open-project.js';
+import {
+  listProjectSnapshots,
+  removeProjectSnapshots,
+  rollBackProject,
+  snapshotProject,
+} from './snapshots.js';
+
+interface ProjectOption {
+  readonly project: string | undefined;
+}
+
+interface RollbackOptions extends YesOption, ProjectOption {
+  readonly at: string | undefined;
+}
+
+interface Choice<Options> {
+  readonly ofVolume: Run;
+  /** Gets the project as its first name. */
+  readonly ofProject: Run<Options>;
+  /** How many arguments can follow `--project NAME`. */
+  readonly maxNames: number;
+  readonly isVolumeOptional?: boolean;
+}
+
+function either<Options>(choice: Choice<Options>): Run<Options & ProjectOption> {
+  return (call, context) => {
+    const { names, options } = call;
+    if (options.project === undefined) {
+      if (names.length > 0 || choice.isVolumeOptional) return withProjectHint(choice.ofVolume)(call, context);
+      throw new Failure(exitCodes.usage, 'name either a volume, or a project with --project');
+    }
+    const extra = names[choice.maxNames];
+    if (extra !== undefined)
+      throw new Failure(exitCodes.usage, `unexpected argument ${quote(extra)}: --project needs no volume`);
+    return choice.ofProject({ names: [options.project, ...names], options }, context);
+  };
+}
+
+export function createForEither(ofVolume: Run): Run<YesOption & ProjectOption> {
+  return either({ ofVolume, ofProject: snapshotProject, maxNames: 1 });
+}
+
+export function listForEither(ofVolume: Run): Run<ListOptions & ProjectOption> {
+  return either({ ofVolume, ofProject: listProjectSnapshots, maxNames: 0, isVolumeOptional: true });
+}
+
+export function removeForEither(ofVolume: Run): Run<ForceOption & ProjectOption> {
+  return either({ ofVolume, ofProject: removeProjectSnapshots, maxNames: Infinity });
+}
+
+/** As in the other commands, the name of a snapshot can also follow that of the project. */
+export function rollBackEither(ofVolume: Run): Run<RollbackOptions> {
+  const ofProject: Run<RollbackOptions> = ({ names, options }: Call<RollbackOptions>, context) => {
+    if (options.at !== undefined && names.length > 1)
+      throw new Failure(exitCodes.usage, `${quote(names[1] ?? '')} already names a snapshot: leave out --at`);
+    return rollBackProject({ names: [...names, ...[options.at ?? []].flat()], options }, context);
+  };
+  return either({ ofVolume, ofProject, maxNames: 1 });
+}

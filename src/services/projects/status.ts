@@ -1,0 +1,66 @@
+/**
+ * Finds the gaps of Compose projects, those whose snapshot, rollback or move is in progress or has failed,
+ * and the snapshots that cannot be used.
+ */
+import {
+  about,
+  type Documents,
+  type Finding,
+  note,
+  type ServiceStatus,
+  type StatusPart,
+  type StatusSources,
+  wrong,
+} from '../../admin/status/finding.js';
+import { getIfAnswered } from '../../admin/client.js';
+import type { ProjectProblem } from './project-requests.js';
+
+const KINDS = ['project snapshot', 'project rollback', 'project move'];
+
+export const status: ServiceStatus = { read, taskNames: { projects: 'definitions of Compose projects' } };
+
+async function read({ admin, documents, readSlow }: StatusSources): Promise<StatusPart> {
+  const [known, answer, reported] = await Promise.all([
+    documents,
+    // The plugin lists the snapshots of volumes for this answer, also in Ceph.
+    readSlow('/v1/project-problems'),
+    getIfAnswered(admin, '/v1/project-reports'),
+  ]);
+  const broken = (reported?.projects ?? []).flatMap(({ gaps, host, name, problems }) => {
+    const object = host === reported?.host ? `project ${name}` : `project ${name} on host ${host}`;
+    const scope = { application: name, causedBy: [host] };
+    return [...problems, ...gaps].map(({ todo, what }) => about(scope, wrong(object, what, todo)));
+  });
+  return { findings: [...broken, ...projectFindings(known, answer?.problems ?? [])] };
+}
+
+/**
+ * Reports the problems of this host's projects, and the last operation of each project, unless it has
+ * succeeded or was canceled.
+ */
+function* projectFindings(
+  { health, operations }: Documents,
+  problems: readonly ProjectProblem[],
+): Generator<Finding> {
+  for (const { kind, project, what, todo } of problems)
+    yield about(
+      { application: project, isLocal: true },
+      (kind === 'rollback' ? wrong : note)(`project ${project}`, what, todo),
+    );
+  const interrupted = problems.filter(({ kind }) => kind === 'rollback').map(({ project }) => project);
+  const all = (operations?.operations ?? []).filter(({ kind }) => KINDS.includes(kind));
+  const newest = new Map(all.map((operation) => [`${operation.node} ${operation.subject}`, operation]));
+  for (const { kind, subject, node, host, state, error, remark, endedAt } of newest.values()) {
+    const [object, what] = [`project ${subject}`, `a ${kind} on host ${host}`];
+    const details = [error, remark].filter((part) => part !== '');
+    if (state === 'running')
+      yield note(
+        object,
+        [`${what} is in progress`, ...details].join(': '),
+        'to see how far it is: docker openebs operation ls',
+      );
+    const isReported = node === health.node && interrupted.includes(subject);
+    if (state === 'failed' && !isReported)
+      yield note(object, [`${what} failed at ${endedAt ?? ''}`, ...details].join(': '));
+  }
+}

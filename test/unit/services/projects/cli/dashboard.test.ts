@@ -1,0 +1,80 @@
+import { expect, it } from 'vitest';
+import { adminClientOf } from '../../../../../src/admin/client.js';
+import type { VolumeMessage } from '../../../../../src/admin/messages.js';
+import type { Documents } from '../../../../../src/admin/status/finding.js';
+import type { History } from '../../../../../src/cli/dashboard/messages.js';
+import { dashboard } from '../../../../../src/services/projects/cli/dashboard.js';
+import { aliveNode } from '../../../../support/messages.js';
+import { stub } from '../../../../support/stub.js';
+
+const snapshotOf = (name: string, kind: string, version: string, obstacles: string[] = []) => ({
+  name,
+  kind,
+  version,
+  obstacles,
+  images: [`shop:${version}`],
+  leftBehind: [],
+  usable: obstacles.length === 0 ? 'yes' : 'no',
+});
+const snapshots = [
+  snapshotOf('old', 'schedule', '1', ['its image is gone']),
+  snapshotOf('first', 'manual', '1'),
+  snapshotOf('kept', 'rollback', '2'),
+  snapshotOf('second', 'update', '1'),
+];
+const answers: Record<string, unknown> = {
+  '/v1/nodes': { nodes: [aliveNode('b', 'web2')] },
+  '/v1/inventory': { hosts: [{ node: 'b', containers: [{ project: 'shop', image: 'shop:3' }] }] },
+  '/v1/snapshots': {
+    snapshots: [{ name: 'first', project: 'shop' }, { name: 'own' }].map((one) => ({
+      ...one,
+      volume: 'db',
+      allocatedBytes: 0,
+    })),
+  },
+};
+
+function readHistory(forward: () => Promise<unknown>): Promise<History> {
+  const admin = adminClientOf(({ path }) =>
+    path === '/v1/project-requests' ? forward() : Promise.resolve(answers[path]),
+  );
+  return dashboard.createApi!(admin)['GET /api/snapshots']!({
+    project: 'shop',
+    host: 'web2',
+    volumes: 'db',
+  }) as Promise<History>;
+}
+
+it('lists each snapshot of a project once, marks its updates, and offers no command that would be refused', async () => {
+  const project = { name: 'shop', containers: ['web'], version: '3', snapshots };
+  const { points } = await readHistory(() => Promise.resolve({ projects: [project] }));
+  expect(points.map(({ label, wayBack }) => `${label}: ${wayBack.commands.flat().join(' ')}`)).toEqual([
+    'Snapshot: ',
+    'Before update: openebs snapshot rollback --project shop --at first',
+    'Before rollback: openebs snapshot rollback --project shop --at kept',
+    'Before update: openebs snapshot rollback --project shop --at second',
+    'Snapshot: openebs snapshot rollback db --at own --restart',
+  ]);
+  expect(points[3]?.details).toBe('shop:1 → shop:3');
+});
+
+it('says why it cannot ask the host of a project, and offers no rollback of a part of it', async () => {
+  const { points, problems } = await readHistory(() => Promise.reject(new Error('CLUSTER_API is off')));
+  expect(problems).toEqual(['only host web2 has the snapshots of project shop, and CLUSTER_API is off']);
+  expect(points).toMatchObject([{ name: 'own' }]);
+});
+
+it('says which data of a project has no undo', async () => {
+  const report = {
+    name: 'shop',
+    host: 'web2',
+    snapshotSchedule: 'daily:3',
+    placesWithoutUndo: ['/srv/photos'],
+  };
+  const admin = adminClientOf(() => Promise.resolve({ projects: [report] }));
+  const part = await dashboard.readOverview!(admin, stub<Documents>({}));
+  const notes = part.notesOnApplication!({ ...report, kind: 'project' }, [
+    stub<VolumeMessage>({ status: {} }),
+  ]);
+  expect(notes.protections).toMatchObject({ Undo: { text: 'daily, without /srv/photos', tone: 'warn' } });
+});

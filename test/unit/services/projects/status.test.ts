@@ -1,0 +1,59 @@
+/** What `status` says about projects. */
+import { expect, it } from 'vitest';
+import type { OperationMessage } from '../../../../src/admin/messages.js';
+import { adminClientOf } from '../../../../src/admin/client.js';
+import type { Documents } from '../../../../src/admin/status/finding.js';
+import { status } from '../../../../src/services/projects/status.js';
+import type { ProjectProblem } from '../../../../src/services/projects/project-requests.js';
+import { stub } from '../../../support/stub.js';
+
+async function findings(
+  operations: OperationMessage[],
+  problems: readonly ProjectProblem[] = [],
+): Promise<string[]> {
+  const health = stub<Documents['health']>({ node: 'a' });
+  const admin = adminClientOf(() => Promise.resolve({ problems }));
+  const part = await status.read!({
+    admin,
+    readSlow: (path) => admin.get(path),
+    documents: Promise.resolve(stub<Documents>({ health, operations: { operations } })),
+  });
+  return part.findings.map(({ level, object, what }) => `${level} ${object}: ${what}`);
+}
+
+const rollback = (subject: string, state: OperationMessage['state'], error = '') =>
+  stub<OperationMessage>({
+    kind: 'project rollback',
+    node: 'a',
+    host: 'web1',
+    remark: '',
+    endedAt: 'noon',
+    subject,
+    state,
+    error,
+  });
+
+it('names projects whose last operation runs or has failed', async () => {
+  const operations = [
+    rollback('wiki', 'failed', 'the port is taken'),
+    rollback('wiki', 'succeeded'),
+    rollback('shop', 'failed', 'the pool is full'),
+    rollback('blog', 'running'),
+  ];
+  expect(await findings(operations)).toEqual([
+    'note project shop: a project rollback on host web1 failed at noon: the pool is full',
+    'note project blog: a project rollback on host web1 is in progress',
+  ]);
+});
+
+it('reports an interrupted rollback once, as a problem, and an unusable snapshot as a note', async () => {
+  const problems = [
+    { project: 'shop', kind: 'rollback', what: 'its rollback was interrupted', todo: '' },
+    { project: 'wiki', kind: 'snapshot', what: 'its snapshot cannot be used', todo: '' },
+  ] as const;
+  const operations = [rollback('shop', 'failed', 'the files are not restored')];
+  expect(await findings(operations, problems)).toEqual([
+    'wrong project shop: its rollback was interrupted',
+    'note project wiki: its snapshot cannot be used',
+  ]);
+});
