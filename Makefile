@@ -5,7 +5,7 @@ export PATH := $(CURDIR)/node_modules/.bin:$(PATH)
 VITEST = node_modules/.bin/node node_modules/vitest/vitest.mjs run --config test/vitest.config.ts --project
 
 .DEFAULT_GOAL := help
-.PHONY: help up down test hosts campaign check unit integration contract quick coverage mutate bench pictures image ceph plugin registrator cli release push clean
+.PHONY: help up down test hosts campaign check unit integration contract quick coverage mutate bench pictures site image ceph plugin registrator cli release push clean
 
 help: ## list the targets
 	@echo 'usage: make TARGET'
@@ -68,6 +68,9 @@ pictures: ## take the screenshot and record the terminal session of README.md: d
 	@plugin/build/cli.sh
 	@plugin/release/archive.sh --folder
 	@node --import tsx test/pictures.ts
+
+site: ## build the documentation as a site with search, with mdBook: build/site
+	@plugin/release/site.sh
 
 image: ## build the data-plane image: build/image.tar.gz
 	@plugin/dev/setup.sh build

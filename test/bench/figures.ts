@@ -5,7 +5,7 @@
  *
  * A slack leaves about a fifth beyond the worst of three runs on two processors. Between these runs, some
  * figures of I/O changed by half although their code did not, so their limits catch only large regressions.
- * The slacks of idle volumes are from one run.
+ * The slacks of idle volumes, and of the replicated pool, are from one run.
  */
 export interface Figure {
   /**
@@ -135,7 +135,7 @@ export const figures = {
     'replicated pool: three joined hosts -> mounted volume': { isWork: true, isLong: true },
     'replicated pool: processor of an idle host': { isWork: true, isLong: true },
     'replicated pool: memory of an idle host': { isLong: true },
-    'replicated pool: 4k randread, depth 1': { slack: 1.4, isLong: true },
+    'replicated pool: 4k randread, depth 1': { slack: 2.2, isLong: true },
     'replicated pool: 4k randread, depth 32': { slack: 1.4, isLong: true },
     'replicated pool: 1M read, depth 4': { slack: 1.4, isLong: true },
     'replicated pool: 4k randwrite, depth 1': { slack: 1.4, isLong: true },

@@ -70,12 +70,12 @@ test('measures the rollback of three services', async () => {
   });
   const compose = (await shop.try('docker compose version')).code === 0 ? 'docker compose' : 'docker-compose';
   shop.write('.env', 'VERSION=1\n');
-  await shop.run(`${compose} up -d; docker openebs project snapshot shop --yes`);
+  await shop.run(`${compose} up -d; docker openebs snapshot create -p shop --yes`);
   const [updates, rollbacks]: [number[], number[]] = [[], []];
   for (let round = 0; round < sized(3, 1); round += 1) {
     shop.write('.env', 'VERSION=2\n');
     updates.push(await timedMs(() => shop.run(`${compose} up -d`)));
-    rollbacks.push(await timedMs(() => shop.run('docker openebs project rollback shop')));
+    rollbacks.push(await timedMs(() => shop.run('docker openebs snapshot rollback -p shop')));
   }
   atMost('rollback of a project of three services', median(rollbacks), {
     unit: 'ms',

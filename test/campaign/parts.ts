@@ -280,7 +280,7 @@ export const parts: readonly Part[] = [
   },
   {
     name: 'dashboard',
-    covers: ['src/cli/dashboard/', 'src/admin/', 'docs/tutorial.md'],
+    covers: ['src/cli/dashboard/', 'src/admin/', 'docs/dashboard.md', 'docs/tutorial.md'],
     steps: [folder('dashboard'), shortBench('comparison')],
   },
   {
@@ -310,6 +310,7 @@ export const parts: readonly Part[] = [
       'plugin/dev/down.sh',
       'plugin/dev/previous-plugin.sh',
       'docs/install.md',
+      'docs/recovery.md',
       'docs/verify.md',
     ],
     steps: [{ ...folder('hosts'), previous: 'ffe21a47' }],
@@ -349,6 +350,10 @@ export const parts: readonly Part[] = [
     covers: [
       'src/registrator/metric',
       'src/registrator/cluster-metrics.ts',
+      'src/admin/status/',
+      'src/app/notifier.ts',
+      'src/cluster/notifications/',
+      'docs/monitoring.md',
       'src/app/background/metrics-port.ts',
       'src/services/backups/metrics.ts',
       'src/services/failover/metrics.ts',
@@ -385,6 +390,11 @@ export const parts: readonly Part[] = [
     steps: [folder('networks')],
   },
   {
+    name: 'pages',
+    covers: ['docs/', 'src/cli/'],
+    steps: [folder('pages')],
+  },
+  {
     name: 'protection',
     service: 'backups',
     covers: [
@@ -405,7 +415,13 @@ export const parts: readonly Part[] = [
   {
     name: 'replication',
     service: 'replication',
-    covers: [...ofCeph, 'src/services/replication/', 'plugin/roles/CephDaemon.pm', 'docs/replicated-pool.md'],
+    covers: [
+      ...ofCeph,
+      'src/services/replication/',
+      'plugin/roles/CephDaemon.pm',
+      'docs/replicated-pool.md',
+      'docs/recovery.md',
+    ],
     steps: [folder('replication'), shortBench('replication')],
   },
   {
@@ -447,6 +463,7 @@ export const parts: readonly Part[] = [
       'src/config/volume-options/',
       'plugin/roles/',
       'docs/volumes.md',
+      'docs/pools.md',
     ],
     steps: [folder('volumes'), folder('own-kernel')],
   },

@@ -25,7 +25,7 @@ it(
     await runOn(web2, 'db', 'echo order > /data/note');
     await openebsOk(web2, 'backup create db');
     await web2.ok('volume', 'rm', 'db');
-    await openebsOk(web2, 'backup restore db --node web1');
+    await openebsOk(web2, 'backup restore db --host web1');
     expect(await statusOf(web2, 'db')).toMatchObject({ host: 'web1' });
 
     await web1.powerOff();
@@ -34,9 +34,9 @@ it(
       async () => (await statusOf(web2, 'db')).state === 'unavailable',
     );
     expect((await openebs(web2, 'backup restore db')).stderr).toContain(
-      'docker openebs node rm --force web1',
+      'docker openebs host rm --force web1',
     );
-    const page = blockOf('restore', 'node rm').replaceAll('sudo ', '');
+    const page = blockOf('restore', 'host rm').replaceAll('sudo ', '');
     await web2.shellOk(`set -e; export DOCKER_CONFIG=/run/docker-config\n${page}`, {
       timeoutMs: LONG_WAIT_MS,
     });

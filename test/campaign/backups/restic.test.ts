@@ -31,7 +31,7 @@ import {
   startS3Server,
   startSftpServer,
 } from '../../support/backup-servers.js';
-import { openebs, openebsOk, withCli } from '../../support/cli.js';
+import { openebs, openebsOk, rowsIn, withCli } from '../../support/cli.js';
 import { whyNoConda } from '../../support/conda.js';
 import { killAndWait } from '../../support/crash.js';
 import { waitFor } from '../../support/exec.js';
@@ -104,7 +104,7 @@ afterAll(async () => {
 /** Adds a repository with the command, and returns a record for the same one. */
 async function add(name: string, place: RepositoryPlace): Promise<Repository> {
   const password = await addRepository(host, name, place);
-  const all = JSON.parse(await openebsOk(host, 'backup repo ls --format json')) as RepositoryView[];
+  const all = rowsIn<RepositoryView>(await openebsOk(host, 'backup repo ls --format json'));
   const { credentials, url } = place;
   const hostKeys = credentials.sshKey && (await host.shellOk(`ssh-keyscan -p 2222 ${host.address}`));
   return fakeRepository(name, {

@@ -83,7 +83,10 @@ test('starts a container again that a prune takes during its restore', async () 
 
 test('restores some files, and follows no link that is in their way', async () => {
   await runOn(host, 'db', 'cd /data; rm -rf conf; mkdir victim; ln -s victim conf; echo mine > other');
-  const page = blockOf('restore', '--to /var/tmp').replaceAll('sudo ', '').replace('/var/tmp', '/var/lib');
+  const page = blockOf('restore', '--to /var/tmp')
+    .replaceAll('sudo ', '')
+    .replace(' --at 7d', '')
+    .replace('/var/tmp', '/var/lib');
   await host.shellOk(`set -e\n${page}`, { timeoutMs: 300_000 });
   expect(await host.shellOk('cd /var/lib/restored; find . -type f; cat db/conf/app.ini')).toBe(
     './db/conf/app.ini\nsaved',

@@ -60,7 +60,7 @@ afterAll(() => host.close());
 test('damaged data fails a verification, and status, the list, the metrics and the URL say so', async () => {
   const ntfy = host.spawn(process.execPath, ['-e', NTFY]);
   await waitFor('the server listens', () => Promise.resolve(ntfy.output().includes('listening')));
-  const set = await openebs(host, 'backup notify set ntfy', `http://127.0.0.1:8099/${TOPIC}\n`);
+  const set = await openebs(host, 'notify add ntfy', `http://127.0.0.1:8099/${TOPIC}\n`);
   expect(set).toMatchObject({ code: 0 });
   await overwrite(newPack, 100_000);
   const { code, stderr } = await verify();
@@ -71,10 +71,11 @@ test('damaged data fails a verification, and status, the list, the metrics and t
   expect(status.stdout).toEqual(expect.stringContaining('verification of its backup failed'));
   expect(await openebsOk(host, 'volume ls')).toMatch(/^db .* \d+ \w+ ago \(verification failed\)$/m);
   expect(await askAdmin(host, '/metrics')).toContain('openebs_volume_backup_failed{volume="db"} 1');
-  expect(ntfy.output()).toContain(`/${TOPIC} high The verification of the backup of db has failed`);
-  const shown = [host.log(), await askAdmin(host, '/v1/records'), await openebsOk(host, 'backup notify ls')];
+  const told = () => Promise.resolve(/ high .*verification of its backup failed/.test(ntfy.output()));
+  await waitFor('ntfy has the problem', told);
+  const shown = [host.log(), await askAdmin(host, '/v1/records'), await openebsOk(host, 'notify ls')];
   expect(shown.join()).not.toContain(TOPIC);
-  await openebsOk(host, 'backup notify rm ntfy');
+  await openebsOk(host, 'notify rm ntfy');
   await expectNothingLeft();
 });
 

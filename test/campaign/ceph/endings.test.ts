@@ -119,7 +119,7 @@ it('a pool that is lost together with a host can be removed, and its trash retur
   await main.ok('volume', 'rm', 'removed');
   await startIdle(guest, 'app', 'db');
   await guest.powerOff();
-  await waitFor('the host is removed', async () => (await openebs(main, 'node rm guest')).code === 0, {
+  await waitFor('the host is removed', async () => (await openebs(main, 'host rm guest')).code === 0, {
     everyMs: 2000,
   });
   await ceph.cut(main);

@@ -259,7 +259,7 @@ test('a host that loses Ceph in the middle of a move goes on using its volumes, 
 
 test('a drained host keeps no Ceph volume, and its loss in the middle of a snapshot stops no service', async () => {
   await startApp('kept');
-  expect(await openebsOk(two, 'node drain one --move')).toContain('its containers still use db');
+  expect(await openebsOk(two, 'host drain one --move')).toContain('its containers still use db');
   await snapshotOk(two, 'create db first');
   arm(one, { action: 'wait', point: 'before snapshot commit', hit: 1 });
   const taking = openebs(two, 'snapshot create db lost');
@@ -275,7 +275,7 @@ test('a drained host keeps no Ceph volume, and its loss in the middle of a snaps
     async () => (await tryOn(two, 'db', 'echo new > /data/note')).code === 0,
   );
   await openebsOk(two, 'volume update db -o snapshots=hourly:2');
-  await openebsOk(two, 'node rm one');
+  await openebsOk(two, 'host rm one');
   await waitFor('the schedule has taken a snapshot', async () => (await snapshotNames()).length === 2, {
     everyMs: 2000,
   });

@@ -75,7 +75,7 @@ test('install, init and join show nothing that looks like an error', { timeout: 
     );
   await waitForVoters(web1, 3);
   expect(await type(web1, 'docker openebs status')).toMatch(/^All is well\./);
-  for (const words of ['node ls', 'version', 'status --verbose']) await type(web1, `docker openebs ${words}`);
+  for (const words of ['host ls', 'version', 'status --verbose']) await type(web1, `docker openebs ${words}`);
 });
 
 test('the page imports a local volume and a directory with their owners', async () => {
@@ -135,11 +135,11 @@ test(
       'unavailable',
       /^shopdata +unavailable .* web2 +web2 +none +its data is on host web2/m,
     );
-    expect(await type(web1, 'docker openebs status', { code: 1 })).toMatch(/^\d problems?:\n/);
-    expect(await type(web1, 'docker openebs node rm web2', { code: 1 })).toContain(
+    expect(await type(web1, 'docker openebs status', { code: 1 })).toMatch(/^1 problem:\n {2}db is down\n/);
+    expect(await type(web1, 'docker openebs host rm web2', { code: 1 })).toContain(
       'host web2 is still needed',
     );
-    await typeWell(web1, 'docker openebs node rm --force web2');
+    await typeWell(web1, 'docker openebs host rm --force web2');
     await untilAllShow(
       [web1, web3],
       'lost',
@@ -167,7 +167,7 @@ test(
   { timeout: 600_000 },
   async () => {
     await typeWell(web3, '/var/lib/release/install.sh DEFAULT_SIZE=2G');
-    await typeWell(web1, 'docker openebs node drain web3');
+    await typeWell(web1, 'docker openebs host drain web3');
     expect(await typeWell(web3, 'docker openebs cluster leave')).toContain('host web3 has left');
   },
 );

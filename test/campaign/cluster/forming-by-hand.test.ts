@@ -1,7 +1,7 @@
 /** Forms, checks and changes a cluster with the commands of docs/cluster.md, as a new user does. */
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import type { NodesMessage } from '../../../src/admin/messages/nodes.js';
-import { openebs, tokenIn, withCli } from '../../support/cli.js';
+import type { NodeMessage } from '../../../src/admin/messages/nodes.js';
+import { openebs, rowsIn, tokenIn, withCli } from '../../support/cli.js';
 import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import type { Check } from '../../../src/dataplane/host-checks/check.js';
 import { closeAll, clusterOf, GRACE, waitForFormation, waitForVoters } from '../../support/forming.js';
@@ -45,8 +45,8 @@ test('"cluster init" prints the command with which other hosts join', async () =
   await runOk(c, joinCommand);
   // Each host checks the members every two seconds.
   for (const host of hosts) await waitForVoters(host, 3);
-  expect(await runOk(b, 'cluster status')).toMatch(/^All is well\.[^]*healthy, runs on 3 hosts/);
-  expect(await runOk(c, 'node ls -q')).toMatch(/^.+\n.+\n.+$/);
+  expect(await runOk(b, 'status -v')).toMatch(/^All is well\.[^]*healthy, runs on 3 hosts/);
+  expect(await runOk(c, 'host ls -q')).toMatch(/^.+\n.+\n.+$/);
   await runOn(c, 'db', 'echo word > /data/word');
   expect(await runOn(b, 'db', 'cat /data/word')).toBe('word');
 });
@@ -60,7 +60,7 @@ test('repeated commands change nothing, and wrong commands fail with the reason'
     ['cluster leave', 'still needed: it stores the data of 1 volume(s): db'],
     ['cluster recover --confirm x', 'is not the cluster ID'],
     ['cluster state-backup restore /etc/passwd --confirm x', 'only read files below /var/lib'],
-    ['node drain nobody', 'nobody'],
+    ['host drain nobody', 'nobody'],
   ] as const) {
     const { code, stderr } = await openebs(a, words);
     expect(stderr, words).toContain(reason);
@@ -72,7 +72,7 @@ test('join tokens can be created, listed and revoked', async () => {
   const [id = ''] = (await runOk(a, 'cluster token ls -q')).split('\n').slice(-1);
   const token = await runOk(b, 'cluster token create -q --ttl 2m');
   expect(token).toMatch(/^openebs-join-1-/);
-  await runOk(c, `cluster token revoke ${id}`);
+  await runOk(c, `cluster token rm ${id}`);
   expect((await runOk(a, 'cluster token ls -q')).split('\n')).not.toContain(id);
 });
 
@@ -150,29 +150,29 @@ test('"cluster down" stops everything on all hosts and keeps the data', async ()
 test('backups are listed, a host can leave, and a lost host can be removed', async () => {
   const { file } = JSON.parse(await runOk(a, 'cluster state-backup --format json')) as { file: string };
   expect(await runOk(a, 'cluster state-backup ls -q')).toContain(file);
-  const id = (await runOk(c, 'node ls -q --format table')).split('\n');
+  const id = (await runOk(c, 'host ls -q --format table')).split('\n');
   expect(id).toHaveLength(3);
-  expect((await openebs(a, 'node drain three')).stderr).toBe(
+  expect((await openebs(a, 'host drain three')).stderr).toBe(
     'etcd will run on 1 host instead of 3: it stops if that host fails\n',
   );
   await runOk(c, 'cluster leave');
   await waitForVoters(a, 1);
-  expect(await runOk(a, 'node ls -q')).toMatch(/^.+\n.+$/);
+  expect(await runOk(a, 'host ls -q')).toMatch(/^.+\n.+$/);
   for (const name of ['held', 'used', 'unused']) await createVolume(b, name, { size: '100M' });
   await startIdle(b, 'user', 'used');
   await startIdle(a, 'writer', 'held');
   await a.ok('exec', '-d', 'writer', 'sh', '-c', 'while date > /data/now; do sync /data/now; done');
   // The only voter may run on the host that is powered off next. Without a voter no host can be removed, so
   // move the voter first.
-  const { nodes } = JSON.parse(await runOk(b, 'node ls --format json')) as NodesMessage;
+  const nodes = rowsIn<NodeMessage>(await runOk(b, 'host ls --format json'));
   const { id: gone } = nodes.find(({ self }) => self)!;
-  await runOk(a, `node drain ${gone}`);
+  await runOk(a, `host drain ${gone}`);
   await waitForFormation(
     a,
     'the only voter runs on the host that stays',
     ({ members, doing }) => members.length === 1 && members[0]!.node !== gone && doing === null,
   );
-  const refusal = async () => (await openebs(a, `cluster remove-node ${gone}`)).stderr;
+  const refusal = async () => (await openebs(a, `host rm ${gone}`)).stderr;
   expect(await refusal()).toContain('is alive');
   await b.powerOff();
   await waitFor('the host has no heartbeat', async () => !(await refusal()).includes('is alive'), {
@@ -180,9 +180,9 @@ test('backups are listed, a host can leave, and a lost host can be removed', asy
   });
   // Nobody knows which containers the host got after its last connection.
   expect((await a.docker('volume', 'rm', 'unused')).stderr).toMatch(
-    /a container on host two may have it.* If it is lost, run "docker openebs node rm/,
+    /a container on host two may have it.* If it is lost, run "docker openebs host rm/,
   );
-  const reason = /belongs to user on host two: .* If it is lost, run "docker openebs node rm/;
+  const reason = /belongs to user on host two: .* If it is lost, run "docker openebs host rm/;
   await waitFor(
     'the error names the lost host as the reason',
     async () => reason.test((await a.docker('volume', 'rm', 'used')).stderr),
@@ -191,8 +191,8 @@ test('backups are listed, a host can leave, and a lost host can be removed', asy
   expect(await refusal()).toContain(
     'still needed: it stores the data of 3 volume(s): held, unused, used. The host is unavailable',
   );
-  await runOk(a, `cluster remove-node --force ${gone}`);
-  expect(await runOk(a, 'node ls -q')).toMatch(/^.+$/);
+  await runOk(a, `host rm --force ${gone}`);
+  expect(await runOk(a, 'host ls -q')).toMatch(/^.+$/);
   expect((await tryOn(a, 'used', 'true')).stderr).toContain('was removed from the cluster');
   await a.ok('volume', 'rm', 'used', 'unused');
   // The writer waits for the lost host and cannot be killed until the initiator is removed.

@@ -203,7 +203,7 @@ test('a disconnected host cleans up a volume that was taken over and removed mea
   await takeOver(c, 'db');
   await c.ok('rm', '-f', 'next');
   // The host may not have reported its container yet. Then the error says that it may have one.
-  const remedy = /(?:a container|belongs to marker) on host b\b.*"docker openebs node rm b"/;
+  const remedy = /(?:a container|belongs to marker) on host b\b.*"docker openebs host rm b"/;
   expect((await c.docker('volume', 'rm', 'db')).stderr).toMatch(remedy);
   const { nodes } = await admin<NodesMessage>(c, 'GET', '/v1/nodes');
   await admin(c, 'DELETE', `/v1/nodes/${nodes.find(({ hostname }) => hostname === 'b')!.id}`);

@@ -91,7 +91,9 @@ test('a volume is unavailable while the plugin of its host is disabled', async (
   );
   await disablePlugin(second);
   await untilShown([first], 'used', 'unavailable');
-  await untilFound(first, /^host second: its plugin is stopped/);
+  expect((await openebs(first, 'status')).stdout).toMatch(
+    /^Waiting for the restart of second[^]*host second: its plugin is stopped/,
+  );
   await second.ok('plugin', 'enable', 'openebs');
   await untilShown(hosts, 'used', 'ready');
   await untilWell(first);
@@ -110,6 +112,6 @@ test('a volume stays full when the host that has filled it leaves', async () => 
   await untilShown(hosts, 'filled', 'full');
   const { usedBytes } = await statusOf(first, 'filled');
   expect(await openebs(second, 'cluster leave')).toMatchObject({ code: 0 });
-  expect((await openebs(first, 'node ls')).stdout).not.toContain('second');
+  expect((await openebs(first, 'host ls')).stdout).not.toContain('second');
   expect(await statusOf(first, 'filled')).toMatchObject({ state: 'full', usedBytes });
 }, 400_000);

@@ -247,7 +247,7 @@ test('a volume that is removed before its file system has grown grows after its 
   expect(said.includes('grows at its next mount')).toBe(!(await canGrowMountedExt4(storing)));
   await storing.ok('rm', '-f', 'user');
   await storing.ok('volume', 'rm', 'gone');
-  expect(await openebs(other, 'volume restore gone back')).toMatchObject({ code: 0 });
+  expect(await openebs(other, 'volume restore gone --as back')).toMatchObject({ code: 0 });
   expect(await checkedMib(other, 'back')).toBeGreaterThan(250);
   await untilGrown(other, 'back', 300);
 });

@@ -112,8 +112,8 @@ test('if the engine wrongly reports an initiator as exited, the plugin reports t
     { timeoutMs: LONG_WAIT_MS, ignoreErrors: true },
   );
   const status = async () =>
-    (await host.shell(`node ${repository}/build/docker-openebs openebs cluster status`)).stdout;
-  await waitFor('"cluster status" reports the initiator', async () =>
+    (await host.shell(`node ${repository}/build/docker-openebs openebs status`)).stdout;
+  await waitFor('"status" reports the initiator', async () =>
     (await status()).includes(`${name} (volume db)`),
   );
   await inside(host, 'user', 'echo kept > /data/kept; sync /data/kept');

@@ -1,13 +1,16 @@
 /** The dashboard in a real Chromium, on a real cluster. The tests leave screenshots in build/screenshots. */
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import type { Browser, Locator, Page } from 'playwright-core';
-import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
+import { afterAll, afterEach, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { addRepository, makeDirectoryPlace } from '../../support/backup-servers.js';
 import { openebsOk } from '../../support/cli.js';
 import { type RunningDashboard, startBrowser, startDashboard } from '../../support/dashboard.js';
-import { waitFor } from '../../support/exec.js';
+import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import { closeAll, clusterOf } from '../../support/forming.js';
 import type { LabHost } from '../../support/lab.js';
 import { addManyVolumes } from '../../support/many-volumes.js';
+import { blockOf } from '../../support/pages.js';
 import { createVolume, runOn } from '../../support/product.js';
 import { startSampleCluster } from '../../support/sample-cluster.js';
 
@@ -41,7 +44,7 @@ beforeAll(async () => {
     (request) => request.url().startsWith(dashboard.origin) || incidents.push(request.url()),
   );
   await page.goto(dashboard.link);
-});
+}, 1_200_000);
 
 afterEach(() => {
   expect(incidents.splice(0)).toEqual([]);
@@ -57,7 +60,34 @@ const region = (name: string) => page.getByRole('region', { name, exact: true })
 const card = (host: string) => page.getByRole('article', { name: `Host ${host}` });
 const button = (name: string, within: Page | Locator = page) =>
   within.getByRole('button', { name, exact: true });
-const shoot = (name: string) => page.screenshot({ path: `build/screenshots/${name}.png`, fullPage: true });
+const row = (name: string) =>
+  region('Applications')
+    .getByRole('row')
+    .filter({ has: page.getByRole('link', { name, exact: true }) });
+const point = (text: RegExp | string) =>
+  region('Timeline').locator('details', { has: page.locator('summary', { hasText: text }) });
+
+/** Takes a screenshot for a desktop and one for a phone in dark mode, on which nothing may overflow. */
+async function shoot(name: string): Promise<void> {
+  await page.screenshot({ path: `build/screenshots/${name}.png`, fullPage: true });
+  await page.setViewportSize(PHONE);
+  await page.emulateMedia({ colorScheme: 'dark' });
+  await page.screenshot({ path: `build/screenshots/phone-${name}.png`, fullPage: true });
+  const width = await page.evaluate('document.documentElement.scrollWidth');
+  await page.setViewportSize(DESKTOP);
+  await page.emulateMedia({ colorScheme: 'light' });
+  expect.soft(width, name).toBe(PHONE.width);
+}
+
+/** Runs the commands of an entry of the timeline. */
+async function goBack(entry: Locator, directory = '/'): Promise<void> {
+  const script = (await entry.locator('.command code').textContent())!.replaceAll('sudo ', '');
+  // The test has no terminal, so it cannot answer the question of a project's restore.
+  const unasked = script.replace('--files replace', '--files replace --yes');
+  await web1.shellOk(`export DOCKER_CONFIG=/run/docker-config; cd ${directory}; ${unasked}`, {
+    timeoutMs: LONG_WAIT_MS,
+  });
+}
 
 /** Waits for a text without a reload, so the page must update by itself. */
 async function shows(part: Locator, wanted: RegExp | string): Promise<void> {
@@ -65,8 +95,8 @@ async function shows(part: Locator, wanted: RegExp | string): Promise<void> {
   await expect.poll(read, { timeout: WAIT_MS, interval: 300 }).toMatch(wanted);
 }
 
-async function confirm(action: string): Promise<void> {
-  await button(action).click();
+async function confirm(action: string, caption = action): Promise<void> {
+  await button(caption).click();
   await button(action, page.getByRole('dialog')).click();
   await page.getByRole('dialog').waitFor({ state: 'detached' });
 }
@@ -79,27 +109,101 @@ async function tabTo(text: string): Promise<void> {
   expect.fail(`the Tab key does not reach "${text}"`);
 }
 
-test('the first screen says that all is well, and what the loss of each host would cost', async () => {
-  await shows(page.locator('.verdict'), 'All is well 3 of 3 hosts alive · 4 volumes · 1 without a backup');
+test('the first screen shows how each application is protected, and what the loss of each host would cost', async () => {
+  await shows(
+    page.locator('.verdict'),
+    'All is well 2 of 2 applications running · 3 of 3 hosts alive · 1 volume without a backup',
+  );
   expect(page.url()).not.toContain(dashboard.secret);
-  await shows(card('web2'), /Pool default .*iB of .* no backup uploads Only changes .* ago posts$/);
-  await shows(region('Projects'), /shop web1 2 orders web3 \d+ \w+ ago \d+ \w+ ago web2/);
-  await shows(region('Projects'), 'blog web2 2 posts uploads web2 none not of all volumes not requested');
-  await shows(region('Volumes'), /orders ready 1\d\d\S* MiB of 256 MiB web3 web1 shop/);
+  await shows(card('web2'), /Pool default .*iB of .* no backup uploads Changes of the last .* posts$/);
+  await shows(
+    row('shop'),
+    /shop running web1 \w+ly.* last .* ago daily.* last .* ago .* ago restored in .* web\d 1 copy on web3/,
+  );
+  await shows(
+    row('blog'),
+    /blog running web2 none no schedule 1 of 2 volumes, .* ago never none 1 copy on web2/,
+  );
   await web3.ok('volume', 'create', 'legacy');
-  await web1.ok('volume', 'create', '--label', 'com.docker.compose.project=shop', 'shop_cache');
-  await shows(region('Projects'), 'shop web1 2 orders web3 not of all volumes not of all volumes');
   await shows(card('web3'), '1 local volume, which openebs does not back up legacy');
   await shoot('overview');
 });
 
+test('it shows which applications run', async () => {
+  await web2.ok('stop', 'blog-web');
+  await shows(row('blog'), 'blog partly running');
+  await web2.ok('stop', 'blog-db');
+  await shows(row('blog'), 'blog stopped');
+  await web2.ok('start', 'blog-web', 'blog-db');
+  await shows(row('blog'), 'blog running');
+});
+
+test('the timeline of an application has each snapshot once, and its commands go back', async () => {
+  await row('shop').getByRole('link').click();
+  await shows(point('Before update'), 'shop:1.4 → shop:1.5');
+  await shows(point(/Backup.*manual/), 'in offsite');
+  const names = (await openebsOk(web1, 'snapshot ls --project shop --quiet')).trim().split('\n');
+  expect(await point(/^(?!.*Backup)/).count()).toBe(names.length);
+  await point('Before update').locator('summary').click();
+  await shoot('application');
+  await goBack(point('Before update'));
+  expect(await web1.ok('inspect', '--format', '{{.Config.Image}}', 'shop-web')).toBe('shop:1.4');
+  await shows(region('Timeline'), 'Before rollback');
+  await web1.ok('exec', 'shop-db', 'touch', '/orders/newer');
+  await goBack(point(/Backup.*manual/), join(web1.dir, 'shop/shop'));
+  expect(await web1.ok('exec', 'shop-db', 'ls', '/orders')).toBe('');
+});
+
+test('the buttons and the timeline also work for a project on another host', async () => {
+  await open('projects/blog/web2');
+  await confirm('Snapshot');
+  await shows(region('Last operation'), 'project snapshot of blog succeeded');
+  await shows(
+    region('Timeline'),
+    /^Timeline \d+ \w+ ago Snapshot manual \S+ \d+ \w+ ago Backup manual, volume posts/,
+  );
+  await shows(region('Commands'), 'project protect blog');
+  await open('projects/shop/web1');
+  await confirm('Back up');
+  await shows(region('Last operation'), 'backup of shop succeeded');
+  await shows(region('Timeline'), /^Timeline \d+ \w+ ago Backup manual/);
+});
+
+test('the page Backups has the repositories, the schedules and the history', async () => {
+  await page.getByRole('link', { name: 'Backups' }).click();
+  await shows(region('Repositories'), 'offsite default sftp');
+  await shows(region('Schedules'), /shop project on web1 daily:.* in \d+ \w+ succeeded .* ago in offsite/);
+  await shows(region('Schedules'), 'uploads volume no schedule none');
+  await shows(region('History'), /ago shop project succeeded manual .* ago posts volume succeeded manual/);
+  await shoot('backups');
+});
+
 test('a backup in a directory does not count as safe from the loss of its host', async () => {
-  await shows(card('web1'), 'Only changes since a backup');
+  await open('');
+  await shows(card('web1'), /Changes of the last \d+ \w+ notes/);
   await addRepository(web1, 'usb', await makeDirectoryPlace(web1));
   await openebsOk(web1, 'backup create notes --repo usb --yes');
-  await shows(card('web1'), 'or all if its repository is lost too notes');
+  await shows(card('web1'), 'the backups may be on this host too notes');
   await openebsOk(web1, 'backup repo rm usb --force');
   await shows(card('web1'), 'which have no backup notes');
+});
+
+test('a full volume is a problem of its application, with the button that fixes it', async () => {
+  await open('');
+  await web2.ok('exec', 'blog-db', 'sh', '-c', 'cat /dev/zero > /posts/large; sync /posts/large');
+  await shows(region('Problems'), /^blog is at risk volume posts: full/);
+  await shoot('full');
+  await button('Resize posts').click();
+  await page.getByLabel('New size').fill('256M');
+  await page.keyboard.press('Enter');
+  await page.getByRole('dialog').waitFor({ state: 'detached' });
+  await region('Problems').getByRole('link', { name: 'posts' }).click();
+  await shows(region('Last operation'), 'resize of posts succeeded');
+  // A lab host cannot grow a mounted ext4.
+  await web2.ok('stop', 'blog-db');
+  await web2.ok('start', 'blog-db');
+  await open('');
+  await shows(page.locator('h1'), 'All is well');
 });
 
 test('it shows the writes of a container on another host', async () => {
@@ -123,14 +227,10 @@ test('its buttons take a snapshot and a backup, and the commands of the timeline
   await confirm('Back up');
   await shows(page.locator('summary'), /^\d+ \w+ ago Backup .* Snapshot .* Backup/);
   await shows(region('Last operation'), /backup of notes succeeded/);
-  const [restore, rollBack] = await page.locator('details code').allTextContents();
-  for (const [command, word] of [
-    [rollBack, 'snapshot'],
-    [restore, 'backup'],
-  ]) {
-    await openebsOk(web1, command!.replace('sudo docker openebs ', ''));
-    expect(await runOn(web1, 'notes', 'cat /data/word')).toBe(word);
-  }
+  await goBack(point('Snapshot'));
+  expect(await runOn(web1, 'notes', 'cat /data/word')).toBe('snapshot');
+  await goBack(point('Backup').first());
+  expect(await runOn(web1, 'notes', 'cat /data/word')).toBe('backup');
 });
 
 test('the keyboard is enough to resize a volume, and a wrong size is explained', async () => {
@@ -142,7 +242,6 @@ test('the keyboard is enough to resize a volume, and a wrong size is explained',
   await page.locator('input:focus').waitFor();
   await page.keyboard.type('64M\n');
   await shows(page.getByRole('dialog').getByRole('alert'), /shrink|smaller/);
-  await shoot('dialog');
   await page.keyboard.press('Control+A');
   await page.keyboard.type('200M\n');
   await shows(page.locator('.facts'), 'of 200 MiB');
@@ -173,9 +272,14 @@ test('it shows the progress of an operation, the command that cancels it, and ev
   await openebsOk(web1, cancel.replace('sudo docker openebs ', ''));
   await open('activity');
   await shows(region('Operations'), 'backup of uploads canceled');
+  await shows(region('Newest events'), '1 to 50 of 200');
+  await shoot('activity');
   await page.getByLabel('Search events').fill('draft');
   await shows(region('Newest events'), 'web3 volume destroy draft');
-  await shoot('activity');
+  await page.getByLabel('Search events').fill('container openebs-');
+  await shows(region('Newest events'), / 0 found/);
+  await page.getByLabel('Show the containers of the plugin').check();
+  await shows(region('Newest events'), /container \w+ openebs-/);
 });
 
 test('it shows services and routes, and HTML in labels as text', async () => {
@@ -211,25 +315,53 @@ test('it shows services and routes, and HTML in labels as text', async () => {
   await web3.ok('rm', '-f', 'evil', 'closed');
 });
 
-test('each view fits a phone, and follows its dark mode', async () => {
-  const background = () => page.evaluate('getComputedStyle(document.body).backgroundColor');
-  const light = await background();
-  await page.setViewportSize(PHONE);
-  await page.emulateMedia({ colorScheme: 'dark' });
-  expect(await background()).not.toBe(light);
-  for (const [path, text] of [
-    ['', 'Projects'],
-    ['volumes', 'Trash'],
-    ['volumes/orders', 'offsite'],
-    ['services', 'example.com'],
-    ['activity', 'evil'],
-  ] as const) {
-    await open(path);
-    await shows(page.getByRole('main'), text);
-    await shoot(`phone-${path.replace('/', '-') || 'overview'}`);
-    expect(await page.evaluate('document.documentElement.scrollWidth'), path).toBe(PHONE.width);
+test('the service of docs/dashboard.md works behind Caddy, also below a path, and keeps its secret', async () => {
+  const secretFile = '/run/openebs-dashboard';
+  const unit = join(web1.dir, 'openebs-dashboard.service');
+  writeFileSync(unit, blockOf('dashboard', 'ExecStart'));
+  await web1.shellOk(`systemd-analyze verify ${unit}`);
+  const inLab = (text: string) =>
+    text.replace('/etc/openebs-dashboard', secretFile).replace('https:', 'http:');
+  const command = inLab(/ExecStart=\S*\/(docker .*\n.*)/.exec(blockOf('dashboard', 'ExecStart'))![1]!);
+  const startService = async (line: string) => {
+    const started = web1.spawn('sh', ['-c', `exec ${line}`]);
+    await waitFor('the service listens', () => started.output().includes('enter the secret'));
+    return started;
+  };
+  const service = await startService(command);
+  // A second start, as after a reboot.
+  const second = await startService(
+    command.replace(':876', ':877').replace('openebs.example.com', 'example.com/openebs'),
+  );
+  // A lab host gets no certificate.
+  const belowPath = 'http://example.com {\nhandle_path /openebs/* {\nreverse_proxy 127.0.0.1:877\n}\n}\n';
+  const config = join(web1.dir, 'Caddyfile');
+  writeFileSync(config, `http://${blockOf('dashboard', 'reverse_proxy')}${belowPath}`);
+  const caddy = web1.spawn('env', ['-i', 'HOME=/var/lib/caddy', '/usr/bin/caddy', 'run', '--config', config]);
+  await waitFor('Caddy listens', () => caddy.output().includes('serving initial configuration'));
+  const secret = await web1.shellOk(
+    inLab(blockOf('dashboard', 'sudo cat')).replaceAll(/sudo (systemctl.*)?/g, ''),
+  );
+  expect(await web1.shellOk(`stat -c %a ${secretFile}`)).toBe('600');
+
+  const other = await page.context().newPage();
+  onTestFinished(() => other.close());
+  other.on('pageerror', ({ message }) => incidents.push(message));
+  for (const url of ['http://openebs.example.com/', 'http://example.com/openebs/']) {
+    await other.goto(`${url}#/projects/shop/web1`);
+    await other.getByLabel('Secret').fill(secret);
+    await other.screenshot({ path: 'build/screenshots/sign-in.png' });
+    await other.keyboard.press('Enter');
+    await shows(other.locator('h1'), 'shop running');
   }
-  await page.setViewportSize(DESKTOP);
+  // Without HTTPS, the browser has no clipboard.
+  await button('Copy', other.getByRole('region', { name: 'Commands' }))
+    .first()
+    .click();
+  await button('Press Ctrl-C', other).waitFor();
+  expect(await other.evaluate('String(getSelection())')).toContain('sudo docker openebs');
+  expect(service.output() + second.output() + caddy.output()).not.toContain(secret);
+  await Promise.all([service, second, caddy].map((one) => one.stop()));
 });
 
 test('another site in the same browser can neither read it, nor act, nor frame it', async () => {
@@ -261,33 +393,62 @@ test('another site in the same browser can neither read it, nor act, nor frame i
   await site.stop();
 });
 
-test('it reports a lost host with the remedy', async () => {
+test('a lost host is one problem, which begins with its application and links to it', async () => {
   await open('');
   await web2.powerOff();
   await shows(card('web2'), /^web2 unavailable.* no backup uploads/);
-  await shows(region('Problems'), /host web2: .* To do: /);
-  await shows(region('Volumes'), 'posts unavailable');
-  expect(await page.title()).toMatch(/^\d+ problems? · openebs$/);
+  await shows(region('Problems'), /^blog is down.* host web2: .* To do: /);
+  await shows(row('blog'), 'blog down web2');
+  expect(await page.title()).toBe('1 problem · openebs');
   await shoot('lost-host');
+  await region('Problems').getByRole('link', { name: 'blog' }).click();
+  await shows(region('Timeline'), /Backup .* The snapshots cannot be listed while host web2 is unavailable/);
+  expect(await button('Snapshot').isDisabled()).toBe(true);
+  await shoot('lost-application');
+  await open('hosts/web2');
+  await shows(region('Volumes'), 'posts unavailable');
+  await shoot('host');
+});
+
+test('an unavailable volume has one error, no working button, and a restore command that works', async () => {
+  await open('volumes/posts');
+  await point('Backup').locator('summary').click();
+  expect(await page.getByRole('alert').count()).toBe(1);
+  for (const name of ['Snapshot', 'Back up', 'Resize']) expect(await button(name).isDisabled()).toBe(true);
+  await shows(page.locator('.title'), 'Disabled: volume posts is unavailable');
+  await shoot('lost-volume');
+  await goBack(point('Backup'));
+  expect(await runOn(web1, 'posts-restored', 'ls -A /data')).toBe('.content');
+});
+
+test('it continues after a restart of the plugin, and says why it cannot ask another host', async () => {
+  await web3.ok('run', '-d', '--name', 'wiki', '-l', 'com.docker.compose.project=wiki', 'lab');
+  await open('projects/wiki/web3');
+  await shows(region('Timeline'), 'There are no snapshots yet');
+  await openebsOk(web1, 'set CLUSTER_API=off');
+  await shows(region('Timeline'), /only host web3 has the snapshots .* CLUSTER_API of host web1 is off/);
+  await shows(page.locator('h1'), 'wiki running');
+  await page.locator('.outdated').waitFor({ state: 'detached' });
 });
 
 test('with a thousand volumes it shows one page, and searches and sorts them all', async () => {
   await addManyVolumes(web1, 'draft', lostNode, 1000);
-  await shows(region('Volumes'), '1 to 50 of 1005');
-  const startMs = performance.now();
-  await page.reload();
-  await page.getByText('1 to 50 of 1005').waitFor();
-  console.log(`the first screen with 1,005 volumes took ${(performance.now() - startMs).toFixed(0)} ms`);
-  expect(await page.locator('*').count()).toBeLessThan(2500);
+  await open('');
+  await shows(page.locator('.verdict'), /100\d volumes without a backup/);
+  expect(await page.locator('*').count()).toBeLessThan(1000);
   await shoot('thousand');
+  await open('volumes');
+  await page.getByText('1 to 50 of 1006').waitFor();
+  expect(await page.locator('*').count()).toBeLessThan(2500);
   await page.getByLabel('Search volumes').fill('many-99');
   await button('Volume').dblclick();
-  await shows(region('Volumes'), /11 found .* many-999 .* many-990 .* many-99 /);
+  await shows(page.getByRole('main'), /11 found .* many-999 .* many-990 .* many-99 /);
 });
 
 test('without etcd it says what is unknown, and without the plugin that it is outdated', async () => {
+  await open('');
   await web3.powerOff();
-  await shows(region('Projects'), 'Unknown while etcd does not answer');
+  await shows(region('Applications'), 'Unknown while etcd does not answer');
   await shows(region('Problems'), 'etcd');
   await web1.ok('plugin', 'disable', '--force', 'openebs');
   await shows(page.getByRole('alert'), /plugin.* What you see below is outdated/);

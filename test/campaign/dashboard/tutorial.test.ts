@@ -29,7 +29,7 @@ it('installs, protects a project, undoes an update, rehearses a restore and star
   await shop.run(blockOf('tutorial', 'echo tea'));
   // The test has no terminal, and its update loses the data.
   await shop.run(
-    blockOf('tutorial', 'project rollback')
+    blockOf('tutorial', 'snapshot rollback')
       .replace('protect shop', 'protect shop --yes')
       .replace('up -d', 'up -d && docker compose exec web rm /data/orders'),
   );

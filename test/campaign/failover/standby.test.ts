@@ -290,7 +290,7 @@ END
   });
 
   test('the standby fulfills the constraints of a container', async () => {
-    await openebsOk(one, 'node label two zone=a');
+    await openebsOk(one, 'host label two zone=a');
     for (const zone of ['a', 'b'])
       await run(one, `zone-${zone}`, `${LABEL} --network none -l openebs.constraint=zone==${zone}`);
     await untilStandby('zone-a', 'two');

@@ -37,17 +37,17 @@ async function runOk(words: string): Promise<string> {
   return result.stdout;
 }
 
-test('while etcd is paused, "cluster status" says what still works and what to do, and afterwards it reports no problem', async () => {
+test('while etcd is paused, "status" says what still works and what to do, and afterwards it reports no problem', async () => {
   await host.ok('pause', 'openebs-etcd');
   try {
-    const status = await openebs('cluster status');
+    const status = await openebs('status --verbose');
     expect(status.code).toBe(1);
     expect(status.stdout).toMatch(/^etcd +NOT USABLE/m);
     expect(status.stdout).toMatch(
       /^ {2}etcd: etcd at https:\/\/127\.0\.0\.1:23790 .*\n {6}meanwhile: .*\n {6}to do: .*docker logs openebs-etcd/m,
     );
     expect(status.stdout).toMatch(/^volumes +2: 2 ready; 1 attached/m);
-    const nodes = await openebs('node ls');
+    const nodes = await openebs('host ls');
     expect(nodes).toMatchObject({
       code: 0,
       stderr: expect.stringContaining('the state of the hosts is unknown') as unknown,
@@ -58,7 +58,7 @@ test('while etcd is paused, "cluster status" says what still works and what to d
   await waitUntilHealthy();
 });
 
-test('"cluster status" reports a volume whose data is missing, and no problem when the data is back', async () => {
+test('"status" reports a volume whose data is missing, and no problem when the data is back', async () => {
   const file = poolFile(host, await statusOf(host, 'web'));
   renameSync(file, `${file}.away`);
   try {
@@ -88,7 +88,7 @@ test('"doctor" reports missing devices and a missing plugin, and says what to do
     expect(result.stdout).toMatch(/^FAIL +FUSE +\/dev\/fuse is missing$/m);
     expect(result.stdout).toContain('to do: load the kernel module: modprobe fuse');
     expect(result.stdout).toMatch(/^WARN +plugin +not installed$/m);
-    const status = await lacking.shell('docker openebs cluster status');
+    const status = await lacking.shell('docker openebs status');
     expect(status).toMatchObject({
       code: 3,
       stdout: '',

@@ -122,12 +122,12 @@ test('uninstall.sh --purge empties the directory, and leaves the rest of its dis
   expect(await host.shellOk('ls /var/lib | grep openebs || true')).toBe('');
 });
 
-test('the commands in install.md move the data of a host that has volumes', async () => {
+test('the commands in recovery.md move the data of a host that has volumes', async () => {
   await typeOk(host, `${INSTALL}; docker openebs status`);
   await createVolume(host, 'db', { size: '200M' });
   await startIdle(host, 'app', 'db', '--restart', 'always');
   await inside(host, 'app', 'echo kept >/data/note');
-  const move = blockOf('install', 'openebs-former');
+  const move = blockOf('recovery', 'openebs-former');
   expect((await host.shell(move)).code, 'while containers of the plugin run').toBe(1);
   await host.stopEngine();
   await host.shellOk(move);

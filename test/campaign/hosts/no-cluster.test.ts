@@ -35,7 +35,7 @@ afterAll(async () => {
 const state = () => join(host.lib, 'openebs/local/state');
 const etcds = () => host.ok('ps', '-aq', '--filter', 'label=openebs.role=etcd');
 const volumes = () => host.ok('volume', 'ls', '-q');
-const status = () => host.shell(`node ${repository}/build/docker-openebs openebs cluster status`);
+const status = () => host.shell(`node ${repository}/build/docker-openebs openebs status --verbose`);
 const cluster = async () => JSON.parse(await askAdmin(host, '/v1/cluster')) as ClusterMessage;
 const problems = async () =>
   Object.values(

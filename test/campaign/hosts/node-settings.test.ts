@@ -44,7 +44,7 @@ test('a drained host rejects new volumes with the reason, and its existing volum
   const { hostname } = await self();
   await expect(createVolume(host, 'more', { size: '200M' })).rejects.toThrow(
     new RegExp(
-      `volume more cannot be created here because host ${hostname} is drained: .*docker openebs node drain ${hostname} --undo`,
+      `volume more cannot be created here because host ${hostname} is drained: .*docker openebs host drain ${hostname} --undo`,
     ),
   );
   expect(await host.ok('volume', 'ls', '-q')).toBe('kept');

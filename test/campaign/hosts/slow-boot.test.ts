@@ -27,7 +27,7 @@ afterAll(async () => {
 test('docker volume ls and docker openebs work right after an enable', async () => {
   await disablePlugin(host);
   await host.ok('plugin', 'enable', 'openebs');
-  const [volumes, nodes] = await Promise.all([host.ok('volume', 'ls', '-q'), openebs(host, 'node ls')]);
+  const [volumes, nodes] = await Promise.all([host.ok('volume', 'ls', '-q'), openebs(host, 'host ls')]);
   expect({ volumes, ...nodes }).toMatchObject({ volumes: 'db', code: 0 });
   // If the call fails, Docker shows the volumes that it remembers.
   expect(host.log()).not.toContain('still starting');

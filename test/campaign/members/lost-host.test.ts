@@ -88,13 +88,13 @@ test('a removed host leaves etcd at once, and another host can leave afterwards'
   const stays = restored;
   const [lost, leaves] = hosts.filter((host) => host !== stays) as [LabHost, LabHost];
   await lost.powerOff();
-  expect(await openebs(stays, `node rm --force ${lost.name}`)).toMatchObject({ code: 0 });
+  expect(await openebs(stays, `host rm --force ${lost.name}`)).toMatchObject({ code: 0 });
   await waitForFormation(
     stays,
     'etcd has no member of the removed host',
     ({ members }) => members.length > 0 && !runsOneOf(lost, members),
   );
-  expect((await openebs(stays, 'status')).stdout).not.toMatch(/remove-node|node rm|no answer/);
+  expect((await openebs(stays, 'status')).stdout).not.toMatch(/remove-node|host rm|no answer/);
   expect(await openebs(leaves, 'cluster leave')).toMatchObject({ code: 0 });
   await leaves.powerOff();
 }, 400_000);

@@ -29,7 +29,7 @@ async function seesOnlyVoter(host: LabHost, voter: LabHost): Promise<boolean> {
 async function drainWithSlowLearner(drained: LabHost): Promise<void> {
   const hosts = [one, two];
   for (const host of hosts) arm(host, { action: 'wait', point: 'before member promote' });
-  await openebsOk(drained, `node drain ${drained.name}`);
+  await openebsOk(drained, `host drain ${drained.name}`);
   await waitFor('the learner has caught up', () => hosts.some(hasFired));
   await sleep(5000);
   for (const host of hosts) disarm(host);
@@ -48,7 +48,7 @@ test('no host loses etcd when a drain moves the only voter, there and back', asy
       expect(await host.shellOk('cat /var/lib/openebs/membership.json'), host.name).toContain(
         `//${to.address}:`,
       );
-    await openebsOk(from, `node drain ${from.name} --undo`);
+    await openebsOk(from, `host drain ${from.name} --undo`);
     await createVolume(to, `move${String(move)}`, { size: '32M' });
   }
 });

@@ -1,5 +1,5 @@
 /**
- * "Retire a host" of docs/cluster.md, on two hosts. The one that goes is the only one that runs etcd at
+ * "Retire a host" of docs/hosts.md, on two hosts. The one that goes is the only one that runs etcd at
  * first.
  */
 import { afterAll, beforeAll, expect, test } from 'vitest';
@@ -29,11 +29,11 @@ test('a drain starts a container again that a prune takes during the move of its
   await createVolume(old, 'pruned', { size: '64M' });
   await startPrunable(old, 'pruned');
   await inside(old, 'app', 'echo order > /data/note');
-  await whileSuspended(old, openebsOk(stays, 'node drain old --move --restart'), PRUNE_ALL);
+  await whileSuspended(old, openebsOk(stays, 'host drain old --move --restart'), PRUNE_ALL);
   await expectResumed(old);
   expect(await inside(old, 'app', 'cat /data/note')).toBe('order');
   await old.shellOk('docker rm -fv app slow');
-  await openebsOk(stays, 'node drain old --undo');
+  await openebsOk(stays, 'host drain old --undo');
 });
 
 test('a drain moves what is free, says what is left, goes on after a kill and a reboot, and lets the host leave', async () => {
@@ -44,7 +44,7 @@ test('a drain moves what is free, says what is left, goes on after a kill and a 
   await openebsOk(old, 'snapshot create wiki monday');
   await startIdle(old, 'app', 'db', '--stop-timeout', '0');
 
-  const first = await openebs(stays, 'node drain old --move');
+  const first = await openebs(stays, 'host drain old --move');
   expect(first.code).toBe(1);
   expect(first.stderr).toEqual(expect.stringMatching(/still stores .*\n {2}db: .*app.*--restart/));
   expect(await statusOf(stays, 'wiki')).toMatchObject({ host: 'stays' });
@@ -52,20 +52,20 @@ test('a drain moves what is free, says what is left, goes on after a kill and a 
 
   await inside(old, 'app', 'echo more >> /data/file');
   arm(old, { action: 'kill', point: 'before move: freeing the volume' });
-  const second = openebs(stays, 'node drain old --move --restart');
+  const second = openebs(stays, 'host drain old --move --restart');
   expect(await killAtFailPoint(old, second)).toBe(true);
   expect(await second).toMatchObject({ code: 0, stdout: 'host old is drained, and stores no volumes\n' });
   expect((await second).stderr).toContain('host old: its containers still use db');
   expect(await inside(old, 'app', 'cat /data/file')).toBe('db\nmore');
 
   await old.ok('rm', '-f', 'app');
-  await openebsOk(stays, 'node drain old --undo');
+  await openebsOk(stays, 'host drain old --undo');
   for (const name of ['mail', 'photos']) {
     await createVolume(old, name, { size: '64M' });
     await seed(old, name);
   }
   arm(old, { action: 'wait', point: 'after move mark' });
-  const third = openebs(stays, 'node drain old --move --restart');
+  const third = openebs(stays, 'host drain old --move --restart');
   await waitFor('the first volume is marked', () => hasFired(old));
   await old.reboot();
   expect(await third).toMatchObject({ code: 0, stdout: 'host old is drained, and stores no volumes\n' });

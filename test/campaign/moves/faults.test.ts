@@ -81,7 +81,7 @@ async function untilOnlyOn(host: LabHost, name: string, pool = 'default'): Promi
     expect(own).toEqual([`${pool}/ID`, 'openebs-target-ID'].sort());
     expect(await partsOn(host === frail ? other : frail, id)).toEqual([]);
     expect(await runningOperations()).toEqual([]);
-    expect(await openebsOk(other, `volume ls --filter node=${host.name} --filter pool=${pool} -q`)).toContain(
+    expect(await openebsOk(other, `volume ls --filter host=${host.name} --filter pool=${pool} -q`)).toContain(
       name,
     );
     return true;

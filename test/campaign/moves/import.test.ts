@@ -3,9 +3,9 @@
  * and faults.
  */
 import { afterAll, afterEach, beforeAll, expect, it } from 'vitest';
-import type { OperationsMessage } from '../../../src/admin/messages.js';
+import type { OperationMessage } from '../../../src/admin/messages.js';
 import type { FailPoint } from '../../../src/lib/fail-points.js';
-import { cliFolder, openebs, openebsOk, withCli } from '../../support/cli.js';
+import { cliFolder, openebs, openebsOk, rowsIn, withCli } from '../../support/cli.js';
 import { ComposeProject, installCompose } from '../../support/compose-project.js';
 import { whyNoConda } from '../../support/conda.js';
 import { arm, disarm, hasFired, killAt, startCrashHost } from '../../support/crash.js';
@@ -230,9 +230,7 @@ async function startCounting(): Promise<void> {
 
 async function lastImport(): Promise<string> {
   const ask = async () => {
-    const { operations } = JSON.parse(
-      (await openebs(host, 'operation ls --format json')).stdout,
-    ) as OperationsMessage;
+    const operations = rowsIn<OperationMessage>((await openebs(host, 'operation ls --format json')).stdout);
     const last = operations.at(-1);
     return last?.state !== 'running' && `${last?.state ?? ''} ${last?.error ?? ''}`.trim();
   };

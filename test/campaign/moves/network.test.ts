@@ -144,12 +144,12 @@ test('the old host takes the volume back if the new one is cut off at the switch
   disarm(one);
   await waitFor(
     'the host has no heartbeat',
-    async () => /two +unavailable/.test((await openebs(one, 'node ls')).stdout),
+    async () => /two +unavailable/.test((await openebs(one, 'host ls')).stdout),
     {
       everyMs: 1000,
     },
   );
-  await openebsOk(one, 'node rm --force two');
+  await openebsOk(one, 'host rm --force two');
   expect((await moving).code).toBe(1);
   await waitFor(
     'the container runs',

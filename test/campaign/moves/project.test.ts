@@ -100,7 +100,7 @@ ${JSON.stringify(composeFile)}
 END
     echo TOKEN=secret- > .env; echo WORD=word > db.env; echo setting > conf/app; chmod 600 .env; chmod 750 .; chown -R 1234:5678 .
     docker run --name base lab touch /built; docker commit base shop-db:1; docker rm base`);
-  await inProject(one, 'docker compose up -d; docker openebs project snapshot shop good --yes');
+  await inProject(one, 'docker compose up -d; docker openebs snapshot create -p shop good --yes');
 });
 
 afterAll(() => closeAll(hosts));
@@ -138,7 +138,7 @@ withCompose(
     expect(await containersOn(one, '-a')).toBe('');
     expect(await openebsOk(one, 'project ls -q')).toBe('');
     await inside(two, 'shop-db-1', 'touch /data/later');
-    await inProject(two, 'docker openebs project rollback shop good');
+    await inProject(two, 'docker openebs snapshot rollback -p shop --at good');
     expect(await inside(two, 'shop-db-1', 'ls /data')).toBe('rows');
   },
 );
@@ -279,7 +279,7 @@ withCompose('a drain fails if a container that it has stopped does not start', a
   await one.shellOk('mkdir /var/lib/gone');
   await startIdle(one, 'logger', 'logs', '--stop-timeout=0', '--mount=type=bind,src=/var/lib/gone,dst=/gone');
   await one.shellOk('rmdir /var/lib/gone');
-  const { code, stderr } = await openebs(one, 'node drain one --move --restart');
+  const { code, stderr } = await openebs(one, 'host drain one --move --restart');
   expect(code).toBe(1);
   expect(stderr).toEqual(expect.stringContaining('container logger does not run'));
 });

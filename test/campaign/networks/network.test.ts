@@ -56,7 +56,7 @@ step(
     const receiver = client.spawn(process.execPath, ['-e', hook]);
     await until(
       two,
-      `cd /run; echo http://${client.address}/ >webhook-url; ${blockOf('address', 'notify set')}`,
+      `cd /run; echo http://${client.address}/ >webhook-url; ${blockOf('address', 'notify add')}`,
       /has accepted a test/,
     );
     for (const host of lab.hosts) await typeOk(host, blockInLab('address', 'macvlan'));

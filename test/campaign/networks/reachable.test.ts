@@ -66,7 +66,7 @@ async function untilWell(): Promise<void> {
   const isWell = async () => {
     const { code, stdout } = await type(lab.host(1), 'docker openebs status && docker openebs project ls');
     expect(code, stdout).toBe(0);
-    expect(stdout).toMatch(/^orders .* web\d +web\d\n(.*\n)*shop .* web\d +web\d$/m);
+    expect(stdout.match(/^(orders|shop) .* web\d +web\d$/gm), stdout).toHaveLength(2);
     return true;
   };
   await waitFor('all is well', isWell, { timeoutMs: LONG_WAIT_MS, everyMs: 3000 });

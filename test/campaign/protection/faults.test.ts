@@ -77,7 +77,7 @@ describe.skipIf(whyNoConda !== null)('project protect', () => {
     expect(printed).toContain('it is a symbolic link to /srv/album-disk');
     expect(await album.run('echo VERSION=2 >.env; docker compose up -d')).toContain('took snapshot');
     await album.inside('app', 'echo new >/db/rows');
-    await album.run('docker openebs project rollback album --yes; docker compose up -d');
+    await album.run('docker openebs snapshot rollback -p album --yes; docker compose up -d');
     expect(await album.inside('app', 'echo $VERSION $(cat /db/rows)')).toBe('1 old');
     expect(await album.try('docker compose -p copy up -d --no-deps app')).toMatchObject({
       stdout: expect.stringContaining('"copy_db" not found') as string,

@@ -30,7 +30,7 @@ it('has undo, backups and one host, from wherever its user works', async ({ skip
   await joinCluster(host, await initCluster(home));
   await waitFor(
     'both hosts know each other',
-    async () => (await openebsOk(home, 'node ls')).includes('data'),
+    async () => (await openebsOk(home, 'host ls')).includes('data'),
     { ignoreErrors: true },
   );
   const [atHome, there] = [new Application(home, 'blog'), new Application(host, 'blog')];
@@ -45,7 +45,7 @@ it('has undo, backups and one host, from wherever its user works', async ({ skip
   for (const user of [atHome, there]) {
     await atHome.run(`echo VERSION=2 >.env; ${COMPOSE} up -d`);
     await there.inside('app', 'echo migrated >/data/post');
-    await user.run('docker openebs project rollback blog');
+    await user.run('docker openebs snapshot rollback -p blog');
     expect(await read()).toBe('1 first');
     expect(await atHome.run('cat .env')).toBe('VERSION=1');
   }

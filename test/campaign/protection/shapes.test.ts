@@ -188,7 +188,7 @@ it('protects, rolls back and restores projects of many shapes', { timeout: 1_800
     await expectData(application, shape, { undone: 'old', inPlace: 'old' });
     await application.run(`sed -i s/VERSION=1/VERSION=2/ .env; docker compose ${compose} up -d`);
     await write(application, [...undone, ...inPlace], 'new');
-    await application.run(`docker openebs project rollback ${name} --yes`);
+    await application.run(`docker openebs snapshot rollback -p ${name} --yes`);
     await expectData(application, shape, { undone: 'old', inPlace: 'new' });
   }
   const vault = await start(host, unconverted);
@@ -200,7 +200,7 @@ it('protects, rolls back and restores projects of many shapes', { timeout: 1_800
   await vault.run('docker openebs backup verify --project drill');
   // The schedule waits for five minutes after the last update.
   const isScheduled = async () =>
-    (await vault.run('docker openebs project ls photos')).includes('scheduled-');
+    (await vault.run('docker openebs snapshot ls -p photos')).includes('scheduled-');
   await waitFor('the schedule has taken a snapshot', isScheduled, { timeoutMs: 480_000, everyMs: 5000 });
   await host.powerOff();
 

@@ -1,9 +1,10 @@
-/** Follows "Bad days" of docs/replicated-pool.md, while a writer runs. */
+/** Follows "The replicated pool" of docs/recovery.md, while a writer runs. */
 import { afterAll, beforeAll, expect } from 'vitest';
 import { openebsOk, tokenIn } from '../../support/cli.js';
 import { exec, waitFor } from '../../support/exec.js';
 import { clusterOf, joinCluster, waitForVoters } from '../../support/forming.js';
 import type { LabHost } from '../../support/lab.js';
+import { blockOf } from '../../support/pages.js';
 import { disablePlugin, runOn, untilUsable } from '../../support/product.js';
 import {
   commandsWith,
@@ -88,7 +89,7 @@ step('a disk is lost, and a device takes its place', async () => {
   await untilProblem(lab.host(1), /has 2 of 3 copies[^]*docker openebs pool add safe web2/);
   const device = await attach(two, 'device');
   await two.shellOk(`mkfs.ext4 -q ${device}`);
-  const command = `${commandsWith('--yes').trim()} --device ${device}`;
+  const command = `${blockOf('recovery', '--yes').trim()} --device ${device}`;
   expect(await refusal(lab.host(1), command.replace(/^.*openebs /, ''))).toContain(
     'is not empty: it holds ext4',
   );
@@ -125,9 +126,9 @@ step('a host is lost for good, and returns after it was replaced', async () => {
   const four = await lab.addHost();
   await untilProblem(one, /has 2 of 3 copies: host web3 does not answer/);
   await waitFor('its heartbeat has ended', async () =>
-    /web3 +unavailable/.test(await openebsOk(one, 'node ls')),
+    /web3 +unavailable/.test(await openebsOk(one, 'host ls')),
   );
-  await typeOk(one, `${commandsWith('node rm web3').trim()} --size 5G`);
+  await typeOk(one, `${blockOf('recovery', 'host rm web3').trim()} --size 5G`);
   expect((await untilHealed(one)).summary).toContain('3 copies on web1, web2, web4');
   await three.powerOn();
   await untilProblem(three, /this host has an old copy/);
@@ -141,7 +142,7 @@ step('a host is lost for good, and returns after it was replaced', async () => {
 });
 
 async function advertise(host: LabHost, address: string): Promise<void> {
-  await typeOk(host, commandsWith('--advertise').split('\n')[0]!.replace('10.0.0.12', address));
+  await typeOk(host, blockOf('recovery', '--advertise').split('\n')[0]!.replace('10.0.0.12', address));
   members.set(host, address);
   await waitForVoters(host, 3);
 }
@@ -151,7 +152,7 @@ step('a host has a new address', async () => {
   await two.shellOk(`ip addr del ${two.address}/24 dev eth0; ip addr add 10.99.0.102/24 dev eth0`);
   await advertise(two, '10.99.0.102');
   await untilProblem(one, /host web2 has the new address 10.99.0.102[^]*pool repair safe/);
-  await typeOk(two, commandsWith('--advertise').split('\n')[1]!);
+  await typeOk(two, blockOf('recovery', '--advertise').split('\n')[1]!);
   await untilHealed(one);
   await writer.goesOn();
 });
@@ -208,7 +209,7 @@ step('the records are gone', async () => {
   const token = tokenIn(await openebsOk(one, `cluster init --advertise ${members.get(one)!} --hosts 3`));
   for (const host of hosts.slice(1))
     await typeOk(host, `docker openebs cluster join ${token} --advertise ${members.get(host)!}`);
-  await typeOk(one, commandsWith('former volume').split('\n')[0]!);
+  await typeOk(one, blockOf('recovery', 'former volume').split('\n')[0]!);
   await untilHealed(one);
   expect(await refusal(one, 'pool rm safe')).toContain('of which the cluster has no record');
   const status = await untilProblem(one, /docker openebs volume import/);
@@ -225,7 +226,7 @@ step('two of three hosts are lost for good', async () => {
   const [one, two, third] = [...members.keys()] as [LabHost, LabHost, LabHost];
   await Promise.all([two.powerOff(), third.powerOff()]);
   await untilProblem(one, /pool safe: is down/);
-  const [recover, ...others] = commandsWith('cluster recover')
+  const [recover, ...others] = blockOf('recovery', 'cluster recover')
     .replace('web3', third.name)
     .trim()
     .split('\n') as [string];

@@ -71,7 +71,7 @@ const step = createSequence();
 step('pool create names each obstacle of each host, and changes nothing', async () => {
   const [one, two, three] = [lab.host(1), lab.host(2), lab.host(3)];
   expect(await refusal(one, 'pool create safe --replicas 2 --size 4G')).toContain('use --replicas 3');
-  expect(await refusal(one, `${CREATE} --nodes web1,web2`)).toContain('needs three hosts, and has 2');
+  expect(await refusal(one, `${CREATE} --host web1,web2`)).toContain('needs three hosts, and has 2');
   expect(await refusal(one, 'pool create default --replicas 3 --size 4G')).toContain('choose another name');
   expect(await refusal(one, 'pool create safe --replicas 3 --device /dev/null')).toMatch(
     /host web3: .* is not a block device/,
@@ -132,7 +132,7 @@ step('no command takes a copy that is needed', async () => {
   expect(await refusal(three, 'cluster leave')).toContain(
     'pool safe needs three other hosts that work, and has 2',
   );
-  expect(await refusal(lab.host(1), 'node rm web3')).toContain('its copy of pool safe works');
+  expect(await refusal(lab.host(1), 'host rm web3')).toContain('its copy of pool safe works');
   expect(await refusal(three, 'pool rm safe')).toContain('pool safe has volumes: db');
   expect(await refusal(three, 'pool rm --old-copy --force safe')).toContain('still counts on this host');
   expect(await refusal(three, 'pool rm --force --yes safe')).toContain('reaches pool safe');
@@ -213,7 +213,7 @@ step('pool add is killed at each step', async () => {
   const points = after('extension', ...steps, 'starting the monitor', 'starting the disk');
   await killedAt(four, commandsWith('pool resize').split('\n')[1]!, points);
   expect((await untilHealed(four)).summary).toContain('3 copies on web1, web2, web3, web4');
-  expect(await typeOk(four, 'docker openebs node drain web3')).toContain('may be rebooted now');
+  expect(await typeOk(four, 'docker openebs host drain web3')).toContain('may be rebooted now');
   await writer.goesOn();
 });
 

@@ -106,9 +106,9 @@ step('it stays protected on its new host, through an update, and moves back', as
 
 step('undo, backups and the way back to plain Docker work in the pool', async () => {
   const [one, shop] = [lab.host(1), shopOn(1)];
-  await shop.run('docker openebs project snapshot shop');
+  await shop.run('docker openebs snapshot create -p shop');
   await sql(one, 'delete from orders');
-  await shop.run('docker openebs project rollback shop --yes');
+  await shop.run('docker openebs snapshot rollback -p shop --yes');
   expect(await untilOrders(one)).toBe('3');
   await shop.run(`
     mkdir /srv/backups; docker openebs backup repo add nas /srv/backups

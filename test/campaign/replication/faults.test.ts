@@ -91,12 +91,12 @@ step('a host loses power: writers go on, and status, drain and metrics say to st
     const status = await untilProblem(one, /pool safe: has 2 of 3 copies: host web3 does not answer/);
     expect(status).toContain('Nothing heals until a third host has a copy');
     expect(status).toContain('2 of 3 copies on web1, web2; do not reboot any of these hosts yet');
-    const drain = await type(one, 'docker openebs node drain web1');
+    const drain = await type(one, 'docker openebs host drain web1');
     expect(drain).toMatchObject({
       code: 1,
       stdout: expect.stringContaining('do not reboot it yet') as string,
     });
-    await typeOk(one, 'docker openebs node drain --undo web1');
+    await typeOk(one, 'docker openebs host drain --undo web1');
     expect(await askAdmin(one, '/metrics')).toMatch(/openebs_replicated_pool_copies\{pool="safe"\} 2/);
     await three.powerOn();
   });

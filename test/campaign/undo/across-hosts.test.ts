@@ -65,16 +65,16 @@ test('volumes of two hosts are taken at one moment, and both return although a p
   const count = 'n=0; while :; do n=$((n+1)); echo $n >> /data/n; echo $n >> /far/n; sleep 0.01; done';
   await main.ok('exec', '-d', 'app', 'sh', '-c', count);
   await inside(main, 'app', 'until [ -s /far/n ]; do sleep 0.1; done');
-  await project.run('docker openebs project snapshot shop first --yes');
+  await project.run('docker openebs snapshot create -p shop first --yes');
   const near = Number(await inSnapshot(main, 'shop_near@first', 'tail -1 n'));
   const far = Number(await inSnapshot(second, 'shop_far@first', 'tail -1 n'));
   expect([0, 1]).toContain(near - far);
 
   await killAt(second, 'before rollback switch', () =>
-    project.try('docker openebs project rollback shop first'),
+    project.try('docker openebs snapshot rollback -p shop first'),
   );
   await untilNothingRuns();
-  await project.run('docker openebs project rollback shop first');
+  await project.run('docker openebs snapshot rollback -p shop first');
   expect(await inside(main, 'app', 'tail -qn1 /data/n /far/n')).toBe(`${String(near)}\n${String(far)}`);
 });
 

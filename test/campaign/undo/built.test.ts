@@ -32,7 +32,7 @@ it('undoes "up --build", and starts the service that Compose has stopped for it'
       docker compose up -d --build
       docker exec shop-app-1 sh -c 'echo $VERSION > /data/word'`);
   }
-  await shop.run('docker openebs project rollback shop');
+  await shop.run('docker openebs snapshot rollback -p shop');
   expect(await shop.run("docker exec shop-app-1 sh -c 'echo $VERSION $(cat /data/word)'")).toBe('old old');
   expect(await host.ok('inspect', '--format', '{{.State.Status}}', 'shop-proxy-1')).toBe('running');
   const containers = await shop.containers();

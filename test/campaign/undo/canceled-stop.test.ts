@@ -30,12 +30,12 @@ it('a container runs again if a rollback is canceled while the container is slow
     services: { db },
     volumes: { data: { driver: 'openebs', driver_opts: { size: '64M' } } },
   });
-  await shop.run('docker compose up -d && docker openebs project snapshot shop');
+  await shop.run('docker compose up -d && docker openebs snapshot create -p shop');
   await inside(host, 'shop-db-1', 'echo new > /data/word');
   const startedAt = () => host.ok('inspect', '-f', '{{.State.StartedAt}}', 'shop-db-1');
   const before = await startedAt();
 
-  const rollback = shop.try('docker openebs project rollback shop');
+  const rollback = shop.try('docker openebs snapshot rollback -p shop');
   await waitFor(
     'the container is told to stop',
     async () => (await host.docker('exec', 'shop-db-1', 'ls', '/stopping')).code === 0,

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, expect, onTestFinished, test } from 'vitest';
 import type { FailPoint } from '../../../src/lib/fail-points.js';
 import type { PoolView } from '../../../src/volumes/pools/pool-service.js';
-import { openebs, openebsOk, untilStatus, withCli } from '../../support/cli.js';
+import { openebs, openebsOk, rowsIn, untilStatus, withCli } from '../../support/cli.js';
 import { arm, killAt, startCrashHost } from '../../support/crash.js';
 import { exec, execOk, waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
@@ -50,7 +50,7 @@ async function emptyTrash(): Promise<void> {
   if (ids !== '') await ok(`volume rm --now ${ids.replaceAll('\n', ' ')}`);
 }
 
-const pools = async () => JSON.parse((await openebs(host, 'pool ls --format json')).stdout) as PoolView[];
+const pools = async () => rowsIn<PoolView>((await openebs(host, 'pool ls --format json')).stdout);
 const poolNamed = async (name: string) => (await pools()).find((pool) => pool.name === name);
 const sizeMib = async (name: string) => ((await poolNamed(name))?.sizeBytes ?? 0) / MIB;
 const images = async () => (await host.shellOk(`ls -A ${STATE}/pool-images 2>/dev/null || true`)).trim();

@@ -40,7 +40,7 @@ it('refuses before it stops a container, and copies for a rollback while the pro
   const inDb = (script: string) => host.ok('exec', 'shop-db-1', 'sh', '-ec', script);
   const states = () =>
     host.ok('inspect', '-f', '{{.State.Running}} {{.State.StartedAt}}', 'shop-db-1', 'shop-app-1');
-  const snapshots = async () => (await shop.run('docker openebs project ls shop -q')).split('\n');
+  const snapshots = async () => (await shop.run('docker openebs snapshot ls -p shop -q')).split('\n');
   const leave = (mib: number) =>
     host.shellOk(`rm -f ${POOL}/filler; sync -f ${POOL}
       fallocate -l $(($(df -m --output=avail ${POOL} | tail -1) - ${String(mib)}))M ${POOL}/filler`);
@@ -61,16 +61,16 @@ it('refuses before it stops a container, and copies for a rollback while the pro
   const [good = '', second = ''] = await snapshots();
   expect((await up(4)).stdout).toContain('more free space');
   expect(await snapshots()).toEqual([good, second]);
-  await shop.run(`docker openebs project rm shop ${second}`);
+  await shop.run(`docker openebs snapshot rm -p shop ${second}`);
   await leave(215);
   const before = await states();
-  expect((await up(5)).stdout).toContain(`docker openebs project rm shop ${good}`);
+  expect((await up(5)).stdout).toContain(`docker openebs snapshot rm -p shop ${good}`);
   expect(await states()).toEqual(before);
   expect(await snapshots()).toEqual([good]);
   await host.shellOk(`rm ${POOL}/filler; sync -f ${POOL}`);
 
   arm(host, { action: 'wait', point: 'after rollback: preparing the data' });
-  const canceled = shop.try('docker openebs project rollback shop');
+  const canceled = shop.try('docker openebs snapshot rollback -p shop');
   const operations = () => shop.run('docker openebs operation ls');
   await waitFor('the rollback copies', async () =>
     / rollback +project shop .*running +preparing/.test(await operations()),
@@ -82,7 +82,7 @@ it('refuses before it stops a container, and copies for a rollback while the pro
   expect(await states()).toEqual(before);
   expect(await inDb('cat /data/word')).toBe('new');
 
-  await shop.run('docker openebs project rollback shop');
+  await shop.run('docker openebs snapshot rollback -p shop');
   expect(await inDb('cat /data/word')).toBe('old');
   expect(await askAdmin(host, '/metrics')).toContain(
     'openebs_events_total{type="project",action="rollback"} 1',
@@ -92,7 +92,7 @@ it('refuses before it stops a container, and copies for a rollback while the pro
   );
 
   // Without room for a copy, a rollback exchanges the data with its snapshot, also in a pool that is full.
-  const rollBack = (name: string) => shop.run(`docker openebs project rollback shop ${name}`);
+  const rollBack = (name: string) => shop.run(`docker openebs snapshot rollback -p shop --at ${name}`);
   const wayBack = (output: string) => /to return to it: .* (\S+)$/m.exec(output)?.[1] ?? '';
   await inDb('echo newest > /data/word; sync /data/word');
   await leave(20);

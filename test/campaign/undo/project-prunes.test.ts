@@ -64,21 +64,21 @@ describe.skipIf(whyNoConda !== null)('a suspended project', () => {
     writeFile(1);
     await shop.run('docker compose up -d');
     await inDb('echo old > /data/word; echo kept > /cache/word; sync');
-    await shop.run('docker openebs project snapshot shop good --yes');
+    await shop.run('docker openebs snapshot create -p shop good --yes');
     await inDb('echo new > /data/word');
   });
 
   afterEach(async () => {
     await untilIdle();
     await expectNoPins(host);
-    await shop.run(`docker openebs project ls shop -q | xargs -r docker openebs project rm shop
+    await shop.run(`docker openebs snapshot ls -p shop -q | xargs -r docker openebs snapshot rm -p shop
       docker compose down -v`);
   });
 
   afterAll(() => host.close());
 
   it('is rolled back although a prune takes all that it can', async () => {
-    const result = await meanwhile('docker openebs project rollback shop good --yes', () =>
+    const result = await meanwhile('docker openebs snapshot rollback -p shop --at good --yes', () =>
       shop.run(PRUNE_ALL),
     );
     expect(result).toMatchObject({ code: 0 });

@@ -3,7 +3,7 @@ import { existsSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, expect, it } from 'vitest';
 import type { ProjectSnapshotView } from '../../../src/services/projects/project-requests.js';
-import { cliFolder, withCli } from '../../support/cli.js';
+import { cliFolder, rowsIn, withCli } from '../../support/cli.js';
 import { ComposeProject, installCompose } from '../../support/compose-project.js';
 import { whyNoConda } from '../../support/conda.js';
 import { arm, disarm, killAt, startCrashHost } from '../../support/crash.js';
@@ -20,7 +20,7 @@ afterAll(() => host.close());
 afterEach(async () => {
   await shop.run(`
     docker ps -aq --filter label=com.docker.compose.project=shop | xargs -r docker rm -fv
-    docker openebs project ls shop -q 2>/dev/null | xargs -r docker openebs project rm shop
+    docker openebs snapshot ls -p shop -q 2>/dev/null | xargs -r docker openebs snapshot rm -p shop
     docker volume ls -q --filter label=com.docker.compose.project=shop | xargs -r docker volume rm
     docker network prune -f; rm -f ${cliFolder}/docker-compose`);
 });
@@ -82,11 +82,7 @@ const writeData = async (word: string) => {
 const readData = async () =>
   `${await inService('db', 'cat /data/word')} ${await inService('web', 'cat /files/word')}`;
 const snapshots = async () =>
-  (
-    JSON.parse(await shop.run('docker openebs project ls shop --format json')) as {
-      snapshots: ProjectSnapshotView[];
-    }
-  ).snapshots;
+  rowsIn<ProjectSnapshotView>(await shop.run('docker openebs snapshot ls -p shop --format json'));
 
 interface Inspected {
   readonly Id: string;
@@ -135,7 +131,7 @@ it.for(['1', '2.40.1', '5.5.1'])(
     await shop.run(`${compose} up -d; ${compose} stop mail`);
     await writeData('old');
     const before = await inspectAll();
-    const said = await shop.run('docker openebs project snapshot shop good --yes');
+    const said = await shop.run('docker openebs snapshot create -p shop good --yes');
     expect(said).toContain('not kept: the anonymous volume of db:/anonymous');
     // The variable of the shell is in no file.
     if (version !== '1')
@@ -152,13 +148,13 @@ it.for(['1', '2.40.1', '5.5.1'])(
     const after = await inspectAll();
 
     await shop.run('mv conf moved');
-    expect((await shop.try('docker openebs project rollback shop --yes')).stdout).toContain(
+    expect((await shop.try('docker openebs snapshot rollback -p shop --yes')).stdout).toContain(
       '/conf, which no longer exists',
     );
     await shop.run('mv moved conf');
 
     const [, undo = ''] =
-      /to return to it: (.*)/.exec(await shop.run('docker openebs project rollback shop --yes')) ?? [];
+      /to return to it: (.*)/.exec(await shop.run('docker openebs snapshot rollback -p shop --yes')) ?? [];
     expect(await inspectAll()).toEqual(before);
     expect(await readData()).toBe('old old');
     expect(shop.read('.env')).toBe('WORD=old\n');
@@ -177,7 +173,7 @@ it.for(['1', '2.40.1', '5.5.1'])(
 
     await shop.run(`${compose} down -v`);
     rmSync(join(shop.directory, 'docker-compose.yml'));
-    await shop.run('docker openebs project rollback shop good --yes');
+    await shop.run('docker openebs snapshot rollback -p shop --at good --yes');
     expect(await inspectAll()).toEqual(before);
     expect(await readData()).toBe('old old');
     const again = await shop.containers();
@@ -213,7 +209,7 @@ it.for(['2.40.1', '5.5.1'])(
       /after shop-db-1, shop-web-1 stopped for the update[^]*took snapshot before-update-/,
     );
     await writeData('new');
-    await shop.run('docker openebs project rollback shop --yes');
+    await shop.run('docker openebs snapshot rollback -p shop --yes');
     expect(await inspectAll()).toEqual(before);
     expect(await readData()).toBe('old old');
     expect(shop.read('db.env')).toBe('PASSWORD=top-secret\n');
@@ -226,7 +222,7 @@ it.for(['2.40.1', '5.5.1'])(
     shop.write('.env', 'WORD=third\n');
     expect(await shop.run(up)).toContain('took snapshot');
     await writeData('third');
-    expect(await shop.run('docker openebs project rollback shop --yes')).toContain(
+    expect(await shop.run('docker openebs snapshot rollback -p shop --yes')).toContain(
       '"docker compose up -d" creates them',
     );
     await shop.run(up);
@@ -251,13 +247,13 @@ it('finishes a rollback after the plugin or the command was killed, or the engin
   await shop.run('docker-compose up -d');
   await writeData('old');
   const before = await inspectAll();
-  await shop.run('docker openebs project snapshot shop good --yes');
+  await shop.run('docker openebs snapshot create -p shop good --yes');
   const update = async () => {
     shop.write('.env', 'WORD=new\n');
     await shop.run('docker-compose up -d');
     await writeData('new');
   };
-  const rollBack = () => shop.run('docker openebs project rollback shop --yes');
+  const rollBack = () => shop.run('docker openebs snapshot rollback -p shop --yes');
 
   for (const point of ['after child has begun', 'after a container was recreated'] as const) {
     await update();
@@ -310,10 +306,10 @@ it('sets a new volume aside, and each way back that it prints returns to the new
   await openSmallShop('replaced');
   const word = () => inService('db', 'cat /data/word');
   await shop.run(
-    'docker openebs project snapshot shop good --yes; docker-compose down -v; docker-compose up -d',
+    'docker openebs snapshot create -p shop good --yes; docker-compose down -v; docker-compose up -d',
   );
   await inService('db', 'echo new > /data/word');
-  const said = await shop.run('docker openebs project rollback shop');
+  const said = await shop.run('docker openebs snapshot rollback -p shop');
   const aside = /it is now (\S+),/.exec(said)?.[1] ?? said;
   expect(await word()).toBe('old');
   expect(await shop.run(`docker run --rm -v ${aside}:/data lab cat /data/word`)).toBe('new');
@@ -328,24 +324,24 @@ it('sets a new volume aside, and each way back that it prints returns to the new
     return true;
   });
   await inService('db', 'echo later > /data/word');
-  const back = await shop.run(advised(said, 'docker openebs project rollback shop before'));
+  const back = await shop.run(advised(said, 'docker openebs snapshot rollback -p shop before'));
   expect(await word()).toBe('new');
-  await shop.run(advised(back, 'docker openebs project rollback shop before'));
+  await shop.run(advised(back, 'docker openebs snapshot rollback -p shop before'));
   expect(await word()).toBe('later');
 
   await shop.run(
     'docker-compose down -v; docker volume create shop_data; docker run --rm -v shop_data:/d lab touch /d/local',
   );
-  const refused = await shop.try('docker openebs project rollback shop');
+  const refused = await shop.try('docker openebs snapshot rollback -p shop');
   await shop.run(advised(refused.stdout, 'docker openebs volume import'));
-  await shop.run('docker openebs project rollback shop');
+  await shop.run('docker openebs snapshot rollback -p shop');
   expect(await word()).toBe('old');
   await shop.run('docker volume rm $(docker volume ls -q | grep ^shop_data-)');
 }, 900_000);
 
 it('reports an interrupted rollback, and a snapshot that cannot be used', async () => {
   await openSmallShop('reported');
-  await shop.run('docker openebs project snapshot shop good --yes');
+  await shop.run('docker openebs snapshot create -p shop good --yes');
   shop.write('.env', 'WORD=new\n');
   await shop.run('docker-compose up -d');
   arm(host, { action: 'wait', point: 'before project rollback: stopping the containers' });
@@ -373,7 +369,7 @@ it('reports an interrupted rollback, and a snapshot that cannot be used', async 
   const image = await shop.run('docker inspect --format {{.Id}} shop-db');
   await pull();
   await shop.run(`docker-compose up -d; docker rmi --force ${image}`);
-  const listed = await shop.run('docker openebs project ls shop');
+  const listed = await shop.run('docker openebs snapshot ls -p shop');
   expect(listed).toMatch(/^good .* manual +no /m);
   expect((await shop.try('docker openebs status')).stdout).toContain('snapshot good cannot be used');
   await shop.run(advised(listed, 'docker openebs snapshot rollback'));

@@ -2,14 +2,12 @@
  * A mount hides the backing files of volumes while containers on two hosts write. The tests print how long
  * the writes went on.
  */
-import { readFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
 import { checksOf, openebs, openebsOk, withCli } from '../../support/cli.js';
 import { type Cluster, startCluster } from '../../support/cluster.js';
 import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
-import { repository } from '../../support/lab-seed.js';
+import { blockOf } from '../../support/pages.js';
 import {
   cleanUp,
   createVolume,
@@ -215,13 +213,9 @@ test('a copy over the whole state directory ends the writes too', async () => {
   for (const writer of writers) await expectNoLoss(writer);
 });
 
-/**
- * Runs the commands of a page that follow this text, while Docker is stopped. `/mnt/disk` is the other disk.
- */
-async function followSteps(page: string, text: string): Promise<void> {
-  const below = readFileSync(join(repository, 'docs', page), 'utf8').split(text)[1] ?? '';
-  const [, steps = 'false'] =
-    /```sh\nsystemctl stop .*\n([^]*?) &&\nsystemctl start docker\n```/.exec(below) ?? [];
+/** Runs a block of a page that stops Docker and starts it again. `/mnt/disk` is the other disk. */
+async function followSteps(block: string): Promise<void> {
+  const [, steps = 'false'] = /^systemctl stop .*\n([^]*?) &&\nsystemctl start docker\n$/.exec(block) ?? [];
   await stores.stopEngine();
   await stores.shellOk(steps);
   await stores.startEngine();
@@ -260,11 +254,11 @@ test('a pool whose image is hidden or moved ends the writes on both hosts, and t
   );
   for (const writer of writers) await untilStopped(writer);
   await expectReported(moved);
-  await followSteps('troubleshooting.md', '## The image of a pool was moved');
+  await followSteps(blockOf('troubleshooting', 'fast-saved.xfs'));
   await expectAllWrites();
 
   for (const { host, name } of writers) await host.ok('stop', '-t', '0', name);
-  await followSteps('volumes.md', '### Move an image');
+  await followSteps(blockOf('pools', 'realpath'));
   for (const { host, name } of writers) await host.ok('start', name);
   await expectAllWrites();
 

@@ -72,7 +72,7 @@ describe.each([
     await host.ok('plugin', 'enable', 'openebs');
   }
 
-  test('a new pool works at once, as docs/volumes.md describes it', async () => {
+  test('a new pool works at once, as docs/pools.md describes it', async () => {
     const pool = `${POOLS}/fast`;
     await createVolume(host, 'first');
     await host.shellOk(`mkdir ${pool}; chattr +i ${pool}; mount ${await newDisk()} ${pool}`);
@@ -108,10 +108,10 @@ describe.each([
     expect(await runOn(host, 'db', 'ls /data')).toBe('early');
   });
 
-  test('a pool moves to a larger disk as docs/volumes.md describes it, while its VSM is awake', async () => {
+  test('a pool moves to a larger disk as docs/pools.md describes it, while its VSM is awake', async () => {
     await createVolume(host, 'db', { size: '100M', access: 'iscsi' });
     await runOn(host, 'db', 'echo early >/data/early');
-    await host.shellOk(blockOf('volumes', 'former-pool').replaceAll('/dev/nvme2n1', await newDisk()));
+    await host.shellOk(blockOf('pools', 'former-pool').replaceAll('/dev/nvme2n1', await newDisk()));
     await runOn(host, 'db', 'echo late >/data/late; sync /data/late');
     await host.shellOk('rm -r /var/lib/former-pool');
     await restartPlugin();

@@ -3,8 +3,8 @@
  * runs etcd.
  */
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import type { NodesMessage } from '../../../src/admin/messages/nodes.js';
-import { openebs, withCli } from '../../support/cli.js';
+import type { NodeMessage, NodesMessage } from '../../../src/admin/messages/nodes.js';
+import { openebs, rowsIn, withCli } from '../../support/cli.js';
 import { failure, LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import { closeAll, clusterOf, GRACE, initCluster, joinCluster } from '../../support/forming.js';
 import type { LabHost } from '../../support/lab.js';
@@ -74,7 +74,7 @@ test('the writes of another host get the space of the trash of all pools on a di
   await waitFor(
     'the other host knows that the disk is almost full',
     async () => {
-      const { nodes } = JSON.parse(await command(first, 'node ls --format json')) as NodesMessage;
+      const nodes = rowsIn<NodeMessage>(await command(first, 'host ls --format json'));
       return nodes.some(({ pools }) => (pools['new']?.freeBytes ?? Infinity) < 700 * 2 ** 20);
     },
     { timeoutMs: LONG_WAIT_MS, everyMs: 2000 },
@@ -118,11 +118,11 @@ test('the trash survives "cluster down"', async () => {
   await expectRestorable(first);
 });
 
-test('the trash of a lost host is back with that host, also after "node rm"', async () => {
+test('the trash of a lost host is back with that host, also after "host rm"', async () => {
   await home.powerOff();
   await untilAlive(first, 1);
   expect((await openebs(first, 'volume restore db')).stderr).toContain('host home, which is unavailable');
-  await command(first, 'node rm home');
+  await command(first, 'host rm home');
   await untilDeleted(first);
   await home.powerOn();
   await untilAlive(first, 2);

@@ -94,9 +94,9 @@ test('each of several deleted volumes with one name comes back, also with two co
     `restore ${second!.id} NEW_NAME`,
   );
   expect((await openebs(host, 'volume restore db')).stderr).toContain('already exists');
-  await command('volume restore db db-second');
+  await command('volume restore db --as db-second');
   const results = await Promise.all(
-    ['aa', 'bb'].map((name) => openebs(host, `volume restore ${first!.id} ${name}`)),
+    ['aa', 'bb'].map((name) => openebs(host, `volume restore ${first!.id} --as ${name}`)),
   );
   const names = results.filter(({ code }) => code === 0).map(({ stdout }) => stdout.trim());
   expect(names).toHaveLength(1);
@@ -159,7 +159,7 @@ test('the volume that "up -y" of Compose 2 replaces can be restored', async ({ s
   await writeProject({ size: '200M' });
   await compose('up -d -y');
   expect(await compose('exec -T app ls /data')).toBe('');
-  await command('volume restore shop_db old_db');
+  await command('volume restore shop_db --as old_db');
   expect(await runOn(host, 'old_db', 'cat /data/note')).toBe('kept');
 });
 
