@@ -63,6 +63,7 @@ export const plugin: ServicePlugin<Pick<Protection, 'views'>> = {
       failovers: new FailoverRecords(core.ownState, cache),
       bundles: new ReceivedBundles(paths.view(path.join(paths.state, STANDBY_DIRECTORY))),
       isAskedByProtection: (name, volumes) => isAskedByProtection(reports.known(), { name, node, volumes }),
+      tracker,
       bootHold: new BootHold(paths.view),
       engineRun: () => identifyEngineRun(paths.view, config.dockerSocket),
       isSettled: (name) => takeovers.isSettled(name),

@@ -70,6 +70,11 @@ function* findingsOn(failover: FailoverView): Generator<Finding> {
       `does not start on host ${host} after its failover${cause}`,
       `fix the cause that is named above, and start its containers on host ${host}`,
     );
+  if (state === 'protected' && failover.unavailableHost !== undefined)
+    yield note(
+      object,
+      `starts on its standby ${standby ?? ''} by itself, about a minute after the loss of host ${host}. After a clean shutdown, it waits 15 minutes (FAILOVER_PAUSE)`,
+    );
   if (state === 'starting') yield note(object, `is failing over to host ${host}${cause}`);
   if (state === 'preparing')
     yield note(object, `cannot fail over yet: host ${host} is preparing its standby`);

@@ -21,7 +21,7 @@ export interface FailoverView {
   readonly standby: string | null;
   /** Why it is unprotected or does not start, with the remedies. */
   readonly problems: readonly string[];
-  /** The host whose loss has left it unprotected. */
+  /** The host whose loss has left it unprotected. In the state `protected`, its own host. */
   readonly unavailableHost?: string;
   /** The files of Compose of which its standby has another version. */
   readonly differentFiles?: readonly string[];
@@ -97,5 +97,6 @@ function stateOf(
   const unavailableHost = records.nodeName(needed);
   if (isUnavailable(liveness, needed))
     return { state: 'unprotected', problems: [`host ${unavailableHost} is unavailable`], unavailableHost };
-  return { state: isReady ? 'protected' : 'preparing', problems: [] };
+  const lost = isUnavailable(liveness, node) && { unavailableHost: records.nodeName(node) };
+  return { state: isReady ? 'protected' : 'preparing', problems: [], ...lost };
 }

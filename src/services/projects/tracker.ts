@@ -25,6 +25,7 @@ import {
   type ProjectRecord,
   type ProjectRecords,
   type ProjectSummary,
+  volumesOf,
 } from './hosts/records.js';
 import { type Definition, isProjectName, ownVolumeNames } from './manifest.js';
 import { observeProject } from './observation.js';
@@ -130,6 +131,25 @@ export class ProjectTracker {
     await this.survey(ctx, project).catch(() => {
       this.#queue.add(project);
     });
+  }
+
+  /**
+   * Takes over the protection of a project without volumes that has come from this node. A project with
+   * volumes needs no such call, because these show where it has come from.
+   */
+  async adopt(ctx: Ctx, project: string, from: string): Promise<void> {
+    const { engine, projectRecords, sharesEngine } = this.#deps;
+    const former = projectRecords.known().find(({ name, node }) => node === from && name === project);
+    if (!sharesEngine || former?.protection === undefined || volumesOf(former).length > 0) return;
+    if ((await engine.labeledContainers(ctx, project)).length === 0) return;
+    const { generation = 0, id, lineage, protection } = former;
+    await this.change(ctx, project, (now) => ({
+      ...now,
+      id,
+      lineage,
+      protection,
+      generation: generation + 1,
+    }));
   }
 
   /** Returns the places of a definition, without a change of anything. */
@@ -280,9 +300,9 @@ function summaryOf(
   state: ProjectState,
   places: readonly Place[],
 ): Omit<ProjectSummary, 'hasContainers'> {
-  const { id, lineage, protection, snapshotSkip } = state;
+  const { generation, id, lineage, protection, snapshotSkip } = state;
   const withData = places.filter(({ kind }) => !['definition', 'read-only', 'no data'].includes(kind));
-  return { name, id, lineage, protection, snapshotSkip, places: withData };
+  return { name, id, lineage, generation, protection, snapshotSkip, places: withData };
 }
 
 function databasesOf(scans: ReadonlyMap<string, Scan>): ProjectState['databases'] {

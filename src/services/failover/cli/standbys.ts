@@ -26,7 +26,10 @@ export function withStandbys(
   return [
     ...projects.map((project): StandbyItem => {
       const view = viewOf(project);
-      return view ? itemOf(project, view) : { ...project, kind: 'project', host, standby: NOT_ASKED };
+      if (view) return itemOf(project, view);
+      // After a failover, this host has only its snapshots.
+      const isElsewhere = project.containers === '0' && failovers.some(({ name }) => name === project.name);
+      return { ...project, kind: 'project', host, standby: isElsewhere ? '-' : NOT_ASKED };
     }),
     ...failovers
       .filter((view) => !shown.has(view))

@@ -58,6 +58,7 @@ export class Activation {
     await failPoint('after failover has started a project');
     // Before the record changes, so that a crash repeats the call rather than loses it.
     const { from = '' } = record.takeover ?? {};
+    await this.#deps.tracker.adopt(ctx, name, from);
     // The user may have removed the containers, to run them elsewhere.
     if ((await savedContainersOf(ctx, this.#deps, name)).length > 0)
       await announceNewHost(ctx, this.#deps, { event: 'failover', name, from, to: record.node });

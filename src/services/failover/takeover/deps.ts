@@ -4,6 +4,7 @@ import type { Ctx } from '../../../context.js';
 import type { RecordCache } from '../../../cluster/state/record-cache.js';
 import type { State } from '../../../cluster/state/state.js';
 import type { LocalVolumeService } from '../../../volumes/requests/local-service.js';
+import type { ProjectTracker } from '../../projects/tracker.js';
 import type { FailoverDeps } from '../deps.js';
 import type { BootHold } from './boot-hold.js';
 
@@ -12,6 +13,7 @@ export interface TakeoverDeps extends FailoverDeps, Pick<Config, 'failoverAfterM
   readonly state: Pick<State, 'get' | 'lease' | 'transact'>;
   readonly cache: Pick<RecordCache, 'get' | 'list' | 'onChange' | 'record' | 'refresh'>;
   readonly notifications: Pick<Notifications, 'send'>;
+  readonly tracker: Pick<ProjectTracker, 'adopt'>;
   readonly bootHold: Pick<BootHold, 'held' | 'read' | 'save'>;
   readonly volumes: Pick<LocalVolumeService, 'mount' | 'unmount'>;
   /** Resolves with true if this host cannot write to a Ceph pool, but the other one can. */

@@ -25,7 +25,7 @@ export interface HostListDeps {
   /** This host. */
   readonly node: string;
   readonly state: Pick<State, 'get' | 'transact'>;
-  readonly cache: Pick<RecordCache, 'list'>;
+  readonly cache: Pick<RecordCache, 'list' | 'refresh'>;
 }
 
 export class HostLists<Item extends Named> {
@@ -67,7 +67,7 @@ export class HostLists<Item extends Named> {
     name: string,
     change: (now: Item | undefined) => Item | undefined,
   ): Promise<Item | undefined> {
-    const { node, state } = this.#deps;
+    const { cache, node, state } = this.#deps;
     const key = `${this.#prefix}${node}`;
     return this.#lock.run('', ctx.signal, async () => {
       for (;;) {
@@ -79,7 +79,10 @@ export class HostLists<Item extends Named> {
         const projects = [...all.filter((one) => one !== former), ...(wanted ? [wanted] : [])];
         const value = this.#codec.encode({ schema: 1, node, projects });
         const write = projects.length > 0 ? { put: key, value } : { delete: key };
-        if ((await state.transact(ctx, { if: [unchanged(key, entry)], then: [write] })).ok) return former;
+        if (!(await state.transact(ctx, { if: [unchanged(key, entry)], then: [write] })).ok) continue;
+        // Callers go on with `known`, which the watch updates only a moment later.
+        await cache.refresh(ctx, key);
+        return former;
       }
     });
   }

@@ -56,17 +56,29 @@ export function copiesOf(record: ProjectRecord, all: readonly ProjectRecord[]): 
 
 /**
  * Returns the copy of this project whose host uses its volumes, or has used them last. Undefined if that is
- * this one. So a project has one host, and a stray copy elsewhere takes nothing over.
+ * this one. So a project has one host, and a stray copy elsewhere takes nothing over. Without volumes, it is
+ * the copy that has adopted the project last.
  */
 export function ownerOf(
   records: Pick<VolumeRecords, 'readableVolume' | 'usedBy'>,
   record: ProjectRecord,
   all: readonly ProjectRecord[],
 ): ProjectRecord | undefined {
+  if (volumesOf(record).length === 0) return lastAdopterOf(record, all);
   const volumes = volumesOf(record).flatMap((name) => records.readableVolume(name) ?? []);
   const using = volumes.flatMap((volume) => records.usedBy(volume) ?? []);
   const users = using.length > 0 ? using : volumes.map(({ lastUse }) => lastUse?.node);
   return users.includes(record.node)
     ? undefined
     : copiesOf(record, all).find(({ node }) => users.includes(node));
+}
+
+function lastAdopterOf(
+  { generation = 0, id, name }: ProjectRecord,
+  all: readonly ProjectRecord[],
+): ProjectRecord | undefined {
+  const later = all.filter(
+    (other) => other.name === name && other.id === id && (other.generation ?? 0) > generation,
+  );
+  return later.toSorted((one, other) => (one.generation ?? 0) - (other.generation ?? 0)).at(-1);
 }

@@ -93,7 +93,8 @@ async function askPlugin(
   const { project, containers } = bundle;
   const host = deps.records.nodeName(node);
   const ports = containers.filter(({ wasRunning }) => wasRunning).flatMap(({ spec }) => portsOf(spec));
-  const { snapshots, portProblems } = await deps.link.request(ctx, node, preflightRoute, { project, ports });
+  const question = { project, ports, volumeIds: bundle.volumes.flatMap(({ id }) => id ?? []) };
+  const { snapshots, portProblems } = await deps.link.request(ctx, node, preflightRoute, question);
   const findings = portProblems.map((problem) => obstacle(`${problem} on host ${host}`));
   if (snapshots.length === 0) return findings;
   const text = `host ${host} has snapshots of another project ${project}. If nobody needs their data, delete them there for good: "docker openebs snapshot rm -p ${project} ${snapshots.join(' ')}"`;

@@ -14,6 +14,7 @@ import type { LinkRoutes, RequestRoute, Route } from '../../../cluster/link/link
 import { isInCutover } from '../../../volumes/records/moving.js';
 import { keepImages, recordDeployment } from '../kept-images.js';
 import { deploymentShape, manifestShape, parseProjectName } from '../manifest.js';
+import type { ProjectTracker } from '../tracker.js';
 import type { SendingDeps } from './deps.js';
 import { problemOfPort } from './ports.js';
 import { relabelRoute, relabelVolume } from './volume-labels.js';
@@ -22,11 +23,13 @@ import { relabelRoute, relabelVolume } from './volume-labels.js';
 interface Question {
   readonly project: string;
   readonly ports: readonly PublishedPort[];
+  /** Those of its openebs volumes. */
+  readonly volumeIds: readonly string[];
 }
 
 /** The obstacles that a host has found. */
 interface Answer {
-  /** The names of its snapshots of a project with this name. */
+  /** The names of its snapshots of another project with this name. */
   readonly snapshots: readonly string[];
   readonly portProblems: readonly string[];
 }
@@ -38,6 +41,7 @@ export const preflightRoute: RequestRoute<Question, Answer> = {
   input: z.object({
     project: z.string(),
     ports: z.array(z.object({ address: z.string(), port: z.int().min(1).max(65_535), protocol: z.string() })),
+    volumeIds: z.array(z.string()),
   }),
   output: z.object({ snapshots: z.array(z.string()), portProblems: z.array(z.string()) }),
   timeoutMs: 20_000,
@@ -79,14 +83,24 @@ const POLL_MS = 100;
 const RELEASE_MS = 120_000;
 
 /** Lets other hosts send projects to this one. */
-export function serveReceiving(ctx: Ctx, link: LinkRoutes, deps: SendingDeps): void {
-  link.serveRequest(ctx, preflightRoute, async (_caller, { input: { project, ports } }) => {
+export function serveReceiving(
+  ctx: Ctx,
+  link: LinkRoutes,
+  deps: SendingDeps & { readonly tracker: Pick<ProjectTracker, 'adopt'> },
+): void {
+  link.serveRequest(ctx, preflightRoute, async (_caller, { input: { project, ports, volumeIds } }) => {
     requireSharedEngine(deps);
     const { manifests, damaged } = await deps.files.list(parseProjectName(project));
     const portProblems: string[] = [];
     for (const port of ports) portProblems.push((await problemOfPort(port)) ?? '');
+    // A failover leaves the project's own snapshots on its old host.
+    const isSameProject = manifests.some(({ volumes }) =>
+      volumeIds.length === 0
+        ? volumes.length === 0
+        : volumes.some(({ id }) => id !== null && volumeIds.includes(id)),
+    );
     return {
-      snapshots: [...manifests.map(({ name }) => name), ...damaged],
+      snapshots: isSameProject ? [] : [...manifests.map(({ name }) => name), ...damaged],
       portProblems: portProblems.filter((problem) => problem !== ''),
     };
   });
@@ -103,9 +117,10 @@ export function serveReceiving(ctx: Ctx, link: LinkRoutes, deps: SendingDeps): v
     await relabelVolume(caller, deps, input);
     return null;
   });
-  link.serveStream(ctx, historyRoute, async (caller, { input, body }) => {
+  link.serveStream(ctx, historyRoute, async (caller, { from, input, body }) => {
     requireSharedEngine(deps);
     await addHistory(caller, deps, parseProjectName(input), await text(body));
+    await deps.tracker.adopt(caller, input, from);
     return Readable.from([]);
   });
 }
@@ -156,7 +171,13 @@ async function addHistory(ctx: Ctx, deps: SendingDeps, project: string, json: st
   const { data: history } = historyShape.safeParse(parseJson(json));
   if (!history) throw new AppError('invalid_argument', 'it cannot read them: upgrade its plugin');
   for (const sent of history.manifests) {
-    const manifest = { ...sent, project, name: parseSnapshotName(sent.name) };
+    // After a failover, both hosts have numbered snapshots of their own.
+    const { manifests } = await deps.files.list(project);
+    const last = manifests.findLast(
+      ({ createdAt, name }) => name !== sent.name && createdAt <= sent.createdAt,
+    );
+    const sequence = Math.max(sent.sequence, (last?.sequence ?? 0) + 1);
+    const manifest = { ...sent, project, name: parseSnapshotName(sent.name), sequence };
     await keepImages(ctx, deps, manifest);
     await deps.files.save(manifest);
   }

@@ -13,6 +13,7 @@ import type { Operations } from '../../../../src/operations/operations.js';
 import type { ProjectDeps } from '../../../../src/services/projects/deps.js';
 import { FakeDisk } from './disk.js';
 import { createTracking, type Tracking } from './tracking.js';
+import { clusterExtension } from '../../../../src/services/projects/hosts/records.js';
 import type { Configuration } from '../../../../src/services/projects/manifest.js';
 import { ProjectService } from '../../../../src/services/projects/project-service.js';
 import { HASH_LABEL } from '../../../../src/docker/saved-container.js';
@@ -112,6 +113,7 @@ export class ProjectHost {
   constructor(cluster?: SharedCluster) {
     this.host = createVolumeHost('auto', cluster);
     this.host.engine = this.engine;
+    this.host.extensions = [{ cluster: clusterExtension }];
     this.directory = join(this.host.directory, 'projects');
   }
 

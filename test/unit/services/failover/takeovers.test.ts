@@ -93,6 +93,7 @@ class Host {
     this.deps = stub<TakeoverDeps>({
       isAskedByProtection: () => false,
       notifications: { send: () => Promise.resolve() },
+      tracker: { adopt: () => Promise.resolve() },
       cache,
       engine,
       liveness,

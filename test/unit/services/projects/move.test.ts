@@ -62,6 +62,50 @@ async function moved(more: Partial<ProjectMoveRequest> = {}): Promise<string> {
   return begun.notes.join('\n');
 }
 
+it('takes along the protection of a project without volumes, there and back', async () => {
+  const protection = {
+    since: '2026-01-01T00:00:00Z',
+    options: { failover: 'true' },
+    kept: [],
+    excluded: [],
+    conversions: [],
+  };
+  cluster.one.engine.containers.clear();
+  cluster.one.engine.volumes.clear();
+  await cluster.one.up({ web: { image: 'web:1', binds: [] } });
+  await cluster.one.tracking.tracker.change(ctx, 'shop', (now) => ({ ...now, protection }));
+  for (const [from, to] of [
+    ['one', 'two'],
+    ['two', 'one'],
+  ] as const) {
+    await expect.poll(() => cluster[to].tracking.reports.owners().map(({ node }) => node)).toEqual([from]);
+    expect(await ended(begin({ node: to }, from))).toMatchObject({ state: 'succeeded', error: '' });
+    expect(await cluster[to].tracking.files.findState('shop')).toMatchObject({ protection });
+    await expect.poll(() => cluster[from].tracking.reports.owners().map(({ node }) => node)).toEqual([to]);
+    await cluster[from].tracking.tracker.survey(ctx, 'shop');
+    expect(await cluster[from].tracking.files.findState('shop')).toBeNull();
+  }
+});
+
+it('returns to a host on which a failover has left its snapshots, and puts the newer ones after them', async () => {
+  await cluster.one.service.snapshot(ctx, {
+    project: 'shop',
+    name: 'new',
+    configuration: configurationOf(file),
+  });
+  await cluster.one.settled();
+  const [manifest] = (await cluster.one.tracking.files.list('shop')).manifests;
+  await cluster.two.tracking.files.save({
+    ...manifest!,
+    name: 'old',
+    sequence: 5,
+    createdAt: '2020-01-01T00:00:00.000Z',
+  });
+  await moved();
+  const { manifests } = await cluster.two.tracking.files.list('shop');
+  expect(manifests.map(({ name }) => name)).toEqual(['old', 'new']);
+});
+
 it('takes along the files that its Compose files name, also if it begins on another host', async () => {
   const named = {
     '/srv/shop/db/compose.yaml': 'services: { db: { env_file: db.env } }',
