@@ -55,7 +55,10 @@ export async function warnOfFewerVoters(
     after < 3
       ? 'it stops if that host fails'
       : `it tolerates the failure of ${String(Math.floor(after / 2))} of them`;
-  return [`etcd will run on ${count(after, 'host')} instead of ${String(before)}: ${tolerance}`];
+  return [
+    `etcd will run on ${count(after, 'host')} instead of ${String(before)}: ${tolerance}`,
+    'so reboot no host that runs etcd until you have added another, or have run this command with --undo',
+  ];
 }
 
 export const removeNode: Run<RemoveOptions> = async (call, context) => {

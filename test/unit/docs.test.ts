@@ -247,6 +247,7 @@ describe('the documentation', () => {
       Array.from(
         textOf(page)
           .replaceAll(/<!-- table[^]*?\/table -->/g, '')
+          .replaceAll('\\\n', '')
           .matchAll(/docker openebs ([^`#|)\n]*)/g),
         ([, words]) => words?.trim() ?? '',
       ),
@@ -256,9 +257,9 @@ describe('the documentation', () => {
   });
 
   it('shows sudo before exactly the commands that need root', () => {
-    // A command in double quotes is a part of quoted output. `doctor` works in both ways, and checks more as
-    // root.
-    const command = /(sudo (?:-H )?)?(?<!")docker openebs (?!doctor)([a-z][^`#|)\n]*)/g;
+    // A command in double quotes is a part of quoted output, and one with its path is that of a service.
+    // `doctor` works in both ways, and checks more as root.
+    const command = /(sudo (?:-H )?)?(?<!["/])docker openebs (?!doctor)([a-z][^`#|)\n]*)/g;
     const shown = ['README.md', ...globSync('docs/*.md')].flatMap((page) => [
       ...textOf(page)
         .replaceAll(/<!-- table[^]*?\/table -->/g, '')

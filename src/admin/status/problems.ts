@@ -91,8 +91,10 @@ export function currentApplications({ nodes, volumes, workloads }: Documents): A
   const userOf = new Map(volumes.volumes.map(({ name, status }) => [name, status.attachedTo]));
   const isLost = (node: string) =>
     nodes.nodes.some(({ id, diskProblem, state }) => id === node && (state === 'unavailable' || diskProblem));
-  const hasTakenOver = (other: Application, { name, node, volumes: own }: Application) =>
-    other.name === name && other.node !== node && own.some((volume) => userOf.get(volume) === other.node);
+  const hasTakenOver = (other: Application, { name, volumes: own }: Application) =>
+    other.name === name &&
+    !isLost(other.node) &&
+    (own.length === 0 ? other.volumes.length === 0 : own.some((volume) => userOf.get(volume) === other.node));
   return all.filter((one) => !(isLost(one.node) && all.some((other) => hasTakenOver(other, one))));
 }
 

@@ -2,7 +2,7 @@
  * Reads the command line with commander, which gets one subcommand for each word in the name of a command.
  */
 import * as commander from 'commander';
-import { nearest, quote } from '../../lib/text.js';
+import { few, nearest, quote } from '../../lib/text.js';
 import { type Call, exitCodes, Failure } from '../command.js';
 import type { CommandTable } from './command-table.js';
 import {
@@ -185,6 +185,15 @@ class Subcommand extends commander.Command {
     if (first === '--version' && words.length === 0) return parseCommandLine(this.#table, ['version']);
     if (words.join(' ') === 'volume' && DOCKER_VOLUME_COMMANDS.includes(first))
       throw this.#usage(`use Docker's own command instead: docker volume ${first}`);
+    const withVerb =
+      words.length === 0 ? this.#table.commands.filter(({ name }) => name.endsWith(` ${first}`)) : [];
+    if (withVerb.length > 0)
+      throw this.#usage(
+        `unknown command ${quote(first)}; did you mean ${few(
+          withVerb.map(({ name }) => name),
+          5,
+        )}?`,
+      );
     throw this.#unknown(first.startsWith('-') ? 'option' : 'command', first, this.#table.wordsAfter(words));
   }
 

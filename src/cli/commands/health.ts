@@ -43,7 +43,7 @@ const reportCommands: readonly Command[] = [
     commonRank: 2,
     examples: [
       'dashboard',
-      'dashboard --listen 127.0.0.1:876 --url https://openebs.example.com --secret-file /etc/openebs-dashboard --idle never',
+      'dashboard --listen 127.0.0.1:876 --secret-file /etc/openebs-dashboard --idle never',
     ],
     details:
       'Serves the page until you press Ctrl-C, or nobody looks at it any more. The link contains a secret: whoever has it and\n' +

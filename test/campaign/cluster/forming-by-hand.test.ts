@@ -152,7 +152,7 @@ test('backups are listed, a host can leave, and a lost host can be removed', asy
   expect(await runOk(a, 'cluster state-backup ls -q')).toContain(file);
   const id = (await runOk(c, 'host ls -q --format table')).split('\n');
   expect(id).toHaveLength(3);
-  expect((await openebs(a, 'host drain three')).stderr).toBe(
+  expect((await openebs(a, 'host drain three')).stderr).toContain(
     'etcd will run on 1 host instead of 3: it stops if that host fails\n',
   );
   await runOk(c, 'cluster leave');

@@ -119,7 +119,9 @@ step('the death of the host that sends is reported by another', async () => {
 
 step('the last host reports that etcd has lost its majority', async () => {
   await Promise.all([web[0].powerOff(), web[1].powerOff()]);
-  expect((await until(/^etcd: (most of its hosts are down|the majority is lost)/)).at(-1)).toContain('Reported by host web3');
+  expect((await until(/^etcd: (most of its hosts are down|the majority is lost)/)).at(-1)).toContain(
+    'Reported by host web3',
+  );
   await Promise.all([web[0].powerOn(), web[1].powerOn()]);
   await until(/^This has ended: etcd/);
 });

@@ -103,6 +103,10 @@ describe('parseCommandLine', () => {
   it.each([
     [['volum', 'ls'], 'unknown command "volum"; did you mean volume? (see docker openebs --help)'],
     [['volume', 'lss'], 'unknown command "lss"; did you mean ls? (see docker openebs volume --help)'],
+    [
+      ['protect', 'shop'],
+      'unknown command "protect"; did you mean project protect? (see docker openebs --help)',
+    ],
     [['help', 'volume', 'x'], 'unknown command "x" (see docker openebs volume --help)'],
     [['--frobnicate'], 'unknown option "--frobnicate" (see docker openebs --help)'],
     [

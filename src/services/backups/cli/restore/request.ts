@@ -32,7 +32,11 @@ export function requestOf({ names: [volume], options }: Call<RestoreOptions>): R
   if ([volume !== undefined, project !== undefined, all].filter(Boolean).length !== 1)
     throw new Failure(exitCodes.usage, 'say what to restore: either VOLUME, --project NAME or --all');
   if (volume === undefined)
-    reject(options, ['path', 'as', 'to', 'size', 'restart'], 'works only with one VOLUME');
+    reject(
+      options,
+      ['path', 'as', 'to', 'size', 'restart'],
+      'works only with one VOLUME: "docker openebs backup ls" lists them',
+    );
   else reject(options, ['files', 'filesIn'], 'works only with --project or --all');
   if (to !== undefined) reject(options, ['as', 'host', 'pool', 'size', 'restart'], 'does not work with --to');
   const directory = to === undefined ? undefined : path.resolve(to, volume ?? '');
