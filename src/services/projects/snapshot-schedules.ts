@@ -9,7 +9,7 @@
  * - Only a new snapshot makes an old one expire.
  */
 import type { Ctx } from '../../context.js';
-import { AppError } from '../../errors.js';
+import { AppError, isTemporary } from '../../errors.js';
 import { duePeriods, parseSchedule, type Schedule as TimeSchedule } from '../../lib/time-schedule.js';
 import type { DueRun, Outcome, Schedule } from '../../operations/schedules.js';
 import type { ProjectDeps } from './deps.js';
@@ -77,6 +77,8 @@ export class ProjectSnapshotSchedules implements Schedule {
     const snapshotSkip = error && { at: new Date().toISOString(), reason: error.message };
     if (snapshotSkip ?? record.snapshotSkip)
       await tracker.change(ctx, name, (now) => ({ ...now, snapshotSkip }));
+    // An engine that hangs for a moment, as it does while its Swarm elects a leader, gets a second try soon.
+    if (isTemporary(error) && record.snapshotSkip === undefined) return 'postponed';
     return snapshotSkip ? 'failed' : 'done';
   }
 
