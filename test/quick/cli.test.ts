@@ -51,7 +51,7 @@ test('the dashboard listens on 127.0.0.1, and shows the volumes only to the owne
   expect(JSON.parse(await get('/api/overview', secret))).toMatchObject({
     hosts: [{ name: 'cli' }],
     volumes: [{ name: 'db', fallback: null }, { name: 'web' }],
-    applications: [],
+    applications: [{ name: 'user', kind: 'container', host: 'cli' }],
   });
   await dashboard.stop();
 });
