@@ -109,7 +109,7 @@ export interface Changes {
   /** Also those that have become an outage. */
   readonly begun: readonly (Alert & Announcement)[];
   readonly ended: readonly Announcement[];
-  /** They have ended, but their subject has another problem. So nobody is told that it is well. */
+  /** They have ended, but their subject has another problem. So their end sends no notification. */
   readonly replaced: readonly Announcement[];
 }
 

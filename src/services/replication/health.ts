@@ -63,6 +63,8 @@ export interface ClusterFacts {
   readonly change: string | null;
   /** The sum of the sizes of its volumes. */
   readonly promisedBytes: number;
+  /** The name of the host that alone runs etcd, as after a drain. */
+  readonly soleEtcdHost?: string | undefined;
 }
 
 /** What is wrong with one host. */
@@ -86,18 +88,20 @@ export function viewOf(survey: Survey, facts: ClusterFacts): PoolView {
     bytesToCopy: ceph ? bytesToCopy(ceph) : 0,
     survivesOneMore: ceph !== null && survivesOneMore(ceph),
     ...(ceph ? spaceOf(ceph) : { sizeBytes: 0, usedShare: 0 }),
-    summary: isCreating ? 'is being created' : summaryOf(survey),
+    summary: isCreating ? 'is being created' : summaryOf(survey, facts),
     findings: isCreating || facts.change === 'pool removal' ? [] : [...findingsOf(survey, facts)],
   };
 }
 
-function summaryOf({ ceph, members }: Survey): string {
+function summaryOf({ ceph, members }: Survey, { soleEtcdHost }: ClusterFacts): string {
   if (ceph === null) return 'is down';
   const serving = members.filter((member) => isServing(ceph, member)).map(({ host }) => host);
   const healing = describeHealing(ceph);
-  const reboot = survivesOneMore(ceph)
-    ? 'any one host may be rebooted'
-    : 'do not reboot any of these hosts yet';
+  const allowed =
+    soleEtcdHost === undefined
+      ? 'any one host may be rebooted'
+      : `do not reboot ${soleEtcdHost}, which alone runs etcd. One of the others may be rebooted`;
+  const reboot = survivesOneMore(ceph) ? allowed : 'do not reboot any of these hosts yet';
   return [
     `${describeCopies(ceph)} on ${serving.join(', ') || 'no host'}`,
     ...(healing ? [healing] : []),

@@ -32,6 +32,7 @@ export const plugin: ServicePlugin<Pick<PoolWatch, 'lastView'>> = {
     const connect = (login: CephPool) => new HostCephAdmin(ceph, login);
     const pool = new ReplicatedPool({ cache, ownState, records, call, connect, ownFile });
     const deps: RequestDeps & WatchDeps = {
+      etcdHosts: core.etcdHosts,
       node,
       pool,
       call,

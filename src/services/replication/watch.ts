@@ -10,7 +10,7 @@ import type { MemberFile } from './member/member-file.js';
 import { COPIES, COPIES_FOR_WRITE, isOfNode, type PoolRecord } from './record.js';
 import type { Survey } from './survey.js';
 
-export type WatchDeps = ChangeDeps & Pick<Core, 'isBeingTakenDown' | 'liveness'>;
+export type WatchDeps = ChangeDeps & Pick<Core, 'etcdHosts' | 'isBeingTakenDown' | 'liveness'>;
 
 /** The answer of `GET /v1/replicated-pool`. */
 export interface ReplicationMessage {
@@ -87,7 +87,11 @@ export class PoolWatch {
         .volumes()
         .filter(({ replicas }) => replicas.some(({ pool }) => pool === record.name));
       const promisedBytes = volumes.reduce((sum, { wantedBytes }) => sum + wantedBytes, 0);
-      const view = viewOf(survey, { isRegistered: cephPools.has(record.name), change, promisedBytes });
+      const [etcdHost, ...others] = this.#deps.etcdHosts();
+      const soleEtcdHost =
+        etcdHost !== undefined && others.length === 0 ? records.nodeName(etcdHost) : undefined;
+      const isRegistered = cephPools.has(record.name);
+      const view = viewOf(survey, { isRegistered, change, promisedBytes, soleEtcdHost });
       this.#last = { view, atMs: performance.now() };
       return { survey, view, isChanging: change !== null };
     };
