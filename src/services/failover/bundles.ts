@@ -33,6 +33,8 @@ export const standbyBundleShape = z.object({
 export type StandbyBundle = z.infer<typeof standbyBundleShape>;
 
 const digestsShape = z.record(z.string(), z.string());
+/** Path -> digest (archives.ts). */
+export type Digests = Readonly<z.infer<typeof digestsShape>>;
 
 export type BundleKey = Pick<StandbyBundle, 'name' | 'version'>;
 
@@ -80,18 +82,24 @@ export class ReceivedBundles {
   }
 
   /** Returns path -> digest of the files that a project had when it last ran on this host. */
-  async formerFiles(name: string): Promise<Readonly<Record<string, string>>> {
-    const text = await unlessMissing(readFile(this.#digestsOf(name), 'utf8'));
-    return digestsShape.safeParse(parseJson(text ?? '')).data ?? {};
+  formerFiles(name: string): Promise<Digests> {
+    return readDigests(this.#digestsOf(name, 'files'));
   }
 
   /**
    * Records the digests of a local project's files, so that a later failover to this host may overwrite them.
    */
-  async noteFiles(name: string, digests: Readonly<Record<string, string>>): Promise<void> {
-    if (isDeepStrictEqual(digests, await this.formerFiles(name))) return;
-    await mkdir(this.#directory, { recursive: true, mode: 0o700 });
-    await writeFileAtomic(this.#digestsOf(name), JSON.stringify(digests));
+  noteFiles(name: string, digests: Digests): Promise<void> {
+    return writeDigests(this.#digestsOf(name, 'files'), digests);
+  }
+
+  /** Returns this host's own files that the last takeover has kept in place of those of the project. */
+  keptFiles(name: string): Promise<Digests> {
+    return readDigests(this.#digestsOf(name, 'kept'));
+  }
+
+  noteKeptFiles(name: string, digests: Digests): Promise<void> {
+    return writeDigests(this.#digestsOf(name, 'kept'), digests);
   }
 
   /** Removes what a crash has left. Call it before the first `save`. */
@@ -99,11 +107,22 @@ export class ReceivedBundles {
     return removeUnfinished(this.#directory);
   }
 
-  #digestsOf(name: string): string {
-    return path.join(this.#directory, `${name}.files.json`);
+  #digestsOf(name: string, kind: 'files' | 'kept'): string {
+    return path.join(this.#directory, `${name}.${kind}.json`);
   }
 
   #fileOf({ name, version }: BundleKey): string {
     return path.join(this.#directory, `${name}@${version}.json`);
   }
+}
+
+async function readDigests(file: string): Promise<Digests> {
+  const text = await unlessMissing(readFile(file, 'utf8'));
+  return digestsShape.safeParse(parseJson(text ?? '')).data ?? {};
+}
+
+async function writeDigests(file: string, digests: Digests): Promise<void> {
+  if (isDeepStrictEqual(digests, await readDigests(file))) return;
+  await mkdir(path.dirname(file), { recursive: true, mode: 0o700 });
+  await writeFileAtomic(file, JSON.stringify(digests));
 }

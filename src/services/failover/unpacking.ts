@@ -80,8 +80,14 @@ async function requireVolumes(ctx: Ctx, { records }: FailoverDeps, { volumes }: 
  */
 async function placeFiles(ctx: Ctx, deps: FailoverDeps, received: StandbyBundle): Promise<void> {
   const placed = new Set(received.placed);
-  for (const file of received.files.filter(({ path }) => !placed.has(path)))
-    if (await mustPlace(ctx, deps, received, file)) placed.add(file.path);
+  const kept: Record<string, string> = {};
+  for (const file of received.files.filter(({ path }) => !placed.has(path))) {
+    const { mustPlace, ownDigest } = await compareFile(ctx, deps, received, file);
+    if (mustPlace) placed.add(file.path);
+    if (ownDigest !== undefined) kept[file.path] = ownDigest;
+  }
+  // In a later attempt, a file that differs can also be the user's repair.
+  if (received.placed === undefined) await deps.bundles.noteKeptFiles(received.name, kept);
   if (placed.size > (received.placed?.length ?? 0))
     await deps.bundles.save({ ...received, placed: [...placed] });
   for (const { path, base64 } of received.files.filter((one) => placed.has(one.path)))
@@ -91,28 +97,32 @@ async function placeFiles(ctx: Ctx, deps: FailoverDeps, received: StandbyBundle)
   if (placed.size > 0) await deps.bundles.save({ ...received, placed: [] });
 }
 
-async function mustPlace(
+/** @returns `ownDigest` if this host keeps another version of the file */
+async function compareFile(
   ctx: Ctx,
   { hosts, node, bundles }: FailoverDeps,
   { name, placed }: StandbyBundle,
   { path, base64 }: StandbyBundle['files'][number],
-): Promise<boolean> {
-  if ((await hosts.kindOf(ctx, node, path)) === 'missing') return true;
+): Promise<{ readonly mustPlace: boolean; readonly ownDigest?: string | undefined }> {
+  if ((await hosts.kindOf(ctx, node, path)) === 'missing') return { mustPlace: true };
   const archive = Buffer.from(base64, 'base64');
   const names = await namesIn(archive);
-  if (names.length === 0) return false;
+  if (names.length === 0) return { mustPlace: false };
   const present = await hosts.pack(ctx, path).catch((reason: unknown) => {
     if (hasCode(reason, 'conflict')) return null;
     throw reason;
   });
-  if (present && (await digestOf(present)) === (await digestOf(archive))) return false;
+  const ownDigest = present ? await digestOf(present) : undefined;
+  if (ownDigest === (await digestOf(archive))) return { mustPlace: false };
   // Another project may have created the directory with some of the files. Completes it only in the first
   // attempt: later, a user may have deleted files on purpose.
-  if (present && placed === undefined && (await isArchiveSubset(present, archive))) return true;
-  if (present && (await isReplaceable(present, (await bundles.formerFiles(name))[path], names))) return true;
+  if (present && placed === undefined && (await isArchiveSubset(present, archive)))
+    return { mustPlace: true };
+  if (present && (await isReplaceable(present, (await bundles.formerFiles(name))[path], names)))
+    return { mustPlace: true };
   ctx.log.warn(
     { project: titleOf(name), path },
     'this host keeps its own version of a file of the project: check it before you run Compose',
   );
-  return false;
+  return { mustPlace: false, ownDigest };
 }

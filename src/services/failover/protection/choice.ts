@@ -41,6 +41,8 @@ export interface FailedCopy {
 export interface StandbyChoice {
   readonly assignment: StandbyAssignment;
   readonly delivered: Delivered | null;
+  /** True if the standby has the version that was assessed. */
+  readonly isCurrent: boolean;
 }
 
 /** Why a host has not become the standby. */
@@ -86,6 +88,7 @@ export async function chooseStandby(
       problems: problems.slice(0, MAX_PROBLEMS),
     },
     delivered: last,
+    isCurrent: false,
   });
   if (assessment.problems.length > 0) return none(assessment.problems);
   const problems: string[] = [];
@@ -104,7 +107,7 @@ export async function chooseStandby(
         ...(separations.length > 0 && { separations: separations.slice(0, MAX_PROBLEMS) }),
         ...(differentFiles.length > 0 && { differentFiles: differentFiles.slice(0, MAX_PROBLEMS) }),
       };
-      return { assignment, delivered: result };
+      return { assignment, delivered: result, isCurrent: true };
     }
     problems.push(...result.reasons);
     // Keeps an unreachable standby: it may return after this host is lost, and still has its bundle.

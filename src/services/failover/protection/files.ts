@@ -112,9 +112,11 @@ export async function readComposeFiles(
   const { source } = await observeContainers(ctx, deps, observed.name);
   const { contents, files } = await deps.definitions.readHere(ctx, { source, mounted: [], more: [] });
   const archives = new Map<string, Buffer>();
+  const kept = await deps.bundles.keptFiles(observed.name);
   for (const { path } of files.filter(({ copy, path }) => copy !== null && !OF_EACH_HOST.test(path))) {
     const archive = await deps.hosts.pack(ctx, path);
-    if (archive) archives.set(path, archive);
+    // A file that this host had before the project came would replace the right one on its former host.
+    if (archive && kept[path] !== (await digestOf(archive))) archives.set(path, archive);
   }
   const texts = (contents?.composeFiles ?? []).map((file) => textOf(files.find(({ path }) => path === file)));
   return { source, archives, copied: await readCopiedFiles(ctx, deps, observed, texts) };

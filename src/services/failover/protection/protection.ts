@@ -242,7 +242,6 @@ export class Protection {
     }
     const failedCopies = (project.failedCopies ??= new Map<string, FailedCopy>());
     const assessment = await assess(ctx, deps, observed, project.compose.files);
-    await deps.bundles.noteFiles(record.name, await ownFilesOf(assessment));
     project.memoryBytes = assessment.needs.memoryBytes;
     const promisedBytes = (standby: string) =>
       [...this.#projects]
@@ -254,13 +253,15 @@ export class Protection {
     const partners = this.#partnersOf(record.name);
     const neighbours = await this.#stayingNeighbours(assessment);
     const search = { record, assessment, last: project.delivered ?? null, promisedBytes, failedCopies };
-    const { assignment, delivered } = await chooseStandby(ctx, deps, {
+    const { assignment, delivered, isCurrent } = await chooseStandby(ctx, deps, {
       ...search,
       unfitHosts,
       partners,
       neighbours,
     });
     project.delivered = delivered;
+    // Until the standby has these files, this host has their only copy.
+    if (isCurrent) await deps.bundles.noteFiles(record.name, await ownFilesOf(assessment));
     if ([...unfitHosts].join() !== unfitBefore) for (const { name } of partners) this.#preparations.add(name);
     return assignment;
   }

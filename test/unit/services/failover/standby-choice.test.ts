@@ -101,7 +101,10 @@ function depsOf(node: string): ProtectionDeps {
     etcdHosts: () => etcdHosts,
     freeMemoryBytes: () => 2 ** 30,
     scheduling: stub<ProtectionDeps['scheduling']>({}),
-    bundles: stub<ProtectionDeps['bundles']>({ formerFiles: () => Promise.resolve(hosts[node]!.former) }),
+    bundles: stub<ProtectionDeps['bundles']>({
+      formerFiles: () => Promise.resolve(hosts[node]!.former),
+      keptFiles: () => Promise.resolve({}),
+    }),
     failovers: stub<ProtectionDeps['failovers']>({ all: () => [] }),
     liveness: stub<ProtectionDeps['liveness']>({ unavailableMs: (other) => Number(hosts[other]!.isAway) }),
     records: stub<ProtectionDeps['records']>({

@@ -3,8 +3,11 @@ import { basename, dirname } from 'node:path';
 import { beforeEach, describe, expect, it, vi } from 'vitest';
 import { AppError } from '../../../../src/errors.js';
 import type { FailoverDeps } from '../../../../src/services/failover/deps.js';
-import type { StandbyBundle } from '../../../../src/services/failover/bundles.js';
+import type { Digests, StandbyBundle } from '../../../../src/services/failover/bundles.js';
 import { unpackReceived } from '../../../../src/services/failover/unpacking.js';
+import { readComposeFiles } from '../../../../src/services/failover/protection/files.js';
+import type { Observed } from '../../../../src/services/failover/protection/observation.js';
+import type { SavedFile } from '../../../../src/services/projects/manifest.js';
 import { asText } from '../../../../src/lib/json.js';
 import { startContainers } from '../../../../src/docker/lifecycle.js';
 import { type Bundle, unpackProject } from '../../../../src/services/projects/sending/bundle.js';
@@ -22,6 +25,7 @@ let received: Map<string, StandbyBundle>;
 /** Path -> content. */
 let files: Map<string, string>;
 let written: string[];
+let kept: Digests;
 let records: FailoverRecord[];
 let deps: FailoverDeps;
 
@@ -55,6 +59,8 @@ beforeEach(() => {
       get: ({ name }) => Promise.resolve(received.get(name)!),
       save: (bundle) => Promise.resolve(void received.set(bundle.name, bundle)),
       formerFiles: () => Promise.resolve({}),
+      keptFiles: () => Promise.resolve(kept),
+      noteKeptFiles: (_name, digests) => Promise.resolve(void (kept = digests)),
     }),
     hosts: stub<FailoverDeps['hosts']>({
       kindOf: (_ctx, _node, path) => Promise.resolve(filesAt(path).length > 0 ? 'file' : 'missing'),
@@ -216,6 +222,26 @@ describe('shared files', () => {
     files.set('/srv/conf/one', 'own');
     await failOver(bundleOf('b'), directory);
     expect(written).toEqual([]);
+  });
+
+  it('do not go on to the next standby if this host has kept its own version, until a user changes it', async () => {
+    const path = '/srv/conf/one';
+    files.set(path, 'own');
+    await failOver(bundleOf('b'), file);
+    const definitions = stub<FailoverDeps['definitions']>({
+      readHere: (_ctx, { source }) =>
+        Promise.resolve({
+          source,
+          files: [stub<SavedFile>({ path, copy: stub<NonNullable<SavedFile['copy']>>({}) })],
+        }),
+    });
+    const sentPaths = async () => {
+      const observed = stub<Observed>({ name: 'b', containers: [], members: [] });
+      return [...(await readComposeFiles(ctx, { ...deps, definitions }, observed)).archives.keys()];
+    };
+    expect(await sentPaths()).toEqual([]);
+    files.set(path, 'repaired');
+    expect(await sentPaths()).toEqual([path]);
   });
 });
 
