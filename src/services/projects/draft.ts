@@ -68,6 +68,7 @@ export async function saveDraft(ctx: Ctx, deps: ProjectDeps, request: DraftReque
     schema: 1,
     project,
     name,
+    lineage: (await deps.files.findState(project))?.lineage,
     sequence: (manifests.at(-1)?.sequence ?? 0) + 1,
     kind,
     periods,

@@ -140,6 +140,8 @@ export const manifestShape = definitionShape.extend({
   schema: z.literal(1),
   /** The snapshots of its volumes have the same name. */
   name: z.string(),
+  /** That of the project (`ProjectState`). Without volumes, nothing else tells it from a namesake. */
+  lineage: z.string().optional(),
   /** Orders the snapshots of a project, because the clock can be set back. */
   sequence: z.int(),
   /** update: taken by the provider service. rollback: the state that a rollback has replaced. */

@@ -21,11 +21,12 @@ import type { ProjectHostDeps } from './host-deps.js';
 import type { Definitions } from './definition/definitions.js';
 import {
   copiesOf,
+  mountsVolume,
+  newestOf,
   ownerOf,
   type ProjectRecord,
   type ProjectRecords,
   type ProjectSummary,
-  volumesOf,
 } from './hosts/records.js';
 import { type Definition, isProjectName, ownVolumeNames } from './manifest.js';
 import { observeProject } from './observation.js';
@@ -140,16 +141,12 @@ export class ProjectTracker {
   async adopt(ctx: Ctx, project: string, from: string): Promise<void> {
     const { engine, projectRecords, sharesEngine } = this.#deps;
     const former = projectRecords.known().find(({ name, node }) => node === from && name === project);
-    if (!sharesEngine || former?.protection === undefined || volumesOf(former).length > 0) return;
+    if (!sharesEngine || former?.protection === undefined || mountsVolume(former)) return;
     if ((await engine.labeledContainers(ctx, project)).length === 0) return;
-    const { generation = 0, id, lineage, protection } = former;
-    await this.change(ctx, project, (now) => ({
-      ...now,
-      id,
-      lineage,
-      protection,
-      generation: generation + 1,
-    }));
+    // The sender repeats its call after a crash, and the user may have changed the protection here since.
+    const isAdopted = (now: ProjectState) =>
+      now.id === former.id && (now.generation ?? 0) > (former.generation ?? 0);
+    await this.change(ctx, project, (now) => (isAdopted(now) ? now : succeeding(former, now)));
   }
 
   /** Returns the places of a definition, without a change of anything. */
@@ -186,13 +183,7 @@ export class ProjectTracker {
     const record = { ...summaryOf(project, state, places), hasContainers, node };
     if (this.#hasLeft(record)) return this.#forget(ctx, project).then(() => null);
     const predecessor = this.#predecessorOf(record);
-    if (predecessor)
-      state = {
-        ...state,
-        id: predecessor.id,
-        lineage: predecessor.lineage,
-        protection: predecessor.protection,
-      };
+    if (predecessor) state = succeeding(predecessor, state);
     const { directory } = definition.deployment.source;
     if (state.protection && directory !== '')
       state = { ...state, protection: inDirectory(state.protection, directory) };
@@ -241,8 +232,11 @@ export class ProjectTracker {
     const { node, projectRecords, records, sharesEngine } = this.#deps;
     if (!sharesEngine || record.protection !== undefined) return undefined;
     const all = [...projectRecords.known().filter((one) => one.node !== node), record];
-    return copiesOf(record, all).find(
-      (other) => other.protection && other.id !== record.id && ownerOf(records, other, all) === record,
+    // A dead host keeps its record through later moves.
+    return newestOf(
+      copiesOf(record, all).filter(
+        (other) => other.protection && other.id !== record.id && ownerOf(records, other, all) === record,
+      ),
     );
   }
 
@@ -293,6 +287,13 @@ export class ProjectTracker {
 function newState(): ProjectState {
   const id = randomBytes(16).toString('hex');
   return { id, lineage: id, databases: {} };
+}
+
+function succeeding(
+  { generation = 0, id, lineage, protection }: ProjectRecord,
+  own: ProjectState,
+): ProjectState {
+  return { ...own, id, lineage, protection, generation: generation + 1 };
 }
 
 function summaryOf(

@@ -40,6 +40,11 @@ export function volumesOf({ places }: Pick<ProjectSummary, 'places'>): string[] 
   return places.filter(({ kind }) => kind === 'volume').map(({ source }) => source);
 }
 
+/** False also if its only volumes are left from a removed service. These do not show where it runs. */
+export function mountsVolume({ places }: Pick<ProjectSummary, 'places'>): boolean {
+  return places.some(({ kind, mounts }) => kind === 'volume' && mounts.length > 0);
+}
+
 /**
  * Returns the records of the same project on other hosts. Two hosts can also have different projects with one
  * name.
@@ -64,7 +69,7 @@ export function ownerOf(
   record: ProjectRecord,
   all: readonly ProjectRecord[],
 ): ProjectRecord | undefined {
-  if (volumesOf(record).length === 0) return lastAdopterOf(record, all);
+  if (!mountsVolume(record)) return lastAdopterOf(record, all);
   const volumes = volumesOf(record).flatMap((name) => records.readableVolume(name) ?? []);
   const using = volumes.flatMap((volume) => records.usedBy(volume) ?? []);
   const users = using.length > 0 ? using : volumes.map(({ lastUse }) => lastUse?.node);
@@ -73,12 +78,18 @@ export function ownerOf(
     : copiesOf(record, all).find(({ node }) => users.includes(node));
 }
 
+/** A host that was cut off may have adopted the project and lost it again, so containers outrank its number. */
 function lastAdopterOf(
-  { generation = 0, id, name }: ProjectRecord,
+  { generation = 0, hasContainers, id, name }: ProjectRecord,
   all: readonly ProjectRecord[],
 ): ProjectRecord | undefined {
-  const later = all.filter(
-    (other) => other.name === name && other.id === id && (other.generation ?? 0) > generation,
+  const copies = all.filter((other) => other.name === name && other.id === id);
+  return newestOf(
+    copies.filter((other) => (other.generation ?? 0) > generation && (other.hasContainers || !hasContainers)),
   );
-  return later.toSorted((one, other) => (one.generation ?? 0) - (other.generation ?? 0)).at(-1);
+}
+
+/** Returns the copy that the project has reached last. */
+export function newestOf(copies: readonly ProjectRecord[]): ProjectRecord | undefined {
+  return copies.toSorted((one, other) => (one.generation ?? 0) - (other.generation ?? 0)).at(-1);
 }

@@ -94,7 +94,7 @@ export const projectStateShape = z.object({
    * The ID of the project with which its backups began. A restored project has a new ID, but this lineage.
    */
   lineage: hexId,
-  /** Counts how often a project without volumes has changed its host. The highest number marks its host. */
+  /** Counts how often the project has changed its host. The highest number marks its newest protection. */
   generation: z.int().positive().optional(),
   protection: protectionShape.optional(),
   /** The source of a place -> a file that shows that it has a database, as of the last scan. */

@@ -93,12 +93,30 @@ async function askPlugin(
   const { project, containers } = bundle;
   const host = deps.records.nodeName(node);
   const ports = containers.filter(({ wasRunning }) => wasRunning).flatMap(({ spec }) => portsOf(spec));
-  const question = { project, ports, volumeIds: bundle.volumes.flatMap(({ id }) => id ?? []) };
-  const { snapshots, portProblems } = await deps.link.request(ctx, node, preflightRoute, question);
+  const { manifests } = await deps.files.list(project);
+  const { namesakes, portProblems, snapshots } = await deps.link.request(ctx, node, preflightRoute, {
+    project,
+    ports,
+    volumeIds: bundle.volumes.flatMap(({ id }) => id ?? []),
+    lineage: (await deps.files.findState(project))?.lineage,
+    snapshots: manifests.map(({ name, createdAt }) => ({ name, createdAt })),
+  });
   const findings = portProblems.map((problem) => obstacle(`${problem} on host ${host}`));
-  if (snapshots.length === 0) return findings;
-  const text = `host ${host} has snapshots of another project ${project}. If nobody needs their data, delete them there for good: "docker openebs snapshot rm -p ${project} ${snapshots.join(' ')}"`;
-  return [...findings, obstacle(text)];
+  const removal = (names: readonly string[]) =>
+    `"docker openebs snapshot rm -p ${project} ${names.join(' ')}"`;
+  if (snapshots.length > 0)
+    findings.push(
+      obstacle(
+        `host ${host} has snapshots of another project ${project}. If nobody needs their data, delete them there for good: ${removal(snapshots)}`,
+      ),
+    );
+  if (namesakes.length > 0)
+    findings.push(
+      obstacle(
+        `host ${host} has other snapshots of this project with the same names. Delete them on one of the hosts: ${removal(namesakes)}`,
+      ),
+    );
+  return findings;
 }
 
 async function checkContainers(

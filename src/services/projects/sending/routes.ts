@@ -13,7 +13,7 @@ import { parseSnapshotName } from '../../../lib/snapshot-names.js';
 import type { LinkRoutes, RequestRoute, Route } from '../../../cluster/link/link.js';
 import { isInCutover } from '../../../volumes/records/moving.js';
 import { keepImages, recordDeployment } from '../kept-images.js';
-import { deploymentShape, manifestShape, parseProjectName } from '../manifest.js';
+import { deploymentShape, type Manifest, manifestShape, parseProjectName } from '../manifest.js';
 import type { ProjectTracker } from '../tracker.js';
 import type { SendingDeps } from './deps.js';
 import { problemOfPort } from './ports.js';
@@ -25,12 +25,16 @@ interface Question {
   readonly ports: readonly PublishedPort[];
   /** Those of its openebs volumes. */
   readonly volumeIds: readonly string[];
+  readonly lineage?: string | undefined;
+  readonly snapshots: readonly Pick<Manifest, 'name' | 'createdAt'>[];
 }
 
 /** The obstacles that a host has found. */
 interface Answer {
   /** The names of its snapshots of another project with this name. */
   readonly snapshots: readonly string[];
+  /** The names of its snapshots of this project that the sent ones would replace, although they differ. */
+  readonly namesakes: readonly string[];
   readonly portProblems: readonly string[];
 }
 
@@ -42,8 +46,14 @@ export const preflightRoute: RequestRoute<Question, Answer> = {
     project: z.string(),
     ports: z.array(z.object({ address: z.string(), port: z.int().min(1).max(65_535), protocol: z.string() })),
     volumeIds: z.array(z.string()),
+    lineage: z.string().optional(),
+    snapshots: z.array(z.object({ name: z.string(), createdAt: z.string() })),
   }),
-  output: z.object({ snapshots: z.array(z.string()), portProblems: z.array(z.string()) }),
+  output: z.object({
+    snapshots: z.array(z.string()),
+    namesakes: z.array(z.string()),
+    portProblems: z.array(z.string()),
+  }),
   timeoutMs: 20_000,
 };
 
@@ -88,19 +98,13 @@ export function serveReceiving(
   link: LinkRoutes,
   deps: SendingDeps & { readonly tracker: Pick<ProjectTracker, 'adopt'> },
 ): void {
-  link.serveRequest(ctx, preflightRoute, async (_caller, { input: { project, ports, volumeIds } }) => {
+  link.serveRequest(ctx, preflightRoute, async (_caller, { input }) => {
     requireSharedEngine(deps);
-    const { manifests, damaged } = await deps.files.list(parseProjectName(project));
+    const present = await deps.files.list(parseProjectName(input.project));
     const portProblems: string[] = [];
-    for (const port of ports) portProblems.push((await problemOfPort(port)) ?? '');
-    // A failover leaves the project's own snapshots on its old host.
-    const isSameProject = manifests.some(({ volumes }) =>
-      volumeIds.length === 0
-        ? volumes.length === 0
-        : volumes.some(({ id }) => id !== null && volumeIds.includes(id)),
-    );
+    for (const port of input.ports) portProblems.push((await problemOfPort(port)) ?? '');
     return {
-      snapshots: isSameProject ? [] : [...manifests.map(({ name }) => name), ...damaged],
+      ...snapshotsInTheWay(present, input),
       portProblems: portProblems.filter((problem) => problem !== ''),
     };
   });
@@ -123,6 +127,23 @@ export function serveReceiving(
     await deps.tracker.adopt(caller, input, from);
     return Readable.from([]);
   });
+}
+
+/** A failover leaves the project's own snapshots on its old host. They are no obstacle to its return. */
+export function snapshotsInTheWay(
+  { manifests, damaged }: { readonly manifests: readonly Manifest[]; readonly damaged: readonly string[] },
+  { lineage, snapshots, volumeIds }: Pick<Question, 'lineage' | 'snapshots' | 'volumeIds'>,
+): Pick<Answer, 'snapshots' | 'namesakes'> {
+  const isSameProject = manifests.some((one) =>
+    volumeIds.length === 0
+      ? lineage !== undefined && one.lineage === lineage
+      : one.volumes.some(({ id }) => id !== null && volumeIds.includes(id)),
+  );
+  if (!isSameProject) return { snapshots: [...manifests.map(({ name }) => name), ...damaged], namesakes: [] };
+  const namesakes = manifests.filter(({ createdAt, name }) =>
+    snapshots.some((sent) => sent.name === name && sent.createdAt !== createdAt),
+  );
+  return { snapshots: [], namesakes: namesakes.map(({ name }) => name) };
 }
 
 /**

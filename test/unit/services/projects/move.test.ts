@@ -10,6 +10,8 @@ import type { FailPoint } from '../../../../src/lib/fail-points.js';
 import { asObject, type JsonObject } from '../../../../src/lib/json.js';
 import { untilSettled } from '../../../../src/docker/lifecycle.js';
 import { observeContainers } from '../../../../src/services/projects/observation.js';
+import type { Manifest } from '../../../../src/services/projects/manifest.js';
+import { snapshotsInTheWay } from '../../../../src/services/projects/sending/routes.js';
 import type { BegunMove, ProjectMoveRequest } from '../../../../src/services/projects/project-requests.js';
 import { keys } from '../../../../src/cluster/state/keys.js';
 import type { OperationRecord } from '../../../../src/cluster/state/records.js';
@@ -104,6 +106,25 @@ it('returns to a host on which a failover has left its snapshots, and puts the n
   await moved();
   const { manifests } = await cluster.two.tracking.files.list('shop');
   expect(manifests.map(({ name }) => name)).toEqual(['old', 'new']);
+});
+
+it('does not replace a snapshot that a failover has left, with another one of that name', async () => {
+  await cluster.one.service.snapshot(ctx, {
+    project: 'shop',
+    name: 'good',
+    configuration: configurationOf(file),
+  });
+  await cluster.one.settled();
+  const [manifest] = (await cluster.one.tracking.files.list('shop')).manifests;
+  await cluster.two.tracking.files.save({ ...manifest!, createdAt: '2020-01-01T00:00:00.000Z' });
+  await expect(begin()).rejects.toThrow('has other snapshots of this project with the same names');
+});
+
+it('tells the snapshots of a project without volumes from those of a namesake', () => {
+  const present = { manifests: [stub<Manifest>({ name: 'good', lineage: 'own', volumes: [] })], damaged: [] };
+  const inTheWay = (lineage?: string) =>
+    snapshotsInTheWay(present, { lineage, snapshots: [], volumeIds: [] }).snapshots;
+  expect([inTheWay('own'), inTheWay('other'), inTheWay()]).toEqual([[], ['good'], ['good']]);
 });
 
 it('takes along the files that its Compose files name, also if it begins on another host', async () => {

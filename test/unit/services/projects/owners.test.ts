@@ -1,0 +1,28 @@
+/** Which of several hosts with a record of one project is its host. */
+import { expect, it } from 'vitest';
+import { newestOf, ownerOf, type ProjectRecord } from '../../../../src/services/projects/hosts/records.js';
+import type { Place } from '../../../../src/services/projects/places/shapes.js';
+import type { VolumeRecords } from '../../../../src/volumes/records/volume-records.js';
+import { stub } from '../../../support/stub.js';
+
+function recordOn(node: string, more: Partial<ProjectRecord> = {}): ProjectRecord {
+  return { node, name: 'shop', id: 'id', lineage: 'id', hasContainers: true, places: [], ...more };
+}
+
+const hostOf = (record: ProjectRecord, ...others: ProjectRecord[]) =>
+  (ownerOf(stub<VolumeRecords>({}), record, [record, ...others]) ?? record).node;
+
+it('is the one that has adopted a project without volumes last', () => {
+  const later = [recordOn('three', { generation: 2 }), recordOn('two', { generation: 1 })];
+  expect(hostOf(recordOn('one'), ...later)).toBe('three');
+  expect(newestOf([recordOn('one'), ...later])?.node).toBe('three');
+});
+
+it('does not depend on a volume that no container mounts', () => {
+  const places = [stub<Place>({ kind: 'volume', source: 'shop_old', mounts: [] })];
+  expect(hostOf(recordOn('one', { places }), recordOn('two', { generation: 1 }))).toBe('two');
+});
+
+it('is not one that has lost the containers of the project again', () => {
+  expect(hostOf(recordOn('one'), recordOn('two', { generation: 1, hasContainers: false }))).toBe('one');
+});
