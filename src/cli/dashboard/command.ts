@@ -52,6 +52,7 @@ export const runDashboard: Run<DashboardOptions> = async ({ options }, context) 
     ...(idle === Infinity
       ? []
       : [`The dashboard ends with Ctrl-C, or when nobody has had it on a screen for ${span(idle / 1000)}.`]),
+    ...warningsOn(options, port),
   ];
   context.printError(`${hints.join('\n')}\n`);
   await ended;
@@ -61,6 +62,30 @@ export const runDashboard: Run<DashboardOptions> = async ({ options }, context) 
     notes: [`The dashboard has ended after ${span(idle / 1000)} without a visitor.`],
   };
 };
+
+/** Only root can listen on a lower port. */
+const FIRST_USER_PORT = 1024;
+
+/** Names the ways in which somebody else could learn the secret. */
+export function warningsOn(
+  { secretFile, url }: Pick<DashboardOptions, 'secretFile' | 'url'>,
+  port: number,
+): string[] {
+  const warnings: string[] = [];
+  if (secretFile !== undefined && port >= FIRST_USER_PORT)
+    warnings.push(
+      `Warning: while the dashboard is stopped, any user of this host can listen on port ${String(port)}, and receive the secret from an open page. Choose a port below ${String(FIRST_USER_PORT)} with --listen.`,
+    );
+  if (
+    url?.protocol === 'http:' &&
+    url.hostname !== 'localhost' &&
+    !isLoopback(url.hostname.replaceAll(/[[\]]/g, ''))
+  )
+    warnings.push(
+      `Warning: the secret crosses the network to ${url.host} unencrypted. Use a proxy with TLS, and a --url with https.`,
+    );
+  return warnings;
+}
 
 function checkOptions({ idle, listen, secretFile, url }: DashboardOptions): void {
   const usage = (text: string) => new Failure(exitCodes.usage, text);

@@ -1,5 +1,5 @@
 /** The file with the secret of a dashboard whose link must outlast a restart. */
-import { open, writeFile } from 'node:fs/promises';
+import { constants, open, writeFile } from 'node:fs/promises';
 import { newSecret } from '../../lib/secrets.js';
 import { exitCodes, Failure } from '../command.js';
 
@@ -33,10 +33,11 @@ async function createAndRead(file: string): Promise<{ mode: number; uid: number;
     },
   );
   // One handle, so that nobody can replace the file between the check and the read.
-  const handle = await open(file);
+  const handle = await open(file, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK);
   try {
-    const { mode, uid } = await handle.stat();
-    return { mode, uid, text: await handle.readFile('utf8') };
+    const stats = await handle.stat();
+    if (!stats.isFile()) throw new Error(`${file} is not a regular file`);
+    return { mode: stats.mode, uid: stats.uid, text: await handle.readFile('utf8') };
   } finally {
     await handle.close();
   }

@@ -1,10 +1,10 @@
 /** The options with which the dashboard stays up. */
-import { mkdtemp, readFile, rm, stat, writeFile } from 'node:fs/promises';
+import { mkdtemp, readFile, rm, stat, symlink, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import type { CommandContext } from '../../../../src/cli/command.js';
-import { runDashboard } from '../../../../src/cli/dashboard/command.js';
+import { runDashboard, warningsOn } from '../../../../src/cli/dashboard/command.js';
 import { idleTime, listenAddress, publicUrl } from '../../../../src/cli/dashboard/options.js';
 import { readSecretFile } from '../../../../src/cli/dashboard/secret-file.js';
 import { newSecret } from '../../../../src/lib/secrets.js';
@@ -33,6 +33,23 @@ it.each([
   const file = await newPath();
   await writeFile(file, secret, { mode });
   await expect(readSecretFile(file)).rejects.toThrow(cause);
+});
+
+it('rejects a link in place of the secret file', async () => {
+  const [file, link] = [await newPath(), await newPath()];
+  await readSecretFile(file);
+  await symlink(file, link);
+  await expect(readSecretFile(link)).rejects.toThrow('cannot use the secret file');
+});
+
+it.each([
+  [876, 'https://example.com', []],
+  [876, 'http://[::1]:80', []],
+  [8765, 'http://localhost', ['any user of this host']],
+  [876, 'http://web1:876', ['unencrypted']],
+])('warns if others could learn a lasting secret: port %i, %s', (port, url, causes) => {
+  const warnings = warningsOn({ secretFile: '/etc/secret', url: new URL(url) }, port);
+  expect(warnings).toEqual(causes.map((cause): unknown => expect.stringContaining(cause)));
 });
 
 it('reads addresses, URLs and times', () => {
