@@ -111,7 +111,7 @@ refuse_in_cluster() {
     # Hosts without a heartbeat count, too: their containers can still use volumes.
     others=$(printf '%s\n' "$nodes" | grep -c '^false') || return 0
     die "this host is in a cluster with $others other host(s), which may use its volumes" \
-        'run docker openebs cluster leave first, or take down the whole cluster: docker openebs cluster down. If the other hosts no longer exist, remove them: docker openebs host rm NODE. If the cluster uses your own etcd, move the volumes of this host away (docker openebs host drain --move NODE), run this script with --force, and then remove this host on another one: docker openebs host rm NODE'
+        'run docker openebs cluster leave first, or take down the whole cluster: docker openebs cluster down. If the other hosts no longer exist, remove them: docker openebs host rm HOST. If the cluster uses your own etcd, move the volumes of this host away (docker openebs host drain --move HOST), run this script with --force, and then remove this host on another one: docker openebs host rm HOST'
 }
 
 # Only the plugin knows whether the pool needs this copy, and which device has it.

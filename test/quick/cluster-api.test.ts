@@ -279,6 +279,8 @@ describe('Compose', () => {
   });
 
   it('changes nothing if several hosts have a project with this name', async () => {
+    const file = { version: '3.7', services: { web: service } };
+    writeFileSync(join(folder, 'docker-compose.yml'), JSON.stringify(file));
     for (const host of hosts)
       await host.ok(
         'run',

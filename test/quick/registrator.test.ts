@@ -55,6 +55,9 @@ test('the plugin registers volumes, and services while their container runs', as
 });
 
 test('a container that runs for a moment leaves its events in the journal, and no registration', async () => {
+  const health = async () => JSON.parse(await askAdmin(host, '/v1/health')) as HealthMessage;
+  // It starts in the background.
+  await waitFor('the registrator is ready', async () => (await health()).registrator?.ready === true);
   const names = ['brief-1', 'brief-2', 'brief-3'];
   for (const name of names)
     await host.ok(
@@ -74,7 +77,7 @@ test('a container that runs for a moment leaves its events in the journal, and n
     'no service remains',
     async () => (await recordsOf(host, '/openebs/services/brief/')).length === 0,
   );
-  const { healthy, problems } = JSON.parse(await askAdmin(host, '/v1/health')) as HealthMessage;
+  const { healthy, problems } = await health();
   expect({ healthy, problems }).toEqual({ healthy: true, problems: {} });
 });
 

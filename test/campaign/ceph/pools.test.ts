@@ -167,7 +167,7 @@ it('a host that joins gets the pool, and mounts its volumes once it has the clie
   await untilOk(one);
   expect(await runOnceReleased(two, 'shop', 'cat /data/file')).toBe('order');
   expect(await openebsOk(two, 'volume ls')).toMatch(/^shop +ready .* pool ceph/m);
-  expect(await openebsOk(two, 'status')).toMatch(/^\(Ceph\) +ceph +\d+ % .* 1 +1/m);
+  expect(await openebsOk(two, 'status')).toMatch(/^\(all\) +ceph +\d+ % .* 1 +1/m);
 });
 
 it('a name means one pool, and a namespace keeps its images apart', async () => {

@@ -85,7 +85,7 @@ test('the first pool pulls the client, and a reboot needs no registry', async ()
   expect(await clientImages()).toEqual([image]);
   await host.shellOk('sync -f /var/lib');
   await host.reboot();
-  expect(await typeOk(host, 'docker openebs status')).toContain('(Ceph)');
+  expect(await typeOk(host, 'docker openebs status')).toMatch(/^\(all\) +ceph /m);
   expect(await runOn(host, 'db', 'cat /data/note')).toBe('kept');
 });
 

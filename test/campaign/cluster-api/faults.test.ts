@@ -154,7 +154,12 @@ it.each(faults)(
     await waitFor('the log of host three continues', () => kept.output().length > before + 20);
     await fault.end();
     // The heartbeat of a host can still expire after its network is back. The next test needs all hosts.
-    for (const host of [two, one]) await untilStatus(host, 'all is well', ({ healthy }) => healthy);
+    for (const host of [two, one])
+      await untilStatus(
+        host,
+        'all is well, and nothing is restarting',
+        ({ findings, healthy }) => healthy && !JSON.stringify(findings).includes(' restarting'),
+      );
     await waitFor('the log of host two continues', () => {
       const [last] = shownOf(all.output().slice(-1000), 'two').slice(-1);
       return last !== undefined;

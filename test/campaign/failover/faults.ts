@@ -163,7 +163,7 @@ export function testDeadDisk(lab: FailoverLab, places: () => Places): void {
         await untilStatus(third, 'it names the disk', ({ findings }) =>
           findings.some(({ object, what }) => object === `host ${active.name}` && what.includes(fault)),
         );
-        expect((await openebs(third, 'status')).stdout).not.toContain('TCP 23790');
+        expect((await openebs(third, 'status --verbose')).stdout).not.toContain('TCP 23790');
       } finally {
         await end();
         await lab.powerOff(active);

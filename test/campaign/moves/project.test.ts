@@ -236,11 +236,11 @@ withCompose('a subnet that the Compose file names stays', async () => {
 
 withCompose('snapshots go along although the new host cannot write the Compose file', async () => {
   await startSmallProject('chat');
-  await openebsOk(one, 'project snapshot chat good --yes');
+  await openebsOk(one, 'snapshot create -p chat good --yes');
   await two.shellOk('mkdir -p /var/lib/sites/chat; mount -t tmpfs -o ro none /var/lib/sites/chat');
   const { code, stderr } = await openebs(one, 'project move chat two');
   await two.shellOk('umount /var/lib/sites/chat');
-  await openebsOk(two, 'project rollback chat good');
+  await openebsOk(two, 'snapshot rollback -p chat --at good');
   expect(code).toBe(1);
   expect(stderr).toEqual(expect.stringMatching(/runs on host two.*compose\.yaml/));
 });

@@ -324,9 +324,9 @@ it('sets a new volume aside, and each way back that it prints returns to the new
     return true;
   });
   await inService('db', 'echo later > /data/word');
-  const back = await shop.run(advised(said, 'docker openebs snapshot rollback -p shop before'));
+  const back = await shop.run(advised(said, 'docker openebs snapshot rollback -p shop --at before'));
   expect(await word()).toBe('new');
-  await shop.run(advised(back, 'docker openebs snapshot rollback -p shop before'));
+  await shop.run(advised(back, 'docker openebs snapshot rollback -p shop --at before'));
   expect(await word()).toBe('later');
 
   await shop.run(
@@ -356,9 +356,8 @@ it('reports an interrupted rollback, and a snapshot that cannot be used', async 
   await inService('db', 'echo since > /data/word');
   const status = await shop.try('docker openebs status');
   expect(status.stdout).toContain('was interrupted');
-  expect(await shop.run(advised(status.stdout, 'docker openebs project rollback'))).not.toContain(
-    'rolled back volume',
-  );
+  const remedy = advised(status.stdout, 'docker openebs snapshot rollback -p shop --at good');
+  expect(await shop.run(remedy)).not.toContain('rolled back volume');
   expect(shop.read('.env')).toBe('WORD=old\n');
   expect(await inService('db', 'cat /data/word')).toBe('since');
   expect((await shop.try('docker openebs status')).stdout).not.toContain('project shop');

@@ -91,7 +91,7 @@ test('each of several deleted volumes with one name comes back, also with two co
   const [second, first] = await deletedVolumes(host);
   await createVolume(host, 'db', { size: '100M' });
   expect(await host.ok('volume', 'inspect', '-f', '{{.Status.restorable}}', 'db')).toContain(
-    `restore ${second!.id} NEW_NAME`,
+    `restore ${second!.id} --as NEW_NAME`,
   );
   expect((await openebs(host, 'volume restore db')).stderr).toContain('already exists');
   await command('volume restore db --as db-second');

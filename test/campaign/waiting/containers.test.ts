@@ -103,7 +103,8 @@ test('containers that crash during an outage start again with those that need th
     link: /waits for container job/,
   };
   await untilNamed(uses, { ...waiting, canceled: /waits for volume db/ });
-  const advice = /docker update --restart no canceled/.exec((await openebs(uses, 'status')).stdout)?.[0];
+  const { stdout } = await openebs(uses, 'status --verbose');
+  const advice = /docker update --restart no canceled/.exec(stdout)?.[0];
   await uses.shellOk(advice ?? 'false');
   await untilNamed(uses, waiting);
   await stores.ok('plugin', 'enable', 'openebs');
