@@ -57,7 +57,10 @@ test('the plugin registers volumes, and services while their container runs', as
 test('a container that runs for a moment leaves its events in the journal, and no registration', async () => {
   const health = async () => JSON.parse(await askAdmin(host, '/v1/health')) as HealthMessage;
   // It starts in the background.
-  await waitFor('the registrator is ready', async () => (await health()).registrator?.ready === true);
+  await waitFor(
+    'the registrator is ready',
+    async () => (await health()).observed?.registrator?.ready === true,
+  );
   const names = ['brief-1', 'brief-2', 'brief-3'];
   for (const name of names)
     await host.ok(
