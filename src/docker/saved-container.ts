@@ -138,13 +138,19 @@ function shortIdOf({ Id }: Container): string {
   return Id.slice(0, 12);
 }
 
-/** Observes the network with this name or ID. The list is empty if there is none. */
+/**
+ * Observes the network with this name or ID. The list is empty if there is none.
+ * @param id its last known ID. By ID, the engine answers at once for a network that its containers use. By
+ * name, it first asks its Swarm, which takes 20 s while that has no leader
+ */
 export async function observeNetwork(
   ctx: Ctx,
   { engine }: { readonly engine: DockerClient },
   key: string,
+  id = '',
 ): Promise<SavedNetwork[]> {
-  const inspected = await engine.inspect(ctx, 'networks', key);
+  const byId = id === '' ? null : await engine.inspect(ctx, 'networks', id);
+  const inspected = byId ?? (await engine.inspect(ctx, 'networks', key));
   if (inspected === null) return [];
   const { Id, Name, Attachable, Driver, EnableIPv4, EnableIPv6, Internal, IPAM, Labels, Options } = inspected;
   const spec = { Attachable, Driver, EnableIPv4, EnableIPv6, Internal, IPAM, Labels, Options };

@@ -15,6 +15,7 @@ import type { ProjectHostDeps } from './host-deps.js';
 import type { Configuration, Deployment, ProjectObjects, SavedVolume } from './manifest.js';
 import {
   inDependencyOrder,
+  isRunning,
   observeNetwork,
   saveContainer,
   type SavedImage,
@@ -66,7 +67,12 @@ export async function observeObjects(
   const { engine } = deps;
   const containers = inDependencyOrder(members.map(saveContainer));
   const networkNames = new Set(containers.flatMap(({ spec }) => networksOf(spec)));
-  const networks = await Promise.all([...networkNames].map((name) => observeNetwork(ctx, deps, name)));
+  const endpoints = new Map(
+    members.filter(isRunning).flatMap(({ NetworkSettings }) => Object.entries(NetworkSettings.Networks)),
+  );
+  const networks = await Promise.all(
+    [...networkNames].map((name) => observeNetwork(ctx, deps, name, endpoints.get(name)?.NetworkID ?? '')),
+  );
   const mounts = members.flatMap(({ Mounts }) => Mounts);
   const mounted = mounts.map(({ Name }) => Name);
   const volumeNames = new Set([

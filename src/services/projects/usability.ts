@@ -5,30 +5,31 @@
 import { type Ctx, withDeadline } from '../../context.js';
 import type { Snapshot } from '../../dataplane/pools/snapshots.js';
 import { mountsOf } from '../../docker/container-spec.js';
+import { observeNetwork, type SavedImage, type SavedNetwork } from '../../docker/saved-container.js';
 import { AppError } from '../../errors.js';
 import { unlessAborted } from '../../lib/sleep.js';
 import type { DeletedVolume } from '../../volumes/records/trash-records.js';
 import { restorableVolumes } from '../../volumes/trash/deleted-volumes.js';
 import type { ProjectDeps } from './deps.js';
 import { imagesOf, type Manifest, type SavedVolume } from './manifest.js';
-import type { SavedImage } from '../../docker/saved-container.js';
 import type { Usability } from './project-requests.js';
 import { isOwnNetwork } from './replacement.js';
 import { nameOutOfTrash } from './volume-names.js';
 import { belongsToManifest, knownVolume } from './volume-operations.js';
 
-/** What has become of one volume of a snapshot. */
-type VolumeState =
+/** What has become of one volume or network of a snapshot. */
+type PartState =
   /** `reference` names its snapshot for `snapshot rollback`. */
   | { readonly is: 'ready'; readonly reference: string }
   | { readonly is: 'obstacle' | 'warning' | 'unknown' | 'detail'; readonly text: string };
 
-/** Checks the snapshots of one request. It asks about each image and volume once. */
+/** Checks the snapshots of one request. It asks about each image, network and volume once. */
 export class UsabilityCheck {
   readonly #ctx: Ctx;
   readonly #limited: Ctx;
   readonly #deps: ProjectDeps;
   readonly #images = new Map<string, Promise<boolean>>();
+  readonly #networks = new Map<string, Promise<PartState[]>>();
   readonly #snapshots = new Map<string, Promise<Snapshot[]>>();
 
   /** @param timeoutMs a volume whose snapshots are not listed within this time counts as unknown */
@@ -41,12 +42,16 @@ export class UsabilityCheck {
   /** Rejects only if the engine does not answer. */
   async of(manifest: Manifest): Promise<Usability> {
     const own = manifest.volumes.filter(({ id }) => id !== null);
-    const [volumes, missing] = await Promise.all([
+    const external = manifest.networks.filter((one) => !isOwnNetwork(manifest.project, one));
+    const [volumes, networks, missing] = await Promise.all([
       Promise.all(own.map((volume) => this.#stateOf(manifest, volume))),
-      this.#missingInEngine(manifest),
+      Promise.all(external.map((network) => this.#checkNetwork(network))),
+      this.#missingImages(manifest),
     ]);
-    const textsOf = (is: VolumeState['is']) =>
-      volumes.flatMap((state) => (state.is === is && 'text' in state ? state.text : []));
+    const textsOf = (is: PartState['is']) =>
+      [...volumes, ...networks.flat()].flatMap((state) =>
+        state.is === is && 'text' in state ? state.text : [],
+      );
     const obstacles = [...textsOf('obstacle'), ...missing, ...(await this.#convertedSince(manifest))];
     const unknown = textsOf('unknown');
     // They say where the data is, which matters only if no rollback is possible.
@@ -81,17 +86,29 @@ export class UsabilityCheck {
       .map(({ volume }) => `it is from before "project protect" has moved data into volume ${volume}`);
   }
 
-  async #missingInEngine(manifest: Manifest): Promise<string[]> {
+  async #missingImages(manifest: Manifest): Promise<string[]> {
     const missing = new Set<string>();
     for (const image of neededImages(manifest))
       if (!(await this.#hasImage(image.id))) missing.add(describeRemovedImage(image));
-    for (const { name } of manifest.networks.filter((one) => !isOwnNetwork(manifest.project, one)))
-      if ((await this.#deps.engine.inspect(this.#ctx, 'networks', name)) === null)
-        missing.add(`the external network ${name} no longer exists: create it again`);
     return [...missing];
   }
 
-  async #stateOf(manifest: Manifest, volume: SavedVolume): Promise<VolumeState> {
+  /** A Swarm that has lost its leader does not answer for its networks. */
+  #checkNetwork({ id, name }: SavedNetwork): Promise<PartState[]> {
+    const answer =
+      this.#networks.get(id) ??
+      observeNetwork(this.#limited, this.#deps, name, id).then(
+        (found): PartState[] =>
+          found.length > 0
+            ? []
+            : [{ is: 'obstacle', text: `the external network ${name} no longer exists: create it again` }],
+        (reason: unknown): PartState[] => [{ is: 'unknown', text: AppError.from(reason).message }],
+      );
+    this.#networks.set(id, answer);
+    return answer;
+  }
+
+  async #stateOf(manifest: Manifest, volume: SavedVolume): Promise<PartState> {
     const record = knownVolume(this.#deps, volume);
     if (record === null) return stateOfRemoved(this.#deps, manifest, volume);
     if (volume.lacksSnapshot)
@@ -131,7 +148,7 @@ export function findDeletedVolume(deps: ProjectDeps, { id }: SavedVolume): Delet
   return restorableVolumes(deps).find(({ volume }) => volume.id === id);
 }
 
-function stateOfRemoved(deps: ProjectDeps, manifest: Manifest, volume: SavedVolume): VolumeState {
+function stateOfRemoved(deps: ProjectDeps, manifest: Manifest, volume: SavedVolume): PartState {
   const { records } = deps;
   const { id, isMounted, name } = volume;
   const deleted = findDeletedVolume(deps, volume);

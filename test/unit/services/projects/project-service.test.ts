@@ -664,6 +664,23 @@ describe('a snapshot that cannot be used', () => {
     expect(await problems()).toEqual([]);
   });
 
+  it('needs no answer of a Swarm for a network in use, and is still listed without one', async () => {
+    const { engine } = shop;
+    await engine.create(ctx, 'networks', 'proxy', {});
+    await engine.connect(ctx, 'proxy', 'shop-web', {});
+    await succeeded(beginSnapshot('good'));
+    const inspect = engine.inspect.bind(engine);
+    let isSilent = (key: string): boolean => key === 'proxy';
+    vi.spyOn(engine, 'inspect').mockImplementation((caller, kind, key) =>
+      kind === 'networks' && isSilent(key)
+        ? Promise.reject(new AppError('unavailable', 'the Swarm has no leader'))
+        : inspect(caller, kind, key),
+    );
+    expect(await listed()).toMatchObject([{ usable: 'yes' }]);
+    isSilent = () => true;
+    expect(await listed()).toMatchObject([{ usable: 'unknown' }]);
+  });
+
   it('is not called usable while the host of a volume does not answer', async () => {
     await succeeded(beginSnapshot('good'));
     vi.spyOn(shop.service.deps.snapshots, 'list').mockRejectedValue(
