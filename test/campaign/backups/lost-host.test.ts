@@ -36,7 +36,7 @@ it(
     expect((await openebs(web2, 'backup restore db')).stderr).toContain(
       'docker openebs host rm --force web1',
     );
-    const page = blockOf('restore', 'host rm').replaceAll('sudo ', '');
+    const page = blockOf('restore', 'host rm').replaceAll('sudo ', '').replace('restore db', '$& --yes');
     await web2.shellOk(`set -e; export DOCKER_CONFIG=/run/docker-config\n${page}`, {
       timeoutMs: LONG_WAIT_MS,
     });

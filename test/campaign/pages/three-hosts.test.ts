@@ -116,14 +116,20 @@ describe.skipIf(whyNoConda !== null)('on three hosts,', () => {
       web1,
       'docker openebs backup repo add nas /mnt/nas/backups; docker openebs backup create db',
     );
+    await follow(web2, 'docker compose up -d; docker openebs project move shop web1; rm -r /srv/shop/*');
+    await follow(web1, 'docker openebs backup create --project shop');
     await web1.powerOff();
     await waitFor('db is unavailable', async () => (await statusOf(web2, 'db')).state === 'unavailable', {
       ignoreErrors: true,
     });
-    await follow(web2, blockOf('hosts', 'host rm'));
+    await follow(web2, blockOf('hosts', 'host rm').replace('--project shop', '$& --yes'));
+    await follow(web2, '! docker openebs backup restore db', /was lost with host web1[^]*add --yes/);
+    await follow(web2, 'docker openebs backup restore db --yes --host web2');
 
     await follow(web2, blockOf('hosts', 'host drain'));
+    await follow(web2, blockOf('hosts', 'cluster leave'));
     expect(await web2.ok('plugin', 'ls', '-q')).toBe('');
     await follow(web3, `${WHERE_IS_DB}; ${on('db', 'cat /data/note')}`, /^web3\nsaved$/m);
+    await follow(web3, 'docker exec shop-web-1 cat /data/orders', /^tea$/m);
   });
 });

@@ -358,6 +358,9 @@ export class Restores implements RestoreRequests {
     if (running !== undefined)
       return { backup, target, action: isBeingCreated(volume) ? 'create' : 'replace', running };
     if (request.as !== undefined) throw takenNameError(target);
+    const lostWith = await this.#removedHostOf(ctx, volume);
+    if (lostWith !== null && !wantsAll(request) && pathsOf(request).length === 0)
+      return { backup, target, action: 'create', lostWith };
     await this.#rejectIfLost(ctx, volume);
     if (wantsAll(request)) return leaveAlone(volume, backup);
     await this.#rejectUnlessReplaceable(ctx, open, request, volume);
@@ -401,6 +404,14 @@ export class Restores implements RestoreRequests {
     );
   }
 
+  /** Returns the name of the host that has the only data of the volume, if that has left the cluster. */
+  async #removedHostOf(ctx: Ctx, volume: VolumeRecord): Promise<string | null> {
+    const { records, service } = this.#deps;
+    const node = storingNode(volume) ?? this.#deps.node;
+    if (isShared(volume) || records.isOfCluster(node)) return null;
+    return (await service.get(ctx, volume.name)).status.state === 'lost' ? records.nodeName(node) : null;
+  }
+
   async #rejectIfLost(ctx: Ctx, volume: VolumeRecord): Promise<void> {
     const { records, service } = this.#deps;
     const { name } = volume;
@@ -412,7 +423,7 @@ export class Restores implements RestoreRequests {
     const remove = `remove its containers, run "docker volume rm ${name}"`;
     const remedy =
       state === 'unavailable'
-        ? `host ${host} is unavailable. If it is lost for good, run "docker openebs host rm --force ${host}", which gives up all its volumes, ${remove}`
+        ? `host ${host} is unavailable. If it is lost for good, run "docker openebs host rm --force ${host}", which gives up all its volumes`
         : `its data ${place} is lost. First ${records.isOfCluster(node) ? `run "docker openebs volume forget ${name}"` : remove}`;
     throw new AppError(
       'conflict',

@@ -42,7 +42,7 @@ export const restoreCommand: Command = withOptions({
       'Keep or replace Compose files that differ; keep also leaves directories',
     ),
     filesIn: optional(text('DIRECTORY'), 'Write the files of each project to DIRECTORY/PROJECT'),
-    yes: flag('Do not ask before writing files and directories where the backup says', 'y'),
+    yes: flag('Do not ask before writing files where the backup says, or replacing lost volumes', 'y'),
     dryRun: flag('Only show what would be restored'),
   },
   async load() {

@@ -10,6 +10,7 @@ import type {
   RestoreRequest,
 } from '../../restore/restore-requests.js';
 import { type CommandContext, exitCodes, type Output, type Run } from '../../../../cli/command.js';
+import { requireConsent } from '../../../../cli/consent.js';
 import { followOperation } from '../../../../cli/operations.js';
 import { count, size, span, table } from '../../../../cli/output/table.js';
 import {
@@ -60,8 +61,26 @@ export const restoreBackups: Run<RestoreOptions> = async (call, context) => {
     call.options,
     projects.flatMap(({ directories }) => directories.directories),
   );
+  await removeLostVolumes(context, plan, call.options);
   return restore.carryOut(projects, call.options);
 };
+
+/** Frees the names of volumes whose host was removed. That host could still bring them back, so it asks. */
+async function removeLostVolumes(
+  context: CommandContext,
+  { restores }: RestorePlan,
+  options: { readonly yes: boolean },
+): Promise<void> {
+  const lost = restores.filter(({ lostWith }) => lostWith !== undefined);
+  if (lost.length === 0) return;
+  for (const { lostWith = '', target } of lost)
+    context.printError(
+      `volume ${target} was lost with host ${lostWith}: the backup replaces it, and all newer data is given up\n`,
+    );
+  await requireConsent(context, options, { question: 'Go on?', outcome: 'nothing was restored' });
+  for (const { target } of lost)
+    await context.admin.post('/v1/trash/remove', { name: target, now: false }, READ_TIMEOUT_MS);
+}
 
 /** One run of the command. After a failure it goes on with the other volumes and projects. */
 class Restore {
