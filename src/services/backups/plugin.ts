@@ -51,9 +51,11 @@ export const plugin: ServicePlugin<BackupsHealth> = {
     const { definitions, forwarding, projects, reports: projectReports, tracker } = apiOf(projectsPlugin);
     const { files } = projects.deps;
     const summaries = createProjectSummaries({ node, state: core.ownState, cache });
-    projectReports.extensions.push(createProjectExtension({ records, summaries }));
     const repositories = createRepositories(state, cache);
     const allowed = openAllowedRepositories(ctx, core, repositories);
+    const rejectUnlessAllowed = async (name: string) =>
+      allowed.rejectForHostFiles(records.nodeName(node), await repositories.get(ctx, name || undefined));
+    projectReports.extensions.push(createProjectExtension({ records, summaries, rejectUnlessAllowed }));
     const { restic, setup } = buildRestic(ctx, {
       node,
       cluster: core.clusterId,

@@ -15,6 +15,8 @@ export interface ProjectExtension {
   readonly options: Readonly<Record<string, (text: string) => string>>;
   /** Those that `project protect --pool` sets for a pool of all hosts, unless the user gives them. */
   readonly optionsInSharedPool?: Readonly<Record<string, string>>;
+  /** Rejects with the remedy if this host could not keep what `project protect` is about to promise. */
+  rejectIfUnable?(project: ProjectRecord): Promise<void>;
   reportOn(project: ProjectRecord): ExtensionReport;
 }
 

@@ -37,6 +37,17 @@ afterAll(async () => {
   await cluster.close();
 });
 
+const labelsOfProject = (project: string) =>
+  Object.entries({ project, service: 'web', oneoff: 'False', 'container-number': '1' }).map(
+    ([name, value]) => `--label=com.docker.compose.${name}=${value}`,
+  );
+
+test('a missing directory is refused before a password is printed', async () => {
+  const { code, stdout, stderr } = await openebs(web1, 'backup repo add typo /var/lib/missing');
+  expect({ code, stdout }).toEqual({ code: 1, stdout: '' });
+  expect(stderr).toContain('does not exist');
+});
+
 test('both back up to one repository at once', async () => {
   await addRepository(web1, 'box', await startSftpServer(web2));
   await Promise.all(cluster.hosts.map((host) => backUp(host, `of-${host.name} --repo box`)));
@@ -67,7 +78,12 @@ test('a host backs up to a directory once its root has allowed it', async () => 
     input: await web1.shellOk('tar -C / -c var/lib/shared | base64'),
   });
   expect((await openebs(web1, 'backup create of-web2 --repo nas --yes')).stderr).toContain('has not allowed');
+  await web2.ok('run', '-d', '--name', 'blog', '-v', 'of-web2:/data', ...labelsOfProject('blog'), 'lab');
+  const protect = () => openebs(web2, 'project protect blog -o backup-repo=nas --dry-run');
+  expect((await protect()).stderr).toContain(`backup repo update nas --url ${place.url}`);
   await openebsOk(web2, `backup repo update nas --url ${place.url}`);
+  expect(await protect()).toMatchObject({ code: 0 });
+  await web2.ok('rm', '-f', 'blog');
   await backUp(web1, 'of-web2 --repo nas');
 });
 

@@ -74,13 +74,13 @@ function notesOn({ hostKeys, kind, name, url }: RepositoryView): string[] {
   if (kind === 'directory')
     return [
       `Each host that stores volumes needs the same directory at ${url}, for example from NFS.`,
-      `Allow it on each other host with CLUSTER_API=off: ${allow}`,
+      `Run this on each of them, unless you have set CLUSTER_API=on: ${allow}`,
     ];
   return [
     ...(hostKeys.length === 0
       ? []
       : [`The server must have one of these keys from now on: ${hostKeys.join(', ')}`]),
-    `Allow it on each other host with Compose projects and CLUSTER_API=off: ${allow}`,
+    `Run this on each other host with Compose projects, unless you have set CLUSTER_API=on: ${allow}`,
   ];
 }
 

@@ -16,6 +16,8 @@ import { knownSummary, type ProjectBackupSummary, type ProjectSummaries } from '
 export interface ExtensionDeps {
   readonly records: PlanRecords;
   readonly summaries: Pick<ProjectSummaries, 'known'>;
+  /** Rejects if root on this host has not allowed a repository. An empty name means the default one. */
+  readonly rejectUnlessAllowed: (repository: string) => Promise<void>;
 }
 
 export function createProjectExtension(deps: ExtensionDeps): ProjectExtension {
@@ -33,6 +35,10 @@ export function createProjectExtension(deps: ExtensionDeps): ProjectExtension {
         [...periods, 'none'].includes(text)
           ? text
           : invalid('backup-verify', text, `${periods.join(', ')} or none`),
+    },
+    async rejectIfUnable(project) {
+      const { repository, schedule } = projectPlanOf(deps.records, project);
+      if (schedule.size > 0) await deps.rejectUnlessAllowed(repository);
     },
     reportOn: (project) => reportOn(deps, project),
   };
@@ -52,7 +58,14 @@ function reportOn({ records, summaries }: ExtensionDeps, project: ProjectRecord)
     isPromised,
     facts: [
       ['backups', isPromised ? formatSchedule(plan.schedule) : hint],
-      ['last backup', last ? `${last.at}, in repository ${last.repository}` : ''],
+      [
+        'last backup',
+        last
+          ? `${last.at}, in repository ${last.repository}`
+          : isPromised
+            ? 'none yet: the first one begins by itself'
+            : '',
+      ],
       ['rehearsals', plan.verification ?? ''],
       ['last rehearsal', rehearsed ?? ''],
     ],

@@ -2,6 +2,7 @@
 import { createHash } from 'node:crypto';
 import type { Ctx } from '../../../context.js';
 import type { OwnEvents } from '../../../docker/own-events.js';
+import { MissingSourceError } from '../../../dataplane/jobs/jobs.js';
 import { AppError } from '../../../errors.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import { few, quote } from '../../../lib/text.js';
@@ -146,7 +147,8 @@ export class RepositoryService {
     try {
       return await this.#deps.setup.identify(ctx, access);
     } catch (reason) {
-      if (hasProblem(reason, 'missing')) return null;
+      // A missing directory may be a disk that is not mounted, so nothing can be created there.
+      if (hasProblem(reason, 'missing') && !(reason.cause instanceof MissingSourceError)) return null;
       if (!hasProblem(reason, 'wrong password')) throw reason;
       const text = `a repository with another password exists at ${access.url}: give its password with --password-file, or use another URL`;
       throw new AppError('conflict', text);

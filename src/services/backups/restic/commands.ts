@@ -115,7 +115,9 @@ export class ResticCommands {
       return errors;
     } catch (reason) {
       const isMissing = reason instanceof MissingSourceError && reason.source === repository.url;
-      throw isMissing ? repositoryError(attempt, 'missing', reason.message) : reason;
+      throw isMissing
+        ? Object.assign(repositoryError(attempt, 'missing', reason.message), { cause: reason })
+        : reason;
     } finally {
       this.#running.delete(hostname);
     }

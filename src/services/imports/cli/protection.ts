@@ -159,6 +159,12 @@ function describePlan({ view }: OpenProject, plan: ProtectionPlan, pool = ''): s
           : schedule,
       ],
       ['pool', pool],
+      [
+        'directories',
+        places.some(({ place, volume }) => volume !== null && place.kind === 'directory')
+          ? 'those that become volumes are then open only to containers, as with "docker compose cp"'
+          : '',
+      ],
       ...plan.facts,
       [
         'stops',

@@ -274,6 +274,7 @@ export class Protections {
       });
     const protection = { ...answered, options, conversions: earlier };
     const record = { ...state, protection, name: project, node: deps.node, hasContainers: true, places };
+    for (const extension of deps.reports.extensions) await extension.rejectIfUnable?.(record);
     const services = sources
       .flatMap(({ conversion }) => conversion?.mounts ?? [])
       .map(({ service }) => service);

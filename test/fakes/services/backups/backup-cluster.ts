@@ -127,7 +127,9 @@ export class BackupCluster extends UndoCluster {
     });
     this.trackings.set(node, tracking);
     const summaries = createProjectSummaries({ node, state: this.memory, cache: records.cache });
-    tracking.reports.extensions.push(createProjectExtension({ records, summaries }));
+    tracking.reports.extensions.push(
+      createProjectExtension({ records, summaries, rejectUnlessAllowed: () => Promise.resolve() }),
+    );
     const reports = this.#reports(parts);
     const repositories = fakeRepositories(this.repositories);
     const integrity = new Integrity({ restic: this.restic, repositories, reports });
