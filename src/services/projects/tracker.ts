@@ -106,6 +106,11 @@ export class ProjectTracker {
     this.#listeners.push(listener);
   }
 
+  /** Surveys a project soon, although none of its containers has changed. */
+  lookAgain(project: string): void {
+    this.#queue.add(project);
+  }
+
   /** Looks again at the projects whose record is lost, or that another host has too. */
   check(): void {
     const { node, projectRecords } = this.#deps;

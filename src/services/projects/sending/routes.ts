@@ -96,7 +96,7 @@ const RELEASE_MS = 120_000;
 export function serveReceiving(
   ctx: Ctx,
   link: LinkRoutes,
-  deps: SendingDeps & { readonly tracker: Pick<ProjectTracker, 'adopt'> },
+  deps: SendingDeps & { readonly tracker: Pick<ProjectTracker, 'adopt' | 'lookAgain'> },
 ): void {
   link.serveRequest(ctx, preflightRoute, async (_caller, { input }) => {
     requireSharedEngine(deps);
@@ -125,6 +125,8 @@ export function serveReceiving(
     requireSharedEngine(deps);
     await addHistory(caller, deps, parseProjectName(input), await text(body));
     await deps.tracker.adopt(caller, input, from);
+    // Its containers have come before its files, so these count as missing until now.
+    deps.tracker.lookAgain(input);
     return Readable.from([]);
   });
 }
@@ -158,7 +160,8 @@ export function requireSharedEngine({
   if (sharesEngine) return;
   throw new AppError(
     'invalid_argument',
-    `the setting CLUSTER_API of host ${records.nodeName(node)} is off: run "sudo docker openebs set CLUSTER_API=on" there`,
+    `the setting CLUSTER_API of host ${records.nodeName(node)} is off: run "sudo docker openebs set CLUSTER_API=on" there. ` +
+      'Both hosts need it, and it makes root on any host root on them',
   );
 }
 
