@@ -770,8 +770,23 @@ describe('docker openebs cluster leave', () => {
     expect(changes()).toEqual([['POST /v1/cluster/leave', { force: true }]]);
   });
 
+  it('changes nothing without consent if two hosts would remain', async () => {
+    const nodes = ['ID-A', 'ID-B', 'ID-C'].map((id) => ({
+      id,
+      state: 'alive',
+      drained: false,
+      address: '10.0.0.1',
+      error: '',
+    }));
+    plugin.routes = { 'GET /v1/nodes': answer({ nodes }), 'GET /v1/cluster': answer(clusterWith({})) };
+    const { code, err } = await run('cluster', 'leave');
+    expect({ code, err }).toEqual({ code: 2, err: like(/stops if that one fails[^]*add --yes/) });
+    expect(changes()).toEqual([]);
+  });
+
   it('prints the reason if the plugin refuses', async () => {
     plugin.routes = {
+      'GET /v1/nodes': answer({ nodes: [] }),
       'GET /v1/volumes': volumes,
       'GET /v1/cluster': answer(clusterWith({})),
       'POST /v1/cluster/leave': () => refusal('in_use', 'volumes have their data here:\n  db'),

@@ -260,8 +260,12 @@ function* voterCount({ formation, voters, down, doing, documents }: Analysis): G
   if (isExplained || have === formation.voters) return;
   const numbers = `it has ${count(have, 'voter')}, ${String(formation.voters)} requested`;
   const tolerated = have - majorityOf(have);
+  const only = have === 1 ? documents.nodes.nodes.find(({ id }) => id === voters[0]?.node) : undefined;
+  const weakest = only ? `host ${namesOfNodes(documents.nodes.nodes)(only.id)}` : 'one';
   const risk =
-    tolerated === 0 ? 'it stops if one fails' : `it tolerates the failure of ${count(tolerated, 'voter')}`;
+    tolerated === 0
+      ? `it stops if ${weakest} fails`
+      : `it tolerates the failure of ${count(tolerated, 'voter')}`;
   const invite = 'let more hosts join: "docker openebs cluster token create" prints the command';
   const isTooMany = have > formation.voters;
   if (doing !== null) yield note('etcd', `${numbers}; in progress: ${doing}`);

@@ -1,8 +1,10 @@
 /** `cluster join` and `cluster leave`. */
 import type { InputOf } from '../../admin/contract.js';
 import type { ClusterMessage } from '../../admin/messages.js';
+import { votersFor } from '../../admin/status/etcd-findings.js';
 import { few } from '../../lib/text.js';
 import { type Call, type CommandContext, exitCodes, Failure, type Run } from '../command.js';
+import { requireConsent } from '../consent.js';
 import { untilStarted } from '../install/usable.js';
 import { count } from '../output/table.js';
 import { changeCluster, showMembership, type TimeoutOption } from './change.js';
@@ -13,6 +15,7 @@ interface JoinOptions extends TimeoutOption {
 }
 
 interface LeaveOptions extends TimeoutOption {
+  readonly yes: boolean;
   readonly force: boolean;
 }
 
@@ -51,6 +54,7 @@ export const leaveCluster: Run<LeaveOptions> = async (call, context) => {
   const before = await context.admin.get('/v1/cluster');
   const body: InputOf<'POST', '/v1/cluster/leave'> = { force: call.options.force };
   if (call.options.force) await reportLosses(context, before);
+  else await confirmSingleVoter(context, before, call.options);
   const cluster = await changeCluster(call, context, {
     request: (timeoutMs) => context.admin.post('/v1/cluster/leave', body, timeoutMs),
     missing: ({ id, formation }) => {
@@ -61,6 +65,22 @@ export const leaveCluster: Run<LeaveOptions> = async (call, context) => {
   });
   return showMembership(cluster, 'has left the cluster, and now works on its own');
 };
+
+/** Does not ask on a drained host, because its drain has given that warning. */
+async function confirmSingleVoter(
+  context: CommandContext,
+  { formation, node }: ClusterMessage,
+  options: LeaveOptions,
+): Promise<void> {
+  if (formation === undefined) return;
+  const { nodes } = await context.admin.get('/v1/nodes');
+  const rest = nodes.filter(({ id }) => id !== node);
+  if (votersFor(formation.voters, nodes) < 3 || votersFor(formation.voters, rest) >= 3) return;
+  context.printError(
+    'without this host, the cluster keeps its state (etcd) on a single host, and stops if that one fails. To avoid that, let another host join first\n',
+  );
+  await requireConsent(context, options, { question: 'Leave anyway?', outcome: 'this host has not left' });
+}
 
 async function reportLosses(context: CommandContext, { node }: ClusterMessage): Promise<void> {
   const { volumes } = await context.admin.get('/v1/volumes');

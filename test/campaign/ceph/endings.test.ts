@@ -106,7 +106,7 @@ it('a host cannot leave in the middle of its rollback', async () => {
   arm(guest, { action: 'wait', point: 'before image rollback' });
   const rollback = openebs(guest, 'snapshot rollback db@old');
   await waitFor('the rollback has begun', () => hasFired(guest));
-  const { stderr } = await openebs(guest, 'cluster leave');
+  const { stderr } = await openebs(guest, 'cluster leave --yes');
   disarm(guest);
   expect(stderr).toContain('docker openebs operation cancel');
   expect(await rollback).toMatchObject({ code: 0 });

@@ -92,7 +92,7 @@ it('a host that leaves and is purged takes no volume along, and its trash stays 
   const purge = () =>
     guest.shell(`sh ${repository}/plugin/release/uninstall.sh --purge`, { timeoutMs: LONG_WAIT_MS });
   expect((await purge()).stderr).toContain('this host is in a cluster');
-  await openebsOk(guest, 'cluster leave');
+  await openebsOk(guest, 'cluster leave --yes');
   expect(await purge()).toMatchObject({ code: 0 });
   expect(await runOn(old, 'kept', 'cat /data/word')).toBe('kept');
   await waitFor('the other host has taken the trash over', async () => {

@@ -328,7 +328,7 @@ it('a new volume does not get the labels of a removed one', async () => {
 });
 
 it('the context of a host that leaves disappears', async () => {
-  await two.shellOk(`${OWN_CONFIG}; docker openebs cluster leave`, { timeoutMs: 180_000 });
+  await two.shellOk(`${OWN_CONFIG}; docker openebs cluster leave --yes`, { timeoutMs: 180_000 });
   await untilContexts(one, 'default one openebs');
   await untilContexts(two, 'default openebs two');
 });

@@ -120,7 +120,7 @@ test('all hosts show that a container has filled a volume, also after it has end
   expect(await type(web1, 'docker run --rm -v shopdata:/data lab true', { code: 125 })).toContain(
     'in use on host web2:',
   );
-  expect(await type(web2, 'docker openebs cluster leave', { code: 1 })).toContain(
+  expect(await type(web2, 'docker openebs cluster leave --yes', { code: 1 })).toContain(
     'host web2 is still needed',
   );
 });
@@ -168,6 +168,6 @@ test(
   async () => {
     await typeWell(web3, '/var/lib/release/install.sh DEFAULT_SIZE=2G');
     await typeWell(web1, 'docker openebs host drain web3');
-    expect(await typeWell(web3, 'docker openebs cluster leave')).toContain('host web3 has left');
+    expect(await typeWell(web3, 'docker openebs cluster leave --yes')).toContain('host web3 has left');
   },
 );

@@ -57,7 +57,7 @@ test('repeated commands change nothing, and wrong commands fail with the reason'
   for (const [words, reason] of [
     ['cluster init --advertise 127.0.0.2', 'cannot be advertised'],
     ['cluster join openebs-join-1-nonsense', 'invalid join token'],
-    ['cluster leave', 'still needed: it stores the data of 1 volume(s): db'],
+    ['cluster leave --yes', 'still needed: it stores the data of 1 volume(s): db'],
     ['cluster recover --confirm x', 'is not the cluster ID'],
     ['cluster state-backup restore /etc/passwd --confirm x', 'only read files below /var/lib'],
     ['host drain nobody', 'nobody'],
@@ -155,7 +155,7 @@ test('backups are listed, a host can leave, and a lost host can be removed', asy
   expect((await openebs(a, 'host drain three')).stderr).toContain(
     'etcd will run on 1 host instead of 3: it stops if that host fails\n',
   );
-  await runOk(c, 'cluster leave');
+  await runOk(c, 'cluster leave --yes');
   await waitForVoters(a, 1);
   expect(await runOk(a, 'host ls -q')).toMatch(/^.+\n.+$/);
   for (const name of ['held', 'used', 'unused']) await createVolume(b, name, { size: '100M' });

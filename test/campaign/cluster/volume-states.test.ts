@@ -111,7 +111,7 @@ test('a volume stays full when the host that has filled it leaves', async () => 
   await fill(second, 'filled');
   await untilShown(hosts, 'filled', 'full');
   const { usedBytes } = await statusOf(first, 'filled');
-  expect(await openebs(second, 'cluster leave')).toMatchObject({ code: 0 });
+  expect(await openebs(second, 'cluster leave --yes')).toMatchObject({ code: 0 });
   expect((await openebs(first, 'host ls')).stdout).not.toContain('second');
   expect(await statusOf(first, 'filled')).toMatchObject({ state: 'full', usedBytes });
 }, 400_000);

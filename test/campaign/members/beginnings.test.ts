@@ -82,7 +82,7 @@ test('case 3: a cluster with fewer hosts than requested works, reports how many 
     /could not join through any host of the cluster.*check that one of them runs/s,
   );
   const status = await openebs(a, 'cluster status');
-  expect(status.stdout).toContain('1 voter, 3 requested; it stops if one fails');
+  expect(status.stdout).toMatch(/1 voter, 3 requested; it stops if host \S+ fails/);
   expect(status.stdout).toContain('let more hosts join');
   await createVolume(b, 'db', { size: '100M' });
   await runOn(a, 'db', 'echo word > /data/word');

@@ -95,7 +95,7 @@ test('a removed host leaves etcd at once, and another host can leave afterwards'
     ({ members }) => members.length > 0 && !runsOneOf(lost, members),
   );
   expect((await openebs(stays, 'status --verbose')).stdout).not.toMatch(/host rm|no answer/);
-  expect(await openebs(leaves, 'cluster leave')).toMatchObject({ code: 0 });
+  expect(await openebs(leaves, 'cluster leave --yes')).toMatchObject({ code: 0 });
   await leaves.powerOff();
 }, 400_000);
 

@@ -70,7 +70,7 @@ test('a drain moves what is free, says what is left, goes on after a kill and a 
   await old.reboot();
   expect(await third).toMatchObject({ code: 0, stdout: 'host old is drained, and stores no volumes\n' });
 
-  await openebsOk(old, 'cluster leave');
+  await openebsOk(old, 'cluster leave --yes');
   await old.shellOk(`${repository}/plugin/release/uninstall.sh`, {
     timeoutMs: LONG_WAIT_MS,
   });

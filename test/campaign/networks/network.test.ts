@@ -172,7 +172,7 @@ step('a container that cannot attach waits, and starts when the managers are bac
 
 step('a manager that leaves the cluster keeps its containers, and another host takes its place', async () => {
   await three.ok('run', '-d', '--name', 'leaver', '--network', 'proxy', ...webServer('leaver'));
-  await until(three, 'docker openebs cluster leave', /left/);
+  await until(three, 'docker openebs cluster leave --yes', /left/);
   await until(
     three,
     'docker network inspect --format {{.Driver}} proxy; docker info --format {{.Swarm.LocalNodeState}}',

@@ -134,7 +134,7 @@ step('a host is lost for good, and returns after it was replaced', async () => {
   await untilProblem(three, /this host has an old copy/);
   await typeOk(three, 'docker openebs pool rm --old-copy safe');
   await three.shellOk(`[ ! -e ${STATE} ]`);
-  await typeOk(three, 'docker openebs cluster leave');
+  await typeOk(three, 'docker openebs cluster leave --yes');
   await three.close();
   members.set(four, four.address).delete(three);
   await waitForVoters(four, 3);

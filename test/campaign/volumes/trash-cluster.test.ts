@@ -130,7 +130,7 @@ test('the trash of a lost host is back with that host, also after "host rm"', as
 });
 
 test('a host that leaves takes its trash along, and "cluster down --purge" deletes it', async () => {
-  await command(home, 'cluster leave');
+  await command(home, 'cluster leave --yes');
   expect(await deletedNames(first)).toEqual([]);
   await expectRestorable(home);
   await command(home, `cluster down --purge --confirm ${(await clusterOf(home)).id ?? ''}`);

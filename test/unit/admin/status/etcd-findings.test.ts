@@ -342,7 +342,7 @@ const cases: readonly Case[] = [
     name: 'one voter, before other hosts join',
     formation: { members: [member('a')] },
     nodes: [node('a')],
-    notes: [['etcd: it has 1 voter, 3 requested; it stops if one fails', 'cluster token create']],
+    notes: [['etcd: it has 1 voter, 3 requested; it stops if host a fails', 'cluster token create']],
   },
   {
     name: 'three voters of five',

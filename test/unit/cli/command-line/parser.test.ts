@@ -32,7 +32,11 @@ describe('parseCommandLine', () => {
     expect(
       callOf('cluster', 'init', '--advertise', '10.0.0.1', '--voters', '5', '--hosts=2').options,
     ).toEqual({ advertise: '10.0.0.1', voters: 5, hosts: 2, timeout: 120_000 });
-    expect(callOf('cluster', 'leave', '--timeout', '90s').options).toEqual({ force: false, timeout: 90_000 });
+    expect(callOf('cluster', 'leave', '--timeout', '90s').options).toEqual({
+      force: false,
+      yes: false,
+      timeout: 90_000,
+    });
     expect(callOf('logs', '-ftn0').options).toMatchObject({ follow: true, timestamps: true, tail: 0 });
   });
 
