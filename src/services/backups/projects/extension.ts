@@ -58,14 +58,8 @@ function reportOn({ records, summaries }: ExtensionDeps, project: ProjectRecord)
     isPromised,
     facts: [
       ['backups', isPromised ? formatSchedule(plan.schedule) : hint],
-      [
-        'last backup',
-        last
-          ? `${last.at}, in repository ${last.repository}`
-          : isPromised
-            ? 'none yet: the first one begins by itself'
-            : '',
-      ],
+      ['first backup', isPromised && !last ? 'begins by itself' : ''],
+      ['last backup', last ? `${last.at}, in repository ${last.repository}` : ''],
       ['rehearsals', plan.verification ?? ''],
       ['last rehearsal', rehearsed ?? ''],
     ],
