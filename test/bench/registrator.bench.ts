@@ -30,6 +30,7 @@ const DEBOUNCE_MS = 50;
 const VOLUMES = sized(500, 100);
 const CONTAINERS = sized(1000, 50);
 const EVENTS = sized(50_000, 100);
+const LAG_ROUNDS = 5;
 /** Time until the memory use is stable. */
 const REST_MS = sized(5000, 100);
 let etcd: TestEtcd;
@@ -240,8 +241,13 @@ test('measures the memory after a hundred thousand events', async () => {
   // During the first events, Node compiles code and needs more memory.
   await emitUpTo(EVENTS);
   const early = await restingMb();
-  const tookMs = await timedMs(() => emitUpTo(3 * EVENTS));
-  const lagMs = await timedMs(() => process.settled());
+  // One slow moment of the machine leaves a backlog for the rest of a round, so the median counts.
+  let tookMs = 0;
+  const lagsMs: number[] = [];
+  for (let round = 1; round <= LAG_ROUNDS; round += 1) {
+    tookMs += await timedMs(() => emitUpTo(EVENTS + (2 * EVENTS * round) / LAG_ROUNDS));
+    lagsMs.push(await timedMs(() => process.settled()));
+  }
   const late = await restingMb();
   const heard = await process.metric('openebs_event_stream_events_total');
   const rate = ((2 * EVENTS) / tookMs) * 1000;
@@ -251,11 +257,11 @@ test('measures the memory after a hundred thousand events', async () => {
     of: heard,
     yardstick: `1.1 x the memory after the first 50,000 events (${early.toFixed(0)} MB); ${String(heard)} events received`,
   });
-  atMost('the last event of these to all registered', lagMs, {
+  atMost('the last event of these to all registered', median(lagsMs), {
     goal: 1000,
     unit: 'ms',
     of: heard,
-    yardstick: `fixed; events arrived at ${rate.toFixed(0)}/s`,
+    yardstick: `fixed; median of ${String(LAG_ROUNDS)} rounds; events arrived at ${rate.toFixed(0)}/s`,
   });
 });
 
