@@ -34,7 +34,7 @@ interface Automatic {
  * Removes the oldest automatic snapshots. The newest `keep` stay, and so do the newest usable one, the first
  * of the last series, and those that are irreplaceable.
  * @returns one sentence for each that stays only because it is irreplaceable
- * @throws `unavailable` if a snapshot cannot be checked, as while a host is down. Nothing is removed then
+ * @throws `unavailable` if the host of a volume is down. Nothing is removed then
  */
 export async function removeOldUpdates(
   ctx: Ctx,
@@ -179,13 +179,14 @@ async function classifyAutomatic(
   const all = manifests.filter(({ kind, state }) => kind === wanted && state === 'complete');
   const check = new UsabilityCheck(ctx, deps);
   const usable: Manifest[] = [];
+  const irreplaceable = new Map<Manifest, string>();
   for (const manifest of all) {
     const found = await check.of(manifest);
-    if (found.usable === 'unknown') throw new AppError('unavailable', found.warnings.join('; '));
     if (found.usable === 'yes') usable.push(manifest);
+    // It may be the last usable one.
+    if (found.usable === 'unknown') irreplaceable.set(manifest, 'it cannot be checked now');
   }
   const volumes = new Map(all.flatMap(volumesWithSnapshot).map((volume) => [volume.id, volume]));
-  const irreplaceable = new Map<Manifest, string>();
   for (const volume of volumes.values())
     for (const [manifest, reason] of await irreplaceableFor(deps, check, all, volume))
       irreplaceable.set(manifest, reason);

@@ -150,7 +150,9 @@ export class ProjectTracker {
     if ((await engine.labeledContainers(ctx, project)).length === 0) return;
     // The sender repeats its call after a crash, and the user may have changed the protection here since.
     const isAdopted = (now: ProjectState) =>
-      now.id === former.id && (now.generation ?? 0) > (former.generation ?? 0);
+      now.id === former.id &&
+      (now.generation ?? 0) > (former.generation ?? 0) &&
+      (now.protection?.since ?? '') >= (former.protection?.since ?? '');
     await this.change(ctx, project, (now) => (isAdopted(now) ? now : succeeding(former, now)));
   }
 
