@@ -37,7 +37,7 @@ export const plannedRestoreShape = z.strictObject({
   target: z.string(),
   /** create: a new volume. replace: files of an existing one. extract: into a directory. */
   action: z.enum(['create', 'replace', 'extract']),
-  /** With `create`: a volume of this name was lost with this removed host. The command must remove it first. */
+  /** With `create`: a volume of this name was lost with this removed host. The restore removes it first. */
   lostWith: z.string().optional(),
   /** The ID of the operation that does it already. */
   running: z.string().optional(),

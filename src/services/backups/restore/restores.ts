@@ -64,7 +64,7 @@ export interface RestoreDeps
   readonly restic: Pick<Restic, 'list' | 'listFiles' | 'readFile' | 'restore'>;
   readonly repositories: Repositories;
   readonly notifications: Pick<Notifications, 'noteFormer'>;
-  readonly service: Pick<VolumeService, 'get'>;
+  readonly service: Pick<VolumeService, 'get' | 'remove'>;
   readonly engine: Pick<DockerClient, 'create' | 'inspect' | 'registerVolume'>;
   readonly tracker: Pick<ProjectTracker, 'change'>;
   readonly files: Pick<ManifestFiles, 'findState'>;
@@ -193,6 +193,7 @@ export class Restores implements RestoreRequests {
       repositories: (await repositories.list(ctx)).map(({ name }) => name),
       repository: repository.name,
     });
+    if (planned.lostWith !== undefined) await this.#removeLost(ctx, target);
     const { id } = await this.#restore.begin(ctx, {
       volume: target,
       source: withDescription(source, description),
@@ -410,6 +411,16 @@ export class Restores implements RestoreRequests {
     const node = storingNode(volume) ?? this.#deps.node;
     if (isShared(volume) || records.isOfCluster(node)) return null;
     return (await service.get(ctx, volume.name)).status.state === 'lost' ? records.nodeName(node) : null;
+  }
+
+  /** Checks again, because its host may have joined again while the user was asked. */
+  async #removeLost(ctx: Ctx, name: string): Promise<void> {
+    const { records, service } = this.#deps;
+    const volume = await records.fetchRecord(ctx, name);
+    if (volume === null) return;
+    if ((await this.#removedHostOf(ctx, volume)) === null)
+      throw new AppError('conflict', `volume ${name} is no longer lost, and stays as it is: check its data`);
+    await service.remove(ctx, name);
   }
 
   async #rejectIfLost(ctx: Ctx, volume: VolumeRecord): Promise<void> {

@@ -61,12 +61,12 @@ export const restoreBackups: Run<RestoreOptions> = async (call, context) => {
     call.options,
     projects.flatMap(({ directories }) => directories.directories),
   );
-  await removeLostVolumes(context, plan, call.options);
+  await confirmLostVolumes(context, plan, call.options);
   return restore.carryOut(projects, call.options);
 };
 
-/** Frees the names of volumes whose host was removed. That host could still bring them back, so it asks. */
-async function removeLostVolumes(
+/** A removed host could still bring its volumes back, until the restore has replaced them. */
+async function confirmLostVolumes(
   context: CommandContext,
   { restores }: RestorePlan,
   options: { readonly yes: boolean },
@@ -78,8 +78,6 @@ async function removeLostVolumes(
       `volume ${target} was lost with host ${lostWith}: the backup replaces it, and all newer data is given up\n`,
     );
   await requireConsent(context, options, { question: 'Go on?', outcome: 'nothing was restored' });
-  for (const { target } of lost)
-    await context.admin.post('/v1/trash/remove', { name: target, now: false }, READ_TIMEOUT_MS);
 }
 
 /** One run of the command. After a failure it goes on with the other volumes and projects. */

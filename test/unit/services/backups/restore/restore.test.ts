@@ -254,6 +254,16 @@ describe('a volume that exists', () => {
     expect((await cluster.restore('db --as copy')).exitCode).toBe(0);
   });
 
+  it('is replaced with consent if its host was removed', async () => {
+    const cluster = await startWithVolume();
+    cluster.away.add('two');
+    const then = [keys.node('two'), keys.peer('two'), keys.alive('two')].map((key) => ({ delete: key }));
+    await cluster.memory.transact(ctx, { if: [], then });
+    await vi.waitFor(() => expect(cluster.restore('db')).rejects.toThrow('add --yes'), POLLING);
+    expect((await cluster.restore('db --yes')).exitCode).toBe(0);
+    expect(await cluster.contentOf('db')).toBe('saved');
+  });
+
   it('is restored once if the command is repeated meanwhile, and refuses another restore', async () => {
     const cluster = await startWithVolume();
     const release = holdDownloads(cluster);
