@@ -36,7 +36,7 @@ async function createAndRead(file: string): Promise<{ mode: number; uid: number;
   const handle = await open(file, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK);
   try {
     const stats = await handle.stat();
-    if (!stats.isFile()) throw new Error(`${file} is not a regular file`);
+    if (!stats.isFile()) throw new Failure(exitCodes.failed, `${file} is not a regular file`);
     return { mode: stats.mode, uid: stats.uid, text: await handle.readFile('utf8') };
   } finally {
     await handle.close();

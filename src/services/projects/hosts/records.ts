@@ -78,7 +78,7 @@ export function ownerOf(
     : copiesOf(record, all).find(({ node }) => users.includes(node));
 }
 
-/** A host that was cut off may have adopted the project and lost it again, so containers outrank its number. */
+/** A cut-off host may have adopted the project and lost it again, so containers outrank its number. */
 function lastAdopterOf(
   { generation = 0, hasContainers, id, name }: ProjectRecord,
   all: readonly ProjectRecord[],
