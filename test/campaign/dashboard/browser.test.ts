@@ -354,6 +354,10 @@ test('the service of docs/dashboard.md works behind Caddy, also below a path, an
     await other.keyboard.press('Enter');
     await shows(other.locator('h1'), 'shop running');
   }
+  await other.goto('about:blank');
+  await other.goto('http://example.com/openebs/#secret=wrong');
+  await other.getByRole('link', { name: 'shop' }).first().click();
+  await shows(other.locator('h1'), 'shop running');
   // Without HTTPS, the browser has no clipboard.
   await button('Copy', other.getByRole('region', { name: 'Commands' }))
     .first()

@@ -10,13 +10,18 @@ const NO_SERVER =
 /** Longer than the server waits for the plugin. */
 const TIMEOUT_MS = 130_000;
 
+/** The secret of a link, until the server has judged it. Anybody can send a link with a wrong one. */
+let linked: string | null = null;
+
 /**
  * Moves the secret out of the address, where a screenshot would show it. The storage belongs to this port
  * alone.
  */
 export function keepSecret(): void {
   if (!location.hash.startsWith(SECRET)) return;
-  storeSecret(location.hash.slice(SECRET.length));
+  const secret = location.hash.slice(SECRET.length);
+  if (localStorage.getItem(STORED) === null) storeSecret(secret);
+  else linked = secret;
   history.replaceState(null, '', '#/');
 }
 
@@ -33,13 +38,18 @@ export function pathOf(name: string, query: Readonly<Record<string, string>> = {
 
 /** Sends a request. Rejects with a message for the user. */
 export async function call<Answer>(method: 'GET' | 'POST', path: string): Promise<Answer> {
+  const tried = linked;
   // A header with other characters would fail before the server can reject it.
-  const headers = {
-    authorization: `Bearer ${(localStorage.getItem(STORED) ?? '').replaceAll(/[^!-~]/g, '')}`,
-  };
+  const secret = (tried ?? localStorage.getItem(STORED) ?? '').replaceAll(/[^!-~]/g, '');
+  const headers = { authorization: `Bearer ${secret}` };
   const response = await fetch(path, { method, headers, signal: AbortSignal.timeout(TIMEOUT_MS) }).catch(
     () => null,
   );
+  if (tried !== null && response !== null && (response.ok || response.status === 401)) {
+    if (linked === tried) linked = null;
+    if (!response.ok) return call(method, path);
+    storeSecret(tried);
+  }
   if (response?.ok) return (await response.json()) as Answer;
   // Any other type comes from a proxy.
   const text = response?.headers.get('content-type')?.startsWith('text/plain') ? await response.text() : '';
