@@ -48,7 +48,8 @@ export function isRoutineEvent(event: DockerEvent): boolean {
   // The plugin reads files through a container that has no image, and so cannot run. For a protected project
   // it does so every minute.
   const { image = '', name: container = '' } = event.attributes;
-  return routineActions.includes(name) || (image === '' && container.startsWith('openebs-files-'));
+  const isForFiles = image === '' && container.startsWith('openebs-') && roleInEvent(event.attributes) === '';
+  return routineActions.includes(name) || isForFiles;
 }
 
 /**

@@ -31,6 +31,14 @@ test.each(relevant)('%s of a container is no routine event', (action) => {
   expect(isRoutineEvent(event('container', action))).toBe(false);
 });
 
+test.each(['openebs-files-A', 'openebs-project-files-1', 'openebs-contexts-1'])(
+  'the events of %s are routine, unless it has an image',
+  (name) => {
+    expect(isRoutineEvent(event('container', 'create', { name, image: '' }))).toBe(true);
+    expect(isRoutineEvent(event('container', 'create', { name, image: 'lab' }))).toBe(false);
+  },
+);
+
 test('an action that is routine for containers is not routine for other kinds of objects', () => {
   expect(isRoutineEvent(event('plugin', 'top'))).toBe(false);
 });
