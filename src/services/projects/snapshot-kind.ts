@@ -31,8 +31,11 @@ const parametersShape = z.object({
 export type ProjectSnapshotParameters = z.infer<typeof parametersShape>;
 type Running = RunningOperation<ProjectSnapshotParameters>;
 
-/** The last step. The snapshot is complete when it begins. */
-export const HANDOVER = 'waiting for Compose to replace the stopped containers';
+/**
+ * The last step, which waits for Compose to replace the containers that were stopped for an update. The
+ * snapshot is complete when it begins.
+ */
+export const HANDOVER = 'finishing';
 const HANDOVER_MS = 30_000;
 const HANDOVER_POLL_MS = 200;
 
