@@ -17,7 +17,13 @@ import {
   runningContainerOf,
   type StoppedContainer,
 } from './container-state.js';
-import { type ListedContainer, type LocalVolume, nameOf, pluginVolumesOf } from './containers.js';
+import {
+  type ListedContainer,
+  type LocalVolume,
+  nameOf,
+  oneTimeContainers,
+  pluginVolumesOf,
+} from './containers.js';
 import type { DockerEvent } from './docker-event.js';
 import type {
   Collection,
@@ -144,7 +150,9 @@ export abstract class DockerClient {
   async userContainers(ctx: Ctx): Promise<ListedContainer[]> {
     const inspectImage = inspectEachImageOnce(ctx, this);
     const listed: ListedContainer[] = [];
-    for (const container of (await this.list(ctx, 'containers')).filter(isOfUser)) {
+    const containers = (await this.list(ctx, 'containers')).filter(isOfUser);
+    const oneTime = oneTimeContainers(containers);
+    for (const container of containers) {
       const project = await composeProjectOf(container, inspectImage);
       listed.push({
         id: container.Id,
@@ -153,6 +161,7 @@ export abstract class DockerClient {
         volumes: pluginVolumesOf(container),
         ...(project !== '' && { project }),
         ...(['running', 'paused'].includes(container.State) && { isRunning: true }),
+        ...(oneTime.has(container.Id) && { isOneTime: true }),
       });
     }
     return listed;

@@ -25,6 +25,9 @@ export const SPEC_DIRECTORY = '/spec';
  */
 export const PROJECT_LABEL = 'com.docker.compose.project';
 
+/** Entries such as `db:service_healthy:false`, with commas between them. Compose 1 does not set it. */
+export const DEPENDS_ON_LABEL = 'com.docker.compose.depends_on';
+
 /**
  * Begins the name of a single container that counts as a project. The name of a Compose project has no dot.
  */

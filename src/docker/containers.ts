@@ -1,4 +1,5 @@
 /** What the engine's list of containers means. */
+import { DEPENDS_ON_LABEL, PROJECT_LABEL } from './container-labels.js';
 import type { Container, ContainerSummary } from './shapes.js';
 
 /** A container as the engine lists it, with the volumes that may belong to this plugin. */
@@ -16,6 +17,26 @@ export interface ListedContainer {
   readonly project?: string | undefined;
   /** Also while it is paused, but not while it waits for a restart. */
   readonly isRunning?: true | undefined;
+  /** Another container of its project starts only after it has ended, as after a migration. */
+  readonly isOneTime?: true | undefined;
+}
+
+/** Returns the IDs of the containers whose end another one of their project waits for. */
+export function oneTimeContainers(
+  containers: readonly Pick<ContainerSummary, 'Id' | 'Labels'>[],
+): Set<string> {
+  const keyOf = (labels: Readonly<Record<string, string>>, service = '') =>
+    `${labels[PROJECT_LABEL] ?? ''}/${service}`;
+  const awaited = new Set<string>();
+  for (const { Labels } of containers)
+    for (const entry of (Labels[DEPENDS_ON_LABEL] ?? '').split(',')) {
+      const [service, condition] = entry.split(':');
+      if (condition === 'service_completed_successfully') awaited.add(keyOf(Labels, service));
+    }
+  const found = containers.filter(({ Labels }) =>
+    awaited.has(keyOf(Labels, Labels['com.docker.compose.service'])),
+  );
+  return new Set(found.map(({ Id }) => Id));
 }
 
 export { PROJECT_LABEL } from './container-labels.js';

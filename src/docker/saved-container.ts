@@ -6,6 +6,7 @@ import { posix } from 'node:path';
 import { z } from 'zod';
 import type { Ctx } from '../context.js';
 import type { DockerClient } from './client.js';
+import { DEPENDS_ON_LABEL } from './container-labels.js';
 import { usedContainersOf, serviceOf } from './container-spec.js';
 import { nameOf } from './containers.js';
 import {
@@ -49,8 +50,6 @@ export type SavedNetwork = z.infer<typeof savedNetworkShape>;
 
 /** Compose compares this label of containers and networks with its files. */
 export const HASH_LABEL = 'com.docker.compose.config-hash';
-/** Entries such as `db:service_healthy:false`, with commas between them. Compose 1 does not set it. */
-const DEPENDS_ON_LABEL = 'com.docker.compose.depends_on';
 
 /**
  * Saves a container as the engine has inspected it. The labels stay the same, so Compose takes the new

@@ -23,15 +23,16 @@ export function applicationRowsOf(sources: Sources, problems: readonly Problem[]
     const known = { ...application, host: nameOf(node), volumes: volumes.map(({ name }) => name) };
     const host = nodes.nodes.find(({ id }) => id === node);
     const listed = inventory.hosts.find((one) => one.node === node)?.containers ?? [];
-    const stopped = known.containers.filter(
-      (name) => !listed.some((one) => one.name === name && one.isRunning),
+    const lasting = known.containers.filter(
+      (name) => !listed.some((one) => one.name === name && one.isOneTime && !one.isRunning),
     );
+    const stopped = lasting.filter((name) => !listed.some((one) => one.name === name && one.isRunning));
     const notes = overviewParts.flatMap((part) => part.notesOnApplication?.(known, volumes) ?? []);
     const isDown = problems.some((problem) => problem.down.includes(known.name) && isAbout(problem, known));
     const hostObstacle = obstacleOfHost(host, known.host);
     return {
       ...known,
-      state: isDown ? 'down' : hostObstacle === null ? stateOf(known.containers, stopped) : 'unknown',
+      state: isDown ? 'down' : hostObstacle === null ? stateOf(lasting, stopped) : 'unknown',
       stopped,
       obstacle: hostObstacle ?? volumes.map(obstacleOf).find(Boolean) ?? null,
       disabled: Object.fromEntries(notes.flatMap(({ disabled = {} }) => Object.entries(disabled))),

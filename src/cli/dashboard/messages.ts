@@ -218,7 +218,7 @@ export interface ApplicationRow extends Subject, SubjectState {
   /** `down`: a problem keeps it from working. `unknown`: the plugin of its host does not report. */
   readonly state: 'running' | 'partly running' | 'stopped' | 'down' | 'unknown';
   readonly containers: readonly string[];
-  /** Those of its containers that do not run. */
+  /** Those of its containers that do not run, except those that are meant to end. */
   readonly stopped: readonly string[];
   readonly volumes: readonly string[];
   /** By the title in `Layout.protections`. */

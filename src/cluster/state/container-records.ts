@@ -45,6 +45,8 @@ export const containerRecords = {
           project: z.string().optional(),
           /** Only for display. It is outdated while the plugin of that host does not run. */
           isRunning: z.literal(true).optional(),
+          /** Only for display: it is meant to end. */
+          isOneTime: z.literal(true).optional(),
         }),
       )
       .readonly(),

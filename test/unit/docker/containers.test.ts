@@ -1,5 +1,6 @@
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import type { Ctx } from '../../../src/context.js';
+import { oneTimeContainers } from '../../../src/docker/containers.js';
 import { createEngine, type Engine } from '../../../src/docker/engine.js';
 import { createLog } from '../../../src/log.js';
 import { type FakeEngine, packedImage, startFakeEngine } from '../../fakes/engine-server.js';
@@ -107,4 +108,21 @@ it('an odd container does not fail the list', async () => {
   ];
   const found = await engineWith([...odd, { Id: 'c3', Names: ['/web'] }]).userContainers(ctx);
   expect(found.map(({ name }) => name)).toEqual(['c1', 'c2', 'web']);
+});
+
+it('counts a container as one-time only if one of its own project waits for its end', () => {
+  const containers = [
+    ['shop', 'web', 'db:service_healthy:false,migrate:service_completed_successfully:false'],
+    ['shop', 'db', ''],
+    ['shop', 'migrate', ''],
+    ['blog', 'migrate', ''],
+  ].map(([project = '', service = '', dependencies = '']) => ({
+    Id: `${project}-${service}`,
+    Labels: {
+      'com.docker.compose.project': project,
+      'com.docker.compose.service': service,
+      'com.docker.compose.depends_on': dependencies,
+    },
+  }));
+  expect([...oneTimeContainers(containers)]).toEqual(['shop-migrate']);
 });

@@ -4,6 +4,7 @@
  * INVARIANT: a new container gets only the fields that this file names. The repository is untrusted, and
  * Docker gains new ways out of a container with each version.
  */
+import { DEPENDS_ON_LABEL } from '../../../docker/container-labels.js';
 import { mountsOf, serviceOf, usedContainersOf } from '../../../docker/container-spec.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';
 import type { ContainerSpec } from '../../../docker/shapes.js';
@@ -54,7 +55,6 @@ const UNLISTED = {
   'traefik.enable': 'false',
   'com.centurylinklabs.watchtower.enable': 'false',
 };
-const DEPENDENCIES_LABEL = 'com.docker.compose.depends_on';
 
 /** Returns why a container cannot run confined, such as `it is privileged`; null if it can. */
 export function obstacleOf({ spec }: SavedContainer): string | null {
@@ -156,7 +156,7 @@ export function confinedSpec(
 export function forStart(confinement: Confinement, container: SavedContainer): SavedContainer {
   const owner = networkOwnerOf(container, confinement.containers);
   const spec = {
-    Labels: { [DEPENDENCIES_LABEL]: container.spec.Labels?.[DEPENDENCIES_LABEL] ?? '' },
+    Labels: { [DEPENDS_ON_LABEL]: container.spec.Labels?.[DEPENDS_ON_LABEL] ?? '' },
     HostConfig: { NetworkMode: owner ? `container:${nameInRehearsal(confinement, owner)}` : '' },
   };
   return { ...container, name: nameInRehearsal(confinement, container), wasRunning: true, spec };

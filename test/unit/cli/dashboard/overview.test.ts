@@ -59,6 +59,11 @@ const serviceWith = (dashboard: DashboardPart, ...findings: Finding[]): ServiceV
 it.each<[string, Cluster, readonly string[]]>([
   ['all containers run', { containers: { b: running } }, ['web2 running']],
   ['one container has ended', { containers: { b: [running[0]!, db] } }, ['web2 partly running']],
+  [
+    'a one-time container has ended',
+    { containers: { b: [running[0]!, { ...db, isOneTime: true }] } },
+    ['web2 running'],
+  ],
   ['all containers have ended', { containers: { b: [web, db] } }, ['web2 stopped']],
   ['its host is lost', { containers: { b: running }, b: LOST }, ['web2 down']],
   [
