@@ -14,7 +14,7 @@ interface JoinOptions extends TimeoutOption {
   readonly discovery: string | undefined;
 }
 
-interface LeaveOptions extends TimeoutOption {
+export interface LeaveOptions extends TimeoutOption {
   readonly yes: boolean;
   readonly force: boolean;
 }
@@ -54,7 +54,7 @@ export const leaveCluster: Run<LeaveOptions> = async (call, context) => {
   const before = await context.admin.get('/v1/cluster');
   const body: InputOf<'POST', '/v1/cluster/leave'> = { force: call.options.force };
   if (call.options.force) await reportLosses(context, before);
-  else await confirmSingleVoter(context, before, call.options);
+  else await askToLeave(context, call.options);
   const cluster = await changeCluster(call, context, {
     request: (timeoutMs) => context.admin.post('/v1/cluster/leave', body, timeoutMs),
     missing: ({ id, formation }) => {
@@ -66,20 +66,32 @@ export const leaveCluster: Run<LeaveOptions> = async (call, context) => {
   return showMembership(cluster, 'has left the cluster, and now works on its own');
 };
 
-/** Does not ask on a drained host, because its drain has given that warning. */
-async function confirmSingleVoter(
+/**
+ * Asks for consent if the cluster would depend on a single host, or if there is a plan. Code that changes
+ * something before the host leaves calls this first, and passes `yes` on.
+ * @param plan the lines that say what happens before the host leaves
+ */
+export async function askToLeave(
   context: CommandContext,
-  { formation, node }: ClusterMessage,
   options: LeaveOptions,
+  plan: readonly string[] = [],
 ): Promise<void> {
-  if (formation === undefined) return;
-  const { nodes } = await context.admin.get('/v1/nodes');
+  const lines = [...plan, ...(options.yes ? [] : await warnOfSingleVoter(context))];
+  if (lines.length === 0) return;
+  context.printError(lines.map((line) => `${line}\n`).join(''));
+  await requireConsent(context, options, { question: 'Leave?', outcome: 'this host has not left' });
+}
+
+/** Returns nothing on a drained host, because its drain has given that warning. */
+async function warnOfSingleVoter({ admin }: CommandContext): Promise<string[]> {
+  const { formation, node } = await admin.get('/v1/cluster');
+  if (formation === undefined) return [];
+  const { nodes } = await admin.get('/v1/nodes');
   const rest = nodes.filter(({ id }) => id !== node);
-  if (votersFor(formation.voters, nodes) < 3 || votersFor(formation.voters, rest) >= 3) return;
-  context.printError(
-    'without this host, the cluster keeps its state (etcd) on a single host, and stops if that one fails. To avoid that, let another host join first\n',
-  );
-  await requireConsent(context, options, { question: 'Leave anyway?', outcome: 'this host has not left' });
+  if (votersFor(formation.voters, nodes) < 3 || votersFor(formation.voters, rest) >= 3) return [];
+  return [
+    'without this host, the cluster keeps its state (etcd) on a single host, and stops if that one fails. To avoid that, let another host join first',
+  ];
 }
 
 async function reportLosses(context: CommandContext, { node }: ClusterMessage): Promise<void> {

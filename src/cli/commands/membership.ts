@@ -89,7 +89,7 @@ export const membershipCommands: readonly Command[] = [
       'if the cluster does not answer. With --force the cluster loses the volumes that this host stores.',
     options: {
       force: flag('Leave even if the cluster loses volumes or does not answer', 'f'),
-      yes: flag('Do not ask if the rest of the cluster then depends on a single host', 'y'),
+      yes: flag('Do not ask', 'y'),
       timeout: timeout('2m'),
     },
     load: async () => (await import('../cluster/membership.js')).leaveCluster,

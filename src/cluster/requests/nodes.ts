@@ -147,7 +147,7 @@ function unknownNode(node: string): AppError {
   return new AppError('not_found', `host ${node} does not exist: "docker openebs host ls" lists all hosts`);
 }
 
-const MOVE = 'Move them with "docker openebs host drain --move HOST", or remove them';
+const MOVE = 'Move them away, with its projects: "docker openebs cluster leave --to HOST"';
 const RESCUE =
   'The host is unavailable, and no other host has this data. If the host or its disk can be repaired, bring it back instead of removing it';
 
@@ -171,7 +171,7 @@ export async function rejectIfNodeInUse(
   const problems: string[] = [];
   if (used.length > 0)
     problems.push(
-      `its containers use ${String(used.length)} volume(s): ${listNames(used)}. Stop these containers`,
+      `its containers use ${String(used.length)} volume(s): ${listNames(used)}. Stop these containers, or move their projects with --to HOST`,
     );
   if (stored.length > 0)
     problems.push(

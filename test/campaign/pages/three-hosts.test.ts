@@ -127,8 +127,21 @@ describe.skipIf(whyNoConda !== null)('on three hosts,', () => {
     await follow(web2, 'docker openebs backup restore db --yes --host web2');
 
     await follow(web2, blockOf('hosts', 'host drain'));
-    await follow(web2, blockOf('hosts', 'cluster leave'));
+    await follow(web2, 'docker openebs host drain web2 --undo; docker openebs volume move db web2');
+    await follow(web2, 'docker openebs project protect shop');
+    const leave = blockOf('hosts', 'cluster leave').trim();
+    await startIdle(web2, 'single', 'db');
+    await follow(web2, `! ${leave} --yes`, /has not left.*: single$/m);
+    await web2.ok('stop', 'single');
+    await follow(
+      web2,
+      `! ${leave}`,
+      /to host web3.*: shop\n.*: db\n.*stay on this host: single[^]*add --yes/,
+    );
+    await follow(web2, `${leave} --yes`, /host web2 has left/);
+    await follow(web2, '/var/lib/openebs-cli/uninstall.sh');
     expect(await web2.ok('plugin', 'ls', '-q')).toBe('');
+    await follow(web3, 'docker openebs project inspect shop', /daily/);
     await follow(web3, `${WHERE_IS_DB}; ${on('db', 'cat /data/note')}`, /^web3\nsaved$/m);
     await follow(web3, 'docker exec shop-web-1 cat /data/orders', /^tea$/m);
   });

@@ -24,7 +24,7 @@ export const volumeMove: Command = withOptions({
 export const nodeDrain: Command = withOptions({
   name: 'host drain',
   summary: 'Stop placing volumes and etcd members on a host, or also empty it',
-  examples: ['host drain web2 --move --restart   # empty it, to retire it', 'host drain web2 --undo'],
+  examples: ['host drain web2 --move --restart   # move its volumes away', 'host drain web2 --undo'],
   details:
     'Without --move, existing volumes stay on the host. With it, the plugin moves one after the other, and the command says which\n' +
     'are left and why. That goes on after Ctrl-C or a reboot; "operation cancel" ends it. Containers stay on the host.',

@@ -1,4 +1,5 @@
 /** The command `host drain`, which can also move the volumes of the host away. */
+import type { OperationMessage } from '../../../admin/messages.js';
 import { type CommandContext, exitCodes, Failure, type Output, type Run } from '../../../cli/command.js';
 import {
   changeSettings,
@@ -36,15 +37,23 @@ async function drainAndMove(context: CommandContext, found: FoundNode, restart: 
       exitCodes.failed,
       `the volumes of host ${shown} cannot be moved, because the cluster has no other host that is not drained: let one join`,
     );
-  if (!node.drained) {
+  if (!node.drained)
     for (const warning of await warnOfFewerVoters(context, found)) context.printError(`${warning}\n`);
-    await changeSettings(context, found, { drained: true });
-  }
-  const { id } = await context.admin.post('/v1/drains', { node: node.id, restart });
-  const drain = await followMove(context, id);
+  const drain = await moveVolumesAway(context, found, restart);
   return {
     document: drain,
     text: `host ${shown} is drained, and stores no volumes\n`,
     notes: drain.remark === '' ? [] : drain.remark.split('\n'),
   };
+}
+
+/** Drains a host, and follows the moves of its volumes. The remark of the result lists what it still has. */
+export async function moveVolumesAway(
+  context: CommandContext,
+  found: FoundNode,
+  restart: boolean,
+): Promise<OperationMessage> {
+  if (!found.node.drained) await changeSettings(context, found, { drained: true });
+  const { id } = await context.admin.post('/v1/drains', { node: found.node.id, restart });
+  return followMove(context, id);
 }

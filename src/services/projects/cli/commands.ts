@@ -60,6 +60,19 @@ export const snapshotCommandsWithProjects: readonly Command[] = [
   }),
 ];
 
+/** Adds `--to` to the command `cluster leave` of this list. Its moves come before all else. */
+export function leaveWithMoves(commands: readonly Command[]): Command {
+  return extend(commands, 'cluster leave', {
+    summary: 'Retire this host: it leaves the cluster, and continues on its own',
+    details:
+      'With --to, it first moves the projects that are protected or have openebs volumes to that host, which needs CLUSTER_API=on\n' +
+      'on both. Its other volumes go to the hosts that the scheduler chooses. If a move fails, repeat the command.',
+    examples: ['cluster leave --to web3', 'cluster leave'],
+    options: { to: optional(hostName, 'First move its projects to this host, and its other volumes away') },
+    wrap: async (run) => (await import('./leave.js')).afterMovingAway(run),
+  });
+}
+
 export const projectCommands: readonly Command[] = [
   {
     name: 'project inspect',

@@ -13,6 +13,7 @@ import { membershipCommands } from '../../../cli/commands/membership.js';
 import { poolCommands as ofCore } from '../../../cli/commands/pools.js';
 import { hostName } from '../../../cli/commands/shared.js';
 import { nodeDrain } from '../../moves/cli/commands.js';
+import { leaveWithMoves } from '../../projects/cli/commands.js';
 
 const poolName = text('NAME', async (admin) => {
   const { name } = await admin.get('/v1/replicated-pool/name');
@@ -115,10 +116,12 @@ export const replacements: readonly Command[] = [
       'For a host of the replicated pool, it says whether the host may be rebooted now. Its copy stays.',
     wrap: async (run) => (await import('./hosts.js')).withRebootAdvice(run),
   }),
-  extend(membershipCommands, 'cluster leave', {
-    details: 'A host of the replicated pool first moves its copy to the others, which needs three of them.',
-    wrap: async (run) => (await import('./hosts.js')).afterLeavingPool(run),
-  }),
+  leaveWithMoves([
+    extend(membershipCommands, 'cluster leave', {
+      details: 'A host of the replicated pool moves its copy to the others, which needs three of them.',
+      wrap: async (run) => (await import('./hosts.js')).afterLeavingPool(run),
+    }),
+  ]),
   extend(hostCommands, 'host rm', {
     details: 'It also takes the host out of the replicated pool, unless that still needs its copy.',
     wrap: async (run) => (await import('./hosts.js')).withRemovalFromPool(run),

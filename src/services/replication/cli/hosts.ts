@@ -1,4 +1,5 @@
 /** What the commands for hosts do for a host that has a copy of the replicated pool. */
+import { askToLeave, type LeaveOptions } from '../../../cli/cluster/membership.js';
 import { type CommandContext, exitCodes, Failure, type Output, type Run } from '../../../cli/command.js';
 import { type DrainOptions, resolveNode } from '../../../cli/node-settings.js';
 import { followMove } from '../../../cli/operations.js';
@@ -55,7 +56,7 @@ export function withRebootAdvice(drain: Run): Run<DrainOptions> {
   };
 }
 
-export function afterLeavingPool(leave: Run): Run<ForceOption> {
+export function afterLeavingPool(leave: Run): Run<LeaveOptions> {
   return async (call, context) => {
     const { admin } = context;
     const found = await membershipOf(context, (await admin.get('/v1/cluster')).node);
@@ -66,9 +67,11 @@ export function afterLeavingPool(leave: Run): Run<ForceOption> {
         await leave(call, context),
         `this host still serves its copy of pool ${name}. On another host, "docker openebs status" says how to replace it`,
       );
+    await askToLeave(context, call.options);
     await followMove(context, (await admin.post('/v1/replicated-pool/leave', { name }, REQUEST_MS)).id);
     context.printError(`this host has no copy of pool ${name} any more\n`);
-    return leave(call, context);
+    const agreed = { ...call, options: { ...call.options, yes: true } };
+    return leave(agreed, context);
   };
 }
 

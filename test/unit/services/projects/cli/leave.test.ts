@@ -1,0 +1,111 @@
+/** The order in which `cluster leave --to` acts, and when it does not leave. */
+import { expect, it } from 'vitest';
+import { adminClientOf } from '../../../../../src/admin/client.js';
+import { type Call, type CommandContext, exitCodes, Failure } from '../../../../../src/cli/command.js';
+import { afterMovingAway } from '../../../../../src/services/projects/cli/leave.js';
+import { stub } from '../../../../support/stub.js';
+
+const shop = {
+  name: 'shop',
+  host: 'web2',
+  hasContainers: true,
+  volumes: ['orders'],
+  snapshotSchedule: 'daily:7',
+};
+
+interface Situation {
+  readonly options?: object;
+  readonly isSingleRunning?: boolean;
+  readonly refusal?: string;
+}
+
+/** web2 has the projects `shop`, `old` and `plain`, and the container `single` with the volume `db`. */
+function retire({ isSingleRunning = false, options, refusal }: Situation = {}) {
+  const seen = { changes: [] as string[], printed: '' };
+  /** The new host protects the project only some requests after the move. */
+  let readsSinceMove = -1;
+  const reports = () => {
+    if (readsSinceMove >= 0 && ++readsSinceMove === 2) seen.changes.push('protected');
+    const there = { ...shop, host: 'web3', snapshotSchedule: readsSinceMove < 2 ? undefined : 'daily:7' };
+    const old = { name: 'old', host: 'web2', hasContainers: false, volumes: [] };
+    return { host: 'web2', projects: [shop, old, ...(readsSinceMove < 0 ? [] : [there])] };
+  };
+  const answers: Record<string, unknown> = {
+    '/v1/cluster': { node: 'B' },
+    '/v1/nodes': {
+      nodes: [
+        { id: 'B', hostname: 'web2' },
+        { id: 'C', hostname: 'web3' },
+      ],
+    },
+    '/v1/applications': {
+      applications: [
+        { name: 'shop', kind: 'project', node: 'B', containers: ['shop-db'], volumes: ['orders'] },
+        { name: 'plain', kind: 'project', node: 'B', containers: ['plain-web'], volumes: [] },
+        { name: 'single', kind: 'container', node: 'B', containers: ['single'], volumes: ['db'] },
+      ],
+    },
+    '/v1/volumes': {
+      volumes: [
+        { name: 'orders', status: { node: 'B', attachedTo: 'B' } },
+        { name: 'db', status: { node: 'B', attachedTo: isSingleRunning ? 'B' : '' } },
+      ],
+    },
+    '/v1/project-hosts/:name': { node: 'B', self: 'B', host: 'web2' },
+    '/v1/projects/:name': { home: 'B', containers: [], mounted: [] },
+    '/v1/projects/moves': { operation: 'op', notes: [] },
+    '/v1/nodes/:node/settings': {},
+    '/v1/drains': { id: 'op' },
+    '/v1/operations': { operations: [{ id: 'op', state: 'succeeded', remark: '', progress: null }] },
+  };
+  const admin = adminClientOf(({ method, path }) => {
+    if (path === '/v1/projects/moves') {
+      if (refusal) return Promise.reject(new Failure(exitCodes.failed, refusal));
+      readsSinceMove = 0;
+    }
+    if (method === 'POST') seen.changes.push(path);
+    return Promise.resolve(path === '/v1/project-reports' ? reports() : answers[path]);
+  });
+  const context = stub<CommandContext>({
+    admin,
+    isRoot: true,
+    input: stub<CommandContext['input']>({ isTerminal: false }),
+    printError: (text) => void (seen.printed += text),
+  });
+  const leave = () => {
+    seen.changes.push('left');
+    return Promise.resolve({ document: {}, text: '' });
+  };
+  const given = { to: 'web3', yes: true, force: false, timeout: 1, ...options };
+  return {
+    seen,
+    done: afterMovingAway(leave)(stub<Call<typeof given>>({ names: [], options: given }), context),
+  };
+}
+
+it('moves the projects, waits for their protection, moves the volumes, and leaves', async () => {
+  const { seen, done } = retire();
+  await done;
+  expect(seen.changes).toEqual([
+    '/v1/projects/moves',
+    'protected',
+    '/v1/nodes/:node/settings',
+    '/v1/drains',
+    'left',
+  ]);
+  expect(seen.printed).toMatch(
+    /to host web3.*: shop\n.*: db\n.*no containers: old\..*\n.*host: plain, single\./,
+  );
+});
+
+it.each<[string, Situation, RegExp]>([
+  ['without consent', { options: { yes: false } }, /add --yes/],
+  ['with --force', { options: { force: true } }, /--force gives up/],
+  ['if it names itself', { options: { to: 'web2' } }, /web2 is this host/],
+  ['while a single container uses a volume', { isSingleRunning: true }, /has not left.*single/],
+  ['if a project cannot move', { refusal: 'port 80 is in use' }, /port 80.*\n.*project move shop web3$/],
+])('changes nothing %s', async (_, situation, error) => {
+  const { seen, done } = retire(situation);
+  await expect(done).rejects.toThrow(error);
+  expect(seen.changes).toEqual([]);
+});
