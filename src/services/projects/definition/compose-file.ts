@@ -25,6 +25,8 @@ export interface References {
   readonly extended: readonly string[];
   /** From `env_file`, `label_file`, `secrets` and `configs`. */
   readonly otherFiles: readonly string[];
+  /** Those among them without which `compose up` fails. */
+  readonly requiredFiles: readonly string[];
   readonly buildContexts: readonly string[];
   /** The paths that depend on a variable of the user's shell, as the file has them. */
   readonly unknownPaths: readonly string[];
@@ -95,6 +97,11 @@ export function referencesOf(text: string, directory: string, variables: Variabl
         ),
       ),
     ],
+    requiredFiles: services.flatMap(([, { env_file, profiles }]) =>
+      asList(profiles).length > 0
+        ? []
+        : resolve([env_file].flat().filter((one) => String(asObject(one)['required']) !== 'false')),
+    ),
     buildContexts: builds.flatMap(contextOf),
     unknownPaths,
     unsetVariables: unsetVariablesOf(model, variables),

@@ -119,7 +119,10 @@ class Reading {
       : mounts;
   }
 
-  async #readComposeFile(file: string, { directory, variables, depth }: Surroundings): Promise<void> {
+  async #readComposeFile(
+    file: string,
+    { directory, variables, depth, isExtended = false }: Surroundings,
+  ): Promise<void> {
     if (this.#composeFiles.has(file) || depth > MAX_DEPTH) return;
     this.#composeFiles.add(file);
     const named = referencesOf(await this.#readRequired(file), directory, variables);
@@ -131,7 +134,13 @@ class Reading {
     for (const one of named.unknownPaths) this.#lacking.set(one, 'its path needs a variable of a shell');
     for (const group of named.included) await this.#readGroup(group, variables, depth + 1);
     for (const one of named.extended)
-      await this.#readComposeFile(one, { directory: path.dirname(one), variables, depth: depth + 1 });
+      await this.#readComposeFile(one, {
+        directory: path.dirname(one),
+        variables,
+        depth: depth + 1,
+        isExtended: true,
+      });
+    for (const one of isExtended ? [] : named.requiredFiles) await this.#readRequired(one);
     for (const one of named.otherFiles) await this.#readFile(one);
   }
 
@@ -177,6 +186,8 @@ interface Surroundings {
   readonly directory: string;
   readonly variables: Variables;
   readonly depth: number;
+  /** True for a file of `extends`, which can have services that the project does not use. */
+  readonly isExtended?: boolean;
 }
 
 /** The variables that each shell has, as far as the directory of the project shows them. */

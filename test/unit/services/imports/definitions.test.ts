@@ -48,6 +48,23 @@ it('still knows a local volume after `down --volumes`, and does not create it ag
 });
 
 it.each([
+  ['Dockge', 'louislam/dockge'],
+  ['Komodo', 'moghtech/komodo-periphery'],
+])('reads the files of a project of %s where its container keeps them', async (name, image) => {
+  const host = await startWiki();
+  host.engine.tags.set(image, 'sha256:1');
+  await host.engine.create(ctx, 'containers', 'manager', {
+    Image: image,
+    HostConfig: { Binds: ['/var/run/docker.sock:/var/run/docker.sock', '/opt/stacks:/srv'] },
+  });
+  host.disk.files.clear();
+  host.disk.files.set('/opt/stacks/wiki/compose.yaml', 'services: { app: {} }');
+  const { contents, source } = (await survey(host)).definition.deployment;
+  expect(source.files).toEqual(['/opt/stacks/wiki/compose.yaml']);
+  expect(contents).toMatchObject({ manager: { name }, lacking: [] });
+});
+
+it.each([
   ['/volumes/portainer/wiki/compose.yaml', 'Portainer gives Compose no override file'],
   [COMPOSE_FILE, null],
 ])('takes a project below a mount of Portainer for its own only if it has %s', async (file, reason) => {

@@ -61,6 +61,16 @@ it('finds all that a project includes, extends and names', async () => {
   expect(contents?.services).toContainEqual({ name: 'web', profiles: ['front'] });
 });
 
+it('lacks a missing env file only if Compose needs it', async () => {
+  const compose = `
+    services:
+      web: { env_file: [gone.env, { path: optional.env, required: false }], extends: { file: base.yaml, service: a } }
+      tool: { env_file: tool.env, profiles: [tools] }`;
+  const base = 'services: { a: {}, unused: { env_file: unused.env } }';
+  const { contents } = await read({ 'compose.yaml': compose, 'base.yaml': base });
+  expect(contents?.lacking).toEqual([{ path: absolute('gone.env'), reason: 'it was not found' }]);
+});
+
 it('names what it cannot keep, and the variables that only a shell can have set', async () => {
   const compose = `
     include: [gone.yaml]
