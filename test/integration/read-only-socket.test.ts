@@ -60,7 +60,7 @@ const decisions: Record<string, Record<string, string>> = {
   },
   backups: {
     '/v1/backup-default': READ_ONLY,
-    '/v1/backup-plans': 'a part of the dashboard',
+    '/v1/backup-plans': READ_ONLY,
     '/v1/notifications': READ_ONLY,
     '/v1/applications': READ_ONLY,
     '/v1/repositories': READ_ONLY,

@@ -156,7 +156,7 @@ export function backupRunRoutes(deps: BackupRunRouteDeps) {
 }
 
 export function backupPlanRoutes(deps: PlanListDeps) {
-  return [get('/v1/backup-plans', { handle: () => listPlans(deps, new Date()) })];
+  return [get('/v1/backup-plans', { isReadOnly: true, handle: () => listPlans(deps, new Date()) })];
 }
 
 export interface BackupWatchRouteDeps {

@@ -1,4 +1,5 @@
-/** What `status` says about the backups of volumes. */
+/** What `status` says about the backups of volumes and projects. */
+import { getIfAnswered } from '../../admin/client.js';
 import type { VolumeMessage } from '../../admin/messages.js';
 import { count, few } from '../../lib/text.js';
 import { span } from '../../lib/duration.js';
@@ -10,6 +11,7 @@ import {
   type StatusSources,
   wrong,
 } from '../../admin/status/finding.js';
+import type { ListedProjectPlan } from './plan-list.js';
 
 type Problem = NonNullable<VolumeMessage['status']['backupProblems']>[number];
 
@@ -31,11 +33,15 @@ const remedies: Readonly<Record<Problem['kind'], (volume: string) => string>> = 
 
 export const status: ServiceStatus = { read };
 
-async function read({ documents }: StatusSources): Promise<StatusPart> {
-  const { volumes } = (await documents).volumes;
+async function read({ admin, documents }: StatusSources): Promise<StatusPart> {
+  const [known, plans] = await Promise.all([documents, getIfAnswered(admin, '/v1/backup-plans')]);
+  const { volumes } = known.volumes;
   return {
     findings: [...backupFindings(volumes)],
-    lines: [['backups', backupsLine(volumes, Date.now())]],
+    lines: [
+      ['backups', backupsLine(volumes, Date.now())],
+      ['projects', projectsLine(plans?.projects ?? [])],
+    ],
     volumeCounts: { backedUp: volumes.filter(({ status }) => status.lastBackupAt !== undefined).length },
   };
 }
@@ -78,6 +84,32 @@ function withoutConsequences(problems: readonly Problem[]): Problem[] {
       !(kind === 'retention failed' && has('damaged')) &&
       !(kind === 'verification overdue' && has('verification failed')),
   );
+}
+
+/** For example `1 of 3 rehearsed; not rehearsed: blog; no backup: wiki`. Empty without projects. */
+export function projectsLine(
+  projects: readonly Pick<ListedProjectPlan, 'last' | 'name' | 'rehearsal'>[],
+): string {
+  if (projects.length === 0) return '';
+  const saved = projects.filter(({ last }) => last !== undefined);
+  const rehearsed = saved.filter(({ rehearsal }) => rehearsal !== undefined);
+  const part = (what: string, those: typeof projects) =>
+    those.length === 0 ? [] : [`${what}: ${few(those.map(({ name }) => name))}`];
+  return [
+    `${String(rehearsed.length)} of ${String(projects.length)} rehearsed`,
+    ...part(
+      'only in part',
+      rehearsed.filter(({ rehearsal }) => rehearsal?.skipped?.length),
+    ),
+    ...part(
+      'not rehearsed',
+      saved.filter((one) => !rehearsed.includes(one)),
+    ),
+    ...part(
+      'no backup',
+      projects.filter((one) => !saved.includes(one)),
+    ),
+  ].join('; ');
 }
 
 /** For example `of 2 volumes, at most 5 h old; none of cache`. Empty without volumes. */

@@ -1,6 +1,6 @@
 /** Tells the projects service what backups promise for a project, and where they fail. */
 import { AppError } from '../../../errors.js';
-import { quote } from '../../../lib/text.js';
+import { few, quote } from '../../../lib/text.js';
 import { formatSchedule, periods, scheduleSyntax } from '../../../lib/time-schedule.js';
 import type { ProjectRecord } from '../../projects/hosts/records.js';
 import { type Gap, isBackedUpInPlace } from '../../projects/places/place.js';
@@ -53,7 +53,10 @@ function reportOn({ records, summaries }: ExtensionDeps, project: ProjectRecord)
     knownRepositoryNames(records).length === 0
       ? 'none until you add a repository: docker openebs backup repo add NAME URL'
       : 'no schedule';
-  const rehearsed = rehearsal && `${rehearsal.at}: it ran again after ${String(rehearsal.seconds)} s`;
+  const { skipped = [] } = rehearsal ?? {};
+  const without = skipped.length > 0 ? `, without ${few(skipped)}` : '';
+  const rehearsed =
+    rehearsal && `${rehearsal.at}: it ran again after ${String(rehearsal.seconds)} s${without}`;
   return {
     isPromised,
     facts: [

@@ -87,6 +87,8 @@ type Parameters = z.infer<typeof parametersShape>;
 const checkpointShape = z.object({
   /** How long it took until the project ran. */
   seconds: z.number().optional(),
+  /** The services that it has not started. */
+  skipped: z.array(z.string()).default([]),
   result: z.string().default(''),
   isFailureReported: z.boolean().default(false),
 });
@@ -105,6 +107,8 @@ interface Part {
 const HEALTH_MS = 15 * 60_000;
 const POLL_MS = 250;
 const MAX_RESTARTS = 10;
+/** Their names must fit into a record. */
+const MAX_SKIPPED = 50;
 const BLOCK_BYTES = 4096;
 /** The temporary volume is thin, so this room for the applications costs nothing. */
 const SPARE_BYTES = 2 * 2 ** 30;
@@ -293,7 +297,9 @@ export class Rehearsals {
   /** Returns what users should know about the services. */
   async #start(ctx: Ctx, operation: Running, restoration: Restoration): Promise<string[]> {
     const { engine } = this.#deps;
-    const { images, skipped } = await this.#chooseContainers(ctx, operation, restoration.description);
+    const { images, obstacles } = await this.#chooseContainers(ctx, operation, restoration.description);
+    const skipped = Array.from(obstacles, ([service, why]) => `not started: ${service}, because ${why}`);
+    await operation.saveCheckpoint(ctx, { skipped: [...obstacles.keys()].slice(0, MAX_SKIPPED) });
     const containers = [...images.keys()];
     if (containers.length === 0)
       throw new AppError(
@@ -346,7 +352,7 @@ export class Rehearsals {
     }
   }
 
-  /** Returns the ID of the image of each container that can start, and a sentence for each other one. */
+  /** Returns the ID of the image of each container that can start, and why each other service cannot. */
   async #chooseContainers(
     ctx: Ctx,
     { parameters: { isScheduled, project } }: Running,
@@ -362,7 +368,7 @@ export class Rehearsals {
       ? all.filter(({ wasRunning }) => wasRunning)
       : all;
     const images = new Map<SavedContainer, string>();
-    const skipped = new Set<string>();
+    const obstacles = new Map<string, string>();
     for (const container of wanted) {
       const { digest, id, reference } = container.image;
       const image =
@@ -382,9 +388,9 @@ export class Rehearsals {
         (image === null ? `this host lacks its image: docker pull ${digest ?? reference}` : null) ??
         (isScheduled && !isOwn ? `the project no longer uses its image ${reference}` : null);
       if (obstacle === null && image) images.set(container, image.Id);
-      else skipped.add(plain(`not started: ${container.service}, because ${obstacle ?? ''}`));
+      else obstacles.set(plain(container.service), plain(obstacle ?? ''));
     }
-    return { images, skipped: [...skipped] };
+    return { images, obstacles };
   }
 
   /**
@@ -441,10 +447,10 @@ export class Rehearsals {
   }
 
   async #finish(ctx: Ctx, operation: Running): Promise<void> {
-    const { result, seconds = 0 } = operation.checkpoint();
+    const { result, seconds = 0, skipped } = operation.checkpoint();
     await this.#cleanUp(ctx, operation);
     await this.#report(ctx, operation, {
-      rehearsal: { at: new Date().toISOString(), seconds },
+      rehearsal: { at: new Date().toISOString(), seconds, skipped },
       rehearsalFailure: undefined,
     });
     await this.#deps.reports.rehearsed(ctx, operation.parameters.project, { isSuccess: true, text: result });

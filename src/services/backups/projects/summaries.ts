@@ -23,8 +23,10 @@ const summaryShape = z.object({
   drops: z.array(z.object({ name: z.string(), text: z.string(), sequence: z.int() })).optional(),
   /** The name of a directory's backups -> the sequence number up to which the user has released its drops. */
   releasedDrops: z.record(z.string(), z.int()).optional(),
-  /** The last rehearsal that has succeeded. */
-  rehearsal: z.object({ at: z.string(), seconds: z.number() }).optional(),
+  /** The last rehearsal that has succeeded, with the services that it could not start. */
+  rehearsal: z
+    .object({ at: z.string(), seconds: z.number(), skipped: z.array(z.string()).optional() })
+    .optional(),
   rehearsalFailure: failedRun.optional(),
 });
 export type ProjectBackupSummary = z.infer<typeof summaryShape>;

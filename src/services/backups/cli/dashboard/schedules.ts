@@ -4,6 +4,7 @@ import type { VolumeMessage } from '../../../../admin/messages.js';
 import { AGE, type Cell, type Listing, type Subject } from '../../../../cli/dashboard/messages.js';
 import { oldestOf, periodsOf, shareOfVolumes } from '../../../../cli/dashboard/part.js';
 import { span } from '../../../../cli/output/table.js';
+import { few } from '../../../../lib/text.js';
 import type { ListedPlan, ListedProjectPlan } from '../../plan-list.js';
 import type { RepositoryView } from '../../repositories/repository-service.js';
 
@@ -40,6 +41,8 @@ export function backupsOf(
 export function rehearsalOf(project: ListedProjectPlan | undefined, volumes: readonly VolumeMessage[]): Cell {
   const { rehearsal, rehearsalFailure } = project ?? {};
   if (rehearsalFailure) return { text: 'failed', tone: 'bad', detail: AGO, time: rehearsalFailure.at };
+  if (rehearsal?.skipped?.length)
+    return { text: AGO, tone: 'warn', time: rehearsal.at, detail: `without ${few(rehearsal.skipped, 2)}` };
   if (rehearsal)
     return { text: AGO, tone: 'good', time: rehearsal.at, detail: `restored in ${span(rehearsal.seconds)}` };
   const time = oldestOf(volumes.map(({ status }) => status.backupVerifiedAt));

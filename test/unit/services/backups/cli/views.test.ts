@@ -52,9 +52,12 @@ it('adds the last backup to "volume ls", and a line to "status"', async () => {
   expect(text).toMatch(/ATTACHED TO +LAST BACKUP +PROBLEM\ndb +ready +none\n/);
   const cluster = stub<Documents['cluster']>({ etcd: stub<EtcdMessage>({ usable: false }) });
   const documents = Promise.resolve(stub<Documents>({ cluster, volumes: { volumes } }));
-  expect(await cli.status!.read!(stub<StatusSources>({ documents }))).toEqual({
+  expect(await cli.status!.read!(stub<StatusSources>({ admin, documents }))).toEqual({
     findings: [],
-    lines: [['backups', 'none: no volume has a backup ("docker openebs backup --help")']],
+    lines: [
+      ['backups', 'none: no volume has a backup ("docker openebs backup --help")'],
+      ['projects', ''],
+    ],
     volumeCounts: { backedUp: 0 },
   });
 });

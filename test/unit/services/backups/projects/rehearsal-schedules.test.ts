@@ -1,0 +1,94 @@
+/** When a project is rehearsed by its schedule, and what users hear of its rehearsals. */
+import { expect, it } from 'vitest';
+import type { Operations } from '../../../../../src/operations/operations.js';
+import type { ScheduledAttempt } from '../../../../../src/operations/schedules.js';
+import type { OperationRecord } from '../../../../../src/cluster/state/records.js';
+import { createProjectExtension } from '../../../../../src/services/backups/projects/extension.js';
+import type { PlanRecords } from '../../../../../src/services/backups/projects/plan.js';
+import { RehearsalSchedules } from '../../../../../src/services/backups/projects/rehearsal-schedules.js';
+import type { RehearsalRequest } from '../../../../../src/services/backups/projects/rehearsal.js';
+import type {
+  ProjectBackupSummary,
+  ProjectSummaries,
+} from '../../../../../src/services/backups/projects/summaries.js';
+import { projectsLine } from '../../../../../src/services/backups/status.js';
+import type { ProjectRecord } from '../../../../../src/services/projects/hosts/records.js';
+import { ctx } from '../../../../fakes/volume-host.js';
+import { stub } from '../../../../support/stub.js';
+
+const [NOW, LONG_AGO] = [new Date().toISOString(), '2020-01-01T00:00:00Z'];
+const last = { id: 'a', repository: 'main', at: NOW };
+const rehearsal = { at: NOW, seconds: 20 };
+
+const shop: ProjectRecord = {
+  node: 'one',
+  name: 'shop',
+  id: 'id',
+  lineage: 'id',
+  hasContainers: true,
+  places: [],
+  protection: {
+    since: LONG_AGO,
+    options: { 'backup-verify': 'monthly' },
+    kept: [],
+    excluded: [],
+    conversions: [],
+  },
+};
+
+function depsWith(summary: Partial<ProjectBackupSummary>) {
+  return {
+    records: stub<PlanRecords>({
+      cache: stub<PlanRecords['cache']>({ get: () => null, list: () => [] }),
+    }),
+    summaries: stub<ProjectSummaries>({ known: () => [{ node: 'one', name: 'shop', id: 'id', ...summary }] }),
+    rejectUnlessAllowed: () => Promise.resolve(),
+  };
+}
+
+it.each<[string, Partial<ProjectBackupSummary>, boolean, RegExp]>([
+  ['without a backup', {}, false, /^$/],
+  ['with a current rehearsal', { last, rehearsal }, false, /^$/],
+  ['that was never rehearsed', { last }, true, /^its monthly rehearsal is overdue/],
+  ['with an old rehearsal', { last, rehearsal: { ...rehearsal, at: LONG_AGO } }, true, /overdue/],
+  [
+    'after a failure',
+    { last, rehearsal, rehearsalFailure: { at: NOW, reason: 'unhealthy' } },
+    true,
+    /^its rehearsal failed.*unhealthy$/,
+  ],
+])('follows the schedule of a project %s', async (_, summary, isDue, problem) => {
+  const deps = depsWith(summary);
+  const begun: RehearsalRequest[] = [];
+  const operation = stub<OperationRecord>({ id: 'op', state: 'succeeded' });
+  const schedules = new RehearsalSchedules({
+    ...deps,
+    node: 'one',
+    projectReports: { owners: () => [shop, { ...shop, name: 'far', node: 'two' }] },
+    operations: stub<Operations>({ awaitEnd: () => Promise.resolve(operation) }),
+    rehearsals: {
+      begin(_ctx, request) {
+        begun.push(request);
+        return Promise.resolve(operation);
+      },
+    },
+  });
+  for (const name of schedules.subjects()) await schedules.dueRun(name)?.run(ctx, stub<ScheduledAttempt>({}));
+  expect(begun).toEqual(isDue ? [{ project: 'shop', isScheduled: true }] : []);
+  const { problems } = createProjectExtension(deps).reportOn(shop);
+  expect(problems.map(({ what }) => what).join('\n')).toMatch(problem);
+});
+
+it('says which projects were not rehearsed whole', () => {
+  const partial = { last, rehearsal: { ...rehearsal, skipped: ['db'] } };
+  const { facts } = createProjectExtension(depsWith(partial)).reportOn(shop);
+  expect(Object.fromEntries(facts)['last rehearsal']).toMatch(/after 20 s, without db$/);
+  expect(
+    projectsLine([
+      { name: 'shop', ...partial },
+      { name: 'mail', last, rehearsal },
+      { name: 'blog', last },
+      { name: 'wiki' },
+    ]),
+  ).toBe('2 of 4 rehearsed; only in part: shop; not rehearsed: blog; no backup: wiki');
+});
