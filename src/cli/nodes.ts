@@ -10,10 +10,16 @@ import { facts, size, span } from './output/table.js';
 export const listNodes: Run<ListOptions> = async (call, context) => {
   const { nodes, problem } = await askNodes(context);
   const nameOf = namesOfNodes(nodes);
-  const items = nodes.map((node) => ({ ...node, name: nameOf(node.id), host: nameOf(node.id) }));
+  const rows = new Map(nodes.map((node) => [node.id, row(node, nameOf(node.id))]));
+  const items = nodes.map((node) => ({
+    ...node,
+    name: nameOf(node.id),
+    host: nameOf(node.id),
+    state: shownState(node),
+  }));
   const heads = ['HOST', 'STATE', 'ADDRESS', 'ENGINE', 'PLUGIN', 'FREE'];
   return {
-    ...listOf({ items, heads, rowOf: (node) => row(node, node.name), idOf: ({ id }) => id }, call.options),
+    ...listOf({ items, heads, rowOf: ({ id }) => rows.get(id) ?? [], idOf: ({ id }) => id }, call.options),
     notes: problem === null ? [] : [`the state of the hosts is unknown: ${problem}`],
   };
 };
