@@ -30,7 +30,15 @@ import { imagesOf } from '../manifest.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';
 import { observeContainers } from '../observation.js';
 import { sendImages, sparingNewerTags, withImageIds, withSentImages } from '../sending/images.js';
-import { mountedVolumesOf, packProject, removeProject, unpackProject } from '../sending/bundle.js';
+import type { DockerClient } from '../../../docker/client.js';
+import { mountsOf } from '../../../docker/container-spec.js';
+import {
+  type Bundle,
+  mountedVolumesOf,
+  packProject,
+  removeProject,
+  unpackProject,
+} from '../sending/bundle.js';
 import { introduceVolumes } from '../sending/volume-labels.js';
 import { sendHistory, syncRoute, volumesRoute } from '../sending/routes.js';
 import { readComposeTexts, withoutAutomaticSubnets } from '../sending/subnets.js';
@@ -229,6 +237,7 @@ async function start(ctx: Ctx, deps: ProjectMoveDeps, plan: Plan, operation: Run
     await deps.link.request(ctx, node, volumesRoute, mountedVolumesOf(bundle));
     await unpackProject(ctx, engine, await sparingNewerTags(ctx, engine, withImageIds(bundle, imageIds)));
     await startContainers(ctx, engine, bundle.containers);
+    await mountOnce(ctx, engine, bundle);
     const expected = bundle.containers.filter(
       ({ name, wasRunning }) => wasRunning && !troubled.includes(name),
     );
@@ -236,6 +245,18 @@ async function start(ctx: Ctx, deps: ProjectMoveDeps, plan: Plan, operation: Run
   } catch (reason) {
     naming(deps, plan, 'does not start on')(reason);
   }
+}
+
+/**
+ * The host of a project is the last user of its volumes, also if it is stopped. The engine mounts the volumes
+ * of a container to look for a file in it.
+ */
+async function mountOnce(ctx: Ctx, engine: DockerClient, { containers, volumes }: Bundle): Promise<void> {
+  const isOwn = ({ source }: { readonly source: string }) =>
+    volumes.some(({ id, name }) => id !== null && name === source);
+  const users = containers.filter(({ spec }) => mountsOf(spec).some(isOwn));
+  if (users.some(({ wasRunning }) => wasRunning)) return;
+  for (const { name } of users) await engine.readFile(ctx, name, '/.openebs-no-such-file');
 }
 
 /** Adds the project and its new host to an error. */
