@@ -4,7 +4,8 @@
  */
 import type { VolumeRecords } from '../../volumes/records/volume-records.js';
 import { ownerOf, type ProjectRecord, type ProjectRecords, volumesOf } from './hosts/records.js';
-import { type Gap, gapOf } from './places/place.js';
+import { type Gap, gapOf, isLeftBehind } from './places/place.js';
+import type { Place } from './places/shapes.js';
 
 /** What a later service, such as backups, promises for projects. */
 export interface ProjectExtension {
@@ -35,10 +36,13 @@ export interface ProjectReport {
   readonly name: string;
   /** The name of its host. */
   readonly host: string;
+  /** Only for a stray copy, or what a move has left: the name of the host that has the project. */
+  readonly realHost?: string | undefined;
   readonly hasContainers: boolean;
+  readonly isProtected: boolean;
   /** Its openebs volumes. */
   readonly volumes: readonly string[];
-  /** The option `snapshots` of `project protect`; missing: it is not protected. */
+  /** The option `snapshots` of `project protect`; missing: it is not protected, or has no volumes. */
   readonly snapshotSchedule?: string | undefined;
   /** The keys of the places whose data a rollback does not restore. */
   readonly placesWithoutUndo: readonly string[];
@@ -88,6 +92,7 @@ export class ProjectReports {
       name,
       host: this.#deps.records.nodeName(node),
       hasContainers,
+      isProtected: protection !== undefined,
       volumes: volumesOf(record),
       snapshotSchedule: protection?.options['snapshots'],
       placesWithoutUndo: places
@@ -95,12 +100,21 @@ export class ProjectReports {
         .map(({ key }) => key),
     };
     const owner = this.ownerOf(record);
-    if (owner)
-      return { ...known, isPromised: false, gaps: [], problems: this.#problemsOfCopy(record, owner) };
+    if (owner) {
+      const realHost = this.#deps.records.nodeName(owner.node);
+      return {
+        ...known,
+        realHost,
+        isPromised: false,
+        gaps: [],
+        problems: this.#problemsOfCopy(record, owner),
+      };
+    }
     const reports = this.extensions.map((extension) => extension.reportOn(record));
     const isPromised = protection !== undefined || reports.some((report) => report.isPromised);
     const gaps = [
       ...places.flatMap((place) => gapOf(name, place) ?? []),
+      ...this.#borrowedGaps(record),
       ...reports.flatMap((one) => one.gaps),
     ];
     return {
@@ -109,6 +123,20 @@ export class ProjectReports {
       gaps: isPromised ? [...formerPlacesInUse(record), ...gaps] : [],
       problems: [...skippedSnapshot(record), ...reports.flatMap(({ problems }) => problems)],
     };
+  }
+
+  /** A volume keeps the label of the project that has created it, also after that one was renamed. */
+  #borrowedGaps({ name, places }: ProjectRecord): Gap[] {
+    const isPromised = (other: ProjectRecord) =>
+      other.protection !== undefined || this.extensions.some((one) => one.reportOn(other).isPromised);
+    const isKept = ({ source }: Place) =>
+      this.known().some((other) => volumesOf(other).includes(source) && isPromised(other));
+    return places
+      .filter((place) => place.kind === 'borrowed volume' && isLeftBehind(place) && !isKept(place))
+      .map(({ key, source }) => ({
+        what: `it writes to volume ${source}, which another project has created, so its snapshots and backups do not have that`,
+        todo: `protect that project. Or run "docker openebs volume update ${source} -o backup=daily:7", and leave it out here: docker openebs project protect ${name} --exclude ${key}`,
+      }));
   }
 
   #problemsOfCopy({ hasContainers, name, node, protection }: ProjectRecord, owner: ProjectRecord): Gap[] {

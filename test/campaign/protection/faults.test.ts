@@ -85,6 +85,36 @@ describe.skipIf(whyNoConda !== null)('project protect', () => {
     await album.run('docker compose down; docker openebs project protect album --exclude media --yes');
   }, 900_000);
 
+  it('reports a lost env file and a volume of a former project, also in the restore', async () => {
+    const renamed = new Application(host, 'renamed');
+    await renamed.write({
+      'compose.yaml': {
+        services: {
+          app: idleService({ env_file: ['app.env'], volumes: ['./data:/data', 'former:/former'] }),
+        },
+        volumes: { former: { external: true } },
+      },
+      'app.env': 'A=1',
+    });
+    await renamed.run(`docker volume create -d openebs -o size=64M --label com.docker.compose.project=former former
+      docker compose up -d; rm app.env`);
+    const { code, stdout } = await renamed.try('docker openebs project protect renamed --yes');
+    expect(stdout).toMatch(/gap: no backup has \S+app\.env/);
+    expect(stdout).toContain('gap: it writes to volume former');
+    expect(code).toBe(1);
+    expect(
+      (await renamed.try('docker openebs project protect renamed --exclude former --yes')).stdout,
+    ).not.toContain('gap: it writes');
+
+    await renamed.run(`mkdir -p /srv/repository
+      echo password-of-the-test | docker openebs backup repo add nas /srv/repository --password-file - --create
+      docker openebs backup create --project renamed || true
+      docker rm -f renamed-app-1; docker openebs volume rm --now renamed_data`);
+    const restored = await renamed.try('docker openebs backup restore --project renamed --yes');
+    expect(restored.stdout).toMatch(/gap in project renamed: no backup has \S+app\.env/);
+    await renamed.run('docker openebs backup repo rm nas --force');
+  });
+
   it('reads the files of Portainer from its volume, and reports those that nobody has', async () => {
     const stack = new Application(host, 'stack');
     const create = (project: string, directory: string) =>

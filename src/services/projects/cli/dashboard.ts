@@ -71,16 +71,14 @@ function notesOn(
   report: ProjectReport | undefined,
   volumes: readonly VolumeMessage[],
 ): ApplicationNotes {
-  const { gaps = [], placesWithoutUndo = [], snapshotSchedule } = report ?? {};
+  const { gaps = [], isProtected = false, placesWithoutUndo = [], snapshotSchedule } = report ?? {};
   const undo = undoOf(volumes, snapshotSchedule);
   const partial: Cell = { ...undo, tone: 'warn', text: `${undo.text}, without ${few(placesWithoutUndo, 1)}` };
   return {
     protections: { [UNDO]: undo.tone === 'good' && placesWithoutUndo.length > 0 ? partial : undo },
     gaps,
     commands: [
-      ...(snapshotSchedule === undefined
-        ? [{ purpose: 'Protect it', words: ['project', 'protect', name] }]
-        : []),
+      ...(isProtected ? [] : [{ purpose: 'Protect it', words: ['project', 'protect', name] }]),
       { purpose: 'List all its data', words: ['project', 'inspect', name] },
     ],
   };

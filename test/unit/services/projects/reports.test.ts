@@ -1,0 +1,44 @@
+/** Which places of a protected project are gaps. */
+import { expect, it } from 'vitest';
+import type { ProjectRecord } from '../../../../src/services/projects/hosts/records.js';
+import type { Place, Protection } from '../../../../src/services/projects/places/shapes.js';
+import { type ReportDeps, ProjectReports } from '../../../../src/services/projects/reports.js';
+import { stub } from '../../../support/stub.js';
+
+const protection = stub<Protection>({ options: {}, conversions: [], override: '' });
+const mounts = [{ service: 'app', target: '/data', isReadOnly: false }];
+const borrowed: Place = {
+  kind: 'borrowed volume',
+  source: 'data',
+  key: 'data',
+  mounts,
+  isLeftOut: false,
+  stopsForBackup: false,
+};
+
+function recordOf(name: string, place: Place, more: Partial<ProjectRecord> = { protection }): ProjectRecord {
+  return { node: 'one', name, id: name, lineage: name, hasContainers: true, places: [place], ...more };
+}
+
+const owned: Place = { ...borrowed, kind: 'volume' };
+
+it.each<[string, Place, ProjectRecord[], string[]]>([
+  ['a volume of a project that no longer exists', borrowed, [], ['it writes to volume data']],
+  [
+    'a volume of an unprotected project',
+    borrowed,
+    [recordOf('old', owned, {})],
+    ['it writes to volume data'],
+  ],
+  ['a volume of a protected project', borrowed, [recordOf('old', owned)], []],
+  ['a volume that it only reads', { ...borrowed, mounts: [{ ...mounts[0]!, isReadOnly: true }] }, [], []],
+  ['a volume that the user has left out', { ...borrowed, isLeftOut: true }, [], []],
+  ['a volume of another driver', { ...borrowed, kind: 'foreign volume' }, [], ['no backup has volume data']],
+])('reports on %s', (_, place, others, expected) => {
+  const shop = recordOf('shop', place);
+  const reports = new ProjectReports({
+    records: stub<ReportDeps['records']>({ nodeName: (node) => node }),
+    projectRecords: { known: () => [shop, ...others] },
+  });
+  expect(reports.reportOn(shop).gaps.map(({ what }) => what.split(',')[0])).toEqual(expected);
+});
