@@ -40,7 +40,7 @@ export interface NodeMessage extends Readonly<Pick<NodeRecord, NodeFact>> {
   readonly diskProblem?: string;
   /** Another host that runs with the same node ID, as "NAME (ADDRESS)". */
   readonly duplicate?: string;
-  /** Set by `docker openebs node drain`. */
+  /** Set by `docker openebs host drain`. */
   readonly drained: boolean;
   /** Problem of the node's record; empty if there is none. */
   readonly error: string;

@@ -55,7 +55,7 @@ export const maintenanceCommands: readonly Command[] = [
   withOptions({
     name: 'cluster state-backup restore',
     summary: 'Restore the records of the cluster from a state backup; later changes are lost',
-    examples: ['cluster state-backup restore ./records.json.gz'],
+    examples: ['cluster state-backup restore ./copy.openebs-state.gz'],
     details: `FILE is a path on this host. Data in volumes does not change. ${ASKS_FOR_ID}`,
     arguments: [{ type: stateBackupFile }],
     options: { confirm, timeout: timeout('2m') },
