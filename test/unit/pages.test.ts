@@ -6,7 +6,10 @@ import { parts } from '../campaign/parts.js';
 import { blockOf, blocksOf } from '../support/pages.js';
 
 /** The blocks that no test can run: the page, a text of the block, and the reason. */
-const EXCEPTIONS = [['verify', 'gh attestation', 'needs a release that GitHub has signed']] as const;
+const EXCEPTIONS = [
+  ['../README', 'make up', 'is what starts the tests'],
+  ['verify', 'gh attestation', 'needs a release that GitHub has signed'],
+] as const;
 
 /** The functions that take a page and a text, as `blockOf` does. */
 const WITH_PAGE = ['blockOf', 'blockInLab', 'blockWith'];
@@ -50,8 +53,7 @@ it('each call of blockOf finds exactly one block', () => {
 });
 
 it.skipIf(lacksService)('a test runs each block of commands, apart from the exceptions', () => {
-  const notRun = globSync('docs/*.md')
-    .map((file) => basename(file, '.md'))
+  const notRun = ['../README', ...globSync('docs/*.md').map((file) => basename(file, '.md'))]
     .toSorted()
     .flatMap((page) =>
       blocksOf(page)

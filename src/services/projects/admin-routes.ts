@@ -130,6 +130,7 @@ export function projectRoutes({
         project,
         node: z.string(),
         force: z.boolean(),
+        isPreview: z.boolean().optional(),
         configuration: configuration.optional(),
       }),
       handle: (request) => projectMoves.begin(ctx, request),

@@ -227,13 +227,15 @@ export interface ProjectMoveRequest {
   readonly node: string;
   /** Accepts that local volumes and directories stay behind. */
   readonly force: boolean;
+  /** Only checks the move, and returns its notes. */
+  readonly isPreview?: boolean | undefined;
   /** The files as they are now. Without it, the move takes those of the stored definition. */
   readonly configuration?: Configuration | undefined;
 }
 
 /** The answer to a `ProjectMoveRequest`. */
 export interface BegunMove {
-  /** Null if the project is on that host already. */
+  /** Null for a preview, and if the project is on that host already. */
   readonly operation: string | null;
   /** What is copied, and what will be different there. */
   readonly notes: readonly string[];

@@ -65,6 +65,7 @@ describe.skipIf(whyNoConda !== null)('on three hosts,', () => {
   afterAll(() => closeAll(hosts));
 
   page('cluster.md and discovery.md', async () => {
+    await follow(web1, blockOf('../README', 'cluster init'), /cluster join/);
     const token = `${tokenIn(await follow(web1, blockOf('cluster', 'cluster init')))}\n`;
     await follow(web2, blockOf('cluster', 'cluster join'), /^web1 [^]*^web2 /m, token);
     const nameServer = await startNameServer();
@@ -76,6 +77,14 @@ describe.skipIf(whyNoConda !== null)('on three hosts,', () => {
   page('docker-api.md', async () => {
     await web1.ok('run', '-d', '--name', 'far', 'lab');
     for (const host of hosts) await follow(host, blockOf('docker-api', 'CLUSTER_API=on'), / far$/m);
+  });
+
+  page('README.md', async () => {
+    await follow(web3, blockOf('../README', 'CLUSTER_API=on'), / far$/m);
+    await web3.ok('tag', 'lab', 'postgres:18');
+    await createVolume(web3, 'db', { size: '100M' });
+    expect(await followToDashboard(web3, blockOf('../README', 'snapshot create'))).toMatch(/^db +\w+/m);
+    await follow(web3, 'docker rm -f pg; docker openebs volume rm --now db');
   });
 
   page('dashboard.md', async () => {
@@ -132,16 +141,13 @@ describe.skipIf(whyNoConda !== null)('on three hosts,', () => {
     const leave = blockOf('hosts', 'cluster leave').trim();
     await startIdle(web2, 'single', 'db');
     await follow(web2, `! ${leave} --yes`, /has not left.*: single$/m);
-    await web2.ok('stop', 'single');
-    await follow(
-      web2,
-      `! ${leave}`,
-      /to host web3.*: shop\n.*: db\n.*stay on this host: single[^]*add --yes/,
-    );
+    await follow(web2, 'docker stop single; docker compose stop');
+    await follow(web2, `! ${leave}`, /to host web3.*: shop\n.*: db\nNOT moved.*: single[^]*add --yes/);
     await follow(web2, `${leave} --yes`, /host web2 has left/);
     await follow(web2, '/var/lib/openebs-cli/uninstall.sh');
     expect(await web2.ok('plugin', 'ls', '-q')).toBe('');
-    await follow(web3, 'docker openebs project inspect shop', /daily/);
+    await follow(web3, 'docker openebs project inspect shop', /^(?![^]*to protect it)[^]*daily/);
+    await follow(web3, 'docker compose start; docker openebs status || true', /^projects +0 of 1 rehearsed/m);
     await follow(web3, `${WHERE_IS_DB}; ${on('db', 'cat /data/note')}`, /^web3\nsaved$/m);
     await follow(web3, 'docker exec shop-web-1 cat /data/orders', /^tea$/m);
   });

@@ -13,4 +13,13 @@ export const cli: CliExtension = {
   volumeColumns,
   volumeFacts,
   dashboard,
+  async notesOnLeaving(admin, node) {
+    const { repositories } = await admin.get('/v1/repositories');
+    return repositories
+      .filter((one) => one.kind === 'directory' && one.node === node)
+      .map(
+        ({ name, url }) =>
+          `NOT moved: the backups in repository ${name}, unless the other hosts mount ${url} too`,
+      );
+  },
 };

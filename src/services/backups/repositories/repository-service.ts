@@ -29,6 +29,8 @@ export interface RepositoryView {
   readonly kind: Location['kind'];
   readonly url: string;
   readonly id: string;
+  /** The ID of the host that has added it. */
+  readonly node: string;
   readonly isDefault: boolean;
   /** Bytes a second; 0: no limit. */
   readonly uploadLimit: number;
@@ -209,13 +211,13 @@ function withoutUndefined(changes: RepositoryChanges): Partial<RepositoryAccess>
 }
 
 function viewOf(repository: Repository, isDefault: boolean): RepositoryView {
-  const { downloadLimit = 0, hostKeys = '', id, name, uploadLimit = 0, url } = repository;
+  const { downloadLimit = 0, hostKeys = '', id, name, node, uploadLimit = 0, url } = repository;
   const fingerprints = (hostKeys.match(/\bAAAA[\w+/]+/g) ?? []).map((key) => {
     const sum = createHash('sha256').update(key, 'base64').digest('base64');
     return `SHA256:${sum.replace(/=+$/, '')}`;
   });
   const { kind } = parseLocation(url);
-  return { name, kind, url, id, isDefault, uploadLimit, downloadLimit, hostKeys: fingerprints };
+  return { name, kind, url, id, node, isDefault, uploadLimit, downloadLimit, hostKeys: fingerprints };
 }
 
 /**

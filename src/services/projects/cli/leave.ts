@@ -1,15 +1,17 @@
 /** `cluster leave --to HOST`: retires this host with one command. */
 import { askToLeave, type LeaveOptions } from '../../../cli/cluster/membership.js';
-import { type Call, type CommandContext, exitCodes, Failure, type Run } from '../../../cli/command.js';
-import { resolveNode } from '../../../cli/node-settings.js';
+import { type CommandContext, exitCodes, Failure, type Run } from '../../../cli/command.js';
+import { type FoundNode, resolveNode } from '../../../cli/node-settings.js';
+import { followMove } from '../../../cli/operations.js';
 import { waitFor } from '../../../cli/wait.js';
 import { few } from '../../../lib/text.js';
 import { moveVolumesAway } from '../../moves/cli/drain.js';
 import type { ProjectReport } from '../reports.js';
-import { moveProject } from './move.js';
+import { requestMove } from './move.js';
 
 /** A host takes over the protection of a project within seconds after its containers have come. */
 const ADOPTION_MS = 60_000;
+const NOT_LEFT = 'this host has not left';
 
 interface RetiringOptions extends LeaveOptions {
   readonly to: string | undefined;
@@ -19,12 +21,10 @@ interface RetiringOptions extends LeaveOptions {
 interface Belongings {
   /** Those with containers, and with an openebs volume or protection. */
   readonly projects: readonly ProjectReport[];
-  /** The names of those without containers, which cannot move. */
-  readonly projectsThatAreDown: readonly string[];
   /** The names of the other volumes that it stores. */
   readonly volumes: readonly string[];
-  /** The names of its other projects, and of its single containers with openebs volumes. */
-  readonly staying: readonly string[];
+  /** The names of what does not move, by what it is. */
+  readonly staying: Readonly<Record<string, readonly string[]>>;
 }
 
 /** Each move is complete by itself, so after a failure the command can be repeated. */
@@ -37,104 +37,131 @@ export function afterMovingAway(leave: Run): Run<RetiringOptions> {
         exitCodes.usage,
         '--force gives up the volumes of this host, and --to moves them. To move a project without what cannot move, run "docker openebs project move --force" first',
       );
-    const { node } = await context.admin.get('/v1/cluster');
+    const { formation, node } = await context.admin.get('/v1/cluster');
+    // With the user's own etcd, the plugin refuses, and says what to do instead.
+    if (formation === undefined) return leave(call, context);
     const own = await resolveNode(context, node);
     const other = await resolveNode(context, to);
     if (other.node.id === node) throw new Failure(exitCodes.usage, `${to} is this host: name another one`);
 
     const belongings = await findBelongings(context, node);
-    await askToLeave(context, call.options, describePlan(belongings, other.shown));
-    for (const project of belongings.projects) await moveAway(call, context, project, other.shown);
+    const plan = describePlan(belongings, other.shown);
+    for (const service of context.services)
+      plan.push(...((await service.notesOnLeaving?.(context.admin, node)) ?? []));
+    for (const { name } of belongings.projects) plan.push(...(await previewMove(context, name, other)));
+    await askToLeave(context, call.options, plan);
+
+    for (const { name } of belongings.projects) await moveAway(context, name, other);
+    await awaitAdoptions(context);
     const { volumes } = await context.admin.get('/v1/volumes');
-    if (volumes.some(({ status }) => status.node === node)) {
-      const { remark } = await moveVolumesAway(context, own, true);
-      if (remark !== '') context.printError(`${remark}\n`);
-    }
+    if (volumes.some(({ status }) => status.node === node)) await moveVolumesAway(context, own, true);
     const agreed = { ...call, options: { ...call.options, yes: true } };
     return leave(agreed, context);
   };
 }
 
-/** @throws Failure if a container that will not move has a volume mounted */
+/** @throws Failure if this host has a stray copy, or a container that uses a volume and cannot move */
 async function findBelongings({ admin }: CommandContext, node: string): Promise<Belongings> {
-  const [reports, { applications }, { volumes }] = await Promise.all([
+  const [reports, { applications }, { volumes }, { hosts }, trash] = await Promise.all([
     admin.get('/v1/project-reports'),
     admin.get('/v1/applications'),
     admin.get('/v1/volumes'),
+    admin.get('/v1/inventory'),
+    admin.get('/v1/trash'),
   ]);
   const here = reports.projects.filter(({ host }) => host === reports.host);
   const projects = here.filter(({ hasContainers }) => hasContainers);
-  const runsAnywhere = (name: string) =>
-    reports.projects.some((one) => one.name === name && one.hasContainers);
-  const staying = applications.filter(
-    (one) => one.node === node && !(one.kind === 'project' && projects.some(({ name }) => name === one.name)),
+  const stray = projects.find(({ realHost }) => realHost !== undefined);
+  if (stray)
+    throw new Failure(
+      exitCodes.failed,
+      `${NOT_LEFT}, because it has a stray copy of project ${stray.name}. Remove that here: docker compose -p ${stray.name} down`,
+    );
+  const others = applications.filter(
+    (one) => one.node === node && !(one.kind === 'project' && namesOf(projects).includes(one.name)),
   );
-  const attached = volumes.filter(({ status }) => status.attachedTo === node).map(({ name }) => name);
-  const users = staying.filter((one) => one.volumes.some((name) => attached.includes(name)));
+  const attached = namesOf(volumes.filter(({ status }) => status.attachedTo === node));
+  const users = others
+    .filter((one) => one.volumes.some((name) => attached.includes(name)))
+    .flatMap(({ containers }) => containers);
   if (users.length > 0)
     throw new Failure(
       exitCodes.failed,
-      `this host has not left, because only Compose projects can move. Stop these containers, which use openebs volumes, and run them on another host: ${few(
-        users.flatMap(({ containers }) => containers),
-        50,
-      )}`,
+      `${NOT_LEFT}, because only Compose projects can move. Stop these containers, which use openebs volumes, and run them on another host: ${few(users, 50)}`,
     );
   const carried = projects.flatMap((project) => project.volumes);
+  const down = here.filter(({ hasContainers, realHost }) => !hasContainers && realHost === undefined);
   return {
     projects,
-    projectsThatAreDown: here.map(({ name }) => name).filter((name) => !runsAnywhere(name)),
-    volumes: volumes
-      .filter(({ name, status }) => status.node === node && !carried.includes(name))
-      .map(({ name }) => name),
-    staying: staying.map(({ name }) => name),
+    volumes: namesOf(volumes.filter(({ name, status }) => status.node === node && !carried.includes(name))),
+    staying: {
+      'the files and the protection of projects that are down (to move them, start them first)':
+        namesOf(down),
+      'other projects and containers': namesOf(others),
+      "volumes of Docker's own driver": namesOf(hosts.find((one) => one.node === node)?.localVolumes ?? []),
+      'volumes in the trash': namesOf(trash.volumes.filter((one) => one.node === node)),
+    },
   };
 }
 
-function describePlan(
-  { projects, projectsThatAreDown, staying, volumes }: Belongings,
-  host: string,
-): string[] {
-  const line = (what: string, names: readonly string[], advice = '') =>
-    names.length === 0 ? [] : [`${what}: ${few(names, 50)}${advice}`];
+function namesOf(named: readonly { readonly name: string }[]): string[] {
+  return named.map(({ name }) => name);
+}
+
+function describePlan({ projects, staying, volumes }: Belongings, host: string): string[] {
+  const line = (what: string, names: readonly string[]) =>
+    names.length === 0 ? [] : [`${what}: ${few(names, 50)}`];
   return [
-    ...line(
-      `projects that move to host ${host}, with a short stop`,
-      projects.map(({ name }) => name),
-    ),
+    ...line(`projects that move to host ${host}, with a short stop`, namesOf(projects)),
     ...line('volumes that move to the hosts that the scheduler chooses; their containers restart', volumes),
-    ...line(
-      'projects whose files, directories and protection stay on this host, because they have no containers',
-      projectsThatAreDown,
-      '. To move them too, first run "docker compose up -d"',
-    ),
-    ...line(
-      'other projects and containers that stay on this host',
-      staying,
-      `. To move a project: docker openebs project move NAME ${host}`,
-    ),
+    ...Object.entries(staying).flatMap(([what, names]) => line(`NOT moved: ${what}`, names)),
   ];
 }
 
-/** The new host reads the protection from the records of this one, which the cluster forgets at the end. */
-async function moveAway(
-  call: Call<RetiringOptions>,
-  context: CommandContext,
-  { name, snapshotSchedule }: ProjectReport,
-  host: string,
-): Promise<void> {
-  const move = { ...call, names: [name, host], options: { force: false } };
-  await moveProject(move, context).catch((reason: unknown) => {
+/** Returns the notes on a move, and changes nothing. */
+async function previewMove(context: CommandContext, project: string, to: FoundNode): Promise<string[]> {
+  try {
+    const { notes } = await requestMove(context, {
+      project,
+      node: to.node.id,
+      force: false,
+      isPreview: true,
+    });
+    return notes.map((note) => `project ${project}: ${note}`);
+  } catch (reason) {
     if (!(reason instanceof Failure)) throw reason;
-    const next = `This host has not left. To move only this project: docker openebs project move ${name} ${host}`;
-    throw new Failure(reason.exitCode, `${reason.message}\n${next}`, { cause: reason });
-  });
-  if (snapshotSchedule === undefined) return;
+    // The option --force of this command means something else.
+    const text = reason.message.replace(
+      /use --force$/,
+      `run "docker openebs project move --force ${project} ${to.shown}"`,
+    );
+    throw new Failure(reason.exitCode, `${NOT_LEFT}: ${text}`, { cause: reason });
+  }
+}
+
+async function moveAway(context: CommandContext, project: string, to: FoundNode): Promise<void> {
+  const { operation } = await requestMove(context, { project, node: to.node.id, force: false });
+  context.printError(`moving ${project} to host ${to.shown}\n`);
+  if (operation !== null) await followMove(context, operation);
+  context.printError(`from now on, run Compose for ${project} on host ${to.shown}\n`);
+}
+
+/** A new host reads the protection from the records of this one, which the cluster forgets when it leaves. */
+async function awaitAdoptions(context: CommandContext): Promise<void> {
   await waitFor(context, {
     timeoutMs: ADOPTION_MS,
+    isUndone: true,
     poll: (pollMs) => context.admin.get('/v1/project-reports', {}, pollMs),
-    missing: ({ projects }) =>
-      projects.some((one) => one.name === name && one.host === host && one.snapshotSchedule !== undefined)
-        ? null
-        : `waiting for host ${host} to protect project ${name}`,
+    missing({ host, projects }) {
+      const given = projects.filter((one) => one.host === host && !one.hasContainers && one.isProtected);
+      const waiting = projects.find(
+        (one) =>
+          one.host !== host &&
+          !one.isProtected &&
+          given.some((own) => own.name === one.name && (own.realHost === one.host || one.realHost === host)),
+      );
+      return waiting ? `waiting for host ${waiting.host} to protect project ${waiting.name}` : null;
+    },
+    reason: () => `${NOT_LEFT}. Start the project there, and run "docker openebs project protect"`,
   });
 }

@@ -1,9 +1,10 @@
 /** The command that moves a Compose project to another host. */
 import type { InputOf } from '../../../admin/contract.js';
-import { Failure, type Run } from '../../../cli/command.js';
+import { type CommandContext, Failure, type Run } from '../../../cli/command.js';
 import { askNodes, findNode } from '../../../cli/nodes.js';
 import { namesOfNodes } from '../../../admin/host-names.js';
 import { followMove } from '../../../cli/operations.js';
+import type { BegunMove, ProjectMoveRequest } from '../project-requests.js';
 import { readConfiguration, toComposeProject } from './configuration.js';
 import { openProject } from './open-project.js';
 import { CHANGE_TIMEOUT_MS } from './snapshots.js';
@@ -12,30 +13,32 @@ export interface ProjectMoveOptions {
   readonly force: boolean;
 }
 
-/** Runs `project move`. The move continues if the command is interrupted. */
-export const moveProject: Run<ProjectMoveOptions> = async (
-  { names: [project = '', name = ''], options },
-  context,
-) => {
-  const { admin } = context;
-  const { nodes } = await askNodes(context);
-  const node = findNode(nodes, name);
-  if (node instanceof Failure) throw node;
-  const host = namesOfNodes(nodes)(node.id);
+/** Asks the plugin for a move, with the files of the project as they are now. */
+export async function requestMove(
+  context: CommandContext,
+  request: Omit<ProjectMoveRequest, 'configuration'>,
+): Promise<BegunMove> {
   // The plugin finds the host of the project itself, also in the middle of a move.
-  const open = await openProject(context, project, true);
+  const open = await openProject(context, request.project, true);
   const { containers, mounted } = open.view;
   const read =
     containers.length > 0 && open.isHomeHere
       ? await readConfiguration(open, toComposeProject(open), mounted)
       : undefined;
-  const request: InputOf<'POST', '/v1/projects/moves'> = {
-    project,
-    node: node.id,
-    force: options.force,
-    configuration: read?.configuration,
-  };
-  const { operation, notes } = await admin.post('/v1/projects/moves', request, CHANGE_TIMEOUT_MS);
+  const body: InputOf<'POST', '/v1/projects/moves'> = { ...request, configuration: read?.configuration };
+  return context.admin.post('/v1/projects/moves', body, CHANGE_TIMEOUT_MS);
+}
+
+/** Runs `project move`. The move continues if the command is interrupted. */
+export const moveProject: Run<ProjectMoveOptions> = async (
+  { names: [project = '', name = ''], options },
+  context,
+) => {
+  const { nodes } = await askNodes(context);
+  const node = findNode(nodes, name);
+  if (node instanceof Failure) throw node;
+  const host = namesOfNodes(nodes)(node.id);
+  const { operation, notes } = await requestMove(context, { project, node: node.id, force: options.force });
   const output = { document: { project, host, operation, notes }, text: `${project}\n` };
   if (operation === null) return { ...output, notes };
   const start = `moving ${project} to host ${host}; Ctrl-C does not end that, but "docker openebs operation cancel ${operation}" does`;

@@ -33,7 +33,12 @@ import { volumesNotOn } from './volume-moves.js';
 const beginRoute: RequestRoute<ProjectMoveRequest, BegunMove> = {
   name: 'project-move',
   action: 'begin the move on',
-  input: z.object({ project: z.string(), node: z.string(), force: z.boolean() }),
+  input: z.object({
+    project: z.string(),
+    node: z.string(),
+    force: z.boolean(),
+    isPreview: z.boolean().optional(),
+  }),
   output: z.object({ operation: z.string().nullable(), notes: z.array(z.string()) }),
 };
 
@@ -63,12 +68,12 @@ export class ProjectMoves implements ProjectMoveRequests {
   }
 
   async begin(ctx: Ctx, request: ProjectMoveRequest): Promise<BegunMove> {
-    const { project, node, force } = request;
+    const { project, node, force, isPreview } = request;
     const running = await this.#findRunning(ctx, { project: parseProjectName(project), node });
     if (running) return running;
     const source = await this.#findHost(ctx, project);
     if (source === this.#deps.node) return this.#beginHere(ctx, request);
-    return this.#deps.link.request(ctx, source, beginRoute, { project, node, force });
+    return this.#deps.link.request(ctx, source, beginRoute, { project, node, force, isPreview });
   }
 
   async #findRunning(ctx: Ctx, { project, node }: ProjectMoveParameters): Promise<BegunMove | null> {
@@ -115,7 +120,10 @@ export class ProjectMoves implements ProjectMoveRequests {
             operation: null,
             notes: [`project ${project} is on host ${deps.records.nodeName(node)} already`],
           };
-        const { notes } = unfinished ?? (await this.#plan(ctx, request));
+        const plan = unfinished ?? (await this.#plan(ctx, request));
+        const { notes } = plan;
+        if (request.isPreview === true) return { operation: null, notes };
+        if (plan !== unfinished) await savePlan(deps, plan);
         await failPoint('before project operation');
         const parameters = { project, node };
         const kind = node === deps.node ? projectGatheringKind(deps) : projectMoveKind(deps);
@@ -169,6 +177,6 @@ export class ProjectMoves implements ProjectMoveRequests {
         'not_found',
         `project ${project} no longer has containers on this host: repeat the command`,
       );
-    return savePlan(deps, await makePlan(ctx, deps, bundle, request));
+    return makePlan(ctx, deps, bundle, request);
   }
 }

@@ -1,4 +1,5 @@
 /** What the commands for hosts do for a host that has a copy of the replicated pool. */
+import type { AdminClient } from '../../../admin/client.js';
 import { askToLeave, type LeaveOptions } from '../../../cli/cluster/membership.js';
 import { type CommandContext, exitCodes, Failure, type Output, type Run } from '../../../cli/command.js';
 import { type DrainOptions, resolveNode } from '../../../cli/node-settings.js';
@@ -19,7 +20,10 @@ interface Membership {
 }
 
 /** Returns null also if the plugin serves no pools now. */
-async function membershipOf({ admin }: CommandContext, node: string): Promise<Membership | null> {
+async function membershipOf(
+  { admin }: Pick<CommandContext, 'admin'>,
+  node: string,
+): Promise<Membership | null> {
   const { pool } = await admin.get('/v1/replicated-pool', {}, REQUEST_MS).catch(() => ({ pool: null }));
   const member = pool?.members.find((one) => one.node === node);
   return pool && member ? { pool, member } : null;
@@ -54,6 +58,19 @@ export function withRebootAdvice(drain: Run): Run<DrainOptions> {
     const advice = `do not reboot it yet: pool ${pool.name} needs it. Wait until "docker openebs status" says that a host may be rebooted`;
     return { ...withNotes(output, advice), exitCode: exitCodes.failed };
   };
+}
+
+/** @throws Failure if too few hosts would have a copy */
+export async function notesOnLeaving(admin: AdminClient, node: string): Promise<string[]> {
+  const found = await membershipOf({ admin }, node);
+  if (found === null) return [];
+  const { members, name } = found.pool;
+  if (members.filter((one) => one.node !== node && one.isServing).length >= 3)
+    return [`its copy of pool ${name} moves to the other hosts of that pool`];
+  throw new Failure(
+    exitCodes.failed,
+    `this host has not left, because pool ${name} needs three other hosts that work: add one with "docker openebs pool add ${name} HOST"`,
+  );
 }
 
 export function afterLeavingPool(leave: Run): Run<LeaveOptions> {

@@ -6,4 +6,5 @@ export const cli: CliExtension = {
   commands: [...poolCommands, cephCommand],
   replacements,
   status,
+  notesOnLeaving: async (admin, node) => (await import('./hosts.js')).notesOnLeaving(admin, node),
 };

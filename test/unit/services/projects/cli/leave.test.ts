@@ -10,28 +10,34 @@ const shop = {
   host: 'web2',
   hasContainers: true,
   volumes: ['orders'],
-  snapshotSchedule: 'daily:7',
+  isProtected: true,
 };
 
 interface Situation {
   readonly options?: object;
   readonly isSingleRunning?: boolean;
   readonly refusal?: string;
+  readonly realHost?: string;
 }
 
 /** web2 has the projects `shop`, `old` and `plain`, and the container `single` with the volume `db`. */
-function retire({ isSingleRunning = false, options, refusal }: Situation = {}) {
+function retire({ isSingleRunning = false, options, realHost, refusal }: Situation = {}) {
   const seen = { changes: [] as string[], printed: '' };
   /** The new host protects the project only some requests after the move. */
   let readsSinceMove = -1;
   const reports = () => {
     if (readsSinceMove >= 0 && ++readsSinceMove === 2) seen.changes.push('protected');
-    const there = { ...shop, host: 'web3', snapshotSchedule: readsSinceMove < 2 ? undefined : 'daily:7' };
     const old = { name: 'old', host: 'web2', hasContainers: false, volumes: [] };
-    return { host: 'web2', projects: [shop, old, ...(readsSinceMove < 0 ? [] : [there])] };
+    const moved = [
+      { ...shop, hasContainers: false, realHost: 'web3' },
+      { ...shop, host: 'web3', isProtected: readsSinceMove >= 2 },
+    ];
+    return { host: 'web2', projects: [old, ...(readsSinceMove < 0 ? [{ ...shop, realHost }] : moved)] };
   };
   const answers: Record<string, unknown> = {
-    '/v1/cluster': { node: 'B' },
+    '/v1/cluster': { node: 'B', formation: { voters: 1 } },
+    '/v1/inventory': { hosts: [{ node: 'B', localVolumes: [{ name: 'cache' }] }] },
+    '/v1/trash': { volumes: [{ name: 'deleted', node: 'B' }] },
     '/v1/nodes': {
       nodes: [
         { id: 'B', hostname: 'web2' },
@@ -58,9 +64,10 @@ function retire({ isSingleRunning = false, options, refusal }: Situation = {}) {
     '/v1/drains': { id: 'op' },
     '/v1/operations': { operations: [{ id: 'op', state: 'succeeded', remark: '', progress: null }] },
   };
-  const admin = adminClientOf(({ method, path }) => {
+  const admin = adminClientOf(({ input, method, path }) => {
     if (path === '/v1/projects/moves') {
       if (refusal) return Promise.reject(new Failure(exitCodes.failed, refusal));
+      if ('isPreview' in input) return Promise.resolve({ operation: null, notes: ['a note'] });
       readsSinceMove = 0;
     }
     if (method === 'POST') seen.changes.push(path);
@@ -69,6 +76,7 @@ function retire({ isSingleRunning = false, options, refusal }: Situation = {}) {
   const context = stub<CommandContext>({
     admin,
     isRoot: true,
+    services: [{ notesOnLeaving: () => Promise.resolve(['of a service']) }],
     input: stub<CommandContext['input']>({ isTerminal: false }),
     printError: (text) => void (seen.printed += text),
   });
@@ -93,9 +101,12 @@ it('moves the projects, waits for their protection, moves the volumes, and leave
     '/v1/drains',
     'left',
   ]);
-  expect(seen.printed).toMatch(
-    /to host web3.*: shop\n.*: db\n.*no containers: old\..*\n.*host: plain, single\./,
-  );
+  expect(
+    seen.printed
+      .split('\n')
+      .slice(0, 8)
+      .map((line) => line.split(': ').at(-1)),
+  ).toEqual(['shop', 'db', 'old', 'plain, single', 'cache', 'deleted', 'of a service', 'a note']);
 });
 
 it.each<[string, Situation, RegExp]>([
@@ -103,7 +114,12 @@ it.each<[string, Situation, RegExp]>([
   ['with --force', { options: { force: true } }, /--force gives up/],
   ['if it names itself', { options: { to: 'web2' } }, /web2 is this host/],
   ['while a single container uses a volume', { isSingleRunning: true }, /has not left.*single/],
-  ['if a project cannot move', { refusal: 'port 80 is in use' }, /port 80.*\n.*project move shop web3$/],
+  ['if it has a stray copy', { realHost: 'web3' }, /stray copy.*compose -p shop down/],
+  [
+    'if a project would lose data',
+    { refusal: 'to move it, use --force' },
+    /project move --force shop web3"$/,
+  ],
 ])('changes nothing %s', async (_, situation, error) => {
   const { seen, done } = retire(situation);
   await expect(done).rejects.toThrow(error);
