@@ -85,26 +85,32 @@ describe.skipIf(whyNoConda !== null)('project protect', () => {
     await album.run('docker compose down; docker openebs project protect album --exclude media --yes');
   }, 900_000);
 
-  it('reports a lost env file and a volume of a former project, also in the restore', async () => {
+  it('reports a lost env file, a variable of a shell and a volume of a former project, also in the restore', async () => {
     const renamed = new Application(host, 'renamed');
     await renamed.write({
       'compose.yaml': {
         services: {
-          app: idleService({ env_file: ['app.env'], volumes: ['./data:/data', 'former:/former'] }),
+          app: idleService({
+            env_file: ['app.env'],
+            environment: { KEY: '${TYPED}' },
+            volumes: ['./data:/data', 'former:/former'],
+          }),
         },
         volumes: { former: { external: true } },
       },
       'app.env': 'A=1',
     });
     await renamed.run(`docker volume create -d openebs -o size=64M --label com.docker.compose.project=former former
-      docker compose up -d; rm app.env`);
+      TYPED=secret docker compose up -d; rm app.env`);
     const { code, stdout } = await renamed.try('docker openebs project protect renamed --yes');
     expect(stdout).toMatch(/gap: no backup has \S+app\.env/);
     expect(stdout).toContain('gap: it writes to volume former');
+    expect(stdout).toContain('gap: only a shell has set the variable TYPED');
     expect(code).toBe(1);
+    await renamed.run('echo TYPED=secret >.env');
     expect(
       (await renamed.try('docker openebs project protect renamed --exclude former --yes')).stdout,
-    ).not.toContain('gap: it writes');
+    ).not.toMatch(/gap: (it writes|only a shell)/);
 
     await renamed.run(`mkdir -p /srv/repository
       echo password-of-the-test | docker openebs backup repo add nas /srv/repository --password-file - --create

@@ -5,6 +5,7 @@
 import path from 'node:path';
 import { parseDocument } from 'yaml';
 import { asList, asObject, asText, type JsonObject } from '../../../lib/json.js';
+import { splitPair } from '../../../lib/text.js';
 import type { DeclaredMount } from '../manifest.js';
 import { KEY_PREFIX } from './override-text.js';
 import { interpolate, type Variables } from './variables.js';
@@ -155,6 +156,18 @@ function parseModel(text: string): JsonObject {
   } catch {
     return {};
   }
+}
+
+/** Returns the `environment` of a service as it is written. A later text overrides an earlier one. */
+export function environmentOf(texts: readonly string[], service: string): Map<string, string> {
+  return new Map(
+    texts.flatMap((text) => {
+      const { environment } = asObject(asObject(parseModel(text)['services'])[service]);
+      return Array.isArray(environment)
+        ? environment.map((entry) => splitPair(asText(entry)))
+        : Object.entries(asObject(environment)).map(([key, value]) => [key, asText(value)] as const);
+    }),
+  );
 }
 
 /**

@@ -4,10 +4,11 @@
  * INVARIANTS
  * - The stored files are those from which Compose has created the containers. They are read again only after
  *   it has created others, because users edit the files before an update. The exceptions are a file that was
- *   missing, and a service that was removed.
+ *   missing, one that now sets a variable of the shell, and a service that was removed.
  * - Nothing is forgotten because it is gone: not the containers after `down`, nor a deleted file.
  * - A host reads the files of another one only if both have CLUSTER_API=on.
  */
+import { parseEnv } from 'node:util';
 import type { Ctx } from '../../../context.js';
 import type { ComposeSource } from '../../../docker/compose-source.js';
 import { isOwnDriver } from '../../../docker/containers.js';
@@ -22,6 +23,7 @@ import { mountsOf } from '../../../docker/container-spec.js';
 import { copiedPathsOf } from './compose-file.js';
 import type { ProjectDisk } from './disk.js';
 import { findManager } from './managers.js';
+import { variablesFromShell } from './shell-variables.js';
 import { type ReadFiles, readProjectFiles, type ReadRequest } from './reader.js';
 
 export interface DefinitionDeps extends ProjectHostDeps {
@@ -107,7 +109,8 @@ export class Definitions {
   }
 
   /**
-   * Adds a file that was missing, and drops a service that was removed. The other files stay as they were.
+   * Adds a file that was missing, or that now sets a variable of the shell, and drops a service that was
+   * removed. The other files stay as they were.
    */
   async #corrected(ctx: Ctx, stored: Definition, containers: readonly SavedContainer[]): Promise<Deployment> {
     const { deployment, project } = stored;
@@ -115,14 +118,23 @@ export class Definitions {
     const gone = stored.containers.filter(
       ({ service }) => !containers.some((one) => one.service === service),
     );
-    if (!contents || containers.length === 0 || gone.length + contents.lacking.length === 0)
+    const variables = variablesFromShell(stored);
+    if (
+      !contents ||
+      containers.length === 0 ||
+      gone.length + contents.lacking.length + variables.length === 0
+    )
       return deployment;
     const now = await this.#readDeployment(ctx, project, stored, stored.containers);
     const isRemoved = (name: string) =>
       gone.some(({ service }) => service === name) &&
       now.contents?.services.every((one) => one.name !== name);
+    const setVariables = variables.filter((name) => now.contents?.unsetVariables.includes(name) === false);
+    const isSet = (name: string, file: SavedFile) =>
+      setVariables.includes(name) && name in parseEnv(textOf(file));
+    const isSetIn = (file: SavedFile) => setVariables.some((name) => isSet(name, file));
     const found = now.files.filter(
-      ({ copy, path }) => copy && contents.lacking.some((one) => one.path === path),
+      (file) => file.copy && (contents.lacking.some(({ path }) => path === file.path) || isSetIn(file)),
     );
     const isFound = ({ path }: { readonly path: string }) => found.some((one) => one.path === path);
     return {
@@ -132,6 +144,7 @@ export class Definitions {
         ...contents,
         services: contents.services.filter(({ name }) => !isRemoved(name)),
         lacking: contents.lacking.filter((one) => !isFound(one)),
+        unsetVariables: contents.unsetVariables.filter((name) => !found.some((file) => isSet(name, file))),
       },
     };
   }

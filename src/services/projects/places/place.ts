@@ -22,6 +22,7 @@ export function isLeftBehind({ isLeftOut, isOnlyDeclared = false, kind, mounts }
 /** Returns what users call a place, such as `directory /srv/shop/data`. */
 export function describePlace({ key, kind, source }: Place): string {
   if (kind === 'missing file') return source === '' ? 'the Compose files' : source;
+  if (kind === 'shell variable') return `the variable ${source}`;
   if (!kind.endsWith('volume')) return source;
   return key === source ? `volume ${source}` : `the anonymous volume of ${key}`;
 }
@@ -51,6 +52,11 @@ export function gapOf(project: string, place: Place): Gap | null {
     return {
       what: `no backup has ${name}, because ${reason}`,
       todo: `put it on the host of the project. ${accept}`,
+    };
+  if (kind === 'shell variable')
+    return {
+      what: `only a shell has set ${name}, so "docker compose up" would not get it after a restore`,
+      todo: `add it to the file .env of the project. ${accept}`,
     };
   if (database === undefined || stopsForBackup || !isBackedUpInPlace(place)) return null;
   return {

@@ -5,6 +5,7 @@ import { isOwnDriver } from '../../../docker/containers.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';
 import { isAnonymousVolume } from '../../../lib/anonymous-volumes.js';
 import { isWithin } from '../definition/file-names.js';
+import { variablesFromShell } from '../definition/shell-variables.js';
 import type { Definition, SavedVolume } from '../manifest.js';
 import { hiddenMountsOf, isSameMount } from './conversions.js';
 import type { Place, PlaceMount, ProjectState } from './shapes.js';
@@ -55,7 +56,16 @@ export function placesOf(facts: PlaceFacts): Place[] {
   const contexts = (deployment.contents?.buildContexts ?? [])
     .filter((source) => !hasNoData(source))
     .map((source): Found => ({ kind: 'project files', source, key: source, mounts: [] }));
-  const all = mergeByKey([...ofVolumes, ...ofPaths, ...contexts, ...missingFilesOf(facts.definition)]);
+  const variables = variablesFromShell(facts.definition).map((source): Found => ({
+    kind: 'shell variable',
+    source,
+    key: source,
+    mounts: [],
+  }));
+  const all = [
+    ...mergeByKey([...ofVolumes, ...ofPaths, ...contexts, ...missingFilesOf(facts.definition)]),
+    ...variables,
+  ];
   const order = (place: Found) => Number(['definition', 'read-only', 'no data'].includes(place.kind));
   return all.toSorted((one, other) => order(one) - order(other)).map((place) => withAnswers(facts, place));
 }

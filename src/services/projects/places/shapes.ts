@@ -16,6 +16,7 @@ export const placeShape = z.object({
    * - `project files`: a build context, or a large read-only path in the directory of the project.
    * - `read-only`: a large read-only path elsewhere, such as a media library that something else fills.
    * - `missing file`: the definition should have it, and does not.
+   * - `shell variable`: a container has a value that only the user's shell has given Compose.
    * - `no data`: a socket, a device, a file of the system, or memory.
    */
   kind: z.enum([
@@ -28,9 +29,10 @@ export const placeShape = z.object({
     'project files',
     'read-only',
     'missing file',
+    'shell variable',
     'no data',
   ]),
-  /** The name of the volume, or the path on the host. */
+  /** The name of the volume or the variable, or the path on the host. */
   source: z.string(),
   /** What users type for it: the source, or `SERVICE:TARGET` for an anonymous volume, whose name changes. */
   key: z.string(),

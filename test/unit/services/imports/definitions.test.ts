@@ -37,6 +37,32 @@ it('closes the gap of a missing file when the file is there', async () => {
   expect(await kinds()).not.toContain('missing file');
 });
 
+it('has a gap for a variable whose value has come from a shell, until .env sets it', async () => {
+  const host = await startWiki();
+  host.engine.containers.get('app')!.spec['Env'] = [
+    'PASSWORD=secret',
+    'URL=db://me:key@db',
+    'EMPTY=',
+    'MODE=fast',
+    'NAME=wiki',
+  ];
+  const environment = [
+    'PASSWORD=${DB_PASSWORD:?}',
+    'URL=db://me:$KEY@db',
+    'EMPTY=${UNUSED}',
+    'MODE=${MODE:-slow}',
+    'NAME=$COMPOSE_PROJECT_NAME',
+  ];
+  host.disk.files.set(COMPOSE_FILE, JSON.stringify({ services: { app: { environment } } }));
+  const variables = async () =>
+    (await survey(host)).places.filter(({ kind }) => kind === 'shell variable').map(({ key }) => key);
+  expect(await variables()).toEqual(['DB_PASSWORD', 'KEY']);
+  host.disk.files.set(`${DIRECTORY}/.env`, 'DB_PASSWORD=secret');
+  expect(await variables()).toEqual(['KEY']);
+  const { files } = (await survey(host)).definition.deployment;
+  expect(textOf(files.find(({ path }) => path === `${DIRECTORY}/.env`))).toBe('DB_PASSWORD=secret');
+});
+
 it('still knows a local volume after `down --volumes`, and does not create it again', async () => {
   const host = await startWiki();
   await survey(host);
