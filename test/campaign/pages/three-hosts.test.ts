@@ -147,7 +147,11 @@ describe.skipIf(whyNoConda !== null)('on three hosts,', () => {
     await follow(web2, '/var/lib/openebs-cli/uninstall.sh');
     expect(await web2.ok('plugin', 'ls', '-q')).toBe('');
     await follow(web3, 'docker openebs project inspect shop', /^(?![^]*to protect it)[^]*daily/);
-    await follow(web3, 'docker compose start; docker openebs status || true', /^projects +0 of 1 rehearsed/m);
+    await follow(
+      web3,
+      'docker start shop-web-1; docker openebs status || true',
+      /^projects +0 of 1 rehearsed/m,
+    );
     await follow(web3, `${WHERE_IS_DB}; ${on('db', 'cat /data/note')}`, /^web3\nsaved$/m);
     await follow(web3, 'docker exec shop-web-1 cat /data/orders', /^tea$/m);
   });
