@@ -39,6 +39,11 @@ export interface RepositoryView {
   readonly hostKeys: readonly string[];
 }
 
+export interface ListedRepository extends RepositoryView {
+  /** True if root on this host has allowed its URL. */
+  readonly isAllowed: boolean;
+}
+
 /** What `update` changes. The fields that are missing stay as they are. */
 export type RepositoryChanges = {
   readonly [Field in Exclude<keyof RepositoryAccess, 'name'>]?: RepositoryAccess[Field] | undefined;
@@ -51,7 +56,7 @@ export interface RepositoryServiceDeps {
   readonly records: CachedRecords & Pick<VolumeRecords, 'volumes' | 'change'>;
   readonly repositories: Repositories;
   readonly setup: RepositorySetup;
-  readonly allowed: Pick<AllowedRepositories, 'allow'>;
+  readonly allowed: Pick<AllowedRepositories, 'allow' | 'isAllowed'>;
   readonly events: Pick<OwnEvents, 'note'>;
 }
 
@@ -67,8 +72,12 @@ export class RepositoryService {
   }
 
   /** Lists all, the default one first. */
-  async list(ctx: Ctx): Promise<RepositoryView[]> {
-    return (await this.#deps.repositories.list(ctx)).map((one, index) => viewOf(one, index === 0));
+  async list(ctx: Ctx): Promise<ListedRepository[]> {
+    const { allowed, repositories } = this.#deps;
+    const views = (await repositories.list(ctx)).map((one, index) => viewOf(one, index === 0));
+    return Promise.all(
+      views.map(async (view) => ({ ...view, isAllowed: await allowed.isAllowed(view.url) })),
+    );
   }
 
   /**

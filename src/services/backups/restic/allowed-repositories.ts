@@ -55,7 +55,7 @@ export class AllowedRepositories {
    */
   async rejectUnlessAllowed({ host, repository: { name, url } }: RepositoryAttempt): Promise<void> {
     const location = parseLocation(url);
-    if (location.kind !== 'directory' || (await this.#isAllowed(url))) return;
+    if (location.kind !== 'directory' || (await this.isAllowed(url))) return;
     const directory = forShell(location.path);
     throw new RepositoryError(
       'missing',
@@ -70,15 +70,15 @@ export class AllowedRepositories {
    * @throws `conflict` with the remedy
    */
   async rejectForHostFiles(host: string, { name, url }: Pick<Repository, 'name' | 'url'>): Promise<void> {
-    if (await this.#isAllowed(url)) return;
+    if (await this.isAllowed(url)) return;
     throw new AppError(
       'conflict',
-      `root on host ${host} has not allowed repository ${name} to get files of that host: ` +
-        `if the URL is yours, run "docker openebs backup repo update ${name} --url ${forShell(lineOf(url))}" there`,
+      `root on host ${host} has not allowed backups to repository ${name} yet. ` +
+        `If its URL is yours, run on ${host}: "docker openebs backup repo update ${name} --url ${forShell(lineOf(url))}"`,
     );
   }
 
-  async #isAllowed(url: string): Promise<boolean> {
+  async isAllowed(url: string): Promise<boolean> {
     return this.#allowsAll || (await this.#locks.run('', NEVER, () => this.#read())).includes(lineOf(url));
   }
 

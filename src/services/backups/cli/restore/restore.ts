@@ -50,10 +50,12 @@ interface PlannedProject {
 
 export const restoreBackups: Run<RestoreOptions> = async (call, context) => {
   const request = requestOf(call);
+  const { all, dryRun, project } = call.options;
+  if ((all || project !== undefined) && !dryRun) await allowDirectory(context, request, call.options);
   const plan = await context.admin.post('/v1/restores/plan', request, READ_TIMEOUT_MS);
   const restore = new Restore(context, { ...request, repository: plan.repository }, plan);
   const projects = await restore.planProjects(call.options);
-  if (call.options.dryRun) return restore.preview(projects);
+  if (dryRun) return restore.preview(projects);
   if (plan.restores.length > 0) context.printError(tableOf(plan));
   await confirmFiles(
     context,
@@ -64,6 +66,28 @@ export const restoreBackups: Run<RestoreOptions> = async (call, context) => {
   await confirmLostVolumes(context, plan, call.options);
   return restore.carryOut(projects, call.options);
 };
+
+/**
+ * The host that takes a project over has often never used its repository. Another host has recorded the path,
+ * so the user must accept it, as the places to which the backup restores.
+ */
+async function allowDirectory(
+  context: CommandContext,
+  { repository }: RestoreRequest,
+  options: { readonly yes: boolean },
+): Promise<void> {
+  const { repositories } = await context.admin.get('/v1/repositories');
+  const chosen = repositories.find((one) =>
+    repository === undefined ? one.isDefault : one.name === repository,
+  );
+  if (chosen?.kind !== 'directory' || chosen.isAllowed) return;
+  const { name, url } = chosen;
+  context.printError(
+    `${plain(`repository ${name} is the directory ${url}`)}. This host has not used it yet: from now on it reads it, and writes its backups there\n`,
+  );
+  await requireConsent(context, options, { question: 'Allow that?', outcome: 'nothing was restored' });
+  await context.admin.post('/v1/repositories/update', { name, url, makesDefault: false }, READ_TIMEOUT_MS);
+}
 
 /** A removed host could still bring its volumes back, until the restore has replaced them. */
 async function confirmLostVolumes(
