@@ -143,7 +143,8 @@ function unavailableNode(
     `host ${name}`,
     `is unavailable: no heartbeat${since}${data}`,
     'start that host again: Docker must run there, and the plugin must be enabled. "docker openebs doctor" on that host shows problems. ' +
-      adviseOnSilentHost(name, unavailableSeconds),
+      adviseOnSilentHost(name, unavailableSeconds) +
+      (stored.length > 0 ? '. To go on without it, see "A host died" in hosts.md' : ''),
     takeover,
   );
 }
@@ -162,7 +163,7 @@ export function* removedHostFindings({
     const finding = wrong(
       `host ${namesOfNodes(nodes.nodes, volumes)(id)}`,
       `is not in the cluster any more, but stores ${count(stored.length, 'volume')}: ${few(stored)}`,
-      'to keep the data, let that host join again. To give it up, remove the containers of these volumes, then run "docker volume rm" for each',
+      'to keep the data, let that host join again. To go on with the last backup: docker openebs backup restore VOLUME, or --project NAME. To give the data up, remove the containers of these volumes, then run "docker volume rm" for each',
     );
     yield about({ volumes: stored, isOutage: true }, finding);
   }

@@ -85,8 +85,8 @@ export const membershipCommands: readonly Command[] = [
     summary: 'Leave the cluster; this host continues as a cluster of its own',
     examples: ['cluster leave'],
     details:
-      'The command fails, and lists the volumes, if volumes store their data on this host or are attached here. It also fails\n' +
-      'if the cluster does not answer. With --force the cluster loses the volumes that this host stores.',
+      'The command fails, and lists the volumes, if volumes remain stored or attached on this host. It also fails if the\n' +
+      'cluster does not answer. With --force the cluster loses the volumes that this host stores.',
     options: {
       force: flag('Leave even if the cluster loses volumes or does not answer', 'f'),
       yes: flag('Do not ask', 'y'),

@@ -149,7 +149,7 @@ function unknownNode(node: string): AppError {
 
 const MOVE = 'Move them away, with its projects: "docker openebs cluster leave --to HOST"';
 const RESCUE =
-  'The host is unavailable, and no other host has this data. If the host or its disk can be repaired, bring it back instead of removing it';
+  'The host is unavailable, and no other host has this data. If the host or its disk can be repaired, bring it back instead of removing it. Otherwise "docker openebs backup ls" shows what you can restore afterwards';
 
 /**
  * Checks that no volume needs a node. With `isLost`, the host does not come back, so others can take over the
