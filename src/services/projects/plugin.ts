@@ -101,6 +101,7 @@ export const plugin: ServicePlugin<ProjectsApi> = {
       sharesEngine,
       notifications: core.notifications,
       moves: apiOf(movesPlugin),
+      extensions: reports.extensions,
       settleMs: SETTLE_MS,
     };
     const projects = new ProjectService(deps);

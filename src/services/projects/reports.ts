@@ -2,6 +2,7 @@
  * Says for the projects of all hosts what was promised, and where that is not kept. It reads only from
  * memory, so any host can report a project whose host is down.
  */
+import type { Ctx } from '../../context.js';
 import type { VolumeRecords } from '../../volumes/records/volume-records.js';
 import { ownerOf, type ProjectRecord, type ProjectRecords, volumesOf } from './hosts/records.js';
 import { type Gap, gapOf, isLeftBehind } from './places/place.js';
@@ -18,6 +19,8 @@ export interface ProjectExtension {
   readonly optionsInSharedPool?: Readonly<Record<string, string>>;
   /** Rejects with the remedy if this host could not keep what `project protect` is about to promise. */
   rejectIfUnable?(project: ProjectRecord): Promise<void>;
+  /** Takes over what it knows about a project that has moved here from this node, which may leave soon. */
+  takeOver?(ctx: Ctx, project: string, from: string): Promise<void>;
   reportOn(project: ProjectRecord): ExtensionReport;
 }
 

@@ -137,7 +137,7 @@ describe.skipIf(whyNoConda !== null)('on three hosts,', () => {
 
     await follow(web2, blockOf('hosts', 'host drain'));
     await follow(web2, 'docker openebs host drain web2 --undo; docker openebs volume move db web2');
-    await follow(web2, 'docker openebs project protect shop');
+    await follow(web2, 'docker openebs project protect shop; docker openebs backup create --project shop');
     const leave = blockOf('hosts', 'cluster leave').trim();
     await startIdle(web2, 'single', 'db');
     await follow(web2, `! ${leave} --yes`, /has not left.*: single$/m);
@@ -150,7 +150,7 @@ describe.skipIf(whyNoConda !== null)('on three hosts,', () => {
     await follow(
       web3,
       'docker start shop-web-1; docker openebs status || true',
-      /^projects +0 of 1 rehearsed/m,
+      /^projects +0 of 1 rehearsed; not rehearsed: shop$/m,
     );
     await follow(web3, `${WHERE_IS_DB}; ${on('db', 'cat /data/note')}`, /^web3\nsaved$/m);
     await follow(web3, 'docker exec shop-web-1 cat /data/orders', /^tea$/m);

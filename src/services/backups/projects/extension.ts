@@ -15,7 +15,7 @@ import { knownSummary, type ProjectBackupSummary, type ProjectSummaries } from '
 
 export interface ExtensionDeps {
   readonly records: PlanRecords;
-  readonly summaries: Pick<ProjectSummaries, 'known'>;
+  readonly summaries: Pick<ProjectSummaries, 'change' | 'known'>;
   /** Rejects if root on this host has not allowed a repository. An empty name means the default one. */
   readonly rejectUnlessAllowed: (repository: string) => Promise<void>;
 }
@@ -39,6 +39,14 @@ export function createProjectExtension(deps: ExtensionDeps): ProjectExtension {
     async rejectIfUnable(project) {
       const { repository, schedule } = projectPlanOf(deps.records, project);
       if (schedule.size > 0) await deps.rejectUnlessAllowed(repository);
+    },
+    async takeOver(ctx, project, from) {
+      const former = deps.summaries.known().find(({ name, node }) => name === project && node === from);
+      if (former === undefined) return;
+      // The sender repeats its call after a crash, and this host may have made a backup since.
+      await deps.summaries.change(ctx, project, (now) =>
+        now?.id === former.id && (now.last?.at ?? '') >= (former.last?.at ?? '') ? now : former,
+      );
     },
     reportOn: (project) => reportOn(deps, project),
   };

@@ -15,6 +15,7 @@ import type { PreflightFinding } from '../sending/findings.js';
 import { type Bundle, bundleShape } from '../sending/bundle.js';
 import { checkHost, checkOwnHost } from '../sending/preflight.js';
 import type { ProjectDeps } from '../deps.js';
+import type { ProjectExtension } from '../reports.js';
 
 /** The name of the kind of operation. */
 export const PROJECT_MOVE = 'project move';
@@ -24,6 +25,8 @@ export const PROJECT_GATHERING = 'volume gathering';
 
 export interface ProjectMoveDeps extends ProjectDeps, SendingDeps {
   readonly moves: Moves;
+  /** Those of the later services. */
+  readonly extensions: readonly Pick<ProjectExtension, 'takeOver'>[];
   readonly notifications: Pick<Notifications, 'send'>;
   readonly liveness: Pick<Liveness, 'unavailableMs'>;
   /** How long all containers must keep running on the new host. */

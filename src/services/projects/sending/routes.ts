@@ -14,6 +14,7 @@ import type { LinkRoutes, RequestRoute, Route } from '../../../cluster/link/link
 import { isInCutover } from '../../../volumes/records/moving.js';
 import { keepImages, recordDeployment } from '../kept-images.js';
 import { deploymentShape, type Manifest, manifestShape, parseProjectName } from '../manifest.js';
+import type { ProjectExtension } from '../reports.js';
 import type { ProjectTracker } from '../tracker.js';
 import type { SendingDeps } from './deps.js';
 import { problemOfPort } from './ports.js';
@@ -92,12 +93,13 @@ const POLL_MS = 100;
 /** Releasing a volume first flushes the page cache, which can be slow. */
 const RELEASE_MS = 120_000;
 
+interface ReceivingDeps extends SendingDeps {
+  readonly tracker: Pick<ProjectTracker, 'adopt' | 'lookAgain'>;
+  readonly extensions: readonly Pick<ProjectExtension, 'takeOver'>[];
+}
+
 /** Lets other hosts send projects to this one. */
-export function serveReceiving(
-  ctx: Ctx,
-  link: LinkRoutes,
-  deps: SendingDeps & { readonly tracker: Pick<ProjectTracker, 'adopt' | 'lookAgain'> },
-): void {
+export function serveReceiving(ctx: Ctx, link: LinkRoutes, deps: ReceivingDeps): void {
   link.serveRequest(ctx, preflightRoute, async (_caller, { input }) => {
     requireSharedEngine(deps);
     const present = await deps.files.list(parseProjectName(input.project));
@@ -125,6 +127,7 @@ export function serveReceiving(
     requireSharedEngine(deps);
     await addHistory(caller, deps, parseProjectName(input), await text(body));
     await deps.tracker.adopt(caller, input, from);
+    for (const extension of deps.extensions) await extension.takeOver?.(caller, input, from);
     // Its containers have come before its files, so these count as missing until now.
     deps.tracker.lookAgain(input);
     return Readable.from([]);

@@ -151,6 +151,7 @@ export class ProjectCluster {
         liveness,
         moves,
         notifications: { send: (_ctx, notice) => Promise.resolve(void this.notices.push(notice)) },
+        extensions: [],
         settleMs: 0,
       },
       this[node].service.locks,

@@ -79,6 +79,20 @@ it.each<[string, Partial<ProjectBackupSummary>, boolean, RegExp]>([
   expect(problems.map(({ what }) => what).join('\n')).toMatch(problem);
 });
 
+it.each([
+  ['nothing', undefined, NOW],
+  ['an older backup', LONG_AGO, NOW],
+  ['a newer backup', '2999-01-01T00:00:00Z', '2999-01-01T00:00:00Z'],
+])('knows the newest backup of a project that has moved to a host that knew %s', async (_, at, expected) => {
+  const deps = depsWith({ last });
+  let own: ProjectBackupSummary | undefined =
+    at === undefined ? at : { name: 'shop', id: 'id', last: { ...last, at } };
+  const change: ProjectSummaries['change'] = (_ctx, _name, changed) => Promise.resolve((own = changed(own)));
+  const summaries = { known: () => deps.summaries.known(), change };
+  await createProjectExtension({ ...deps, summaries }).takeOver?.(ctx, 'shop', 'one');
+  expect(own?.last?.at).toBe(expected);
+});
+
 it('says which projects were not rehearsed whole', () => {
   const partial = { last, rehearsal: { ...rehearsal, skipped: ['db'] } };
   const { facts } = createProjectExtension(depsWith(partial)).reportOn(shop);
