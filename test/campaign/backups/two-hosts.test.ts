@@ -81,10 +81,7 @@ test('a host backs up to a directory once its root has allowed it', async () => 
   await web2.ok('run', '-d', '--name', 'blog', '-v', 'of-web2:/data', ...labelsOfProject('blog'), 'lab');
   const protect = () => openebs(web2, 'project protect blog -o backup-repo=nas --dry-run');
   expect((await protect()).stderr).toContain(`backup repo update nas --url ${place.url}`);
-  const restore = 'backup restore --project none --repo nas';
-  expect((await openebs(web2, restore)).stderr).toMatch(/is the directory \/var\/lib\/shared[^]*add --yes/);
-  expect(await protect()).toMatchObject({ code: 1 });
-  expect((await openebs(web2, `${restore} --yes`)).stderr).toMatch(/no backup/);
+  await openebsOk(web2, `backup repo update nas --url ${place.url}`);
   expect(await protect()).toMatchObject({ code: 0 });
   await web2.ok('rm', '-f', 'blog');
   await backUp(web1, 'of-web2 --repo nas');

@@ -60,6 +60,8 @@ export class RestoreCluster extends UndoCluster {
   readonly emptied: string[] = [];
   /** What commands have printed while they ran. */
   readonly printed: string[] = [];
+  /** As the command sees the repository. */
+  readonly listed = { name: 'main', kind: 'directory', url: '/mnt/nas', isDefault: true, isAllowed: true };
   #onFollow: () => Promise<void> | undefined = () => undefined;
   readonly #restores = new Map<string, Restores>();
 
@@ -171,6 +173,8 @@ export class RestoreCluster extends UndoCluster {
 
   #answer(path: string, body: object): Promise<object> {
     const restores = this.#restores.get('one')!;
+    if (path === '/v1/repositories/update') this.listed.isAllowed = true;
+    if (path.startsWith('/v1/repositories')) return Promise.resolve({ repositories: [this.listed] });
     if (path === '/v1/restores/plan') return restores.plan(ctx, restoreRequestShape.parse(body));
     if (path === '/v1/restores') return restores.begin(ctx, beginRequestShape.parse(body));
     const { repository, backup } = body as { repository: string; backup: Backup };

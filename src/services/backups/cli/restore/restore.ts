@@ -50,8 +50,8 @@ interface PlannedProject {
 
 export const restoreBackups: Run<RestoreOptions> = async (call, context) => {
   const request = requestOf(call);
-  const { all, dryRun, project } = call.options;
-  if ((all || project !== undefined) && !dryRun) await allowDirectory(context, request, call.options);
+  const { dryRun } = call.options;
+  if (context.input.isTerminal && !dryRun) await allowDirectory(context, request, call.options);
   const plan = await context.admin.post('/v1/restores/plan', request, READ_TIMEOUT_MS);
   const restore = new Restore(context, { ...request, repository: plan.repository }, plan);
   const projects = await restore.planProjects(call.options);
@@ -69,13 +69,14 @@ export const restoreBackups: Run<RestoreOptions> = async (call, context) => {
 
 /**
  * The host that takes a project over has often never used its repository. Another host has recorded the path,
- * so the user must accept it, as the places to which the backup restores.
+ * so a person must read it: `--yes` does not answer this question.
  */
 async function allowDirectory(
   context: CommandContext,
   { repository }: RestoreRequest,
-  options: { readonly yes: boolean },
+  { all, project }: RestoreOptions,
 ): Promise<void> {
+  if (!all && project === undefined) return;
   const { repositories } = await context.admin.get('/v1/repositories');
   const chosen = repositories.find((one) =>
     repository === undefined ? one.isDefault : one.name === repository,
@@ -85,7 +86,7 @@ async function allowDirectory(
   context.printError(
     `${plain(`repository ${name} is the directory ${url}`)}. This host has not used it yet: from now on it reads it, and writes its backups there\n`,
   );
-  await requireConsent(context, options, { question: 'Allow that?', outcome: 'nothing was restored' });
+  await requireConsent(context, { yes: false }, { question: 'Allow that?', outcome: 'nothing was restored' });
   await context.admin.post('/v1/repositories/update', { name, url, makesDefault: false }, READ_TIMEOUT_MS);
 }
 

@@ -436,6 +436,17 @@ describe('a project', () => {
     },
   );
 
+  it('allows the directory of a repository only if a person agrees', async () => {
+    const [cluster] = await startWithShop();
+    cluster.listed.isAllowed = false;
+    await expect(cluster.restore('--project shop --yes', 'n')).rejects.toThrow('nothing was restored');
+    expect(cluster.printed[0]).toContain('repository main is the directory /mnt/nas');
+    await cluster.restore('--all --yes');
+    expect(cluster.listed.isAllowed).toBe(false);
+    await cluster.restore('--all --yes', 'y');
+    expect(cluster.listed.isAllowed).toBe(true);
+  });
+
   it('does not ask if the user names the place', async () => {
     const [cluster, file] = await startWithShop();
     const place = temporaryDirectory();
