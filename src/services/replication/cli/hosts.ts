@@ -60,13 +60,16 @@ export function withRebootAdvice(drain: Run): Run<DrainOptions> {
   };
 }
 
+function hasThreeOthers({ member, pool }: Membership): boolean {
+  return pool.members.filter((one) => one !== member && one.isServing).length >= 3;
+}
+
 /** @throws Failure if too few hosts would have a copy */
 export async function notesOnLeaving(admin: AdminClient, node: string): Promise<string[]> {
   const found = await membershipOf({ admin }, node);
   if (found === null) return [];
-  const { members, name } = found.pool;
-  if (members.filter((one) => one.node !== node && one.isServing).length >= 3)
-    return [`its copy of pool ${name} moves to the other hosts of that pool`];
+  const { name } = found.pool;
+  if (hasThreeOthers(found)) return [`its copy of pool ${name} moves to the other hosts of that pool`];
   throw new Failure(
     exitCodes.failed,
     `this host has not left, because pool ${name} needs three other hosts that work: add one with "docker openebs pool add ${name} HOST"`,
@@ -84,7 +87,8 @@ export function afterLeavingPool(leave: Run): Run<LeaveOptions> {
         await leave(call, context),
         `this host still serves its copy of pool ${name}. On another host, "docker openebs status" says how to replace it`,
       );
-    await askToLeave(context, call.options);
+    // Otherwise the plugin refuses.
+    if (hasThreeOthers(found)) await askToLeave(context, call.options);
     await followMove(context, (await admin.post('/v1/replicated-pool/leave', { name }, REQUEST_MS)).id);
     context.printError(`this host has no copy of pool ${name} any more\n`);
     const agreed = { ...call, options: { ...call.options, yes: true } };
