@@ -19,6 +19,8 @@ export interface ProjectExtension {
   readonly optionsInSharedPool?: Readonly<Record<string, string>>;
   /** Rejects with the remedy if this host could not keep what `project protect` is about to promise. */
   rejectIfUnable?(project: ProjectRecord): Promise<void>;
+  /** True if a schedule of this openebs volume keeps its data. */
+  keepsVolume?(name: string): boolean;
   /** Takes over what it knows about a project that has moved here from this node, which may leave soon. */
   takeOver?(ctx: Ctx, project: string, from: string): Promise<void>;
   reportOn(project: ProjectRecord): ExtensionReport;
@@ -130,15 +132,14 @@ export class ProjectReports {
 
   /** A volume keeps the label of the project that has created it, also after that one was renamed. */
   #borrowedGaps({ name, places }: ProjectRecord): Gap[] {
-    const isPromised = (other: ProjectRecord) =>
-      other.protection !== undefined || this.extensions.some((one) => one.reportOn(other).isPromised);
     const isKept = ({ source }: Place) =>
-      this.known().some((other) => volumesOf(other).includes(source) && isPromised(other));
+      this.known().some((other) => other.protection !== undefined && volumesOf(other).includes(source)) ||
+      this.extensions.some((extension) => extension.keepsVolume?.(source) === true);
     return places
       .filter((place) => place.kind === 'borrowed volume' && isLeftBehind(place) && !isKept(place))
       .map(({ key, source }) => ({
         what: `it writes to volume ${source}, which another project has created, so its snapshots and backups do not have that`,
-        todo: `protect that project. Or run "docker openebs volume update ${source} -o backup=daily:7", and leave it out here: docker openebs project protect ${name} --exclude ${key}`,
+        todo: `protect that project, or run "docker openebs volume update ${source} -o backup=daily:7". To leave it out: docker openebs project protect ${name} --exclude ${key}`,
       }));
   }
 

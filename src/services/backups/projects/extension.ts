@@ -40,6 +40,10 @@ export function createProjectExtension(deps: ExtensionDeps): ProjectExtension {
       const { repository, schedule } = projectPlanOf(deps.records, project);
       if (schedule.size > 0) await deps.rejectUnlessAllowed(repository);
     },
+    keepsVolume(name) {
+      const volume = deps.records.readableVolume(name);
+      return volume !== null && backupPlanOf(volume, knownDefault(deps.records)).schedule.size > 0;
+    },
     async takeOver(ctx, project, from) {
       const former = deps.summaries.known().find(({ name, node }) => name === project && node === from);
       if (former === undefined) return;

@@ -158,16 +158,16 @@ function parseModel(text: string): JsonObject {
   }
 }
 
-/** Returns the `environment` of a service as it is written. A later text overrides an earlier one. */
-export function environmentOf(texts: readonly string[], service: string): Map<string, string> {
-  return new Map(
-    texts.flatMap((text) => {
-      const { environment } = asObject(asObject(parseModel(text)['services'])[service]);
-      return Array.isArray(environment)
-        ? environment.map((entry) => splitPair(asText(entry)))
-        : Object.entries(asObject(environment)).map(([key, value]) => [key, asText(value)] as const);
-    }),
-  );
+/** Returns the `environment` of each service as it is written. A later text overrides an earlier one. */
+export function environmentsOf(texts: readonly string[]): Map<string, Map<string, string>> {
+  const environments = new Map<string, Map<string, string>>();
+  for (const [service, { environment }] of texts.flatMap((text) => entriesOf(parseModel(text), 'services'))) {
+    const entries = Array.isArray(environment)
+      ? environment.map((entry) => splitPair(asText(entry)))
+      : Object.entries(asObject(environment)).map(([key, value]) => [key, asText(value)] as const);
+    environments.set(service, new Map([...(environments.get(service) ?? []), ...entries]));
+  }
+  return environments;
 }
 
 /**

@@ -2,7 +2,7 @@
 import { asList, asText } from '../../../lib/json.js';
 import { splitPair } from '../../../lib/text.js';
 import { type Definition, textOf } from '../manifest.js';
-import { environmentOf } from './compose-file.js';
+import { environmentsOf } from './compose-file.js';
 import { interpolate } from './variables.js';
 
 /** Each shell has these, or Compose sets them itself. */
@@ -18,10 +18,16 @@ export function variablesFromShell({
 }: Pick<Definition, 'containers' | 'deployment'>): string[] {
   const { composeFiles = [], unsetVariables = [] } = deployment.contents ?? {};
   if (unsetVariables.length === 0) return [];
-  const texts = composeFiles.map((file) => textOf(deployment.files.find(({ path }) => path === file)));
+  // The files of the project override those that they extend.
+  const ordered = [...composeFiles, ...deployment.source.files];
+  const environments = environmentsOf(
+    ordered
+      .filter((file, index) => ordered.lastIndexOf(file) === index)
+      .map((file) => textOf(deployment.files.find(({ path }) => path === file))),
+  );
   const found = containers.flatMap(({ service, spec }) => {
     const actual = new Map(asList(spec['Env']).map((entry) => splitPair(asText(entry))));
-    return [...environmentOf(texts, service)].flatMap(([key, written]) => {
+    return [...(environments.get(service) ?? [])].flatMap(([key, written]) => {
       const names = Array.from(written.replaceAll('$$', '').matchAll(/\$\{?(\w+)/g), ([, name = '']) => name);
       // With a variable that a file sets, the values would differ in any case.
       if (!names.every((name) => unsetVariables.includes(name))) return [];

@@ -56,7 +56,7 @@ export function gapOf(project: string, place: Place): Gap | null {
   if (kind === 'shell variable')
     return {
       what: `only a shell has set ${name}, so "docker compose up" would not get it after a restore`,
-      todo: `add it to the file .env of the project. ${accept}`,
+      todo: `add it to the env file of the project, usually .env. ${accept}`,
     };
   if (database === undefined || stopsForBackup || !isBackedUpInPlace(place)) return null;
   return {
