@@ -25,6 +25,9 @@ export function projectOf({ parameters }: OperationRecord): string | undefined {
   return withProject.safeParse(parameters).data?.project;
 }
 
+/** Another operation of the project has not ended in time. */
+export class ProjectBusyError extends AppError {}
+
 /** Serializes the changes of each project. */
 export class ProjectLocks {
   readonly #deps: ProjectDeps;
@@ -58,7 +61,7 @@ export class ProjectLocks {
 
   /**
    * Runs a change exclusively, after cleaning up unfinished snapshots.
-   * @throws `conflict` if an operation of the project does not end soon
+   * @throws ProjectBusyError `conflict` if an operation of the project does not end soon
    */
   run<Result>(ctx: Ctx, project: string, change: () => Promise<Result>): Promise<Result> {
     return this.#mutex.run(parseProjectName(project), ctx.signal, async () => {
@@ -82,7 +85,7 @@ export class ProjectLocks {
     } catch (cause) {
       if (!limited.signal.aborted) throw cause;
       const text = `the ${kind} of ${subject} is still running: wait until "docker openebs operation ls" shows its end`;
-      throw new AppError('conflict', text, { cause });
+      throw new ProjectBusyError('conflict', text, { cause });
     } finally {
       this.#awaited.delete(id);
     }

@@ -16,6 +16,7 @@ import type { ProjectDeps } from './deps.js';
 import type { ProjectRecord } from './hosts/records.js';
 import { ownVolumeNames } from './manifest.js';
 import { observeProject } from './observation.js';
+import { ProjectBusyError } from './project-locks.js';
 import type { ProjectService } from './project-service.js';
 import type { ProjectReports } from './reports.js';
 import { removeExpired } from './retention.js';
@@ -73,7 +74,7 @@ export class ProjectSnapshotSchedules implements Schedule {
       (reason: unknown) => AppError.from(reason),
     );
     ctx.signal.throwIfAborted();
-    if (error?.code === 'in_use') return 'postponed';
+    if (error instanceof ProjectBusyError || error?.code === 'in_use') return 'postponed';
     const snapshotSkip = error && { at: new Date().toISOString(), reason: error.message };
     if (snapshotSkip ?? record.snapshotSkip)
       await tracker.change(ctx, name, (now) => ({ ...now, snapshotSkip }));
