@@ -77,10 +77,13 @@ export async function planDirectories(
         .filter((one) => one !== place && isWithin(one.source, place.source))
         .filter(({ isLeftOut, kind }) => isLeftOut || kind === 'project files')
         .map(({ source }) => path.relative(place.source, source));
+      // A directory moves together with the one that contains it.
+      const isInOther = directories.some(({ target }) => isWithin(found.target, target));
       directories.push({ backup, place, target: found.target, replaces: found.hasFiles, spared });
-      if (found.isElsewhere)
+      if (found.isElsewhere && !isInOther)
         gaps.push(
-          `${name} is restored to ${found.target}, not to its place: if you trust the path, run "mv ${forShell(found.target)} ${forShell(place.source)}"`,
+          `${name} is restored to ${found.target}, not to its place. If you trust the path, run this before you start the project: ` +
+            `mkdir -p ${forShell(path.dirname(place.source))} && mv -T ${forShell(found.target)} ${forShell(place.source)}`,
         );
     }
   }

@@ -288,6 +288,10 @@ class Restore {
     );
     if (this.#request.project !== undefined && untouched.length > 0)
       this.#notes.push(`project ${name} has volumes that keep their present data: ${few(untouched)}`);
+    if (directories.gaps.length + files.gaps.length > 0)
+      this.#notes.push(
+        `close the gaps of project ${name} below before you start it, or it runs without that data`,
+      );
     if (!backup.files.some(({ path }) => backup.source.files.includes(path)))
       this.#notes.push(
         `the backup of project ${name} has no Compose file: deploy the project from your own copy`,

@@ -3,7 +3,11 @@ import * as fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { beforeEach, expect, it, onTestFinished } from 'vitest';
+import type { CommandContext } from '../../../../../src/cli/command.js';
+import type { Backup, SavedPlace } from '../../../../../src/services/backups/format.js';
+import type { ProjectBackup } from '../../../../../src/services/backups/restore/restore-requests.js';
 import {
+  planDirectories,
   type PlannedDirectory,
   restoreDirectory,
 } from '../../../../../src/services/backups/cli/restore/project-directories.js';
@@ -62,4 +66,32 @@ it('cannot be led elsewhere by a user who may change the directory of the projec
     fs.symlinkSync(join(top, 'victim'), shop);
   });
   expect([read('victim/data/file'), read('moved/data/file')]).toEqual(['victim', 'saved']);
+});
+
+it('names one move for nested directories that it may not restore to their place', async () => {
+  const places = ['/etc/app/backups', '/etc/app'].map((source) =>
+    stub<SavedPlace>({
+      kind: 'directory',
+      source,
+      key: source,
+      backup: source,
+      isShare: false,
+      isLeftOut: false,
+    }),
+  );
+  const project = stub<ProjectBackup>({
+    name: 'shop',
+    places,
+    source: { directory: shop, files: [], envFiles: [] },
+  });
+  const context = stub<CommandContext>({
+    engine: stub<CommandContext['engine']>({ ask: () => Promise.resolve([]) }),
+  });
+  const backups = places.map(({ source }) => stub<Backup>({ name: source, id: 'a'.repeat(64) }));
+  const choices = { all: false, files: undefined, filesIn: undefined };
+  const { directories, gaps } = await planDirectories(context, project, backups, choices);
+  expect(directories).toHaveLength(2);
+  expect(gaps.map((gap) => gap.split(': ').at(-1))).toEqual([
+    `mkdir -p /etc && mv -T ${shop}/restored-from-elsewhere/etc/app /etc/app`,
+  ]);
 });
