@@ -54,6 +54,8 @@ const contents = z.object({
   /** Without those that depend on a variable of a shell. */
   mounts: z.array(declaredMount).optional(),
   buildContexts: z.array(z.string()),
+  /** The variables that have a value in an env file, or by the place of the project. */
+  setVariables: z.array(z.string()).optional(),
   /** The variables that have neither a value in an env file nor a default. */
   unsetVariables: z.array(z.string()),
   /** The files that Compose needs, and that have no copy. */

@@ -158,16 +158,49 @@ function parseModel(text: string): JsonObject {
   }
 }
 
-/** Returns the `environment` of each service as it is written. A later text overrides an earlier one. */
-export function environmentsOf(texts: readonly string[]): Map<string, Map<string, string>> {
-  const environments = new Map<string, Map<string, string>>();
-  for (const [service, { environment }] of texts.flatMap((text) => entriesOf(parseModel(text), 'services'))) {
-    const entries = Array.isArray(environment)
-      ? environment.map((entry) => splitPair(asText(entry)))
-      : Object.entries(asObject(environment)).map(([key, value]) => [key, asText(value)] as const);
-    environments.set(service, new Map([...(environments.get(service) ?? []), ...entries]));
-  }
-  return environments;
+/** The texts of a service that its containers show again, before Compose has replaced their variables. */
+export interface WrittenService {
+  /** Empty if it has none. */
+  readonly image: string;
+  readonly environment: ReadonlyMap<string, string>;
+  /** The names in `environment` that have no value. Compose takes it from the variable with that name. */
+  readonly passedOn: readonly string[];
+  readonly labels: ReadonlyMap<string, string>;
+  /** In the short syntax. A later one replaces an earlier one with the same target. */
+  readonly mounts: readonly string[];
+}
+
+/** Returns them by service. A later text overrides an earlier one. */
+export function writtenServicesOf(texts: readonly string[]): Map<string, WrittenService> {
+  const all = texts.flatMap((text) => entriesOf(parseModel(text), 'services'));
+  return new Map(
+    Array.from(
+      Map.groupBy(all, ([name]) => name),
+      ([name, entries]) => [name, mergeService(entries.map(([, service]) => service))],
+    ),
+  );
+}
+
+function mergeService(parts: readonly JsonObject[]): WrittenService {
+  const pairsAt = (key: string) => [...new Map(parts.flatMap((part) => pairsOf(part[key])))];
+  const withValues = (key: string) =>
+    new Map(pairsAt(key).flatMap(([name, value]) => (value === null ? [] : [[name, value] as const])));
+  const shortMount = (mount: unknown) =>
+    asText(mount) || `${asText(asObject(mount)['source'])}:${asText(asObject(mount)['target'])}`;
+  return {
+    image: asText(parts.findLast((part) => 'image' in part)?.['image']),
+    environment: withValues('environment'),
+    passedOn: pairsAt('environment').flatMap(([name, value]) => (value === null ? name : [])),
+    labels: withValues('labels'),
+    mounts: parts.flatMap(({ volumes }) => asList(volumes).map(shortMount)),
+  };
+}
+
+/** Reads a list of `NAME=value`, or a mapping. Null: the name has no value. */
+function pairsOf(written: unknown): (readonly [string, string | null])[] {
+  return Array.isArray(written)
+    ? written.map(asText).map((entry) => (entry.includes('=') ? splitPair(entry) : [entry, null]))
+    : Object.entries(asObject(written)).map(([key, value]) => [key, value === null ? null : asText(value)]);
 }
 
 /**

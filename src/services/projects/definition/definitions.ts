@@ -8,7 +8,6 @@
  * - Nothing is forgotten because it is gone: not the containers after `down`, nor a deleted file.
  * - A host reads the files of another one only if both have CLUSTER_API=on.
  */
-import { parseEnv } from 'node:util';
 import type { Ctx } from '../../../context.js';
 import type { ComposeSource } from '../../../docker/compose-source.js';
 import { isOwnDriver } from '../../../docker/containers.js';
@@ -25,6 +24,7 @@ import type { ProjectDisk } from './disk.js';
 import { findManager } from './managers.js';
 import { variablesFromShell } from './shell-variables.js';
 import { type ReadFiles, readProjectFiles, type ReadRequest } from './reader.js';
+import { parseEnvFile } from './variables.js';
 
 export interface DefinitionDeps extends ProjectHostDeps {
   readonly disk: ProjectDisk;
@@ -129,10 +129,8 @@ export class Definitions {
     const isRemoved = (name: string) =>
       gone.some(({ service }) => service === name) &&
       now.contents?.services.every((one) => one.name !== name);
-    const setVariables = variables.filter((name) => now.contents?.unsetVariables.includes(name) === false);
-    const isSet = (name: string, file: SavedFile) =>
-      setVariables.includes(name) && name in parseEnv(textOf(file));
-    const isSetIn = (file: SavedFile) => setVariables.some((name) => isSet(name, file));
+    const nowSet = variables.filter((name) => now.contents?.setVariables?.includes(name));
+    const isSetIn = (file: SavedFile) => nowSet.some((name) => parseEnvFile(textOf(file)).has(name));
     const found = now.files.filter(
       (file) => file.copy && (contents.lacking.some(({ path }) => path === file.path) || isSetIn(file)),
     );
@@ -144,7 +142,8 @@ export class Definitions {
         ...contents,
         services: contents.services.filter(({ name }) => !isRemoved(name)),
         lacking: contents.lacking.filter((one) => !isFound(one)),
-        unsetVariables: contents.unsetVariables.filter((name) => !found.some((file) => isSet(name, file))),
+        setVariables: contents.setVariables && [...contents.setVariables, ...nowSet],
+        unsetVariables: contents.unsetVariables.filter((name) => !nowSet.includes(name)),
       },
     };
   }

@@ -56,6 +56,7 @@ class Reading {
   /** By service and target: a later file replaces the mount of an earlier one. */
   readonly #mounts = new Map<string, DeclaredMount>();
   readonly #buildContexts = new Set<string>();
+  readonly #setVariables = new Set<string>();
   readonly #unsetVariables = new Set<string>();
   /** Path -> why it has no copy. */
   readonly #lacking = new Map<string, string>();
@@ -82,6 +83,7 @@ class Reading {
       services: Array.from(this.#profiles, ([name, profiles]) => ({ name, profiles: [...profiles] })),
       mounts: [...this.#mounts.values()],
       buildContexts: [...this.#buildContexts],
+      setVariables: [...this.#setVariables],
       unsetVariables: [...this.#unsetVariables],
       lacking: Array.from(this.#lacking, ([file, reason]) => ({ path: file, reason })),
       deleted: this.#deleted,
@@ -103,6 +105,7 @@ class Reading {
       if (name !== '.env' && this.#files.get(file)?.copy === null) this.#files.delete(file);
     }
     const variables = withEnvFiles(outer, texts);
+    for (const name of variables.keys()) this.#setVariables.add(name);
     for (const file of files) {
       await this.#readComposeFile(file, { directory, variables, depth });
       for (const service of this.#declarations.get(file)?.keys() ?? [])

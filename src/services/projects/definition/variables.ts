@@ -26,18 +26,29 @@ export function interpolate(text: string, variables: Variables, onUnset: (name: 
   });
 }
 
+/** Returns the names of all variables in a text, also of those in a default. */
+export function namesIn(text: string): string[] {
+  return Array.from(text.replaceAll('$$', '').matchAll(/\$\{?([A-Za-z_]\w*)/g), ([, name = '']) => name);
+}
+
+/** Reads an env file. Unlike Node, Compose also accepts `NAME: value`, and a byte order mark. */
+export function parseEnvFile(text: string): Variables {
+  const usual = text.replace(/^\uFEFF/, '').replaceAll(/^(\w+):[ \t]/gm, '$1=');
+  return new Map(Object.entries(parseEnv(usual)).map(([name, value = '']) => [name, value]));
+}
+
 /**
  * Adds the variables of env files. A later file overrides an earlier one.
  * @param outer these keep their values, as those of the shell do in Compose
  */
 export function withEnvFiles(outer: Variables, texts: readonly string[]): Variables {
-  const written = new Map(texts.flatMap((text) => Object.entries(parseEnv(text))));
+  const written = new Map(texts.flatMap((text) => [...parseEnvFile(text)]));
   const all = new Map(outer);
   // A value can name another variable of the file, and `parseEnv` does not keep their order.
   const resolve = (name: string, depth: number): string =>
     interpolate(written.get(name) ?? '', variablesIn(name, depth), () => undefined);
   const variablesIn = (name: string, depth: number): Variables => {
-    const named = [...(written.get(name) ?? '').matchAll(/\$\{?(\w+)/g)].map(([, other = '']) => other);
+    const named = namesIn(written.get(name) ?? '');
     const inner = named.filter((other) => depth < MAX_DEPTH && written.has(other) && !outer.has(other));
     return new Map([...outer, ...[...new Set(inner)].map((one) => [one, resolve(one, depth + 1)] as const)]);
   };

@@ -56,9 +56,9 @@ it('has a gap for a variable whose value has come from a shell, until .env sets 
   host.disk.files.set(COMPOSE_FILE, JSON.stringify({ services: { app: { environment } } }));
   const variables = async () =>
     (await survey(host)).places.filter(({ kind }) => kind === 'shell variable').map(({ key }) => key);
-  expect(await variables()).toEqual(['DB_PASSWORD', 'KEY']);
+  expect(await variables()).toEqual(['DB_PASSWORD', 'KEY', 'MODE']);
   host.disk.files.set(`${DIRECTORY}/.env`, 'DB_PASSWORD=secret');
-  expect(await variables()).toEqual(['KEY']);
+  expect(await variables()).toEqual(['KEY', 'MODE']);
   const { files } = (await survey(host)).definition.deployment;
   expect(textOf(files.find(({ path }) => path === `${DIRECTORY}/.env`))).toBe('DB_PASSWORD=secret');
 });
