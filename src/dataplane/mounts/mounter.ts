@@ -322,7 +322,7 @@ function copyRequests(life: Ctx, connect: Connect, keeper: string): CopyRequests
         await Promise.race([closed, sleep(END_MS)]);
       };
       try {
-        const identity = parseAnswer(await inTime(ctx, 'lock', readSocketLine(socket)));
+        const identity = parseAnswer(await inTime(ctx, ['lock', file], readSocketLine(socket)));
         return { identity, [Symbol.asyncDispose]: unlock };
       } catch (reason) {
         socket.destroy();
@@ -386,7 +386,7 @@ function askWith(connect: Connect): Ask {
   return async (ctx, request, use) => {
     const socket = await connect(request);
     try {
-      return await use(parseAnswer(await inTime(ctx, request[0] ?? '', readSocketLine(socket))));
+      return await use(parseAnswer(await inTime(ctx, request, readSocketLine(socket))));
     } finally {
       socket.destroy();
     }
@@ -406,12 +406,21 @@ function toLoopFile(answer: string): LoopFile {
   return { identity, ...(/^[a-z0-9]+$/.test(name) && { volumeId: name }) };
 }
 
-async function inTime(ctx: Ctx, request: string, answered: Promise<string>): Promise<string> {
+async function inTime(
+  ctx: Ctx,
+  [name = '', path = '']: readonly string[],
+  answered: Promise<string>,
+): Promise<string> {
+  const request = `request "${name}" for ${path}`;
   try {
     return await unlessAborted(answered, withDeadline(ctx, TIMEOUT_MS).signal);
   } catch {
     await Promise.race([answered, sleep(END_MS)]);
-    if (ctx.signal.aborted) throw new AppError('canceled', `the ${request} took too long or was canceled`);
+    if (ctx.signal.aborted)
+      throw new AppError(
+        'canceled',
+        `the ${request} was canceled, or took too long: try again when the host is less busy`,
+      );
     throw new AppError(
       'deadline_exceeded',
       `the ${request} did not finish within ${String(TIMEOUT_MS / 1000)} s: the disk possibly does not answer (see dmesg)`,
