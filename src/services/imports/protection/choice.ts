@@ -51,7 +51,9 @@ const SHARED_NAME =
   /^(media|library|movies?|films?|tv|(tv)?shows|series|anime|videos?|music|audio(books)?|podcasts?|photos?|pictures?|images|originals|(e-?)?books?|comics|manga|roms|downloads?|torrents?|usenet|consume|imports?|exports?|watch|inbox|backups?|shares?|public|home|mnt)$/i;
 /** Users edit the files in directories with these names. */
 const EDITED_NAME =
-  /^(etc|conf|conf\.d|configs?|configuration|settings|templates|scripts|themes|src|html|www|site|.*\.d)$/i;
+  /^(etc|conf|conf\.d|configs?|configuration|settings|templates|scripts|hooks|themes|src|html|www|site|.*\.d)$/i;
+/** And those below these, such as `./conf/postfix`. */
+const EDITED_PARENT = /(^|\/)(etc|conf|configs?|hooks)\//i;
 
 /** The host's own programs use what is in these, such as `/etc/letsencrypt` or `~/.ssh`. */
 const OF_HOST = /^\/(etc|usr|var\/(cache|lib\/docker|log|mail|spool|www))\/|\/\./;
@@ -143,7 +145,9 @@ function preferenceOf(
     return 'it is outside of the project, so its host may use it';
   if (files >= MAX_FILES) return `it has more than ${MAX_FILES.toLocaleString('en')} files`;
   if (bytes > MAX_BYTES) return `it has more than ${formatSize(MAX_BYTES)}`;
-  return isNamed(EDITED_NAME) && files > 0 ? 'you may edit its files' : null;
+  const hasSettings = isNamed(EDITED_NAME) || mounts.some(({ target }) => target.startsWith('/etc/'));
+  const isAmongSettings = isWithin(source, directory) && EDITED_PARENT.test(path.relative(directory, source));
+  return (hasSettings && files > 0) || isAmongSettings ? 'you may edit its files' : null;
 }
 
 /**

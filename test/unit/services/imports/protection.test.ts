@@ -191,6 +191,9 @@ it.each<[string, Partial<Scan>, string | null]>([
   ['/srv/wiki/library', {}, 'other programs may use it, by its name'],
   ['/srv/wiki/library', { database: 'metadata.db' }, 'other programs may use it, by its name'],
   ['/srv/wiki/conf.d', {}, 'you may edit its files'],
+  ['/srv/wiki/mail/conf/postfix', {}, 'you may edit its files'],
+  ['/srv/wiki/hooks/postfix', { files: 0 }, 'you may edit its files'],
+  ['/srv/wiki/config/app', { database: 'app.db' }, null],
   ['/srv/wiki/config', { database: 'app.db' }, null],
   ['/srv/wiki/blobs', { files: 50_000 }, 'it has more than 50,000 files'],
   ['/srv/wiki/blobs', { bytes: 2 ** 40 }, 'it has more than 20 GiB'],
@@ -210,6 +213,13 @@ it.each<[string, Partial<Scan>, string | null]>([
   await addService(host, 'other', [`${source}:/x`]);
   const planned = (await planOf(host)).places.find(({ place }) => place.source === source);
   expect(planned).toMatchObject({ place: { kind: 'directory' }, reason });
+});
+
+it('leaves a directory that a container has among its settings', async () => {
+  const host = await startWiki();
+  host.scans.set(`${DIRECTORY}/proxy`, {});
+  await addService(host, 'other', [`${DIRECTORY}/proxy:/etc/caddy`]);
+  expect(await reasonFor(host, `${DIRECTORY}/proxy`)).toBe('you may edit its files');
 });
 
 it('leaves a directory that another project uses, but ignores a manager of all projects', async () => {
