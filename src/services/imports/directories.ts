@@ -203,6 +203,8 @@ const IF_SAME = `[ ${IDENTITY} = "$1" ] || exit ${String(OTHER_DIRECTORY)}; shif
 export class JobDirectories implements Directories {
   readonly #jobs: Jobs;
   readonly #name: string;
+  /** The names of the jobs that run. Jobs with one name would wait for each other. */
+  readonly #running = new Set<string>();
 
   /** @param operation the ID of the import */
   constructor(jobs: Jobs, operation: string) {
@@ -368,8 +370,15 @@ export class JobDirectories implements Directories {
     return end;
   }
 
-  #run(ctx: Ctx, job: Omit<Job, 'name'>): Promise<JobEnd> {
-    return this.#jobs.run(ctx, { ...job, name: this.#name });
+  async #run(ctx: Ctx, job: Omit<Job, 'name'>): Promise<JobEnd> {
+    let name = this.#name;
+    for (let number = 2; this.#running.has(name); number += 1) name = `${this.#name}-${String(number)}`;
+    this.#running.add(name);
+    try {
+      return await this.#jobs.run(ctx, { ...job, name });
+    } finally {
+      this.#running.delete(name);
+    }
   }
 }
 

@@ -22,6 +22,7 @@
 import { z } from 'zod';
 import type { Ctx } from '../../context.js';
 import { AppError, hasCode } from '../../errors.js';
+import { forEachConcurrently } from '../../lib/concurrently.js';
 import { formatSize, parseSize } from '../../lib/size.js';
 import { sleep } from '../../lib/sleep.js';
 import { few, quote } from '../../lib/text.js';
@@ -44,6 +45,11 @@ const UNVERIFIED = 'the original of its data was removed during an import, and t
 /** Leaves room for a suffix in the name of a volume. */
 const MAX_PREFIX_LENGTH = 200;
 const CLOCK_LAG_MS = 100;
+/**
+ * While the containers are stopped, this many sources are handled at once. Each needs several jobs, which
+ * mostly wait for Docker.
+ */
+const AT_ONCE = 4;
 
 const checkpointShape = z.object({
   /** For each source, the `identity` of its directory. */
@@ -160,26 +166,27 @@ class Import {
       ? await this.#compareWhileRunning(ctx)
       : undefined;
     const hasWriters = await this.#suspendUsers(ctx);
-    for (const source of this.#sources) {
+    await forEachConcurrently(this.#sources, AT_ONCE, async (source) => {
       const { directory } = source;
       if (hasWriters || changedSince !== undefined) await this.#copy(ctx, source, directory, 'times');
       const isEqual =
         changedSince !== undefined &&
         (await this.#findDifference(ctx, source, directory, { changedSince })) === null;
       if (!isEqual) await this.#compareAndRecopy(ctx, source, directory);
-    }
+    });
     await this.#operation.saveCheckpoint(ctx, { isCompared: true });
   }
 
   async setAside(ctx: Ctx): Promise<void> {
     const locals = this.#sources.filter(({ conversion, local }) => (local ?? conversion) !== undefined);
+    const originals = locals.map((source) => this.#originalOf(source));
     await this.#suspendUsers(ctx, HALFWAY);
-    for (const source of locals) await this.#originals.prepare(ctx, this.#originalOf(source));
+    await forEachConcurrently(originals, AT_ONCE, (original) => this.#originals.prepare(ctx, original));
     await this.#operation.saveCheckpoint(ctx, { phase: 'renaming' });
-    for (const source of locals) await this.#originals.setAside(ctx, this.#originalOf(source));
+    await forEachConcurrently(originals, AT_ONCE, (original) => this.#originals.setAside(ctx, original));
     // A container that has started just before the rename still has the directory.
     await this.#suspendUsers(ctx);
-    for (const source of locals) await this.#catchUp(ctx, source);
+    await forEachConcurrently(locals, AT_ONCE, (source) => this.#catchUp(ctx, source));
     await this.#operation.saveCheckpoint(ctx, { isCompared: true });
   }
 
