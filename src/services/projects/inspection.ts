@@ -2,6 +2,7 @@
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { few } from '../../lib/text.js';
+import { ALWAYS_SET } from './definition/shell-variables.js';
 import type { ProjectRecords } from './hosts/records.js';
 import { type Definition, parseProjectName } from './manifest.js';
 import { observeContainers } from './observation.js';
@@ -87,6 +88,7 @@ export function notesOnDefinition({
   project,
 }: Omit<Definition, 'networks' | 'volumes'>): string[] {
   const { buildContexts = [], deleted = [], unsetVariables = [] } = deployment.contents ?? {};
+  const unset = unsetVariables.filter((name) => !ALWAYS_SET.includes(name));
   const isBuilt = (reference: string) =>
     buildContexts.length > 0 &&
     containers.some(({ service }) => new RegExp(`^${project}[-_]${service}(:|$)`).test(reference));
@@ -97,9 +99,9 @@ export function notesOnDefinition({
     ...(deleted.length > 0
       ? [`${few(deleted)} no longer exists: snapshots and backups have its last version`]
       : []),
-    ...(unsetVariables.length > 0
+    ...(unset.length > 0
       ? [
-          `no file sets the variable ${few(unsetVariables, 20)}: if your shell does, move it to .env, which backups have`,
+          `no file sets the variable ${few(unset, 20)}: if your shell does, move it to .env, which backups have`,
         ]
       : []),
     ...(local.length > 0

@@ -9,7 +9,7 @@ import { type WrittenService, writtenServicesOf } from './compose-file.js';
 import { interpolate, namesIn, parseEnvFile, type Variables } from './variables.js';
 
 /** Each shell has these, or Compose sets them itself. */
-const ALWAYS_SET = 'HOME LANG LOGNAME PATH PWD SHELL TERM USER COMPOSE_PROJECT_NAME'.split(' ');
+export const ALWAYS_SET = 'HOME LANG LOGNAME PATH PWD SHELL TERM USER COMPOSE_PROJECT_NAME'.split(' ');
 
 /**
  * Stands for the value of a variable that is set, and matches each text. Compose may read the quotes of an
