@@ -59,6 +59,7 @@ export async function planDirectories(
   choices: DirectoryChoices,
 ): Promise<DirectoriesPlan> {
   const [directories, notes, gaps]: [PlannedDirectory[], string[], string[]] = [[], [], []];
+  const misplaced: string[] = [];
   const places = project.places.filter(({ backup }) => backup !== undefined);
   for (const place of places.toSorted((one, other) => one.source.length - other.source.length)) {
     const name = describePlace(place);
@@ -77,10 +78,12 @@ export async function planDirectories(
         .filter((one) => one !== place && isWithin(one.source, place.source))
         .filter(({ isLeftOut, kind }) => isLeftOut || kind === 'project files')
         .map(({ source }) => path.relative(place.source, source));
-      // A directory moves together with the one that contains it.
-      const isInOther = directories.some(({ target }) => isWithin(found.target, target));
       directories.push({ backup, place, target: found.target, replaces: found.hasFiles, spared });
-      if (found.isElsewhere && !isInOther)
+      if (!found.isElsewhere) continue;
+      // A directory moves together with the one that contains it.
+      const isInOther = misplaced.some((target) => isWithin(found.target, target));
+      misplaced.push(found.target);
+      if (!isInOther)
         gaps.push(
           `${name} is restored to ${found.target}, not to its place. If you trust the path, run this before you start the project: ` +
             `mkdir -p ${forShell(path.dirname(place.source))} && mv -T ${forShell(found.target)} ${forShell(place.source)}`,

@@ -69,7 +69,7 @@ it('cannot be led elsewhere by a user who may change the directory of the projec
 });
 
 it('names one move for nested directories that it may not restore to their place', async () => {
-  const places = ['/etc/app/backups', '/etc/app'].map((source) =>
+  const places = [shop, '/etc/app/backups', '/etc/app'].map((source) =>
     stub<SavedPlace>({
       kind: 'directory',
       source,
@@ -90,7 +90,7 @@ it('names one move for nested directories that it may not restore to their place
   const backups = places.map(({ source }) => stub<Backup>({ name: source, id: 'a'.repeat(64) }));
   const choices = { all: false, files: undefined, filesIn: undefined };
   const { directories, gaps } = await planDirectories(context, project, backups, choices);
-  expect(directories).toHaveLength(2);
+  expect(directories).toHaveLength(3);
   expect(gaps.map((gap) => gap.split(': ').at(-1))).toEqual([
     `mkdir -p /etc && mv -T ${shop}/restored-from-elsewhere/etc/app /etc/app`,
   ]);
