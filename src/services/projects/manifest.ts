@@ -50,6 +50,8 @@ export type DeclaredMount = z.infer<typeof declaredMount>;
 const contents = z.object({
   /** The paths of all Compose files, also those from `include` and `extends`. */
   composeFiles: z.array(z.string()),
+  /** Those among them from `extends`. */
+  extendedFiles: z.array(z.string()).optional(),
   services: z.array(z.object({ name: z.string(), profiles: z.array(z.string()) })),
   /** Without those that depend on a variable of a shell. */
   mounts: z.array(declaredMount).optional(),
@@ -105,7 +107,11 @@ export const configurationShape = z.object({
  */
 export type Configuration = z.infer<typeof configurationShape>;
 
-export const deploymentShape = configurationShape.extend({ images: z.array(savedImageShape) });
+export const deploymentShape = configurationShape.extend({
+  images: z.array(savedImageShape),
+  /** The variables that only a shell has set when Compose created the containers of a service. */
+  shellVariables: z.array(z.object({ service: z.string(), name: z.string() })).optional(),
+});
 /** A configuration, with the images to which its references resolved at that time. */
 export type Deployment = z.infer<typeof deploymentShape>;
 

@@ -172,13 +172,14 @@ export interface WrittenService {
 
 /** Returns them by service. A later text overrides an earlier one. */
 export function writtenServicesOf(texts: readonly string[]): Map<string, WrittenService> {
-  const all = texts.flatMap((text) => entriesOf(parseModel(text), 'services'));
-  return new Map(
-    Array.from(
-      Map.groupBy(all, ([name]) => name),
-      ([name, entries]) => [name, mergeService(entries.map(([, service]) => service))],
-    ),
-  );
+  const parts = new Map<string, JsonObject[]>();
+  for (const text of texts)
+    for (const [name, service] of entriesOf(parseModel(text), 'services')) {
+      // These tags drop a part of the earlier texts, and the model does not show which.
+      const earlier = /\s!(reset|override)\b/.test(text) ? [] : (parts.get(name) ?? []);
+      parts.set(name, [...earlier, service]);
+    }
+  return new Map(Array.from(parts, ([name, ofService]) => [name, mergeService(ofService)]));
 }
 
 function mergeService(parts: readonly JsonObject[]): WrittenService {

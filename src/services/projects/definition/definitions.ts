@@ -83,16 +83,18 @@ export class Definitions {
     const declared = (stored?.volumes ?? []).map(({ name }) => name);
     const present = await observeProject(ctx, deps, project, { declared });
     if (present.containers.length === 0 && stored === null) return null;
-    const isNew = present.containers.some(({ id }) => !stored?.containers.some((one) => one.id === id));
+    // A move brings the mounted files before the containers, and the Compose files after them.
+    const known = stored !== null && hasComposeFile(stored.deployment) ? stored.containers : [];
+    const created = present.containers.filter(({ id }) => !known.some((one) => one.id === id));
     const absent = (stored?.containers ?? []).filter(
       ({ service }) => !present.containers.some((one) => one.service === service),
     );
     const deployment =
-      stored && !isNew && stored.deployment.files.length > 0
+      stored && created.length === 0 && hasComposeFile(stored.deployment)
         ? await this.#corrected(ctx, stored, present.containers)
         : await this.#readDeployment(ctx, project, stored, [...present.containers, ...absent]);
     // Without its files, nothing shows that a service was removed for good.
-    const services = deployment.files.length > 0 ? deployment.contents?.services : undefined;
+    const services = hasComposeFile(deployment) ? deployment.contents?.services : undefined;
     const kept = absent.filter(({ service }) => services?.some(({ name }) => name === service) ?? true);
     const containers = [...present.containers, ...kept];
     const volumes = await this.#volumesOf(ctx, project, { present: present.volumes, kept, stored });
@@ -104,7 +106,11 @@ export class Definitions {
       containers,
       networks: [...present.networks, ...formerNetworks],
       volumes,
-      deployment: { ...deployment, volumes: volumes.map(({ name }) => name) },
+      deployment: {
+        ...deployment,
+        volumes: volumes.map(({ name }) => name),
+        shellVariables: shellVariablesOf(deployment, { containers, created, stored }),
+      },
     };
   }
 
@@ -118,7 +124,7 @@ export class Definitions {
     const gone = stored.containers.filter(
       ({ service }) => !containers.some((one) => one.service === service),
     );
-    const variables = variablesFromShell(stored);
+    const variables = (deployment.shellVariables ?? []).map(({ name }) => name);
     if (
       !contents ||
       containers.length === 0 ||
@@ -220,6 +226,30 @@ export class Definitions {
 
 function hasComposeFile({ files, source }: ReadFiles): boolean {
   return files.some(({ copy, path }) => copy !== null && source.files.includes(path));
+}
+
+/** Older containers may come from older files, so what was found for them stays until a file sets it. */
+function shellVariablesOf(
+  deployment: Deployment,
+  { containers, created, stored }: ContainerChanges,
+): Deployment['shellVariables'] {
+  const has = (some: readonly SavedContainer[], name: string) => some.some(({ service }) => service === name);
+  const earlier = (stored?.deployment.shellVariables ?? []).filter(
+    ({ name, service }) =>
+      has(containers, service) &&
+      !has(created, service) &&
+      !deployment.contents?.setVariables?.includes(name),
+  );
+  const all = [...earlier, ...(created.length > 0 ? variablesFromShell(created, deployment) : [])];
+  return all.length > 0 ? all : undefined;
+}
+
+interface ContainerChanges {
+  /** All that the definition has now. */
+  readonly containers: readonly SavedContainer[];
+  /** Those that are new since the files were read. */
+  readonly created: readonly SavedContainer[];
+  readonly stored: Definition | null;
 }
 
 interface VolumeSources {

@@ -50,6 +50,7 @@ class Reading {
   readonly #earlier: readonly SavedFile[];
   readonly #files = new Map<string, SavedFile>();
   readonly #composeFiles = new Set<string>();
+  readonly #extendedFiles: string[] = [];
   readonly #profiles = new Map<string, readonly string[]>();
   /** By Compose file. */
   readonly #declarations = new Map<string, References['declarations']>();
@@ -80,6 +81,7 @@ class Reading {
     for (const one of new Set(mounted)) await this.#readMounted(one);
     const contents = {
       composeFiles: [...this.#composeFiles],
+      extendedFiles: this.#extendedFiles,
       services: Array.from(this.#profiles, ([name, profiles]) => ({ name, profiles: [...profiles] })),
       mounts: [...this.#mounts.values()],
       buildContexts: [...this.#buildContexts],
@@ -128,6 +130,7 @@ class Reading {
   ): Promise<void> {
     if (this.#composeFiles.has(file) || depth > MAX_DEPTH) return;
     this.#composeFiles.add(file);
+    if (isExtended) this.#extendedFiles.push(file);
     const named = referencesOf(await this.#readRequired(file), directory, variables);
     this.#declarations.set(file, named.declarations);
     for (const [name, profiles] of named.services)

@@ -4,7 +4,7 @@ import { mountsOf } from '../../../docker/container-spec.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';
 import { asList, asText } from '../../../lib/json.js';
 import { splitPair } from '../../../lib/text.js';
-import { type DeclaredMount, type Definition, textOf } from '../manifest.js';
+import { type DeclaredMount, type Deployment, textOf } from '../manifest.js';
 import { type WrittenService, writtenServicesOf } from './compose-file.js';
 import { interpolate, namesIn, parseEnvFile, type Variables } from './variables.js';
 
@@ -18,57 +18,66 @@ export const ALWAYS_SET = 'HOME LANG LOGNAME PATH PWD SHELL TERM USER COMPOSE_PR
 const ANY = '\0';
 
 /**
- * Returns their names. It knows them by a container that differs from what the files alone would give.
- * Many Compose files also name optional variables, which nobody has set.
+ * Finds them by a container that differs from what the files alone would give. Many Compose files also name
+ * optional variables, which nobody has set.
+ * @param containers only those that Compose has created from these files
  */
-export function variablesFromShell({
-  containers,
-  deployment: { contents, files, source },
-}: Pick<Definition, 'containers' | 'deployment'>): string[] {
+export function variablesFromShell(
+  containers: readonly SavedContainer[],
+  { contents, files, source }: Pick<Deployment, 'contents' | 'files' | 'source'>,
+): NonNullable<Deployment['shellVariables']> {
   if (contents?.setVariables === undefined) return [];
   const set = new Map([...ALWAYS_SET, ...contents.setVariables].map((name) => [name, ANY]));
-  // The files of the project override those that they extend.
-  const ordered = [...contents.composeFiles, ...source.files];
-  const texts = ordered
-    .filter((file, index) => ordered.lastIndexOf(file) === index)
-    .map((file) => textOf(files.find((one) => one.path === file)));
+  // A service in an extended file may only share its name with one of the project.
+  const included = contents.composeFiles.filter(
+    (file) => !source.files.includes(file) && contents.extendedFiles?.includes(file) !== true,
+  );
+  const texts = [...included, ...source.files].map((file) => textOf(files.find((one) => one.path === file)));
   const services = writtenServicesOf(texts);
   // Some versions of Compose take the value for a name without one from `env_file`.
-  const isInNoFile = (name: string) => !files.some((file) => parseEnvFile(textOf(file)).has(name));
+  const inEnvFiles = files
+    .filter(({ mount }) => mount === undefined)
+    .flatMap((file) => [...parseEnvFile(textOf(file)).keys()]);
   // A manager such as Portainer resolves relative paths in its own container.
   const declared = contents.manager ? [] : (contents.mounts ?? []);
-  const found = containers.flatMap((container) => {
-    const written = services.get(container.service);
+  const withoutComments = texts.join('\n').replaceAll(/(^|\s)#.*/g, '');
+  const required = contents.unsetVariables.filter((name) =>
+    ['?', ':?'].some((operator) => withoutComments.includes(`\${${name}${operator}`)),
+  );
+  return containers.flatMap((container) => {
+    const { service } = container;
+    const written = services.get(service);
     if (written === undefined) return [];
     const environment = environmentOf(container);
-    return [
+    const names = new Set([
       ...differingValues(container, written, set).flatMap(namesIn),
       ...differingMounts(container, written, set, declared).flatMap(namesIn),
-      ...written.passedOn.filter((name) => environment.get(name) && isInNoFile(name)),
-    ];
+      ...written.passedOn.filter((name) => environment.get(name) && !inEnvFiles.includes(name)),
+      ...required,
+    ]);
+    return [...names].filter((name) => !set.has(name)).map((name) => ({ service, name }));
   });
-  const required = contents.unsetVariables.filter((name) =>
-    texts.some((text) => text.includes(`\${${name}?`) || text.includes(`\${${name}:?`)),
-  );
-  return [...new Set([...found, ...required])].filter((name) => !set.has(name));
 }
 
+/** A text with `+`, or with more braces than `interpolate` knows, can have any value. */
 function withoutShell(text: string, set: Variables): string {
-  return interpolate(text, set, () => undefined);
+  const filled = interpolate(text, set, () => undefined);
+  return /\$\{\w+:?\+/.test(text) || filled.includes('${') ? ANY : filled;
 }
 
 /** Returns the texts of the Compose files that, without a shell, would give the container another value. */
 function differingValues(container: SavedContainer, written: WrittenService, set: Variables): string[] {
   const { image, spec } = container;
   const environment = environmentOf(container);
-  const compared = [
+  const differing = [
     ...Array.from(written.environment, ([key, text]) => ({ text, actual: environment.get(key) })),
     ...Array.from(written.labels, ([key, text]) => ({ text, actual: spec.Labels?.[key] })),
-    { text: written.image, actual: image.reference === image.id ? undefined : image.reference },
-  ];
-  return compared
-    .filter(({ text, actual }) => actual !== undefined && !matches(withoutShell(text, set), actual))
-    .map(({ text }) => text);
+  ].filter(({ text, actual }) => actual !== undefined && !matches(withoutShell(text, set), actual));
+  // Compose 1 can name the image by its ID, and Watchtower adds the default tag.
+  const hasSameImage =
+    image.reference === image.id ||
+    ['', ':latest'].some((tag) => matches(withoutShell(written.image, set) + tag, image.reference));
+  return [...differing.map(({ text }) => text), ...(hasSameImage ? [] : [written.image])];
 }
 
 /** Returns the mounts in the Compose files that, without a shell, would give the container another path. */

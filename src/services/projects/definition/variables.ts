@@ -31,9 +31,15 @@ export function namesIn(text: string): string[] {
   return Array.from(text.replaceAll('$$', '').matchAll(/\$\{?([A-Za-z_]\w*)/g), ([, name = '']) => name);
 }
 
-/** Reads an env file. Unlike Node, Compose also accepts `NAME: value`, and a byte order mark. */
+/**
+ * Reads an env file. Unlike Node, Compose also accepts `NAME: value` and a byte order mark, and does not take
+ * the next line for a blank value.
+ */
 export function parseEnvFile(text: string): Variables {
-  const usual = text.replace(/^\uFEFF/, '').replaceAll(/^(\w+):[ \t]/gm, '$1=');
+  const usual = text
+    .replace(/^\uFEFF/, '')
+    .replaceAll(/^(\w+):[ \t]/gm, '$1=')
+    .replaceAll(/=[ \t]+$/gm, '=');
   return new Map(Object.entries(parseEnv(usual)).map(([name, value = '']) => [name, value]));
 }
 

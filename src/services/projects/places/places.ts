@@ -5,7 +5,6 @@ import { isOwnDriver } from '../../../docker/containers.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';
 import { isAnonymousVolume } from '../../../lib/anonymous-volumes.js';
 import { isWithin } from '../definition/file-names.js';
-import { variablesFromShell } from '../definition/shell-variables.js';
 import type { Definition, SavedVolume } from '../manifest.js';
 import { hiddenMountsOf, isSameMount } from './conversions.js';
 import type { Place, PlaceMount, ProjectState } from './shapes.js';
@@ -56,7 +55,7 @@ export function placesOf(facts: PlaceFacts): Place[] {
   const contexts = (deployment.contents?.buildContexts ?? [])
     .filter((source) => !hasNoData(source))
     .map((source): Found => ({ kind: 'project files', source, key: source, mounts: [] }));
-  const variables = variablesFromShell(facts.definition).map((source): Found => ({
+  const variables = [...new Set(deployment.shellVariables?.map(({ name }) => name))].map((source): Found => ({
     kind: 'shell variable',
     source,
     key: source,

@@ -63,6 +63,33 @@ it('has a gap for a variable whose value has come from a shell, until .env sets 
   expect(textOf(files.find(({ path }) => path === `${DIRECTORY}/.env`))).toBe('DB_PASSWORD=secret');
 });
 
+it('suspects no shell if a container is older than the files', async () => {
+  const host = await startWiki();
+  const write = (mode: string) =>
+    host.disk.files.set(
+      COMPOSE_FILE,
+      JSON.stringify({ services: { app: { environment: [`MODE=\${MODE:-${mode}}`] }, worker: {} } }),
+    );
+  host.engine.containers.get('app')!.spec['Env'] = ['MODE=slow'];
+  write('slow');
+  await survey(host);
+  await addService(host, 'worker', []);
+  write('fast');
+  expect((await survey(host)).places.map(({ kind }) => kind)).not.toContain('shell variable');
+});
+
+it('reads all files again when the Compose file comes after a mounted one, as in a move', async () => {
+  const host = await startWiki();
+  host.disk.files.set(`${DIRECTORY}/proxy.conf`, 'listen 80');
+  await addService(host, 'proxy', [`${DIRECTORY}/proxy.conf:/proxy.conf:ro`]);
+  host.disk.files.delete(COMPOSE_FILE);
+  await survey(host);
+  host.disk.files.set(COMPOSE_FILE, 'services: { app: {}, proxy: {} }').set(`${DIRECTORY}/.env`, 'A=1');
+  const { contents, files } = (await survey(host)).definition.deployment;
+  expect(contents?.services.map(({ name }) => name)).toEqual(['app', 'proxy']);
+  expect(textOf(files.find(({ path }) => path === `${DIRECTORY}/.env`))).toBe('A=1');
+});
+
 it('still knows a local volume after `down --volumes`, and does not create it again', async () => {
   const host = await startWiki();
   await survey(host);

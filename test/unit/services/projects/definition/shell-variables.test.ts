@@ -6,21 +6,20 @@ import { variablesFromShell } from '../../../../../src/services/projects/definit
 import { FakeDisk } from '../../../../fakes/services/projects/disk.js';
 import { ctx } from '../../../../fakes/volume-host.js';
 
-const source = { directory: '/srv/shop', files: ['/srv/shop/compose.yaml'], envFiles: [] };
+function find(service: object, spec: ContainerSpec, envFile = ''): Promise<string[]> {
+  return findIn({ 'compose.yaml': JSON.stringify({ services: { app: service } }), '.env': envFile }, spec);
+}
 
-async function find(service: object, spec: ContainerSpec, envFile = ''): Promise<string[]> {
+async function findIn(files: Record<string, string>, spec: ContainerSpec): Promise<string[]> {
   const disk = new FakeDisk(
-    new Map([
-      ['/srv/shop/compose.yaml', JSON.stringify({ services: { app: service } })],
-      ['/srv/shop/.env', envFile],
-    ]),
+    new Map(Object.entries(files).map(([name, text]) => [`/srv/shop/${name}`, text])),
   );
+  const named = ['compose.yaml', 'override.yaml'].filter((name) => name in files);
+  const source = { directory: '/srv/shop', files: named.map((name) => `/srv/shop/${name}`), envFiles: [] };
   const read = await readProjectFiles(ctx, disk, { source, mounted: [], more: [] }, []);
   const image = { reference: spec.Image ?? 'shop', id: 'sha256:1' };
-  return variablesFromShell({
-    containers: [{ id: '1', name: 'app', service: 'app', image, wasRunning: true, spec, copiedFiles: [] }],
-    deployment: { ...read, services: null, volumes: [], images: [] },
-  });
+  const app = { id: '1', name: 'app', service: 'app', image, wasRunning: true, spec, copiedFiles: [] };
+  return variablesFromShell([app], read).map(({ name }) => name);
 }
 
 const withBind = (bind: string): ContainerSpec => ({ HostConfig: { Binds: [bind] } });
@@ -57,7 +56,36 @@ it('knows that a shell has set each required variable', async () => {
   expect(await find(service, {}, 'PORT=80')).toEqual(['MODE']);
 });
 
-it.each(['X: secret', '\uFEFFX=secret\r\n', 'export X="se\\"cret"'])(
+it.each<[string, Record<string, string>]>([
+  [
+    'defaults in defaults',
+    { 'compose.yaml': 'services: { app: { environment: ["A=${X:-${Y:-${Z:-a}}}"] } }' },
+  ],
+  [
+    'an empty variable',
+    { 'compose.yaml': 'services: { app: { environment: ["A=${T:+s}${X:-a}"] } }', '.env': 'T=' },
+  ],
+  ['a comment', { 'compose.yaml': 'services: { app: { command: $X } } # or ${X:?}' }],
+  ['the default tag', { 'compose.yaml': 'services: { app: { image: "${X:-shop}" } }' }],
+  [
+    'a namesake in an extended file',
+    {
+      'compose.yaml': 'services: { app: { extends: { file: base.yaml, service: other } } }',
+      'base.yaml': 'services: { app: { environment: ["A=${X:-b}"] }, other: { environment: [A=a] } }',
+    },
+  ],
+  [
+    'a reset',
+    {
+      'compose.yaml': 'services: { app: { environment: ["A=${X:-b}"] } }',
+      'override.yaml': 'services: { app: { environment: !reset [] } }',
+    },
+  ],
+])('suspects no shell because of %s', async (_name, files) => {
+  expect(await findIn(files, { Env: ['A=a'], Image: 'shop:latest' })).toEqual([]);
+});
+
+it.each(['EMPTY= \nX=secret', 'X: secret', '\uFEFFX=secret\r\n', 'export X="se\\"cret"'])(
   'reads the env file %j',
   async (text) => {
     expect(await find({ environment: ['A=${X:-none}'] }, { Env: ['A=se"cret'] }, text)).toEqual([]);
