@@ -89,8 +89,9 @@ export function describeRegistryBackend(name: string, factory: () => Promise<Bac
       backend.want(key('a'), wanted('3'));
       backend.want(key('b'), null);
       await backend.settled();
-      expect(await read('a', 'b')).toEqual(['3', undefined]);
+      // Before any other wait, because the regular check of a backend counts as pending too.
       expect(backend.stats()).toMatchObject({ pending: 0, failures: 0, conflicts: [], foreign: [] });
+      expect(await read('a', 'b')).toEqual(['3', undefined]);
     });
 
     it('finishes without a write if no key is wanted', async () => {
