@@ -16,8 +16,8 @@
  *   was.
  * - Only the original is ever copied: never an empty mountpoint, or what a prune has left. It is pinned until
  *   it is replaced.
- * - If somebody has removed the original anyway, a failure keeps the copy. No container starts on it unless
- *   it was compared.
+ * - If somebody has removed the original anyway, a failure keeps the copy under another name. It may lack the
+ *   last writes, so no container starts on it.
  */
 import { z } from 'zod';
 import type { Ctx } from '../../context.js';
@@ -41,7 +41,7 @@ const IMPORT = 'import';
 
 const HALFWAY =
   'its import has not finished, so its files may be in a volume NAME-original, or in a directory NAME.before-openebs';
-const UNVERIFIED = 'the original of its data was removed during an import, and the copy was not compared';
+const UNVERIFIED = 'the original of its data was removed during an import, and the copy may lack changes';
 /** Leaves room for a suffix in the name of a volume. */
 const MAX_PREFIX_LENGTH = 200;
 const CLOCK_LAG_MS = 100;
@@ -61,8 +61,6 @@ const checkpointShape = z.object({
    * containers and local volumes may have been removed.
    */
   phase: z.enum(['copying', 'copied', 'renaming', 'replacing']).default('copying'),
-  /** The copies are equal to their originals, and no container is known to have run since. */
-  isCompared: z.boolean().default(false),
   /** What the user must check after the import. */
   warnings: z.array(z.string()).default([]),
 });
@@ -174,7 +172,6 @@ class Import {
         (await this.#findDifference(ctx, source, directory, { changedSince })) === null;
       if (!isEqual) await this.#compareAndRecopy(ctx, source, directory);
     });
-    await this.#operation.saveCheckpoint(ctx, { isCompared: true });
   }
 
   async setAside(ctx: Ctx): Promise<void> {
@@ -187,7 +184,6 @@ class Import {
     // A container that has started just before the rename still has the directory.
     await this.#suspendUsers(ctx);
     await forEachConcurrently(locals, AT_ONCE, (source) => this.#catchUp(ctx, source));
-    await this.#operation.saveCheckpoint(ctx, { isCompared: true });
   }
 
   async replace(ctx: Ctx): Promise<void> {
@@ -230,7 +226,7 @@ class Import {
 
   async undo(ctx: Ctx): Promise<void> {
     const { containers, parameters } = this.#operation;
-    const { isCompared, phase } = this.#operation.checkpoint();
+    const { phase } = this.#operation.checkpoint();
     if (phase === 'replacing') return;
     const orphans: string[] = [];
     const notBack: unknown[] = [];
@@ -249,14 +245,11 @@ class Import {
     // them.
     if (notBack.length > 0) throw AppError.from(notBack[0]);
     await containers.unpin(ctx, pinnedNames(parameters));
-    const isSafe = isCompared || orphans.length === 0;
-    const problems = await (isSafe ? containers.resume(ctx) : containers.settle(ctx));
+    const problems = await (orphans.length === 0 ? containers.resume(ctx) : containers.settle(ctx));
     const busy = notFreed.find(mayAbandonLater);
     if (busy !== undefined) throw AppError.from(busy);
     const remarks = notFreed.map((reason) => `cannot clean up: ${finalErrorOf(ctx, reason).message}`);
-    const kept = isCompared
-      ? describeOrphans(orphans)
-      : orphans.map((name) => this.#describeUnverified(name));
+    const kept = orphans.map((name) => this.#describeUnverified(name));
     await this.#operation.remark(ctx, [...kept, ...problems, ...remarks].join('; '));
   }
 
@@ -304,25 +297,21 @@ class Import {
   /** Returns true if a container ran. */
   async #suspendUsers(ctx: Ctx, danger?: string): Promise<boolean> {
     const users = await findUsers(ctx, this.#deps, this.#operation.parameters);
-    const hasWriters = users.some(({ wasRunning }) => wasRunning);
-    if (hasWriters && this.#operation.checkpoint().isCompared)
-      await this.#operation.saveCheckpoint(ctx, { isCompared: false });
     await this.#users.suspend(ctx, users, danger);
-    return hasWriters;
+    return users.some(({ wasRunning }) => wasRunning);
   }
 
   /**
-   * Keeps the copy of an original that was removed. A copy that was not compared may be inconsistent. It is
+   * Keeps the copy of an original that was removed. Without the last comparison it may be inconsistent. It is
    * renamed, because a restart policy or `compose up` would otherwise start the application on it.
    */
   async #keepCopy(ctx: Ctx, source: Source): Promise<void> {
     const { populator, records, renameVolume } = this.#deps;
     const { containers, id, volumes } = this.#operation;
-    const { isCompared } = this.#operation.checkpoint();
-    if (!isCompared) await containers.suspend(ctx, [], { danger: UNVERIFIED });
+    await containers.suspend(ctx, [], { danger: UNVERIFIED });
     await populator.complete(ctx, this.#populationOf(source));
     const copy = volumes.find(({ name }) => name === source.name);
-    if (isCompared || copy === undefined || (await records.fetch(ctx, copy.name))?.id !== copy.id) return;
+    if (copy === undefined || (await records.fetch(ctx, copy.name))?.id !== copy.id) return;
     await records.unreserve(ctx, copy.name, id);
     await renameVolume(ctx, copy, this.#unverifiedNameOf(copy.name));
   }
@@ -333,7 +322,7 @@ class Import {
 
   #describeUnverified(name: string): string {
     return (
-      `the original of ${name} was removed before its copy was compared. The copy may lack changes or be torn, ` +
+      `the original of ${name} was removed during the import. The copy may lack changes or be torn, ` +
       `so it is now the volume ${this.#unverifiedNameOf(name)}: check its files, or restore a backup`
     );
   }
@@ -418,7 +407,6 @@ class Import {
   async #catchUp(ctx: Ctx, source: Source): Promise<void> {
     const from = keptDirectoryOf(source);
     if ((await this.#findDifference(ctx, source, from, 'times')) === null) return;
-    await this.#operation.saveCheckpoint(ctx, { isCompared: false });
     await this.#compareAndRecopy(ctx, source, from);
   }
 
@@ -465,12 +453,4 @@ class Import {
     if (size === undefined) throw new AppError('internal', `the import has not measured ${source.directory}`);
     return size;
   }
-}
-
-function describeOrphans(names: readonly string[]): string[] {
-  if (names.length === 0) return [];
-  return [
-    `the original of ${few(names)} was removed meanwhile, so its copy stays: check its files. ` +
-      'If a local volume hides it, "docker openebs status" shows what to do',
-  ];
 }

@@ -297,7 +297,9 @@ it('keeps the copy if the original is removed, and the plugin restarts', async (
   await host.powerOn();
   expect(await lastImport()).toContain('were removed during the import');
   await host.shellOk('docker rm -f app; docker volume ls -qf driver=local | xargs -r docker volume rm');
-  expect(await runOn(host, 'db', 'cat /data/file')).toBe('orders');
+  const copy = await host.ok('volume', 'ls', '--quiet');
+  expect(copy).toMatch(/^db-unverified-\w+$/);
+  expect(await runOn(host, copy, 'cat /data/file')).toBe('orders');
 });
 
 /**

@@ -228,8 +228,9 @@ it('never moves the original into a volume that somebody else has created with i
 it('keeps the copy if the directory of the original vanishes while it is aside', async () => {
   const host = await start();
   after(host, 'setAside', 2, () => void host.engine.directories.delete(directoryOf('shop_db-original')));
-  expect((await end(host, importShop(host))).remark).toContain('the original of shop_db was removed');
-  expect(await host.contentOf('shop_db')).toBe('db');
+  const { id, remark } = await end(host, importShop(host));
+  expect(remark).toContain('the original of shop_db was removed');
+  expect(await host.contentOf(`shop_db-unverified-${id}`)).toBe('db');
 });
 
 it('fails if the files keep changing', async () => {
@@ -259,11 +260,11 @@ it.each([
 it('keeps the copy if a prune takes the original', async () => {
   const host = await start();
   after(host, 'setAside', 2, () => host.engine.remove(ctx, 'volumes', 'shop_files-original'));
-  const { state, remark } = await end(host, importShop(host));
+  const { id, state, remark } = await end(host, importShop(host));
   expect(state).toBe('failed');
   expect(remark).toEqual(expect.stringContaining('the original of shop_files was removed'));
-  await host.run('one', 'reader', 'shop_files');
-  expect(await host.contentOf('shop_files')).toBe('files');
+  await host.run('one', 'reader', `shop_files-unverified-${id}`);
+  expect(await host.contentOf(`shop_files-unverified-${id}`)).toBe('files');
   expect(await host.read('shop_db')).toBeNull();
 });
 
@@ -373,25 +374,27 @@ it.each<[string, (host: ImportHost) => unknown]>([
   ],
 ])('keeps the copy if a repeated step finds %s instead of the original', async (_what, act) => {
   const host = await start();
-  const { state, remark } = await interrupt(host, 'after import has set the original aside', async () => {
+  const { id, state, remark } = await interrupt(host, 'after import has set the original aside', async () => {
     await removeOriginal(host);
     await act(host);
   });
   expect(state).toBe('failed');
-  expect(await host.contentOf('shop_db')).toBe('db');
+  expect(await host.contentOf(`shop_db-unverified-${id}`)).toBe('db');
   expect(remark).toContain('the original of shop_db was removed');
 });
 
 it('does not trust a copy that lacks changes since its comparison, if the original is removed', async () => {
   const host = await start();
-  let comparisons = 0;
-  host.afterJob = (job) => {
-    if (job !== 'compare') return undefined;
-    if (++comparisons === 2) host.engine.directories.set(directoryOf('shop_db'), 'written since');
-    return comparisons === 3 ? removeOriginal(host) : undefined;
-  };
-  const { id, remark } = await end(host, importShop(host));
+  const { id, remark } = await interrupt(host, 'after import has set the original aside', () => {
+    // A container that ran for a moment has written this just before the rename.
+    for (const name of ['shop_db', 'shop_db-original'].filter((one) =>
+      host.engine.directories.has(directoryOf(one)),
+    ))
+      host.engine.directories.set(directoryOf(name), 'written since');
+    return removeOriginal(host);
+  });
   expect(remark).toContain(`so it is now the volume shop_db-unverified-${id}`);
+  expect(await host.read('shop_db')).toBeNull();
   expect(host.engine.usersOf('shop_db')).toEqual([]);
 });
 
@@ -404,9 +407,9 @@ it('does not copy what a slow prune has left of the original', async () => {
     engine.volumes.delete('shop_db-original');
     return undefined;
   });
-  const { state } = await end(host, importShop(host));
+  const { id, state } = await end(host, importShop(host));
   expect(state).toBe('failed');
-  expect(await host.contentOf('shop_db')).toBe('db');
+  expect(await host.contentOf(`shop_db-unverified-${id}`)).toBe('db');
 });
 
 it('goes on, and says so, if the original is removed after the point of no return', async () => {
