@@ -7,11 +7,12 @@
  *   REPORT=1    runs nothing, and prints the results so far
  *
  * The tests first run unchanged, to find out which mutants each of them reaches. Then each mutant gets its
- * fastest tests, more of them in each round, until one fails.
+ * fastest tests, more of them in each round, until one fails. Few tests fail in the later rounds, so these
+ * try many mutants at once.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { globSync, mkdirSync, openSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, openSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import {
   type Baseline,
   BASELINES,
@@ -24,18 +25,27 @@ import {
   TRIALS,
 } from './mutation/journal.js';
 import { instrument, type Mutant } from './mutation/mutants.js';
-import { TARGETS } from './mutation/targets.js';
+import { isExcepted, SOURCES, targetOf } from './mutation/targets.js';
 
-/** How many more tests each living mutant gets in each round. */
-const ROUNDS = [2, 6, 24, Infinity];
+interface RoundSize extends Pick<Round, 'groupSize'> {
+  /** How many more tests each living mutant gets. */
+  readonly testsPerMutant: number;
+}
+
+const FIRST_ROUNDS: readonly RoundSize[] = [
+  { testsPerMutant: 1, groupSize: 1 },
+  { testsPerMutant: 2, groupSize: 3 },
+];
+const LATER_ROUNDS: readonly RoundSize[] = [
+  { testsPerMutant: 8, groupSize: 12 },
+  { testsPerMutant: Infinity, groupSize: 48 },
+];
 
 const { ONLY = '', AGAIN = '', REPORT = '' } = process.env;
 const isChosen = (file: string) => ONLY.split(' ').some((word) => file.includes(word));
-const targets = TARGETS.map(({ sources, tests }) => ({
-  sources: globSync(sources.map((pattern) => `src/${pattern}`)).filter(isChosen),
-  tests: tests.map((name) => `test/${name}`),
-})).filter(({ sources }) => sources.length > 0);
-const files = targets.flatMap(({ sources }) => sources).sort();
+const sources = SOURCES.filter((source) => isChosen(`src/${source}`) && !isExcepted(source));
+const files = sources.map((source) => `src/${source}`);
+const testFilters = sources.flatMap((source) => targetOf(source)?.tests ?? []).map((name) => `test/${name}`);
 const mutants = files.flatMap((file) => instrument(file, readFileSync(file, 'utf8')).mutants);
 
 async function runTests(tests: readonly string[]): Promise<void> {
@@ -56,16 +66,19 @@ function untriedTests({ id }: Mutant, baselines: readonly Baseline[]): Baseline[
     .sort((one, other) => one.durationMs - other.durationMs);
 }
 
-async function runRound(testsPerMutant: number, baselines: readonly Baseline[]): Promise<void> {
+async function runRound(
+  { testsPerMutant, groupSize }: RoundSize,
+  baselines: readonly Baseline[],
+): Promise<void> {
   const living = mutants.filter(({ id }) => !isKilled(id));
-  const round: Round = {};
+  const round: Round = { groupSize, tests: {} };
   for (const mutant of living) {
     for (const { test, durationMs } of untriedTests(mutant, baselines).slice(0, testsPerMutant)) {
-      round[test] ??= { timeoutMs: 2500 + 3 * durationMs, mutants: [] };
-      round[test].mutants.push(mutant.id);
+      round.tests[test] ??= { timeoutMs: 2500 + 3 * durationMs, mutants: [] };
+      round.tests[test].mutants.push(mutant.id);
     }
   }
-  const tests = baselines.filter(({ test }) => test in round);
+  const tests = baselines.filter(({ test }) => test in round.tests);
   if (tests.length === 0) return;
   console.log(`${String(living.length)} mutants are alive; running ${String(tests.length)} tests`);
   writeFileSync(ROUND, JSON.stringify(round));
@@ -76,21 +89,24 @@ async function run(): Promise<void> {
   for (const file of [BASELINES, ROUND]) rmSync(file, { force: true });
   for (const { id } of mutants) if (AGAIN === '' || !isKilled(id)) rmSync(`${TRIALS}/${id}`, { force: true });
   mkdirSync(TRIALS, { recursive: true });
-  await runTests(targets.flatMap(({ tests }) => tests));
+  await runTests(testFilters);
   const baselines = readBaselines();
   if (baselines.length === 0) throw new Error(`no test has run: see ${DIRECTORY}/vitest.log`);
   for (const { file, title } of baselines.filter(({ hasPassed }) => !hasPassed))
     console.log(`not used, because it fails without a mutant: ${file}: ${title}`);
-  for (const testsPerMutant of ROUNDS) await runRound(testsPerMutant, baselines);
+  const rounds = AGAIN === '' ? [...FIRST_ROUNDS, ...LATER_ROUNDS] : LATER_ROUNDS;
+  for (const size of rounds) await runRound(size, baselines);
 }
 
 function verdictOf(mutant: Mutant, baselines: readonly Baseline[]): string {
-  const outcomes = readTrials(mutant.id).map(({ outcome }) => outcome);
+  const trials = readTrials(mutant.id);
+  const outcomes = trials.map(({ outcome }) => outcome);
   const count = (wanted: string) => outcomes.filter((outcome) => outcome === wanted).length;
   if (count('failed') > 0) return 'killed';
   if (count('timeout') > 0) return 'killed by a timeout';
   // Its test process has ended, or its test cannot be repeated.
-  if (count('started') > count('passed')) return 'unclear';
+  const passed = new Set(trials.filter(({ outcome }) => outcome === 'passed').map(({ test }) => test));
+  if (trials.some(({ test }) => !passed.has(test))) return 'unclear';
   if (untriedTests(mutant, baselines).length > 0) return 'unfinished';
   return outcomes.length === 0 ? 'not reached' : 'survived';
 }

@@ -22,8 +22,12 @@ export interface Baseline {
   readonly mutants: readonly string[];
 }
 
-/** Test ID -> the mutants to try with that test. */
-export type Round = Record<string, { readonly timeoutMs: number; readonly mutants: string[] }>;
+export interface Round {
+  /** How many mutants are active at once. A group that fails its test is tried again in halves. */
+  readonly groupSize: number;
+  /** Test ID -> the mutants to try with that test. */
+  readonly tests: Record<string, { readonly timeoutMs: number; readonly mutants: string[] }>;
+}
 
 export interface Trial {
   readonly test: string;

@@ -34,12 +34,26 @@ interface Node {
   readonly test?: Node;
   readonly left?: Node;
   readonly right?: Node;
-  readonly expression?: Node;
+  readonly expression?: Node | boolean;
+  readonly consequent?: Node;
+  readonly alternate?: Node | null;
+  readonly body?: Node | readonly Node[];
+  readonly callee?: Node;
+  readonly property?: Node;
+  readonly properties?: readonly Node[];
+  readonly name?: string;
+  readonly kind?: string;
+  readonly value?: unknown;
 }
 
 const ORDERS = new Set(['<', '<=', '>', '>=']);
 const EQUALITIES = new Set(['===', '!==']);
-const CALLS = new Set(['AwaitExpression', 'CallExpression', 'ChainExpression']);
+const JUMPS = new Set(['BreakStatement', 'ContinueStatement', 'ReturnStatement', 'ThrowStatement']);
+const FUNCTIONS = new Set(['ArrowFunctionExpression', 'FunctionDeclaration', 'FunctionExpression']);
+/** A `true` or `false` in one of these is a flag or an answer. */
+const FLAG_HOLDERS = new Set(['AssignmentPattern', 'CallExpression', 'Property', 'ReturnStatement']);
+/** Methods of arrays that select elements by a predicate. */
+const SELECTIONS = new Set(['every', 'filter', 'find', 'findLast', 'some']);
 /** Calls that decide nothing. */
 const IGNORED_CALLS = /^(await )?(super\(|failPoint\(|[\w.#]*\b(log|progress)\b)/;
 
@@ -59,19 +73,42 @@ function isJunction(node: Node): boolean {
   return node.type === 'LogicalExpression' && node.operator !== '??';
 }
 
+function endsWithJump(statement: Node | undefined): boolean {
+  const last = statement?.type === 'BlockStatement' ? childrenOf(statement).at(-1) : statement;
+  return last !== undefined && JUMPS.has(last.type);
+}
+
+/** For a check that leaves, only its absence is subtle. An action can also be done when it must not be. */
+function forcedConditions(condition: Node, statement: Node): boolean[] {
+  const values = endsWithJump(statement.consequent) && !statement.alternate ? [false] : [false, true];
+  // The mutants of the operands are stricter.
+  return isJunction(condition) ? values.filter((value) => value !== (condition.operator === '&&')) : values;
+}
+
+/** True for `b: 2` in `{ ...a, b: 2 }`, which is an assignment to a copy. */
+function isChangedField(node: Node, parent: Node): boolean {
+  const first = parent.properties?.[0];
+  return parent.type === 'ObjectExpression' && first?.type === 'SpreadElement' && node.type === 'Property';
+}
+
 /** Returns the values that mutants force on an expression. */
-function forcedValues(node: Node, parent: Node): boolean[] {
+function forcedValues(node: Node, parent: Node, grandparent: Node): boolean[] {
+  if (node.type === 'Literal' && typeof node.value === 'boolean')
+    return FLAG_HOLDERS.has(parent.type) ? [!node.value] : [];
   // Each operand is dropped in turn, which is stricter than an exchange of && and ||.
   if (isJunction(parent)) return node.operator === parent.operator ? [] : [parent.operator === '&&'];
-  if (parent.test === node && parent.type === 'IfStatement')
-    return isJunction(node) && node.operator === '||' ? [] : [false];
+  if (parent.test === node && parent.type === 'IfStatement') return forcedConditions(node, parent);
   if (parent.test === node && parent.type === 'ConditionalExpression') return [false, true];
-  return node.type === 'BinaryExpression' && EQUALITIES.has(node.operator ?? '') ? [false, true] : [];
+  if (node.type === 'BinaryExpression' && EQUALITIES.has(node.operator ?? '')) return [false, true];
+  const isPredicate = parent.body === node && SELECTIONS.has(grandparent.callee?.property?.name ?? '');
+  return isPredicate && parent.expression === true && !isJunction(node) ? [false, true] : [];
 }
 
 /** Returns the mutants of a file, and its code with a probe for each. Lines keep their numbers. */
 export function instrument(file: string, source: string): { mutants: Mutant[]; code: string } {
   const mutants: Mutant[] = [];
+  /** The nodes around the one that is being compiled, the outermost first. */
+  const ancestors: Node[] = [];
   const textOf = (node: Node) => source.slice(node.start, node.end);
 
   /** Returns the ID as a string literal. */
@@ -101,7 +138,10 @@ export function instrument(file: string, source: string): { mutants: Mutant[]; c
       const id = addMutant(node, 'other boundary');
       return `mutation.compare(${id}, ${compile(left, node)}, '${operator}', ${compile(right, node)})`;
     }
-    if (type === 'ExpressionStatement' && expression && CALLS.has(expression.type)) {
+    if (type === 'ExpressionStatement' && isNode(expression)) {
+      // A constructor that lacks an assignment fails at once.
+      if (expression.type === 'AssignmentExpression' && ancestors.at(-3)?.kind === 'constructor')
+        return compileChildren(node);
       if (IGNORED_CALLS.test(textOf(expression))) return textOf(node);
       return `mutation.skips(${addMutant(expression, 'dropped')}) || (${compile(expression, node)});`;
     }
@@ -114,10 +154,21 @@ export function instrument(file: string, source: string): { mutants: Mutant[]; c
   }
 
   function compile(node: Node, parent: Node): string {
+    ancestors.push(parent);
+    // Code outside of functions runs only once, when its module is loaded.
+    const isInFunction = ancestors.some(({ type }) => FUNCTIONS.has(type));
+    const code = isInFunction ? compileWithMutants(node, parent) : compileChildren(node);
+    ancestors.pop();
+    return code;
+  }
+
+  function compileWithMutants(node: Node, parent: Node): string {
     let code = compileOwn(node);
+    if (isChangedField(node, parent))
+      return `...(mutation.skips(${addMutant(node, 'not changed')}) ? {} : { ${code} })`;
     if (isComparison(parent))
       return `...(mutation.skips(${addMutant(node, 'not compared')}) ? [] : [${code}])`;
-    for (const forced of forcedValues(node, parent))
+    for (const forced of forcedValues(node, parent, ancestors.at(-2) ?? parent))
       code = `mutation.force(${addMutant(node, `always ${String(forced)}`)}, ${String(forced)}, ${code})`;
     return code;
   }

@@ -1,5 +1,5 @@
 /**
- * Runs in each test process: repeats a test once for each of its mutants, without loading any module again.
+ * Runs in each test process: repeats a test with each group of its mutants, without loading any module again.
  */
 import { existsSync, readFileSync } from 'node:fs';
 import { relative } from 'node:path';
@@ -24,13 +24,26 @@ function ownTime(): number {
 
 const round = existsSync(ROUND) ? (JSON.parse(readFileSync(ROUND, 'utf8')) as Round) : undefined;
 const reached = new Set<string>();
-let active: string | undefined;
+let active = new Set<string>();
 let probeCount = 0;
 
 function probe<T>(id: string, actual: T, mutated: T): T {
-  if (active !== undefined && ++probeCount > MAX_PROBES) process.kill(process.pid, 'SIGKILL');
+  if (active.size > 0 && ++probeCount > MAX_PROBES) {
+    // The loop may catch the error.
+    if (probeCount > MAX_PROBES + 1000) process.kill(process.pid, 'SIGKILL');
+    throw new Error('the test is in an endless loop');
+  }
   if (Boolean(actual) !== Boolean(mutated)) reached.add(id);
-  return id === active ? mutated : actual;
+  return active.has(id) ? mutated : actual;
+}
+
+function split(mutants: readonly string[], size: number): string[][] {
+  const count = Math.ceil(mutants.length / size);
+  return Array.from({ length: count }, (_, index) => mutants.slice(index * size, (index + 1) * size));
+}
+
+function note(mutant: string, test: RunnerTask, outcome: Trial['outcome']): void {
+  append(`${TRIALS}/${mutant}`, { test: test.id, outcome });
 }
 
 const mutation: Probes = {
@@ -47,38 +60,38 @@ Object.assign(globalThis, { mutation });
 type Attempt = Parameters<TestRunner['onBeforeTryTask']>[1];
 
 export default class MutationRunner extends TestRunner {
-  /**
-   * The mutants of the current test. One more run follows them, without a mutant, to confirm the failures.
-   */
-  #mutants: string[] = [];
+  /** The groups of mutants that the current test has not run with. */
+  #groups: string[][] = [];
+  /** If there are any, one more run follows the groups, without a mutant, to confirm them. */
   readonly #failures = new Map<string, Trial['outcome']>();
   #hasTimedOut = false;
   #startedAt = 0;
 
   override async onBeforeRunTask(test: RunnerTask): Promise<void> {
-    reached.clear();
     this.#startedAt = ownTime();
     if (round !== undefined) {
-      this.#mutants = round[test.id]?.mutants.filter((mutant) => !isKilled(mutant)) ?? [];
+      const living = round.tests[test.id]?.mutants.filter((mutant) => !isKilled(mutant)) ?? [];
+      this.#groups = split(living, round.groupSize);
       this.#failures.clear();
-      test.repeats = this.#mutants.length;
-      if (this.#mutants.length === 0) test.mode = 'skip';
+      // `onAfterRetryTask` ends the repetitions.
+      test.repeats = Infinity;
+      if (living.length === 0) test.mode = 'skip';
     }
     await super.onBeforeRunTask(test);
   }
 
   override onBeforeTryTask(test: RunnerTestCase, attempt: Attempt): void {
     super.onBeforeTryTask(test, attempt);
-    active = this.#mutants[attempt.repeats];
+    active = new Set(this.#groups.shift());
+    reached.clear();
     probeCount = 0;
     this.#hasTimedOut = false;
-    if (active !== undefined) append(`${TRIALS}/${active}`, { test: test.id, outcome: 'started' });
+    if (active.size === 1) for (const mutant of active) note(mutant, test, 'started');
   }
 
   async runTask(test: RunnerTestCase): Promise<void> {
-    if (round !== undefined && active === undefined && this.#failures.size === 0) return;
     const timeout = Promise.withResolvers<never>();
-    const deadline = ownTime() + (round?.[test.id]?.timeoutMs ?? test.timeout);
+    const deadline = ownTime() + (round?.tests[test.id]?.timeoutMs ?? test.timeout);
     const timer = setInterval(() => {
       if (ownTime() < deadline) return;
       this.#hasTimedOut = true;
@@ -93,13 +106,33 @@ export default class MutationRunner extends TestRunner {
 
   override async onAfterRetryTask(test: RunnerTestCase, attempt: Attempt): Promise<void> {
     await super.onAfterRetryTask(test, attempt);
-    const hasPassed = test.result?.state === 'pass';
-    if (active === undefined) {
-      for (const [mutant, outcome] of this.#failures)
-        append(`${TRIALS}/${mutant}`, { test: test.id, outcome: hasPassed ? outcome : 'void' });
-    } else if (hasPassed) append(`${TRIALS}/${active}`, { test: test.id, outcome: 'passed' });
-    else this.#failures.set(active, this.#hasTimedOut ? 'timeout' : 'failed');
-    active = undefined;
+    if (round === undefined || test.result === undefined) return;
+    const hasPassed = test.result.state === 'pass';
+    const group = [...active];
+    active = new Set();
+    if (group.length === 0) this.#confirmFailures(test, hasPassed);
+    else if (hasPassed) this.#notePassed(test, group);
+    else this.#noteFailed(group);
+    // Vitest does not repeat a skipped test.
+    if (this.#groups.length === 0 && this.#failures.size === 0) test.result.state = 'skip';
+  }
+
+  #notePassed(test: RunnerTask, group: readonly string[]): void {
+    // One mutant can keep the test from reaching another one.
+    const missed = group.filter((mutant) => !reached.has(mutant));
+    const repeated = missed.length < group.length ? missed : [];
+    if (repeated.length > 0) this.#groups.push(repeated);
+    for (const mutant of group) if (!repeated.includes(mutant)) note(mutant, test, 'passed');
+  }
+
+  #noteFailed(group: readonly string[]): void {
+    if (group.length > 1) this.#groups.push(...split(group, Math.ceil(group.length / 2)));
+    else for (const mutant of group) this.#failures.set(mutant, this.#hasTimedOut ? 'timeout' : 'failed');
+  }
+
+  #confirmFailures(test: RunnerTask, passesUnchanged: boolean): void {
+    for (const [mutant, outcome] of this.#failures) note(mutant, test, passesUnchanged ? outcome : 'void');
+    this.#failures.clear();
   }
 
   override onAfterRunTask(test: RunnerTask): void {

@@ -1,87 +1,141 @@
-/** The code that deletes, switches, fences or compares, and the tests that must notice a defect in it. */
+/**
+ * The code that deletes, formats, switches, fences or compares, and the tests that must notice a defect in
+ * it. Each file of src/ is in a target or has an exception: unit/mutation.test.ts checks that.
+ */
+import { globSync } from 'node:fs';
+import { join, matchesGlob } from 'node:path';
 
 export interface Target {
-  /** Patterns of files in src/. */
-  readonly sources: readonly string[];
-  /** Files or folders in test/. Each test must be able to run alone, and several times. */
+  /** Folders of src/, with their subfolders. A subfolder can have a target of its own. */
+  readonly folders: readonly string[];
+  /** Beginnings of paths in test/. Each test must be able to run alone, and several times. */
   readonly tests: readonly string[];
 }
 
-const VOLUME_TESTS = [
-  'unit/volumes/converge',
-  'unit/volumes/records',
-  'unit/volumes/requests',
-  'unit/volumes/storing',
-  'unit/volumes/upkeep',
-  'unit/volumes/using',
-  'unit/volumes/idle',
-  'unit/volumes/replaced-file',
-  'unit/volumes/second-replica',
-  'unit/volumes/shared-pool',
-  'unit/services/moves/faults',
-];
-
 export const TARGETS: readonly Target[] = [
   {
-    sources: [
-      'volumes/using/{attach,fencing,plan}.ts',
-      'volumes/storing/{admissions,cutover,plan}.ts',
-      'volumes/records/volume-records.ts',
-      'volumes/requests/removal.ts',
-      'volumes/upkeep/{leftovers,orphaned-items}.ts',
+    folders: ['volumes'],
+    tests: ['unit/volumes', 'unit/services/moves/faults', 'integration/volume-driver'],
+  },
+  {
+    folders: ['operations'],
+    tests: [
+      'unit/operations',
+      'unit/services/snapshots',
+      'unit/services/imports',
+      'unit/services/backups/restore',
     ],
-    tests: VOLUME_TESTS,
+  },
+  { folders: ['services/snapshots'], tests: ['unit/services/snapshots'] },
+  { folders: ['services/moves'], tests: ['unit/services/moves'] },
+  { folders: ['services/projects'], tests: ['unit/services/projects', 'unit/services/imports/definitions'] },
+  { folders: ['services/imports'], tests: ['unit/services/imports', 'contract/services/imports'] },
+  { folders: ['services/backups'], tests: ['unit/services/backups', 'integration/services/backups'] },
+  {
+    folders: ['services/backups/making'],
+    tests: ['unit/services/backups/making', 'unit/services/backups/projects'],
   },
   {
-    sources: ['volumes/trash/{demand,expiry,purges,tidying,trash,trash-service}.ts'],
-    tests: ['unit/volumes/trash', 'unit/volumes/shared-pool', 'unit/volumes/space/balloons'],
+    folders: ['services/backups/restore', 'services/backups/cli/restore'],
+    tests: ['unit/services/backups/restore', 'unit/services/backups/cli'],
   },
-  { sources: ['services/moves/{leftovers,move,sender}.ts'], tests: ['unit/services/moves'] },
-  { sources: ['services/imports/{import-kind,originals}.ts'], tests: ['unit/services/imports'] },
+  { folders: ['services/failover'], tests: ['unit/services/failover'] },
+  { folders: ['services/replication'], tests: ['unit/services/replication'] },
   {
-    sources: ['services/snapshots/{attempt,rollback,schedules}.ts', 'operations/rollback-replicas.ts'],
-    tests: ['unit/services/snapshots', 'unit/operations/rollback-replicas'],
-  },
-  {
-    sources: ['services/failover/takeover/{decision,handover,old-host}.ts'],
-    tests: ['unit/services/failover'],
-  },
-  { sources: ['services/backups/watch/verification.ts'], tests: ['unit/services/backups/watch'] },
-  {
-    sources: [
-      'services/backups/making/retention.ts',
-      'services/backups/repositories/integrity.ts',
-      'services/backups/cli/repair.ts',
-    ],
-    tests: ['unit/services/backups/making', 'unit/services/backups/integrity'],
-  },
-  { sources: ['services/backups/restore/choice.ts'], tests: ['unit/services/backups/restore'] },
-  {
-    sources: ['services/backups/restic/allowed-repositories.ts'],
-    tests: ['unit/services/backups/restic', 'integration/services/backups/repositories'],
+    folders: ['dataplane'],
+    tests: ['unit/dataplane', 'contract/access', 'contract/targets', 'contract/snapshot', 'integration/ext4'],
   },
   {
-    sources: ['lib/sharp-drops.ts'],
-    tests: ['unit/lib/sharp-drops', 'unit/services/backups/making/retention'],
-  },
-  { sources: ['services/projects/{retention,volume-names}.ts'], tests: ['unit/services/projects'] },
-  { sources: ['operations/suspension/{removals,suspension,suspensions}.ts'], tests: ['unit/operations'] },
-  { sources: ['operations/local-requests.ts'], tests: ['unit/operations'] },
-  { sources: ['dataplane/pools/file/disks/image-identity.ts'], tests: ['integration/pool-images'] },
-  {
-    sources: [
-      'dataplane/pools/file/{generation,identity,move-marks,snapshot-files,trash}.ts',
-      'dataplane/pools/file/{clone,file-snapshots,file-transfers,incoming-files,rollback}.ts',
-      'lib/files.ts',
-    ],
+    folders: ['dataplane/pools'],
     tests: [
       'unit/dataplane/pools',
-      'unit/lib/files',
-      'contract/pool.test.ts',
-      'contract/snapshots.test.ts',
+      'contract/pool',
+      'contract/snapshot',
+      'integration/claims',
       'integration/durability',
+      'integration/pool-images',
       'integration/snapshot-files',
       'integration/transfer-files',
     ],
   },
+  { folders: ['dataplane/pools/ceph'], tests: ['unit/dataplane/pools/ceph'] },
+  {
+    folders: ['cluster'],
+    tests: ['unit/cluster', 'contract/state', 'contract/etcd', 'integration/cluster-cli'],
+  },
+  { folders: ['app/background', 'app/startup'], tests: ['unit/app', 'unit/volumes/requests'] },
+  { folders: ['cli'], tests: ['unit/cli', 'integration/cli', 'integration/cluster-cli'] },
+  { folders: ['docker'], tests: ['unit/docker', 'unit/operations/suspensions', 'contract/engine'] },
+  {
+    folders: ['lib'],
+    tests: [
+      'unit/lib',
+      'unit/services/backups/making/retention',
+      'unit/services/snapshots/expiry',
+      'integration/durability',
+    ],
+  },
+  {
+    folders: ['registrator/backends'],
+    tests: ['unit/registrator/backends', 'contract/registry-backend'],
+  },
 ];
+
+export interface Exception {
+  /** Patterns of files in src/. */
+  readonly files: readonly string[];
+  /** Why the run plants no defects there. */
+  readonly reason: string;
+}
+
+export const EXCEPTIONS: readonly Exception[] = [
+  {
+    files: ['*.ts', 'app/*.ts', 'services/*.ts', 'services/*/{index,plugin}.ts', 'services/*/cli/index.ts'],
+    reason: 'It starts and connects the parts. Only the tests on lab hosts run most of it.',
+  },
+  {
+    files: ['admin/*.ts', 'admin/{messages,routes}/*'],
+    reason: 'It passes requests on to the targets, which decide.',
+  },
+  {
+    files: [
+      'admin/status/*',
+      'cli/{doctor,output,status}/*',
+      'cli/dashboard/**',
+      'services/*/{metrics,status}.ts',
+      'services/*/cli/{dashboard.ts,dashboard/*}',
+    ],
+    reason: 'It shows the state. What a user changes from there goes through the targets.',
+  },
+  {
+    files: ['cli/{command-line,commands}/*', 'services/*/cli/{commands.ts,commands/*}', 'config/**'],
+    reason: 'It declares and parses commands, settings and options, and acts on nothing.',
+  },
+  {
+    files: ['registrator/*.ts', 'registrator/{policies,standalone,traefik}/**'],
+    reason: 'It computes what to publish. Only registrator/backends/ writes or deletes a key.',
+  },
+  {
+    files: ['cluster/{discovery,inventory,notifications,scheduler}/*'],
+    reason: 'It finds, lists, notifies or ranks hosts, and changes no data.',
+  },
+  {
+    files: ['services/networks/**'],
+    reason: 'It changes networks, which have no data and can be created again.',
+  },
+];
+
+/** All source files. Their paths start in src/. */
+export const SOURCES = globSync('**/*.{ts,tsx}', { cwd: join(import.meta.dirname, '../../src') }).sort();
+
+export function isExcepted(source: string): boolean {
+  return EXCEPTIONS.some(({ files }) => files.some((pattern) => matchesGlob(source, pattern)));
+}
+
+/** Returns the target of the innermost folder that has the file, also if the file has an exception. */
+export function targetOf(source: string): Target | undefined {
+  const around = TARGETS.flatMap((target) =>
+    target.folders.filter((folder) => source.startsWith(`${folder}/`)).map((folder) => ({ folder, target })),
+  );
+  return around.toSorted((one, other) => other.folder.length - one.folder.length)[0]?.target;
+}

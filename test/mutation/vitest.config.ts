@@ -1,6 +1,7 @@
 /** How test/mutate.ts runs the tests. It changes the sources only in memory. */
 import { relative } from 'node:path';
 import { defineConfig, type Plugin } from 'vitest/config';
+import { DIRECTORY } from './journal.js';
 import { instrument } from './mutants.js';
 
 const sources = new Set(process.env['MUTATED_FILES']?.split(' '));
@@ -8,6 +9,9 @@ const sources = new Set(process.env['MUTATED_FILES']?.split(' '));
 const mutate: Plugin = {
   name: 'mutate',
   enforce: 'pre',
+  configureVitest({ defineCacheKeyGenerator }) {
+    defineCacheKeyGenerator(({ id }) => (sources.has(relative('.', id)) ? 'with mutants' : null));
+  },
   transform(source, path) {
     const file = relative('.', path);
     return sources.has(file) ? { code: instrument(file, source).code, map: null } : null;
@@ -25,8 +29,7 @@ export default defineConfig({
     // Many mutants make a test wait for its timeout.
     maxWorkers: 6,
     isolate: false,
-    // The cache does not know which files have mutants.
-    fsModuleCache: false,
+    fsModuleCachePath: `${DIRECTORY}/modules`,
     dangerouslyIgnoreUnhandledErrors: true,
   },
 });
