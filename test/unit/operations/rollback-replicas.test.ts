@@ -4,6 +4,7 @@
  */
 import { beforeEach, describe, expect, it } from 'vitest';
 import { OwnEvents } from '../../../src/docker/own-events.js';
+import { AppError } from '../../../src/errors.js';
 import { RollbackReplicas } from '../../../src/operations/rollback-replicas.js';
 import type { Reservation } from '../../../src/cluster/state/records.js';
 import { replicaOf } from '../../../src/volumes/records/volume.js';
@@ -93,4 +94,38 @@ it('gives the pool a check that fails once the rollback has lost the volume', as
     return 2;
   };
   await expect(replicas.replace(ctx, rollback, ignore)).rejects.toThrow('no longer has volume db');
+});
+
+describe('a failure of the switch', () => {
+  const failure = new AppError('no_space', 'the pool is full');
+
+  it('is final before the data has changed, also if an earlier rollback has kept data', async () => {
+    const { snapshots } = host.plane.pool;
+    await snapshots.capture(ctx, replicaOf(DB), 'earlier', ignore);
+    await snapshots.commit(ctx, replicaOf(DB), { ...labelOf('earlier'), operation: 'other' });
+    snapshots.rollBack = () => Promise.reject(failure);
+    await expect(replicas.replace(ctx, rollback, ignore)).rejects.toMatchObject({ code: 'no_space' });
+    expect(content()).toBe('live');
+  });
+
+  it('is temporary after the data has changed, and the next call records the change', async () => {
+    const { snapshots } = host.plane.pool;
+    const rollBack = snapshots.rollBack.bind(snapshots);
+    snapshots.rollBack = async (...call) => {
+      await rollBack(...call);
+      throw failure;
+    };
+    await expect(replicas.replace(ctx, rollback, ignore)).rejects.toMatchObject({ code: 'unavailable' });
+    expect(content()).toBe('good');
+    snapshots.rollBack = rollBack;
+    await replicas.replace(ctx, rollback, ignore);
+    expect((await host.volume())?.replicas).toMatchObject([{ generation: 2 }]);
+  });
+});
+
+it('does not replace the data if another snapshot has the name under which it would keep it', async () => {
+  const taken = { ...rollback, keepAs: 'good' };
+  await expect(replicas.prepare(ctx, taken, ignore)).rejects.toMatchObject({ code: 'conflict' });
+  await expect(replicas.wipe(ctx, taken)).rejects.toMatchObject({ code: 'conflict' });
+  expect(content()).toBe('live');
 });

@@ -6,7 +6,10 @@ import { describe, expect, it } from 'vitest';
 import type { Backup } from '../../../../../src/services/backups/format.js';
 import {
   dropsOf,
+  dueBackup,
   expiredBackups,
+  type Scheduled,
+  type ScheduledDirectory,
   type ScheduledVolume,
 } from '../../../../../src/services/backups/making/retention.js';
 import { parseSchedule } from '../../../../../src/lib/time-schedule.js';
@@ -50,8 +53,20 @@ function scheduled(name: string, text: string, releasedUpTo = 0): ScheduledVolum
   return { volume: record, schedule: parseSchedule(text)!, releasedUpTo };
 }
 
+const ofShop = { lineage: 'shop-id', source: 'shop-id' };
+const directory = (name: string, day: number, fields: Partial<Backup> = {}) =>
+  volume(name, day, { type: 'directory', ...ofShop, ...fields });
+
+function scheduledDirectory(
+  name: string,
+  text: string,
+  summary: ScheduledDirectory['summary'] = {},
+): ScheduledDirectory {
+  return { directory: { name, ...ofShop }, schedule: parseSchedule(text)!, releasedUpTo: 0, summary };
+}
+
 /** The run of the last backup in the list has just ended. */
-function staying(all: readonly Backup[], ...volumes: ScheduledVolume[]): string {
+function staying(all: readonly Backup[], ...volumes: Scheduled[]): string {
   const id = all.at(-1)!.run;
   const expired = expiredBackups(all, volumes, { id, hasReplaced: ({ run }) => run === `${id}-interrupted` });
   return all.flatMap((one) => (expired.includes(one) ? [] : one.id)).join(' ');
@@ -103,6 +118,60 @@ describe('the backups of a volume', () => {
       'db1 db3',
     ],
   ])('stay: %s', check);
+});
+
+describe('the backups of two directories of a project', () => {
+  const all = [1, 2, 3].flatMap((day) => [directory('uploads', day), directory('mail', day)]);
+  const both = (schedule: string) => ['uploads', 'mail'].map((name) => scheduledDirectory(name, schedule));
+
+  it('do not replace each other', () => {
+    expect(staying(all, ...both('daily:7'))).toBe('uploads1 mail1 uploads2 mail2 uploads3 mail3');
+  });
+
+  it('are counted separately', () => {
+    expect(staying(all, ...both('daily:2'))).toBe('uploads2 mail2 uploads3 mail3');
+  });
+
+  it('stay for the one that the run has left out', () => {
+    expect(staying(all, scheduledDirectory('mail', 'daily:1'))).toBe('uploads1 uploads2 uploads3 mail3');
+  });
+
+  it.each<[string, Partial<Backup>]>([
+    ['a directory of another project', { source: 'blog-id' }],
+    ['a directory of another series', { lineage: 'old' }],
+    ['a volume', { type: 'volume' }],
+  ])('do not replace %s with the same name', (_what, fields) => {
+    const namesakes = [directory('mail', 1, fields), directory('mail', 2)];
+    expect(staying(namesakes, scheduledDirectory('mail', 'daily:1'))).toBe('mail1 mail2');
+  });
+});
+
+describe('whether the backup of a day is due', () => {
+  const isDue = (all: readonly Backup[], needsFiles: boolean, summary: ScheduledDirectory['summary'] = {}) =>
+    dueBackup(all, scheduledDirectory('mail', 'daily:7', summary), new Date(timeOf(2)), needsFiles) !== null;
+  const today = directory('mail', 2, { project: 'shop' });
+
+  it.each<[string, boolean, Backup[], boolean]>([
+    ['only another directory has one', false, [directory('mail', 1), directory('uploads', 2)], true],
+    ['its run has the files of the project', true, [today, files(2)], false],
+    ['only another run has the files of the project', true, [files(1), today], true],
+    ['it lacks files that it does not need', false, [today], false],
+    ['it is of no project', true, [directory('mail', 2)], false],
+  ])('if %s', (_when, needsFiles, all, expected) => {
+    expect(isDue(all, needsFiles)).toBe(expected);
+  });
+
+  const failure = { at: timeOf(2), reason: 'the dump has failed' };
+  const last = (id: string, day: number) => ({ id, repository: 'main', at: timeOf(day) });
+
+  it.each<[string, ScheduledDirectory['summary'], boolean]>([
+    ['the first run has failed', { failure }, true],
+    ['its run has failed', { failure, last: last('mail1', 1) }, true],
+    ['a run after it has failed', { failure, last: last('mail2', 1) }, false],
+    ['a manual backup has succeeded since', { failure, last: last('manual', 2) }, false],
+  ])('if %s', (_when, summary, expected) => {
+    expect(isDue([today], false, summary)).toBe(expected);
+  });
 });
 
 describe('a sharp drop', () => {
@@ -207,6 +276,28 @@ describe('the files of a project', () => {
       'db1 shop1 db2 shop2',
     ],
   ])('%s', check);
+
+  it('of another cluster stay, also when a backup of this one expires', () => {
+    const all = [files(1, { source: 'other' }), db(2), files(2), db(3), files(3)];
+    expect(staying(all, scheduled('db', 'daily:1'))).toBe('shop1 db3 shop3');
+  });
+
+  it('go if they are empty, although nothing replaces them', () => {
+    expect(staying([files(1, EMPTY), db(2)], scheduled('db', 'daily:1'))).toBe('db2');
+  });
+
+  it('without any data replace only the earlier ones of that project', () => {
+    const all = [
+      files(1, { source: 'other' }),
+      files(2, { source: undefined }),
+      files(3, ofShop),
+      files(4, ofShop),
+    ];
+    const expired = (project?: string) =>
+      expiredBackups(all, [], { id: '4', project, hasReplaced: () => false }).map(({ id }) => id);
+    expect(expired(ofShop.source)).toEqual(['shop3']);
+    expect(expired()).toEqual([]);
+  });
 
   it('stay, like the database, when the backup of the cache from the same run expires', () => {
     const all = [1, 2, 3].flatMap((day) => [db(day), cache(day), files(day)]);
