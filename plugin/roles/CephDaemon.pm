@@ -85,7 +85,7 @@ sub tick {
     for my $child (qw(script daemon)) {
         next if !$self->{$child} || !$self->reaped($self->{$child});
         $self->{$child} = undef;
-        $self->note_crash if $child eq 'daemon' || $self->{exit_text} ne 'exit 0';
+        $self->note_crash if $child eq 'daemon' || $self->{exit_code} != 0;
     }
     return if $self->{terminating} || $self->{script};
     return $self->watch_daemon if $self->{daemon};

@@ -30,7 +30,7 @@ my $QUIT_SECONDS = 10;
 my $WAKE_SECONDS = 5;
 my $QUICK_SECONDS = 0.1;
 # Exit codes of QEMU if the target refuses it (login.h).
-my ($REPLACED, $IN_USE) = map { "exit $_" } 70, 71;
+my ($REPLACED, $IN_USE) = (70, 71);
 my $SAME_ID = 'another host with the same node ID';    # the plugin adds the remedy (attach.ts)
 # Longer than a target waits for a host that has crashed (writer.c).
 my $REFUSED_SECONDS = 18;
@@ -323,17 +323,17 @@ sub handle_qemu_exit {
 sub report_qemu_exit {
     my ($self, $had_device) = @_;
     return if $self->is_refused;
-    my $code = $had_device && $self->{exit_text} eq $REPLACED ? 'same_node_id' : undef;
+    my $code = $had_device && $self->{exit_code} == $REPLACED ? 'same_node_id' : undef;
     $self->set_state($had_device ? 'error' : 'starting', $self->why_qemu_ended($had_device), $code);
     return;
 }
 
 sub why_qemu_ended {
     my ($self, $had_device) = @_;
-    my $code = $self->{exit_text};
-    return 'the target waits until the last initiator is certainly gone: retrying' if $code eq $IN_USE;
-    return "cannot log in to the target at $self->{spec}{portal} ($code): retrying" if !$had_device;
-    my $why = $code eq $REPLACED ? "$SAME_ID has taken the volume over" : "qemu-storage-daemon has stopped ($code)";
+    my ($code, $exit_text) = @{$self}{qw(exit_code exit_text)};
+    return 'the target waits until the last initiator is certainly gone: retrying' if $code == $IN_USE;
+    return "cannot log in to the target at $self->{spec}{portal} ($exit_text): retrying" if !$had_device;
+    my $why = $code == $REPLACED ? "$SAME_ID has taken the volume over" : "qemu-storage-daemon has stopped ($exit_text)";
     return "$why: containers that use the volume get I/O errors. Stop all of them, then start them again";
 }
 
@@ -341,7 +341,7 @@ sub why_qemu_ended {
 # the reverse. Then this role stops trying. Otherwise it would get the volume as soon as the other host restarts.
 sub is_refused {
     my ($self) = @_;
-    if ($self->{exit_text} ne $IN_USE) {
+    if ($self->{exit_code} != $IN_USE) {
         $self->{refused_since} = undef;
         return 0;
     }

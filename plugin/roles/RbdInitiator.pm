@@ -18,8 +18,8 @@ my $LIBRARIES = join ':', map { "/usr/local/lib/openebs/libopenebs-$_.so" } qw(r
 # The addresses that the monitors have now, for reopen.c.
 my $MONITORS_FILE = '/run/monitors';
 # Exit codes of QEMU (lock.c), and what the plugin gets for them (role-client.ts).
-my %CODES = ('exit 72' => 'later_epoch', 'exit 73' => 'file_missing');
-my $IN_USE = 'exit 71';
+my %CODES = (72 => 'later_epoch', 73 => 'file_missing');
+my $IN_USE = 71;
 my $SPEAKER = qr/openebs|qemu-storage-daemon(?:: --blockdev \{.*\})?/;
 my $SILENT_SECONDS = 5;
 # In /sys/block/NAME/stat: the completed reads, writes and discards, and the requests in progress.
@@ -62,12 +62,14 @@ sub set_monitors {
 
 sub inputs { my ($self) = @_; return $self->{log} // () }
 
-# Copies the messages of QEMU to the log, and keeps the last one that explains a failure.
+# Copies the messages of QEMU to the log, and keeps the last one that explains a failure. Also keeps the epoch that
+# lock.c has found.
 sub read_log {
     my ($self) = @_;
     while ($self->{log} && Role::can_read(0, $self->{log}) && sysread $self->{log}, my $text, 65_536) {
         print {*STDERR} $text;
         $self->{last_words} = $1 while $text =~ /^$SPEAKER: (.+)$/mg;
+        if ($text =~ /^openebs-epoch=(\d+)$/m) { $self->{found_epoch} = $1 }
     }
     return;
 }
@@ -86,13 +88,19 @@ sub report_qemu_exit {
     my ($self, $had_device) = @_;
     $self->read_log;
     my $why = $self->{last_words} // "qemu-storage-daemon has stopped ($self->{exit_text})";
-    my $code = $CODES{ $self->{exit_text} };
-    ($self->{later_epoch}) = $why =~ /(\d+)\z/ if ($code // '') eq 'later_epoch';
-    $self->{refused} = $self->{later_epoch} || $self->{exit_text} eq $IN_USE;
+    my $code = $CODES{ $self->{exit_code} };
+    $self->{later_epoch} = $self->{found_epoch} if ($code // '') eq 'later_epoch';
+    $self->{refused} = $self->{later_epoch} || $self->{exit_code} == $IN_USE;
     $why .= ': containers that use the volume get I/O errors. Stop all of them, then start them again' if $had_device;
     # A Ceph that is away may return while the caller waits.
-    $self->set_state($why =~ /timed out/ ? 'starting' : 'error', $why, $code);
+    $self->set_state(is_timeout($why) ? 'starting' : 'error', $why, $code);
     return;
+}
+
+# QEMU exits with 1 for every error, so only the C library's text for ETIMEDOUT tells this one.
+sub is_timeout {
+    my ($message) = @_;
+    return $message =~ /timed out/ ? 1 : 0;
 }
 
 sub too_small {

@@ -232,12 +232,13 @@ sub spawn {
     return $pid;
 }
 
-# Returns true if the child has exited, and then sets $self->{exit_text}.
+# Returns true if the child has exited, and then sets $self->{exit_text} for users, and $self->{exit_code} (-1 without one).
 sub reaped {
     my ($self, $pid) = @_;
     my $got = waitpid $pid, $WNOHANG;
     return 0 if $got == 0;
     $self->{exit_text} = $got < 0 ? 'unknown exit code' : $? & 127 ? 'signal ' . ($? & 127) : 'exit ' . ($? >> 8);
+    $self->{exit_code} = $got < 0 || $? & 127 ? -1 : $? >> 8;
     return 1;
 }
 

@@ -49,7 +49,7 @@ my $MIN_RUN_SECONDS = 12;    # Docker restarts a container without delay if it h
 # Writes can be newer than the time of the file of writer.c, for example if the disk with that file is busy.
 my $LATE_SECONDS = 30;
 my $LOST_WRITES = q{the last writes to the volume may be lost (power failure, crash, disk error, or another backing file): the plugin replaces the volume's device. Stop all containers that use the volume, then start them again};
-my $OUTDATED = 'exit 72';    # of tgtd, if it has missed logins of the initiator (login.h)
+my $OUTDATED = 72;    # of tgtd, if it has missed logins of the initiator (login.h)
 my $STATX = $Config{archname} =~ /\Ax86_64/ ? 332 : 291;    # the number of statx(2) on x86-64, and on ARM64
 my ($AT_FDCWD, $STATX_BTIME, $STATX_BYTES) = (-100, 0x800, 256);
 my %CONNECTED = map { $_ => 1 } qw(01 08);    # states in /proc/net/tcp: established, and closed only by the other side
@@ -471,7 +471,7 @@ sub tick {
     if ($was_running && !$self->{tgtd}) {
         $self->{retry_at} = 0;
         $self->set_state('error', "tgtd has stopped ($self->{exit_text}): restarting it");
-        $self->reject('this host is in an earlier state, without the last writes of the initiator') if $self->{exit_text} eq $OUTDATED && $self->{admitted};
+        $self->reject('this host is in an earlier state, without the last writes of the initiator') if $self->{exit_code} == $OUTDATED && $self->{admitted};
     }
     return if now() < ($self->{retry_at} // 0);
     if (!$self->{tgtd}) {

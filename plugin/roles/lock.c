@@ -210,8 +210,11 @@ static uint64_t take_claim(void)
         const int is_imported = strcmp(last.volume, own.volume) != 0;
         if ((is_imported || last.epoch >= own.epoch) && last.client.id != 0 && answers(&last.client))
             END(IN_USE, "the Ceph client at %s is using the volume: stop its containers on that host", last.client.address);
-        if (!is_imported && last.epoch > own.epoch)
+        if (!is_imported && last.epoch > own.epoch) {
+            /* For the role, which passes it on to the plugin. */
+            fprintf(stderr, "openebs-epoch=%" PRIu64 "\n", last.epoch);
             END(LATER_EPOCH, "another host has taken over the volume, with epoch %" PRIu64, last.epoch);
+        }
         if (last.client.id != 0)
             blocklist(&last.client);
         const int result = replace_claim(last.text, own.text);

@@ -316,13 +316,28 @@ describe('the roles', () => {
     expect(stderr).toBe('');
   });
 
+  it('report the later epoch of an RBD image, whatever the message for users says', () => {
+    const program = `
+      my $role = RbdInitiator->new;
+      { no warnings; *Role::say_log = sub { } }
+      pipe $role->{log}, my $qemu;
+      syswrite $qemu, "openebs-epoch=7\\nopenebs: it is in use on web2\\n";
+      @{$role}{qw(exit_code exit_text)} = (72, 'it has ended');
+      $role->report_qemu_exit(0);
+      print "@{$role}{qw(state code later_epoch refused)}";`;
+    const { stdout } = spawnSync('perl', ['-Iplugin/roles', '-MRole', '-MRbdInitiator', '-e', program], {
+      encoding: 'utf8',
+    });
+    expect(stdout).toBe('error later_epoch 7 7');
+  });
+
   it('say why etcd has stopped if another program uses its port', () => {
     const program = `
       use IO::Socket::INET;
       my $other = IO::Socket::INET->new(LocalAddr => '127.0.0.1', Listen => 1);
       my $port = $other->sockport;
       my $role = EtcdMember->new;
-      { no warnings; *Role::say_log = sub { }; *Role::reaped = sub { $_[0]{exit_text} = 'exit 1' } }
+      { no warnings; *Role::say_log = sub { }; *Role::reaped = sub { @{$_[0]}{qw(exit_code exit_text)} = (1, 'exit 1') } }
       for my $wanted ($port, 1) {
         $role->{etcd} = 7;
         $role->{spec} = { port => $wanted };
