@@ -237,16 +237,16 @@ function faultOf(survey: Survey, member: SurveyedMember): Fault | null {
   const { mgr, mon, osd } = copy.daemons;
   if (osd?.problem !== null || mgr === undefined)
     return {
-      what: `the copy on host ${host} does not work: ${osd?.problem ?? 'its setup has not finished'}`,
+      what: `the copy on host ${host} does not work: ${osd?.problem?.message ?? 'its setup has not finished'}`,
       todo: `fix that. If its disk is lost, make a new copy: ${add} ${host}`,
     };
   if (mon?.problem !== null)
     return {
-      what: `the monitor of host ${host} does not work: ${mon?.problem ?? 'it has none'}`,
+      what: `the monitor of host ${host} does not work: ${mon?.problem.message ?? 'it has none'}`,
       todo: `fix that, or replace the monitor: ${repair}`,
     };
   if (mgr.problem !== null)
-    return { what: `the manager of host ${host} does not work: ${mgr.problem}`, todo: 'fix that' };
+    return { what: `the manager of host ${host} does not work: ${mgr.problem.message}`, todo: 'fix that' };
   if (works || ceph === null) return null;
   return {
     what: `host ${host} is starting, or the others do not reach it`,

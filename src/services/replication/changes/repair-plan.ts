@@ -89,7 +89,7 @@ function hasBrokenMonitor({ ceph }: Survey, member: SurveyedMember): boolean {
 
 /** A monitor that only crashes may have the newest maps, so without a majority nothing replaces it. */
 function hasLostMonitor({ copy, report }: SurveyedMember): boolean {
-  return report !== null && (copy === null || (copy.daemons.mon?.problem ?? '').endsWith('is missing'));
+  return report !== null && (copy === null || copy.daemons.mon?.problem?.code === 'file_missing');
 }
 
 interface Situation {

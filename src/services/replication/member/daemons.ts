@@ -12,6 +12,7 @@ import { addressShape } from '../record.js';
 import { containerNameOf, containerOf } from './containers.js';
 import { findDevice, IMAGE_FILE } from './disk.js';
 import { type DaemonEntry, type MemberFile, memberPath, writeMemberFile } from './member-file.js';
+import type { DaemonProblem } from './routes.js';
 
 export type DaemonDeps = Pick<Core, 'clusterId' | 'config' | 'engine' | 'paths' | 'records' | 'roles'>;
 
@@ -20,11 +21,18 @@ const START_MS = 150_000;
 /** A daemon that is asked to stop tells the others, so that writers do not wait for it. */
 const STOP_SECONDS = 30;
 
+/** Not every `not_found` means this: the engine also reports a missing image or container that way. */
+class MissingDataError extends AppError {
+  constructor(message: string) {
+    super('not_found', message);
+  }
+}
+
 export class Daemons {
   readonly #deps: DaemonDeps;
   readonly #tools: CephTools;
   /** Why the container of a daemon could not be started. */
-  readonly #failures = new Map<Daemon, string>();
+  readonly #failures = new Map<Daemon, DaemonProblem>();
 
   constructor(deps: DaemonDeps, tools: CephTools) {
     this.#deps = deps;
@@ -67,7 +75,8 @@ export class Daemons {
       this.#failures.delete(daemon);
       return now;
     } catch (reason) {
-      this.#failures.set(daemon, AppError.from(reason).message.trim());
+      const code = reason instanceof MissingDataError ? 'file_missing' : 'not_running';
+      this.#failures.set(daemon, { code, message: AppError.from(reason).message.trim() });
       throw reason;
     }
   }
@@ -97,13 +106,17 @@ export class Daemons {
     return image.name === this.#deps.engine.cephImage.reference;
   }
 
-  /** Returns a clause that says why a daemon does not run; null if it does. */
-  async problemOf(ctx: Ctx, daemon: Daemon): Promise<string | null> {
+  /** Returns why a daemon does not run; null if it does. */
+  async problemOf(ctx: Ctx, daemon: Daemon): Promise<DaemonProblem | null> {
     const name = containerNameOf(daemon);
     const { status } = await this.#deps.roles.observe(ctx, name).catch(() => ({ status: null }));
-    if (status === null) return this.#failures.get(daemon) ?? `the container ${name} does not run`;
+    if (status === null)
+      return (
+        this.#failures.get(daemon) ?? { code: 'not_running', message: `the container ${name} does not run` }
+      );
     if (status.state !== 'error') return null;
-    return status.code === 'file_missing' ? status.error : `${status.error} (see "docker logs ${name}")`;
+    if (status.code === 'file_missing') return { code: status.code, message: status.error };
+    return { code: 'not_running', message: `${status.error} (see "docker logs ${name}")` };
   }
 
   /** Finds what a new container needs. A container that works has all of it. */
@@ -115,11 +128,11 @@ export class Daemons {
       daemon
     ];
     for (const file of needed.map((name) => memberPath(paths, name)))
-      if (!(await exists(paths.view(file)))) throw new AppError('not_found', `${file} is missing`);
+      if (!(await exists(paths.view(file)))) throw new MissingDataError(`${file} is missing`);
     const now = await this.#withImage(ctx, member, daemon);
     if (daemon !== 'osd' || now.device === null) return now;
     const device = await findDevice(ctx, now);
-    if (device === null) throw new AppError('not_found', `its device is missing (it was ${now.device})`);
+    if (device === null) throw new MissingDataError(`its device is missing (it was ${now.device})`);
     if (settings.get('disk') !== device) await this.kill(ctx, daemon);
     if (device !== now.device) await writeMemberFile(paths, { ...now, device });
     return { ...now, device };

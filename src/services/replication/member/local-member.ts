@@ -11,6 +11,7 @@ import type { Ctx } from '../../../context.js';
 import { makeDirectory } from '../../../dataplane/directories.js';
 import { sizeOfDisk } from '../../../dataplane/pools/file/disks/block-devices.js';
 import { resolveDevice } from '../../../dataplane/pools/file/disks/device.js';
+import { INSTALL_CEPH_CLIENT } from '../../../docker/ceph-client-files.js';
 import { AppError } from '../../../errors.js';
 import { isLoopback } from '../../../lib/addresses.js';
 import { failPoint } from '../../../lib/fail-points.js';
@@ -98,9 +99,7 @@ export class LocalMember implements MemberHost {
     const obstacles = await findObstacles(ctx, paths, medium, member);
     if (member === null && (await this.#hasUnknownData())) obstacles.push(describeUnknownData(paths));
     if (!(await engine.cephImage.isOffered()))
-      await engine.cephImage.require().catch((reason: unknown) => {
-        obstacles.push(AppError.from(reason).message.replace(/^this host/, 'it'));
-      });
+      obstacles.push(`it has no Ceph client: ${INSTALL_CEPH_CLIENT}`);
     return obstacles;
   };
 

@@ -18,9 +18,18 @@ export const mediumShape = z.union([
 /** Where a host keeps its copy: in a file of this size, or on this device. */
 export type Medium = z.infer<typeof mediumShape>;
 
+const daemonProblemShape = z.object({
+  /** `file_missing`: its data or its disk is gone, so no restart helps. */
+  code: z.enum(['file_missing', 'not_running']),
+  /** A clause, such as `its data is missing`. */
+  message: z.string(),
+});
+/** Why a daemon does not run. */
+export type DaemonProblem = z.infer<typeof daemonProblemShape>;
+
 const daemonReportShape = z.object({
-  /** Null while it runs. Otherwise a clause, such as `its data is missing`. */
-  problem: z.string().nullable(),
+  /** Null while it runs. */
+  problem: daemonProblemShape.nullable(),
   version: versionShape,
   /** It runs the image of the plugin that the host has now. */
   isCurrent: z.boolean(),

@@ -44,7 +44,13 @@ const cases: Case[] = [
   },
   {
     kind: 'pool extension',
-    start: withPool(({ ceph }) => (ceph.host('two').copy!.daemons.osd!.problem = 'its disk is missing')),
+    start: withPool(
+      ({ ceph }) =>
+        (ceph.host('two').copy!.daemons.osd!.problem = {
+          code: 'file_missing',
+          message: 'its disk is missing',
+        }),
+    ),
     command: addHost('two'),
     leastCopies: 2,
     hosts: FIRST,
