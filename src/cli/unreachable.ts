@@ -2,6 +2,7 @@
  * Explains why nothing answers at the admin socket and what to do. Asks the engine whether the plugin is
  * installed and enabled.
  */
+import { driverWarningOf } from '../docker/error-texts.js';
 import { LOG_COMMAND } from '../lib/finding.js';
 import { UNINSTALL_SCRIPT } from '../lib/command-files.js';
 import { exists } from '../lib/files.js';
@@ -102,8 +103,5 @@ async function describeLeftovers(): Promise<string> {
  */
 async function askDriver(engine: EngineClient): Promise<string | null> {
   const answer = await engine.ask('/volumes').catch(() => null);
-  const warning = asList(asObject(answer)['Warnings'])
-    .map(asText)
-    .find((text) => text.includes('openebs'));
-  return warning?.replace(/^list \S+: (VolumeDriver\.List: )?/, '') ?? null;
+  return driverWarningOf(asList(asObject(answer)['Warnings']).map(asText));
 }

@@ -100,6 +100,11 @@ const ERRNO_TEXTS = {
   EOPNOTSUPP: 'Operation not supported',
 } as const;
 
+/** True if fallocate says that the file system cannot reserve space. It has two texts for that. */
+export function reportsUnsupported({ stderr }: CommandResult): boolean {
+  return stderr.includes('supported');
+}
+
 /**
  * True if a program has failed with this error number. Exit codes do not tell it, so this looks for the
  * system's text.

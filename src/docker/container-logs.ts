@@ -14,6 +14,7 @@ import { readTimedLines, type TimedLine } from '../lib/log-lines.js';
 import { RecentMap } from '../lib/recent-map.js';
 import { backoffMs } from '../lib/retry.js';
 import { isAborted, sleep } from '../lib/sleep.js';
+import { engineReports } from './error-texts.js';
 
 /**
  * Sends a GET request to the engine.
@@ -73,8 +74,6 @@ const RETRY_MS = 1000;
 const SILENT_MS = 300_000;
 /** How often the log of a container that has ended is read again if it breaks off. */
 const LAST_RETRIES = 3;
-/** Errors that mean that there is nothing to read. */
-const NO_LOG = /no such container|marked for removal|does not support reading/i;
 const MAX_EVENT_CHARS = 2 ** 20;
 /** The maximum number of containers whose last line is remembered, including removed ones. */
 const MAX_POSITIONS = 10_000;
@@ -318,7 +317,7 @@ async function hasEnded(ask: AskEngine, id: string, signal: AbortSignal): Promis
     const { State } = asObject(await readJson(ask, `/containers/${id}/json`, signal));
     return asObject(State)['Running'] !== true;
   } catch (reason) {
-    return /no such container/i.test(String(reason));
+    return engineReports(reason, 'no_container');
   }
 }
 
@@ -363,7 +362,7 @@ async function* readOnce(
       timer.refresh();
     }
   } catch (reason) {
-    if (!NO_LOG.test(String(reason))) onFailure(reason);
+    if (!engineReports(reason, 'no_log')) onFailure(reason);
   } finally {
     clearTimeout(timer);
   }

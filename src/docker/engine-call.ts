@@ -8,6 +8,7 @@ import { AppError, type ErrorCode } from '../errors.js';
 import { apiPrefix } from './engine-api.js';
 import { asObject, parseJson } from '../lib/json.js';
 import { unlessAborted } from '../lib/sleep.js';
+import { engineReports } from './error-texts.js';
 
 /** Limit for one call: a starting engine accepts connections without answering. */
 export const CALL_TIMEOUT_MS = 20_000;
@@ -192,8 +193,6 @@ export function isConnectionReset(reason: unknown): boolean {
 
 /** Requests that every engine answers without a version. */
 const WITHOUT_VERSION = ['/_ping', '/version'];
-/** The engine's error if it was upgraded or downgraded since the last query of its versions. */
-const WRONG_VERSION = /client version \S+ is too (old|new)/;
 
 /**
  * Connects dockerode with the engine at a socket, or with the one that an agent reaches. Its requests name a
@@ -227,7 +226,7 @@ export function openEngine(target: string | EngineAgent): Docker {
     try {
       return await exchange({ ...call, path: `${prefix}${call.path}` });
     } catch (reason) {
-      if (WRONG_VERSION.test(String(reason))) prefix = undefined;
+      if (engineReports(reason, 'wrong_version')) prefix = undefined;
       throw reason;
     }
   };

@@ -6,6 +6,7 @@ import { isOwnContainer, NAME_LABEL } from './container-labels.js';
 import { CephImage, type CephImageLocation } from './ceph-image.js';
 import { type IsOrphaned, nameOf, type OwnContainer } from './containers.js';
 import { call, openEngine, refusalOf, request, statusOf } from './engine-call.js';
+import { namesPath } from './error-texts.js';
 import { HttpDockerClient } from './http-client.js';
 import { OwnContainers } from './own-containers.js';
 import { type OwnImageState, OwnImage, type PackedImage } from './own-image.js';
@@ -145,9 +146,8 @@ class HostEngine extends HttpDockerClient {
         await created.remove({ abortSignal });
         return true;
       } catch (reason) {
-        const answer = reason instanceof Error ? reason.message : '';
-        if (statusOf(reason) !== 400 || !answer.includes(directory)) throw reason;
-        return answer.includes(missing);
+        if (statusOf(reason) !== 400 || !namesPath(reason, directory)) throw reason;
+        return namesPath(reason, missing);
       }
     });
   }

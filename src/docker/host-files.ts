@@ -11,6 +11,7 @@ import { type Ctx, withDeadline } from '../context.js';
 import { AppError, hasCode } from '../errors.js';
 import type { DockerClient } from './client.js';
 import { refusalOf } from './engine-call.js';
+import { engineReports, namesPath } from './error-texts.js';
 import type { HttpDockerClient } from './http-client.js';
 import { changeShared } from './shared-objects.js';
 import {
@@ -102,9 +103,8 @@ export class HostFiles {
     } catch (reason) {
       if (refusalOf(reason) === undefined) throw reason;
       if (refusalOf(reason) !== 400) return 'unknown';
-      const { message } = AppError.from(reason);
-      const isMissing = message.includes('does not exist');
-      if (!message.includes(NONEXISTENT_NAME)) return isMissing ? 'missing' : 'unknown';
+      const isMissing = engineReports(reason, 'path_missing');
+      if (!namesPath(reason, NONEXISTENT_NAME)) return isMissing ? 'missing' : 'unknown';
       return isMissing ? 'directory' : 'file';
     }
   }

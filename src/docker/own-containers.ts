@@ -10,6 +10,7 @@ import { sleep, unlessAborted } from '../lib/sleep.js';
 import { checkEngineVersion, readInfo } from './about-engine.js';
 import type { CephImage } from './ceph-image.js';
 import { call, CALL_TIMEOUT_MS, orAbsent, statusOf } from './engine-call.js';
+import { engineReports } from './error-texts.js';
 import type { OwnImage } from './own-image.js';
 
 /**
@@ -305,7 +306,7 @@ async function stopAndRemove(
     try {
       await container.remove({ force: true, abortSignal });
     } catch (reason) {
-      if (statusOf(reason) !== 409 || !String(reason).includes('in progress')) throw reason;
+      if (statusOf(reason) !== 409 || !engineReports(reason, 'removal_in_progress')) throw reason;
       // Polls until the engine answers 404, which `orAbsent` treats as success.
       for (;;) {
         await container.inspect({ abortSignal });
@@ -324,12 +325,6 @@ function isCreatedByPlugin({ Mounts }: Docker.ContainerInspectInfo, { binds }: O
 }
 
 /**
- * The engine's errors for a container without processes. Excludes errors about `ps`, which may be missing on
- * the host.
- */
-const NO_PROCESSES = /container (?:\S+ )?is not running|no such process|(?:task|process) \S+:? not found/i;
-
-/**
  * True if the container has processes. If containerd dies together with a container, the engine misses the
  * end of the container and reports it as running for ever. But then the engine cannot list the processes of
  * the container.
@@ -339,7 +334,7 @@ async function hasProcesses(container: Docker.Container, abortSignal: AbortSigna
     await container.top({ abortSignal });
     return true;
   } catch (reason) {
-    return !NO_PROCESSES.test(String(reason));
+    return !engineReports(reason, 'no_processes');
   }
 }
 

@@ -3,6 +3,7 @@ import type Docker from 'dockerode';
 import type { Ctx } from '../context.js';
 import { AppError } from '../errors.js';
 import { call, openEngine, request } from './engine-call.js';
+import { engineReports } from './error-texts.js';
 
 export interface SwarmNode {
   /**
@@ -14,12 +15,6 @@ export interface SwarmNode {
   readonly managerAddress: string | null;
   readonly isReady: boolean;
 }
-
-/**
- * The answer of an engine that is not a manager. If the Swarm has no leader, the status is the same but the
- * text is different.
- */
-const NO_MANAGER = /not (a swarm manager|part of a swarm)/i;
 
 /** Asks an engine about its Swarm. */
 export interface EngineSwarm {
@@ -41,7 +36,7 @@ export function createEngineSwarm(socketPath: string): EngineSwarm {
 
 /** For an error of `request`. dockerode's own methods report every status 503 as "not part of a swarm". */
 export function saysNoManager(reason: unknown): boolean {
-  return NO_MANAGER.test(String(reason));
+  return engineReports(reason, 'no_manager');
 }
 
 interface ListedNode {

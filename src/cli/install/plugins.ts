@@ -4,6 +4,7 @@
  */
 import { stat } from 'node:fs/promises';
 import { setTimeout as delay } from 'node:timers/promises';
+import { engineReports } from '../../docker/error-texts.js';
 import { parseDuration } from '../../lib/duration.js';
 import { askEngine } from '../engine-client.js';
 import type { SocketRequest } from '../socket-request.js';
@@ -141,9 +142,8 @@ async function retryWhileBusy(enable: () => Promise<unknown>): Promise<void> {
       await enable();
       return;
     } catch (reason) {
-      const { message } = reason as Error;
-      if (message.includes('already enabled')) return;
-      if (left === 0 || !/already (in use|exists)/.test(message)) throw reason;
+      if (engineReports(reason, 'plugin_enabled')) return;
+      if (left === 0 || !engineReports(reason, 'plugin_busy')) throw reason;
       await delay(1500);
     }
   }

@@ -1,5 +1,6 @@
 /** Replaces the installed plugin, and restores the previous one if the new one does not start. */
 import { readRejectedSettings } from '../../config/rejected-settings.js';
+import { engineReports } from '../../docker/error-texts.js';
 import { socketFolder } from '../cluster-engine.js';
 import { type Call, type CommandContext, exitCodes, Failure } from '../command.js';
 import { followContexts, writeContexts } from '../contexts.js';
@@ -99,7 +100,7 @@ async function rollBack(installer: Installer, before: ManagedPlugin | null, caus
   const { settings } = installer;
   const given = settings.length === 0 ? '' : ` with ${settings.join(' ')}`;
   const log = `The plugin's log shows the reason: ${LOG_COMMAND}`;
-  const hint = cause.message.includes('already in use') ? `Note: ${STUCK_PLUGIN_HINT}` : log;
+  const hint = engineReports(cause, 'plugin_stuck') ? `Note: ${STUCK_PLUGIN_HINT}` : log;
   const text =
     rejected === null
       ? `the plugin does not start${given}: ${cause.message}. ${now}. ${hint}`

@@ -4,6 +4,7 @@ import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { EtcdClient, type EtcdOptions, type Send } from './etcd/client.js';
 import { endOf } from './etcd/codec.js';
+import { etcdReports, serverTextOf } from './etcd/errors.js';
 
 export interface MemberList {
   /** ID of the cluster in etcd, decimal. */
@@ -104,8 +105,8 @@ export class EtcdMembers {
         await etcd.cluster.memberPromote({ ID: id }, options);
         return true;
       } catch (reason) {
-        if (String(reason).includes('can only promote a learner member which is in sync')) return false;
-        if (String(reason).includes('can only promote a learner')) return true;
+        if (etcdReports(reason, 'learner_behind')) return false;
+        if (etcdReports(reason, 'not_learner')) return true;
         throw reason;
       }
     });
@@ -117,7 +118,7 @@ export class EtcdMembers {
       try {
         await etcd.cluster.memberRemove({ ID: id }, options);
       } catch (reason) {
-        if (!/member not found|member is already removed/i.test(String(reason))) throw reason;
+        if (!etcdReports(reason, 'member_missing')) throw reason;
       }
     });
   }
@@ -178,7 +179,7 @@ export class EtcdMembers {
       const { header } = await etcd.kv.range({ key: Buffer.from('/') }, options);
       const request = { revision: header.revision, physical: true };
       await etcd.kv.compact(request, options).catch((reason: unknown) => {
-        if (!String(reason).includes('has been compacted')) throw reason;
+        if (!etcdReports(reason, 'compacted')) throw reason;
       });
     });
   }
@@ -239,21 +240,15 @@ export class EtcdMembers {
       try {
         return await send(etcd, options);
       } catch (cause) {
-        const text = cause instanceof Error ? cause.message : String(cause);
-        if (/Peer URLs? already exists|member ID already exist/i.test(text))
+        if (etcdReports(cause, 'member_exists'))
           throw new AppError('conflict', `${doing}: another member already has this address`, { cause });
-        if (!temporaryRefusal.test(text)) throw cause;
-        const why = text.replace(/^.*etcdserver: /s, '');
+        if (!etcdReports(cause, 'change_postponed')) throw cause;
+        const why = serverTextOf(cause);
         throw new AppError('unavailable', `${doing}: etcd refuses this at the moment (${why})`, { cause });
       }
     });
   }
 }
-
-/**
- * etcd's errors for a change that it refuses now, but may accept later. Source: server/etcdserver/errors.go
- */
-const temporaryRefusal = /unhealthy cluster|not enough started members|too many learner|too many members/i;
 
 function toMember({ ID, name, peerURLs, clientURLs, isLearner }: IMember): Member {
   return { id: ID, name, peerUrls: peerURLs, clientUrls: clientURLs, learner: isLearner };

@@ -7,6 +7,7 @@ import { readFile } from 'node:fs/promises';
 import path from 'node:path';
 import { type Ctx, withDeadline } from '../../context.js';
 import { statusOf } from '../../docker/engine-call.js';
+import { namesPath } from '../../docker/error-texts.js';
 import { AppError } from '../../errors.js';
 import { sleep } from '../../lib/sleep.js';
 import { runCommand } from '../command.js';
@@ -131,7 +132,7 @@ export function createInitiatorAccess(options: InitiatorOptions, protocol: Initi
 function explainMissingDevice(reason: unknown): AppError {
   const failure = AppError.from(reason);
   const isFromEngine = statusOf(failure.cause) !== undefined;
-  const missing = DEVICES.find((device) => isFromEngine && String(failure.cause).includes(device));
+  const missing = DEVICES.find((device) => isFromEngine && namesPath(failure.cause, device));
   return missing === undefined ? failure : new MissingDeviceError(missing, reason);
 }
 

@@ -6,6 +6,7 @@ import { mkdir, readdir, rm } from 'node:fs/promises';
 import path from 'node:path';
 import { type Ctx, withDeadline } from '../../context.js';
 import type { Engine } from '../../docker/engine.js';
+import { missingSourceOf } from '../../docker/error-texts.js';
 import type { JobContainerSpec } from '../../docker/own-containers.js';
 import { AppError } from '../../errors.js';
 import { ROLE_LABEL, SPEC_DIRECTORY } from '../../docker/container-labels.js';
@@ -23,8 +24,6 @@ export const JOB_PREFIX = 'openebs-job-';
 const STOP_SECONDS = 12;
 /** A started container connects within milliseconds, unless somebody has killed it. */
 const CONNECT_MS = 60_000;
-/** The engine's error for a bind mount without a source. */
-const NO_SOURCE = /bind source path does not exist: (.*\S)/;
 
 export interface JobOptions {
   readonly engine: Pick<Engine, 'startJob' | 'removeContainer'>;
@@ -127,6 +126,6 @@ export class ContainerJobs implements Jobs {
 }
 
 function explainMissingSource(reason: unknown): never {
-  const source = NO_SOURCE.exec(String(AppError.from(reason).cause))?.[1];
+  const source = missingSourceOf(AppError.from(reason).cause);
   throw source === undefined ? AppError.from(reason) : new MissingSourceError(source);
 }

@@ -4,6 +4,7 @@
  */
 import path from 'node:path';
 import type { Ctx } from '../../context.js';
+import { reportsErrno } from '../../dataplane/command.js';
 import {
   type Job,
   type JobEnd,
@@ -258,7 +259,7 @@ export class JobDirectories implements Directories {
       },
     });
     if (end.code === 0 || end.code === VANISHED) return;
-    if (end.errors.some((line) => line.includes('No space left on device')))
+    if (end.errors.some((line) => reportsErrno(line, 'ENOSPC')))
       throw new AppError('no_space', `the files of ${directory} do not fit`);
     throw failure(`cannot copy ${directory}`, end);
   }

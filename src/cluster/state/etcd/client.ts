@@ -22,7 +22,7 @@ import type { AppError } from '../../../errors.js';
 import { createBackoff } from '../../../lib/retry.js';
 import { createBudget, type Budget } from '../budget.js';
 import { EtcdError } from '../etcd-error.js';
-import { classify, expiredToken, type EtcdFailure, describeEtcd } from './errors.js';
+import { classify, describeEtcd, type EtcdFailure, etcdReports, expiredToken } from './errors.js';
 import { MemberSelector, type HostPolicy, plainPolicy } from './member-selector.js';
 import { RetryQueue } from './retry-queue.js';
 
@@ -278,6 +278,6 @@ function credentialsOf(tls: NonNullable<EtcdOptions['tls']>): NonNullable<IOptio
 }
 
 function hideExpiry<S extends { details: string }>(status: S): S {
-  if (!status.details.includes('invalid auth token')) return status;
+  if (!etcdReports(status.details, 'invalid_token')) return status;
   return { ...status, details: expiredToken };
 }

@@ -118,10 +118,41 @@ const rules: readonly Rule[] = [
   { match: /(?:)/, outcome: 'unknown', say: 'failed (CAUSE): check its log and the network to it' },
 ];
 
+/** The errors that a single caller handles itself. Source: server/etcdserver/errors.go */
+const TEXTS = {
+  /** The member has answered, whatever the gRPC status is. */
+  from_server: /etcdserver: /,
+  /** The gRPC status CANCELLED, DEADLINE_EXCEEDED, INTERNAL or UNAVAILABLE. */
+  unavailable_status: /^(?:\w+: )?(?:1|4|13|14) [A-Z_]+:/,
+  invalid_token: /invalid auth token/,
+  no_space: /space exceeded/,
+  compacted: /has been compacted/,
+  lease_exists: /lease already exists/,
+  learner_behind: /can only promote a learner member which is in sync/,
+  not_learner: /can only promote a learner member(?! which is in sync)/,
+  member_missing: /member not found|member is already removed/i,
+  member_exists: /Peer URLs? already exists|member ID already exist/i,
+  /** etcd refuses a change of its members now, but may accept it later. */
+  change_postponed: /unhealthy cluster|not enough started members|too many learner|too many members/i,
+} as const;
+
+export function etcdReports(error: unknown, code: keyof typeof TEXTS): boolean {
+  return TEXTS[code].test(textOf(error));
+}
+
+/** Returns the server's own words in an error, for users. */
+export function serverTextOf(error: unknown): string {
+  return textOf(error).replace(/^.*etcdserver: /s, '');
+}
+
+function textOf(error: unknown): string {
+  return error instanceof Error ? error.message : String(error);
+}
+
 /** Translates any error of etcd3 or gRPC. An AppError is final. */
 export function classify(cause: unknown, target: CalledEtcd): EtcdFailure {
   if (cause instanceof AppError) return { outcome: 'final', error: cause };
-  const text = cause instanceof Error ? cause.message : String(cause);
+  const text = textOf(cause);
   const rule = rules.find(({ match }) => match.test(text));
   const { outcome = 'final', code = 'unavailable', say = '' } = rule ?? {};
   const what = say.replace(/CAUSE|USER/, (name) =>

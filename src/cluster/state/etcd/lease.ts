@@ -20,6 +20,7 @@ import type { Log } from '../../../log.js';
 import type { CallOptions, EtcdClient } from './client.js';
 import { randomLeaseId } from '../leases.js';
 import type { Lease } from '../state.js';
+import { etcdReports } from './errors.js';
 
 type Stream = IDuplexStream<ILeaseKeepAliveRequest, ILeaseKeepAliveResponse>;
 
@@ -57,21 +58,20 @@ async function grantOrTakeOver(
   request: { ID: string; TTL: number },
 ): Promise<Granted | undefined> {
   const sentAt = performance.now();
-  let refusal: Error;
+  let refusal: unknown;
   try {
     const { TTL } = await etcd.leaseClient.leaseGrant(request, callOptions);
     return { ttlMs: Number(TTL) * 1000, trustedUntil: sentAt + Number(TTL) * 1000 };
   } catch (reason) {
     // An etcd without space answers "space exceeded" before it checks whether the lease exists.
-    if (!(reason instanceof Error) || !/lease already exists|space exceeded/.test(reason.message))
-      throw reason;
+    if (!etcdReports(reason, 'lease_exists') && !etcdReports(reason, 'no_space')) throw reason;
     refusal = reason;
   }
   // The lease may exist, from a grant whose answer was lost or from another process. Asks etcd how much time
   // it has left.
   const askedAt = performance.now();
   const left = await etcd.leaseClient.leaseTimeToLive({ ID: request.ID }, callOptions);
-  if (Number(left.TTL) <= 0 && refusal.message.includes('space exceeded')) throw refusal;
+  if (Number(left.TTL) <= 0 && etcdReports(refusal, 'no_space')) throw refusal;
   if (Number(left.TTL) <= 0) return undefined;
   return { ttlMs: Number(left.grantedTTL) * 1000, trustedUntil: askedAt + Number(left.TTL) * 1000 };
 }

@@ -16,6 +16,7 @@
  */
 import type { IOptions } from 'etcd3';
 import { Duplex, Stream } from 'node:stream';
+import { etcdReports } from './errors.js';
 
 /**
  * What etcd3 wraps around each call to one member. It comes from the package cockatiel, whose types etcd3
@@ -60,11 +61,6 @@ const RANKS: Readonly<Record<MemberHealth['state'] | 'late', number>> = {
 const LATE_MS = 300;
 /** A member that has answered nothing for this long counts as hung. */
 const HUNG_MS = 10_000;
-/**
- * gRPC status CANCELLED, DEADLINE_EXCEEDED, INTERNAL, UNAVAILABLE: the member did not answer, unless the
- * error contains "etcdserver: ".
- */
-const NO_ANSWER_STATUS = /^(?:\w+: )?(?:1|4|13|14) [A-Z_]+:/;
 
 /**
  * Makes etcd3 try the next member, without closing any connection. The text imitates gRPC's for a call that
@@ -160,10 +156,11 @@ export class MemberSelector {
    */
   #errorAfter(member: MemberHealth, callNumber: number, reason: unknown): unknown {
     const text = reason instanceof Error ? reason.message : String(reason);
-    const isAnswer = text.includes('etcdserver: ') || !NO_ANSWER_STATUS.test(text);
+    const isUnavailable = etcdReports(reason, 'unavailable_status');
+    const isAnswer = etcdReports(reason, 'from_server') || !isUnavailable;
     const keepsConnections = new Error(text, { cause: reason });
     if (isAnswer) {
-      this.#recordAnswer(member, NO_ANSWER_STATUS.test(text) ? 'refuses' : 'serves');
+      this.#recordAnswer(member, isUnavailable ? 'refuses' : 'serves');
       return keepsConnections;
     }
     // The member has answered another call since this one began, so it is not silent.

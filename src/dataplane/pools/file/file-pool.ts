@@ -7,7 +7,7 @@ import { removeDurably } from '../../../lib/files.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import { formatSize } from '../../../lib/size.js';
 import { openUntrusted, pathOfOpenFile } from '../../../lib/untrusted-files.js';
-import { mustSucceed, runCommand, reportsErrno } from '../../command.js';
+import { mustSucceed, reportsErrno, reportsUnsupported, runCommand } from '../../command.js';
 import type { Mounter } from '../../mounts/mounter.js';
 import { rejectNewVolumeInMemory } from './disks/memory.js';
 import { VOLUME_ID } from '../../volume-id.js';
@@ -308,7 +308,7 @@ async function allocateBacking(
   const result = await runCommand(ctx, 'fallocate', [...range, pathOfOpenFile(handle)]);
   // Some file systems report success, and reserve nothing.
   if (result.code === 0 && (await missing()) <= 0) return;
-  if (result.code !== 0 && !result.stderr.includes('supported')) mustSucceed('fallocate', result);
+  if (result.code !== 0 && !reportsUnsupported(result)) mustSucceed('fallocate', result);
   throw new AppError(
     'unavailable',
     `the file system of pool ${pool} cannot reserve space for a volume with provision=thick: choose a pool on ext4, xfs or btrfs`,

@@ -98,6 +98,17 @@ export function unreadFileOf(line: string): UnreadFile | null {
   return { path: asText(item), cause: asText(asObject(error)['message']).split(': ').at(-1) ?? '' };
 }
 
+/** restic says this if it cannot delete a file, and can still exit with 0. */
+export function isFailedRemoval(line: string): boolean {
+  return line.includes('unable to remove');
+}
+
+/** True if restic has no space for a file below this directory. */
+export function isFullAt(directory: string, line: string): boolean {
+  const text = textOfErrorLine(line);
+  return text.includes(directory) && text.includes('no space left on device');
+}
+
 /** True if restic reports that it has uploaded lost data again. restic counts that as an error. */
 export function isHealed(line: string): boolean {
   return /(?:storing the file again|the repository could be damaged, run .*)$/.test(textOfErrorLine(line));

@@ -23,7 +23,7 @@ import {
 } from './backup-files.js';
 import { BackupOutput } from './backup-output.js';
 import type { ResticCommand, ResticCommands } from './commands.js';
-import { failureOf, repositoryError, textOfErrorLine } from './failures.js';
+import { failureOf, isFailedRemoval, isFullAt, repositoryError } from './failures.js';
 import { imageAccessOf } from './image.js';
 import type { RepositoryLocks } from './locks.js';
 import { parseBackups, parseDamagedIds, parseEntries, restoreStatus, sizesOf } from './messages.js';
@@ -58,8 +58,6 @@ const MAX_LIST_BYTES = 48 << 20;
 /** How long a check of the repository's ID stays valid. Each check costs a job and 0.5 s of CPU time. */
 const CHECKED_MS = 30_000;
 const RESTORE_ROOT = '/target';
-/** restic says this if it cannot delete a file, and can still exit with 0. */
-const NOT_REMOVED = 'unable to remove';
 
 export class JobRestic implements Restic {
   readonly #parts: ResticParts;
@@ -155,8 +153,7 @@ export class JobRestic implements Restic {
     };
     // restic would go on, and download all other files in vain.
     const onErrorLine = (line: string) => {
-      const text = textOfErrorLine(line);
-      if (text.includes(RESTORE_ROOT) && text.includes('no space left on device')) throw new NoRoomError();
+      if (isFullAt(RESTORE_ROOT, line)) throw new NoRoomError();
     };
     await commands.run(ctx, repository, { ...command, onLine, onErrorLine });
     return restored;
@@ -223,8 +220,7 @@ export class JobRestic implements Restic {
     const { commands, locks } = this.#parts;
     await this.#rejectOther(ctx, repository);
     const errors = await locks.run(ctx, repository, command, REMOVAL_WAIT_MINUTES);
-    if (errors.some((line) => line.includes(NOT_REMOVED)))
-      throw failureOf(commands.attemptOn(repository), 0, errors);
+    if (errors.some(isFailedRemoval)) throw failureOf(commands.attemptOn(repository), 0, errors);
   }
 
   async #rejectOther(ctx: Ctx, repository: Repository): Promise<void> {

@@ -148,6 +148,16 @@ export class CephError extends AppError {
   }
 }
 
+/** `rados` exits with 1 for every error. Returns the error number from its text. */
+export function errnoOfRados(stderr: string): number {
+  return Number(/\((\d+)\) [A-Z]/.exec(stderr)?.[1] ?? CEPH_ERRNO.EINVAL);
+}
+
+/** True if `rados` misses the object itself, and not its pool. */
+export function reportsMissingObject(stderr: string): boolean {
+  return /error (getting|removing) .*\(2\) No such file/.test(stderr);
+}
+
 /** The cause is in the last lines, except after a crash: then a long dump follows it. */
 function causeIn(pool: CephPool, stderr: string): string {
   const crash = CRASH.exec(stderr);

@@ -4,7 +4,15 @@
  */
 import type { Ctx } from '../../../../context.js';
 import { AppError } from '../../../../errors.js';
-import { type Ceph, CEPH_ERRNO, CephError, type CephOptions, type CephPool, poolArguments } from './ceph.js';
+import {
+  type Ceph,
+  CephError,
+  type CephOptions,
+  type CephPool,
+  errnoOfRados,
+  poolArguments,
+  reportsMissingObject,
+} from './ceph.js';
 
 const OBJECT = 'openebs.cluster';
 
@@ -53,9 +61,7 @@ export class Ownership {
     const command = ['rados', ...poolArguments(this.#pool), ...args];
     const result = await this.#ceph.run(ctx, this.#pool, command, options);
     if (result.code === 0) return result.stdout.toString();
-    // `rados` exits with 1 for every error.
-    if (/error (getting|removing) .*\(2\) No such file/.test(result.stderr)) return '';
-    const code = Number(/\((\d+)\) [A-Z]/.exec(result.stderr)?.[1] ?? CEPH_ERRNO.EINVAL);
-    throw new CephError(this.#pool, { code, stderr: result.stderr });
+    if (reportsMissingObject(result.stderr)) return '';
+    throw new CephError(this.#pool, { code: errnoOfRados(result.stderr), stderr: result.stderr });
   }
 }

@@ -15,7 +15,7 @@ import { onDisk } from '../../../../lib/on-disk.js';
 import { formatSize } from '../../../../lib/size.js';
 import { quote } from '../../../../lib/text.js';
 import { hasEntry } from '../../../../lib/untrusted-files.js';
-import { mustSucceed, reportsErrno, runCommand } from '../../../command.js';
+import { mustSucceed, reportsErrno, reportsUnsupported, runCommand } from '../../../command.js';
 import { makeDirectory } from '../../../directories.js';
 import type { HostPaths } from '../../../host-paths.js';
 import { contains } from '../../../../lib/mount-info.js';
@@ -228,7 +228,7 @@ async function reserveBlocks(ctx: Ctx, image: Image, sizeBytes: number): Promise
   const what = `cannot reserve ${formatSize(sizeBytes)} for the image of pool ${image.pool}`;
   if (reportsErrno(result.stderr, 'ENOSPC'))
     throw new AppError('no_space', `${what}: the disk of ${directory} is full; free some space on it`);
-  if (!result.stderr.includes('supported')) mustSucceed('fallocate', result);
+  if (!reportsUnsupported(result)) mustSucceed('fallocate', result);
   throw new AppError(
     'unavailable',
     `${what}: the file system of ${directory} cannot reserve space; use a device instead (--device)`,
