@@ -1,5 +1,6 @@
 import { pino, type DestinationStream, type Logger } from 'pino';
 import { AppError } from './errors.js';
+import { withoutRepeats } from './lib/text.js';
 
 export type Log = Logger;
 
@@ -38,13 +39,13 @@ function describeError(reason: unknown, level: LogLevel): unknown {
 
 /** Appends the messages of the causes, unless the text already contains them. */
 function withCauses(reason: Error): string {
-  let text = reason.message;
+  const texts = [reason.message];
   let { cause } = reason;
   for (let depth = 0; depth < MAX_CAUSES && cause instanceof Error; depth += 1) {
-    if (!text.includes(cause.message)) text += `: ${cause.message}`;
+    texts.push(cause.message);
     cause = cause.cause;
   }
-  return text;
+  return withoutRepeats(texts).join(': ');
 }
 
 /** Causes may refer to each other in a circle. */

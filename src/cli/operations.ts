@@ -1,5 +1,6 @@
 /** Lists, follows and cancels operations. */
 import type { OperationMessage } from '../admin/messages.js';
+import { withoutRepeats } from '../lib/text.js';
 import { type CommandContext, exitCodes, Failure, printProgress, type Run } from './command.js';
 import { forEachName } from './inspect.js';
 import { type ListOptions, listOf } from './output/listing.js';
@@ -88,17 +89,17 @@ async function follow(
     const text = `operation ${id} no longer exists, probably because somebody has restored older records of the cluster: repeat the command`;
     throw new Failure(exitCodes.failed, text);
   }
-  const { state, error, kind, remark, subject } = operation;
+  const { state, error, kind, remarks, subject } = operation;
   if (state === 'succeeded' || lastSteps.includes(operation.step)) return operation;
   const reason = error || `the ${kind} of ${subject} was canceled`;
-  // The remark says where the data and the containers are now.
-  throw new Failure(exitCodes.failed, reason.includes(remark) ? reason : `${reason}\n${remark}`);
+  // The remarks say where the data and the containers are now.
+  throw new Failure(exitCodes.failed, withoutRepeats([reason, ...remarks]).join('\n'));
 }
 
 /** Says what an operation does now, or how it has ended. */
 export function detailsOf(operation: OperationMessage): string {
-  const { state, error, remark } = operation;
-  return [state === 'running' ? activityOf(operation) : '', error, remark]
+  const { state, error, remarks } = operation;
+  return [state === 'running' ? activityOf(operation) : '', error, ...remarks]
     .filter((part) => part !== '')
     .join('; ')
     .replaceAll(/\n\s*/g, ' ');

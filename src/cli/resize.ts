@@ -9,5 +9,5 @@ const TIMEOUT_MS = 10 * 60_000;
 export const resizeVolume: Run = async ({ names: [volume = '', size = ''] }, context) => {
   const { id } = await context.admin.post('/v1/resizes', { volume, size });
   const resize = await followOperation(context, id, TIMEOUT_MS);
-  return { document: resize, text: `${volume}\n`, notes: resize.remark === '' ? [] : [resize.remark] };
+  return { document: resize, text: `${volume}\n`, notes: resize.remarks };
 };

@@ -65,3 +65,13 @@ export function nearest(text: string, candidates: readonly string[]): string | u
 export function count(number: number, thing: string, things = `${thing}s`): string {
   return `${String(number)} ${number === 1 ? thing : things}`;
 }
+
+/** Leaves out each text that an earlier one contains, so that the user reads nothing twice. */
+export function withoutRepeats(texts: readonly string[]): string[] {
+  return texts.filter((text, index) => !texts.slice(0, index).some((earlier) => earlier.includes(text)));
+}
+
+/** Indents each line but the first, for an item of a list. */
+export function indentRest(text: string): string {
+  return text.replaceAll('\n', '\n  ');
+}

@@ -151,8 +151,8 @@ export interface RunningOperation<Parameters, Checkpoint = unknown> {
   checkpoint(): Checkpoint;
   /** Changes these fields of the checkpoint. It must be small, and must not contain secrets. */
   saveCheckpoint(ctx: Ctx, changes: Partial<Checkpoint>): Promise<void>;
-  /** Records what the user should know about the result. */
-  remark(ctx: Ctx, text: string): Promise<void>;
+  /** Records what the user should know about the result, instead of the earlier remarks. */
+  remark(ctx: Ctx, ...remarks: readonly string[]): Promise<void>;
 }
 
 /** Gets the record of an awaited operation while that runs. It can throw to end the wait. */

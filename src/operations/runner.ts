@@ -25,7 +25,7 @@ import { hasCode, AppError, isTemporary } from '../errors.js';
 import { failPoint } from '../lib/fail-points.js';
 import { backoffMs, createBackoff } from '../lib/retry.js';
 import { sleep } from '../lib/sleep.js';
-import { quote } from '../lib/text.js';
+import { quote, withoutRepeats } from '../lib/text.js';
 import { keys } from '../cluster/state/keys.js';
 import { records, type OperationRecord, type Reservation } from '../cluster/state/records.js';
 import { type Entry, type State, putEntries } from '../cluster/state/state.js';
@@ -287,7 +287,7 @@ class Run {
       // No step has run, or an earlier attempt has cleaned up.
       if (reason instanceof UnrequestedError) return;
       const error = AppError.from(reason);
-      await this.#change(ctx, (now) => ({ ...now, remark: `cannot clean up: ${error.message}` }));
+      await this.#change(ctx, (now) => ({ ...now, remarks: [`cannot clean up: ${error.message}`] }));
       const isRetried = prepared?.kind.undoRetry?.on?.(error, prepared.running) ?? isTemporary(error);
       if (await isRetried) throw new RetryLater(error);
     }
@@ -307,9 +307,7 @@ class Run {
       await this.#change(ctx, (now) => ({
         ...now,
         error: errors.length > 0 ? errors.join('. Also, ') : now.error,
-        remark: [now.remark, ...remarks.filter((one) => !now.remark.includes(one))]
-          .filter((one) => one !== '')
-          .join('; '),
+        remarks: withoutRepeats([...now.remarks, ...remarks]),
       }));
     return problems.length > 0;
   }
@@ -353,8 +351,8 @@ class Run {
         }));
         saved = checkpointOf(kind, changed);
       },
-      remark: async (ctx, remark) => {
-        await this.#change(ctx, (now) => ({ ...now, remark }));
+      remark: async (ctx, ...remarks) => {
+        await this.#change(ctx, (now) => ({ ...now, remarks }));
       },
     };
     return { kind, running };

@@ -469,7 +469,7 @@ describe('docker openebs operation', () => {
     ending: null,
     progress: null,
     error: 'pool default is full',
-    remark: '',
+    remarks: [],
   };
   const running = {
     ...ended,

@@ -47,7 +47,7 @@ testUntrustedFields({
     nodeSettings: 'labels',
     notification: 'at reason id node subject title',
     operation:
-      'subject child name node step activity error remark suspendedOn containerNotes createdAt endedAt',
+      'subject child name node step activity error remarks suspendedOn containerNotes createdAt endedAt',
     peer: 'peerUrl clientUrl member cause',
     placement: 'options',
     rotation: 'id node startedAt',

@@ -11,7 +11,7 @@ type Shown =
   | 'ending'
   | 'progress'
   | 'error'
-  | 'remark'
+  | 'remarks'
   | 'createdAt'
   | 'endedAt';
 

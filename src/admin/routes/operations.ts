@@ -37,7 +37,7 @@ export function operationRoutes({ ctx, operations, nameOf }: OperationRouteDeps)
 }
 
 function messageOf(operation: OperationRecord, nameOf: NameOf): OperationMessage {
-  const { id, kind, subject, node, state, step, ending, progress, error, remark, createdAt, endedAt } =
+  const { id, kind, subject, node, state, step, ending, progress, error, remarks, createdAt, endedAt } =
     operation;
   return {
     id,
@@ -50,7 +50,7 @@ function messageOf(operation: OperationRecord, nameOf: NameOf): OperationMessage
     ending,
     progress,
     error,
-    remark,
+    remarks,
     createdAt,
     endedAt,
     ...(operation.parent && { parent: operation.parent.id }),

@@ -32,7 +32,7 @@ export function newOperationRecord(operation: NewOperation): OperationRecord {
     ending: null,
     progress: null,
     error: '',
-    remark: '',
+    remarks: [],
     createdAt: new Date().toISOString(),
     endedAt: null,
   };

@@ -354,10 +354,10 @@ export const records = {
     error: z.string(),
     /** The hosts that may have suspended containers for it. */
     suspendedOn: z.array(z.string()).readonly().optional(),
-    /** What has happened to those containers meanwhile. At its end, the runner adds that to `remark`. */
+    /** What has happened to those containers meanwhile. At its end, the runner adds that to `remarks`. */
     containerNotes: z.array(z.string()).readonly().optional(),
-    /** What the user should know about its result; empty: nothing. */
-    remark: z.string(),
+    /** What the user should know about its result, one fact in each item. */
+    remarks: z.array(z.string()).readonly(),
     /** RFC 3339. */
     createdAt: z.string(),
     endedAt: z.string().nullable(),

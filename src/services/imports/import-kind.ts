@@ -215,10 +215,7 @@ class Import {
     const namesakes = (await this.#originals.namesakes(ctx)).map(
       ({ Name }) => `the local volume ${Name} has what containers wrote while the plugin was down`,
     );
-    await this.#operation.remark(
-      ctx,
-      [...results, ...namesakes, ...this.#operation.checkpoint().warnings].join('; '),
-    );
+    await this.#operation.remark(ctx, ...results, ...namesakes, ...this.#operation.checkpoint().warnings);
     const problems = await this.#operation.containers.resume(ctx);
     if (problems.length > 0)
       throw new AppError('conflict', `the data is imported. But ${problems.join('. Also, ')}`);
@@ -250,7 +247,7 @@ class Import {
     if (busy !== undefined) throw AppError.from(busy);
     const remarks = notFreed.map((reason) => `cannot clean up: ${finalErrorOf(ctx, reason).message}`);
     const kept = orphans.map((name) => this.#describeUnverified(name));
-    await this.#operation.remark(ctx, [...kept, ...problems, ...remarks].join('; '));
+    await this.#operation.remark(ctx, ...kept, ...problems, ...remarks);
   }
 
   /**

@@ -12,7 +12,7 @@ import type { Ctx } from '../../context.js';
 import type { Pools } from '../../dataplane/pools/pools.js';
 import { AppError, hasCode } from '../../errors.js';
 import type { Inventory } from '../../cluster/inventory/inventory.js';
-import { few } from '../../lib/text.js';
+import { few, indentRest, withoutRepeats } from '../../lib/text.js';
 import type { OperationKind, RunningOperation } from '../../operations/operation.js';
 import { type Operations, unlessOver } from '../../operations/operations.js';
 import { describeStall } from '../../operations/children.js';
@@ -164,7 +164,7 @@ class DrainAttempt {
         await this.#move(ctx, volume);
     }
     const left = await this.#stored(ctx);
-    await this.#drain.remark(ctx, await describeRest(ctx, this.#deps));
+    await this.#drain.remark(ctx, ...(await describeRest(ctx, this.#deps)));
     const lines = [...this.#describeLeft(left), ...this.#lateFailures(left)];
     if (lines.length > 0) throw new AppError('conflict', lines.join('\n'));
   }
@@ -201,7 +201,7 @@ class DrainAttempt {
     const bytes = this.#bytes.get(volume.id) ?? 0;
     // Each pass of a move counts from zero.
     let share = 0;
-    const { state, error, remark } = await this.#drain.awaitOther(ctx, id, (move) => {
+    const { state, error, remarks } = await this.#drain.awaitOther(ctx, id, (move) => {
       rejectIfLost(this.#deps, move.node);
       const { progress } = move;
       if (progress !== null && progress.totalBytes > 0)
@@ -211,8 +211,8 @@ class DrainAttempt {
     });
     if (state === 'succeeded') return null;
     const reason = error || 'its move was canceled';
-    // The remark names the containers that have not started again.
-    return reason.includes(remark) ? reason : `${reason}\n${remark}`;
+    // The remarks name the containers that have not started again.
+    return withoutRepeats([reason, ...remarks]).join('\n');
   }
 
   /**
@@ -255,7 +255,7 @@ class DrainAttempt {
         ? 'it has come to the host meanwhile'
         : 'its new host has not accepted the data';
       const reason = this.#obstacles.get(volume.id)?.reason ?? otherwise;
-      return `  ${volume.name}: ${reason.replaceAll('\n', '\n  ')}`;
+      return `  ${volume.name}: ${indentRest(reason)}`;
     });
     const more = left.length > MAX_REASONS ? [`  and ${String(left.length - MAX_REASONS)} more`] : [];
     const head = `host ${records.nodeName(node)} still stores these volumes. Remove the causes, and repeat the command:`;
@@ -264,7 +264,7 @@ class DrainAttempt {
 }
 
 /** Lists what else the user would lose with this host, and what prevents it from leaving the cluster. */
-async function describeRest(ctx: Ctx, { inventory, node, records }: DrainDeps): Promise<string> {
+async function describeRest(ctx: Ctx, { inventory, node, records }: DrainDeps): Promise<string[]> {
   const namesOf = (named: readonly { readonly name: string }[]) => named.map(({ name }) => name);
   const used = records.volumes().filter(({ id }) => records.holder(id) === node);
   const deleted = records.trash.all().filter(({ volume }) => isStoredOn(volume, node));
@@ -289,6 +289,5 @@ async function describeRest(ctx: Ctx, { inventory, node, records }: DrainDeps): 
   ];
   return rests
     .filter(({ names }) => names.length > 0)
-    .map(({ names, text, remedy }) => `host ${records.nodeName(node)}: ${text} ${few(names)}. ${remedy}`)
-    .join('\n');
+    .map(({ names, text, remedy }) => `host ${records.nodeName(node)}: ${text} ${few(names)}. ${remedy}`);
 }

@@ -220,7 +220,7 @@ async function undo(ctx: Ctx, deps: MoveDeps, sender: MoveSender, move: Move): P
   // start.
   if (isInCutover(volume)) await settleOn(ctx, deps, move.parameters.from, move);
   const problems = await move.containers.resume(ctx);
-  if (problems.length > 0) await move.remark(ctx, problems.join('. Also, '));
+  if (problems.length > 0) await move.remark(ctx, ...problems);
   await settleOn(ctx, deps, move.parameters.to, move);
 }
 

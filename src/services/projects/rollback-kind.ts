@@ -323,7 +323,7 @@ async function undo(ctx: Ctx, deps: ProjectDeps, operation: Running): Promise<vo
       return;
     }
     const problems = await operation.containers.resume(ctx);
-    if (problems.length > 0) await operation.remark(ctx, problems.join('. Also, '));
+    if (problems.length > 0) await operation.remark(ctx, ...problems);
   } finally {
     await settleUnfinished(ctx, deps, project);
   }

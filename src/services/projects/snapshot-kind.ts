@@ -102,7 +102,7 @@ async function save(ctx: Ctx, deps: ProjectDeps, draft: Manifest, operation: Run
   const notes = await removeOldUpdates(ctx, deps, project, keep).catch((reason: unknown) => [
     `cannot remove an older snapshot: ${AppError.from(reason).message}`,
   ]);
-  if (notes.length > 0) await operation.remark(ctx, notes.join('; '));
+  if (notes.length > 0) await operation.remark(ctx, ...notes);
 }
 
 /**
@@ -130,7 +130,7 @@ async function undo(ctx: Ctx, deps: ProjectDeps, operation: Running): Promise<vo
   try {
     // First, because cleaning up waits for other hosts.
     const problems = await operation.containers.resume(ctx);
-    if (problems.length > 0) await operation.remark(ctx, problems.join('. Also, '));
+    if (problems.length > 0) await operation.remark(ctx, ...problems);
   } finally {
     await operation.children.awaitEnd(ctx);
     await settleUnfinished(ctx, deps, project);

@@ -50,9 +50,9 @@ function* projectFindings(
   const interrupted = problems.filter(({ kind }) => kind === 'rollback').map(({ project }) => project);
   const all = (operations?.operations ?? []).filter(({ kind }) => KINDS.includes(kind));
   const newest = new Map(all.map((operation) => [`${operation.node} ${operation.subject}`, operation]));
-  for (const { kind, subject, node, host, state, error, remark, endedAt } of newest.values()) {
+  for (const { kind, subject, node, host, state, error, remarks, endedAt } of newest.values()) {
     const [object, what] = [`project ${subject}`, `a ${kind} on host ${host}`];
-    const details = [error, remark].filter((part) => part !== '');
+    const details = [error, ...remarks].filter((part) => part !== '');
     if (state === 'running')
       yield note(
         object,

@@ -209,7 +209,7 @@ async function undo(ctx: Ctx, deps: RollbackDeps, rollback: Rollback): Promise<v
   if (left.length === 0) return;
   await endExclusiveHold(ctx, deps, rollback);
   const problems = await rollback.containers.resume(ctx);
-  if (problems.length > 0) await rollback.remark(ctx, problems.join('. Also, '));
+  if (problems.length > 0) await rollback.remark(ctx, ...problems);
   // A host that does not answer discards the data when it sees that the reservation has ended.
   await Promise.allSettled(left.map(({ name }) => onStoringHost(ctx, deps, rollback, ['discard', name])));
 }

@@ -249,7 +249,7 @@ test('a schedule removes its own old backups with their data, and none of anothe
     async () => (await host.ok('volume', 'inspect', 'kept')).includes('lastBackupAt'),
     { everyMs: 2000 },
   );
-  expect(await lastOperationEnded(host)).toMatchObject({ state: 'succeeded', remark: '' });
+  expect(await lastOperationEnded(host)).toMatchObject({ state: 'succeeded', remarks: [] });
   const left = await repository.run('restic snapshots --json --host kept');
   expect(left.match(/run=old-\d/g)).toEqual(['run=old-1', 'run=old-2']);
   expect(await packs()).not.toEqual(expect.arrayContaining(before));

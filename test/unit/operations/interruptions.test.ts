@@ -154,7 +154,7 @@ async function observe(scene: Scene) {
       .toSorted(),
     unfinished: operations
       .filter(({ state }) => state === 'running')
-      .map(({ kind, error, remark }) => [kind, error, remark].join(' ')),
+      .map(({ kind, error, remarks }) => [kind, error, ...remarks].join(' ')),
     reserved: volumes.filter(({ reservation }) => reservation !== undefined).map(({ name }) => name),
     pinned: hosts.flatMap(({ host }) => [...host.engine.pins.keys()]),
     suspended: hosts.flatMap(({ host }) =>
@@ -192,7 +192,9 @@ async function expectRecovery(
   };
   await begin();
   await until(async () => (await scene.hosts[0].plugin().operations.running(ctx)).length === 0);
-  const results = (await listOperations(scene)).map(({ error, remark }) => `${error} ${remark}`).join('\n');
+  const results = (await listOperations(scene))
+    .map(({ error, remarks }) => `${error} ${remarks.join(' ')}`)
+    .join('\n');
   await scene.followAdvice?.(results);
   await until(async () => isDeepStrictEqual(await observe(scene), before));
   expect({ ...(await observe(scene)), damages }, [...struck, results].join('\n')).toEqual({

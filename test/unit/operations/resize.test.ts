@@ -93,20 +93,20 @@ function sizes(): number[] {
 
 it.each(['ext4', 'xfs'])('mounts an %s that nobody uses to grow it, and frees it again', async (fs) => {
   await createUnused({ fs });
-  expect(await resize('2G')).toMatchObject({ state: 'succeeded', remark: '' });
+  expect(await resize('2G')).toMatchObject({ state: 'succeeded', remarks: [] });
   expect(sizes()).toEqual([2, 2]);
   expect(hosts.one.plane.world.devices.size).toBe(0);
 });
 
 it('says that an ext4 in use grows at its next mount, and grows it when it is repeated without users', async () => {
   await createMounted();
-  const { state, remark } = await resize('2G');
+  const { state, remarks } = await resize('2G');
   expect(state).toBe('succeeded');
   expect(sizes()).toEqual([2, 1]);
-  expect(remark).toMatch(/^volume db: .*grows at its next mount.*CAP_SYS_RESOURCE$/);
+  expect(remarks.join('; ')).toMatch(/^volume db: .*grows at its next mount.*CAP_SYS_RESOURCE$/);
   hosts.one.users = () => [];
   await one.call(() => one.service.unmount(ctx, 'db', 'a'));
-  expect(await resize('2G')).toMatchObject({ state: 'succeeded', remark: '' });
+  expect(await resize('2G')).toMatchObject({ state: 'succeeded', remarks: [] });
   expect(sizes()).toEqual([2, 2]);
 });
 
@@ -179,7 +179,7 @@ it.each<FailPoint>([
   await one.died;
   hosts.one.atPoint = null;
   await startOne();
-  expect(await ended(operation)).toMatchObject({ state: 'succeeded', remark: '' });
+  expect(await ended(operation)).toMatchObject({ state: 'succeeded', remarks: [] });
   expect(sizes()).toEqual([2, 2]);
   expect(hosts.one.plane.world.devices.size).toBe(0);
 });

@@ -163,7 +163,7 @@ it('runs the steps in order, and shows progress and remark on other hosts', asyn
   const id = await begin();
   await until(id, { state: 'running', step: 'second', progress: { doneBytes: 1, totalBytes: 4 } });
   second.goOn();
-  await until(id, { state: 'succeeded', remark: 'now shiny', error: '' });
+  await until(id, { state: 'succeeded', remarks: ['now shiny'], error: '' });
   expect(ran).toEqual(['first', 'second', 'last']);
   await expectFree();
 });
@@ -264,7 +264,7 @@ it('cleans up after any other error, and frees the volume even if that fails too
   await until(await begin(), {
     state: 'failed',
     error: 'the pool is full',
-    remark: 'cannot clean up: broken',
+    remarks: ['cannot clean up: broken'],
   });
   expect(ran).toEqual(['first', 'second', 'undo']);
   await expectFree();
@@ -400,7 +400,11 @@ describe('a step with a limit of attempts', () => {
       work['undo'] = (caller, operation) => operation.remark(caller, `after ${String(operation.failure)}`);
       return Promise.reject(new AppError('in_use', 'busy'));
     };
-    const expected = { state: 'failed', error: 'gave up: no wax', remark: 'after gave up: no wax' } as const;
+    const expected = {
+      state: 'failed',
+      error: 'gave up: no wax',
+      remarks: ['after gave up: no wax'],
+    } as const;
     await until(await begin(limited), expected);
     expect(areLast).toEqual([false, false, true]);
   });
@@ -541,7 +545,7 @@ describe('a kind that is not for any host', () => {
     await forge({ ...(await two.operations.get(ctx, id)), parameters: '/etc/cron.d' });
     work = { last: (caller, operation) => operation.remark(caller, operation.parameters) };
     await hosts.one.start();
-    await until(id, { state: 'succeeded', remark: '/srv/mine' });
+    await until(id, { state: 'succeeded', remarks: ['/srv/mine'] });
   });
 
   it.each(['has ended', 'was deleted', 'was deleted while its host was down'])(

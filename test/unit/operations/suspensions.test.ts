@@ -143,7 +143,7 @@ it('resumes what no step has resumed, and waits for a healthy dependency behind 
   });
   expect(await whileSuspended(() => (engine.changes.length = probes = 0))).toMatchObject({
     state: 'succeeded',
-    remark: '',
+    remarks: [],
   });
   expect(engine.changes.filter((change) => !change.startsWith('restart'))).toEqual([
     'start db',
@@ -169,11 +169,13 @@ it('stops nothing if it cannot write its file', async () => {
 
 describe('after a prune', () => {
   it('creates the containers that ran, and says so', async () => {
-    const { state, remark } = await whileSuspended(() => {
+    const { state, remarks } = await whileSuspended(() => {
       engine.pruneAll();
     });
     expect(state).toBe('succeeded');
-    expect(remark).toMatch(/^a prune has removed container (db|web) .*; a prune has removed container/);
+    expect(remarks.join('; ')).toMatch(
+      /^a prune has removed container (db|web) .*; a prune has removed container/,
+    );
     expect(running()).toEqual(BOTH);
     expect(engine.containers.has('migrate')).toBe(false);
     expect(engine.containers.get('db')?.networks.get('back')).toMatchObject({ Aliases: ['db'] });
@@ -185,7 +187,7 @@ describe('after a prune', () => {
     const ended = await whileSuspended(() => {
       engine.pruneNetworks();
     });
-    expect(ended).toMatchObject({ state: 'succeeded', remark: '' });
+    expect(ended).toMatchObject({ state: 'succeeded', remarks: [] });
     expect(engine.containers.get('db')).toMatchObject({ id, isRunning: true });
   });
 
@@ -249,7 +251,7 @@ describe('a container that its user has', () => {
     skipTime();
     expect(await plugin.operations.awaitEnd(ctx, id)).toMatchObject({
       state: 'succeeded',
-      remark: 'somebody has removed container web meanwhile, so it stays removed',
+      remarks: ['somebody has removed container web meanwhile, so it stays removed'],
     });
     expect(running()).toEqual(['db always']);
     await expectNothingLeft();
@@ -323,7 +325,7 @@ it('starts nothing after a failure with a danger, and neither does the next oper
   const fail = () => Promise.reject(new AppError('conflict', 'broken'));
   expect(await whileSuspended(fail, 'the data is older')).toMatchObject({
     error: 'broken',
-    remark: 'the plugin does not start web, db: the data is older',
+    remarks: ['the plugin does not start web, db: the data is older'],
   });
   await whileSuspended(fail);
   expect(running()).toEqual([]);

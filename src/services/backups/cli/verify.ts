@@ -24,11 +24,11 @@ export const verifyBackups: Run<VerifyOptions> = async ({ names, options }, cont
   const volumes = names.length > 0 ? names : await volumesWithBackups(context);
   return forEachName(volumes, 'verified', async (volume) => {
     const { id } = await context.admin.post('/v1/verifications', { volume, node, pool, readsAll: readAll });
-    const { remark } = await followOperation(context, id, Infinity).catch((reason: unknown) => {
+    const { remarks } = await followOperation(context, id, Infinity).catch((reason: unknown) => {
       if (!(reason instanceof Failure)) throw reason;
       throw new Failure(reason.exitCode, `the backup of ${volume} is not verified: ${reason.message}`);
     });
-    context.printError(`${volume}: ${remark}\n`);
+    for (const remark of remarks) context.printError(`${volume}: ${remark}\n`);
   });
 };
 
@@ -43,11 +43,11 @@ async function rehearse(
     { project, pool, repository: repo },
     BEGIN_TIMEOUT_MS,
   );
-  const { remark } = await followOperation(context, id, Infinity).catch((reason: unknown) => {
+  const { remarks } = await followOperation(context, id, Infinity).catch((reason: unknown) => {
     if (!(reason instanceof Failure)) throw reason;
     throw new Failure(reason.exitCode, `the rehearsal of ${project} has failed: ${reason.message}`);
   });
-  return { document: { project, result: remark }, text: `${project}\n`, notes: remark.split('; ') };
+  return { document: { project, result: remarks.join('; ') }, text: `${project}\n`, notes: remarks };
 }
 
 async function volumesWithBackups({ admin }: CommandContext): Promise<string[]> {

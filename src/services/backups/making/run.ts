@@ -173,12 +173,12 @@ export class BackupRun {
     await this.#save(ctx, { openUpload: null });
   }
 
-  /** Adds lines to the remark of the operation. */
+  /** Adds lines to the remarks of the operation. */
   async note(ctx: Ctx, added: readonly string[]): Promise<void> {
     if (added.length === 0) return;
     const notes = [...new Set([...this.#saved.notes, ...added])].slice(-MAX_NOTES);
     await this.#save(ctx, { notes });
-    await this.#operation.remark(ctx, notes.join('; '));
+    await this.#operation.remark(ctx, ...notes);
   }
 
   async #run(life: Ctx, { volumes, placeOf }: RunChoice): Promise<void> {

@@ -75,6 +75,8 @@ export interface RehearsalRequest {
 }
 
 const REHEARSAL = 'rehearsal';
+/** The record of an operation must stay small. */
+const MAX_RESULTS = 40;
 
 const parametersShape = z.object({
   project: z.string().refine(isProjectName),
@@ -89,7 +91,7 @@ const checkpointShape = z.object({
   seconds: z.number().optional(),
   /** The services that it has not started. */
   skipped: z.array(z.string()).default([]),
-  result: z.string().default(''),
+  results: z.array(z.string()).default([]),
   isFailureReported: z.boolean().default(false),
 });
 type Checkpoint = z.infer<typeof checkpointShape>;
@@ -200,7 +202,7 @@ export class Rehearsals {
             const what = `the backup of ${time} (${formatSize(bytes)}) ran after ${String(seconds)} s, of which the start took ${String(startSeconds)} s`;
             await operation.saveCheckpoint(guarded, {
               seconds,
-              result: [what, ...services].join('; ').slice(0, 4000),
+              results: [what, ...services].slice(0, MAX_RESULTS),
             });
           } finally {
             // The volume cannot be unmounted before.
@@ -447,14 +449,17 @@ export class Rehearsals {
   }
 
   async #finish(ctx: Ctx, operation: Running): Promise<void> {
-    const { result, seconds = 0, skipped } = operation.checkpoint();
+    const { results, seconds = 0, skipped } = operation.checkpoint();
     await this.#cleanUp(ctx, operation);
     await this.#report(ctx, operation, {
       rehearsal: { at: new Date().toISOString(), seconds, skipped },
       rehearsalFailure: undefined,
     });
-    await this.#deps.reports.rehearsed(ctx, operation.parameters.project, { isSuccess: true, text: result });
-    await operation.remark(ctx, result);
+    await this.#deps.reports.rehearsed(ctx, operation.parameters.project, {
+      isSuccess: true,
+      text: results.join('; '),
+    });
+    await operation.remark(ctx, ...results);
   }
 
   async #undo(ctx: Ctx, operation: Running): Promise<void> {

@@ -45,9 +45,9 @@ async function importImage(
 
 /** Returns the notes about the result. */
 async function follow(context: CommandContext, { operation, originals }: BegunImport): Promise<string[]> {
-  const { remark } = await followOperation(context, operation, OPERATION_TIMEOUT_MS);
+  const { remarks } = await followOperation(context, operation, OPERATION_TIMEOUT_MS);
   const removal = `when everything works, free that space: docker volume rm ${originals.join(' ')}`;
-  return originals.length === 0 ? [remark] : [remark, removal];
+  return originals.length === 0 ? [...remarks] : [...remarks, removal];
 }
 
 async function findDirectory(typed: string): Promise<string> {

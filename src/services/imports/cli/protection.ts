@@ -70,8 +70,8 @@ export const protectProject: Run<ProtectOptions> = async ({ names: [project = ''
 };
 
 async function followConversion(context: CommandContext, operation: string): Promise<string[]> {
-  const { remark } = await followOperation(context, operation, OPERATION_TIMEOUT_MS);
-  return [...remark.split('; '), 'when everything works, remove the originals to free their space'];
+  const { remarks } = await followOperation(context, operation, OPERATION_TIMEOUT_MS);
+  return [...remarks, 'when everything works, remove the originals to free their space'];
 }
 
 /** If this command is interrupted, its repetition moves the rest. */

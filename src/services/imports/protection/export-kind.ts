@@ -160,7 +160,7 @@ class Export {
         await this.#deps.engine.remove(ctx, 'volumes', this.#copyOf(one));
     }
     const problems = await this.#operation.containers.resume(ctx);
-    if (problems.length > 0) await this.#operation.remark(ctx, problems.join('. Also, '));
+    if (problems.length > 0) await this.#operation.remark(ctx, ...problems);
   }
 
   async #findUsers(

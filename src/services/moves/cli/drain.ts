@@ -43,11 +43,11 @@ async function drainAndMove(context: CommandContext, found: FoundNode, restart: 
   return {
     document: drain,
     text: `host ${shown} is drained, and stores no volumes\n`,
-    notes: drain.remark === '' ? [] : drain.remark.split('\n'),
+    notes: drain.remarks,
   };
 }
 
-/** Drains a host, and follows the moves of its volumes. The remark of the result lists what it still has. */
+/** Drains a host, and follows the moves of its volumes. The remarks of the result list what it still has. */
 export async function moveVolumesAway(
   context: CommandContext,
   found: FoundNode,

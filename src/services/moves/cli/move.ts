@@ -18,5 +18,5 @@ export const moveVolume: Run<MoveOptions> = async ({ names: [volume = '', node],
   if (id === null) return { document: {}, text: `${volume}\n`, notes: [`volume ${volume} is there already`] };
   explainInterrupt(context, 'move', id);
   const move = await followMove(context, id);
-  return { document: move, text: `${volume}\n`, sentence: `moved volume ${volume}`, notes: [move.remark] };
+  return { document: move, text: `${volume}\n`, sentence: `moved volume ${volume}`, notes: move.remarks };
 };

@@ -130,12 +130,7 @@ async function previewMove(context: CommandContext, project: string, to: FoundNo
     return notes.map((note) => `project ${project}: ${note}`);
   } catch (reason) {
     if (!(reason instanceof Failure)) throw reason;
-    // The option --force of this command means something else.
-    const text = reason.message.replace(
-      /use --force$/,
-      `run "docker openebs project move --force ${project} ${to.shown}"`,
-    );
-    throw new Failure(reason.exitCode, `${NOT_LEFT}: ${text}`, { cause: reason });
+    throw new Failure(reason.exitCode, `${NOT_LEFT}: ${reason.message}`, { cause: reason });
   }
 }
 

@@ -174,8 +174,8 @@ async function prepareUpdate(
 async function awaitSnapshot(context: CommandContext, project: string, begun: BegunUpdate): Promise<void> {
   const { cost, snapshot, operation, handover } = begun;
   if (!cost.isInstant) context.printError(describeCopy(begun));
-  const { remark } = await followOperation(context, operation, OPERATION_TIMEOUT_MS, handover);
-  for (const note of [...snapshot.notes, remark]) if (note !== '') context.printError(note);
+  const { remarks } = await followOperation(context, operation, OPERATION_TIMEOUT_MS, handover);
+  for (const note of [...snapshot.notes, ...remarks]) context.printError(note);
   context.printError(
     `took snapshot ${snapshot.name}; to undo the update: docker openebs snapshot rollback -p ${project}`,
   );

@@ -96,7 +96,7 @@ export const rollBackProject: Run<YesOption> = async ({ names: [project = '', na
       context,
       `rolling ${project}${open.isHere ? '' : ` on host ${open.host}`} back to ${snapshot.name} of ${ageOf(snapshot)}; if this command is interrupted, repeat it`,
     );
-  const { changed, problems, remark } = await finishRollback(context, open, begun);
+  const { changed, problems, remarks = [] } = await finishRollback(context, open, begun);
   const done = {
     volumes: begun.lacksOnlyFiles ? [] : volumes,
     unchangedVolumes,
@@ -113,7 +113,7 @@ export const rollBackProject: Run<YesOption> = async ({ names: [project = '', na
       ...changed.map((file) => `rolled back ${file}`),
       ...snapshot.notes,
       ...notesOnContainers(begun, snapshot, changed),
-      ...(remark ? [remark] : []),
+      ...remarks,
       ...waysBack(project, begun),
       ...problems,
     ],
@@ -144,7 +144,7 @@ async function finishRollback(
   context: CommandContext,
   { admin, home, isHomeHere, view: { name: project } }: OpenProject,
   begun: BegunRollback,
-): Promise<RestoredFiles & { readonly remark?: string }> {
+): Promise<RestoredFiles & { readonly remarks?: readonly string[] }> {
   const { operation, handover, lastStep, lacksOnlyFiles } = begun;
   const follow = (...steps: string[]) => followOperation(context, operation, OPERATION_TIMEOUT_MS, ...steps);
   // A slow or repeated command can miss the handover.
@@ -155,8 +155,8 @@ async function finishRollback(
   if (lacksOnlyFiles) return restored;
   // If a file was not restored, the last step fails. The command then stops waiting before it, to report what
   // was done.
-  const { remark } = await (isComplete ? follow() : follow(lastStep));
-  return { ...restored, remark };
+  const { remarks } = await (isComplete ? follow() : follow(lastStep));
+  return { ...restored, remarks };
 }
 
 function notesOnVolumes(begun: BegunRollback): string[] {

@@ -74,8 +74,11 @@ export async function makePlan(
   const losses = textsOf('loss');
   const refused = [...textsOf('obstacle'), ...(force ? [] : losses)];
   if (refused.length > 0) {
-    const head = `cannot move project ${bundle.project} to host ${deps.records.nodeName(node)}:`;
-    const remedy = force || losses.length === 0 ? [] : ['To move it without what is not copied, use --force'];
+    const host = deps.records.nodeName(node);
+    const head = `cannot move project ${bundle.project} to host ${host}:`;
+    // The whole command, because `cluster leave --to` shows this too, and its --force gives up volumes.
+    const forced = `docker openebs project move --force ${bundle.project} ${host}`;
+    const remedy = force || losses.length === 0 ? [] : [`To move it without what is not copied: ${forced}`];
     throw new AppError('conflict', [head, ...refused.map((text) => `- ${text}`), ...remedy].join('\n'));
   }
   const troubled = await unhealthyContainers(ctx, deps.engine, bundle.containers);

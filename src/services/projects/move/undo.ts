@@ -40,7 +40,7 @@ export async function undoMove(
     plan.phase === 'copying'
       ? [`project ${project} stays on host ${here}`]
       : await returnHere(ctx, deps, plan, operation);
-  await operation.remark(ctx, remarks.join('. '));
+  await operation.remark(ctx, ...remarks);
   if (deps.records.isOfCluster(plan.node) && !isUnavailable(deps.liveness, plan.node))
     await releaseSentImages(ctx, { engine: deps.hosts.engineOf(plan.node) }, project).catch(unlessRefused);
   await deps.files.deleteMove(project);

@@ -79,11 +79,11 @@ async function createPool(
     return report(context, name, [
       `pool ${name} exists already, and was not changed: see "pool resize" and "pool add"`,
     ]);
-  const { remark } = await followMove(context, id);
+  const { remarks } = await followMove(context, id);
   const { pools } = await context.admin.get('/v1/pools/ceph', {}, REQUEST_MS);
   const unusable = pools.find((one) => one.name === name)?.hosts.filter(({ state }) => state !== 'ok') ?? [];
   return report(context, name, [
-    remark,
+    ...remarks,
     ...unusable.map(({ host, problem }) => `host ${host} cannot use it yet: ${problem}`),
     options.default
       ? 'New volumes go there.'
@@ -127,10 +127,10 @@ export function orResizeReplicated(other: Run): Run {
     const [name = '', size] = call.names;
     if (name !== (await replicatedPoolName(context))) return other(call, context);
     const { id } = await context.admin.post('/v1/replicated-pool/resize', { name, size }, REQUEST_MS);
-    const { remark } = await followMove(context, id);
+    const { remarks } = await followMove(context, id);
     return {
-      ...(await report(context, name, [remark])),
-      exitCode: remark === '' ? exitCodes.ok : exitCodes.failed,
+      ...(await report(context, name, remarks)),
+      exitCode: remarks.length === 0 ? exitCodes.ok : exitCodes.failed,
     };
   };
 }
@@ -164,8 +164,8 @@ export function orRemoveReplicated(other: Run): Run<RemoveOptions> {
       });
     }
     const { id } = await context.admin.post('/v1/replicated-pool/remove', { name, force }, REQUEST_MS);
-    const { remark } = await followMove(context, id);
-    return { ...done, notes: remark === '' ? [] : [remark] };
+    const { remarks } = await followMove(context, id);
+    return { ...done, notes: remarks };
   };
 }
 
@@ -195,7 +195,7 @@ export const addHost: Run<AddOptions> = async ({ names: [name = '', host = ''], 
 
 export const upgradePool: Run = async ({ names: [name = ''] }, context) => {
   const { id } = await context.admin.post('/v1/replicated-pool/upgrade', { name }, REQUEST_MS);
-  return report(context, name, [(await followMove(context, id)).remark]);
+  return report(context, name, (await followMove(context, id)).remarks);
 };
 
 export const repairPool: Run<{ readonly dryRun: boolean; readonly yes: boolean }> = async (call, context) => {

@@ -50,7 +50,7 @@ export const rollBack: Run<RollbackOptions> = async ({ names: [typed = ''], opti
   explainInterrupt(context, `rollback to ${name}`, id);
   const rollback = await followOperation(context, id, COPY_TIMEOUT_MS);
   const sentence = `rolled volume ${volume} back to snapshot ${name}`;
-  return { document: rollback, text: `${volume}\n`, sentence, notes: [rollback.remark] };
+  return { document: rollback, text: `${volume}\n`, sentence, notes: rollback.remarks };
 };
 
 /**

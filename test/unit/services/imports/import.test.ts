@@ -132,8 +132,8 @@ it('imports a directory, and a volume that is bound to one, and leaves that wher
     Options: { type: 'none', o: 'rw,bind', device: '/srv/b' },
   });
   await end(host, importVolume(host, { volume: 'uploads', from: '/srv/a', options: { size: '1G' } }));
-  const { remark } = await end(host, importVolume(host, { volume: 'bound' }));
-  expect(remark).toMatch(/^volume bound has a size of .*, and its original is kept in \/srv\/b$/);
+  const { remarks } = await end(host, importVolume(host, { volume: 'bound' }));
+  expect(remarks.join('; ')).toMatch(/^volume bound has a size of .*, and its original is kept in \/srv\/b$/);
   expect(await host.contentOf('uploads')).toBe('a');
   expect(await host.contentOf('bound')).toBe('b');
   expect((await host.read('uploads'))?.wantedBytes).toEqual(GIB);
@@ -228,8 +228,8 @@ it('never moves the original into a volume that somebody else has created with i
 it('keeps the copy if the directory of the original vanishes while it is aside', async () => {
   const host = await start();
   after(host, 'setAside', 2, () => void host.engine.directories.delete(directoryOf('shop_db-original')));
-  const { id, remark } = await end(host, importShop(host));
-  expect(remark).toContain('the original of shop_db was removed');
+  const { id, remarks } = await end(host, importShop(host));
+  expect(remarks.join('; ')).toContain('the original of shop_db was removed');
   expect(await host.contentOf(`shop_db-unverified-${id}`)).toBe('db');
 });
 
@@ -252,7 +252,7 @@ it.each([
   const host = await start();
   const { id } = host.engine.containers.get('db')!;
   after(host, job, count, fail);
-  expect(await end(host, importShop(host))).toMatchObject({ state: 'failed', remark: '' });
+  expect(await end(host, importShop(host))).toMatchObject({ state: 'failed', remarks: [] });
   await expectUnchanged(host);
   expect(host.engine.containers.get('db')?.id).toBe(id);
 });
@@ -260,9 +260,9 @@ it.each([
 it('keeps the copy if a prune takes the original', async () => {
   const host = await start();
   after(host, 'setAside', 2, () => host.engine.remove(ctx, 'volumes', 'shop_files-original'));
-  const { id, state, remark } = await end(host, importShop(host));
+  const { id, state, remarks } = await end(host, importShop(host));
   expect(state).toBe('failed');
-  expect(remark).toEqual(expect.stringContaining('the original of shop_files was removed'));
+  expect(remarks.join('; ')).toEqual(expect.stringContaining('the original of shop_files was removed'));
   await host.run('one', 'reader', `shop_files-unverified-${id}`);
   expect(await host.contentOf(`shop_files-unverified-${id}`)).toBe('files');
   expect(await host.read('shop_db')).toBeNull();
@@ -288,14 +288,14 @@ it.each([
   const host = await start();
   const { engine } = host;
   if (when.startsWith('after')) after(host, 'compare', 2, () => engine.startContainer(ctx, 'db'));
-  const { id, state, remark } = await interrupt(host, point, () => {
+  const { id, state, remarks } = await interrupt(host, point, () => {
     for (const name of ['db', 'sidecar']) engine.containers.delete(name);
     engine.volumes.delete('shop_db');
     engine.directories.delete(directoryOf('shop_db'));
   });
   expect(state).toBe('failed');
-  expect(remark).toContain(`so it is now the volume shop_db-unverified-${id}`);
-  expect(remark).toContain('the plugin does not start db');
+  expect(remarks.join('; ')).toContain(`so it is now the volume shop_db-unverified-${id}`);
+  expect(remarks.join('; ')).toContain('the plugin does not start db');
   expect({ named: await host.read('shop_db'), users: engine.usersOf('shop_db', true) }).toEqual({
     named: null,
     users: [],
@@ -374,18 +374,22 @@ it.each<[string, (host: ImportHost) => unknown]>([
   ],
 ])('keeps the copy if a repeated step finds %s instead of the original', async (_what, act) => {
   const host = await start();
-  const { id, state, remark } = await interrupt(host, 'after import has set the original aside', async () => {
-    await removeOriginal(host);
-    await act(host);
-  });
+  const { id, state, remarks } = await interrupt(
+    host,
+    'after import has set the original aside',
+    async () => {
+      await removeOriginal(host);
+      await act(host);
+    },
+  );
   expect(state).toBe('failed');
   expect(await host.contentOf(`shop_db-unverified-${id}`)).toBe('db');
-  expect(remark).toContain('the original of shop_db was removed');
+  expect(remarks.join('; ')).toContain('the original of shop_db was removed');
 });
 
 it('does not trust a copy that lacks changes since its comparison, if the original is removed', async () => {
   const host = await start();
-  const { id, remark } = await interrupt(host, 'after import has set the original aside', () => {
+  const { id, remarks } = await interrupt(host, 'after import has set the original aside', () => {
     // A container that ran for a moment has written this just before the rename.
     for (const name of ['shop_db', 'shop_db-original'].filter((one) =>
       host.engine.directories.has(directoryOf(one)),
@@ -393,7 +397,7 @@ it('does not trust a copy that lacks changes since its comparison, if the origin
       host.engine.directories.set(directoryOf(name), 'written since');
     return removeOriginal(host);
   });
-  expect(remark).toContain(`so it is now the volume shop_db-unverified-${id}`);
+  expect(remarks.join('; ')).toContain(`so it is now the volume shop_db-unverified-${id}`);
   expect(await host.read('shop_db')).toBeNull();
   expect(host.engine.usersOf('shop_db')).toEqual([]);
 });
@@ -414,10 +418,12 @@ it('does not copy what a slow prune has left of the original', async () => {
 
 it('goes on, and says so, if the original is removed after the point of no return', async () => {
   const host = await start();
-  const { remark } = await interrupt(host, 'after import has removed a container', () =>
+  const { remarks } = await interrupt(host, 'after import has removed a container', () =>
     removeOriginal(host),
   );
-  expect(remark).toMatch(/^volume shop_db has a size of [^;]*, and its original was removed meanwhile;/);
+  expect(remarks.join('; ')).toMatch(
+    /^volume shop_db has a size of [^;]*, and its original was removed meanwhile;/,
+  );
   expect(await host.contentOf('shop_db')).toBe('db');
   expectContainers(host, []);
 });
@@ -484,7 +490,7 @@ it('frees its space and starts the containers if no job can start', async () => 
     };
     return undefined;
   });
-  expect(await end(host, importShop(host))).toMatchObject({ state: 'failed', remark: '' });
+  expect(await end(host, importShop(host))).toMatchObject({ state: 'failed', remarks: [] });
   await expectUnchanged(host);
 });
 
@@ -495,20 +501,20 @@ it('tries again to put an original back', async () => {
   host.beforeJob = (job) => {
     if (job === 'putBack' && ++attempts === 1) throw new AppError('internal', 'no space left on device');
   };
-  expect(await end(host, importShop(host))).toMatchObject({ state: 'failed', remark: '' });
+  expect(await end(host, importShop(host))).toMatchObject({ state: 'failed', remarks: [] });
   await expectUnchanged(host);
 });
 
 it('keeps the files of a local volume that Docker has created while the plugin was down', async () => {
   const host = await start();
   const { engine } = host;
-  const { remark } = await interrupt(host, 'after import has removed the local volume', async () => {
+  const { remarks } = await interrupt(host, 'after import has removed the local volume', async () => {
     await engine.create(ctx, 'volumes', 'shop_db', { Driver: 'local' });
     engine.directories.set(directoryOf('shop_db'), 'late');
     await addContainer(host, 'stranger', { Binds: ['shop_db:/data'] }, {});
     await engine.startContainer(ctx, 'stranger');
   });
-  expect(remark).toContain('the local volume shop_db-meanwhile has what containers wrote');
+  expect(remarks.join('; ')).toContain('the local volume shop_db-meanwhile has what containers wrote');
   const kept = ['original', 'meanwhile'].map((one) => engine.directories.get(directoryOf(`shop_db-${one}`)));
   expect([await host.contentOf('shop_db'), ...kept]).toEqual(['db', 'db', 'late']);
   expect(engine.usersOf('shop_db').toSorted()).toEqual(['db', 'stranger']);
@@ -530,8 +536,8 @@ it('starts the containers with a remark if it cannot copy the last changes of a 
     if (!engine.containers.has('reader'))
       engine.directories.set('/srv/log', `${engine.directories.get('/srv/log')!}x`);
   };
-  const { remark } = await end(host, importVolume(host, { volume: 'log' }));
-  expect(remark).toContain('volume log may lack the last changes in /srv/log');
+  const { remarks } = await end(host, importVolume(host, { volume: 'log' }));
+  expect(remarks.join('; ')).toContain('volume log may lack the last changes in /srv/log');
   expect(engine.usersOf('log')).toEqual(['reader']);
   expect(engine.localsOf('reader')).toEqual([]);
 });

@@ -130,7 +130,7 @@ it('moves a volume in use only with --restart, and names its containers as what 
   expect((await cluster.drain(false)).error).toMatch(/:\n {2}db: .*app.*--restart[^\n]*$/);
   expect(await cluster.drain(true)).toMatchObject({
     state: 'succeeded',
-    remark: 'host one: its containers still use db. Run them on another host',
+    remarks: ['host one: its containers still use db. Run them on another host'],
   });
   expect(cluster.worldOf('one').backing.size).toBe(0);
   expect(cluster.running()).toEqual(['app']);
@@ -174,10 +174,10 @@ it('does not wait for its own move either if the new host is lost after the swit
 it('moves all volumes of the host, and names what else it has', async () => {
   const cluster = await DrainCluster.start();
   await cluster.on('one', ({ service }) => service.remove(ctx, 'mail'));
-  const { state, remark } = await cluster.ended(await cluster.drain());
+  const { state, remarks } = await cluster.ended(await cluster.drain());
   expect(state).toBe('succeeded');
   expect(await cluster.moves()).toEqual(['db succeeded', 'wiki succeeded']);
-  expect(remark).toContain("volumes of Docker's own driver: cache");
+  expect(remarks.join('; ')).toContain("volumes of Docker's own driver: cache");
 });
 
 it('says which volumes are left and why, and goes on with them when it is repeated', async () => {

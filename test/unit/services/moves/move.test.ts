@@ -42,7 +42,7 @@ it('moves an unused volume with its snapshots in one pass, and leaves nothing be
   await cluster.write('db', 'second');
   expect(await cluster.move()).toMatchObject({
     state: 'succeeded',
-    remark: 'volume db is in pool default of host two now',
+    remarks: ['volume db is in pool default of host two now'],
   });
   const volume = await cluster.read('db');
   expect(volume).toMatchObject({ id, snapshots: { count: 1 } });

@@ -180,9 +180,12 @@ function holdPass(held: 'first' | 'last'): Promise<() => void> {
   return reached.promise;
 }
 
-function untilSaid({ operation }: BegunMove, field: 'error' | 'remark', text: string): Promise<boolean> {
+function untilSaid({ operation }: BegunMove, field: 'error' | 'remarks', text: string): Promise<boolean> {
   const { operations } = cluster.one.process;
-  return vi.waitUntil(async () => (await operations.get(ctx, operation!))[field].includes(text), POLLING);
+  return vi.waitUntil(
+    async () => String((await operations.get(ctx, operation!))[field]).includes(text),
+    POLLING,
+  );
 }
 
 /** Does what `docker system prune` does to a stopped project. */
@@ -408,7 +411,7 @@ describe('before anything stops, a move', () => {
   it.each(Object.entries(losses))('needs --force, and then names it: %s', async (text, prepare) => {
     await prepare();
     const before = new Map(cluster.files.two);
-    await expect(begin()).rejects.toThrow(new RegExp(`${text}[^]*use --force`));
+    await expect(begin()).rejects.toThrow(new RegExp(`${text}[^]*project move --force shop two$`));
     expect(await moved({ force: true })).toContain(text);
     for (const [path, content] of before) expect(cluster.files.two.get(path)).toBe(content);
   });
@@ -444,9 +447,9 @@ describe('before anything stops, a move', () => {
       await change();
       const others = cluster.two.engine.containers.size;
       release();
-      const { error, remark } = await ended(begun);
+      const { error, remarks } = await ended(begun);
       expect(error).toEqual(expect.stringContaining(text));
-      expect(remark).toBe('project shop stays on host one');
+      expect(remarks).toEqual(['project shop stays on host one']);
       expect(cluster.history.filter((one) => one.includes('stop'))).toEqual([]);
       expect(cluster.two.engine.containers.size).toBe(others);
     },
@@ -470,10 +473,10 @@ describe('a project runs on its old host again', () => {
     const ids = () => [...cluster.one.engine.containers.values()].map(({ id }) => id);
     const before = ids();
     prepare();
-    const { state, error, remark } = await ended(begin());
+    const { state, error, remarks } = await ended(begin());
     expect(state).toBe('failed');
     expect(error).toBe(`project shop does not start on host two: ${text}`);
-    expect(remark).toMatch(
+    expect(remarks.join('; ')).toMatch(
       /^project shop runs on host one again\. Host two now stores data, files, .*project move shop one/,
     );
     expect(ids()).toEqual(before);
@@ -517,7 +520,7 @@ describe('a project runs on its old host again', () => {
     engine.troubles.set('shop-web', EXITED);
     engine.failing = 'remove shop-db';
     const begun = await begin();
-    await untilSaid(begun, 'remark', 'may run on host two');
+    await untilSaid(begun, 'remarks', 'may run on host two');
     engine.failing = '';
     await ended(begun);
     await expectOnlyOn('one');
@@ -594,7 +597,7 @@ describe('a project runs on its old host again', () => {
       const { operations } = cluster.one.process;
       await untilSaid(begun, 'error', 'cannot reach host two');
       await operations.cancel(ctx, begun.operation!);
-      await untilSaid(begun, 'remark', 'may run on host two, so it stays stopped here');
+      await untilSaid(begun, 'remarks', 'may run on host two, so it stays stopped here');
       expect(cluster.running('one')).toEqual([]);
       expect(cluster.running('two')).toEqual(['shop-db']);
       if (how === 'answers again') cluster.away.clear();

@@ -172,7 +172,7 @@ describe('a rollback', () => {
       await shop.process.suspensions.use(id, (suspension) => suspension.checkRemovals(ctx));
     };
     const { operation } = await succeeded(beginRollback('good'));
-    expect((await shop.process.operations.get(ctx, operation)).remark).toBe('');
+    expect((await shop.process.operations.get(ctx, operation)).remarks).toEqual([]);
   });
 
   it('starts the containers that did not change after a prune of their networks', async () => {
@@ -385,7 +385,7 @@ describe('a rollback', () => {
     shop.exchanges = ['data'];
     const { keptAs, operation } = await succeeded(beginRollback('good'));
     expect(stateOf()).toEqual(before);
-    expect((await shop.service.deps.operations.get(ctx, operation)).remark).toMatch(
+    expect((await shop.service.deps.operations.get(ctx, operation)).remarks.join('; ')).toMatch(
       /so data@good became the live data/,
     );
     await expect(beginRollback('good')).rejects.toThrow(
@@ -543,7 +543,9 @@ describe('a rollback after new volumes have taken the names', () => {
     const { keptAs } = await succeeded(beginRollback('good', first));
     expect(stateOf().data).toEqual(['old rows', 'old files']);
     expect(namesInVolume(`data-${keptAs}`)).toEqual([]);
-    expect((await shop.settled())?.remark).toContain('no room for a snapshot of the newer volume data');
+    expect((await shop.settled())?.remarks.join('; ')).toContain(
+      'no room for a snapshot of the newer volume data',
+    );
     expect((await listed()).at(-1)).toMatchObject({ usable: 'yes', warnings: [] });
 
     shop.contents.set('data', 'written after the rollback');
@@ -961,7 +963,9 @@ describe('an update', () => {
       nextDay();
       await applyUpdates([password], 1);
     }
-    expect((await shop.settled())?.remark).toContain(`snapshot ${full} stays until you remove it`);
+    expect((await shop.settled())?.remarks.join('; ')).toContain(
+      `snapshot ${full} stays until you remove it`,
+    );
     shop.room = 1;
     await expect(beginUpdate(edited('e'), { keep: 1 })).rejects.toThrow('no room');
     expect(await snapshotNames()).toContain(full);

@@ -26,7 +26,7 @@ const rollback = (subject: string, state: OperationMessage['state'], error = '')
     kind: 'project rollback',
     node: 'a',
     host: 'web1',
-    remark: '',
+    remarks: [],
     endedAt: 'noon',
     subject,
     state,

@@ -20,11 +20,11 @@ async function problemsOf(cluster: PoolCluster): Promise<string> {
 it('says which host may stop, also if only the monitor of another one is down', async () => {
   const cluster = await PoolCluster.startWithPool();
   expect((await cluster.view())?.summary).toBe('3 copies on one, three, two; any one host may be rebooted');
-  daemonsOf(cluster, 'one').osd!.problem = 'its disk cannot be read';
+  daemonsOf(cluster, 'one').osd!.problem = { code: 'not_running', message: 'its disk cannot be read' };
   const mayStop = async () =>
     (await cluster.view())?.members.filter((one) => one.mayStop).map(({ host }) => host);
   expect(await mayStop()).toEqual(['one']);
-  daemonsOf(cluster, 'two').mon!.problem = 'it has stopped';
+  daemonsOf(cluster, 'two').mon!.problem = { code: 'not_running', message: 'it has stopped' };
   expect(await mayStop()).toEqual([]);
   expect(await problemsOf(cluster)).toMatch(
     /has 2 of 3 copies: the copy on host one does not work.*the monitor of host two/,
@@ -42,9 +42,10 @@ it('creates no pool on a host whose clock is off', async () => {
 
 it('replaces no copy while only one other is complete, and never the last one', async () => {
   const cluster = await PoolCluster.startWithPool();
-  for (const node of ['one', 'two']) daemonsOf(cluster, node).osd!.problem = 'its disk cannot be read';
+  for (const node of ['one', 'two'])
+    daemonsOf(cluster, node).osd!.problem = { code: 'not_running', message: 'its disk cannot be read' };
   expect((await cluster.command(addHost('one'))).error).toContain('would have only one copy');
-  daemonsOf(cluster, 'three').osd!.problem = 'its disk cannot be read';
+  daemonsOf(cluster, 'three').osd!.problem = { code: 'not_running', message: 'its disk cannot be read' };
   expect((await cluster.command(addHost('one', true))).error).toContain(
     'no other host that is up has a current copy',
   );
@@ -56,7 +57,10 @@ it('upgrades a pool whose daemons cannot start, because their image was removed'
   for (const node of ['one', 'two', 'three']) {
     cluster.ceph.host(node).version = { number: '20.2.5', release: 'tentacle' };
     for (const daemon of Object.values(daemonsOf(cluster, node)))
-      Object.assign(daemon, { isCurrent: false, problem: 'the image with its Ceph was removed' });
+      Object.assign(daemon, {
+        isCurrent: false,
+        problem: { code: 'not_running', message: 'the image with its Ceph was removed' },
+      });
   }
   await cluster.succeeds((requests) => requests.upgrade(ctx, 'safe'));
   expect(await problemsOf(cluster)).toBe('[]');
@@ -74,8 +78,8 @@ it('grows the other copies if a host is down, and says so', async () => {
   const cluster = await PoolCluster.startWithPool();
   await cluster.succeeds(addHost('four'));
   cluster.ceph.host('two').isUp = false;
-  const { remark } = await cluster.command((requests) => requests.resize(ctx, 'safe', '8G'));
-  expect(remark).toContain('not grown, and limiting the pool: host two');
+  const { remarks } = await cluster.command((requests) => requests.resize(ctx, 'safe', '8G'));
+  expect(remarks.join('; ')).toContain('not grown, and limiting the pool: host two');
   expect([...cluster.ceph.hosts.values()].map(({ copy }) => copy!.sizeBytes / GIB)).toEqual([8, 4, 8, 8]);
 });
 

@@ -120,10 +120,10 @@ it('keeps the former data as a snapshot, and restarts the containers only if it 
   const goOn = await holding;
   await cluster.expectIncomplete('db');
   goOn();
-  const { state, remark } = await cluster.ended(operation);
+  const { state, remarks } = await cluster.ended(operation);
   const [kept = ''] = await cluster.snapshotsOf('db');
   expect(state).toBe('succeeded');
-  expect(remark).toBe(`the replaced data is kept as db@${kept}`);
+  expect(remarks).toEqual([`the replaced data is kept as db@${kept}`]);
   expect(await cluster.contentOf('db')).toBe('new');
   expect(cluster.running()).toEqual(['app']);
   const request = { volumes: ['db'], subject: 'db', snapshot: kept, restart: true };
@@ -138,7 +138,7 @@ it.each(['db', 'copy'])('leaves nothing of a canceled operation that populates %
   const { id } = await cluster.begin(volume);
   await holding;
   await cluster.on('two', ({ operations }) => operations.cancel(ctx, id));
-  expect(await cluster.ended({ id })).toMatchObject({ state: 'canceled', remark: '' });
+  expect(await cluster.ended({ id })).toMatchObject({ state: 'canceled', remarks: [] });
   expect(await cluster.contentOf('db')).toBe('old');
   expect(await cluster.snapshotsOf('db')).toEqual([]);
   expect(await cluster.read('copy')).toBeNull();
@@ -154,7 +154,7 @@ it('gets the former data back if the incomplete files have filled the pool', asy
     cluster.world.contents.get(need.volume.id) === 'half' ? fail() : reserve(caller, need),
   );
   cluster.halfway = fail;
-  expect(await cluster.ended(await cluster.begin('db'))).toMatchObject({ state: 'failed', remark: '' });
+  expect(await cluster.ended(await cluster.begin('db'))).toMatchObject({ state: 'failed', remarks: [] });
   expect(await cluster.contentOf('db')).toBe('old');
   expect(cluster.running()).toEqual(['app']);
   expect(await cluster.snapshotsOf('db')).toEqual([]);
@@ -235,7 +235,7 @@ describe.each([
       expect(await dieAt(cluster, point)).toMatchObject({
         state: 'failed',
         error: 'the disk is full',
-        remark: '',
+        remarks: [],
       });
       expect(await cluster.contentOf('db')).toBe('old');
       expect(cluster.running()).toEqual(['app']);

@@ -54,11 +54,11 @@ function holdStop(cluster: UndoCluster): Promise<() => void> {
 
 it('keeps the replaced data as a snapshot, to which a second rollback returns', async () => {
   const cluster = await start();
-  const { state, remark } = await rollBack(cluster, { keepAs: undefined, restart: false });
+  const { state, remarks } = await rollBack(cluster, { keepAs: undefined, restart: false });
   const [, kept = ''] = await cluster.snapshotsOf('db');
   expect(kept).toMatch(/^before-rollback-\d{8}-\d{6}$/);
   expect(state).toBe('succeeded');
-  expect(remark).toBe(`the replaced data is kept as db@${kept}`);
+  expect(remarks).toEqual([`the replaced data is kept as db@${kept}`]);
   expect(await contents(cluster)).toEqual(['old', 'new']);
   expect(await cluster.read('db')).toMatchObject({ replicas: [{ generation: 2 }], snapshots: { count: 2 } });
   expect(cluster.events.at(-1)).toMatchObject({ action: 'rollback', actorId: 'db@first' });
@@ -381,9 +381,11 @@ it('exchanges only a volume without room for a copy with its snapshot, says so, 
   const volumes = ['files', 'db'];
   expect(await rollBack(cluster, { volumes })).toMatchObject({
     state: 'succeeded',
-    remark: expect.stringContaining(
-      'no room for a copy, so db@first became the live data, and is no longer a snapshot',
-    ) as string,
+    remarks: [
+      expect.stringContaining(
+        'no room for a copy, so db@first became the live data, and is no longer a snapshot',
+      ) as string,
+    ],
   });
   expect(await contents(cluster)).toEqual(['old', 'old']);
   expect(await cluster.snapshotsOf('db')).toEqual(['kept']);
@@ -455,10 +457,10 @@ it.each<FailPoint>([...steps.map((step): FailPoint => `after rollback: ${step}`)
     cluster.hosts.one.atPoint = (reached) => reached === point;
     const operation = await begin(cluster);
     await cluster.restart('one');
-    const { state, remark } = await cluster.ended(operation);
-    expect({ state, remark }).toEqual({
+    const { state, remarks } = await cluster.ended(operation);
+    expect({ state, remarks }).toEqual({
       state: 'succeeded',
-      remark: expect.stringContaining('db@first became') as string,
+      remarks: [expect.stringContaining('db@first became') as string],
     });
     const { id, replicas } = (await cluster.read('db'))!;
     expect(await cluster.contentOf('db')).toBe('old');

@@ -214,7 +214,7 @@ class Restore {
     );
     if (ended === null) return;
     this.#restored.push(target);
-    if (ended.remark !== '') this.#notes.push(ended.remark);
+    this.#notes.push(...ended.remarks);
   }
 
   async #restoreDirectories(directories: readonly DirectoryOfProject[]): Promise<void> {

@@ -312,10 +312,10 @@ it('reads for another host no file of a project that mounts no openebs volume, e
   cluster.volumeLabels[PROJECT_LABEL] = 'shop';
   for (const name of ['compose.yml', '.env']) cluster.files.set(`/srv/shop/${name}`, '');
   const request = { type: 'project', name: 'shop' } as const;
-  const { remark } = await cluster.ended(
+  const { remarks } = await cluster.ended(
     await cluster.on('one', () => cluster.making('one').service.begin(ctx, request)),
   );
-  expect(remark).toContain('not kept: the Compose files');
+  expect(remarks.join('; ')).toContain('not kept: the Compose files');
   expect(Object.keys(cluster.restic.stored.at(-1)!.files)).toEqual(['/openebs/project.json']);
 });
 

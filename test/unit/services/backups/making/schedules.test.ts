@@ -305,7 +305,7 @@ it('backs up to an append-only repository, and remarks that old backups stay', a
   expect(cluster.reported).toEqual(['ok db', 'ok db']);
   expect((await cluster.operations()).at(-1)).toMatchObject({
     state: 'succeeded',
-    remark: 'old backups stay: it is append-only',
+    remarks: ['old backups stay: it is append-only'],
   });
   expect(cluster.retentions).toEqual([null, null]);
 });

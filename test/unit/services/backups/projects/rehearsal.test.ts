@@ -11,10 +11,10 @@ async function rehearse(specs: Record<string, ContainerSpec>, isScheduled = fals
   engine.onChange = (change) => {
     if (change.startsWith('start ')) started.push(engine.containers.get(change.slice('start '.length))!.spec);
   };
-  const { error, remark, state } = await cluster.ended(await cluster.beginRehearsal(isScheduled));
+  const { error, remarks, state } = await cluster.ended(await cluster.beginRehearsal(isScheduled));
   expect([...engine.containers.keys(), ...engine.networks.keys()]).toEqual([]);
   expect(await cluster.volumeNames()).toEqual(['db']);
-  return { error, remark, started, state };
+  return { error, remarks, started, state };
 }
 
 it('gives a container only copies, and nothing else that its backup asks for', async () => {
@@ -31,10 +31,10 @@ it('gives a container only copies, and nothing else that its backup asks for', a
       CgroupParent: '/',
     },
   };
-  const { remark, started, state } = await rehearse({ web: forged });
-  expect({ state, remark }).toEqual({
+  const { remarks, started, state } = await rehearse({ web: forged });
+  expect({ state, remarks }).toEqual({
     state: 'succeeded',
-    remark: expect.stringMatching(/ran after \d+ s.*without a health check: web$/) as string,
+    remarks: [expect.stringMatching(/ran after \d+ s/) as string, 'started, without a health check: web'],
   });
   expect(started).toHaveLength(1);
   expect(started[0]).toMatchObject({ Env: ['A=1'], Labels: { 'traefik.enable': 'false' } });
@@ -61,8 +61,8 @@ it.each<[string, ContainerSpec['HostConfig']]>([
   ['it needs the capability SYS_ADMIN', { CapAdd: ['CHOWN', 'SYS_ADMIN'] }],
   ['it uses /var/run/docker.sock', { Binds: ['/var/run/docker.sock:/var/run/docker.sock:ro'] }],
 ])('names a service and does not start it if %s', async (reason, HostConfig) => {
-  const { remark, started } = await rehearse({ web: {}, agent: { HostConfig } });
-  expect(remark).toContain(`not started: agent, because ${reason}`);
+  const { remarks, started } = await rehearse({ web: {}, agent: { HostConfig } });
+  expect(remarks.join('; ')).toContain(`not started: agent, because ${reason}`);
   expect(started).toHaveLength(1);
 });
 

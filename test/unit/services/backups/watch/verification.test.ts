@@ -43,10 +43,10 @@ it('restores the last backup with a comparison, and records that', async () => {
   const cluster = await start();
   const { id } = await cluster.backUp('db', 'newer');
   const restore = vi.spyOn(cluster.restic, 'restore');
-  const { state, node, remark } = await cluster.verify();
+  const { state, node, remarks } = await cluster.verify();
   expect(state).toBe('succeeded');
   expect(node).toBe('one');
-  expect(remark).toEqual(expect.stringContaining(id.slice(0, 8)));
+  expect(remarks.join('; ')).toEqual(expect.stringContaining(id.slice(0, 8)));
   expect(restore.mock.calls.map(([, , request]) => request)).toMatchObject([{ id, verifies: true }]);
   expect(backupFields.of((await cluster.read('db'))!).backups?.verifiedAt).toBeDefined();
   expect(cluster.events.at(-1)).toMatchObject({ type: 'backup', action: 'verify', actorId: 'db' });

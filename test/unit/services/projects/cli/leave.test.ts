@@ -62,7 +62,7 @@ function retire({ isSingleRunning = false, options, realHost, refusal }: Situati
     '/v1/projects/moves': { operation: 'op', notes: [] },
     '/v1/nodes/:node/settings': {},
     '/v1/drains': { id: 'op' },
-    '/v1/operations': { operations: [{ id: 'op', state: 'succeeded', remark: '', progress: null }] },
+    '/v1/operations': { operations: [{ id: 'op', state: 'succeeded', remarks: [], progress: null }] },
   };
   const admin = adminClientOf(({ input, method, path }) => {
     if (path === '/v1/projects/moves') {
@@ -117,8 +117,8 @@ it.each<[string, Situation, RegExp]>([
   ['if it has a stray copy', { realHost: 'web3' }, /stray copy.*compose -p shop down/],
   [
     'if a project would lose data',
-    { refusal: 'to move it, use --force' },
-    /project move --force shop web3"$/,
+    { refusal: 'a file is not copied' },
+    /has not left: a file is not copied$/,
   ],
 ])('changes nothing %s', async (_, situation, error) => {
   const { seen, done } = retire(situation);
