@@ -1,6 +1,7 @@
 /** The project's own lint rules. .oxlintrc.json says where each applies. */
 import { existsSync, readFileSync, statSync } from 'node:fs';
 import path from 'node:path';
+import { noMessageMatching } from './lint-messages.js';
 
 /**
  * The folders of src/, from top to bottom. A folder imports only from lower ones, and from those in its own
@@ -243,6 +244,7 @@ export default {
     layers: imports,
     'no-cycles': noCycles,
     'wrapped-comments': wrappedComments,
+    'no-message-matching': noMessageMatching,
     'named-exports': forbid({ ExportDefaultDeclaration: 'named exports only' }),
     'app-errors': forbid({
       "ThrowStatement > NewExpression[callee.name='Error']": 'throw an AppError with a code',

@@ -53,6 +53,7 @@ async function withDirectory<T>(paths: HostPaths, operation: (directory: string)
     return await operation(directory);
   } catch (reason) {
     const { code, message, cause } = AppError.from(reason);
+    // oxlint-disable-next-line openebs/no-message-matching -- only shows another path, whatever the words are
     throw new AppError(code, message.replaceAll(directory, paths.certificates), { cause });
   }
 }

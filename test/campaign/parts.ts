@@ -165,6 +165,7 @@ export const coveredByNone = [
   'plugin/dev/check.sh',
   'plugin/dev/demo/',
   'plugin/dev/engine.sh',
+  'plugin/dev/lint-messages.js',
   'plugin/dev/lint-rules.js',
   'plugin/dev/perlcriticrc',
   'plugin/dev/setup.sh',

@@ -74,6 +74,7 @@ function subjectOf({ application, host, object, volumes = [] }: Finding): string
  * notification more or less.
  */
 function idOf(finding: Finding, host: string): string {
+  // oxlint-disable-next-line openebs/no-message-matching -- only compares a text with its own earlier form
   const [clause = ''] = finding.what.replace(/^on host \S+: /, '').split(/[:;,] | \(/);
   const kind = clause.replaceAll(/(?<![\w/-]|\d of )(?!\d+ of \d)\d\S*(?: (?:\w{1,3}|%|days?)\b)?/g, '');
   const parts = [finding.isLocal ? host : '', finding.application ?? finding.object, kind];

@@ -25,6 +25,7 @@ export function cardOf(
   const hosts: Subject[] = host === undefined ? [] : [{ kind: 'host', name: host }];
   const own = [...affected.filter(({ name }) => name === application), ...volumes];
   const remedies = actions
+    // oxlint-disable-next-line openebs/no-message-matching -- a button only repeats a command that the advice quotes
     .filter(({ command }) => `${what} ${todo}`.includes(`docker openebs ${command} `))
     .flatMap(({ kind, request }) =>
       own.filter((subject) => subject.kind === kind).map((subject) => ({ request, subject })),

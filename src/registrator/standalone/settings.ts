@@ -200,6 +200,7 @@ function parseFlags(args: readonly string[]) {
   try {
     return parseArgs({ args: [...args], options, allowPositionals: true });
   } catch (reason) {
+    // oxlint-disable-next-line openebs/no-message-matching -- only shortens Node's text
     const [first = ''] = AppError.from(reason).message.split('. ');
     throw new AppError('invalid_argument', `${first}: see --help`, { cause: reason });
   }

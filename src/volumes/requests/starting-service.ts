@@ -187,14 +187,14 @@ export class StartingService implements VolumeService {
     }
   }
 
-  async #waitForService(ctx: Ctx, why: 'to read' | 'to change' = 'to change'): Promise<VolumeService> {
+  async #waitForService(ctx: Ctx, purpose: 'to read' | 'to change' = 'to change'): Promise<VolumeService> {
     const { signal } = withDeadline(ctx, START_TIMEOUT_MS);
     const wait = () =>
       unlessAborted(this.#real.promise, signal).catch(() => {
         throw stillStarting(this.#waitingFor);
       });
     const service = this.#service ?? (await wait());
-    if (this.#refusal && why === 'to change') throw this.#refusal;
+    if (this.#refusal && purpose === 'to change') throw this.#refusal;
     return service;
   }
 }

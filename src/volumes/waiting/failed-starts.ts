@@ -125,6 +125,7 @@ export class FailedStarts {
     const { id, startedAtMs, error } = container;
     if (this.#notes.get(id)?.startedAtMs !== startedAtMs) this.#notes.delete(id);
     // Docker passes on no code or ID, so this searches for the exact message that this process has sent.
+    // oxlint-disable-next-line openebs/no-message-matching -- it works with any wording
     const mounts = this.#mounts.filter(({ message }) => error.includes(message));
     const own = this.#takeOwnMount(id, mounts);
     const mount = own ?? mounts.at(-1);
