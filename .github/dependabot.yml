@@ -20,9 +20,11 @@ updates:
       - { dependency-name: 'node-linux-*', update-types: ['version-update:semver-major'] }
       - { dependency-name: '@types/node', update-types: ['version-update:semver-major'] }
       - { dependency-name: commander, update-types: ['version-update:semver-major'] }
+  # The workflows name each action by its commit. Dependabot updates the commit and the version in the comment.
   - package-ecosystem: github-actions
     directory: /
     schedule: { interval: monthly }
+    cooldown: { default-days: 7 }
     groups:
       actions:
         patterns: ['*']

@@ -1,5 +1,6 @@
-# Runs for each tag such as v0.1.0. On a runner of each architecture, it builds the release and tries it. Only if both succeed, it
-# publishes the plugin and the images, signs them and the files (docs/verify.md), and last publishes the files.
+# Runs for each tag such as v0.1.0, and stops unless its commit is on main. It runs the tests, and builds and tries the release on a
+# runner of each architecture. Only if all succeed, it publishes the plugin and the images, signs them and the files
+# (docs/verify.md), and last publishes the files.
 name: release
 on:
   push:
@@ -11,6 +12,23 @@ defaults:
 env:
   REPOSITORY: ${{ github.repository }}
 jobs:
+  on-main:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    steps:
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
+        with: { fetch-depth: 0 }
+      # With --first-parent, a commit in the middle of a merged branch does not count: main has never been in that state.
+      - name: Check that the commit is on main
+        run: |
+          commit=$(git rev-parse "$GITHUB_SHA^{commit}")
+          if ! git rev-list --first-parent refs/remotes/origin/main | grep -xF "$commit"; then
+            echo "::error::$GITHUB_REF_NAME is not a commit of main: delete the tag, and tag a commit of main"
+            exit 1
+          fi
+  test:
+    needs: on-main
+    uses: ./.github/workflows/check.yml
   # The only place that names the registry. It is a job because expressions cannot convert a name to lower case.
   registry:
     runs-on: ubuntu-24.04
@@ -21,7 +39,7 @@ jobs:
       - id: name
         run: echo "REGISTRY=ghcr.io/${REPOSITORY,,}" >>"$GITHUB_OUTPUT"
   build:
-    needs: registry
+    needs: [on-main, registry]
     strategy:
       matrix:
         include:
@@ -32,8 +50,8 @@ jobs:
     env:
       REGISTRY: ${{ needs.registry.outputs.name }}
     steps:
-      - uses: actions/checkout@v5
-      - uses: actions/setup-node@v5
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
+      - uses: actions/setup-node@a0853c24544627f65ddf259abe73b1d18a591444 # v5.0.0
         with: { node-version: 24 }
       - name: Check the tag against package.json and CHANGELOG.md
         run: plugin/release/notes.sh "$GITHUB_REF_NAME"
@@ -51,7 +69,7 @@ jobs:
           sudo ./uninstall.sh --purge
       # An artifact keeps neither owners nor modes.
       - run: sudo tar -C build -czf build/plugin.tar.gz plugin
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
         with:
           name: ${{ matrix.arch }}
           if-no-files-found: error
@@ -62,7 +80,7 @@ jobs:
             build/plugin.tar.gz
             build/registrator.tar.gz
   push:
-    needs: [registry, build]
+    needs: [registry, build, test]
     strategy:
       matrix:
         include:
@@ -79,8 +97,8 @@ jobs:
     env:
       REGISTRY: ${{ needs.registry.outputs.name }}
     steps:
-      - uses: actions/checkout@v5
-      - uses: actions/download-artifact@v5
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
+      - uses: actions/download-artifact@634f93cb2916e3fdff6788551b99b062d0335ce0 # v5.0.0
         with: { name: '${{ matrix.arch }}', path: built }
       - name: Check the files
         run: cd built && sha256sum --check ./*.sha256
@@ -107,42 +125,42 @@ jobs:
           done
           echo "suffix=$version-linux-${{ matrix.arch }}" >>"$GITHUB_OUTPUT"
       - name: Sign the files
-        uses: actions/attest@v4
+        uses: actions/attest@1e69f48acb82d1966a394da916b4c1698aa569d6 # v4.2.2
         with: { subject-path: 'built/openebs-*' }
       - name: Sign the plugin
-        uses: actions/attest@v4
+        uses: actions/attest@1e69f48acb82d1966a394da916b4c1698aa569d6 # v4.2.2
         with:
           subject-name: ${{ env.REGISTRY }}/plugin
           subject-digest: ${{ steps.pushed.outputs.plugin }}
       - name: Sign the list of the packages in the plugin
-        uses: actions/attest@v4
+        uses: actions/attest@1e69f48acb82d1966a394da916b4c1698aa569d6 # v4.2.2
         with:
           subject-name: ${{ env.REGISTRY }}/plugin
           subject-digest: ${{ steps.pushed.outputs.plugin }}
           sbom-path: built/openebs-plugin-${{ steps.pushed.outputs.suffix }}.cdx.json
       - name: Sign the Ceph client
-        uses: actions/attest@v4
+        uses: actions/attest@1e69f48acb82d1966a394da916b4c1698aa569d6 # v4.2.2
         with:
           subject-name: ${{ env.REGISTRY }}/plugin-ceph
           subject-digest: ${{ steps.pushed.outputs.plugin-ceph }}
       - name: Sign the list of the packages in the Ceph client
-        uses: actions/attest@v4
+        uses: actions/attest@1e69f48acb82d1966a394da916b4c1698aa569d6 # v4.2.2
         with:
           subject-name: ${{ env.REGISTRY }}/plugin-ceph
           subject-digest: ${{ steps.pushed.outputs.plugin-ceph }}
           sbom-path: built/openebs-ceph-${{ steps.pushed.outputs.suffix }}.cdx.json
       - name: Sign the registrator's image
-        uses: actions/attest@v4
+        uses: actions/attest@1e69f48acb82d1966a394da916b4c1698aa569d6 # v4.2.2
         with:
           subject-name: ${{ env.REGISTRY }}/registrator
           subject-digest: ${{ steps.pushed.outputs.registrator }}
       - name: Sign the list of the packages in the registrator's image
-        uses: actions/attest@v4
+        uses: actions/attest@1e69f48acb82d1966a394da916b4c1698aa569d6 # v4.2.2
         with:
           subject-name: ${{ env.REGISTRY }}/registrator
           subject-digest: ${{ steps.pushed.outputs.registrator }}
           sbom-path: built/openebs-registrator-${{ steps.pushed.outputs.suffix }}.cdx.json
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
         with:
           name: signed-${{ matrix.arch }}
           if-no-files-found: error
@@ -159,8 +177,8 @@ jobs:
       GH_TOKEN: ${{ github.token }}
       REGISTRY: ${{ needs.registry.outputs.name }}
     steps:
-      - uses: actions/checkout@v5
-      - uses: actions/download-artifact@v5
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
+      - uses: actions/download-artifact@634f93cb2916e3fdff6788551b99b062d0335ce0 # v5.0.0
         with: { pattern: 'signed-*', merge-multiple: true, path: signed }
       - name: Verify the files as docs/verify.md says
         run: |
