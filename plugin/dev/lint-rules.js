@@ -30,7 +30,7 @@ const owners = {
   dockerode: ['docker'],
   etcd3: ['cluster'],
   express: ['volumes', 'admin', 'registrator'],
-  'node:child_process': ['dataplane', 'cli'],
+  'node:child_process': ['dataplane', 'cli', 'lib'],
   'node:dgram': ['cluster', 'services'],
   '@peculiar/x509': ['cluster'],
   'prom-client': ['registrator'],

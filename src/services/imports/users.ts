@@ -18,6 +18,7 @@ import {
   saveContainer,
   type SavedContainer,
 } from '../../docker/saved-container.js';
+import { readCopiedFiles } from '../../docker/copied-files.js';
 import type { OperationContainers } from '../../operations/suspension/operation-containers.js';
 import { rejectUnlessRestartable } from '../../operations/suspension/suspensions.js';
 import type { ImportDeps } from './deps.js';
@@ -206,12 +207,8 @@ export class RecreatedUsers {
   }
 
   async #withCopiedFiles(ctx: Ctx, container: SavedContainer): Promise<SavedContainer> {
-    const copiedFiles: SavedContainer['copiedFiles'] = [];
-    for (const file of new Map(Object.entries(this.#copiedPaths)).get(container.service) ?? []) {
-      const archive = await this.#deps.engine.readFile(ctx, container.id, file);
-      if (archive) copiedFiles.push({ path: file, base64: archive.toString('base64') });
-    }
-    return { ...container, copiedFiles };
+    const paths = new Map(Object.entries(this.#copiedPaths)).get(container.service) ?? [];
+    return { ...container, copiedFiles: await readCopiedFiles(ctx, this.#deps.engine, container, paths) };
   }
 }
 

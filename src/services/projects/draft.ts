@@ -18,6 +18,7 @@ import {
   type SavedVolume,
   volumesWithSnapshot,
 } from './manifest.js';
+import { readCopiedFiles } from '../../docker/copied-files.js';
 import type { SavedContainer } from '../../docker/saved-container.js';
 import { savedImageOf } from './observation.js';
 
@@ -133,12 +134,8 @@ export async function withCopiedFiles(
   container: SavedContainer,
   deployment: Deployment,
 ): Promise<SavedContainer> {
-  const copiedFiles: SavedContainer['copiedFiles'] = [];
-  for (const path of copiedPathsIn(deployment, container.service)) {
-    const archive = await engine.readFile(ctx, container.id, path);
-    if (archive) copiedFiles.push({ path, base64: archive.toString('base64') });
-  }
-  return { ...container, copiedFiles };
+  const paths = copiedPathsIn(deployment, container.service);
+  return { ...container, copiedFiles: await readCopiedFiles(ctx, engine, container, paths) };
 }
 
 /** Returns a line for a place whose data a snapshot does not have. */
@@ -162,12 +159,15 @@ function notesOnFiles({ containers }: ProjectObjects, deployment: Deployment): s
   const lacking = (deployment.contents?.lacking ?? []).map(
     ({ path, reason }) => `not kept: ${path}, because ${reason}`,
   );
+  const unparsed = (deployment.contents?.unparsed ?? []).map(
+    ({ path, reason }) => `not kept: the files that ${path} names, because ${reason}`,
+  );
   const undescribed = servicesNotDescribed(deployment, containers).map(
     (service) =>
       `the kept files do not describe the containers of service ${service}, because they were edited or need variables of a ` +
       'shell: a rollback restores the containers as they were, and "docker compose up" then changes them',
   );
-  return [...lacking, ...undescribed];
+  return [...lacking, ...unparsed, ...undescribed];
 }
 
 async function lostImages(

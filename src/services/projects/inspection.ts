@@ -2,7 +2,7 @@
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { few } from '../../lib/text.js';
-import { ALWAYS_SET } from './definition/shell-variables.js';
+import { ALWAYS_SET } from './definition/file-names.js';
 import type { ProjectRecords } from './hosts/records.js';
 import { type Definition, parseProjectName } from './manifest.js';
 import { observeContainers } from './observation.js';
@@ -91,7 +91,9 @@ export function notesOnDefinition({
   const unset = unsetVariables.filter((name) => !ALWAYS_SET.includes(name));
   const isBuilt = (reference: string) =>
     buildContexts.length > 0 &&
-    containers.some(({ service }) => new RegExp(`^${project}[-_]${service}(:|$)`).test(reference));
+    containers.some(({ service }) =>
+      ['-', '_'].some((separator) => `${reference}:`.startsWith(`${project}${separator}${service}:`)),
+    );
   const local = deployment.images.filter(
     ({ digest, reference }) => digest === undefined && !isBuilt(reference),
   );

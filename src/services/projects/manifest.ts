@@ -46,6 +46,10 @@ const declaredMount = z.object({
 /** A mount in the user's Compose files. */
 export type DeclaredMount = z.infer<typeof declaredMount>;
 
+const unparsedFile = z.object({ path: z.string(), reason: z.string() });
+/** A file that exceeds a limit of the parser. The reason is a clause, such as "it is nested too deeply". */
+export type UnparsedFile = z.infer<typeof unparsedFile>;
+
 /** What the reader has found in the files (definition/reader.ts). */
 const contents = z.object({
   /** The paths of all Compose files, also those from `include` and `extends`. */
@@ -53,6 +57,10 @@ const contents = z.object({
   /** Those among them from `extends`. */
   extendedFiles: z.array(z.string()).optional(),
   services: z.array(z.object({ name: z.string(), profiles: z.array(z.string()) })),
+  /** The services that each Compose file has. */
+  servicesByFile: z.array(z.object({ path: z.string(), services: z.array(z.string()) })).optional(),
+  /** Where Compose copies the secrets and configs that come from no file. */
+  copiedPaths: z.array(z.object({ service: z.string(), path: z.string() })).optional(),
   /** Without those that depend on a variable of a shell. */
   mounts: z.array(declaredMount).optional(),
   buildContexts: z.array(z.string()),
@@ -62,6 +70,8 @@ const contents = z.object({
   unsetVariables: z.array(z.string()),
   /** The files that Compose needs, and that have no copy. */
   lacking: z.array(z.object({ path: z.string(), reason: z.string() })),
+  /** What these files name and declare is missing in the other fields. */
+  unparsed: z.array(unparsedFile).optional(),
   /** The paths that no longer exist. Their copies are from an earlier reading. */
   deleted: z.array(z.string()),
   /** The program that runs Compose for the user, such as Portainer. */
@@ -111,9 +121,16 @@ export const deploymentShape = configurationShape.extend({
   images: z.array(savedImageShape),
   /** The variables that only a shell has set when Compose created the containers of a service. */
   shellVariables: z.array(z.object({ service: z.string(), name: z.string() })).optional(),
+  /** The files that have changed since this reading, and can no longer be parsed. */
+  unparsedEdits: z.array(unparsedFile).optional(),
 });
 /** A configuration, with the images to which its references resolved at that time. */
 export type Deployment = z.infer<typeof deploymentShape>;
+
+/** Returns the files of a project that exceed a limit of the parser, as of the last reading. */
+export function unparsedFilesOf({ contents, unparsedEdits = [] }: Deployment): UnparsedFile[] {
+  return [...(contents?.unparsed ?? []), ...unparsedEdits];
+}
 
 const volume = z.object({
   name: z.string(),

@@ -15,6 +15,7 @@ import { checkRoutineSpaceRoute } from '../snapshots/routes.js';
 import { projectHostRoutes, projectRoutes } from './admin-routes.js';
 import { Definitions } from './definition/definitions.js';
 import { HostDisk, type ProjectDisk } from './definition/disk.js';
+import { createParser } from './definition/parser.js';
 import type { ReadFiles, ReadRequest } from './definition/reader.js';
 import { Forwarding } from './hosts/forwarding.js';
 import { clusterExtension, createProjectRecords } from './hosts/records.js';
@@ -67,7 +68,15 @@ export const plugin: ServicePlugin<ProjectsApi> = {
     });
     const readOn = (caller: Ctx, home: string, request: ReadRequest) =>
       readOnOtherHost(caller, core, forwarding, { home, request });
-    const definitions = new Definitions({ engine, files, node, records, disk, readOn });
+    const definitions = new Definitions({
+      engine,
+      files,
+      node,
+      records,
+      disk,
+      parser: createParser(),
+      readOn,
+    });
     const projectRecords = createProjectRecords({ node, state: core.ownState, cache: core.cache });
     const reports = new ProjectReports({ records, projectRecords });
     const tracker = new ProjectTracker(ctx, {

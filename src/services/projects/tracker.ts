@@ -91,6 +91,9 @@ export class ProjectTracker {
       debounceMs: DEBOUNCE_MS,
     });
     this.#queue.add(ALL);
+    deps.definitions.onUnparsedEdits((project) => {
+      this.#queue.add(project);
+    });
   }
 
   onEvent(item: StreamItem): void {

@@ -5,7 +5,8 @@
 import { posix } from 'node:path';
 import type { Ctx } from '../../../context.js';
 import { GRAPHICS_CARD, pathsOf, writablePathsOf } from '../../../docker/container-spec.js';
-import { copiedPathsOf } from '../../projects/definition/compose-file.js';
+import { readCopiedFiles } from '../../../docker/copied-files.js';
+import { copiedPathsIn } from '../../projects/definition/definitions.js';
 import { textOf } from '../../projects/manifest.js';
 import type { Deployment } from '../../projects/manifest.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';
@@ -119,29 +120,23 @@ export async function readComposeFiles(
     if (archive && kept[path] !== (await digestOf(archive))) archives.set(path, archive);
   }
   const texts = (contents?.composeFiles ?? []).map((file) => textOf(files.find(({ path }) => path === file)));
-  return { source, archives, copied: await readCopiedFiles(ctx, deps, observed, texts) };
+  // Compose may have run on another machine, or its files were deleted since.
+  const isComplete = texts.length > 0 && !texts.includes('') && (contents?.unparsed ?? []).length === 0;
+  return { source, archives, copied: await copiedFilesOf(ctx, deps, observed, { contents, isComplete }) };
 }
 
-async function readCopiedFiles(
+async function copiedFilesOf(
   ctx: Ctx,
   { engine }: FailoverDeps,
   { containers }: Observed,
-  texts: readonly string[],
+  { contents, isComplete }: Pick<Deployment, 'contents'> & { readonly isComplete: boolean },
 ): Promise<ComposeFiles['copied']> {
   const copied = new Map<string, SavedContainer['copiedFiles']>();
   for (const container of containers) {
     const { id, service } = container;
-    const files: SavedContainer['copiedFiles'] = [];
-    // Compose may have run on another machine, or its files were deleted since.
-    const secrets =
-      service !== '' && (texts.length === 0 || texts.includes(''))
-        ? await unmountedSecretsOf(ctx, engine, container)
-        : [];
-    for (const path of new Set([...copiedPathsOf(texts, service), ...secrets])) {
-      const archive = await engine.readFile(ctx, id, path);
-      if (archive) files.push({ path, base64: archive.toString('base64') });
-    }
-    copied.set(id, files);
+    const secrets = service !== '' && !isComplete ? await unmountedSecretsOf(ctx, engine, container) : [];
+    const paths = new Set([...copiedPathsIn({ contents, services: null }, service), ...secrets]);
+    copied.set(id, await readCopiedFiles(ctx, engine, container, paths));
   }
   return copied;
 }

@@ -10,7 +10,6 @@ import {
   OVERRIDE_FILES,
 } from '../../projects/definition/file-names.js';
 import { overrideText } from '../../projects/definition/override-text.js';
-import { referencesOf } from '../../projects/definition/compose-file.js';
 import { type Definition, type SavedFile, textOf } from '../../projects/manifest.js';
 import { isSameMount } from '../../projects/places/conversions.js';
 import type { Conversion, PlaceMount } from '../../projects/places/shapes.js';
@@ -20,6 +19,8 @@ import { asText } from '../../../lib/json.js';
 /** Compose reads this file only if the user names it. */
 const EXTRA_FILE = 'compose.openebs.yaml';
 const FIRST_LINE = '# Written by "docker openebs project protect", which replaces any change.';
+/** With `\s`, a file of empty lines would take quadratic time. */
+const SETS_COMPOSE_FILE = /^[ \t]*(export[ \t]+)?COMPOSE_FILE[ \t]*=/m;
 
 /** Where the override file of a project goes. */
 export interface OverridePlace {
@@ -61,7 +62,7 @@ export function placeOverride(
   const override = present.find(
     (file) => OVERRIDE_FILES.includes(path.basename(file.path)) && defaultPathsOf(source).includes(file.path),
   );
-  const namesFiles = present.some((file) => /^\s*(export\s+)?COMPOSE_FILE\s*=/m.test(textOf(file)));
+  const namesFiles = present.some((file) => SETS_COMPOSE_FILE.test(textOf(file)));
   const remedy = `(to add a file yourself, use --extra-file)`;
   if (override)
     return {
@@ -82,10 +83,11 @@ export function textOfOverride(
   { deployment, project }: Definition,
   conversions: readonly Conversion[],
 ): string {
-  const { contents, files, source } = deployment;
-  const services = files
-    .filter((file) => contents?.composeFiles.includes(file.path) && !isOverrideOfPlugin(file))
-    .flatMap((file) => [...referencesOf(textOf(file), source.directory, new Map()).services.keys()]);
+  const { contents, files } = deployment;
+  const ours = files.filter(isOverrideOfPlugin).map((file) => file.path);
+  const services = (contents?.servicesByFile ?? [])
+    .filter((file) => !ours.includes(file.path))
+    .flatMap((file) => file.services);
   const asWritten = (mount: PlaceMount) => ({
     ...mount,
     target: contents?.mounts?.find((one) => isSameMount(one, mount))?.writtenTarget ?? mount.target,

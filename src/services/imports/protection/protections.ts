@@ -15,7 +15,7 @@ import { activeReplica } from '../../../volumes/records/volume.js';
 import { copiedPathsIn } from '../../projects/definition/definitions.js';
 import { isWithin } from '../../projects/definition/file-names.js';
 import { requireSurvey } from '../../projects/inspection.js';
-import { type Definition, ownVolumeNames, textOf } from '../../projects/manifest.js';
+import { type Definition, ownVolumeNames, textOf, unparsedFilesOf } from '../../projects/manifest.js';
 import { withDeclarations } from '../../projects/places/conversions.js';
 import { hasNoData } from '../../projects/places/places.js';
 import type { Conversion, Place, Protection } from '../../projects/places/shapes.js';
@@ -202,6 +202,13 @@ export class Protections {
     const { scans, state } = survey;
     this.#rejectStrayCopy(project, survey);
     const definition = await deps.definitions.withPresentFiles(ctx, survey.definition);
+    const [unparsed] = unparsedFilesOf(definition.deployment);
+    // The new override file would lack the services of that file.
+    if (unparsed)
+      throw new AppError(
+        'conflict',
+        `the plugin does not parse ${unparsed.path} of project ${project}, because ${unparsed.reason}: correct or delete the file`,
+      );
     const { files, home = deps.node, source } = definition.deployment;
     const { ofProject, ofVolumes } = this.#splitOptions(request.options);
     const ofPool = await this.#optionsOfPool(request);

@@ -73,6 +73,7 @@ function protectionOf(project: string, place: Place): readonly [string, string] 
     'project files': ['no', 'in place'],
     'read-only': ['-', 'no: it is only read'],
     'missing file': ['no', 'GAP: not found'],
+    'unparsed file': ['no', 'GAP: not parsed'],
     'shell variable': ['no', 'GAP: in no file'],
     'no data': ['-', 'no data'],
   };

@@ -4,6 +4,7 @@
  */
 import path from 'node:path';
 import { parseDocument } from 'yaml';
+import { AppError } from '../../../errors.js';
 import { asList, asObject, asText, type JsonObject } from '../../../lib/json.js';
 import { splitPair } from '../../../lib/text.js';
 import type { DeclaredMount } from '../manifest.js';
@@ -37,6 +38,18 @@ export interface References {
   readonly services: ReadonlyMap<string, readonly string[]>;
   /** By service. */
   readonly declarations: ReadonlyMap<string, Declaration>;
+  /** The secrets and configs that come from no file, so that Compose copies them: `secrets/NAME`. */
+  readonly copiedSources: readonly string[];
+  /** Each secret and config that a service gets. */
+  readonly grants: readonly Grant[];
+}
+
+/** A secret or a config in the containers of a service. */
+export interface Grant {
+  readonly service: string;
+  /** `secrets/NAME` or `configs/NAME`. */
+  readonly source: string;
+  readonly path: string;
 }
 
 /** What one file says about the mounts of a service. */
@@ -49,7 +62,13 @@ export interface Declaration {
 /** A build context in a Git repository, on a server, or in an image. */
 const REMOTE = /^([a-z][a-z+-]*:|git@|github\.com\/)/;
 
-/** Returns what this text names; nothing if it is no YAML. */
+/** Where Compose puts secrets and configs, unless their target is absolute. */
+const GRANT_DIRECTORIES = { secrets: '/run/secrets', configs: '/' };
+
+/**
+ * Returns what this text names; nothing if it is no YAML.
+ * @throws `invalid_argument` if its aliases, variables or nesting exceed a limit
+ */
 export function referencesOf(text: string, directory: string, variables: Variables): References {
   const model = parseModel(text);
   const unknownPaths: string[] = [];
@@ -105,9 +124,25 @@ export function referencesOf(text: string, directory: string, variables: Variabl
     ),
     buildContexts: builds.flatMap(contextOf),
     unknownPaths,
-    unsetVariables: unsetVariablesOf(model, variables),
+    unsetVariables: [...new Set(unsetVariablesOf(model, variables))],
     services: new Map(services.map(([name, { profiles }]) => [name, asList(profiles).map(asText)])),
+    copiedSources: Object.keys(GRANT_DIRECTORIES).flatMap((key) =>
+      entriesOf(model, key)
+        .filter(([, source]) => 'environment' in source || 'content' in source)
+        .map(([name]) => `${key}/${name}`),
+    ),
+    grants: services.flatMap(([name, service]) => grantsOf(name, service)),
   };
+}
+
+function grantsOf(name: string, service: JsonObject): Grant[] {
+  return Object.entries(GRANT_DIRECTORIES).flatMap(([key, directory]) =>
+    asList(service[key]).map((use) => {
+      const { source = use, target } = asObject(use);
+      const inContainer = path.resolve(directory, asText(target ?? source));
+      return { service: name, source: `${key}/${asText(source)}`, path: inContainer };
+    }),
+  );
 }
 
 /** Returns null if a variable of the user's shell decides, and for the mounts that the plugin has added. */
@@ -146,15 +181,17 @@ function entriesOf(model: JsonObject, key: string): [string, JsonObject][] {
 }
 
 function parseModel(text: string): JsonObject {
+  // The search for duplicate keys takes quadratic time.
+  const document = parseDocument(text, { merge: true, logLevel: 'silent', uniqueKeys: false });
+  if (document.errors.some(({ code }) => code === 'RESOURCE_EXHAUSTION'))
+    throw new AppError('invalid_argument', 'it is nested too deeply');
   try {
-    const model: unknown = parseDocument(text, { merge: true, logLevel: 'silent' }).toJS({
-      // Large files use one anchor for each of many services.
-      maxAliasCount: 10_000,
-    });
+    // Large files use one anchor for each of many services.
+    const model: unknown = document.toJS({ maxAliasCount: 10_000 });
     // An alias can refer to a node that contains it.
     return asObject(JSON.parse(JSON.stringify(model)));
   } catch {
-    return {};
+    throw new AppError('invalid_argument', 'its aliases are invalid, or expand too far');
   }
 }
 
@@ -202,24 +239,4 @@ function pairsOf(written: unknown): (readonly [string, string | null])[] {
   return Array.isArray(written)
     ? written.map(asText).map((entry) => (entry.includes('=') ? splitPair(entry) : [entry, null]))
     : Object.entries(asObject(written)).map(([key, value]) => [key, value === null ? null : asText(value)]);
-}
-
-/**
- * Returns where Compose copies secrets and configs into the containers of a service, because they come from
- * no file that it could mount.
- */
-export function copiedPathsOf(texts: readonly string[], service: string): string[] {
-  const models = texts.map(parseModel);
-  const pathsOf = (key: 'secrets' | 'configs', directory: string) => {
-    const isCopied = (name: string) =>
-      models.some((model) =>
-        ['environment', 'content'].some((one) => one in asObject(asObject(model[key])[name])),
-      );
-    return models
-      .flatMap((model) => asList(asObject(asObject(model['services'])[service])[key]))
-      .map((use) => (typeof use === 'string' ? { source: use } : asObject(use)))
-      .filter(({ source }) => isCopied(asText(source)))
-      .map(({ source, target }: JsonObject) => path.resolve(directory, asText(target ?? source)));
-  };
-  return [...new Set([...pathsOf('secrets', '/run/secrets'), ...pathsOf('configs', '/')])];
 }

@@ -4,7 +4,8 @@
  * INVARIANTS
  * - The stored files are those from which Compose has created the containers. They are read again only after
  *   it has created others, because users edit the files before an update. The exceptions are a file that was
- *   missing, one that now sets a variable of the shell, and a service that was removed.
+ *   missing, one that now sets a variable of the shell, a service that was removed, and files that
+ *   could not be parsed.
  * - Nothing is forgotten because it is gone: not the containers after `down`, nor a deleted file.
  * - A host reads the files of another one only if both have CLUSTER_API=on.
  */
@@ -12,22 +13,25 @@ import type { Ctx } from '../../../context.js';
 import type { ComposeSource } from '../../../docker/compose-source.js';
 import { isOwnDriver } from '../../../docker/containers.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';
+import { hasCode } from '../../../errors.js';
 import { isAnonymousVolume } from '../../../lib/anonymous-volumes.js';
 import { KeyedMutex } from '../../../lib/keyed-mutex.js';
 import type { ProjectHostDeps } from '../host-deps.js';
-import { type Definition, type Deployment, type SavedFile, type SavedVolume, textOf } from '../manifest.js';
+import {
+  type Definition,
+  type Deployment,
+  type SavedFile,
+  type SavedVolume,
+  type UnparsedFile,
+  unparsedFilesOf,
+} from '../manifest.js';
 import { observeContainers, observeProject, savedImageOf } from '../observation.js';
 import { readOnlyPathsOf } from '../places/places.js';
 import { mountsOf } from '../../../docker/container-spec.js';
-import { copiedPathsOf } from './compose-file.js';
-import type { ProjectDisk } from './disk.js';
 import { findManager } from './managers.js';
-import { variablesFromShell } from './shell-variables.js';
-import { type ReadFiles, readProjectFiles, type ReadRequest } from './reader.js';
-import { parseEnvFile } from './variables.js';
+import { type ReaderDeps, type ReadFiles, readProjectFiles, type ReadRequest } from './reader.js';
 
-export interface DefinitionDeps extends ProjectHostDeps {
-  readonly disk: ProjectDisk;
+export interface DefinitionDeps extends ProjectHostDeps, ReaderDeps {
   /** Lets another host read its files. Returns null if that host may not, or cannot, be asked. */
   readonly readOn: (ctx: Ctx, node: string, request: ReadRequest) => Promise<ReadFiles | null>;
 }
@@ -35,6 +39,7 @@ export interface DefinitionDeps extends ProjectHostDeps {
 export class Definitions {
   readonly #deps: DefinitionDeps;
   readonly #locks = new KeyedMutex();
+  readonly #listeners: ((project: string) => void)[] = [];
 
   constructor(deps: DefinitionDeps) {
     this.#deps = deps;
@@ -42,13 +47,13 @@ export class Definitions {
 
   /** Reads files of this host as they are now, also those that a manager keeps. */
   async readHere(ctx: Ctx, request: ReadRequest, earlier: readonly SavedFile[] = []): Promise<ReadFiles> {
-    const { disk, engine } = this.#deps;
-    const manager = await findManager(ctx, engine, request.source);
-    if (manager === null) return readProjectFiles(ctx, disk, request, earlier);
+    const deps = this.#deps;
+    const manager = await findManager(ctx, deps.engine, request.source);
+    if (manager === null) return readProjectFiles(ctx, deps, request, earlier);
     const { name, namesFiles, source } = manager;
-    const read = await readProjectFiles(ctx, disk, { ...request, source }, earlier);
+    const read = await readProjectFiles(ctx, deps, { ...request, source }, earlier);
     // Portainer has a /data in its container, and the host can have one with projects of its own.
-    const own = hasComposeFile(read) ? read : await readProjectFiles(ctx, disk, request, earlier);
+    const own = hasComposeFile(read) ? read : await readProjectFiles(ctx, deps, request, earlier);
     if (own !== read && hasComposeFile(own)) return own;
     return read.contents ? { ...read, contents: { ...read.contents, manager: { name, namesFiles } } } : read;
   }
@@ -68,14 +73,48 @@ export class Definitions {
     });
   }
 
-  /** Returns a definition with its files as they are now. It keeps those that are gone. */
+  /** Calls the listener when the files of a project can no longer be parsed, or can be parsed again. */
+  onUnparsedEdits(listener: (project: string) => void): void {
+    this.#listeners.push(listener);
+  }
+
+  /**
+   * Returns a definition with its files as they are now. It keeps those that are gone, and those that a file
+   * named before it exceeded a limit of the parser.
+   */
   async withPresentFiles(ctx: Ctx, definition: Definition): Promise<Definition> {
     const { containers, deployment } = definition;
     const read = await this.#read(ctx, deployment, containers);
+    const unparsed = read.contents?.unparsed ?? [];
+    await this.#saveUnparsedEdits(ctx, definition, unparsed);
+    if (unparsed.length > 0) {
+      const isRead = (file: SavedFile) => read.files.some(({ path }) => path === file.path);
+      const files = [...read.files, ...deployment.files.filter((file) => !isRead(file))];
+      const contents = deployment.contents && { ...deployment.contents, unparsed };
+      return { ...definition, deployment: { ...deployment, files, contents, unparsedEdits: undefined } };
+    }
     // The stored paths are those of the host, so they no longer show a manager.
     const { manager } = deployment.contents ?? {};
     const contents = read.contents && { ...(manager && { manager }), ...read.contents };
-    return { ...definition, deployment: { ...deployment, ...read, contents } };
+    return { ...definition, deployment: { ...deployment, ...read, contents, unparsedEdits: undefined } };
+  }
+
+  async #saveUnparsedEdits(
+    ctx: Ctx,
+    { deployment, project }: Definition,
+    unparsed: UnparsedFile[],
+  ): Promise<void> {
+    if (JSON.stringify(unparsed) === JSON.stringify(unparsedFilesOf(deployment))) return;
+    const { files } = this.#deps;
+    await this.#locks.run(project, ctx.signal, async () => {
+      const stored = await files.findDefinition(project);
+      if (stored === null || !isParsed(stored.deployment)) return;
+      await files.saveDefinition({
+        ...stored,
+        deployment: { ...stored.deployment, unparsedEdits: unparsed },
+      });
+    });
+    for (const listener of this.#listeners) listener(project);
   }
 
   async #observe(ctx: Ctx, project: string, stored: Definition | null): Promise<Definition | null> {
@@ -94,7 +133,8 @@ export class Definitions {
         ? await this.#corrected(ctx, stored, present.containers)
         : await this.#readDeployment(ctx, project, stored, [...present.containers, ...absent]);
     // Without its files, nothing shows that a service was removed for good.
-    const services = hasComposeFile(deployment) ? deployment.contents?.services : undefined;
+    const services =
+      hasComposeFile(deployment) && isParsed(deployment) ? deployment.contents?.services : undefined;
     const kept = absent.filter(({ service }) => services?.some(({ name }) => name === service) ?? true);
     const containers = [...present.containers, ...kept];
     const volumes = await this.#volumesOf(ctx, project, { present: present.volumes, kept, stored });
@@ -109,7 +149,7 @@ export class Definitions {
       deployment: {
         ...deployment,
         volumes: volumes.map(({ name }) => name),
-        shellVariables: shellVariablesOf(deployment, { containers, created, stored }),
+        shellVariables: await this.#shellVariablesOf(ctx, deployment, { containers, created, stored }),
       },
     };
   }
@@ -128,30 +168,62 @@ export class Definitions {
     if (
       !contents ||
       containers.length === 0 ||
-      gone.length + contents.lacking.length + variables.length === 0
+      gone.length + contents.lacking.length + variables.length + unparsedFilesOf(deployment).length === 0
     )
       return deployment;
     const now = await this.#readDeployment(ctx, project, stored, stored.containers);
+    if (!isParsed(deployment)) return hasComposeFile(now) ? now : deployment;
+    if (!isParsed(now)) return { ...deployment, unparsedEdits: now.contents?.unparsed };
     const isRemoved = (name: string) =>
       gone.some(({ service }) => service === name) &&
       now.contents?.services.every((one) => one.name !== name);
     const nowSet = variables.filter((name) => now.contents?.setVariables?.includes(name));
-    const isSetIn = (file: SavedFile) => nowSet.some((name) => parseEnvFile(textOf(file)).has(name));
+    const setting =
+      nowSet.length > 0
+        ? await this.#deps.parser.call(ctx, 'filesThatSet', [nowSet, now.files]).catch(noneIfOverLimit(ctx))
+        : [];
     const found = now.files.filter(
-      (file) => file.copy && (contents.lacking.some(({ path }) => path === file.path) || isSetIn(file)),
+      (file) =>
+        file.copy && (contents.lacking.some(({ path }) => path === file.path) || setting.includes(file.path)),
     );
     const isFound = ({ path }: { readonly path: string }) => found.some((one) => one.path === path);
     return {
       ...deployment,
+      unparsedEdits: undefined,
       files: [...files.filter((one) => !isFound(one)), ...found],
       contents: {
         ...contents,
         services: contents.services.filter(({ name }) => !isRemoved(name)),
+        ...(found.length > 0 && { copiedPaths: now.contents?.copiedPaths }),
         lacking: contents.lacking.filter((one) => !isFound(one)),
         setVariables: contents.setVariables && [...contents.setVariables, ...nowSet],
         unsetVariables: contents.unsetVariables.filter((name) => !nowSet.includes(name)),
       },
     };
+  }
+
+  /** Older containers may come from older files, so what was found for them stays until a file sets it. */
+  async #shellVariablesOf(
+    ctx: Ctx,
+    deployment: Deployment,
+    { containers, created, stored }: ContainerChanges,
+  ): Promise<Deployment['shellVariables']> {
+    const has = (some: readonly SavedContainer[], name: string) =>
+      some.some(({ service }) => service === name);
+    const earlier = (stored?.deployment.shellVariables ?? []).filter(
+      ({ name, service }) =>
+        has(containers, service) &&
+        !has(created, service) &&
+        !deployment.contents?.setVariables?.includes(name),
+    );
+    const found =
+      created.length > 0 && hasComposeFile(deployment) && isParsed(deployment)
+        ? await this.#deps.parser
+            .call(ctx, 'variablesFromShell', [created, deployment])
+            .catch(noneIfOverLimit(ctx))
+        : [];
+    const all = [...earlier, ...found];
+    return all.length > 0 ? all : undefined;
   }
 
   /** Only the stored definition says how the containers that are gone have used a volume. */
@@ -228,20 +300,17 @@ function hasComposeFile({ files, source }: ReadFiles): boolean {
   return files.some(({ copy, path }) => copy !== null && source.files.includes(path));
 }
 
-/** Older containers may come from older files, so what was found for them stays until a file sets it. */
-function shellVariablesOf(
-  deployment: Deployment,
-  { containers, created, stored }: ContainerChanges,
-): Deployment['shellVariables'] {
-  const has = (some: readonly SavedContainer[], name: string) => some.some(({ service }) => service === name);
-  const earlier = (stored?.deployment.shellVariables ?? []).filter(
-    ({ name, service }) =>
-      has(containers, service) &&
-      !has(created, service) &&
-      !deployment.contents?.setVariables?.includes(name),
-  );
-  const all = [...earlier, ...(created.length > 0 ? variablesFromShell(created, deployment) : [])];
-  return all.length > 0 ? all : undefined;
+function isParsed({ contents }: ReadFiles): boolean {
+  return (contents?.unparsed ?? []).length === 0;
+}
+
+/** The search for variables of a shell only gives advice, so the definition does without its result. */
+function noneIfOverLimit(ctx: Ctx): (reason: unknown) => never[] {
+  return (reason) => {
+    if (!hasCode(reason, 'invalid_argument')) throw reason;
+    ctx.log.warn({ cause: reason.message }, "cannot search a project's files for the variables of a shell");
+    return [];
+  };
 }
 
 interface ContainerChanges {
@@ -267,7 +336,10 @@ interface Origin {
 }
 
 /** Returns where Compose copies secrets and configs into the containers of a service. */
-export function copiedPathsIn({ contents, files, services }: Deployment, service: string): readonly string[] {
-  const texts = files.filter(({ path }) => contents?.composeFiles.includes(path)).map(textOf);
-  return services?.find(({ name }) => name === service)?.copiedPaths ?? copiedPathsOf(texts, service);
+export function copiedPathsIn(
+  { contents, services }: Pick<Deployment, 'contents' | 'services'>,
+  service: string,
+): readonly string[] {
+  const read = (contents?.copiedPaths ?? []).filter((one) => one.service === service).map(({ path }) => path);
+  return services?.find(({ name }) => name === service)?.copiedPaths ?? [...new Set(read)];
 }

@@ -1,4 +1,4 @@
-/** The names under which Compose looks for files. The command uses this module too. */
+/** The names under which Compose looks for files and variables. The command uses this module too. */
 import path from 'node:path';
 import type { ComposeSource } from '../../../docker/compose-source.js';
 
@@ -11,6 +11,9 @@ export const OVERRIDE_FILES = [
   'docker-compose.override.yml',
   'docker-compose.override.yaml',
 ];
+
+/** Each shell has these variables, or Compose sets them itself. */
+export const ALWAYS_SET = 'HOME LANG LOGNAME PATH PWD SHELL TERM USER COMPOSE_PROJECT_NAME'.split(' ');
 
 /**
  * A converted directory is a link to this path and the name of its volume. Nothing can create that: /proc

@@ -4,11 +4,19 @@
 import path from 'node:path';
 import type { Ctx } from '../../../context.js';
 import type { ComposeSource } from '../../../docker/compose-source.js';
+import { hasCode } from '../../../errors.js';
 import { type Configuration, type DeclaredMount, type SavedFile, textOf } from '../manifest.js';
-import { type Declaration, type FileGroup, type References, referencesOf } from './compose-file.js';
+import { Budget } from './budget.js';
+import type { Declaration, FileGroup, Grant, References } from './compose-file.js';
 import type { ProjectDisk } from './disk.js';
 import { defaultPathsOf } from './file-names.js';
-import { type Variables, withEnvFiles } from './variables.js';
+import type { Parser } from './parser.js';
+import type { Variables } from './variables.js';
+
+export interface ReaderDeps {
+  readonly disk: ProjectDisk;
+  readonly parser: Parser;
+}
 
 /** Asks for the files of a project. */
 export interface ReadRequest {
@@ -31,22 +39,24 @@ const MAX_DEPTH = 8;
 
 /**
  * Reads the Compose files of a project, and all that they name. A file that Compose would read if it existed
- * has no copy.
+ * has no copy. One that exceeds a limit of the parser is in `contents.unparsed`.
  * @param earlier an earlier reading. It supplies the files that are gone
  * @throws `conflict` if a file exists and cannot be read; `unavailable` if the engine does not answer
  */
 export async function readProjectFiles(
   ctx: Ctx,
-  disk: ProjectDisk,
+  deps: ReaderDeps,
   request: ReadRequest,
   earlier: readonly SavedFile[] = [],
 ): Promise<ReadFiles> {
-  return new Reading(ctx, disk, earlier).read(request);
+  return new Reading(ctx, deps, earlier).read(request);
 }
 
 class Reading {
   readonly #ctx: Ctx;
   readonly #disk: ProjectDisk;
+  readonly #parser: Parser;
+  readonly #budget = new Budget();
   readonly #earlier: readonly SavedFile[];
   readonly #files = new Map<string, SavedFile>();
   readonly #composeFiles = new Set<string>();
@@ -61,12 +71,17 @@ class Reading {
   readonly #unsetVariables = new Set<string>();
   /** Path -> why it has no copy. */
   readonly #lacking = new Map<string, string>();
+  /** Path -> the limit that it exceeds. */
+  readonly #unparsed = new Map<string, string>();
+  readonly #copiedSources = new Set<string>();
+  readonly #grants: Grant[] = [];
   readonly #deleted: string[] = [];
   #leftBytes = MAX_BYTES;
 
-  constructor(ctx: Ctx, disk: ProjectDisk, earlier: readonly SavedFile[]) {
+  constructor(ctx: Ctx, { disk, parser }: ReaderDeps, earlier: readonly SavedFile[]) {
     this.#ctx = ctx;
     this.#disk = disk;
+    this.#parser = parser;
     this.#earlier = earlier;
   }
 
@@ -83,11 +98,19 @@ class Reading {
       composeFiles: [...this.#composeFiles],
       extendedFiles: this.#extendedFiles,
       services: Array.from(this.#profiles, ([name, profiles]) => ({ name, profiles: [...profiles] })),
+      servicesByFile: Array.from(this.#declarations, ([file, services]) => ({
+        path: file,
+        services: [...services.keys()],
+      })),
+      copiedPaths: this.#grants
+        .filter((grant) => this.#copiedSources.has(grant.source))
+        .map((grant) => ({ service: grant.service, path: grant.path })),
       mounts: [...this.#mounts.values()],
       buildContexts: [...this.#buildContexts],
       setVariables: [...this.#setVariables],
       unsetVariables: [...this.#unsetVariables],
       lacking: Array.from(this.#lacking, ([file, reason]) => ({ path: file, reason })),
+      unparsed: Array.from(this.#unparsed, ([file, reason]) => ({ path: file, reason })),
       deleted: this.#deleted,
     };
     return { source, files: [...this.#files.values()], contents };
@@ -98,21 +121,62 @@ class Reading {
     outer: Variables,
     depth: number,
   ): Promise<void> {
-    const texts: string[] = [];
-    for (const file of envFiles) texts.push(await this.#readRequired(file));
+    const texts = new Map<string, string>();
+    for (const file of envFiles) texts.set(file, await this.#readRequired(file));
     // Portainer names its env file in no label.
     for (const name of envFiles.length > 0 ? [] : ['.env', ...(depth === 0 ? ['stack.env'] : [])]) {
       const file = path.resolve('/', directory, name);
-      texts.push(textOf(await this.#readFile(file)));
+      texts.set(file, textOf(await this.#readFile(file)));
       if (name !== '.env' && this.#files.get(file)?.copy === null) this.#files.delete(file);
     }
-    const variables = withEnvFiles(outer, texts);
+    const variables = await this.#withEnvFiles(outer, texts);
     for (const name of variables.keys()) this.#setVariables.add(name);
     for (const file of files) {
       await this.#readComposeFile(file, { directory, variables, depth });
-      for (const service of this.#declarations.get(file)?.keys() ?? [])
-        for (const mount of this.#mountsOf(file, service, depth))
-          this.#mounts.set(`${service}:${mount.target}`, { service, ...mount });
+      await this.#withinLimits(file, () => {
+        this.#addMounts(file, depth);
+      });
+    }
+  }
+
+  /** @param texts by path. A later file overrides an earlier one, and none overrides `outer` */
+  async #withEnvFiles(outer: Variables, texts: ReadonlyMap<string, string>): Promise<Variables> {
+    const own = new Map<string, string>();
+    for (const [file, text] of texts) {
+      if (text === '') continue;
+      await this.#withinLimits(file, async () => {
+        this.#budget.rejectIfOutOfTime();
+        const added = await this.#parser.call(
+          this.#ctx,
+          'variablesOfEnvFile',
+          [text, outer, own],
+          this.#budget,
+        );
+        this.#budget.addEntries([...added]);
+        for (const [name, value] of added) own.set(name, value);
+      });
+    }
+    return new Map([...outer, ...own]);
+  }
+
+  /** Returns null, and notes the file as unparsed, if the work on it exceeds a limit. */
+  async #withinLimits<T>(file: string, work: () => T | Promise<T>): Promise<T | null> {
+    if (this.#unparsed.has(file)) return null;
+    try {
+      return await work();
+    } catch (reason) {
+      if (!hasCode(reason, 'invalid_argument')) throw reason;
+      this.#unparsed.set(file, reason.message);
+      return null;
+    }
+  }
+
+  #addMounts(file: string, depth: number): void {
+    for (const service of this.#declarations.get(file)?.keys() ?? []) {
+      const mounts = this.#mountsOf(file, service, depth).map((mount) => ({ service, ...mount }));
+      // They count here, because many services can extend one with many mounts.
+      this.#budget.addEntries(mounts);
+      for (const mount of mounts) this.#mounts.set(`${service}:${mount.target}`, mount);
     }
   }
 
@@ -131,7 +195,11 @@ class Reading {
     if (this.#composeFiles.has(file) || depth > MAX_DEPTH) return;
     this.#composeFiles.add(file);
     if (isExtended) this.#extendedFiles.push(file);
-    const named = referencesOf(await this.#readRequired(file), directory, variables);
+    const text = await this.#readRequired(file);
+    const named = await this.#withinLimits(file, () => this.#referencesOf(text, directory, variables));
+    if (named === null) return;
+    for (const source of named.copiedSources) this.#copiedSources.add(source);
+    for (const grant of named.grants) this.#grants.push(grant);
     this.#declarations.set(file, named.declarations);
     for (const [name, profiles] of named.services)
       if (profiles.length > 0 || !this.#profiles.has(name)) this.#profiles.set(name, profiles);
@@ -148,6 +216,25 @@ class Reading {
       });
     for (const one of isExtended ? [] : named.requiredFiles) await this.#readRequired(one);
     for (const one of named.otherFiles) await this.#readFile(one);
+  }
+
+  /** @throws `invalid_argument` if the text exceeds a limit */
+  async #referencesOf(text: string, directory: string, variables: Variables): Promise<References> {
+    const budget = this.#budget;
+    budget.rejectIfOutOfTime();
+    const named = await this.#parser.call(this.#ctx, 'referencesOf', [text, directory, variables], budget);
+    const { buildContexts, extended, included, otherFiles, unknownPaths } = named;
+    budget.addPaths([
+      // Each `include` parses its env files again.
+      ...included.flatMap(({ envFiles, files }) => [...files, ...envFiles]),
+      ...new Set(
+        [...extended, ...otherFiles, ...buildContexts, ...unknownPaths].filter(
+          (one) => !this.#files.has(one),
+        ),
+      ),
+    ]);
+    budget.addEntries([...named.services, ...named.unsetVariables, ...named.copiedSources, ...named.grants]);
+    return named;
   }
 
   /** Returns the text of a file without which Compose fails. */

@@ -4,12 +4,14 @@ import { mountsOf } from '../../../docker/container-spec.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';
 import { asList, asText } from '../../../lib/json.js';
 import { splitPair } from '../../../lib/text.js';
-import { type DeclaredMount, type Deployment, textOf } from '../manifest.js';
+import { type DeclaredMount, type Deployment, type SavedFile, textOf } from '../manifest.js';
 import { type WrittenService, writtenServicesOf } from './compose-file.js';
+import { ALWAYS_SET } from './file-names.js';
 import { interpolate, namesIn, parseEnvFile, type Variables } from './variables.js';
 
-/** Each shell has these, or Compose sets them itself. */
-export const ALWAYS_SET = 'HOME LANG LOGNAME PATH PWD SHELL TERM USER COMPOSE_PROJECT_NAME'.split(' ');
+/** Each one becomes a gap in the shared record of the project. */
+const MAX_REPORTED = 200;
+const MAX_NAME_CHARS = 255;
 
 /**
  * Stands for the value of a variable that is set, and matches each text. Compose may read the quotes of an
@@ -44,7 +46,7 @@ export function variablesFromShell(
   const required = contents.unsetVariables.filter((name) =>
     ['?', ':?'].some((operator) => withoutComments.includes(`\${${name}${operator}`)),
   );
-  return containers.flatMap((container) => {
+  const found = containers.flatMap((container) => {
     const { service } = container;
     const written = services.get(service);
     if (written === undefined) return [];
@@ -57,6 +59,13 @@ export function variablesFromShell(
     ]);
     return [...names].filter((name) => !set.has(name)).map((name) => ({ service, name }));
   });
+  return found.filter(({ name }) => name.length <= MAX_NAME_CHARS).slice(0, MAX_REPORTED);
+}
+
+/** Returns the paths of the files that, as env files, would set one of these variables. */
+export function filesThatSet(names: readonly string[], files: readonly SavedFile[]): string[] {
+  const setsOne = (variables: Variables) => names.some((name) => variables.has(name));
+  return files.filter((file) => setsOne(parseEnvFile(textOf(file)))).map((file) => file.path);
 }
 
 /** A text with `+`, or with more braces than `interpolate` knows, can have any value. */

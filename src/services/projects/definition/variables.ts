@@ -1,7 +1,11 @@
 /** The variables of Compose files: https://docs.docker.com/reference/compose-file/interpolation/ */
 import { parseEnv } from 'node:util';
+import { AppError } from '../../../errors.js';
 
 export type Variables = ReadonlyMap<string, string>;
+
+/** Linux starts no program with a longer variable. */
+const MAX_VALUE_CHARS = 2 ** 17;
 
 /**
  * An escaped dollar sign, `$NAME`, or `${NAME}` with an operator and a text that may have one more variable.
@@ -11,12 +15,24 @@ const VARIABLE = /\$(?:\$|([A-Za-z_]\w*)|\{([A-Za-z_]\w*)(?:(:?[-+?])((?:[^{}]|\
 /**
  * Replaces the variables in a text.
  * @param onUnset gets the name of each variable that has neither a value nor a default
+ * @throws `invalid_argument` if the values of its variables are too long together
  */
-export function interpolate(text: string, variables: Variables, onUnset: (name: string) => void): string {
+export function interpolate(
+  text: string,
+  variables: Pick<Variables, 'get'>,
+  onUnset: (name: string) => void,
+): string {
+  let insertedChars = 0;
   return text.replace(VARIABLE, (_match, bare?: string, braced?: string, operator = '', other = '') => {
     const name = bare ?? braced;
     if (name === undefined) return '$';
     const value = variables.get(name);
+    insertedChars += value?.length ?? 0;
+    if (insertedChars > MAX_VALUE_CHARS)
+      throw new AppError(
+        'invalid_argument',
+        'the variables in one of its values expand to more than 128 KiB',
+      );
     const isSet = value !== undefined && (value !== '' || !String(operator).startsWith(':'));
     const alternative = () => interpolate(String(other), variables, onUnset);
     if (String(operator).endsWith('+')) return isSet ? alternative() : '';
@@ -44,23 +60,27 @@ export function parseEnvFile(text: string): Variables {
 }
 
 /**
- * Adds the variables of env files. A later file overrides an earlier one.
+ * Returns the variables that an env file sets. It resolves each one once.
  * @param outer these keep their values, as those of the shell do in Compose
+ * @param earlier those of the earlier env files, which this one can use and override
+ * @throws as `interpolate`
  */
-export function withEnvFiles(outer: Variables, texts: readonly string[]): Variables {
-  const written = new Map(texts.flatMap((text) => [...parseEnvFile(text)]));
-  const all = new Map(outer);
+export function variablesOfEnvFile(text: string, outer: Variables, earlier: Variables): Variables {
+  const written = parseEnvFile(text);
+  const resolved = new Map<string, string>();
+  /** A variable that names itself, also through others, gets its earlier value. */
+  const inProgress = new Set<string>();
   // A value can name another variable of the file, and `parseEnv` does not keep their order.
-  const resolve = (name: string, depth: number): string =>
-    interpolate(written.get(name) ?? '', variablesIn(name, depth), () => undefined);
-  const variablesIn = (name: string, depth: number): Variables => {
-    const named = namesIn(written.get(name) ?? '');
-    const inner = named.filter((other) => depth < MAX_DEPTH && written.has(other) && !outer.has(other));
-    return new Map([...outer, ...[...new Set(inner)].map((one) => [one, resolve(one, depth + 1)] as const)]);
+  const get = (name: string): string | undefined => {
+    const known = outer.get(name) ?? resolved.get(name);
+    if (known !== undefined) return known;
+    const value = written.get(name);
+    if (value === undefined || inProgress.has(name)) return earlier.get(name);
+    inProgress.add(name);
+    const filled = interpolate(value, { get }, () => undefined);
+    resolved.set(name, filled);
+    return filled;
   };
-  for (const name of written.keys()) if (!outer.has(name)) all.set(name, resolve(name, 0));
-  return all;
+  for (const name of written.keys()) get(name);
+  return resolved;
 }
-
-/** Ends a cycle of variables. */
-const MAX_DEPTH = 4;

@@ -53,6 +53,11 @@ export function gapOf(project: string, place: Place): Gap | null {
       what: `no backup has ${name}, because ${reason}`,
       todo: `put it on the host of the project. ${accept}`,
     };
+  if (kind === 'unparsed file')
+    return {
+      what: `the plugin does not parse ${name}, because ${reason}, so backups may lack the files that it names`,
+      todo: `check the file, which a container may have written: correct or delete it, and run "docker openebs project inspect ${project}"`,
+    };
   if (kind === 'shell variable')
     return {
       what: `only a shell has set ${name}, so "docker compose up" would not get it after a restore`,

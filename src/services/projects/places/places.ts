@@ -5,7 +5,7 @@ import { isOwnDriver } from '../../../docker/containers.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';
 import { isAnonymousVolume } from '../../../lib/anonymous-volumes.js';
 import { isWithin } from '../definition/file-names.js';
-import type { Definition, SavedVolume } from '../manifest.js';
+import { type Definition, type SavedVolume, unparsedFilesOf } from '../manifest.js';
 import { hiddenMountsOf, isSameMount } from './conversions.js';
 import type { Place, PlaceMount, ProjectState } from './shapes.js';
 
@@ -61,8 +61,16 @@ export function placesOf(facts: PlaceFacts): Place[] {
     key: source,
     mounts: [],
   }));
+  const unparsed = unparsedFilesOf(deployment).map(({ path, reason }): Found => ({
+    kind: 'unparsed file',
+    source: path,
+    key: path,
+    mounts: [],
+    reason,
+  }));
   const all = [
     ...mergeByKey([...ofVolumes, ...ofPaths, ...contexts, ...missingFilesOf(facts.definition)]),
+    ...unparsed,
     ...variables,
   ];
   const order = (place: Found) => Number(['definition', 'read-only', 'no data'].includes(place.kind));

@@ -16,6 +16,7 @@ export const placeShape = z.object({
    * - `project files`: a build context, or a large read-only path in the directory of the project.
    * - `read-only`: a large read-only path elsewhere, such as a media library that something else fills.
    * - `missing file`: the definition should have it, and does not.
+   * - `unparsed file`: it exceeds a limit of the parser, so the definition may lack what it names.
    * - `shell variable`: a container has a value that only the user's shell has given Compose.
    * - `no data`: a socket, a device, a file of the system, or memory.
    */
@@ -29,6 +30,7 @@ export const placeShape = z.object({
     'project files',
     'read-only',
     'missing file',
+    'unparsed file',
     'shell variable',
     'no data',
   ]),

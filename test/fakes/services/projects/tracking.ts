@@ -14,6 +14,7 @@ import type { Scan } from '../../../../src/services/projects/places/scan.js';
 import { ProjectReports } from '../../../../src/services/projects/reports.js';
 import { ProjectTracker } from '../../../../src/services/projects/tracker.js';
 import type { VolumeRecords } from '../../../../src/volumes/records/volume-records.js';
+import { parser } from './parser.js';
 
 export interface TrackedHost {
   readonly node: string;
@@ -46,6 +47,7 @@ export function createTracking(ctx: Ctx, host: TrackedHost): Tracking {
     node,
     records,
     disk,
+    parser,
     readOn: () => Promise.resolve(null),
   });
   const projectRecords = createProjectRecords({ node, state, cache: records.cache });

@@ -37,6 +37,38 @@ it('closes the gap of a missing file when the file is there', async () => {
   expect(await kinds()).not.toContain('missing file');
 });
 
+const TOO_LARGE = `A=${'x'.repeat(1000)}\nB=${'$A'.repeat(1000)}`;
+
+const unparsedOf = async (host: ImportHost) =>
+  (await survey(host)).places.filter(({ kind }) => kind === 'unparsed file').map(({ source }) => source);
+
+it('has a gap for a file that it cannot parse, and forgets no service, until the file is corrected', async () => {
+  const host = await startWiki();
+  await addService(host, 'worker', []);
+  const correct = host.disk.files.get(COMPOSE_FILE)!;
+  host.disk.files.set(COMPOSE_FILE, 'x: &x [*x]');
+  expect(await unparsedOf(host)).toEqual([COMPOSE_FILE]);
+  await expect(planOf(host)).rejects.toMatchObject({ code: 'conflict' });
+  await remove(host, 'worker');
+  expect((await survey(host)).definition.containers).toHaveLength(2);
+  host.disk.files.set(COMPOSE_FILE, correct);
+  expect(await unparsedOf(host)).toEqual([]);
+});
+
+it('has a gap for a file that a container writes later, and keeps the deployed files', async () => {
+  const host = await startWiki();
+  host.disk.files.set(COMPOSE_FILE, 'services: { app: { env_file: app.env } }');
+  host.disk.files.set(`${DIRECTORY}/app.env`, 'A=1');
+  const { definition } = await survey(host);
+  host.disk.files.set(COMPOSE_FILE, 'x: &x [*x]').set(`${DIRECTORY}/stack.env`, TOO_LARGE);
+  const { deployment } = await host.tracking.definitions.withPresentFiles(ctx, definition);
+  expect(deployment.files.map(({ path }) => path)).toContain(`${DIRECTORY}/app.env`);
+  expect(await unparsedOf(host)).toEqual([`${DIRECTORY}/stack.env`, COMPOSE_FILE]);
+  host.disk.files.set(COMPOSE_FILE, 'services: { app: {} }').delete(`${DIRECTORY}/stack.env`);
+  expect(await unparsedOf(host)).toEqual([]);
+  expect((await survey(host)).definition.deployment.files).toEqual(definition.deployment.files);
+});
+
 it('has a gap for a variable whose value has come from a shell, until .env sets it', async () => {
   const host = await startWiki();
   host.engine.containers.get('app')!.spec['Env'] = [

@@ -1,9 +1,14 @@
 /** Which files belong to a project. */
 import { expect, it } from 'vitest';
+import type { Parser } from '../../../../../src/services/projects/definition/parser.js';
 import { readProjectFiles } from '../../../../../src/services/projects/definition/reader.js';
-import { interpolate, withEnvFiles } from '../../../../../src/services/projects/definition/variables.js';
+import {
+  interpolate,
+  variablesOfEnvFile,
+} from '../../../../../src/services/projects/definition/variables.js';
 import type { SavedFile } from '../../../../../src/services/projects/manifest.js';
 import { FakeDisk } from '../../../../fakes/services/projects/disk.js';
+import { parser } from '../../../../fakes/services/projects/parser.js';
 import { ctx } from '../../../../fakes/volume-host.js';
 
 const source = { directory: '/home/ada/shop', files: ['/home/ada/shop/compose.yaml'], envFiles: [] };
@@ -17,7 +22,7 @@ async function read(
   const disk = new FakeDisk(new Map(Object.entries(files).map(([name, text]) => [absolute(name), text])));
   const found = await readProjectFiles(
     ctx,
-    disk,
+    { disk, parser },
     { source, mounted: mounted.map(absolute), more: [] },
     earlier,
   );
@@ -119,12 +124,90 @@ it('ends with files that include each other, and with an alias that contains its
   expect(kept).toHaveLength(3);
 });
 
+const many = (count: number, textOf: (index: string, next: string) => string, separator = '\n') =>
+  Array.from({ length: count }, (_, index) => textOf(String(index), String(index + 1))).join(separator);
+
+it('resolves variables that all name each other, once each', async () => {
+  const all = many(60, (other) => `\${V${other}}`, '');
+  const { contents } = await read({ 'compose.yaml': '', 'stack.env': many(60, (one) => `V${one}=${all}`) });
+  expect(contents?.setVariables).toContain('V59');
+  expect(contents?.unparsed).toEqual([]);
+});
+
+it('lets a later env file use and override the variables of an earlier one', async () => {
+  const { kept } = await read({
+    'compose.yaml': 'services: { web: { env_file: $NAME.env } }',
+    '.env': 'NAME=a',
+    'stack.env': 'NAME=${NAME}b',
+    'ab.env': '',
+  });
+  expect(kept).toContain(absolute('ab.env'));
+});
+
+it.each<[string, string, string]>([
+  ['variables that double', '.env', `V0=x\n${many(60, (one, next) => `V${next}=$V${one}$V${one}`)}`],
+  ['many large variables', '.env', `A=${'x'.repeat(50_000)}\n${many(20, (one) => `V${one}=$A`)}`],
+  ['many variables', '.env', many(4001, (one) => `V${one}=`)],
+  [
+    'aliases that multiply',
+    'bad.yaml',
+    `a0: &a0 [x]\n${many(30, (one, next) => `a${next}: &a${next} [*a${one}, *a${one}]`)}`,
+  ],
+  ['many files', 'bad.yaml', `services: { a: { env_file: [${many(501, (one) => `${one}.env`, ',')}] } }`],
+  ['many includes of one file', 'bad.yaml', `include: [${many(501, () => 'good.yaml', ',')}]`],
+  [
+    'many services that extend one with many mounts',
+    'bad.yaml',
+    `services:\n  base: { volumes: [${many(70, (one) => `/m${one}`, ',')}] }\n${many(70, (one) => `  s${one}: { extends: base }`)}`,
+  ],
+])('names a file with %s, keeps it, and reads the others', async (_what, name, text) => {
+  const { contents, kept } = await read({
+    'compose.yaml': 'include: [good.yaml, bad.yaml]',
+    'good.yaml': 'services: { web: { env_file: web.env } }',
+    'web.env': '',
+    [name]: text,
+  });
+  expect(contents?.unparsed?.map(({ path }) => path)).toEqual([absolute(name)]);
+  expect(kept).toEqual(expect.arrayContaining([absolute(name), absolute('web.env')]));
+});
+
+it('parses no further file once the files of a project have used up their time', async () => {
+  const texts = { 'compose.yaml': 'include: [a.yaml, b.yaml]', 'a.yaml': '', 'b.yaml': '' };
+  const disk = new FakeDisk(new Map(Object.entries(texts).map(([name, text]) => [absolute(name), text])));
+  const slow: Parser = {
+    call(caller, name, args, meter) {
+      meter!.usedMs += 6000;
+      return parser.call(caller, name, args);
+    },
+  };
+  const { contents } = await readProjectFiles(ctx, { disk, parser: slow }, { source, mounted: [], more: [] });
+  expect(contents?.unparsed?.map(({ path }) => path)).toEqual([absolute('b.yaml')]);
+});
+
+it('finds the secrets and configs that Compose copies, also if another file defines them', async () => {
+  const { contents } = await read({
+    'compose.yaml': `
+      include: [sources.yaml]
+      services: { web: { secrets: [key, mounted] }, db: { configs: [{ source: key, target: db.conf }] } }`,
+    'sources.yaml':
+      'secrets: { key: { environment: KEY }, mounted: { file: x } }\nconfigs: { key: { content: x } }',
+  });
+  expect(contents?.copiedPaths).toEqual([
+    { service: 'web', path: '/run/secrets/key' },
+    { service: 'db', path: '/db.conf' },
+  ]);
+});
+
 it.each([
   ['$A ${A} $$A', 'a a $A'],
   ['${EMPTY:-x} ${EMPTY-x} ${UNSET-x} ${A:-x}', 'x  x a'],
   ['${A:+x}${EMPTY:+x}${UNSET:-${A}/b}', 'xa/b'],
   ['${A:?must be set} ${LOOP}', 'a '],
 ])('interpolates %s', (text, expected) => {
-  const variables = withEnvFiles(new Map([['A', 'a']]), ['A=other\nEMPTY=\nLOOP=$LOOP']);
+  const outer = new Map([['A', 'a']]);
+  const variables = new Map([
+    ...outer,
+    ...variablesOfEnvFile('A=other\nEMPTY=\nLOOP=$LOOP', outer, new Map()),
+  ]);
   expect(interpolate(text, variables, () => undefined)).toBe(expected);
 });

@@ -4,6 +4,7 @@ import type { ContainerSpec } from '../../../../../src/docker/shapes.js';
 import { readProjectFiles } from '../../../../../src/services/projects/definition/reader.js';
 import { variablesFromShell } from '../../../../../src/services/projects/definition/shell-variables.js';
 import { FakeDisk } from '../../../../fakes/services/projects/disk.js';
+import { parser } from '../../../../fakes/services/projects/parser.js';
 import { ctx } from '../../../../fakes/volume-host.js';
 
 function find(service: object, spec: ContainerSpec, envFile = ''): Promise<string[]> {
@@ -16,7 +17,7 @@ async function findIn(files: Record<string, string>, spec: ContainerSpec): Promi
   );
   const named = ['compose.yaml', 'override.yaml'].filter((name) => name in files);
   const source = { directory: '/srv/shop', files: named.map((name) => `/srv/shop/${name}`), envFiles: [] };
-  const read = await readProjectFiles(ctx, disk, { source, mounted: [], more: [] }, []);
+  const read = await readProjectFiles(ctx, { disk, parser }, { source, mounted: [], more: [] }, []);
   const image = { reference: spec.Image ?? 'shop', id: 'sha256:1' };
   const app = { id: '1', name: 'app', service: 'app', image, wasRunning: true, spec, copiedFiles: [] };
   return variablesFromShell([app], read).map(({ name }) => name);
