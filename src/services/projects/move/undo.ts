@@ -137,6 +137,6 @@ async function returnHere(
   if (moved.length === 0) return [outcome];
   return [
     outcome,
-    `Host ${there} now stores ${few(moved)}, so the project needs both hosts. Repeat the move, or bring the data back with "docker openebs project move ${project} ${here}"`,
+    `host ${there} now stores ${few(moved)}, so the project needs both hosts. Repeat the move, or bring the data back with "docker openebs project move ${project} ${here}"`,
   ];
 }

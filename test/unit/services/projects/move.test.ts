@@ -477,7 +477,7 @@ describe('a project runs on its old host again', () => {
     expect(state).toBe('failed');
     expect(error).toBe(`project shop does not start on host two: ${text}`);
     expect(remarks.join('; ')).toMatch(
-      /^project shop runs on host one again\. Host two now stores data, files, .*project move shop one/,
+      /^project shop runs on host one again; host two now stores data, files, .*project move shop one/,
     );
     expect(ids()).toEqual(before);
     expect(cluster.files.two.has(COMPOSE_FILE)).toBe(false);
