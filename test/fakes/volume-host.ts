@@ -5,16 +5,17 @@
  * as with SIGKILL.
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { mkdtempSync, readdirSync, statSync } from 'node:fs';
+import { existsSync, mkdirSync, mkdtempSync, readdirSync, statSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setImmediate } from 'node:timers/promises';
 import type { Pool } from '../../src/dataplane/pools/pool.js';
 import type { AccessMode } from '../../src/config/values.js';
 import type { Ctx } from '../../src/context.js';
 import { createHostPaths } from '../../src/dataplane/host-paths.js';
 import type { Targets } from '../../src/dataplane/vsm/targets.js';
-import { type FailPoint, hookFailPoints } from '../../src/lib/fail-points.js';
+import { type FailPoint, failPoint, hookFailPoints } from '../../src/lib/fail-points.js';
 import { removeUnfinished } from '../../src/lib/files.js';
 import { sleep } from '../../src/lib/sleep.js';
 import { AppError } from '../../src/errors.js';
@@ -28,7 +29,12 @@ import type { LinkCalls } from '../../src/cluster/link/link.js';
 import { keys } from '../../src/cluster/state/keys.js';
 import { records } from '../../src/cluster/state/records.js';
 import { createMemoryState } from './memory-state.js';
-import { openRecordCache, type RecordCache } from '../../src/cluster/state/record-cache.js';
+import {
+  type CacheFiles,
+  openRecordCache,
+  type RecordCache,
+  type StoredCache,
+} from '../../src/cluster/state/record-cache.js';
 import type { State, Watch, WatchEvent } from '../../src/cluster/state/state.js';
 import { type ConnectedVolumes, connectVolumes } from '../../src/volumes/build.js';
 import { loadMountCounts } from '../../src/volumes/using/mount-counts.js';
@@ -48,6 +54,9 @@ import { engineWith, volumeDeps } from './volume-deps.js';
 import type { OwnEvent } from '../../src/docker/own-events.js';
 import { VolumeExtensions } from '../../src/volumes/extensions.js';
 import type { ServicePlugin } from '../../src/services/service.js';
+
+/** A sync costs nothing in a file system that is in memory. */
+const MEMORY_DIRECTORY = existsSync('/dev/shm') ? '/dev/shm' : tmpdir();
 
 const log = createLog('silent');
 export const ctx: Ctx = { log, signal: new AbortController().signal, requestId: 'test' };
@@ -80,6 +89,8 @@ export type Extensions = Pick<ServicePlugin, 'volumes' | 'cluster'>;
 export interface VolumeHost {
   readonly plane: FakeDataPlane;
   readonly directory: string;
+  /** What the file of the cache of records would have. */
+  savedCache: StoredCache | null;
   /** What the runner has reported for the journal. */
   readonly ownEvents: OwnEvent[];
   /** The containers that use a volume, as the engine reports them. */
@@ -115,7 +126,7 @@ export interface VolumeHost {
    * Resolves when the processes on this host have received the changes.
    */
   removeRecords(how?: 'removed' | 'evicted' | 'evicted before'): Promise<void>;
-  /** Lists the files in the host's directories, without the cache and the mount counts. */
+  /** Lists the files in the host's directories, without the mount counts. */
   leftFiles(): string[];
   close(): Promise<void>;
 }
@@ -162,7 +173,8 @@ const synchronous: { readonly [Name in keyof (Targets & State & Pool)]?: true } 
 };
 
 export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: SharedCluster): VolumeHost {
-  const directory = mkdtempSync(join(tmpdir(), 'host-'));
+  const directory = mkdtempSync(join(MEMORY_DIRECTORY, 'host-'));
+  mkdirSync(join(directory, 'cache'));
   const memory = cluster?.memory ?? createMemoryState();
   const plane = createFakeDataPlane();
   const lives = new AsyncLocalStorage<Life>();
@@ -170,6 +182,7 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
   const host: VolumeHost = {
     plane,
     directory,
+    savedCache: null,
     ownEvents: [],
     users: () => [],
     atPoint: null,
@@ -194,9 +207,7 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
     },
     leftFiles: () =>
       readdirSync(directory, { recursive: true, encoding: 'utf8' }).filter(
-        (name) =>
-          !/(records|mounts|devices)\.json$|records\.json\.\w+\.tmp$/.test(name) &&
-          statSync(join(directory, name)).isFile(),
+        (name) => !/(mounts|devices)\.json$/.test(name) && statSync(join(directory, name)).isFile(),
       ),
     async close() {
       hooks.delete(atFailPoint);
@@ -205,6 +216,18 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
       if (!cluster) await memory.close();
       // Unlike a real process, one that has died here still finishes the write that it has begun.
       await rm(directory, { recursive: true, maxRetries: 5 });
+    },
+  };
+
+  /** Each write of a record saves the cache. With a real file, that took half of the time of many tests. */
+  const cacheFiles: CacheFiles = {
+    load: () =>
+      Promise.resolve({ stored: host.savedCache, state: host.savedCache ? 'ok' : 'missing', reason: '' }),
+    async save(_file, stored) {
+      await setImmediate();
+      await failPoint('before file rename');
+      host.savedCache = stored;
+      await failPoint('after file rename');
     },
   };
 
@@ -300,6 +323,7 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
           ...(host.extensions ?? []).flatMap((one) => one.cluster?.cachedPrefixes ?? []),
         ],
         file: join(directory, 'cache/records.json'),
+        files: cacheFiles,
         log,
       });
       closing.push(() => Promise.race([cache.close(), life.stuckInWrite.promise]));

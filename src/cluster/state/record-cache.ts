@@ -38,13 +38,31 @@ export interface RecordCacheOptions {
   readonly prefixes: readonly string[];
   readonly file: string;
   readonly log: Log;
+  /** Default: `cacheFiles`. */
+  readonly files?: CacheFiles;
 }
+
+/** Keeps the cache between two processes. */
+export interface CacheFiles {
+  load(file: string, log: Log): Promise<LoadedCache>;
+  save(file: string, stored: StoredCache): Promise<void>;
+}
+
+const cacheFiles: CacheFiles = {
+  async load(file, log) {
+    await mkdir(path.dirname(file), { recursive: true, mode: 0o700 });
+    return loadCache(file, log);
+  },
+  async save(file, stored) {
+    await mkdir(path.dirname(file), { recursive: true, mode: 0o700 });
+    await writeFileAtomic(file, JSON.stringify({ checksum: checksum(stored), ...stored }));
+  },
+};
 
 /** Creates the directory of the file if necessary, and loads the file. */
 export async function openRecordCache(options: RecordCacheOptions): Promise<RecordCache> {
-  await mkdir(path.dirname(options.file), { recursive: true, mode: 0o700 });
-  const loaded = await loadCache(options.file, options.log);
-  return new RecordCache(options, loaded);
+  const { file, files = cacheFiles, log } = options;
+  return new RecordCache(options, await files.load(file, log));
 }
 
 /** Answers reads from memory, also while etcd is unavailable. */
@@ -232,10 +250,8 @@ export class RecordCache {
     this.#nextSave ??= this.#saving = this.#saving
       .then(async () => {
         this.#nextSave = null;
-        await mkdir(path.dirname(this.#options.file), { recursive: true, mode: 0o700 });
-        const stored = { complete: this.#complete, entries: [...this.#entries.values()] };
-        const content = JSON.stringify({ checksum: checksum(stored), ...stored });
-        await writeFileAtomic(this.#options.file, content);
+        const { file, files = cacheFiles } = this.#options;
+        await files.save(file, { complete: this.#complete, entries: [...this.#entries.values()] });
       })
       .catch((err: unknown) => {
         this.#options.log.warn(

@@ -22,6 +22,7 @@ import { ctx } from '../../volume-host.js';
 import { RollbackReplicas } from '../../../../src/operations/rollback-replicas.js';
 import { HostPopulator } from '../../../../src/operations/populating/host-populator.js';
 import type { Populator } from '../../../../src/operations/populating/populator.js';
+import { changesOf, type Entry } from '../../../../src/cluster/state/state.js';
 
 /** What the plugin of a host has beyond a `SnapshotPlugin`. */
 export interface UndoPlugin extends Undo, Pick<PluginParts, 'link'> {
@@ -132,9 +133,18 @@ export class UndoCluster extends SnapshotCluster {
   }
 
   ended({ id }: Pick<OperationRecord, 'id'>): Promise<OperationRecord> {
-    const find = async () =>
-      (await this.operations()).find((one) => one.id === id && one.state !== 'running');
-    return vi.waitUntil(find, POLLING);
+    const { promise, resolve } = Promise.withResolvers<OperationRecord>();
+    const entries = new Map<string, Entry | null>();
+    const watch = this.memory.watch(keys.operations, (event) => {
+      for (const { name, entry } of changesOf(event)) entries.set(name, entry);
+      // Restored records can have an operation running that has a result already.
+      const entry = entries.get(keys.operation(id)) ?? entries.get(keys.operationResult(id));
+      const operation = entry && records.operation.decode(entry.key, entry.value);
+      if (operation && operation.state !== 'running') resolve(operation);
+    });
+    return promise.finally(() => {
+      watch.close();
+    });
   }
 
   /** Creates a container with the volume, and starts it as a user would. */

@@ -2,8 +2,6 @@
  * Moves on two hosts in memory under faults: crashes, lost hosts, older records, and a start from an old
  * cache.
  */
-import { readFileSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { beforeEach, expect, it, vi } from 'vitest';
 import { AppError } from '../../../../src/errors.js';
 import type { FailPoint } from '../../../../src/lib/fail-points.js';
@@ -112,15 +110,14 @@ it.each<[string, FailPoint]>([
   'the old host mounts no %s data after a start from an old cache, and keeps no target',
   async (_state, point) => {
     const host = cluster.hosts.one;
-    const file = join(host.directory, 'cache/records.json');
-    const oldCache = readFileSync(file);
+    const oldCache = host.savedCache;
     host.atPoint = (reached) => reached === point;
     const move = await cluster.beginMove();
     await Promise.race([cluster.plugin('one').died, cluster.ended(move)]);
     cluster.plugin('one').die();
     host.atPoint = null;
     host.stateAway = true;
-    writeFileSync(file, oldCache);
+    host.savedCache = oldCache;
     await cluster.restart('one');
     expect(cluster.plugin('one').deps.records.volume('db')?.replicas).toMatchObject([{ node: 'one' }]);
     await expect(cluster.run('one', 'app', 'db')).rejects.toMatchObject({ cause: { code: 'unavailable' } });
