@@ -57,7 +57,11 @@ export function describeRegistryBackend(name: string, factory: () => Promise<Bac
     });
 
     const start = (owner: string, options: Partial<StoreBackendOptions> = {}): BackendProcess => {
-      const process = world.start(`${owner}-${String(next)}`, { log: silent, ...options });
+      const process = world.start(`${owner}-${String(next)}`, {
+        log: silent,
+        withdrawMs: 60_000,
+        ...options,
+      });
       processes.push(process);
       return process;
     };

@@ -2,7 +2,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import { createLog } from '../../src/log.js';
 import type { RegistryBackend } from '../../src/registrator/backends/backend.js';
-import { EtcdBackend } from '../../src/registrator/backends/etcd/etcd-backend.js';
+import { EtcdBackend, type EtcdBackendOptions } from '../../src/registrator/backends/etcd/etcd-backend.js';
 import { createEtcdState } from '../../src/cluster/state/etcd/etcd-state.js';
 import { keys } from '../../src/cluster/state/keys.js';
 import type { State } from '../../src/cluster/state/state.js';
@@ -11,7 +11,10 @@ import { createLogLines } from '../support/log-lines.js';
 
 const log = createLog('silent');
 const ctx = { log, signal: new AbortController().signal, requestId: 'test' };
+/** For the tests that wait until a lease has expired. */
 const LEASE_MS = 3_000;
+/** For the others: while it writes thousands of keys, a busy machine may renew a lease seconds too late. */
+const LONG_LEASE_MS = 120_000;
 
 interface Owner {
   readonly state: State;
@@ -47,11 +50,18 @@ afterEach(async () => {
   }
 });
 
-function start(name: string, ownLog = log): Owner {
+function start(name: string, options: Partial<EtcdBackendOptions> = {}): Owner {
   const state = createEtcdState({ endpoints: [etcd.endpoint], log });
   const owner = {
     state,
-    backend: new EtcdBackend({ state, owner: `${name}-${String(next)}`, log: ownLog, leaseMs: LEASE_MS }),
+    backend: new EtcdBackend({
+      state,
+      owner: `${name}-${String(next)}`,
+      log,
+      leaseMs: LONG_LEASE_MS,
+      withdrawMs: 60_000,
+      ...options,
+    }),
   };
   owners.push(owner);
   return owner;
@@ -122,16 +132,26 @@ describe('claims in etcd', () => {
     second.backend.complete();
     await second.backend.settled();
     expect(await valueOf(names[0]!)).toBeUndefined();
-    await delay(LEASE_MS + 1_500);
     expect((await reader.range(ctx, `${prefix}/`)).entries).toHaveLength(999);
     await second.backend.close('withdraw');
     expect((await reader.range(ctx, `${prefix}/`)).entries).toEqual([]);
     expect((await reader.range(ctx, keys.registry)).entries).toEqual([]);
   });
 
+  it('stay beyond their lease when the next process has taken them over', async () => {
+    const key = `${prefix}/taken`;
+    const first = start('one', { leaseMs: LEASE_MS });
+    first.backend.want(key, wanted('v'));
+    await first.backend.settled();
+    await kill(first);
+    start('one', { leaseMs: LEASE_MS }).backend.want(key, wanted('v'));
+    await delay(LEASE_MS + 1_500);
+    expect(await valueOf(key)).toBe('v');
+  });
+
   it('keep a shared key until its last owner is gone', async () => {
     const key = `${prefix}/shared`;
-    const [one, two] = [start('one'), start('two')];
+    const [one, two] = [start('one', { leaseMs: LEASE_MS }), start('two', { leaseMs: LEASE_MS })];
     one.backend.want(key, wanted('v'));
     await one.backend.settled();
     const seen = recordChanges();
@@ -140,7 +160,7 @@ describe('claims in etcd', () => {
     await kill(one);
     await delay(LEASE_MS + 1_500);
     expect(await valueOf(key)).toBe('v');
-    const again = start('one');
+    const again = start('one', { leaseMs: LEASE_MS });
     again.backend.want(key, wanted('v'));
     await again.backend.settled();
     two.backend.want(key, null);
@@ -149,10 +169,11 @@ describe('claims in etcd', () => {
     expect(await valueOf(key)).toBe('v');
     await kill(again);
     await kill(two);
-    await delay(LEASE_MS + 2_500);
+    await expect
+      .poll(() => seen.filter((change) => change.startsWith('-')), { timeout: 30_000 })
+      .toEqual([`-${key}`]);
     expect(await valueOf(key)).toBeUndefined();
-    expect(seen.filter((change) => change.startsWith('-'))).toEqual([`-${key}`]);
-  }, 30_000);
+  });
 
   it('use leases with at most a thousand keys each', async () => {
     const names = Array.from({ length: 3000 }, (_, index) => `${prefix}/${String(index)}`);
@@ -163,12 +184,12 @@ describe('claims in etcd', () => {
     expect((await reader.range(ctx, `${prefix}/`)).entries).toHaveLength(3000);
     expect((await reader.range(ctx, keys.claims)).entries).toHaveLength(5000);
     await expectFewKeysPerLease();
-  }, 60_000);
+  });
 
   it('change a key once to the smaller of two values, and each owner logs one warning', async () => {
     const key = `${prefix}/both`;
     const logs = [createLogLines(), createLogLines()] as const;
-    const [one, two] = [start('one', logs[0].log), start('two', logs[1].log)];
+    const [one, two] = [start('one', { log: logs[0].log }), start('two', { log: logs[1].log })];
     const warnings = () =>
       logs.map(
         ({ lines }) =>
@@ -234,7 +255,7 @@ describe('claims in etcd', () => {
 
   it('are restored after an outage of etcd that is longer than their lease', async () => {
     const key = `${prefix}/back`;
-    const one = start('one');
+    const one = start('one', { leaseMs: LEASE_MS });
     one.backend.want(key, wanted('v'));
     await one.backend.settled();
     etcd.kill('SIGSTOP');
@@ -244,5 +265,5 @@ describe('claims in etcd', () => {
     await expect.poll(() => valueOf(`${key}2`), { timeout: 15_000 }).toBe('w');
     await delay(LEASE_MS + 1_500);
     expect(await valueOf(key)).toBe('v');
-  }, 40_000);
+  });
 });
