@@ -12,8 +12,6 @@ const PROJECTS = ['integration', 'contract', 'quick', 'unit'];
  * and starts the largest files first, so a short file with long tests would run alone at the end.
  */
 const LONGEST = [
-  'integration/standalone.test.ts',
-  'integration/own-conformance.test.ts',
   'integration/claims.test.ts',
   'integration/hanging-disk.test.ts',
   'contract/registry-backend.test.ts',
@@ -21,7 +19,6 @@ const LONGEST = [
   // The first ones do not need the engine data with the plugin (support/lab-seed.ts), so few wait while it is
   // made.
   'quick/install.test.ts',
-  'quick/registry.test.ts',
   'quick/cluster-api.test.ts',
   'quick/ceph.test.ts',
   'quick/cluster.test.ts',

@@ -2,6 +2,8 @@
  * The parts that `make campaign` runs. On two processors, a part can take 40 minutes, and all of them take
  * several hours.
  */
+import { globSync, readFileSync } from 'node:fs';
+
 export interface Step {
   readonly name: string;
   /** Projects of Vitest (vitest.config.ts). Each has its test files in the folder of its name. */
@@ -60,9 +62,9 @@ const failover = (...names: string[]): Step => ({
  * containers and images.
  */
 const engineTests = [
-  ...['quick/volumes', 'quick/install', 'hosts/boot', 'hosts/seen-mounts', 'hosts/plugin-life'],
+  ...['quick/volumes', 'install/archive', 'hosts/boot', 'hosts/seen-mounts', 'hosts/plugin-life'],
   ...[
-    'quick/registry',
+    'install/registry',
     'install/upgrades',
     'hosts/data-directory',
     'hosts/digest',
@@ -115,6 +117,11 @@ const longRuns = {
   CLAIM_RUNS: '6000',
   STATE_KILLS: '50',
 };
+
+/** The test files of which `make test` runs only a sample. */
+const withSamples = globSync('test/{unit,integration}/**/*.test.ts').filter((file) =>
+  /support\/exhaustive\.js';$/m.test(readFileSync(file, 'utf8')),
+);
 
 /** Other input in each run. The names of the tests contain the seed. */
 const longFuzzing = {
@@ -481,6 +488,21 @@ export const parts: readonly Part[] = [
     ],
     steps: [folder('registrator', { REGISTRATOR_KILLS: '60' })],
   },
+  // The tests without a host, with all cases of their tables (support/exhaustive.ts).
+  {
+    name: 'exhaustive',
+    covers: [
+      'src/operations/',
+      'src/volumes/',
+      'src/services/',
+      'src/cluster/rotation/',
+      'src/registrator/policies/',
+      'test/fuzz/',
+    ],
+    steps: [
+      { name: 'exhaustive', projects: ['unit', 'integration'], files: withSamples, env: { EXHAUSTIVE: '1' } },
+    ],
+  },
   // Needs both processors, so it comes last.
   {
     name: 'chance',
@@ -491,7 +513,7 @@ export const parts: readonly Part[] = [
       { name: 'fuzz', projects: ['integration'], files: ['fuzz.test'], env: longFuzzing },
       {
         name: 'conformance',
-        projects: ['integration'],
+        projects: ['campaign'],
         files: ['own-conformance'],
         env: { CONFORMANCE_VOLUMES: '1000' },
       },

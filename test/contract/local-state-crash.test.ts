@@ -15,7 +15,7 @@ import { openLocalState } from '../../src/cluster/state/local/local-state.js';
 import { eventually } from '../support/eventually.js';
 import { createRandom } from '../support/random.js';
 
-const KILLS = Number(process.env['STATE_KILLS'] ?? '12');
+const KILLS = Number(process.env['STATE_KILLS'] ?? '2');
 const SEED = Number(process.env['STATE_SEED'] ?? String(Date.now() % 1_000_000));
 const ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 let home: string;

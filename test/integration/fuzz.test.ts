@@ -8,6 +8,7 @@ import { join } from 'node:path';
 import { afterAll, describe, expect, it } from 'vitest';
 import { exec, type Result } from '../support/exec.js';
 import { buildSanitized, fuzzFolder, rolesFolder, whyNoSanitizers } from '../support/sanitizers.js';
+import { isExhaustive } from '../support/exhaustive.js';
 
 /** A change of the product's code that a fuzzer must notice. */
 interface PlantedBug {
@@ -168,6 +169,8 @@ describe.skipIf(obstacle !== null).each(fuzzers)('the fuzzer $name', { timeout: 
     expect(await repeat(), 'a seed repeats a run').toEqual(await repeat());
   });
 
+  // This tests the fuzzer, not the product.
+  if (!isExhaustive) return;
   it(`finds a bug that is planted in ${fuzzer.bug.file}`, async () => {
     const { code, stderr } = await run(await build(fuzzer, plant(fuzzer.bug)), FIXED_SEED, fuzzer.cases);
     expect(stderr).toContain(fuzzer.bug.report);

@@ -15,6 +15,7 @@ import { createVolumeDriver, type VolumeDriver } from '../../src/volumes/driver/
 import { parseOptions } from '../../src/config/volume-options/options.js';
 import { parseVolumeName } from '../../src/volumes/records/volume.js';
 import type { VolumeService, VolumeView } from '../../src/volumes/requests/volume-service.js';
+import { runsOf } from '../support/exhaustive.js';
 
 const defaults = { sizeBytes: 2 ** 30, fs: 'ext4', pool: 'default' } as const;
 /** The names of the created volumes. */
@@ -147,9 +148,9 @@ describe('a hostile request', () => {
         expect(message.length).toBeLessThan(8000);
         expect(message).not.toContain('the service was');
       }),
-      { numRuns: 2000 },
+      { numRuns: runsOf(2000) },
     );
-    expect(Math.min(errors, successes)).toBeGreaterThan(100);
+    expect(Math.min(errors, successes)).toBeGreaterThan(runsOf(100));
     for (const line of logged) expect(line).toMatch(/^\{.*\}\n$/);
     for (const line of logged) expect(line.slice(0, -1)).not.toMatch(/[\0-\x1f]/);
     expect(Object.prototype).toEqual({});

@@ -253,7 +253,7 @@ describe('the documentation', () => {
       ),
     );
     expect(shown.length).toBeGreaterThan(30);
-    expect(shown.filter(isRefused)).toEqual([]);
+    expect([...new Set(shown)].filter(isRefused)).toEqual([]);
   });
 
   it('shows sudo before exactly the commands that need root', () => {

@@ -21,6 +21,7 @@ import { loadServices, loadPlugins } from '../../../src/services/list.js';
 import { UndoCluster } from '../../fakes/services/snapshots/undo-cluster.js';
 import { ctx } from '../../fakes/volume-host.js';
 import { type Row, type Scene, type SceneHost, sceneOf } from '../../support/interruptions.js';
+import { isExhaustive, isInSample } from '../../support/exhaustive.js';
 
 const resize: Row = {
   kind: 'resize',
@@ -46,10 +47,9 @@ interface Fault {
 }
 
 const FAULTS: Readonly<Record<string, Fault>> = {
-  'a crash': { ends: 'plugin' },
-  'a prune': { prunes: true },
   'a prune and a cancellation': { prunes: true, cancels: true },
   'a prune and a reboot': { prunes: true, ends: 'host' },
+  ...(isExhaustive && { 'a crash': { ends: 'plugin' }, 'a prune': { prunes: true } }),
 };
 
 /** The end of one step is as good as the start of the next. */
@@ -85,6 +85,8 @@ async function interrupt(row: Row, { cancels, ends, prunes }: Fault, visited: Se
       const place = `${point}, on host ${String(index + 1)}`;
       if (isCanceled || isRestarting || visited.has(place)) return;
       visited.add(place);
+      // Each cancellation needs a run of its own.
+      if (cancels && !isInSample(visited.size)) return;
       struck.push(place);
       if (prunes) for (const { host } of scene.hosts) host.engine.pruneAll();
       if (cancels) isCanceled = await cancel(row, scene);

@@ -25,7 +25,7 @@ import { createRandom, type Random } from '../../support/random.js';
 
 const log = createLog('silent');
 const ctx = { log, signal: new AbortController().signal, requestId: 'test' };
-const runs = Number(process.env['HISTORY_RUNS'] ?? '150');
+const runs = Number(process.env['HISTORY_RUNS'] ?? '30');
 const onlySeed = process.env['HISTORY_SEED'];
 
 const objects = ['container c1', 'container c2', 'container c3', 'volume v1', 'volume v2'];

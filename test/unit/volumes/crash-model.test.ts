@@ -4,6 +4,7 @@ import { type AccessMode, accessModes } from '../../../src/config/values.js';
 import type { FailPoint } from '../../../src/lib/fail-points.js';
 import { createVolumeHost, ctx, type VolumeHost, type VolumeProcess } from '../../fakes/volume-host.js';
 import { eventually } from '../../support/eventually.js';
+import { runsOf } from '../../support/exhaustive.js';
 
 let host: VolumeHost;
 let accessMode: AccessMode;
@@ -207,7 +208,7 @@ describe.each(accessModes)('a process that dies (access: %s)', (mode) => {
         await host.close();
         host = createVolumeHost(accessMode);
       }),
-      { numRuns: 40 },
+      { numRuns: runsOf(40) },
     );
   });
 });

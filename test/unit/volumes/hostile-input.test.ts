@@ -30,6 +30,7 @@ import {
   activeReplica,
 } from '../../../src/volumes/records/volume.js';
 import { fileSystems } from '../../../src/config/values.js';
+import { runsOf } from '../../support/exhaustive.js';
 
 const defaults = { sizeBytes: 2 ** 30, fs: 'ext4', pool: 'default' } as const;
 const paths = createHostPaths('/host', '/mnt/openebs');
@@ -237,7 +238,7 @@ describe('a volume name', () => {
         expect(keys.volume(name)).toBe(`${keys.volumes}${name}`);
         expect(name).toMatch(/^[A-Za-z0-9][A-Za-z0-9_.-]+$/);
       }),
-      { numRuns: 5000 },
+      { numRuns: runsOf(5000) },
     );
   });
 
@@ -274,10 +275,10 @@ describe('options', () => {
         const volume = newVolumeRecord('db', spec, 'n');
         expect(records.volume.decode('k', records.volume.encode(volume))).toMatchObject(volume);
       }),
-      { numRuns: 8000 },
+      { numRuns: runsOf(8000) },
     );
     // Otherwise the property proves nothing.
-    expect(count).toBeGreaterThan(500);
+    expect(count).toBeGreaterThan(runsOf(500));
   }, 60_000);
 
   it.each(fileSystems)(
@@ -435,7 +436,7 @@ describe('a record', () => {
         expect(inside(`${state}containers/`, paths.container(`openebs-target-${read.id}`))).toBe(true);
         expect(inside('/mnt/openebs/', paths.mountpoint(read.id))).toBe(true);
       }),
-      { numRuns: 5000 },
+      { numRuns: runsOf(5000) },
     );
   });
 
@@ -517,7 +518,7 @@ describe('a spec of a role', () => {
         }
         expect(text.split(/[\n\r\u0085]/)).toEqual(['generation 0123456789abcdef', `${key} ${value}`, '']);
       }),
-      { numRuns: 5000 },
+      { numRuns: runsOf(5000) },
     );
   });
 });
@@ -528,7 +529,7 @@ describe('text from outside', () => {
       fc.property(fc.oneof(hostile, fc.string({ unit: 'binary' })), (text) => {
         expect(quote(text)).toMatch(/^"[^\p{C}\p{Zl}\p{Zp}]*"(\.\.\. \(\d+ characters\))?$/u);
       }),
-      { numRuns: 5000 },
+      { numRuns: runsOf(5000) },
     );
   });
 });

@@ -10,6 +10,7 @@ import {
   runClients,
   unexplained,
 } from '../../support/volume-history.js';
+import { runsOf } from '../../support/exhaustive.js';
 
 let host: VolumeHost;
 
@@ -137,7 +138,9 @@ describe('calls at the same time', () => {
         minLength: count,
         maxLength: count,
       });
-      await fc.assert(fc.asyncProperty(clients, fc.infiniteStream(fc.nat(3)), runAndCheck), { numRuns: 60 });
+      await fc.assert(fc.asyncProperty(clients, fc.infiniteStream(fc.nat(3)), runAndCheck), {
+        numRuns: runsOf(60),
+      });
     },
   );
 });

@@ -1,4 +1,4 @@
-/** How the plugin puts `docker openebs` on its host. quick/registry.test.ts runs the result. */
+/** How the plugin puts `docker openebs` on its host. quick/install.test.ts runs the result. */
 import * as fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';

@@ -25,6 +25,7 @@ import { keys } from '../../../../src/cluster/state/keys.js';
 import { createMemoryState } from '../../../fakes/memory-state.js';
 import { records } from '../../../../src/cluster/state/records.js';
 import type { Operation, State } from '../../../../src/cluster/state/state.js';
+import { isInSample } from '../../../support/exhaustive.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 let root: string;
@@ -113,9 +114,18 @@ const certificatesIn = (pem: Buffer) =>
     (one) => new X509Certificate(one),
   );
 
+/** The same pairs are checked after each step, and a check takes a millisecond. */
+const verdicts = new Map<string, boolean>();
+
 function accepts(trusted: Buffer, certificate: Buffer): boolean {
-  const leaf = new X509Certificate(certificate);
-  return certificatesIn(trusted).some(({ publicKey }) => leaf.verify(publicKey));
+  const verify = () => {
+    const leaf = new X509Certificate(certificate);
+    return certificatesIn(trusted).some(({ publicKey }) => leaf.verify(publicKey));
+  };
+  const pair = `${trusted.toString()} ${certificate.toString()}`;
+  const verdict = verdicts.get(pair) ?? verify();
+  verdicts.set(pair, verdict);
+  return verdict;
 }
 
 function checkThatAllAccept(): void {
@@ -246,19 +256,19 @@ describe('the rotation of the authority', () => {
     const dying = hosts[1]!;
     hosts = [hosts[0]!, dying];
     await state.transact(ctx, { if: [], then: [{ delete: keys.peer('c') }] });
-    let points = 0;
-    for (let isReached = true; isReached; points += 1) {
+    // A rotation writes three steps, three versions of ca.crt, one key, and four certificates with their
+    // keys. The last run does not die.
+    const files = 3 + 3 + 1 + 2 * 4;
+    for (let points = 0; points <= files; points += 1) {
+      if (!isInSample(points)) continue;
       await begin();
-      isReached = await diesAt(points, dying, runToEnd);
+      expect(await diesAt(points, dying, runToEnd)).toBe(points < files);
       dying.plugin = await ensureCertificates(dying.directory, { addresses: [] });
       checkThatAllAccept();
       await runToEnd();
       expect(trusted(), `point ${String(points)}`).toEqual([1, 1]);
       expect(signing().length).toBe(1);
     }
-    // A rotation writes three steps, three versions of ca.crt, one key, and four certificates with their
-    // keys. The last run does not die.
-    expect(points).toBe(3 + 3 + 1 + 2 * 4 + 1);
   });
 
   it('starts only once if two hosts start it at the same time', async () => {

@@ -1,5 +1,6 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { Sandbox } from '../../../../src/registrator/policies/sandbox.js';
+import { isExhaustive } from '../../../support/exhaustive.js';
 
 let sandbox: Sandbox;
 
@@ -162,9 +163,13 @@ describe('a policy that uses much memory', () => {
   });
 
   it.each([
-    'for (;;) all.push("x".repeat(100000) + all.length)',
     'for (;;) all.push(new Uint8Array(8e6))',
-    'for (;;) try { all.push(new Uint8Array(8e6)) } catch {}',
+    ...(isExhaustive
+      ? [
+          'for (;;) all.push("x".repeat(100000) + all.length)',
+          'for (;;) try { all.push(new Uint8Array(8e6)) } catch {}',
+        ]
+      : []),
     // No memory is left for the error itself.
     'for (let list = null, size = 8e6; ; ) try { list = [list, new Uint8Array(size)] } catch (error) { if ((size >>= 1) === 0) throw error }',
   ])('fails with the limit as the reason: %s', async (loop) => {

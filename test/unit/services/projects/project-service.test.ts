@@ -23,6 +23,7 @@ import {
 import { createMemoryState } from '../../../fakes/memory-state.js';
 import { ctx, type SharedCluster } from '../../../fakes/volume-host.js';
 import { VolumeRecords } from '../../../../src/volumes/records/volume-records.js';
+import { isInSample } from '../../../support/exhaustive.js';
 
 const db = { image: 'db:1', binds: ['data:/data'], password: 'top-secret' };
 const web = {
@@ -1068,22 +1069,24 @@ describe('an update', () => {
 });
 
 describe('a plugin that is killed', () => {
-  /** Kills the plugin at each fail point of `act` in turn, starts the next one, and calls `check`. */
+  /**
+   * Kills the plugin at each fail point of `act` in turn, starts the next one, and calls `check`.
+   * @returns all points of `act`
+   */
   async function atEachPoint(
     prepare: () => Promise<unknown>,
     act: () => Promise<unknown>,
     check: () => Promise<void>,
-    points = /^(before|after) (project|child|a container|a network)/,
+    { points = /^(before|after) (project|child|a container|a network)/, isSample = false } = {},
   ) {
-    const killedAt: FailPoint[] = [];
     for (let count = 1; ; count += 1) {
+      if (isSample && !isInSample(count)) continue;
       await prepare();
-      let reached = 0;
-      shop.host.atPoint = (point) =>
-        points.test(point) && (reached += 1) === count && killedAt.push(point) > 0;
+      const reached: FailPoint[] = [];
+      shop.host.atPoint = (point) => points.test(point) && reached.push(point) === count;
       await Promise.race([shop.process.call(() => act().then(() => shop.settled())), shop.process.died]);
       shop.host.atPoint = null;
-      if (killedAt.length < count) return killedAt;
+      if (reached.length < count) return reached;
       await shop.start();
       await shop.settled();
       await check();
@@ -1129,7 +1132,7 @@ describe('a plugin that is killed', () => {
       await succeeded(beginRollback(names[1]!));
       expect(stateOf()).toEqual(states[1]);
     };
-    expect(await atEachPoint(prepare, () => beginRollback('good'), check)).toContain(
+    expect(await atEachPoint(prepare, () => beginRollback('good'), check, { isSample: true })).toContain(
       'after a container was recreated',
     );
   }, 120_000);
@@ -1146,7 +1149,7 @@ describe('a plugin that is killed', () => {
       expect(stateOf().data).toEqual(['new rows', 'new files']);
     };
     const points = /^after project has (set a volume aside|renamed a volume)/;
-    expect(await atEachPoint(prepare, () => beginRollback('good', first), check, points)).toHaveLength(4);
+    expect(await atEachPoint(prepare, () => beginRollback('good', first), check, { points })).toHaveLength(4);
   });
 
   it('in a removal finishes it when the command is repeated', async () => {

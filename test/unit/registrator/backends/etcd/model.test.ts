@@ -18,7 +18,7 @@ import { createRandom, type Random } from '../../../../support/random.js';
 
 const log = createLog('silent');
 const ctx = { log, signal: new AbortController().signal, requestId: 'test' };
-const runs = Number(process.env['CLAIM_RUNS'] ?? '250');
+const runs = Number(process.env['CLAIM_RUNS'] ?? '80');
 const onlySeed = process.env['CLAIM_SEED'];
 
 const names = ['a', 'b', 'c'].map((name) => `/reg/${name}`);

@@ -6,21 +6,21 @@ import { copyFileSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { ensureCertificates } from '../../src/cluster/certificates/certificates.js';
-import { createLog } from '../../src/log.js';
-import { createEtcdState } from '../../src/cluster/state/etcd/etcd-state.js';
-import { type FakeEngine, startFakeEngine, uniqueNano } from '../fakes/engine-server.js';
-import { startConsul, whyNoConsul } from '../support/consul.js';
-import { startFakeContainers } from '../bench/fake-containers.js';
-import { filesIn, startEtcd, type TestEtcd } from '../support/etcd.js';
-import { waitFor } from '../support/exec.js';
+import { ensureCertificates } from '../../../src/cluster/certificates/certificates.js';
+import { createLog } from '../../../src/log.js';
+import { createEtcdState } from '../../../src/cluster/state/etcd/etcd-state.js';
+import { type FakeEngine, startFakeEngine, uniqueNano } from '../../fakes/engine-server.js';
+import { startConsul, whyNoConsul } from '../../support/consul.js';
+import { startFakeContainers } from '../../bench/fake-containers.js';
+import { filesIn, startEtcd, type TestEtcd } from '../../support/etcd.js';
+import { waitFor } from '../../support/exec.js';
 import {
   createRegistrator,
   keyIn,
   type Registrator,
   type RegistratorProcess,
   type Settings,
-} from '../support/registrator.js';
+} from '../../support/registrator.js';
 
 if (whyNoConsul !== null) console.warn(`SKIPPED: ${whyNoConsul}`);
 

@@ -5,15 +5,15 @@
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect } from 'vitest';
-import { openebsOk, tokenIn, withCli } from '../support/cli.js';
-import { closeAll } from '../support/forming.js';
-import { type LabHost, startLabHost } from '../support/lab.js';
-import { registryName, startRegistry } from '../support/lab-seed.js';
-import { DOCKER_ALONE, type, typeOk } from '../support/new-user.js';
-import { blockOf } from '../support/pages.js';
-import { laterName, laterVersion, registryWithLater } from '../support/plugin-variant.js';
-import { createVolume, inside, runOn, startIdle, startProductHost } from '../support/product.js';
-import { createSequence } from '../support/sequence.js';
+import { openebsOk, tokenIn, withCli } from '../../support/cli.js';
+import { closeAll } from '../../support/forming.js';
+import { type LabHost, startLabHost } from '../../support/lab.js';
+import { registryName, startRegistry } from '../../support/lab-seed.js';
+import { DOCKER_ALONE, type, typeOk } from '../../support/new-user.js';
+import { blockOf } from '../../support/pages.js';
+import { laterName, laterVersion, registryWithLater } from '../../support/plugin-variant.js';
+import { createVolume, inside, runOn, startIdle, startProductHost } from '../../support/product.js';
+import { createSequence } from '../../support/sequence.js';
 
 let host: LabHost;
 let first: LabHost;
