@@ -1,0 +1,231 @@
+/**
+ * Runs the steps of an import or an export one by one, without the runner, so that nothing runs by itself.
+ * A test can change the host between two steps, after a job, or before a change of the engine.
+ */
+import type { Ctx } from '../../../../src/context.js';
+import type { SavedContainer } from '../../../../src/docker/saved-container.js';
+import { mountsOf } from '../../../../src/docker/container-spec.js';
+import { OwnEvents } from '../../../../src/docker/own-events.js';
+import type { VolumeRecord } from '../../../../src/cluster/state/records.js';
+import type { OperationKind, RunningOperation } from '../../../../src/operations/operation.js';
+import type { Populator } from '../../../../src/operations/populating/populator.js';
+import type { OperationContainers } from '../../../../src/operations/suspension/operation-containers.js';
+import type { ProtectionDeps } from '../../../../src/services/imports/deps.js';
+import type { Directories } from '../../../../src/services/imports/directories.js';
+import type { ProjectDeps } from '../../../../src/services/projects/deps.js';
+import type { Manifest } from '../../../../src/services/projects/manifest.js';
+import type { ProjectState } from '../../../../src/services/projects/places/shapes.js';
+import { stub } from '../../../support/stub.js';
+import { ctx } from '../../volume-host.js';
+import { readyVolume } from '../../volume.js';
+import { FakeDisk } from '../projects/disk.js';
+import { createFakeDirectories } from './directories.js';
+import { directoryOf, LocalVolumesEngine } from './import-host.js';
+
+/** One operation, whose ID is `op`. */
+export interface Steps {
+  /** Runs the steps that have not succeeded yet, up to the one with this name; by default all. */
+  run(last?: string): Promise<void>;
+  /** Runs a step again, as the runner does after a crash. */
+  repeat(name: string): Promise<void>;
+  undo(): Promise<void>;
+}
+
+export class BareSteps {
+  readonly engine = new LocalVolumesEngine();
+  readonly disk = new FakeDisk();
+  /** The volumes of the plugin, by their names. */
+  readonly volumes = new Map<string, VolumeRecord>();
+  /** Volume ID -> what the volume holds. */
+  readonly contents = new Map<string, string>();
+  /** The names of the jobs, and `release`, in their order. */
+  readonly calls: string[] = [];
+  /** The snapshots of the project. */
+  manifests: Manifest[] = [];
+  state = stub<ProjectState>({});
+  remarks: readonly string[] = [];
+  /** Called after each job. It can throw, as a job that fails. */
+  afterJob: (job: keyof Directories) => void = () => undefined;
+  readonly deps: ProtectionDeps;
+  #suspended: readonly SavedContainer[] = [];
+  #created = 0;
+
+  constructor() {
+    const { engine, volumes } = this;
+    engine.images.set('sha256:1', {});
+    engine.tags.set('app', 'sha256:1');
+    engine.pluginVolumes = () => [...volumes.keys()];
+    engine.removePluginVolume = (name) => Promise.resolve(void volumes.delete(name));
+    const fetch = (_ctx: Ctx, name: string) => Promise.resolve(volumes.get(name) ?? null);
+    this.deps = stub<ProtectionDeps>({
+      engine,
+      disk: this.disk,
+      defaults: stub<ProtectionDeps['defaults']>({ sizeBytes: 2 ** 30 }),
+      pools: stub<ProtectionDeps['pools']>({ of: () => stub({}) }),
+      records: stub<ProtectionDeps['records']>({ fetch, unreserve: () => Promise.resolve() }),
+      populator: this.#populator(),
+      projects: this.#projects(),
+      tracker: stub<ProtectionDeps['tracker']>({
+        change: (_ctx, _project, change) => Promise.resolve(void (this.state = change(this.state))),
+      }),
+      renameVolume: (_ctx, { name }, newName) =>
+        Promise.resolve(void volumes.set(newName, volumes.get(name)!).delete(name)),
+      directoriesOf: () => this.#directories(),
+    });
+  }
+
+  /** Creates a volume of the plugin, in place of one with that name, and returns its ID. */
+  addVolume(name: string, content: string, fields: Partial<VolumeRecord> = {}): string {
+    this.#created += 1;
+    const id = `v${String(this.#created)}`;
+    // A thick volume needs no check of its pool.
+    this.volumes.set(name, { ...readyVolume, provision: 'thick', name, id, ...fields });
+    this.contents.set(id, content);
+    return id;
+  }
+
+  async addLocalVolume(name: string, content: string, spec: object = {}): Promise<void> {
+    await this.engine.create(ctx, 'volumes', name, { Driver: 'local', ...spec });
+    this.engine.directories.set(directoryOf(name), content);
+  }
+
+  /** Creates a container of a project, and starts it. */
+  async addContainer(name: string, Binds: readonly string[], project = 'shop'): Promise<void> {
+    const Labels = { 'com.docker.compose.project': project };
+    await this.engine.create(ctx, 'containers', name, { Image: 'app', Labels, HostConfig: { Binds } });
+    await this.engine.startContainer(ctx, name);
+  }
+
+  contentOf(volume: string): string | undefined {
+    return this.contents.get(this.volumes.get(volume)?.id ?? '');
+  }
+
+  write(volume: string, content: string): void {
+    this.contents.set(this.volumes.get(volume)!.id, content);
+  }
+
+  /** Calls `act` whenever the engine is about to make a change such as `stop app`. */
+  before(change: string, act: () => unknown): void {
+    this.engine.onChange = (coming) => {
+      if (coming === change) act();
+    };
+  }
+
+  running(): string[] {
+    return [...this.engine.containers.values()].filter(({ isRunning }) => isRunning).map(({ name }) => name);
+  }
+
+  /** Returns what a container finds at each of its targets. */
+  seenBy(container: string): Record<string, string | undefined> {
+    const { containers, directories } = this.engine;
+    const read = (source: string) => {
+      if (source.startsWith('/')) return directories.get(source);
+      const isLocal = this.engine.localsOf(container).includes(source);
+      return isLocal ? directories.get(directoryOf(source)) : this.contentOf(source);
+    };
+    const mounts = mountsOf(containers.get(container)!.spec);
+    return Object.fromEntries(mounts.map(({ source, target }) => [target, read(source)]));
+  }
+
+  begin<Parameters, Checkpoint>(kind: OperationKind<Parameters, Checkpoint>, parameters: Parameters): Steps {
+    let checkpoint = kind.checkpoint!.parse({});
+    const reserved: VolumeRecord[] = [];
+    const operation = stub<RunningOperation<Parameters, Checkpoint>>({
+      id: 'op',
+      parameters,
+      volumes: reserved,
+      containers: this.#containers(),
+      checkpoint: () => checkpoint,
+      saveCheckpoint: (_ctx, changes) => Promise.resolve(void (checkpoint = { ...checkpoint, ...changes })),
+      release: () => Promise.resolve(void this.calls.push('release')),
+      remark: (_ctx, ...remarks) => Promise.resolve(void (this.remarks = remarks)),
+      reportProgress: () => undefined,
+    });
+    const left = [...kind.steps];
+    return {
+      run: async (last) => {
+        for (const step of [...left]) {
+          await step.run(ctx, operation);
+          left.shift();
+          if (reserved.length === 0) reserved.push(...this.volumes.values());
+          if (step.name === last) return;
+        }
+      },
+      repeat: (name) => kind.steps.find((step) => step.name === name)!.run(ctx, operation),
+      undo: () => kind.undo!(ctx, operation),
+    };
+  }
+
+  #directories(): Directories {
+    return createFakeDirectories(
+      this.engine,
+      this.contents,
+      async (name, _ctx, work) => {
+        const result = await Promise.resolve().then(work);
+        this.calls.push(name);
+        this.afterJob(name);
+        return result;
+      },
+      (name) => this.volumes.get(name)?.id ?? '',
+    );
+  }
+
+  #populator(): Populator {
+    const { volumes } = this;
+    return stub<Populator>({
+      create: (_ctx, { volume }) =>
+        Promise.resolve(void this.addVolume(volume, '', { populating: stub({}) })),
+      write: (_ctx, { volume }, work) => work(`/mnt/${volumes.get(volume)!.id}/data`),
+      complete: (_ctx, { volume }) =>
+        Promise.resolve(void volumes.set(volume, { ...volumes.get(volume)!, populating: undefined })),
+      abandon: (_ctx, { volume }) => Promise.resolve(void volumes.delete(volume)),
+    });
+  }
+
+  /** Only what the removal of a snapshot needs whose volumes are gone. */
+  #projects(): ProjectDeps {
+    return stub<ProjectDeps>({
+      engine: this.engine,
+      events: new OwnEvents(),
+      records: stub<ProjectDeps['records']>({ fetch: () => Promise.resolve(null), volumes: () => [] }),
+      files: stub<ProjectDeps['files']>({
+        list: () => Promise.resolve({ manifests: this.manifests, damaged: [] }),
+        save: () => Promise.resolve(),
+        delete: (_project, name) =>
+          Promise.resolve(void (this.manifests = this.manifests.filter((one) => one.name !== name))),
+        deleteDeployments: () => Promise.resolve(void this.calls.push('deleteDeployments')),
+      }),
+    });
+  }
+
+  #containers(): OperationContainers {
+    const { engine } = this;
+    const pinned = new Set<string>();
+    engine.pins.set('op', pinned);
+    return stub<OperationContainers>({
+      pin(_ctx, { volumes }) {
+        for (const volume of volumes) pinned.add(volume);
+        return Promise.resolve();
+      },
+      unpin(_ctx, volumes) {
+        for (const volume of volumes) pinned.delete(volume);
+        return Promise.resolve();
+      },
+      suspend: async (_ctx, containers) => {
+        const added = containers.filter(({ id }) => !this.#suspended.some((known) => known.id === id));
+        this.#suspended = [...this.#suspended, ...added];
+        for (const { id, wasRunning } of containers) if (wasRunning) await engine.stopContainer(ctx, id);
+      },
+      list: () => Promise.resolve([...this.#suspended]),
+      replace: (_ctx, containers) => Promise.resolve(void (this.#suspended = containers)),
+      settle: () => Promise.resolve([]),
+      resume: async () => {
+        for (const { name, spec, wasRunning } of this.#suspended) {
+          if (!engine.containers.has(name)) await engine.create(ctx, 'containers', name, spec);
+          if (wasRunning) await engine.startContainer(ctx, name);
+        }
+        return [];
+      },
+    });
+  }
+}

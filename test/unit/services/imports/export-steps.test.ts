@@ -1,0 +1,232 @@
+/**
+ * The steps of `project unprotect`, while users and containers interfere. The project `shop` has two volumes
+ * that were directories, one that was a local volume, and one that was anonymous.
+ */
+import { beforeEach, describe, expect, it } from 'vitest';
+import { AppError } from '../../../../src/errors.js';
+import {
+  destinationOf,
+  exportKind,
+  type ExportPlan,
+} from '../../../../src/services/imports/protection/export-kind.js';
+import type { Manifest, SavedVolume } from '../../../../src/services/projects/manifest.js';
+import { BareSteps, type Steps } from '../../../fakes/services/imports/bare-steps.js';
+import { directoryOf } from '../../../fakes/services/imports/import-host.js';
+import { ctx } from '../../../fakes/volume-host.js';
+import { stub } from '../../../support/stub.js';
+
+const COPY = 'copying the files';
+const COMPARE = 'comparing the files';
+const REPLACE = 'replacing the volumes';
+const OVERRIDE = '/srv/shop/compose.override.yaml';
+const VOLUMES = ['db', 'mail', 'cache', 'index'];
+const DATA = { '/db': 'db', '/mail': 'mail', '/cache': 'cache', '/index': 'index' };
+
+let host: BareSteps;
+let plan: ExportPlan;
+let steps: Steps;
+
+beforeEach(async () => {
+  host = new BareSteps();
+  const conversion = (volume: string, from: ExportPlan['conversions'][number]['from'], source: string) => ({
+    volume,
+    from,
+    source,
+    id: host.addVolume(volume, volume),
+    mounts: [],
+    labels: { of: volume },
+  });
+  const conversions = [
+    conversion('db', 'directory', '/srv/shop/db'),
+    conversion('mail', 'directory', '/srv/shop/mail'),
+    conversion('cache', 'local volume', 'cache'),
+    conversion('index', 'anonymous volume', 'a'.repeat(64)),
+  ];
+  plan = { project: 'shop', conversions, override: OVERRIDE, copiedPaths: {} };
+  await host.addContainer(
+    'app',
+    VOLUMES.map((name) => `${name}:/${name}`),
+  );
+  steps = host.begin(exportKind(host.deps), plan);
+});
+
+const anonymousVolume = () => destinationOf(plan.conversions[3]!);
+
+it('leaves only the plain places, with the labels that Compose needs', async () => {
+  await steps.run();
+  expect(host.seenBy('app')).toEqual(DATA);
+  expect(host.running()).toEqual(['app']);
+  expect([...host.volumes.keys()]).toEqual([]);
+  expect(Array.from(host.engine.volumes, ([name, { Labels }]) => [name, Labels])).toEqual([
+    ['cache', { of: 'cache' }],
+    [anonymousVolume(), {}],
+  ]);
+});
+
+describe.each(VOLUMES)('what a container writes to %s', (volume) => {
+  const expectWritten = (content: string) => {
+    expect(host.seenBy('app')).toEqual({ ...DATA, [`/${volume}`]: content });
+  };
+
+  it('arrives if it has the former size and time, and comes before the stop', async () => {
+    host.before('stop app', () => {
+      host.write(volume, volume.toUpperCase());
+    });
+    await steps.run();
+    expectWritten(volume.toUpperCase());
+  });
+
+  it('arrives if somebody has started the container after the comparison', async () => {
+    await steps.run(COMPARE);
+    await host.engine.startContainer(ctx, 'app');
+    host.before('stop app', () => {
+      host.write(volume, 'last words');
+    });
+    await steps.run();
+    expectWritten('last words');
+  });
+});
+
+it('stops no container for the first copy, and flushes each copy before it removes a volume', async () => {
+  await steps.run(COPY);
+  expect(host.engine.directories.get('/srv/shop/db.from-openebs-op')).toBe('db');
+  expect(host.running()).toEqual(['app']);
+  await steps.run();
+  const switching = host.calls.filter((call) => ['flush', 'release', 'replaceLink'].includes(call));
+  expect(switching.join(' ')).toBe('flush flush flush flush release replaceLink replaceLink');
+});
+
+it('lets no prune take a copy', async () => {
+  await steps.run(COPY);
+  host.afterJob = () => {
+    if (!host.engine.containers.has('app')) host.engine.pruneAll();
+  };
+  await steps.run(REPLACE);
+  const contents = ['cache', anonymousVolume()].map((name) => host.engine.directories.get(directoryOf(name)));
+  expect(contents).toEqual(['cache', 'index']);
+});
+
+it('fails if a volume keeps changing', async () => {
+  host.afterJob = () => {
+    host.write('mail', `${host.contentOf('mail')!}x`);
+  };
+  await expect(steps.run()).rejects.toMatchObject({ code: 'conflict' });
+  expect([...host.volumes.keys()]).toEqual(VOLUMES);
+});
+
+it('copies no other volume that has got the name', async () => {
+  await steps.run(COPY);
+  host.addVolume('mail', 'another one');
+  await expect(steps.run()).rejects.toMatchObject({ code: 'not_found' });
+});
+
+describe.each([
+  ['before the first copy', () => Promise.resolve(), COPY],
+  ['during the first copy', () => steps.run(COPY), COMPARE],
+])('what appears %s ends the next step', (_when, begin, next) => {
+  it.each<[string, () => unknown, string]>([
+    ['files in a former directory', () => host.engine.directories.set('/srv/shop/mail', 'new'), 'conflict'],
+    [
+      'a volume at the place of the anonymous one',
+      () => host.addLocalVolume(anonymousVolume(), ''),
+      'conflict',
+    ],
+    ['a container of another project', () => host.addContainer('thief', ['mail:/mail'], 'blog'), 'in_use'],
+  ])('%s', async (_what, interfere, code) => {
+    await begin();
+    await interfere();
+    await expect(steps.run(next)).rejects.toMatchObject({ code });
+  });
+});
+
+it('uses an empty directory at the former place, and leaves other containers alone', async () => {
+  host.engine.directories.set('/srv/shop/mail', '');
+  host.addVolume('posts', 'posts');
+  await host.addContainer('blog', ['posts:/posts'], 'blog');
+  host.engine.changes.length = 0;
+  await steps.run();
+  expect(host.seenBy('app')).toEqual(DATA);
+  expect(host.engine.changes.filter((change) => change.endsWith(' blog'))).toEqual([]);
+});
+
+it('gives the data to a container of another project that appears after the point of no return', async () => {
+  await steps.run(COMPARE);
+  await host.addContainer('late', ['mail:/mail'], 'blog');
+  await steps.run();
+  expect(host.seenBy('late')).toEqual({ '/mail': 'mail' });
+});
+
+it('neither fills nor removes a local volume of somebody else that has the name of a copy', async () => {
+  await host.addLocalVolume('cache.from-openebs-op', 'mine');
+  await expect(steps.run()).rejects.toMatchObject({ code: 'unavailable' });
+  await steps.undo();
+  expect(host.engine.directories.get(directoryOf('cache.from-openebs-op'))).toBe('mine');
+});
+
+it('removes no volume that has got the name after the switch, when the step is repeated', async () => {
+  await steps.run(REPLACE);
+  host.addVolume('db', 'another one');
+  await steps.repeat(REPLACE);
+  await steps.run();
+  expect(host.contentOf('db')).toBe('another one');
+  expect(host.seenBy('app')).toEqual(DATA);
+});
+
+it('removes no local volume that hides a volume of the plugin', async () => {
+  await steps.run(COMPARE);
+  host.afterJob = (job) => {
+    if (job !== 'replaceLink') return;
+    host.engine.volumes.set('mail', {});
+    host.engine.directories.set(directoryOf('mail'), 'mine');
+  };
+  await steps.run();
+  expect(host.engine.directories.get(directoryOf('mail'))).toBe('mine');
+});
+
+describe('the undo', () => {
+  it('deletes only the copies, and starts the containers', async () => {
+    await steps.run(COMPARE);
+    await steps.undo();
+    expect([...host.engine.directories.keys(), ...host.engine.volumes.keys()]).toEqual([]);
+    expect(host.seenBy('app')).toEqual(DATA);
+    expect(host.running()).toEqual(['app']);
+  });
+
+  it.each(['flush', 'replaceLink'])(
+    'keeps the copies once the containers are gone, at %s',
+    async (failing) => {
+      host.afterJob = (job) => {
+        if (job === failing) throw new AppError('internal', 'the disk has failed');
+      };
+      await expect(steps.run()).rejects.toMatchObject({ code: 'internal' });
+      await steps.undo();
+      expect([...host.engine.directories.values()].toSorted()).toEqual(VOLUMES.toSorted());
+    },
+  );
+});
+
+it.each([
+  ['# Written by "docker openebs project protect", which replaces any change.\n', false],
+  ['# Written by the user\n', true],
+])('deletes the override file only if it is its own: %j', async (text, stays) => {
+  host.disk.files.set(OVERRIDE, text);
+  await steps.run();
+  expect(host.disk.files.has(OVERRIDE)).toBe(stays);
+});
+
+it('ends the protection, and removes only the snapshots with one of its volumes', async () => {
+  const snapshot = (name: string, ...ids: string[]) =>
+    stub<Manifest>({
+      project: 'shop',
+      name,
+      volumes: ids.map((id) => stub<SavedVolume>({ id, name: id })),
+      containers: [],
+      deployment: stub<Manifest['deployment']>({ images: [] }),
+    });
+  host.manifests = [snapshot('both', 'other', plan.conversions[1]!.id), snapshot('unrelated', 'other')];
+  host.state = stub({ protection: stub({}) });
+  await steps.run();
+  expect(host.manifests.map(({ name }) => name)).toEqual(['unrelated']);
+  expect(host.state.protection).toBeUndefined();
+  expect(host.calls).toContain('deleteDeployments');
+});

@@ -1,0 +1,299 @@
+/**
+ * The steps of an import, while users and containers interfere. The project `shop` has two directories, two
+ * local volumes and an anonymous one. Each has the name of its new volume as its content.
+ */
+import { beforeEach, describe, expect, it } from 'vitest';
+import { mountsOf } from '../../../../src/docker/container-spec.js';
+import { AppError } from '../../../../src/errors.js';
+import { importKind } from '../../../../src/services/imports/import-kind.js';
+import { type ImportPlan, localSource, type Source } from '../../../../src/services/imports/plan.js';
+import { findUsers } from '../../../../src/services/imports/users.js';
+import type { Conversion, Protection } from '../../../../src/services/projects/places/shapes.js';
+import { BareSteps, type Steps } from '../../../fakes/services/imports/bare-steps.js';
+import { directoryOf } from '../../../fakes/services/imports/import-host.js';
+import { ctx } from '../../../fakes/volume-host.js';
+import { stub } from '../../../support/stub.js';
+
+const MEASURE = 'measuring the files';
+const COPY = 'copying the files';
+const COMPARE = 'comparing the files';
+const SET_ASIDE = 'setting the originals aside';
+const REPLACE = 'replacing the volumes';
+const ANONYMOUS = 'a'.repeat(64);
+const OVERRIDE = '/srv/shop/compose.override.yaml';
+const DATA = { '/db': 'db', '/mail': 'mail', '/cache': 'cache', '/logs': 'logs', '/index': 'index' };
+/** New volume -> the directory of its original, before and after that is set aside. */
+const ORIGINALS = {
+  db: ['/srv/shop/db', '/srv/shop/db.before-openebs'],
+  mail: ['/srv/shop/mail', '/srv/shop/mail.before-openebs'],
+  cache: [directoryOf('cache'), directoryOf('cache-original')],
+  logs: [directoryOf('logs'), directoryOf('logs-original')],
+  index: [directoryOf(ANONYMOUS), directoryOf(ANONYMOUS)],
+} as const;
+
+let host: BareSteps;
+let plan: ImportPlan;
+let steps: Steps;
+
+const conversionOf = (volume: string, from: Conversion['from'], source: string): Conversion => ({
+  volume,
+  from,
+  source,
+  mounts: [],
+});
+
+function directorySource(name: 'db' | 'mail'): Source {
+  const [directory, renamedTo] = ORIGINALS[name];
+  host.engine.directories.set(directory, name);
+  return { name, directory, renamedTo, conversion: conversionOf(name, 'directory', directory) };
+}
+
+async function volumeSource(name: string, spec: object = {}): Promise<Source> {
+  await host.addLocalVolume(name, name, spec);
+  const all = await host.engine.list(ctx, 'volumes');
+  return localSource(
+    all.find(({ Name }) => Name === name)!,
+    all,
+  );
+}
+
+beforeEach(async () => {
+  host = new BareSteps();
+  await host.addLocalVolume(ANONYMOUS, 'index');
+  const sources = [
+    directorySource('db'),
+    directorySource('mail'),
+    await volumeSource('cache'),
+    await volumeSource('logs'),
+    {
+      name: 'index',
+      directory: directoryOf(ANONYMOUS),
+      conversion: conversionOf('index', 'anonymous volume', ANONYMOUS),
+    },
+  ];
+  const rights = { mode: 0o644, uid: 0, gid: 0 };
+  const file = {
+    path: OVERRIDE,
+    realPath: OVERRIDE,
+    copy: { ...rights, base64: btoa('new'), directory: rights },
+  };
+  const override = { file, isRead: true };
+  plan = { sources, options: {}, project: 'shop', copiedPaths: {}, recreate: false, override };
+  await host.addContainer('app', [
+    '/srv/shop/db:/db',
+    '/srv/shop/mail:/mail:ro',
+    'cache:/cache',
+    'logs:/logs',
+    `${ANONYMOUS}:/index`,
+  ]);
+  steps = host.begin(importKind(host.deps), plan);
+});
+
+const failure = new AppError('internal', 'the disk has failed');
+
+it('gives each place its own volume, keeps each original, and keeps a mount read-only', async () => {
+  await steps.run();
+  expect(host.seenBy('app')).toEqual(DATA);
+  expect(host.engine.localsOf('app')).toEqual([]);
+  expect(Object.fromEntries(host.engine.directories)).toEqual(
+    Object.fromEntries(Object.entries(ORIGINALS).map(([name, [, kept]]) => [kept, name])),
+  );
+  const mounts = mountsOf(host.engine.containers.get('app')!.spec);
+  expect(mounts.filter(({ isReadOnly }) => isReadOnly)).toMatchObject([{ source: 'mail' }]);
+  expect(Object.fromEntries(host.disk.files)).toEqual({ [OVERRIDE]: 'new' });
+});
+
+it('adds its conversions to the earlier ones, once', async () => {
+  const conversions = [conversionOf('earlier', 'directory', '/srv/shop/earlier')];
+  host.state = stub({ protection: stub<Protection>({ conversions }) });
+  await steps.run(REPLACE);
+  await steps.repeat(REPLACE);
+  const { protection } = host.state;
+  expect(protection?.conversions.map(({ volume }) => volume)).toEqual(['earlier', 'db', 'mail', 'index']);
+  expect(protection?.override).toBe(OVERRIDE);
+});
+
+describe.each(Object.entries(ORIGINALS))('a write to %s', (name, [directory, kept]) => {
+  const expectWritten = (content: string) => {
+    expect(host.seenBy('app')).toEqual({ ...DATA, [`/${name}`]: content });
+  };
+
+  it('arrives if it keeps the size and the time, and comes just before the stop', async () => {
+    host.before('stop app', () => host.engine.directories.set(directory, name.toUpperCase()));
+    await steps.run();
+    expectWritten(name.toUpperCase());
+  });
+
+  it('arrives if its container has started just before the rename', async () => {
+    await steps.run(COMPARE);
+    host.afterJob = (job) => {
+      if (job === 'retire') host.engine.containers.get('app')!.isRunning = true;
+    };
+    host.before('stop app', () => host.engine.directories.set(kept, 'last words'));
+    await steps.run();
+    expectWritten('last words');
+  });
+});
+
+it('mends a damaged copy also if no container runs', async () => {
+  await host.engine.stopContainer(ctx, 'app');
+  await steps.run(COPY);
+  host.write('mail', 'MAIL');
+  await steps.run();
+  expect(host.seenBy('app')).toEqual(DATA);
+});
+
+it('flushes each original and reads all of it before it stops a container', async () => {
+  await steps.run(COPY);
+  host.write('mail', 'MAIL');
+  host.calls.length = 0;
+  let seen: unknown;
+  host.before('stop app', () => (seen = [host.calls.join(' '), host.contentOf('mail')]));
+  await steps.run(COMPARE);
+  expect(seen).toEqual(['flush copy '.repeat(5).trim(), 'mail']);
+});
+
+it('has what is written to the anonymous volume until its container is removed', async () => {
+  host.before('remove app', () => host.engine.directories.set(directoryOf(ANONYMOUS), 'last words'));
+  await steps.run();
+  expect(host.contentOf('index')).toBe('last words');
+});
+
+it('has what is written to a bound directory until its volume is removed', async () => {
+  host.engine.directories.set('/srv/bound', 'early');
+  const source = await volumeSource('bound', { Options: { o: 'bind', device: '/srv/bound' } });
+  const bound = host.begin(importKind(host.deps), { ...plan, sources: [source] });
+  await bound.run(SET_ASIDE);
+  host.engine.directories.set('/srv/bound', 'last words');
+  await bound.run();
+  expect(host.contentOf('bound')).toBe('last words');
+  host.write('bound', 'newer');
+  await bound.repeat(REPLACE);
+  expect(host.contentOf('bound')).toBe('newer');
+});
+
+it('copies nothing over a finished volume when the last steps are repeated', async () => {
+  await steps.run(REPLACE);
+  for (const name of Object.keys(ORIGINALS)) host.write(name, 'newer');
+  await steps.repeat(REPLACE);
+  expect(Object.keys(ORIGINALS).map((name) => host.contentOf(name))).toEqual(Array(5).fill('newer'));
+});
+
+it('keeps the files of each local volume that Docker has created again', async () => {
+  await steps.run(SET_ASIDE);
+  for (const name of ['cache', 'logs']) host.engine.putAnother(directoryOf(name), `${name} meanwhile`);
+  await steps.run();
+  const kept = ['cache', 'logs'].map((name) => host.engine.directories.get(directoryOf(`${name}-meanwhile`)));
+  expect(kept).toEqual(['cache meanwhile', 'logs meanwhile']);
+  expect(host.seenBy('app')).toEqual(DATA);
+});
+
+it('lets no prune take an original while its container is stopped', async () => {
+  await steps.run(COMPARE);
+  host.engine.pruneAll();
+  await steps.run(REPLACE);
+  expect(Object.keys(ORIGINALS).map((name) => host.contentOf(name))).toEqual(Object.keys(ORIGINALS));
+});
+
+it('fails at once if it could not write the override file', async () => {
+  host.disk.write = () => Promise.reject(failure);
+  await expect(steps.run(MEASURE)).rejects.toBe(failure);
+});
+
+it('does not take another directory for the original when its first step is repeated', async () => {
+  await steps.run(MEASURE);
+  host.engine.putAnother('/srv/shop/mail', '');
+  await steps.repeat(MEASURE);
+  await expect(steps.run()).rejects.toMatchObject({ code: 'not_found' });
+});
+
+describe('the undo', () => {
+  it.each([COPY, COMPARE, SET_ASIDE])('leaves everything as it was after %s', async (step) => {
+    await steps.run(step);
+    await steps.undo();
+    expect(host.seenBy('app')).toEqual(DATA);
+    expect(host.running()).toEqual(['app']);
+    expect([...host.volumes.keys(), ...host.engine.links, ...host.disk.files.keys()]).toEqual([]);
+    expect([...host.engine.volumes.keys()]).toEqual([ANONYMOUS, 'cache', 'logs']);
+  });
+
+  it('deletes no copy after the point of no return', async () => {
+    await steps.run(REPLACE);
+    await steps.undo();
+    expect([...host.volumes.keys()]).toEqual(Object.keys(ORIGINALS));
+  });
+
+  it.each<[string, string, () => unknown]>([
+    ['mail', 'renamed directory is deleted', () => host.engine.directories.delete(ORIGINALS.mail[1])],
+    ['mail', 'renamed directory is another one', () => host.engine.putAnother(ORIGINALS.mail[1], 'other')],
+    ['logs', 'volume for the original is removed', () => host.engine.remove(ctx, 'volumes', 'logs-original')],
+    ['logs', 'local volume is removed', () => host.engine.volumes.delete('logs')],
+  ])('keeps only the copy of %s, and starts nothing, if its %s', async (name, _what, lose) => {
+    await steps.run(SET_ASIDE);
+    await lose();
+    await steps.undo();
+    expect([...host.volumes.keys()]).toEqual([`${name}-unverified-op`]);
+    expect(host.contentOf(`${name}-unverified-op`)).toBe(name);
+    expect(host.running()).toEqual([]);
+  });
+
+  it('renames no other volume that has got the name of such a copy', async () => {
+    await steps.run(SET_ASIDE);
+    host.engine.directories.delete(ORIGINALS.mail[1]);
+    host.addVolume('mail', 'another one');
+    await steps.undo();
+    expect(host.contentOf('mail')).toBe('another one');
+  });
+
+  it('keeps the copies whose originals it cannot put back, starts nothing, and fails', async () => {
+    await steps.run(SET_ASIDE);
+    host.afterJob = (job) => {
+      if (job === 'replaceLink') throw failure;
+    };
+    await expect(steps.undo()).rejects.toBe(failure);
+    expect([...host.volumes.keys()]).toEqual(['db', 'mail']);
+    expect(host.running()).toEqual([]);
+  });
+});
+
+describe('another container', () => {
+  const outcomeOf = (changes: Partial<ImportPlan> = {}) =>
+    findUsers(ctx, host.deps, { ...plan, ...changes }).then(
+      (users) => users.map(({ name }) => name).join(' '),
+      (reason: unknown) => AppError.from(reason).code,
+    );
+
+  it.each([
+    ['/srv/shop/mail:/x', 'shop', 'app other'],
+    ['/srv/shop/mail/:/x', 'shop', 'app other'],
+    ['logs:/x', 'shop', 'app other'],
+    [`${ANONYMOUS}:/x`, 'shop', 'app other'],
+    ['logs:/x', 'blog', 'in_use'],
+    ['/srv/shop/mail/inbox:/x', 'blog', 'in_use'],
+    [`${directoryOf('logs')}:/x`, 'blog', 'in_use'],
+    ['/srv/shop/mail/inbox:/x:ro', 'blog', 'app'],
+    ['/srv/shop/mailbox:/x', 'blog', 'app'],
+    ['/srv:/x', 'blog', 'app'],
+    ['/docker:/x', 'blog', 'app'],
+    ['unrelated:/x', 'blog', 'app'],
+  ])('with %s in project %s gives "%s"', async (bind, project, outcome) => {
+    await host.addContainer('other', [bind], project);
+    expect(await outcomeOf()).toBe(outcome);
+  });
+
+  it('does not count as a writer while it is stopped', async () => {
+    await host.addContainer('other', ['/srv/shop/mail/inbox:/x'], 'blog');
+    await host.engine.stopContainer(ctx, 'other');
+    expect(await outcomeOf()).toBe('app');
+  });
+
+  it.each([
+    ['/srv:/x', 'in_use'],
+    ['/srv/plain:/x', 'in_use'],
+    ['/:/x', ''],
+    ['/opt:/x', ''],
+  ])('with %s gives "%s" for a directory that stays in its place', async (bind, outcome) => {
+    await host.addContainer('other', [bind]);
+    expect(await outcomeOf({ sources: [{ name: 'plain', directory: '/srv/plain' }] })).toBe(outcome);
+  });
+});
