@@ -1,0 +1,339 @@
+/**
+ * What a restore decides where it must tell two of a thing apart: repositories, volumes, hosts, projects. No
+ * operation runs.
+ */
+import { beforeEach, describe, expect, it } from 'vitest';
+import type { OperationRecord, VolumeRecord } from '../../../../../src/cluster/state/records.js';
+import {
+  type Backup,
+  type BackupIdentity,
+  PROJECT_FILE,
+  VOLUME_FILE,
+} from '../../../../../src/services/backups/format.js';
+import { RepositoryError } from '../../../../../src/services/backups/restic/restic.js';
+import type { RestoreRequest } from '../../../../../src/services/backups/restore/restore-requests.js';
+import { type RestoreDeps, Restores } from '../../../../../src/services/backups/restore/restores.js';
+import type { ProjectState, Protection } from '../../../../../src/services/projects/places/shapes.js';
+import type { VolumeView } from '../../../../../src/volumes/requests/volume-view.js';
+import { fakeRepositories, fakeRepository, FakeRestic } from '../../../../fakes/services/backups/restic.js';
+import { MemoryEngine } from '../../../../fakes/memory-engine.js';
+import { ctx } from '../../../../fakes/volume-host.js';
+import { readyVolumeWith } from '../../../../fakes/volume.js';
+import { stub } from '../../../../support/stub.js';
+
+let restic: FakeRestic;
+let engine: MemoryEngine;
+let volumes: Map<string, VolumeRecord>;
+let running: OperationRecord[];
+/** The hosts of the cluster. The command runs on `one`. */
+let hosts: string[];
+/** The volumes whose data is lost. */
+let lost: string[];
+let state: ProjectState;
+let restores: Restores;
+
+beforeEach(() => {
+  [restic, engine, volumes, running, hosts, lost] = [
+    new FakeRestic(),
+    new MemoryEngine(),
+    new Map(),
+    [],
+    ['one', 'two'],
+    [],
+  ];
+  state = stub<ProjectState>({});
+  const volumeOf = (name: string) => volumes.get(name) ?? null;
+  const viewOf = (name: string) =>
+    stub<VolumeView>({
+      status: stub<VolumeView['status']>({ state: lost.includes(name) ? 'lost' : 'ready' }),
+    });
+  restores = new Restores(
+    stub<RestoreDeps>({
+      node: 'one',
+      restic,
+      engine,
+      repositories: fakeRepositories([fakeRepository('main'), fakeRepository('other', { rank: 1 })]),
+      records: stub<RestoreDeps['records']>({
+        readableVolume: volumeOf,
+        fetchRecord: (_ctx, name) => Promise.resolve(volumeOf(name)),
+        isOfCluster: (node) => hosts.includes(node),
+        nodeName: (node) => node,
+        nodeRecords: () => [],
+        cache: stub<RestoreDeps['records']['cache']>({ get: () => null }),
+      }),
+      extensions: stub<RestoreDeps['extensions']>({ options: [] }),
+      operations: stub<RestoreDeps['operations']>({
+        running: () => Promise.resolve(running),
+        begin: () => Promise.resolve(stub<OperationRecord>({ id: 'new' })),
+      }),
+      populator: stub<RestoreDeps['populator']>({
+        check: () => Promise.resolve(),
+        chooseHost: () => Promise.resolve('one'),
+      }),
+      service: {
+        get: (_ctx, name) => Promise.resolve(viewOf(name)),
+        remove: (_ctx, name) => Promise.resolve(void volumes.delete(name)),
+      },
+      users: stub<RestoreDeps['users']>({ check: () => Promise.resolve() }),
+      files: { findState: () => Promise.resolve(state) },
+      tracker: { change: (_ctx, _project, change) => Promise.resolve(void (state = change(state))) },
+    }),
+  );
+});
+
+/** Each backup is a day newer than the one before. */
+function backUp(
+  repository: string,
+  identity: Partial<BackupIdentity> & { name: string },
+  description: object = {},
+): Promise<Backup> {
+  const { name, type = 'volume' } = identity;
+  const day = restic.stored.length + 1;
+  restic.now = () => new Date(Date.UTC(2026, 2, day));
+  restic.directories.set('/source', { '/file': 'saved' });
+  const content = JSON.stringify({ schema: 1, name, options: {}, labels: {}, ...description });
+  return restic.backup(ctx, fakeRepository(repository), {
+    identity: { type, lineage: `id-${name}`, run: String(day), kind: 'manual', ...identity },
+    dataDirectory: '/source',
+    files: [{ path: type === 'project' ? PROJECT_FILE : VOLUME_FILE, content }],
+  });
+}
+
+function addVolume(name: string, fields: Partial<VolumeRecord> = {}): void {
+  volumes.set(name, { ...readyVolumeWith({ node: 'two' }), name, id: `id-${name}`, ...fields });
+}
+
+const requestOf = (changes: Partial<RestoreRequest>) => ({ ids: [], paths: [], restart: false, ...changes });
+const plan = (changes: Partial<RestoreRequest> = {}) => restores.plan(ctx, requestOf(changes));
+const CONFLICT = { code: 'conflict' };
+
+/** Returns for example `create db`, and `problem` for each volume that the plan leaves out. */
+async function actionsOf(changes: Partial<RestoreRequest> = {}): Promise<string[]> {
+  const { restores: planned, problems } = await plan(changes);
+  return [...planned.map(({ action, target }) => `${action} ${target}`), ...problems.map(() => 'problem')];
+}
+
+describe('with a newer backup of one volume in another repository', () => {
+  let stale: Backup;
+
+  beforeEach(async () => {
+    await backUp('other', { name: 'mail', project: 'shop' });
+    stale = await backUp('main', { name: 'db', project: 'shop' });
+    await backUp('main', { name: 'mail', project: 'shop' });
+    await backUp('other', { name: 'db', project: 'shop' });
+  });
+
+  it.each([{ volume: 'db' }, { project: 'shop' }])('refuses the stale one for %j', async (selection) => {
+    await expect(plan(selection)).rejects.toMatchObject(CONFLICT);
+  });
+
+  it('restores the other volume, alone and with --all', async () => {
+    expect(await actionsOf({ volume: 'mail' })).toEqual(['create mail']);
+    expect(await actionsOf()).toEqual(['create mail', 'problem']);
+  });
+
+  it('restores the stale one if the user names it, its time or its repository', async () => {
+    for (const named of [{ ids: [stale.id] }, { atMs: Date.parse(stale.time) }, { repository: 'main' }])
+      expect((await plan({ volume: 'db', ...named })).restores).toMatchObject([{ backup: stale }]);
+    expect((await plan({ ids: [stale.id] })).restores).toContainEqual(
+      expect.objectContaining({ backup: stale }),
+    );
+  });
+
+  it('sees no problem for --all only if that very volume exists', async () => {
+    addVolume('db');
+    expect(await actionsOf()).toEqual(['create mail']);
+    await expect(plan({ volume: 'db' })).rejects.toMatchObject(CONFLICT);
+    addVolume('db', { id: 'another' });
+    expect(await actionsOf()).toEqual(['create mail', 'problem']);
+  });
+
+  it('goes on with a note if that repository does not answer', async () => {
+    const list = restic.list.bind(restic);
+    restic.list = (caller, repository) =>
+      repository.name === 'other'
+        ? Promise.reject(new RepositoryError('unreachable', 'no answer'))
+        : list(caller, repository);
+    const { notes, restores: planned } = await plan({ volume: 'db' });
+    expect([notes.length, planned.length]).toEqual([1, 1]);
+  });
+});
+
+describe('with the volumes db and mail in the repository', () => {
+  let db: Backup;
+  let mail: Backup;
+
+  beforeEach(async () => {
+    db = await backUp('main', { name: 'db', project: 'shop' });
+    mail = await backUp('main', { name: 'mail', project: 'shop' });
+  });
+
+  it('replaces the one that exists only for its project, and never under --as', async () => {
+    addVolume('mail');
+    expect(await actionsOf({ project: 'shop' })).toEqual(['create db', 'replace mail']);
+    expect(await actionsOf()).toEqual(['create db']);
+    await expect(plan({ volume: 'db', as: 'mail' })).rejects.toMatchObject(CONFLICT);
+  });
+
+  it('does not take a half-filled volume for a restored one', async () => {
+    addVolume('mail', { populating: stub({}) });
+    expect(await actionsOf()).toEqual(['create db', 'problem']);
+  });
+
+  describe('and a restore that is running', () => {
+    const sourceOf = (backup: Backup) => ({ repository: 'main', backup, paths: [], queue: '' });
+    const restoring = (volume: string, backup: Backup) =>
+      stub<OperationRecord>({
+        id: 'earlier',
+        kind: 'restore',
+        parameters: { volume, target: { isNew: true, options: {} }, source: sourceOf(backup) },
+      });
+    const extracting = (node: string, directory: string) =>
+      stub<OperationRecord>({
+        id: 'earlier',
+        kind: 'extraction',
+        node,
+        parameters: { directory, source: sourceOf(db) },
+      });
+
+    it('follows it only for its own volume', async () => {
+      running = [restoring('mail', mail)];
+      expect((await plan()).restores.map((one) => one.running)).toEqual([undefined, 'earlier']);
+    });
+
+    it('refuses another backup for its volume', async () => {
+      running = [restoring('mail', db)];
+      await expect(plan({ volume: 'mail' })).rejects.toMatchObject(CONFLICT);
+    });
+
+    it.each([
+      ['one', '/restored/db', 'earlier'],
+      ['one', '/restored/other', 'new'],
+      ['two', '/restored/db', 'new'],
+    ])('on host %s into %s gives the operation "%s"', async (node, directory, operation) => {
+      running = [extracting(node, directory)];
+      const planned = { action: 'extract', backup: db, target: '/restored/db' } as const;
+      expect(await restores.begin(ctx, { request: requestOf({}), planned, queue: '' })).toMatchObject({
+        operation,
+      });
+    });
+  });
+
+  describe('that were lost with a removed host', () => {
+    beforeEach(() => {
+      addVolume('db');
+      addVolume('mail');
+      [hosts, lost] = [['one'], ['db', 'mail']];
+    });
+
+    async function begin(meanwhile: () => unknown): Promise<unknown> {
+      const request = requestOf({ volume: 'db' });
+      const [planned] = (await restores.plan(ctx, request)).restores;
+      meanwhile();
+      return restores.begin(ctx, { request, planned: planned!, queue: '' });
+    }
+
+    it('removes only the one that it restores', async () => {
+      await begin(() => undefined);
+      expect([...volumes.keys()]).toEqual(['mail']);
+    });
+
+    it.each<[string, () => unknown]>([
+      ['its host has joined again', () => hosts.push('two')],
+      ['its data is back', () => (lost = [])],
+    ])('removes none if %s while the user was asked', async (_what, meanwhile) => {
+      await expect(begin(meanwhile)).rejects.toMatchObject(CONFLICT);
+      expect([...volumes.keys()]).toEqual(['db', 'mail']);
+    });
+
+    it('removes none that somebody has created since the plan', async () => {
+      volumes.clear();
+      await begin(() => {
+        addVolume('db');
+      });
+      expect([...volumes.keys()]).toEqual(['db']);
+    });
+
+    it('replaces none for --all, for some files, or while the host is in the cluster', async () => {
+      expect(await actionsOf()).toEqual(['problem', 'problem']);
+      await expect(plan({ volume: 'db', paths: ['file'] })).rejects.toMatchObject(CONFLICT);
+      hosts.push('two');
+      await expect(plan({ volume: 'db' })).rejects.toMatchObject(CONFLICT);
+    });
+  });
+});
+
+describe('a project', () => {
+  const [OWN, FOREIGN] = ['a'.repeat(32), 'b'.repeat(32)];
+  const protectionOf = (options: Protection['options']): Protection => ({
+    since: '',
+    options,
+    kept: [],
+    excluded: [],
+    conversions: [],
+  });
+
+  async function backUpShop(fields: object) {
+    const source = { directory: '/srv/shop', files: [], envFiles: [] };
+    const configuration = { source, files: [], services: null, volumes: [] };
+    const description = { host: 'old', configuration, images: [], volumes: [], ...fields };
+    const backup = await backUp('other', { type: 'project', name: 'shop', project: 'shop' }, description);
+    return { repository: 'other', backup, directory: '/srv/shop' };
+  }
+
+  it('gets its own directory, not the newer one of a project with its name on another host', async () => {
+    const identity = { type: 'directory', name: 'shop_data', project: 'shop' } as const;
+    const own = await backUp('main', { ...identity, lineage: OWN });
+    const foreign = await backUp('main', { ...identity, lineage: FOREIGN });
+    state = stub<ProjectState>({ lineage: OWN });
+    expect((await plan({ project: 'shop' })).directories).toEqual([own]);
+    expect((await plan({ project: 'shop', ids: [foreign.id] })).directories).toEqual([foreign]);
+  });
+
+  it.each([
+    ['main', 'main'],
+    ['gone', 'other'],
+  ])('continues its series, with the repository %s as %s', async (former, now) => {
+    const protection = protectionOf({ 'backup-repo': former, backup: 'daily:7' });
+    await restores.adoptProject(ctx, await backUpShop({ lineage: OWN, protection }));
+    expect(state).toMatchObject({
+      lineage: OWN,
+      protection: { options: { 'backup-repo': now, backup: 'daily:7' } },
+    });
+  });
+
+  it('keeps the series and the schedules that it has on this host', async () => {
+    const present = stub<ProjectState>({ lineage: OWN, protection: protectionOf({ backup: 'daily:30' }) });
+    state = present;
+    const protection = protectionOf({ backup: 'daily:1' });
+    await restores.adoptProject(ctx, await backUpShop({ lineage: FOREIGN, protection }));
+    expect(state).toEqual(present);
+  });
+
+  it('gets a local volume with only its own labels of Compose, and without options', async () => {
+    const volumeOf = (name: string) => ({
+      name,
+      id: null,
+      isMounted: true,
+      spec: {
+        Driver: 'local',
+        DriverOpts: { device: '/etc' },
+        Labels: { 'com.docker.compose.volume': name, 'openebs.import': 'forged' },
+      },
+    });
+    const objects = { containers: [], networks: [], volumes: [volumeOf('logs'), volumeOf('cache')] };
+    await restores.provideLocalVolume(ctx, { ...(await backUpShop({ objects })), name: 'cache' });
+    expect([...engine.volumes.values()]).toEqual([
+      { Name: 'cache', Driver: 'local', Labels: { 'com.docker.compose.volume': 'cache' } },
+    ]);
+  });
+
+  it.each([{ Driver: 'openebs' }, { Driver: 'local', Options: { device: '/etc' } }])(
+    'gets no path of a volume with %j',
+    async (spec) => {
+      await engine.create(ctx, 'volumes', 'cache', spec);
+      const request = { ...(await backUpShop({})), name: 'cache' };
+      await expect(restores.provideLocalVolume(ctx, request)).rejects.toMatchObject(CONFLICT);
+    },
+  );
+});
