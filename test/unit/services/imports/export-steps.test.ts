@@ -224,7 +224,7 @@ it('ends the protection, and removes only the snapshots with one of its volumes'
       deployment: stub<Manifest['deployment']>({ images: [] }),
     });
   host.manifests = [snapshot('both', 'other', plan.conversions[1]!.id), snapshot('unrelated', 'other')];
-  host.state = stub({ protection: stub({}) });
+  host.state = { ...host.state, protection: stub({}) };
   await steps.run();
   expect(host.manifests.map(({ name }) => name)).toEqual(['unrelated']);
   expect(host.state.protection).toBeUndefined();

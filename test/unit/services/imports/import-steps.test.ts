@@ -105,7 +105,7 @@ it('gives each place its own volume, keeps each original, and keeps a mount read
 
 it('adds its conversions to the earlier ones, once', async () => {
   const conversions = [conversionOf('earlier', 'directory', '/srv/shop/earlier')];
-  host.state = stub({ protection: stub<Protection>({ conversions }) });
+  host.state = { ...host.state, protection: stub<Protection>({ conversions }) };
   await steps.run(REPLACE);
   await steps.repeat(REPLACE);
   const { protection } = host.state;
@@ -225,7 +225,7 @@ describe('the undo', () => {
 
   it.each<[string, string, () => unknown]>([
     ['mail', 'renamed directory is deleted', () => host.engine.directories.delete(ORIGINALS.mail[1])],
-    ['mail', 'renamed directory is another one', () => host.engine.putAnother(ORIGINALS.mail[1], 'other')],
+    ['mail', 'renamed directory is another one', () => host.engine.identities.set(ORIGINALS.mail[1], 'other')],
     ['logs', 'volume for the original is removed', () => host.engine.remove(ctx, 'volumes', 'logs-original')],
     ['logs', 'local volume is removed', () => host.engine.volumes.delete('logs')],
   ])('keeps only the copy of %s, and starts nothing, if its %s', async (name, _what, lose) => {

@@ -14,7 +14,7 @@ import { RepositoryError } from '../../../../../src/services/backups/restic/rest
 import type { RestoreRequest } from '../../../../../src/services/backups/restore/restore-requests.js';
 import { type RestoreDeps, Restores } from '../../../../../src/services/backups/restore/restores.js';
 import type { ProjectState, Protection } from '../../../../../src/services/projects/places/shapes.js';
-import type { VolumeView } from '../../../../../src/volumes/requests/volume-view.js';
+import type { VolumeView } from '../../../../../src/volumes/requests/volume-service.js';
 import { fakeRepositories, fakeRepository, FakeRestic } from '../../../../fakes/services/backups/restic.js';
 import { MemoryEngine } from '../../../../fakes/memory-engine.js';
 import { ctx } from '../../../../fakes/volume-host.js';
@@ -33,14 +33,12 @@ let state: ProjectState;
 let restores: Restores;
 
 beforeEach(() => {
-  [restic, engine, volumes, running, hosts, lost] = [
-    new FakeRestic(),
-    new MemoryEngine(),
-    new Map(),
-    [],
-    ['one', 'two'],
-    [],
-  ];
+  restic = new FakeRestic();
+  engine = new MemoryEngine();
+  volumes = new Map();
+  running = [];
+  hosts = ['one', 'two'];
+  lost = [];
   state = stub<ProjectState>({});
   const volumeOf = (name: string) => volumes.get(name) ?? null;
   const viewOf = (name: string) =>
@@ -61,7 +59,7 @@ beforeEach(() => {
         nodeRecords: () => [],
         cache: stub<RestoreDeps['records']['cache']>({ get: () => null }),
       }),
-      extensions: stub<RestoreDeps['extensions']>({ options: [] }),
+      extensions: stub<RestoreDeps['extensions']>({ options: {} }),
       operations: stub<RestoreDeps['operations']>({
         running: () => Promise.resolve(running),
         begin: () => Promise.resolve(stub<OperationRecord>({ id: 'new' })),
