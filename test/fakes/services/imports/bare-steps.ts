@@ -47,7 +47,8 @@ export class BareSteps {
   /** Called after each job. It can throw, as a job that fails. */
   afterJob: (job: keyof Directories) => void = () => undefined;
   readonly deps: ProtectionDeps;
-  #suspended: readonly SavedContainer[] = [];
+  /** The containers that the operation starts at its end. */
+  suspended: readonly SavedContainer[] = [];
   #created = 0;
 
   constructor() {
@@ -212,15 +213,15 @@ export class BareSteps {
         return Promise.resolve();
       },
       suspend: async (_ctx, containers) => {
-        const added = containers.filter(({ id }) => !this.#suspended.some((known) => known.id === id));
-        this.#suspended = [...this.#suspended, ...added];
+        const added = containers.filter(({ id }) => !this.suspended.some((known) => known.id === id));
+        this.suspended = [...this.suspended, ...added];
         for (const { id, wasRunning } of containers) if (wasRunning) await engine.stopContainer(ctx, id);
       },
-      list: () => Promise.resolve([...this.#suspended]),
-      replace: (_ctx, containers) => Promise.resolve(void (this.#suspended = containers)),
+      list: () => Promise.resolve([...this.suspended]),
+      replace: (_ctx, containers) => Promise.resolve(void (this.suspended = containers)),
       settle: () => Promise.resolve([]),
       resume: async () => {
-        for (const { name, spec, wasRunning } of this.#suspended) {
+        for (const { name, spec, wasRunning } of this.suspended) {
           if (!engine.containers.has(name)) await engine.create(ctx, 'containers', name, spec);
           if (wasRunning) await engine.startContainer(ctx, name);
         }

@@ -297,3 +297,29 @@ describe('another container', () => {
     expect(await outcomeOf({ sources: [{ name: 'plain', directory: '/srv/plain' }] })).toBe(outcome);
   });
 });
+
+it('gives each container the secrets that Compose has copied into it, and only those', async () => {
+  const { engine } = host;
+  for (const name of ['web', 'worker']) {
+    const Labels = { 'com.docker.compose.project': 'shop', 'com.docker.compose.service': name };
+    await engine.create(ctx, 'containers', name, { Image: 'app', Labels, HostConfig: { Binds: ['logs:/logs'] } });
+  }
+  Object.assign(engine, { readFile: () => Promise.resolve(Buffer.from('secret')) });
+  await host.begin(importKind(host.deps), { ...plan, copiedPaths: { web: ['/run/secrets/key'] } }).run(REPLACE);
+  expect(Object.fromEntries(host.suspended.map(({ name, copiedFiles }) => [name, copiedFiles]))).toEqual({
+    app: [],
+    web: [{ path: '/run/secrets/key', base64: btoa('secret') }],
+    worker: [],
+  });
+});
+
+it('stops asking for the local driver only for the volumes that it has replaced', async () => {
+  const VolumeOptions = { DriverConfig: { Name: 'local' } };
+  const Mounts = ['logs', 'other'].map((Source) => ({ Type: 'volume', Source, Target: `/${Source}`, VolumeOptions }));
+  const HostConfig = { Mounts, VolumeDriver: 'local' };
+  await host.engine.create(ctx, 'containers', 'web', { Image: 'app', HostConfig });
+  await host.begin(importKind(host.deps), { ...plan, recreate: true }).run();
+  const changed = host.engine.containers.get('web')!.spec.HostConfig;
+  expect(changed?.VolumeDriver).toBe('');
+  expect(changed?.Mounts?.map((mount) => mount.VolumeOptions)).toEqual([{}, VolumeOptions]);
+});

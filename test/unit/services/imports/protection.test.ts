@@ -344,3 +344,18 @@ it('never replaces files that are at the former place', async () => {
   expect(await dataOf(host)).toEqual(converted);
   expect([...host.engine.volumes.keys()].filter((name) => name.includes('from-openebs'))).toEqual([]);
 });
+
+it('gives each of two directories with one name its own volume, and keeps an earlier original', async () => {
+  const host = await startWiki();
+  host.engine.directories.set(`${DATA}.before-openebs`, 'earlier').set(`${DIRECTORY}/db/data`, 'rows');
+  await addService(host, 'db', [`${DIRECTORY}/db/data:/rows`]);
+  await host.engine.create(ctx, 'containers', 'shipper', {
+    Image: 'app',
+    HostConfig: { Binds: ['wiki_cache:/cache'] },
+  });
+  expect(await protect(host)).toMatchObject({ state: 'succeeded' });
+  const { '/data': data, '/cache': cache } = await dataOf(host);
+  const { '/rows': rows } = await dataOf(host, 'db');
+  expect([data?.[1], rows?.[1], cache]).toEqual(['data', 'rows', plain['/cache']]);
+  expect(host.engine.directories.get(`${DATA}.before-openebs`)).toBe('earlier');
+});

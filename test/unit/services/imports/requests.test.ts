@@ -1,0 +1,81 @@
+/** Which running operation a repeated command follows, and which volumes `project unprotect` takes. */
+import { beforeEach, expect, it } from 'vitest';
+import type { ProtectionDeps } from '../../../../src/services/imports/deps.js';
+import { Imports } from '../../../../src/services/imports/imports.js';
+import { Protections } from '../../../../src/services/imports/protection/protections.js';
+import type { Conversion, Protection } from '../../../../src/services/projects/places/shapes.js';
+import { BareSteps } from '../../../fakes/services/imports/bare-steps.js';
+import { ctx } from '../../../fakes/volume-host.js';
+import { stub } from '../../../support/stub.js';
+
+let host: BareSteps;
+/** The operation that runs, of whichever kind the code asks for. */
+let running: { readonly id: string; readonly node: string; readonly parameters: object }[];
+let imports: Imports;
+let protections: Protections;
+
+beforeEach(() => {
+  host = new BareSteps();
+  running = [];
+  const { engine, volumes } = host;
+  engine.statusOf = (name) => (engine.volumes.has(name) ? {} : { id: volumes.get(name)?.id ?? '' });
+  const deps = stub<ProtectionDeps>({
+    ...host.deps,
+    node: 'one',
+    operations: stub<ProtectionDeps['operations']>({
+      runningOf: () => Promise.resolve(running.map((one) => stub(one))),
+      begin: () => Promise.resolve(stub({ id: 'new' })),
+    }),
+    populator: stub<ProtectionDeps['populator']>({ check: () => Promise.resolve() }),
+    locks: stub<ProtectionDeps['locks']>({ include: () => undefined, run: (_ctx, _project, work) => work() }),
+    files: stub<ProtectionDeps['files']>({ findState: () => Promise.resolve(host.state) }),
+    definitions: stub<ProtectionDeps['definitions']>({ capture: () => Promise.resolve(null) }),
+  });
+  imports = new Imports(deps);
+  protections = new Protections(deps, imports);
+});
+
+function protect(...conversions: [volume: string, from: Conversion['from']][]): void {
+  const all = conversions.map(([volume, from]) => ({ volume, from, source: volume, mounts: [] }));
+  host.state = { ...host.state, protection: stub<Protection>({ conversions: all }) };
+}
+
+it.each([
+  ['one', 'db', '/srv/db', 'earlier'],
+  ['one', 'db', '/srv/other', 'new'],
+  ['one', 'other', '/srv/db', 'new'],
+  ['two', 'db', '/srv/db', 'new'],
+])('beside an import on host %s of %s from %s, an import is "%s"', async (node, name, directory, expected) => {
+  running = [{ id: 'earlier', node, parameters: { sources: [{ name, directory }] } }];
+  const request = { volume: 'db', from: '/srv/db', options: {}, recreate: false };
+  expect(await imports.importVolume(ctx, request)).toMatchObject({ operation: expected });
+});
+
+it.each([
+  ['one', 'shop', true],
+  ['one', 'blog', false],
+  ['two', 'shop', false],
+])('an operation on host %s for project %s is followed: %s', async (node, project, isFollowed) => {
+  running = [{ id: 'earlier', node, parameters: { project } }];
+  protect();
+  expect(await imports.runningFor(ctx, 'shop')).toBe(isFollowed ? 'earlier' : null);
+  expect(await protections.unprotect(ctx, 'shop')).toBe(isFollowed ? 'earlier' : 'new');
+});
+
+it('copies back only the volumes that exist, and that no local volume hides', async () => {
+  protect(['db', 'directory'], ['gone', 'directory'], ['hidden', 'local volume']);
+  const id = host.addVolume('db', '');
+  host.addVolume('hidden', '');
+  await host.addLocalVolume('hidden', '');
+  expect((await protections.planRemoval(ctx, 'shop')).conversions).toMatchObject([{ volume: 'db', id }]);
+});
+
+it('makes no anonymous volume while the project has no container that would keep it', async () => {
+  protect(['db', 'directory'], ['index', 'anonymous volume']);
+  host.addVolume('db', '');
+  host.addVolume('index', '');
+  await host.addContainer('blog', [], 'blog');
+  await expect(protections.planRemoval(ctx, 'shop')).rejects.toMatchObject({ code: 'conflict' });
+  await host.addContainer('app', []);
+  expect((await protections.planRemoval(ctx, 'shop')).conversions).toHaveLength(2);
+});
