@@ -1,9 +1,14 @@
-/** Which places `project protect` converts, how it names them, and which file it may write. Pure functions. */
+/** Which places `project protect` converts, how it names them, and which file it may write. */
 import { describe, expect, it } from 'vitest';
 import { FILES_LABEL } from '../../../../src/docker/compose-source.js';
 import { mountsOf } from '../../../../src/docker/container-spec.js';
 import type { Volume } from '../../../../src/docker/shapes.js';
-import { boundDirectoryOf, directorySource, freeName, localSource } from '../../../../src/services/imports/plan.js';
+import {
+  boundDirectoryOf,
+  directorySource,
+  freeName,
+  localSource,
+} from '../../../../src/services/imports/plan.js';
 import {
   type Answers,
   applyAnswers,
@@ -28,7 +33,8 @@ function placeOf(kind: Place['kind'], source: string, fields: Partial<Place> = {
   return { kind, source, key: source, mounts, isLeftOut: false, stopsForBackup: false, ...fields };
 }
 
-const directory = (name: string, fields: Partial<Place> = {}) => placeOf('directory', `${TOP}/${name}`, fields);
+const directory = (name: string, fields: Partial<Place> = {}) =>
+  placeOf('directory', `${TOP}/${name}`, fields);
 const local = (name: string, fields: Partial<Place> = {}) => placeOf('local volume', name, fields);
 const anonymous = (name: string, service: string, target: string) =>
   local(name, { key: `${service}:${target}`, mounts: [mountOf(service, target)] });
@@ -70,7 +76,12 @@ describe('of two places, it converts', () => {
     ['none that no container mounts', [directory('db', { isOnlyDeclared: true }), mail], {}, 'mail'],
     ['none that is missing', [db, mail], { scans: new Map() }, ''],
     ['none that the user keeps', [db, mail], { protection: { ...NONE, kept: [db.key] } }, 'mail'],
-    ['no directory a second time', [db, mail], after({ from: 'directory', source: db.source, mounts: [] }), 'mail'],
+    [
+      'no directory a second time',
+      [db, mail],
+      after({ from: 'directory', source: db.source, mounts: [] }),
+      'mail',
+    ],
     [
       'no anonymous volume whose mount has a volume already',
       [first, second],
@@ -95,14 +106,28 @@ describe('of two places, it converts', () => {
     ['a directory with a socket in it', [db, placeOf('no data', `${TOP}/db/socket`)], {}, 'db'],
     [
       'a directory in a build context, but none around one',
-      [db, directory('api/state'), ...['api', 'db/build'].map((name) => directory(name, { kind: 'project files', mounts: [] }))],
+      [
+        db,
+        directory('api/state'),
+        ...['api', 'db/build'].map((name) => directory(name, { kind: 'project files', mounts: [] })),
+      ],
       {},
       'api/state',
     ],
-    ['only named volumes without an override file', [db, first, local('cache')], { overrideObstacle: 'none' }, 'cache'],
+    [
+      'only named volumes without an override file',
+      [db, first, local('cache')],
+      { overrideObstacle: 'none' },
+      'cache',
+    ],
     [
       'no anonymous volume in a directory of its own service',
-      [directory('code', { mounts: [mountOf('app', '/app')], isLeftOut: true }), anonymous('own', 'app', '/app/modules'), anonymous('other', 'worker', '/app/modules'), first],
+      [
+        directory('code', { mounts: [mountOf('app', '/app')], isLeftOut: true }),
+        anonymous('own', 'app', '/app/modules'),
+        anonymous('other', 'worker', '/app/modules'),
+        first,
+      ],
       {},
       'other first',
     ],
@@ -112,7 +137,12 @@ describe('of two places, it converts', () => {
       {},
       '/data/shop',
     ],
-    ['a library only on request', [directory('media'), directory('photos')], { wanted: [`${TOP}/photos`] }, 'photos'],
+    [
+      'a library only on request',
+      [directory('media'), directory('photos')],
+      { wanted: [`${TOP}/photos`] },
+      'photos',
+    ],
   ])('%s', (_which, places, facts, expected) => {
     expect(converted(places, facts)).toBe(expected);
   });
@@ -155,7 +185,9 @@ describe('a source', () => {
   });
 
   it('has no relative path', () => {
-    expect(() => directorySource('db', 'db', [])).toThrow(expect.objectContaining({ code: 'invalid_argument' }));
+    expect(() => directorySource('db', 'db', [])).toThrow(
+      expect.objectContaining({ code: 'invalid_argument' }),
+    );
     expect(() => localSource(volume({ Mountpoint: 'docker/volumes/db/_data' }), [])).toThrow(
       expect.objectContaining({ code: 'conflict' }),
     );
@@ -178,7 +210,9 @@ describe('a container', () => {
     };
     const remounts = ['db', 'mail'].map((name) => ({ from: `/srv/${name}`, to: name }));
     const changed = withRemounts({ HostConfig }, remounts);
-    const described = mountsOf(changed).map((one) => [one.target, one.source, one.type, one.isReadOnly].join(' '));
+    const described = mountsOf(changed).map((one) =>
+      [one.target, one.source, one.type, one.isReadOnly].join(' '),
+    );
     expect(described.toSorted()).toEqual([
       '/cache cache volume false',
       '/db db volume true',
@@ -204,13 +238,11 @@ describe('the override file', () => {
   /** @param named the files that the containers name */
   function definitionOf(texts: Record<string, string>, named = ['compose.yaml'], deleted: string[] = []) {
     const pathOf = (name: string) => `${TOP}/${name}`;
-    const files = Object.entries(texts).map(
-      ([name, text]): SavedFile => ({
-        path: pathOf(name),
-        realPath: pathOf(name),
-        copy: { ...rights, base64: btoa(text), directory: rights },
-      }),
-    );
+    const files = Object.entries(texts).map(([name, text]): SavedFile => ({
+      path: pathOf(name),
+      realPath: pathOf(name),
+      copy: { ...rights, base64: btoa(text), directory: rights },
+    }));
     const deployment = stub<Deployment>({
       files,
       source: { directory: TOP, files: named.map(pathOf), envFiles: [] },
@@ -225,11 +257,26 @@ describe('the override file', () => {
   it.each<[string, Definition, string | null, boolean]>([
     ['without one', definitionOf(COMPOSE), DEFAULT, true],
     ['beside that of the user', definitionOf({ ...COMPOSE, [DEFAULT]: 'mine' }), EXTRA, false],
-    ['after the user has deleted it', definitionOf({ ...COMPOSE, [DEFAULT]: '' }, undefined, [DEFAULT]), DEFAULT, true],
+    [
+      'after the user has deleted it',
+      definitionOf({ ...COMPOSE, [DEFAULT]: '' }, undefined, [DEFAULT]),
+      DEFAULT,
+      true,
+    ],
     ['beside one in a subdirectory', definitionOf({ ...COMPOSE, [`sub/${DEFAULT}`]: '' }), DEFAULT, true],
     ['with its own', definitionOf({ ...COMPOSE, [DEFAULT]: OURS }), DEFAULT, true],
-    ['with its own that is named', definitionOf({ ...COMPOSE, [EXTRA]: OURS }, ['compose.yaml', EXTRA]), EXTRA, true],
-    ['with two named files', definitionOf({ ...COMPOSE, 'b.yaml': '' }, ['compose.yaml', 'b.yaml']), EXTRA, false],
+    [
+      'with its own that is named',
+      definitionOf({ ...COMPOSE, [EXTRA]: OURS }, ['compose.yaml', EXTRA]),
+      EXTRA,
+      true,
+    ],
+    [
+      'with two named files',
+      definitionOf({ ...COMPOSE, 'b.yaml': '' }, ['compose.yaml', 'b.yaml']),
+      EXTRA,
+      false,
+    ],
     ['without the Compose file', definitionOf({ '.env': '' }), null, false],
   ])('has its place %s', (_when, definition, name, isRead) => {
     const { obstacle, path } = placeOverride(definition, { isAtHome: true, neighbour: undefined });

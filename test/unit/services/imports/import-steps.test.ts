@@ -225,7 +225,11 @@ describe('the undo', () => {
 
   it.each<[string, string, () => unknown]>([
     ['mail', 'renamed directory is deleted', () => host.engine.directories.delete(ORIGINALS.mail[1])],
-    ['mail', 'renamed directory is another one', () => host.engine.identities.set(ORIGINALS.mail[1], 'other')],
+    [
+      'mail',
+      'renamed directory is another one',
+      () => host.engine.identities.set(ORIGINALS.mail[1], 'other'),
+    ],
     ['logs', 'volume for the original is removed', () => host.engine.remove(ctx, 'volumes', 'logs-original')],
     ['logs', 'local volume is removed', () => host.engine.volumes.delete('logs')],
   ])('keeps only the copy of %s, and starts nothing, if its %s', async (name, _what, lose) => {
@@ -302,10 +306,16 @@ it('gives each container the secrets that Compose has copied into it, and only t
   const { engine } = host;
   for (const name of ['web', 'worker']) {
     const Labels = { 'com.docker.compose.project': 'shop', 'com.docker.compose.service': name };
-    await engine.create(ctx, 'containers', name, { Image: 'app', Labels, HostConfig: { Binds: ['logs:/logs'] } });
+    await engine.create(ctx, 'containers', name, {
+      Image: 'app',
+      Labels,
+      HostConfig: { Binds: ['logs:/logs'] },
+    });
   }
   Object.assign(engine, { readFile: () => Promise.resolve(Buffer.from('secret')) });
-  await host.begin(importKind(host.deps), { ...plan, copiedPaths: { web: ['/run/secrets/key'] } }).run(REPLACE);
+  await host
+    .begin(importKind(host.deps), { ...plan, copiedPaths: { web: ['/run/secrets/key'] } })
+    .run(REPLACE);
   expect(Object.fromEntries(host.suspended.map(({ name, copiedFiles }) => [name, copiedFiles]))).toEqual({
     app: [],
     web: [{ path: '/run/secrets/key', base64: btoa('secret') }],
@@ -315,7 +325,12 @@ it('gives each container the secrets that Compose has copied into it, and only t
 
 it('stops asking for the local driver only for the volumes that it has replaced', async () => {
   const VolumeOptions = { DriverConfig: { Name: 'local' } };
-  const Mounts = ['logs', 'other'].map((Source) => ({ Type: 'volume', Source, Target: `/${Source}`, VolumeOptions }));
+  const Mounts = ['logs', 'other'].map((Source) => ({
+    Type: 'volume',
+    Source,
+    Target: `/${Source}`,
+    VolumeOptions,
+  }));
   const HostConfig = { Mounts, VolumeDriver: 'local' };
   await host.engine.create(ctx, 'containers', 'web', { Image: 'app', HostConfig });
   await host.begin(importKind(host.deps), { ...plan, recreate: true }).run();

@@ -1,5 +1,8 @@
 /** Which running operation a repeated command follows, and which volumes `project unprotect` takes. */
 import { beforeEach, expect, it } from 'vitest';
+import type { OperationRecord } from '../../../../src/cluster/state/records.js';
+import type { KindShapes } from '../../../../src/operations/operation.js';
+import type { OperationWith } from '../../../../src/operations/operations.js';
 import type { ProtectionDeps } from '../../../../src/services/imports/deps.js';
 import { Imports } from '../../../../src/services/imports/imports.js';
 import { Protections } from '../../../../src/services/imports/protection/protections.js';
@@ -23,8 +26,9 @@ beforeEach(() => {
     ...host.deps,
     node: 'one',
     operations: stub<ProtectionDeps['operations']>({
-      runningOf: () => Promise.resolve(running.map((one) => stub(one))),
-      begin: () => Promise.resolve(stub({ id: 'new' })),
+      runningOf: <Parameters>(_ctx: unknown, _kind: Pick<KindShapes<Parameters>, 'parameters'>) =>
+Promise.resolve(running.map((one) => stub<OperationWith<Parameters>>({ ...one, parameters: one.parameters as Parameters }))),
+      begin: () => Promise.resolve(stub<OperationRecord>({ id: 'new' })),
     }),
     populator: stub<ProtectionDeps['populator']>({ check: () => Promise.resolve() }),
     locks: stub<ProtectionDeps['locks']>({ include: () => undefined, run: (_ctx, _project, work) => work() }),
@@ -45,11 +49,14 @@ it.each([
   ['one', 'db', '/srv/other', 'new'],
   ['one', 'other', '/srv/db', 'new'],
   ['two', 'db', '/srv/db', 'new'],
-])('beside an import on host %s of %s from %s, an import is "%s"', async (node, name, directory, expected) => {
-  running = [{ id: 'earlier', node, parameters: { sources: [{ name, directory }] } }];
-  const request = { volume: 'db', from: '/srv/db', options: {}, recreate: false };
-  expect(await imports.importVolume(ctx, request)).toMatchObject({ operation: expected });
-});
+])(
+  'beside an import on host %s of %s from %s, an import is "%s"',
+  async (node, name, directory, expected) => {
+    running = [{ id: 'earlier', node, parameters: { sources: [{ name, directory }] } }];
+    const request = { volume: 'db', from: '/srv/db', options: {}, recreate: false };
+    expect(await imports.importVolume(ctx, request)).toMatchObject({ operation: expected });
+  },
+);
 
 it.each([
   ['one', 'shop', true],

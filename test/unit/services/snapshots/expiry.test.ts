@@ -19,9 +19,11 @@ const snapshot = (name: string, createdAt: string) =>
 
 let host: BareHost;
 let running: OperationRecord[];
+let old: Snapshot;
 
 beforeEach(async () => {
   running = [];
+  old = snapshot('old', '2020-01-01T00:00:00Z');
   host = await BareHost.start();
   await host.write(scheduled());
 });
@@ -30,7 +32,7 @@ async function deletedByCheck(): Promise<string[]> {
   const deleted: string[] = [];
   const snapshots = stub<SnapshotService>({
     list: () =>
-      Promise.resolve([snapshot('old', '2020-01-01T00:00:00Z'), snapshot('new', new Date().toISOString())]),
+      Promise.resolve([old, snapshot('new', new Date().toISOString())]),
     remove: (_ctx, _volume, name) => Promise.resolve(void deleted.push(name)),
   });
   const operations = stub<Operations>({
@@ -46,7 +48,22 @@ it('deletes the snapshot if nothing keeps it', async () => {
   expect(await deletedByCheck()).toEqual(['old']);
 });
 
+it('deletes it beside an operation of another volume', async () => {
+  const volumes = [{ name: 'other', id: 'v222222222' }];
+  running = [stub<OperationRecord>({ id: 'id', kind: 'snapshot', state: 'running', volumes })];
+  expect(await deletedByCheck()).toEqual(['old']);
+});
+
 it.each<[string, () => unknown]>([
+  ['the schedule of a project has taken it', () => (old = { ...old, kind: 'project' })],
+  [
+    'a snapshot of the volume is being taken',
+    () => (running = [stub<OperationRecord>({ id: 'id', kind: 'snapshot', state: 'running', volumes: [DB] })]),
+  ],
+  [
+    'the volume is on its way out of the trash',
+    () => host.write(scheduled({ replicas: [{ ...DB.replicas[0], state: 'restoring' }] })),
+  ],
   [
     'the user has just raised the number',
     () => host.writeUnseen(scheduled({ snapshotSchedule: 'monthly:2' })),
