@@ -27,7 +27,11 @@ beforeEach(() => {
     node: 'one',
     operations: stub<ProtectionDeps['operations']>({
       runningOf: <Parameters>(_ctx: unknown, _kind: Pick<KindShapes<Parameters>, 'parameters'>) =>
-Promise.resolve(running.map((one) => stub<OperationWith<Parameters>>({ ...one, parameters: one.parameters as Parameters }))),
+        Promise.resolve(
+          running.map((one) =>
+            stub<OperationWith<Parameters>>({ ...one, parameters: one.parameters as Parameters }),
+          ),
+        ),
       begin: () => Promise.resolve(stub<OperationRecord>({ id: 'new' })),
     }),
     populator: stub<ProtectionDeps['populator']>({ check: () => Promise.resolve() }),

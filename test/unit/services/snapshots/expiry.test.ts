@@ -31,8 +31,7 @@ beforeEach(async () => {
 async function deletedByCheck(): Promise<string[]> {
   const deleted: string[] = [];
   const snapshots = stub<SnapshotService>({
-    list: () =>
-      Promise.resolve([old, snapshot('new', new Date().toISOString())]),
+    list: () => Promise.resolve([old, snapshot('new', new Date().toISOString())]),
     remove: (_ctx, _volume, name) => Promise.resolve(void deleted.push(name)),
   });
   const operations = stub<Operations>({
@@ -58,7 +57,8 @@ it.each<[string, () => unknown]>([
   ['the schedule of a project has taken it', () => (old = { ...old, kind: 'project' })],
   [
     'a snapshot of the volume is being taken',
-    () => (running = [stub<OperationRecord>({ id: 'id', kind: 'snapshot', state: 'running', volumes: [DB] })]),
+    () =>
+      (running = [stub<OperationRecord>({ id: 'id', kind: 'snapshot', state: 'running', volumes: [DB] })]),
   ],
   [
     'the volume is on its way out of the trash',
