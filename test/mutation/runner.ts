@@ -62,6 +62,8 @@ type Attempt = Parameters<TestRunner['onBeforeTryTask']>[1];
 export default class MutationRunner extends TestRunner {
   /** The groups of mutants that the current test has not run with. */
   #groups: string[][] = [];
+  /** The group that it runs with now. */
+  #group: readonly string[] = [];
   /** If there are any, one more run follows the groups, without a mutant, to confirm them. */
   readonly #failures = new Map<string, Trial['outcome']>();
   #hasTimedOut = false;
@@ -82,7 +84,8 @@ export default class MutationRunner extends TestRunner {
 
   override onBeforeTryTask(test: RunnerTestCase, attempt: Attempt): void {
     super.onBeforeTryTask(test, attempt);
-    active = new Set(this.#groups.shift());
+    this.#group = this.#groups.shift() ?? [];
+    active = new Set(this.#group);
     reached.clear();
     probeCount = 0;
     this.#hasTimedOut = false;
@@ -99,6 +102,10 @@ export default class MutationRunner extends TestRunner {
     }, 250);
     try {
       await Promise.race([TestRunner.getTestFn(test)(), timeout.promise]);
+    } catch (reason) {
+      // A mutant could keep the hooks after the test from ending.
+      active.clear();
+      throw reason;
     } finally {
       clearInterval(timer);
     }
@@ -108,8 +115,8 @@ export default class MutationRunner extends TestRunner {
     await super.onAfterRetryTask(test, attempt);
     if (round === undefined || test.result === undefined) return;
     const hasPassed = test.result.state === 'pass';
-    const group = [...active];
-    active = new Set();
+    const group = this.#group;
+    active.clear();
     if (group.length === 0) this.#confirmFailures(test, hasPassed);
     else if (hasPassed) this.#notePassed(test, group);
     else this.#noteFailed(group);
