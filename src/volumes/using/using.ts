@@ -250,11 +250,12 @@ export class Using {
     });
   }
 
-  async #unmount(ctx: Ctx, { wanted, observed, device, mountedOn }: ConvergeSituation): Promise<void> {
+  async #unmount(ctx: Ctx, { wanted, device, mountedOn }: ConvergeSituation): Promise<void> {
     const { fileSystems, paths, balloons } = this.#deps;
-    const hasFailed = wanted.mounted && observed.mount?.current === false;
-    if (hasFailed && mountedOn !== null) this.deadDevices.note(wanted.volume.id, mountedOn);
-    const hasNewDevice = wanted.access !== 'direct' && device !== null && device !== mountedOn;
+    // An incomplete mount is replaced too, for example after a restart of the plugin. Its device still works.
+    const isOnFormerDevice = mountedOn !== null && device !== null && device !== mountedOn;
+    if (wanted.mounted && isOnFormerDevice) this.deadDevices.note(wanted.volume.id, mountedOn);
+    const hasNewDevice = wanted.access !== 'direct' && isOnFormerDevice;
     if (hasNewDevice) await endCachedReads(ctx, this.#deps, wanted.volume.id);
     await fileSystems.unmount(ctx, paths.mountpoint(wanted.volume.id));
     balloons.unmounted();

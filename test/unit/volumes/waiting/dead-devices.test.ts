@@ -108,3 +108,12 @@ it('a host reports its dead device to the others, also if it neither stores nor 
   });
   expect(plugin.service.problems()).toEqual({ db: dead.error });
 });
+
+it('names nobody if a restart of the plugin has left a part of the mount of a working device', async () => {
+  const { mounts, unprepared } = host.plane.world;
+  for (const mountpoint of mounts.keys()) unprepared.add(mountpoint);
+  engine.plugin?.die();
+  plugin = engine.plugin = await host.start();
+  expect(await findings()).toEqual({ containers: [], error: '' });
+  expect([mounts.size, unprepared.size]).toEqual([1, 0]);
+});
