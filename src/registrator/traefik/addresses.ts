@@ -145,7 +145,7 @@ function warningAbout(
       isAmbiguous,
     };
   // No top-level domain has an underscore, but the networks of Compose do.
-  const isOfDocker = /^[\w-]+$|_[\w-]*$/.test(name) || withoutNetwork(name, container) !== name;
+  const isOfDocker = /^[\w-]+$|_[a-zA-Z\d-]*$/.test(name) || withoutNetwork(name, container) !== name;
   if (!isOfDocker || container.isOnSharedNetwork) return {};
   return {
     warning: `only a Traefik on the network of ${quote(name)} finds that name: ${remedyFor(address, container)}. If it is no container, write its IP address`,

@@ -177,9 +177,10 @@ function withHash(text: string): string {
   return `${clean(text).slice(0, MAX_LABEL - HASH_LENGTH - 1)}-${hash}`.replace(/^-/, '');
 }
 
+/** Without its lookbehind, a label of an image with many hyphens would take quadratic time. */
 function clean(text: string): string {
   return text
     .toLowerCase()
     .replace(/[^a-z0-9_-]+/g, '-')
-    .replace(/^-+|-+$/g, '');
+    .replace(/^-+|(?<!-)-+$/g, '');
 }
