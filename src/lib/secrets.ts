@@ -25,6 +25,15 @@ export function isSecret(name: string, value: string): boolean {
   return isSecretName(name) || URL_WITH_PASSWORD.test(value);
 }
 
+const COMMAND_NAME = /(^|[._-])(cmd|command|commands|exec|script|hook|run|pre|post)([._-]|$)/i;
+/** A command with arguments has a space, a part of the shell's syntax, or the form of a JSON list. */
+const COMMAND_VALUE = /[\s$;|]|^\[/;
+
+/** True for a label that may be a command for some tool. Commands often contain a password. */
+export function mayBeCommand(name: string, value: string): boolean {
+  return COMMAND_NAME.test(name) || COMMAND_VALUE.test(value);
+}
+
 /** Replaces the password in each URL by `***`. */
 export function withoutPassword(text: string): string {
   return text.replace(new RegExp(URL_WITH_PASSWORD, 'g'), '$1***@');

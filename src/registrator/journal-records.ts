@@ -18,7 +18,7 @@ import {
 } from '../docker/docker-event.js';
 import { AppError } from '../errors.js';
 import { roleInEvent } from '../docker/container-labels.js';
-import { isSecret } from '../lib/secrets.js';
+import { isSecret, mayBeCommand } from '../lib/secrets.js';
 import { keys } from '../cluster/state/keys.js';
 import { type EventRecord, records } from '../cluster/state/records.js';
 import type { Entry, State } from '../cluster/state/state.js';
@@ -54,7 +54,7 @@ export function isRoutineEvent(event: DockerEvent): boolean {
 
 /**
  * The record of an event. A value that was cut ends in "…", and the record has `truncated`. The attributes
- * include labels, so values that look like secrets are replaced.
+ * include labels, so values that look like secrets or commands are replaced.
  */
 export function recordOf(node: string, event: DockerEvent): EventRecord {
   const attributes: [string, string][] = [];
@@ -63,7 +63,7 @@ export function recordOf(node: string, event: DockerEvent): EventRecord {
   for (const [name, value] of Object.entries(event.attributes)) {
     const pair: [string, string] = [
       cut(name, MAX_NAME),
-      isSecret(name, value) ? '[redacted]' : cut(value, MAX_VALUE),
+      isSecret(name, value) || isCommandLabel(event, name, value) ? '[redacted]' : cut(value, MAX_VALUE),
     ];
     bytes += encodedBytes(pair[0]) + encodedBytes(pair[1]);
     if (pair[0] !== name || pair[1].endsWith('…')) truncated = true;
@@ -84,6 +84,12 @@ export function recordOf(node: string, event: DockerEvent): EventRecord {
     timeNano: event.timeNano,
     ...(truncated ? { truncated } : {}),
   };
+}
+
+/** Only the events of containers and images have labels. Those of Compose are names and paths. */
+function isCommandLabel({ type }: DockerEvent, name: string, value: string): boolean {
+  const hasLabels = type === 'container' || type === 'image';
+  return hasLabels && !name.startsWith('com.docker.compose.') && mayBeCommand(name, value);
 }
 
 /** Removes the arguments of a command that runs in a container, because they can contain passwords. */

@@ -40,3 +40,22 @@ it('limits the size of a record, whatever the labels contain', () => {
   expect(record).toMatchObject({ truncated: true });
   expect(Object.keys(record.attributes).length).toBeGreaterThan(5);
 });
+
+it('keeps no command in a label, whichever tool it is for', () => {
+  const kept = { name: 'run-web', 'com.docker.compose.project.working_dir': '/srv/my shop', tier: 'front' };
+  const commands = {
+    'docker-volume-backup.archive-pre': 'mysqldump -phunter2',
+    'docker-volume-backup.exec-post': '/notify/hunter2',
+    'ofelia.job-exec.dump.command': 'dump-hunter2',
+    'unknown.tool': 'mysqldump -phunter2',
+    'unknown.list': '["mysqldump","-phunter2"]',
+  };
+  const event = { action: 'start', actorId: 'a', scope: 'local', timeNano: '1' };
+  for (const type of ['container', 'image']) {
+    const { attributes } = recordOf('n', { ...event, type, attributes: { ...kept, ...commands } });
+    expect(JSON.stringify(attributes)).not.toContain('hunter2');
+    expect(attributes).toMatchObject(kept);
+  }
+  const own = { reason: 'the pool is full' };
+  expect(recordOf('n', { ...event, type: 'volume', attributes: own }).attributes).toEqual(own);
+});

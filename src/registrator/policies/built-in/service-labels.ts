@@ -104,7 +104,7 @@ function metadataFrom(declared: readonly Item[]): ServiceMetadata {
     ignore: textOf('ignore') !== '',
     isNamedByPort: all.get('name')?.port !== undefined,
     attributes: Object.fromEntries(
-      others.filter(isPublic).map(({ key, value }) => [key, isCheck(key) ? withoutPassword(value) : value]),
+      others.filter(isPublic).map(({ key, value }) => [key, isCheck(key) ? publicCheck(key, value) : value]),
     ),
     secrets: others.filter((item) => !isPublic(item)).map(({ key }) => key),
     checks: Object.fromEntries(
@@ -115,6 +115,11 @@ function metadataFrom(declared: readonly Item[]): ServiceMetadata {
 
 function charsOf(items: readonly Item[]): number {
   return items.reduce((sum, { key, value }) => sum + key.length + value.length, 0);
+}
+
+/** A command can have a password in any form. */
+function publicCheck(key: string, value: string): string {
+  return ['check_script', 'check_cmd'].includes(key) ? '[redacted]' : withoutPassword(value);
 }
 
 function isCheck(key: string): boolean {

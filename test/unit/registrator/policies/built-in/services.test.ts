@@ -412,7 +412,7 @@ describe('services of containers', () => {
       },
     });
     expect(Object.values(await registered({ ...redis, env }))).toMatchObject([
-      { attributes: { check_script: 'curl -f http://u:***@$SERVICE_IP:$SERVICE_PORT/' } },
+      { attributes: { check_script: '[redacted]' } },
     ]);
   });
 
