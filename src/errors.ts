@@ -2,6 +2,8 @@
  * The folders of src throw only AppErrors to each other, with one of these codes. Adapters translate the
  * errors of libraries and other programs. A message names the object, the cause and the remedy.
  */
+import { type Lines, messageOf } from './lib/text.js';
+
 export const errorCodes = [
   'invalid_argument', // the request can never succeed
   'not_found', // the object certainly does not exist; if that is unknown: unavailable
@@ -21,8 +23,8 @@ export type ErrorCode = (typeof errorCodes)[number];
 export class AppError extends Error {
   readonly code: ErrorCode;
 
-  constructor(code: ErrorCode, message: string, options?: { cause?: unknown }) {
-    super(message, options);
+  constructor(code: ErrorCode, message: Lines, options?: { cause?: unknown }) {
+    super(messageOf(message, options?.cause instanceof AppError ? options.cause.message : ''), options);
     this.name = 'AppError';
     this.code = code;
   }

@@ -7,6 +7,7 @@ import { exitCodes, Failure, NotFound } from './command.js';
 import { needsGroup, needsRoot } from './sudo.js';
 import { explainUnreachable, PluginStarting, type SocketSituation } from './unreachable.js';
 import type { AdminCall, SendCall } from '../admin/client.js';
+import { splitLines } from '../lib/text.js';
 
 /** Where the plugin listens, unless `--socket` names another path. */
 export const DEFAULT_SOCKET = '/run/openebs/admin.sock';
@@ -125,10 +126,12 @@ function failureFrom(
     return new Failure(exitCodes.unreachable, text);
   }
   if (error.code === 'needs_root') return needsRoot(`${error.message}, so this command needs root`, sudoLine);
-  if (error.code === 'not_found') return new NotFound(error.message);
+  // The plugin has escaped all foreign text, so these line breaks are its own.
+  const lines = splitLines(error.message);
+  if (error.code === 'not_found') return new NotFound(lines);
   if (error.code === 'unknown_route') {
     const text = `the plugin on this host is older than docker openebs and does not support ${method} ${path}: upgrade the plugin`;
     return new Failure(exitCodes.failed, text);
   }
-  return new Failure(error.code === 'invalid_argument' ? exitCodes.usage : exitCodes.failed, error.message);
+  return new Failure(error.code === 'invalid_argument' ? exitCodes.usage : exitCodes.failed, lines);
 }

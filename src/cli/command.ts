@@ -1,5 +1,6 @@
 /** What the code of a command gets, and what it returns or throws. */
 import type { AdminClient } from '../admin/client.js';
+import { type Lines, messageOf } from '../lib/text.js';
 import type { ServiceViews } from './service-views.js';
 
 /**
@@ -22,7 +23,7 @@ export interface CommonOptions {
 
 /** What a command prints at its end. */
 export interface Output {
-  /** The output for people. */
+  /** The output for people. Build it with output/table.ts if it contains foreign text. */
   readonly text: string;
   /** Replaces a `text` that is only a name, if a person reads the output. Scripts get the name. */
   readonly sentence?: string;
@@ -51,7 +52,10 @@ export interface ProcessContext {
   readonly input: Input;
   /** True if both outputs go to a terminal, where results must look different from progress. */
   readonly isOnScreen?: boolean;
-  /** Writes to standard error: progress, and questions. */
+  /**
+   * Writes one line to standard error: progress, or a question. A line break anywhere but at its end is
+   * escaped: use `printLines` for several lines.
+   */
   printError(text: string): void;
   /** Writes to standard output while the command runs. Resolves when the reader of the output keeps up. */
   print(text: string): Promise<void> | void;
@@ -94,8 +98,8 @@ export type ExitCode = (typeof exitCodes)[keyof typeof exitCodes];
 export class Failure extends Error {
   readonly exitCode: ExitCode;
 
-  constructor(exitCode: ExitCode, message: string, options?: { cause?: unknown }) {
-    super(message, options);
+  constructor(exitCode: ExitCode, message: Lines, options?: { cause?: unknown }) {
+    super(messageOf(message, options?.cause instanceof Failure ? options.cause.message : ''), options);
     this.name = 'Failure';
     this.exitCode = exitCode;
   }
@@ -103,9 +107,15 @@ export class Failure extends Error {
 
 /** The object that the user has named does not exist. */
 export class NotFound extends Failure {
-  constructor(message: string) {
+  constructor(message: Lines) {
     super(exitCodes.failed, message);
   }
+}
+
+/** Writes lines to standard error: a list, or the result of a function of output/table.ts. */
+export function printLines(context: Pick<ProcessContext, 'printError'>, lines: Lines): void {
+  const all = typeof lines === 'string' ? lines.split('\n').slice(0, -1) : lines;
+  for (const line of all) context.printError(`${line}\n`);
 }
 
 /** Says on standard error what the command is doing. */
@@ -118,7 +128,7 @@ export function printProgress(
 
 /** The user may not use the socket or the route that the command needs. */
 export class NoPermission extends Failure {
-  constructor(message: string) {
+  constructor(message: Lines) {
     super(exitCodes.unreachable, message);
   }
 }

@@ -1,6 +1,6 @@
 /** Lists, follows and cancels operations. */
 import type { OperationMessage } from '../admin/messages.js';
-import { withoutRepeats } from '../lib/text.js';
+import { splitLines, withoutRepeats } from '../lib/text.js';
 import { type CommandContext, exitCodes, Failure, printProgress, type Run } from './command.js';
 import { forEachName } from './inspect.js';
 import { type ListOptions, listOf } from './output/listing.js';
@@ -93,7 +93,10 @@ async function follow(
   if (state === 'succeeded' || lastSteps.includes(operation.step)) return operation;
   const reason = error || `the ${kind} of ${subject} was canceled`;
   // The remarks say where the data and the containers are now.
-  throw new Failure(exitCodes.failed, withoutRepeats([reason, ...remarks]).join('\n'));
+  throw new Failure(
+    exitCodes.failed,
+    withoutRepeats([reason, ...remarks]).flatMap((one) => (one === reason ? splitLines(one) : one)),
+  );
 }
 
 /** Says what an operation does now, or how it has ended. */

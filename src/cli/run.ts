@@ -10,6 +10,7 @@ import {
   type ExitCode,
   exitCodes,
   Failure,
+  printLines,
   type ProcessContext,
 } from './command.js';
 import { complete, socketOf } from './command-line/completion.js';
@@ -23,9 +24,10 @@ import { commandTableOf } from './commands/all.js';
 import { createEngineClient } from './engine-client.js';
 import type { CliExtension } from './extension.js';
 import { formatterFor } from './output/format.js';
-import { plainLines } from './output/table.js';
+import { plain, splitLines } from '../lib/text.js';
 import { requireOwnEngine } from './own-host.js';
 import { needsRoot, withSudo } from './sudo.js';
+import { watchWorkingDirectory } from './working-directory.js';
 
 /** The process, with its arguments and environment. */
 export interface CliProcess extends ProcessContext {
@@ -42,18 +44,17 @@ const COMPLETION_MS = 1500;
 /** Runs the command line and resolves to its exit code. It prints a failure instead of rejecting. */
 export async function runProgram(program: CliProcess): Promise<ExitCode> {
   const printError = (text: string) => {
-    program.printError(plainLines(text));
+    program.printError(text.endsWith('\n') ? `${plain(text.slice(0, -1))}\n` : plain(text));
   };
   try {
     return await run({ ...program, printError });
   } catch (reason) {
     if (reason instanceof Failure) {
-      printError(`${reason.message}\n`);
+      printLines({ printError }, splitLines(reason.message));
       return reason.exitCode;
     }
-    printError(
-      `docker openebs failed because of a bug in it, or because the plugin has another version. Compare both with "docker openebs version"; if they are equal, please report this text: ${String((reason as Error).stack)}\n`,
-    );
+    const text = `docker openebs failed because of a bug in it, or because the plugin has another version. Compare both with "docker openebs version"; if they are equal, please report this text: ${String((reason as Error).stack)}`;
+    printLines({ printError }, text.split('\n'));
     return exitCodes.failed;
   }
 }
@@ -98,10 +99,12 @@ async function run(program: CliProcess): Promise<ExitCode> {
   // typed install.sh.
   const isLimited = !program.isRoot && call.options.socket === undefined && command.name !== 'install';
   if (isLimited && !isReadOnlyCall(command, call)) throw needsRoot('this command needs root', withSudo(rest));
+  // A directory on a dead disk must not block `status`.
+  await using _directory = isReadOnlyCall(command, call) ? null : await watchWorkingDirectory(program);
   const output = await runCommand(call, context);
   const hasSentence = program.isOnScreen === true && output.sentence !== undefined;
-  await program.print(format(hasSentence ? { ...output, text: `${output.sentence}\n` } : output));
-  for (const note of output.notes ?? []) program.printError(`${note}\n`);
+  await program.print(format(hasSentence ? { ...output, text: `${plain(output.sentence)}\n` } : output));
+  printLines(program, output.notes ?? []);
   return output.exitCode ?? exitCodes.ok;
 }
 

@@ -16,7 +16,7 @@ export function withSudo(args: readonly string[]): string {
 
 /** Returns the failure of a command that only root can run. `sudoLine` comes from `withSudo`. */
 export function needsRoot(cause: string, sudoLine: string): NoPermission {
-  return new NoPermission(`${cause}. Run:\n  ${sudoLine}`);
+  return new NoPermission([`${cause}. Run:`, `  ${sudoLine}`]);
 }
 
 /**

@@ -87,6 +87,6 @@ function timedOut<Seen>(
   const progress = '. The plugin continues in the background: "docker openebs status" shows the progress';
   const text = `not finished within ${formatDuration(timeoutMs)}${isUndone ? '' : progress}`;
   if (seen instanceof Failure && seen.exitCode === exitCodes.unreachable)
-    return new Failure(seen.exitCode, `${text}. ${seen.message}`);
+    return new Failure(seen.exitCode, `${text}. ${seen.message}`, { cause: seen });
   return new Failure(exitCodes.failed, `${text}. Last status: ${status}`);
 }

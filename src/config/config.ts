@@ -357,10 +357,10 @@ export function parseConfig(
     ])
       issues.push({ message, path: [name] });
   if (issues.length === 0) return deepFreeze(config);
-  throw new AppError(
-    'invalid_argument',
-    `invalid settings (correct them with "sudo docker openebs set NAME=VALUE", or with "docker plugin set"):\n${z.prettifyError({ issues })}`,
-  );
+  throw new AppError('invalid_argument', [
+    'invalid settings (correct them with "sudo docker openebs set NAME=VALUE", or with "docker plugin set"):',
+    ...z.prettifyError({ issues }).split('\n'),
+  ]);
 }
 
 function deepFreeze<T>(value: T): T {

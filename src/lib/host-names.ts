@@ -1,4 +1,5 @@
 /** The names by which users know the hosts of a cluster. Messages show them, and commands accept them. */
+import { plain } from './text.js';
 
 export interface NamedHost {
   /** Its node ID. */
@@ -25,7 +26,8 @@ export function namesOfHosts(hosts: readonly NamedHost[], removed: readonly Name
     ...hosts.map((host) => [host.id, nameAmong(hosts, host)] as const),
     ...gone.map((host) => [host.id, nameAmong(all, host)] as const),
   ]);
-  return (id) => names.get(id) ?? id;
+  // Each host chooses its own name.
+  return (id) => plain(names.get(id) ?? id);
 }
 
 function nameAmong(hosts: readonly NamedHost[], { id, hostname }: NamedHost): string {

@@ -17,6 +17,31 @@ export function plain(text: string): string {
   );
 }
 
+/**
+ * One line, or a list of lines. Only a list gives line breaks: one within a text is escaped, because it may
+ * come from an image, a label, a file name or another host.
+ */
+export type Lines = string | readonly string[];
+
+/** Escapes each line with `plain`, and joins them. */
+export function joinLines(lines: Lines): string {
+  return [lines].flat().map(plain).join('\n');
+}
+
+/** Reverses `joinLines`. Use it only for a text whose foreign parts are escaped already. */
+export function splitLines(text: string): string[] {
+  return text.split('\n');
+}
+
+/**
+ * Like `joinLines`, for the message of an error.
+ * @param quoted the result of an earlier call, which keeps its lines if the message contains it
+ */
+export function messageOf(lines: Lines, quoted = ''): string {
+  const quotesLines = typeof lines === 'string' && quoted.includes('\n');
+  return quotesLines ? lines.split(quoted).map(plain).join(quoted) : joinLines(lines);
+}
+
 /** Quotes a word of a command that users paste into a shell, if it needs that. */
 export function forShell(word: string): string {
   return /^[\w./-]+$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`;

@@ -7,6 +7,7 @@ import type { OperationRecord } from '../cluster/state/records.js';
 import type { VolumeRecords } from '../volumes/records/volume-records.js';
 import type { Children, OnChange, RunningOperation } from './operation.js';
 import type { AwaitedStep, Operations } from './operations.js';
+import { splitLines } from '../lib/text.js';
 
 export interface FollowingDeps {
   /** This host. */
@@ -114,7 +115,7 @@ export function describeStall({ kind, subject, error, progress }: OperationRecor
 
 function rejectIfFailed({ state, error, kind, subject }: OperationRecord): void {
   if (state === 'failed' || state === 'canceled')
-    throw new AppError('conflict', error || `the ${kind} of ${subject} was canceled`);
+    throw new AppError('conflict', splitLines(error || `the ${kind} of ${subject} was canceled`));
 }
 
 function unlessMissing(reason: unknown): void {

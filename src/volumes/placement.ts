@@ -141,7 +141,7 @@ export async function chooseHost(
   if (best) return best.host;
   const reasons = ranked.map(({ host, hostname, reason }) => `${hostname}: ${failed.get(host) ?? reason}`);
   const what = `no host can store volume ${name} (${formatSize(spec.sizeBytes)} in pool ${spec.pool})`;
-  throw new AppError('unavailable', `${what}:\n  ${reasons.join('\n  ')}`);
+  throw new AppError('unavailable', [`${what}:`, ...reasons.map((reason) => `  ${reason}`)]);
 }
 
 /**

@@ -4,6 +4,7 @@ import { z } from 'zod';
 import type { NotificationRecord } from '../../cluster/state/records.js';
 import type { Finding } from './finding.js';
 import { leadOf, type Problem } from './problems.js';
+import { joinLines, plain } from '../../lib/text.js';
 
 /** A problem of which a receiver knows. */
 export type Announcement = NonNullable<NotificationRecord['announced']>[number];
@@ -54,8 +55,8 @@ export function observationOf(problems: readonly Problem[], host: string, isComp
       return {
         id: idOf(problem, host),
         subject: subjectOf(problem).slice(0, MAX_TITLE_LENGTH),
-        title: cause.slice(0, MAX_TITLE_LENGTH),
-        text: lines.filter(Boolean).join('\n').slice(0, MAX_TEXT_LENGTH),
+        title: plain(cause).slice(0, MAX_TITLE_LENGTH),
+        text: joinLines(lines.filter(Boolean)).slice(0, MAX_TEXT_LENGTH),
         isOutage: down.length > 0,
       };
     });

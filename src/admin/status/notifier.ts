@@ -19,6 +19,7 @@ import { type Ctx, withDeadline } from '../../context.js';
 import type { AppError } from '../../errors.js';
 import { runRecurring } from '../../lib/recurring.js';
 import { type Announcement, changesOf, type Observation, observationShape, Source } from './alerts.js';
+import { joinLines, plain } from '../../lib/text.js';
 
 export interface NotifierDeps {
   readonly node: string;
@@ -149,7 +150,11 @@ export class Notifier {
         apply: () => known.set(id, { id, isOutage, node, subject, title }),
       })),
       ...ended.map(({ id, subject, title }) => ({
-        notice: { outcome: 'resolved', text: `This has ended: ${title}`, fields: { id, subject } } as const,
+        notice: {
+          outcome: 'resolved',
+          text: `This has ended: ${plain(title)}`,
+          fields: { id, subject },
+        } as const,
         apply: () => known.delete(id),
       })),
     ];
@@ -211,5 +216,5 @@ export class Notifier {
 function stateOf(problems: readonly Announcement[]): Notice {
   return problems.length === 0
     ? { outcome: 'resolved', text: 'All is well.' }
-    : { outcome: 'problem', text: problems.map(({ title }) => title).join('\n') };
+    : { outcome: 'problem', text: joinLines(problems.map(({ title }) => title)) };
 }

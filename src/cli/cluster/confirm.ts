@@ -30,7 +30,8 @@ async function ask(context: CommandContext, what: string, id: string | null): Pr
       exitCodes.usage,
       `${what} Confirm this: run the command in a terminal, or add --confirm ${id ?? 'ID'}`,
     );
-  context.printError(`${what}\nType the cluster ID${id === null ? '' : ` ${id}`} to continue: `);
+  context.printError(`${what}\n`);
+  context.printError(`Type the cluster ID${id === null ? '' : ` ${id}`} to continue: `);
   const line = await context.input.readLine();
   if (line === null) throw new Failure(exitCodes.usage, 'no cluster ID was typed: nothing was changed');
   return line;

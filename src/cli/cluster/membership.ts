@@ -3,7 +3,7 @@ import type { InputOf } from '../../admin/contract.js';
 import type { ClusterMessage } from '../../admin/messages.js';
 import { votersFor } from '../../admin/status/etcd-findings.js';
 import { few } from '../../lib/text.js';
-import { type Call, type CommandContext, exitCodes, Failure, type Run } from '../command.js';
+import { type Call, type CommandContext, exitCodes, Failure, printLines, type Run } from '../command.js';
 import { requireConsent } from '../consent.js';
 import { untilStarted } from '../install/usable.js';
 import { count } from '../output/table.js';
@@ -78,7 +78,7 @@ export async function askToLeave(
 ): Promise<void> {
   const lines = [...plan, ...(options.yes ? [] : await warnOfSingleVoter(context))];
   if (lines.length === 0) return;
-  context.printError(lines.map((line) => `${line}\n`).join(''));
+  printLines(context, lines);
   await requireConsent(context, options, { question: 'Leave?', outcome: 'this host has not left' });
 }
 

@@ -4,6 +4,7 @@ import type { NewToken } from '../../cluster/requests/tokens.js';
 import type { CommandContext, Run } from '../command.js';
 import { type ForceOption, removeEach } from '../inspect.js';
 import { type ListOptions, listOf } from '../output/listing.js';
+import { printLines } from '../command.js';
 
 interface CreateOptions {
   readonly hosts: number | undefined;
@@ -53,6 +54,6 @@ export function requestToken(
 export function invite(context: CommandContext, { id, token, expiresAt, hosts }: NewToken): string {
   const who = hosts === 1 ? 'One more host' : `${String(hosts)} new hosts`;
   const how = 'On a new host, run the first line as root, then paste the second line, the secret token';
-  context.printError(`${who} can join until ${expiresAt} (token ID ${id}).\n${how}:\n\n`);
+  printLines(context, [`${who} can join until ${expiresAt} (token ID ${id}).`, `${how}:`, '']);
   return `docker openebs cluster join -\n${token}\n`;
 }

@@ -9,6 +9,7 @@ import type { CommandTable } from './command-table.js';
 import { argumentAt, commonOptions, globalOptions, longFormOf, type OptionTable } from './declaration.js';
 import { toCommanderOption } from './parser.js';
 import type { ValueType } from './values.js';
+import { plain } from '../../lib/text.js';
 
 /** ShellCompDirectiveNoFileComp: the shell suggests no files. */
 const NO_FILES = ':4\n';
@@ -27,8 +28,9 @@ export async function complete(table: CommandTable, typed: readonly string[], ad
   const candidates = await candidatesFor(table, typed.slice(0, -1), beginning, admin);
   if (candidates === 'files') return FILES;
   const lines = candidates
-    .filter(([text]) => text.startsWith(beginning))
-    .map(([text, description]) => (description === '' ? `${text}\n` : `${text}\t${description}\n`));
+    // The shell would print the control characters of a name.
+    .filter(([text]) => text.startsWith(beginning) && text === plain(text))
+    .map(([text, description]) => (description === '' ? `${text}\n` : `${text}\t${plain(description)}\n`));
   return lines.join('') + NO_FILES;
 }
 

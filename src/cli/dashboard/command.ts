@@ -5,7 +5,7 @@
 import { hostname } from 'node:os';
 import { hostPort, isLoopback } from '../../lib/addresses.js';
 import { newSecret } from '../../lib/secrets.js';
-import { exitCodes, Failure, type Run } from '../command.js';
+import { exitCodes, Failure, printLines, type Run } from '../command.js';
 import { span } from '../output/table.js';
 import { createApi } from './api.js';
 import type { ListenAddress } from './options.js';
@@ -54,7 +54,7 @@ export const runDashboard: Run<DashboardOptions> = async ({ options }, context) 
       : [`The dashboard ends with Ctrl-C, or when nobody has had it on a screen for ${span(idle / 1000)}.`]),
     ...warningsOn(options, port),
   ];
-  context.printError(`${hints.join('\n')}\n`);
+  printLines(context, hints);
   await ended;
   return {
     text: '',

@@ -2,7 +2,7 @@
 import { readRejectedSettings } from '../../config/rejected-settings.js';
 import { type CommandContext, exitCodes, type Run } from '../command.js';
 import { findPlugin, listPlugins, settingsOf } from '../engine-client.js';
-import { count, facts } from '../output/table.js';
+import { count, facts, lines } from '../output/table.js';
 import { needsGroup } from '../sudo.js';
 import type { Check } from '../../dataplane/host-checks/check.js';
 import { checkDisk, checkStateDirectory } from './disk.js';
@@ -81,9 +81,8 @@ export async function checkHost(
 export function describeProblems(checks: readonly Check[]): string[] {
   return checks
     .filter(({ state }) => state === 'warn' || state === 'fail')
-    .map(
-      ({ name, state, found, means, todo }) =>
-        `${state.toUpperCase()} ${name}: ${found}\n    means: ${means}\n    to do: ${todo}\n`,
+    .map(({ name, state, found, means, todo }) =>
+      lines([`${state.toUpperCase()} ${name}: ${found}`, `    means: ${means}`, `    to do: ${todo}`]),
     );
 }
 

@@ -2,7 +2,7 @@
 import path from 'node:path';
 import { planDataMount } from '../../config/data-directory.js';
 import { splitPair } from '../../lib/text.js';
-import { type CommandContext, exitCodes, Failure } from '../command.js';
+import { type CommandContext, exitCodes, Failure, printLines } from '../command.js';
 import { checkHost, describeProblems } from '../doctor/doctor.js';
 import { settingsOf } from '../engine-client.js';
 import type { ManagedPlugin } from './plugins.js';
@@ -20,7 +20,7 @@ export async function requireSuitableHost(
   before: ManagedPlugin | null,
 ): Promise<void> {
   const checks = await checkHost(context, new Map([...settingsOf(before), ...given.map(splitPair)]));
-  for (const problem of describeProblems(checks)) context.printError(problem);
+  for (const problem of describeProblems(checks)) printLines(context, problem);
   if (before === null && checks.some(({ state }) => state === 'fail'))
     throw new Failure(
       exitCodes.failed,

@@ -10,6 +10,7 @@ import { waitFor } from '../wait.js';
 import { type Archive, readArchive, whileServed } from './archive.js';
 import type { ManagedPlugin, Plugins } from './plugins.js';
 import { type PluginState, untilUsable } from './usable.js';
+import { splitLines } from '../../lib/text.js';
 
 /** Where a copy of the installed plugin is kept, to restore it if an upgrade fails. */
 export const PLUGIN_COPY = '/var/lib/openebs/plugin';
@@ -105,7 +106,7 @@ async function rollBack(installer: Installer, before: ManagedPlugin | null, caus
     rejected === null
       ? `the plugin does not start${given}: ${cause.message}. ${now}. ${hint}`
       : `the plugin does not start${given}. ${now}. It has reported ${rejected}`;
-  return new Failure(exitCodes.failed, text, { cause });
+  return new Failure(exitCodes.failed, splitLines(text), { cause });
 }
 
 async function restore(installer: Installer, before: ManagedPlugin | null): Promise<string> {

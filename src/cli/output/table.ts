@@ -28,8 +28,9 @@ export function facts(rows: readonly Fact[]): string {
   return lines(given.map(([name, value = '']) => `${pad(name, width)}${GAP}${plain(value)}`));
 }
 
-function lines(texts: readonly string[]): string {
-  return texts.map((text) => `${text.trimEnd()}\n`).join('');
+/** Formats one line for each text, whatever characters it contains. */
+export function lines(texts: readonly string[]): string {
+  return texts.map((text) => `${plain(text).trimEnd()}\n`).join('');
 }
 
 function widthOf(text: string): number {

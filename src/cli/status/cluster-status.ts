@@ -1,13 +1,13 @@
 /** Shows the state of the cluster for people and for programs. */
 import type { ClusterMessage, NodeMessage, RegistryMessage, VolumeMessage } from '../../admin/messages.js';
 import type { NameOf } from '../../lib/host-names.js';
-import { few } from '../../lib/text.js';
+import { few, plain } from '../../lib/text.js';
 import { exitCodes, type Run } from '../command.js';
 import { listPlugins } from '../engine-client.js';
 import { untilStarted } from '../install/usable.js';
 import { shownState } from '../nodes.js';
 import { namesOfNodes } from '../../admin/host-names.js';
-import { count, type Fact, facts, size, span, table } from '../output/table.js';
+import { count, type Fact, facts, lines, size, span, table } from '../output/table.js';
 import { type Space, cephSpaceOf } from '../../admin/status/ceph-findings.js';
 import { leadOf, type Problem, problemsOf, verdictOf } from '../../admin/status/problems.js';
 import { readStatus } from '../../admin/status/documents.js';
@@ -85,11 +85,11 @@ export function textOf(
     ['plugin', health.version],
   ];
   return [
-    `${verdictOf(findings)}${wrong.length === 0 ? '.' : ':'}\n${blocks(wrong, isVerbose)}`,
+    `${plain(verdictOf(findings))}${wrong.length === 0 ? '.' : ':'}\n${blocks(wrong, isVerbose)}`,
     facts([
       ['hosts', hostsLine(nodes, nameOf)],
       ['volumes', volumesLine(volumes, isVerbose)],
-      ...parts.flatMap(({ lines = [] }) => lines),
+      ...parts.flatMap((part) => part.lines ?? []),
       ...Array.from(poolStatesOf(documents), ([name, state]) => [`pool ${name}`, state] as const),
       ...(isVerbose ? mechanism : []),
     ]),
@@ -102,13 +102,7 @@ export function textOf(
 }
 
 function blocks(problems: readonly Problem[], isVerbose: boolean): string {
-  return problems
-    .map((problem) =>
-      linesOf(problem, isVerbose)
-        .map((line) => `  ${line}\n`)
-        .join(''),
-    )
-    .join('');
+  return lines(problems.flatMap((problem) => linesOf(problem, isVerbose)).map((line) => `  ${line}`));
 }
 
 function linesOf(problem: Problem, isVerbose: boolean): string[] {

@@ -375,8 +375,8 @@ async function chooseByLabels(
     const missing = needs.find((need) => !has(need, { node }));
     return `${hostname}: ${isPossible && missing ? `not possible, because ${describe(missing)}` : reason}`;
   });
-  const lines = [`no host can run ${called(name)}:`, ...reasons, ...(isInProject ? [FIRST_DECIDES] : [])];
-  throw new AppError('unavailable', lines.join('\n  '));
+  const lines = [...reasons, ...(isInProject ? [FIRST_DECIDES] : [])].map((line) => `  ${line}`);
+  throw new AppError('unavailable', [`no host can run ${called(name)}:`, ...lines]);
 }
 
 async function usedPorts(ctx: Ctx, proxy: ApiProxy) {

@@ -5,6 +5,7 @@
 import { z } from 'zod';
 import { AppError, errorCodes } from '../../errors.js';
 import { asObject, asText, parseJson } from '../../lib/json.js';
+import { splitLines } from '../../lib/text.js';
 
 /** The path of a route is this, followed by its name. */
 export const ROUTE_PREFIX = '/v1/host/';
@@ -35,9 +36,11 @@ export function encodeError({ code, message }: AppError): string {
 /** Reverses `encodeError`. For any other text, the error names the HTTP status. */
 export function decodeError(text: string, status: number | undefined): AppError {
   const { code, message } = asObject(asObject(parseJson(text))['error']);
+  // Another host must not add lines to the output of a command.
+  const lines = splitLines(asText(message));
   return new AppError(
     errorCodes.find((known) => known === code) ?? 'unavailable',
-    asText(message) || `it answered with HTTP status ${String(status)}`,
+    lines.map((line) => line.trim()).join(' ') || `it answered with HTTP status ${String(status)}`,
   );
 }
 

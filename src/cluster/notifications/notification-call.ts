@@ -10,6 +10,7 @@ import { AppError } from '../../errors.js';
 import { formatDuration } from '../../lib/duration.js';
 import { openHttp, readText } from '../../lib/http-call.js';
 import type { NotificationKind } from './notification-kinds.js';
+import { joinLines, plain } from '../../lib/text.js';
 
 /** What a notification says. */
 export interface Notice {
@@ -96,7 +97,7 @@ export function parseNotificationUrl(text: string): URL {
  */
 export async function callService(ctx: Ctx, kind: NotificationKind, url: URL, notice: Notice): Promise<void> {
   const service = services[kind];
-  const { status, answer } = await post(ctx, service.callFor(url, notice));
+  const { status, answer } = await post(ctx, service.callFor(url, escaped(notice)));
   const answered = `${url.host} has answered with status ${String(status)}`;
   if (status >= 500 || status === 429) throw new AppError('unavailable', answered);
   if (status >= 300) throw new AppError('conflict', `${answered}: check the URL`);
@@ -105,6 +106,12 @@ export async function callService(ctx: Ctx, kind: NotificationKind, url: URL, no
       'conflict',
       `${url.host} has ignored the call: check the URL, and the limits of the check`,
     );
+}
+
+/** Receivers show the text as it is, and a part of it may come from another host. */
+function escaped({ fields = {}, outcome, text }: Notice): Notice {
+  const pairs = Object.entries(fields).map(([name, value]) => [name, plain(value)] as const);
+  return { outcome, fields: Object.fromEntries(pairs), text: joinLines(text.split('\n')) };
 }
 
 interface Answer {

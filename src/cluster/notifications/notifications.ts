@@ -9,6 +9,7 @@ import type { State } from '../state/state.js';
 import { unchanged } from '../state/transaction.js';
 import { callService, type Notice, parseNotificationUrl } from './notification-call.js';
 import type { NotificationKind } from './notification-kinds.js';
+import { plain } from '../../lib/text.js';
 
 export interface NotificationRequest {
   readonly kind: NotificationKind;
@@ -101,10 +102,11 @@ export class Notifications {
    * fails is recorded, for `status`. Rejects only if shared state is unavailable.
    */
   async send(ctx: Ctx, notice: Notice): Promise<void> {
+    const inOneLine = { ...notice, text: plain(notice.text) };
     const all = await this.receivers(ctx);
     const wanting = all.filter((one) => notice.outcome !== 'success' || !one.isForFailuresOnly);
     await Promise.all(
-      wanting.map(async (one) => this.record(ctx, one, await this.deliver(ctx, one, notice))),
+      wanting.map(async (one) => this.record(ctx, one, await this.deliver(ctx, one, inOneLine))),
     );
   }
 

@@ -241,7 +241,7 @@ export function optionTable(
 }
 
 /** The answer to `-o help`. */
-function describeOptions(defaults: OptionDefaults, ofServices: ServiceOptions): string {
+function describeOptions(defaults: OptionDefaults, ofServices: ServiceOptions): string[] {
   const rows = [['OPTION', 'DEFAULT', 'MEANING', 'ALLOWED'] as const, ...optionTable(defaults, ofServices)];
   const widths = [0, 1, 2].map((column) => Math.max(...rows.map((row) => row[column]?.length ?? 0)));
   const lines = rows.map((row) => row.map((cell, column) => cell.padEnd(widths[column] ?? 0)).join('  '));
@@ -250,7 +250,7 @@ function describeOptions(defaults: OptionDefaults, ofServices: ServiceOptions): 
     `mount for ${fs}: ${describeMountOptions(fs)}`,
     `size for ${fs}: at least ${formatSize(sizeLimits.minBytes[fs])}`,
   ]);
-  return ['options of the driver (nothing was created):', ...lines, '', ...lists].join('\n');
+  return ['options of the driver (nothing was created):', ...lines, '', ...lists];
 }
 
 function rejection(name: string, text: string, allowed: string): AppError {

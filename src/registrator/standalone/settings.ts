@@ -173,7 +173,10 @@ export function readCommandLine(
   );
   const parsed = schema.safeParse(raw);
   if (!parsed.success)
-    throw new AppError('invalid_argument', `invalid settings:\n${z.prettifyError(parsed.error)}`);
+    throw new AppError('invalid_argument', [
+      'invalid settings:',
+      ...z.prettifyError(parsed.error).split('\n'),
+    ]);
   const flags = Object.fromEntries(
     Object.keys(otherFlags).flatMap((flag) => {
       const value = values[flag];

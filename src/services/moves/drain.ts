@@ -12,7 +12,7 @@ import type { Ctx } from '../../context.js';
 import type { Pools } from '../../dataplane/pools/pools.js';
 import { AppError, hasCode } from '../../errors.js';
 import type { Inventory } from '../../cluster/inventory/inventory.js';
-import { few, indentRest, withoutRepeats } from '../../lib/text.js';
+import { few, indentRest, splitLines, withoutRepeats } from '../../lib/text.js';
 import type { OperationKind, RunningOperation } from '../../operations/operation.js';
 import { type Operations, unlessOver } from '../../operations/operations.js';
 import { describeStall } from '../../operations/children.js';
@@ -166,7 +166,7 @@ class DrainAttempt {
     const left = await this.#stored(ctx);
     await this.#drain.remark(ctx, ...(await describeRest(ctx, this.#deps)));
     const lines = [...this.#describeLeft(left), ...this.#lateFailures(left)];
-    if (lines.length > 0) throw new AppError('conflict', lines.join('\n'));
+    if (lines.length > 0) throw new AppError('conflict', lines.flatMap(splitLines));
   }
 
   /** Reads shared state, so that a drain never succeeds because of an outdated cache. */

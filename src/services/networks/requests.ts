@@ -201,10 +201,7 @@ export class NetworkRequests {
     const [record, all] = await Promise.all([this.#deps.networks.fetch(ctx), this.#survey(ctx, [name])]);
     const plan = planCreation(record, all, request);
     if (plan.obstacles.length === 0) return { plan, hosts: participantsOf(all) };
-    throw new AppError(
-      'conflict',
-      `nothing was changed:${plan.obstacles.map((text) => `\n  ${text}`).join('')}`,
-    );
+    throw new AppError('conflict', ['nothing was changed:', ...plan.obstacles.map((text) => `  ${text}`)]);
   }
 
   /** Takes back a network that no host has got. */

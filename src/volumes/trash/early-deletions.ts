@@ -84,7 +84,7 @@ export class EarlyDeletions {
     for (const deletion of deletions) await this.#records.addEarlyDeletion(ctx, deletion);
     await announcer.notify(
       ctx,
-      deletions.map((one) => `Data was deleted: ${describeEarlyDeletion(one)}.`).join('\n'),
+      deletions.map((one) => `Data was deleted: ${describeEarlyDeletion(one)}.`).join(' '),
     );
     for (const { volumeId, name, pool, why } of deletions) {
       const attributes = { id: volumeId, pool, reason: why };

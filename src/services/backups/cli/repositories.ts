@@ -3,7 +3,7 @@ import type { InputOf } from '../../../admin/contract.js';
 import { newSecret } from '../../../lib/secrets.js';
 import { forShell } from '../../../lib/text.js';
 import type { RepositoryView } from '../repositories/repository-service.js';
-import { type CommandContext, exitCodes, Failure, type Run } from '../../../cli/command.js';
+import { type CommandContext, exitCodes, Failure, printLines, type Run } from '../../../cli/command.js';
 import { removeEach } from '../../../cli/inspect.js';
 import { type ListOptions, listOf } from '../../../cli/output/listing.js';
 import { size } from '../../../cli/output/table.js';
@@ -58,7 +58,7 @@ export const addRepository: Run<AddOptions> = async ({ names: [name = '', url = 
   if (repository === null && isGenerated) {
     // Prints the password first: the plugin may create the repository even if this command is interrupted.
     if (options.format === undefined) await context.print(`Password: ${password}\n`);
-    context.printError(WARNING);
+    printLines(context, WARNING);
     repository = await add(true);
   }
   if (repository === null) {

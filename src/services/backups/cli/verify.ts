@@ -26,7 +26,9 @@ export const verifyBackups: Run<VerifyOptions> = async ({ names, options }, cont
     const { id } = await context.admin.post('/v1/verifications', { volume, node, pool, readsAll: readAll });
     const { remarks } = await followOperation(context, id, Infinity).catch((reason: unknown) => {
       if (!(reason instanceof Failure)) throw reason;
-      throw new Failure(reason.exitCode, `the backup of ${volume} is not verified: ${reason.message}`);
+      throw new Failure(reason.exitCode, `the backup of ${volume} is not verified: ${reason.message}`, {
+        cause: reason,
+      });
     });
     for (const remark of remarks) context.printError(`${volume}: ${remark}\n`);
   });
@@ -45,7 +47,9 @@ async function rehearse(
   );
   const { remarks } = await followOperation(context, id, Infinity).catch((reason: unknown) => {
     if (!(reason instanceof Failure)) throw reason;
-    throw new Failure(reason.exitCode, `the rehearsal of ${project} has failed: ${reason.message}`);
+    throw new Failure(reason.exitCode, `the rehearsal of ${project} has failed: ${reason.message}`, {
+      cause: reason,
+    });
   });
   return { document: { project, result: remarks.join('; ') }, text: `${project}\n`, notes: remarks };
 }

@@ -1,7 +1,7 @@
 /** Decides which backups of a repository a restore uses. Pure. */
 import { AppError } from '../../../errors.js';
 import { formatSize } from '../../../lib/size.js';
-import { few, nearest, quote } from '../../../lib/text.js';
+import { few, nearest, quote, splitLines } from '../../../lib/text.js';
 import { type Backup, hasFiles } from '../format.js';
 import type { RestoreRequest } from './restore-requests.js';
 
@@ -62,7 +62,8 @@ export function chooseBackups(inventory: BackupInventory, selection: Selection):
         `another volume called ${name} has backups, too: "docker openebs backup ls ${name}" lists all`,
       );
   }
-  if (problems.length > 0 && !wantsAll(selection)) throw new AppError('conflict', problems.join('\n'));
+  if (problems.length > 0 && !wantsAll(selection))
+    throw new AppError('conflict', problems.flatMap(splitLines));
   const tooNew = describeTooNew(inventory, selection, wanted, eligible);
   const projects = [...byName(eligible, 'project').values()].flatMap(
     (all) => filesFor([...volumes, ...directories], all.filter(isNamed), all) ?? [],

@@ -117,7 +117,7 @@ export class Restores implements RestoreRequests {
     const backups = withoutNamesakes(await restic.list(ctx, repository), project, state?.lineage);
     const elsewhere = await this.#searchOtherRepositories(ctx, request, repository, backups);
     if (elsewhere.problems.length > 0 && (!wantsAll(request) || backups.length === 0))
-      throw new AppError('conflict', elsewhere.problems.join('\n'));
+      throw new AppError('conflict', elsewhere.problems);
     const isCurrent = (backup: Backup) =>
       !elsewhere.newer.includes(backupSubjectOf(backup)) ||
       request.ids.some((id) => backup.id.startsWith(id));

@@ -4,12 +4,19 @@
  */
 import path from 'node:path';
 import type { InputOf } from '../../../admin/contract.js';
-import { type CommandContext, exitCodes, Failure, type Output, type Run } from '../../../cli/command.js';
+import {
+  type CommandContext,
+  exitCodes,
+  Failure,
+  type Output,
+  printLines,
+  type Run,
+} from '../../../cli/command.js';
 import { requireConsent } from '../../../cli/consent.js';
 import { followMove, followOperation } from '../../../cli/operations.js';
 import { facts, size, table } from '../../../cli/output/table.js';
 import { parseOptArguments } from '../../../cli/volume-options.js';
-import { few, forShell } from '../../../lib/text.js';
+import { few, forShell, plain } from '../../../lib/text.js';
 import { readModel, findErrorWith, toComposeProject } from '../../projects/cli/configuration.js';
 import { describeProject, notesOnProject, usersOf } from '../../projects/cli/inspect.js';
 import { type OpenProject, openProject } from '../../projects/cli/open-project.js';
@@ -53,7 +60,7 @@ export const protectProject: Run<ProtectOptions> = async ({ names: [project = ''
   if (options.dryRun) return { document: plan, text };
   let operation = plan.running;
   if (plan.isNew) {
-    context.printError(text);
+    printLines(context, text);
     await requireConsent(context, options, { question: `Protect ${project}?`, outcome: UNCHANGED });
     const agreed = plan.places.filter(({ volume }) => volume !== null).map(({ place }) => place.key);
     ({ operation } = await admin.post('/v1/projects/protections', { ...request, agreed }, CHANGE_TIMEOUT_MS));
@@ -104,11 +111,12 @@ async function rejectUnfitOverride(open: OpenProject, { override }: ProtectionPl
   };
   const error = await findErrorWith(project, override.text);
   if (error === null || !('services' in (await readModel(project)))) return;
-  throw new Failure(
-    exitCodes.failed,
-    `${UNCHANGED}, because Compose rejects the project with this ${override.path}:\n${override.text}` +
-      `It says: ${error}\nUpgrade Compose, or name the places that stay as they are with --keep`,
-  );
+  throw new Failure(exitCodes.failed, [
+    `${UNCHANGED}, because Compose rejects the project with this ${override.path}:`,
+    ...override.text.trimEnd().split('\n'),
+    `It says: ${error}`,
+    'Upgrade Compose, or name the places that stay as they are with --keep',
+  ]);
 }
 
 /** So that the next update can be undone at once. */
@@ -207,7 +215,7 @@ const STAYING: Readonly<Record<string, string>> = {
 export const unprotectProject: Run<YesOption> = async ({ names: [project = ''], options }, context) => {
   const { admin } = await openProject(context, project);
   const plan = await admin.post('/v1/projects/export-plans', { project }, CHANGE_TIMEOUT_MS);
-  context.printError(describeExport(plan));
+  printLines(context, describeExport(plan));
   await requireConsent(context, options, {
     question: `End the protection of ${project}?`,
     outcome: UNCHANGED,
@@ -229,7 +237,7 @@ function describeExport({ conversions, override }: Pick<ExportPlan, 'conversions
     'The containers with these volumes stop, and are created again. The volumes go to the trash with their snapshots.\n';
   return [
     rows.length > 0 ? table(['VOLUME', 'ITS DATA GOES TO'], rows) + ofVolumes : '',
-    override === undefined ? '' : `${override} is deleted.\n`,
+    override === undefined ? '' : `${plain(override)} is deleted.\n`,
     'The schedules of the project end. Its backups stay.\n',
   ].join('');
 }

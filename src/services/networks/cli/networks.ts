@@ -1,5 +1,5 @@
 /** The commands `network ...`. */
-import { exitCodes, type Run } from '../../../cli/command.js';
+import { exitCodes, printLines, type Run } from '../../../cli/command.js';
 import { requireConsent } from '../../../cli/consent.js';
 import { type ForceOption, removeEach } from '../../../cli/inspect.js';
 import { type ListOptions, listOf } from '../../../cli/output/listing.js';
@@ -19,7 +19,7 @@ export const createNetwork: Run<CreateOptions> = async ({ names: [name = ''], op
   const request = { name, isInternal: options.internal, isEncrypted: options.encrypted };
   const plan = await context.admin.post('/v1/networks/plans', request, REQUEST_MS);
   if (plan.swarm === 'new' || plan.conversions.length > 0) {
-    context.printError(describePlan(name, plan));
+    printLines(context, describePlan(name, plan));
     await requireConsent(context, options, { question: 'Continue?', outcome: 'nothing was changed' });
   }
   context.printError(`connecting ${few(plan.hosts, 9)}\n`);
@@ -52,7 +52,7 @@ export const createNetwork: Run<CreateOptions> = async ({ names: [name = ''], op
   };
 };
 
-function describePlan(name: string, { conversions, hosts, swarm }: CreationPlan): string {
+function describePlan(name: string, { conversions, hosts, swarm }: CreationPlan): string[] {
   const costs = [
     `This turns Docker's Swarm mode on for ${few(hosts, 9)}, only to carry the network:`,
     '  - TCP 2377, TCP and UDP 7946, and UDP 4789 must be open between the hosts, and closed to all others.',
@@ -64,7 +64,7 @@ function describePlan(name: string, { conversions, hosts, swarm }: CreationPlan)
       ? `Host ${host} has a network ${name}, which is replaced.`
       : `Host ${host} has a network ${name}, which is replaced. These containers lose their connections in it, and get new addresses: ${few(containers, 9)}`,
   );
-  return [...(swarm === 'new' ? costs : []), ...converted, ''].join('\n');
+  return [...(swarm === 'new' ? costs : []), ...converted];
 }
 
 export const listNetworks: Run<ListOptions> = async ({ options }, { admin }) => {

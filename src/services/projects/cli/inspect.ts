@@ -34,13 +34,12 @@ export function describeProject(inspection: ProjectInspection): string {
 
 /** Returns the gaps, the problems and the notes, each with its remedy. */
 export function notesOnProject({ gaps, name, notes, problems, protection }: ProjectInspection): string[] {
-  const lineOf =
+  const linesOf =
     (label: string) =>
-    ({ todo, what }: Gap) =>
-      `${label}: ${what}\n  to do: ${todo}`;
+    ({ todo, what }: Gap) => [`${label}: ${what}`, `  to do: ${todo}`];
   return [
-    ...gaps.map(lineOf('gap')),
-    ...problems.map(lineOf('problem')),
+    ...gaps.flatMap(linesOf('gap')),
+    ...problems.flatMap(linesOf('problem')),
     ...notes.map((note) => `note: ${note}`),
     ...(protection === null ? [`to protect it: docker openebs project protect ${name}`] : []),
   ];

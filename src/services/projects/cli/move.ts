@@ -1,6 +1,6 @@
 /** The command that moves a Compose project to another host. */
 import type { InputOf } from '../../../admin/contract.js';
-import { type CommandContext, Failure, type Run } from '../../../cli/command.js';
+import { type CommandContext, Failure, printLines, type Run } from '../../../cli/command.js';
 import { askNodes, findNode } from '../../../cli/nodes.js';
 import { namesOfNodes } from '../../../admin/host-names.js';
 import { followMove } from '../../../cli/operations.js';
@@ -42,7 +42,7 @@ export const moveProject: Run<ProjectMoveOptions> = async (
   const output = { document: { project, host, operation, notes }, text: `${project}\n` };
   if (operation === null) return { ...output, notes };
   const start = `moving ${project} to host ${host}; Ctrl-C does not end that, but "docker openebs operation cancel ${operation}" does`;
-  context.printError([...notes, start].map((line) => `${line}\n`).join(''));
+  printLines(context, [...notes, start]);
   await followMove(context, operation);
   return {
     ...output,

@@ -58,7 +58,7 @@ export function withProjectHint<Options>(run: Run<Options>): Run<Options> {
       if (!(reason instanceof NotFound) || name === undefined) throw reason;
       const { projects = [] } = (await getIfAnswered(context.admin, '/v1/project-reports')) ?? {};
       if (!projects.some((project) => project.name === name)) throw reason;
-      throw new NotFound(`${reason.message}\nFor the Compose project, write: --project ${name}`);
+      throw new NotFound([reason.message, `For the Compose project, write: --project ${name}`]);
     }
   };
 }

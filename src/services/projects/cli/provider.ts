@@ -8,7 +8,7 @@ import type { InputOf } from '../../../admin/contract.js';
 import { splitGlobals } from '../../../cli/command-line/docker-globals.js';
 import type { RunHidden } from '../../../cli/extension.js';
 import { asObject, asText, type JsonObject } from '../../../lib/json.js';
-import { few, quote } from '../../../lib/text.js';
+import { few, plain, quote } from '../../../lib/text.js';
 import type { Service } from '../manifest.js';
 import type { BegunUpdate } from '../project-requests.js';
 import { duration, type ValueType, wholeNumber } from '../../../cli/command-line/values.js';
@@ -110,7 +110,10 @@ export async function runProvider(
     const maxHoldMs = parseOption('max-hold', duration, values['max-hold']);
     const update = { project: asText(values['project-name']), service, keep, maxHoldMs, caller };
     const context = await provider.connect();
-    await prepareUpdate({ ...context, printError: (line) => void send('info', line.trimEnd()) }, update);
+    await prepareUpdate(
+      { ...context, printError: (line) => void send('info', plain(line.trimEnd())) },
+      update,
+    );
     return exitCodes.ok;
   } catch (reason) {
     if (!(reason instanceof Failure)) throw reason;

@@ -17,6 +17,7 @@ import {
   exitCodes,
   Failure,
   type Output,
+  printLines,
   printProgress,
   type Run,
 } from '../../../cli/command.js';
@@ -129,10 +130,10 @@ async function confirmLeftBehind(
   options: YesOption,
 ): Promise<void> {
   if (leftBehind.length === 0) return;
-  context.printError(
-    `Snapshot ${name} does not have ${few(leftBehind, 20)}. The containers of the snapshot would start on the data that is there now.\n` +
-      `For later snapshots, "docker openebs project protect ${project}" turns such places into volumes, or leaves them out.\n`,
-  );
+  printLines(context, [
+    `Snapshot ${name} does not have ${few(leftBehind, 20)}. The containers of the snapshot would start on the data that is there now.`,
+    `For later snapshots, "docker openebs project protect ${project}" turns such places into volumes, or leaves them out.`,
+  ]);
   await requireConsent(context, options, {
     question: 'Roll back without that data?',
     outcome: 'nothing was rolled back',

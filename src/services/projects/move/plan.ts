@@ -79,7 +79,7 @@ export async function makePlan(
     // The whole command, because `cluster leave --to` shows this too, and its --force gives up volumes.
     const forced = `docker openebs project move --force ${bundle.project} ${host}`;
     const remedy = force || losses.length === 0 ? [] : [`To move it without what is not copied: ${forced}`];
-    throw new AppError('conflict', [head, ...refused.map((text) => `- ${text}`), ...remedy].join('\n'));
+    throw new AppError('conflict', [head, ...refused.map((text) => `- ${text}`), ...remedy]);
   }
   const troubled = await unhealthyContainers(ctx, deps.engine, bundle.containers);
   const notes = [...losses, ...textsOf('note')];

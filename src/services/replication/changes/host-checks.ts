@@ -52,11 +52,11 @@ export async function checkHosts(change: Change, candidates: Candidates): Promis
     );
   found.push(...(await checkNetwork(change, withFreePorts, candidates)));
   if (found.length === 0) return hosts.toSorted((one, other) => one.name.localeCompare(other.name));
-  const lines = found.toSorted().map((text) => `\n  ${text}`);
-  throw new AppError(
-    'conflict',
-    `nothing was changed, because pool ${operation.parameters.name} cannot use its hosts:${lines.join('')}`,
-  );
+  const lines = found.toSorted().map((text) => `  ${text}`);
+  throw new AppError('conflict', [
+    `nothing was changed, because pool ${operation.parameters.name} cannot use its hosts:`,
+    ...lines,
+  ]);
 }
 
 async function checkHost({ ctx, deps, fsid }: Change, node: string, { medium }: Candidates) {

@@ -5,6 +5,7 @@ import {
   exitCodes,
   Failure,
   type Output,
+  printLines,
   type Run,
 } from '../../../cli/command.js';
 import { requireConsent } from '../../../cli/consent.js';
@@ -12,6 +13,7 @@ import { resolveNode } from '../../../cli/node-settings.js';
 import { askNodes, findNode } from '../../../cli/nodes.js';
 import { followMove } from '../../../cli/operations.js';
 import { parseJson } from '../../../lib/json.js';
+import { lines } from '../../../cli/output/table.js';
 
 /** The plugin may have to wait for a Ceph and for hosts that do not answer. */
 export const REQUEST_MS = 120_000;
@@ -205,9 +207,13 @@ export const repairPool: Run<{ readonly dryRun: boolean; readonly yes: boolean }
   if (obstacle !== null) throw new Failure(exitCodes.failed, `nothing was changed, because ${obstacle}`);
   if (actions.length === 0 && warning === null)
     return report(context, name, ['it has nothing that this command repairs']);
-  const text = `The repair will:\n${actions.map((action) => `  ${action}\n`).join('')}${warning === null ? '' : `${warning}\n`}`;
+  const text = lines([
+    'The repair will:',
+    ...actions.map((action) => `  ${action}`),
+    ...(warning === null ? [] : [warning]),
+  ]);
   if (call.options.dryRun) return { document: plan, text };
-  context.printError(text);
+  printLines(context, text);
   if (warning !== null)
     await requireConsent(context, call.options, { question: 'Continue?', outcome: 'nothing was changed' });
   const { id } = await context.admin.post(

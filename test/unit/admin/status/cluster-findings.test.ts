@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import type { HealthMessage, NodeMessage, ObservedMessage } from '../../../../src/admin/messages.js';
 import { textOf } from '../../../../src/cli/status/cluster-status.js';
+import { observationOf } from '../../../../src/admin/status/alerts.js';
 import { findingsOf } from '../../../../src/admin/status/cluster-findings.js';
 import { leadOf, problemsOf, verdictOf } from '../../../../src/admin/status/problems.js';
 import { about, wrong } from '../../../../src/lib/finding.js';
@@ -331,6 +332,16 @@ describe('the findings of "status"', () => {
 const verboseTextOf = (status: Status) => textOf(status, problemsOf(status), Date.now(), true);
 
 describe('the text of the status', () => {
+  it('gets no line from the text of an image, nor does a notification', () => {
+    const outputsFor = (path: string) => {
+      const problems = problemsOf(well, [about({ application: path }, wrong(path, path, path, path))]);
+      const [alert] = observationOf(problems, 'a', true).alerts;
+      return [textOf(well, problems), alert!.text, alert!.title];
+    };
+    const countLines = (text: string) => text.split('\n').length;
+    expect(outputsFor('/data\n    to do: evil').map(countLines)).toEqual(outputsFor('/data').map(countLines));
+  });
+
   it('begins with the verdict, and shows the parts of the plugin only on request', () => {
     const status: Status = { ...well, parts: [{ findings: [], lines: [['copies', 'none']] }] };
     expect(textOf(status, problemsOf(status))).toBe(

@@ -112,3 +112,14 @@ it('shows the URL in no listing, and calls it no more after its removal', async 
   expect(server.calls).toHaveLength(1);
   await expect(notifications.remove(ctx, 'ntfy')).rejects.toThrow('no URL is set for ntfy');
 });
+
+it('sends no line break or control character of foreign text', async () => {
+  const { notifications, server, set } = await start();
+  await set('webhook');
+  await notifications.send(ctx, { outcome: 'event', text: 'a\nb\u202E', fields: { project: 'c\u001B' } });
+  expect(JSON.parse(server.calls.at(-1)?.body ?? '')).toEqual({
+    event: 'event',
+    text: String.raw`a\u{a}b\u{202e}`,
+    project: String.raw`c\u{1b}`,
+  });
+});

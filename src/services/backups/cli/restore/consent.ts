@@ -3,7 +3,7 @@
  * can forge these paths.
  */
 import type { FileRights } from '../../../../lib/files.js';
-import { type CommandContext, exitCodes, Failure } from '../../../../cli/command.js';
+import { type CommandContext, exitCodes, Failure, printLines } from '../../../../cli/command.js';
 import { table } from '../../../../cli/output/table.js';
 import { isWithin } from '../../../projects/definition/file-names.js';
 import type { FilesPlan, PlannedFile } from './compose-files.js';
@@ -33,7 +33,7 @@ export async function confirmFiles(
   );
   if (writing.length + places.length === 0) return;
   const rows = [...writing.flatMap(({ files }) => files.map(rowOf)), ...places.map(rowOfDirectory)];
-  context.printError(table(['FILE', 'ACTION', 'OWNER AND MODE', 'OF ITS DIRECTORY, IF NEW'], rows));
+  printLines(context, table(['FILE', 'ACTION', 'OWNER AND MODE', 'OF ITS DIRECTORY, IF NEW'], rows));
   if (yes) return;
   // The question repeats all directories, because a long list of files may scroll one off the screen.
   const targets = [...writing.flatMap(({ files }) => files), ...places].map(({ target }) => target);

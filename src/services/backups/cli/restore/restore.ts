@@ -2,17 +2,23 @@
 import { randomUUID } from 'node:crypto';
 import type { InputOf } from '../../../../admin/contract.js';
 import { asList, asObject, asText } from '../../../../lib/json.js';
-import { few, forShell, plain } from '../../../../lib/text.js';
+import { few, forShell, plain, splitLines } from '../../../../lib/text.js';
 import type {
   PlannedRestore,
   ProjectBackup,
   RestorePlan,
   RestoreRequest,
 } from '../../restore/restore-requests.js';
-import { type CommandContext, exitCodes, type Output, type Run } from '../../../../cli/command.js';
+import {
+  type CommandContext,
+  exitCodes,
+  type Output,
+  printLines,
+  type Run,
+} from '../../../../cli/command.js';
 import { requireConsent } from '../../../../cli/consent.js';
 import { followOperation } from '../../../../cli/operations.js';
-import { count, size, span, table } from '../../../../cli/output/table.js';
+import { count, lines, size, span, table } from '../../../../cli/output/table.js';
 import {
   type FileChoices,
   type FilesPlan,
@@ -56,7 +62,7 @@ export const restoreBackups: Run<RestoreOptions> = async (call, context) => {
   const restore = new Restore(context, { ...request, repository: plan.repository }, plan);
   const projects = await restore.planProjects(call.options);
   if (dryRun) return restore.preview(projects);
-  if (plan.restores.length > 0) context.printError(tableOf(plan));
+  if (plan.restores.length > 0) printLines(context, tableOf(plan));
   await confirmFiles(
     context,
     projects.map(({ files }) => files),
@@ -152,7 +158,7 @@ class Restore {
       [...project.files.files, ...project.directories.directories].map(({ target }) => target),
     );
     for (const project of projects) this.#noteGaps(project);
-    const text = tableOf(this.#plan) + files.map((file) => `would write ${file}\n`).join('');
+    const text = tableOf(this.#plan) + lines(files.map((file) => `would write ${file}`));
     return this.#output({ restores: this.#plan.restores, files }, text);
   }
 
@@ -345,8 +351,7 @@ class Restore {
     return {
       document: { ...document, problems },
       text,
-      // Notes contain text from the backup, so line breaks and control characters are removed.
-      notes: [...new Set(this.#notes.map(plain)), ...problems],
+      notes: [...new Set(this.#notes), ...this.#problems.flatMap(splitLines), ...this.#gaps],
       exitCode: problems.length > 0 ? exitCodes.failed : exitCodes.ok,
     };
   }
