@@ -70,7 +70,7 @@ fill_in_names() {
 hash_of() {
     (
         cd "$top"
-        find "$@" -type f | LC_ALL=C sort | while IFS= read -r file; do sha256sum "$file"; done
+        find "$@" -type f | LC_ALL=C sort | tr '\n' '\0' | xargs -0 sha256sum
     ) | sha256sum | cut -c1-64
 }
 
@@ -189,6 +189,12 @@ ceph_reference() {
     printf 'openebs/ceph:%.12s\n' "$(hash_of plugin/build/base/common.sh plugin/build/base/ceph.sh plugin/build/base/compile.sh \
         plugin/build/ceph.sh $(cd "$top" && find plugin/roles -type f ! -name README.md))"
 }
+
+# compress: like gzip. FAST_GZIP=1, which the tests set, takes a third of the time for a file that is a tenth larger.
+compress() { if [ -n "${FAST_GZIP:-}" ]; then gzip -n -1; else gzip -n -6; fi; }
+
+# is_compressed FILE: fails if the file is missing, or if FAST_GZIP made it and is not set now. Byte 8 of gzip's header is 4 then.
+is_compressed() { [ -e "$1" ] && { [ -n "${FAST_GZIP:-}" ] || [ "$(od -An -j8 -N1 -tu1 "$1")" -ne 4 ]; }; }
 
 # tar_of TREE: writes a tar of the tree to the output. It is reproducible: without times and user names, in a fixed order.
 tar_of() {

@@ -9,7 +9,7 @@ reference=$(ceph_reference)
 result=$build/ceph
 tree=$build/ceph-tree
 
-if grep -qsF "\"$reference\"" "$result/image.json"; then
+if grep -qsF "\"$reference\"" "$result/image.json" && is_compressed "$result/image.tar.gz"; then
     say "ceph: $reference is up to date"
     exit 0
 fi
@@ -47,7 +47,8 @@ if is_root; then try_role_files; else say 'ceph: skipping the tests of scripts a
 check_size ceph "$tree" "$ceph_limit_mb"
 tar_of "$tree" >"$result.new/image.tar"
 layer=$(sha256sum "$result.new/image.tar" | cut -c1-64)
-gzip -n -6 "$result.new/image.tar"
+compress <"$result.new/image.tar" >"$result.new/image.tar.gz"
+rm "$result.new/image.tar"
 printf '{"reference":"%s","layer":"%s","entrypoint":["%s"]}\n' "$reference" "$layer" "$scripts/openebs-role" >"$result.new/image.json"
 mv "$result.new" "$result"
 say "ceph: $shown_build/ceph/image.tar.gz, $(du -m "$result/image.tar.gz" | cut -f1) MB packed"

@@ -9,7 +9,7 @@ lock_build
 tree=$build/registrator
 hash=$(hash_text "$(cat "$build/plugin.hash") $(hash_of plugin/build/base/common.sh plugin/build/base/registrator.sh plugin/build/registrator.sh)")
 
-if [ "$(cat "$build/registrator.hash" 2>/dev/null)" != "$hash" ] || [ ! -e "$build/registrator.tar.gz" ]; then
+if [ "$(cat "$build/registrator.hash" 2>/dev/null)" != "$hash" ] || ! is_compressed "$build/registrator.tar.gz"; then
     base=$(made_in_debian plugin/build/base/registrator.sh)
     say "registrator: building $shown_build/registrator.tar.gz"
     rm -rf "$build/registrator.hash" "$tree"
@@ -37,7 +37,7 @@ if [ "$(cat "$build/registrator.hash" 2>/dev/null)" != "$hash" ] || [ ! -e "$bui
 END
     printf '[{"Config":"config.json","RepoTags":["openebs/registrator:%s","openebs/registrator:latest"],"Layers":["layer.tar"]}]\n' \
         "$version" >"$image/manifest.json"
-    tar_of "$image" | gzip -n -6 >"$build/registrator.tar.gz"
+    tar_of "$image" | compress >"$build/registrator.tar.gz"
     rm -rf "$image"
     printf '%s\n' "$hash" >"$build/registrator.hash"
 fi

@@ -7,6 +7,7 @@ cd "$top"
 reports=$build/reports
 rm -rf "$reports"
 mkdir -p "$reports"
+export FAST_GZIP=1
 
 # part NAME COMMAND...: runs a part, and notes its duration and exit code. The summary needs the exit code, because some parts
 # write no report.
