@@ -19,7 +19,6 @@ const LONGEST = [
   // The first ones do not need the engine data with the plugin (support/lab-seed.ts), so few wait while it is
   // made.
   'quick/install.test.ts',
-  'quick/cluster-api.test.ts',
   'quick/ceph.test.ts',
   'quick/cluster.test.ts',
   'quick/access.test.ts',

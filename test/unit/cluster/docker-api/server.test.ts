@@ -1,4 +1,4 @@
-/** The socket for all hosts, in front of fake engines. With real ones: test/quick/cluster-api.test.ts */
+/** The socket for all hosts, in front of fake engines. With real ones: test/campaign/cluster-api/ */
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { reserveName } from '../../../../src/cluster/docker-api/container-names.js';
 import { type Ask, startClusterSocket } from '../../../fakes/cluster-socket.js';

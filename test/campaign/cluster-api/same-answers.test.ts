@@ -1,6 +1,6 @@
 /**
  * The Docker API of the cluster in this process, in front of two real engines. `docker` and Compose get the
- * same answers as from one engine. The whole plugin is tested in cluster.test.ts.
+ * same answers as from one engine. The whole plugin is tested in quick/cluster.test.ts.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -9,14 +9,14 @@ import { connect, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { serveClusterApi } from '../../src/cluster/docker-api/server.js';
-import type { EngineHost, EngineHosts } from '../../src/cluster/engines/engines.js';
-import { createLog } from '../../src/log.js';
-import { createMemoryState } from '../fakes/memory-state.js';
-import { exec, waitFor } from '../support/exec.js';
-import { type LabHost, startLabHost } from '../support/lab.js';
-import { registryPort, startRegistry } from '../support/lab-seed.js';
-import { createSequence } from '../support/sequence.js';
+import { serveClusterApi } from '../../../src/cluster/docker-api/server.js';
+import type { EngineHost, EngineHosts } from '../../../src/cluster/engines/engines.js';
+import { createLog } from '../../../src/log.js';
+import { createMemoryState } from '../../fakes/memory-state.js';
+import { exec, waitFor } from '../../support/exec.js';
+import { type LabHost, startLabHost } from '../../support/lab.js';
+import { registryPort, startRegistry } from '../../support/lab-seed.js';
+import { createSequence } from '../../support/sequence.js';
 
 const directory = mkdtempSync(join(tmpdir(), 'api-'));
 const socketPath = join(directory, 'docker.sock');
