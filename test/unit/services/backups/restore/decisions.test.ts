@@ -11,9 +11,16 @@ import {
   VOLUME_FILE,
 } from '../../../../../src/services/backups/format.js';
 import { RepositoryError } from '../../../../../src/services/backups/restic/restic.js';
+import { readProjectBackup } from '../../../../../src/services/backups/restore/descriptions.js';
+import {
+  type Extraction,
+  extractionKind,
+  isRestoringFrom,
+} from '../../../../../src/services/backups/restore/restore-kinds.js';
 import type { RestoreRequest } from '../../../../../src/services/backups/restore/restore-requests.js';
 import { type RestoreDeps, Restores } from '../../../../../src/services/backups/restore/restores.js';
-import type { ProjectState, Protection } from '../../../../../src/services/projects/places/shapes.js';
+import type { RunningOperation } from '../../../../../src/operations/operation.js';
+import type { Place, ProjectState, Protection } from '../../../../../src/services/projects/places/shapes.js';
 import type { VolumeView } from '../../../../../src/volumes/requests/volume-service.js';
 import { fakeRepositories, fakeRepository, FakeRestic } from '../../../../fakes/services/backups/restic.js';
 import { MemoryEngine } from '../../../../fakes/memory-engine.js';
@@ -88,7 +95,7 @@ function backUp(
   const { name, type = 'volume' } = identity;
   const day = restic.stored.length + 1;
   restic.now = () => new Date(Date.UTC(2026, 2, day));
-  restic.directories.set('/source', { '/file': 'saved' });
+  restic.directories.set('/source', { '/file': 'saved', '/other': 'saved too' });
   const content = JSON.stringify({ schema: 1, name, options: {}, labels: {}, ...description });
   return restic.backup(ctx, fakeRepository(repository), {
     identity: { type, lineage: `id-${name}`, run: String(day), kind: 'manual', ...identity },
@@ -138,6 +145,11 @@ describe('with a newer backup of one volume in another repository', () => {
     );
   });
 
+  it('reads the repository that has the last backup of a volume that exists', async () => {
+    addVolume('db', { backups: { last: { id: '', repository: 'other', at: '' } } });
+    expect(await plan({ volume: 'db' })).toMatchObject({ repository: 'other', restores: [{ target: 'db' }] });
+  });
+
   it('sees no problem for --all only if that very volume exists', async () => {
     addVolume('db');
     expect(await actionsOf()).toEqual(['create mail']);
@@ -173,6 +185,25 @@ describe('with the volumes db and mail in the repository', () => {
     await expect(plan({ volume: 'db', as: 'mail' })).rejects.toMatchObject(CONFLICT);
   });
 
+  it('writes only the files that the user has named', async () => {
+    const kind = extractionKind(stub<RestoreDeps>({ restic, repositories: fakeRepositories() }));
+    const source = { repository: 'main', backup: db, paths: ['/file'], queue: '' };
+    const parameters = { directory: '/restored', source };
+    await kind.steps[0]!.run(
+      ctx,
+      stub<RunningOperation<Extraction>>({ parameters, reportProgress: () => undefined }),
+    );
+    expect(restic.directories.get('/restored')).toEqual({ '/file': 'saved' });
+  });
+
+  it('does not take the higher number of the former volume for the newest backup of a restored one', async () => {
+    const scheduled = { name: 'db', kind: 'schedule', periods: ['daily'] } as const;
+    await backUp('main', { ...scheduled, source: 'id-db', sequence: 9 });
+    const newest = await backUp('main', { ...scheduled, source: 'restored', sequence: 1 });
+    addVolume('db', { id: 'restored', lineage: 'id-db' });
+    expect((await plan({ volume: 'db' })).restores).toMatchObject([{ backup: newest }]);
+  });
+
   it('does not take a half-filled volume for a restored one', async () => {
     addVolume('mail', { populating: stub({}) });
     expect(await actionsOf()).toEqual(['create db', 'problem']);
@@ -197,6 +228,11 @@ describe('with the volumes db and mail in the repository', () => {
     it('follows it only for its own volume', async () => {
       running = [restoring('mail', mail)];
       expect((await plan()).restores.map((one) => one.running)).toEqual([undefined, 'earlier']);
+    });
+
+    it('counts only for its own repository', () => {
+      const uses = ['main', 'other'].map((name) => isRestoringFrom(restoring('db', db), name));
+      expect(uses).toEqual([true, false]);
     });
 
     it('refuses another backup for its volume', async () => {
@@ -279,6 +315,19 @@ describe('a project', () => {
     return { repository: 'other', backup, directory: '/srv/shop' };
   }
 
+  it.each([
+    ['directory', 'volume'],
+    ['volume', 'directory'],
+  ] as const)('gets a place that was a %s back as the %s that it was last', async (earlier, later) => {
+    await backUp('main', { type: earlier, name: 'data', project: 'shop', lineage: 'earlier' });
+    const last = await backUp('main', { type: later, name: 'data', project: 'shop', lineage: 'later' });
+    const { directories, restores: planned } = await plan({ project: 'shop' });
+    expect({ directory: directories, volume: planned.map(({ backup }) => backup) }).toEqual({
+      [earlier]: [],
+      [later]: [last],
+    });
+  });
+
   it('gets its own directory, not the newer one of a project with its name on another host', async () => {
     const identity = { type: 'directory', name: 'shop_data', project: 'shop' } as const;
     const own = await backUp('main', { ...identity, lineage: OWN });
@@ -306,6 +355,52 @@ describe('a project', () => {
     const protection = protectionOf({ backup: 'daily:1' });
     await restores.adoptProject(ctx, await backUpShop({ lineage: FOREIGN, protection }));
     expect(state).toEqual(present);
+  });
+
+  it('gets a name for each volume that Compose would create empty, and a link for each directory', async () => {
+    const mounts = [{ service: 'app', target: '/data', isReadOnly: false }];
+    const place = (kind: Place['kind'], source: string, fields: object = {}) => ({
+      kind,
+      source,
+      key: source,
+      mounts,
+      isLeftOut: false,
+      stopsForBackup: false,
+      ...fields,
+    });
+    const places = [
+      place('local volume', 'random', { key: 'app:/data', backup: 'anonymous' }),
+      place('local volume', 'without-backup', { key: 'app:/other' }),
+      place('volume', 'unnamed'),
+      place('volume', 'unused', { mounts: [] }),
+      place('volume', 'of-compose'),
+      place('local volume', 'local-of-compose', { backup: 'local-of-compose' }),
+      place('directory', '/srv/shop/data', { key: 'data', backup: 'directory' }),
+    ];
+    const spec = { Driver: 'local', Labels: { 'com.docker.compose.project': 'shop' } };
+    const labeled = ['of-compose', 'local-of-compose'].map((name) => ({
+      name,
+      id: null,
+      isMounted: true,
+      spec,
+    }));
+    const conversions = (['directory', 'local volume'] as const).map((from) => ({
+      from,
+      volume: from,
+      source: '',
+      mounts,
+    }));
+    const { backup } = await backUpShop({
+      places,
+      objects: { containers: [], networks: [], volumes: labeled },
+      protection: { ...protectionOf({}), conversions },
+    });
+    expect(
+      await readProjectBackup(ctx, { restic, repository: fakeRepository('other'), backup }),
+    ).toMatchObject({
+      unnamedVolumes: [{ volume: 'anonymous' }, { volume: 'unnamed' }],
+      conversions: [{ volume: 'directory' }],
+    });
   });
 
   it('gets a local volume with only its own labels of Compose, and without options', async () => {

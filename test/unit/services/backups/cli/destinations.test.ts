@@ -1,0 +1,162 @@
+/** Where a backup, which anybody with its password can forge, may put directories, links and files. */
+import * as fs from 'node:fs';
+import { tmpdir, userInfo } from 'node:os';
+import { dirname, join } from 'node:path';
+import { beforeEach, describe, expect, it, onTestFinished } from 'vitest';
+import { parse } from 'yaml';
+import {
+  destinationOf,
+  type FileChoices,
+  planProjectFiles,
+  writeGuardLinks,
+  writeProjectFiles,
+} from '../../../../../src/services/backups/cli/restore/compose-files.js';
+import { prepareDirectory } from '../../../../../src/services/backups/cli/restore/directory.js';
+import type { RestoredProject } from '../../../../../src/services/backups/restore/restore-requests.js';
+import { GUARD_PREFIX } from '../../../../../src/services/projects/definition/file-names.js';
+
+const NO_CHOICES: FileChoices = { filesIn: undefined, files: undefined };
+const REFUSED = { exitCode: 1 };
+
+let top: string;
+const at = (name: string) => (name.startsWith('/') ? name : join(top, name));
+const read = (name: string) => fs.readFileSync(at(name), 'utf8');
+
+beforeEach(() => {
+  top = fs.realpathSync(fs.mkdtempSync(join(tmpdir(), 'restore-')));
+  onTestFinished(() => {
+    fs.rmSync(top, { recursive: true });
+  });
+});
+
+function write(name: string, text: string): void {
+  fs.mkdirSync(dirname(at(name)), { recursive: true });
+  fs.writeFileSync(at(name), text);
+}
+
+/** The first file is the Compose file. The content of each is `saved`. */
+function projectIn(directory: string, names: readonly string[] = []): RestoredProject {
+  const rights = { mode: 0o750, uid: userInfo().uid, gid: userInfo().gid };
+  const copy = { ...rights, base64: btoa('saved'), directory: rights };
+  const paths = names.map(at);
+  return {
+    name: 'shop',
+    source: { directory: at(directory), files: paths.slice(0, 1), envFiles: [] },
+    files: paths.map((path) => ({ path, realPath: path, copy })),
+  };
+}
+
+describe('a directory', () => {
+  async function placeOf(directory: string, former: string, filesIn?: string): Promise<string> {
+    const choices = { ...NO_CHOICES, filesIn: filesIn && at(filesIn) };
+    return destinationOf(projectIn(directory), at(former), choices).then(
+      ({ isElsewhere, target }) => (isElsewhere ? 'elsewhere' : target.replace(`${top}/`, '')),
+      () => 'refused',
+    );
+  }
+
+  it.each([
+    ['shop', 'shop/.data', 'shop/.data'],
+    ['shop', 'shop/.ssh', 'elsewhere'],
+    ['shop', 'blog/data', 'blog/data'],
+    ['shop', 'blog/.data', 'elsewhere'],
+    ['shop', 'blog/a\nb', 'elsewhere'],
+    ['shop', '/home/nobody-here/bin', 'elsewhere'],
+    ['.hidden', '.hidden/data', 'refused'],
+    ['/etc/no-such-shop', '/etc/no-such-shop/data', 'refused'],
+  ])('of a project in %s that was %j goes to: %s', async (directory, former, place) => {
+    expect(await placeOf(directory, former)).toBe(place);
+  });
+
+  it.each([
+    ['shop/data', 'new', 'new/shop/data'],
+    ['blog/data', 'new', 'elsewhere'],
+    ['new/shop/data', 'new', 'elsewhere'],
+    ['shop/data', '/etc/no-such-place', '/etc/no-such-place/shop/data'],
+  ])('that was %s, with --files-in %s, goes to: %s', async (former, filesIn, place) => {
+    expect(await placeOf('shop', former, filesIn)).toBe(place);
+  });
+
+  it('does not leave the place that the user has named through a link', async () => {
+    write('victim/file', '');
+    write('new/shop/file', '');
+    fs.symlinkSync(at('victim'), at('new/shop/data'));
+    expect(await placeOf('shop', 'shop/data', 'new')).toBe('elsewhere');
+  });
+
+  it('does not get into a hidden directory outside of its project through a link', async () => {
+    write('.victim/file', '');
+    write('shop/file', '');
+    fs.symlinkSync(at('.victim'), at('shop/data'));
+    expect(await placeOf('shop', 'shop/data')).toBe('elsewhere');
+  });
+});
+
+it('puts a guard link only at a free place in the directory of the project', async () => {
+  write('shop/taken/file', 'present');
+  fs.mkdirSync(at('victim'));
+  fs.symlinkSync(at('victim'), at('shop/link'));
+  const places = ['shop/db', 'shop/deep/mail', 'shop/taken', 'shop/.ssh/keys', 'shop/link/db', 'victim/db'];
+  const conversions = places.map((place) => ({ source: at(place), volume: place.split('/').at(-1)! }));
+  const project = { ...projectIn('shop'), conversions };
+  await writeGuardLinks(project, await planProjectFiles(project, NO_CHOICES));
+  const links = ['shop/db', 'shop/deep/mail'].map((link) => fs.readlinkSync(at(link)));
+  expect(links).toEqual([`${GUARD_PREFIX}db`, `${GUARD_PREFIX}mail`]);
+  expect(fs.readdirSync(at('shop')).toSorted()).toEqual(['db', 'deep', 'link', 'taken']);
+  expect(fs.readdirSync(at('victim'))).toEqual([]);
+  expect(read('shop/taken/file')).toBe('present');
+});
+
+describe('a small file', () => {
+  async function restore(project: RestoredProject, choices: Partial<FileChoices> = {}): Promise<string> {
+    const plan = await planProjectFiles(project, { ...NO_CHOICES, ...choices });
+    await writeProjectFiles(plan, () => undefined);
+    return plan.start;
+  }
+
+  it('outside of the project keeps a newer version only if containers merely mount it', async () => {
+    const project = projectIn('shop', ['shop/compose.yaml', 'certs/key']);
+    write('certs/key', 'renewed');
+    await expect(restore(project)).rejects.toMatchObject(REFUSED);
+    const files = project.files.map((file) => ({ ...file, mount: file.path }));
+    await restore({ ...project, files }, { files: 'replace' });
+    expect(read('certs/key')).toBe('renewed');
+  });
+
+  it('goes to no place at which a login would run it', async () => {
+    const project = projectIn('shop', ['shop/compose.yaml', '/home/nobody-here/.profile']);
+    const { files } = await planProjectFiles(project, NO_CHOICES);
+    expect(files.filter(({ target }) => !target.startsWith(at('shop/')))).toEqual([]);
+  });
+
+  it('replaces the empty directory that Docker has made for it', async () => {
+    fs.mkdirSync(at('shop/app.ini'), { recursive: true });
+    await restore(projectIn('shop', ['shop/app.ini']));
+    expect(read('shop/app.ini')).toBe('saved');
+  });
+
+  it.each([
+    ['compose.yaml', 'compose.override.yaml', 'docker compose up -d'],
+    [
+      'prod.yaml',
+      'compose.restored.yaml',
+      'docker compose --file prod.yaml --file compose.restored.yaml up -d',
+    ],
+  ])('gives the services of %s their anonymous volumes in %s', async (first, added, command) => {
+    const unnamedVolumes = [
+      { volume: 'rows', mounts: [{ service: 'db', target: '/rows', isReadOnly: false }] },
+    ];
+    const start = await restore({ ...projectIn('shop', [`shop/${first}`]), unnamedVolumes });
+    expect(start).toBe(`cd ${at('shop')} && ${command}`);
+    expect(read(`shop/${first}`)).toBe('saved');
+    expect(parse(read(`shop/${added}`))).toMatchObject({
+      services: { db: { volumes: [{ target: '/rows' }] } },
+    });
+  });
+});
+
+it('extracts a volume through no link', async () => {
+  fs.mkdirSync(at('victim'));
+  fs.symlinkSync(at('victim'), at('db'));
+  await expect(prepareDirectory(at('db'))).rejects.toMatchObject(REFUSED);
+});
