@@ -6,6 +6,7 @@
  * - The user has agreed to each place (consent.ts). None is in a directory of the system.
  * - The files arrive in a staging directory, and get to their place in one rename. Only a disk of its own is
  *   filled directly, and only if it is empty.
+ * - No link in a backup leads a download elsewhere, or takes the place of a directory or a file.
  * - What is at the place is kept beside it, never deleted.
  */
 import { execFile } from 'node:child_process';
@@ -190,10 +191,13 @@ export async function restoreDirectory(
     : await makeStaging(parent, target, backup);
   const data = isDirect ? target : path.join(staging, 'data');
   await mkdir(data, { recursive: true });
+  // The backup of an outer directory can bring a staging directory with a link in it.
+  if (!(await lstat(data)).isDirectory())
+    throw new Failure(exitCodes.failed, `somebody else has made ${staging}: remove it`);
   await download(backup, data);
   await promisify(execFile)('sync', ['-f', data]);
+  const restored = place.isFile ? await fileIn(data, backup) : data;
   const kept = isDirect ? null : await setAside(parent, path.basename(target));
-  const restored = place.isFile ? path.join(data, path.basename(place.source)) : data;
   if (!isDirect) await rename(restored, pathIn(parent, path.basename(target)));
   if (!isDirect && place.isFile) await rmdir(data);
   await rmdir(staging);
@@ -207,6 +211,19 @@ export async function restoreDirectory(
   throw new Failure(
     exitCodes.failed,
     `${replaced}, and so is ${few(stranded)}, which no backup replaces: move or mount that back`,
+  );
+}
+
+/**
+ * Returns the path of the only file in a download.
+ * @throws Failure if it has anything else, such as a link
+ */
+async function fileIn(data: string, { id }: Backup): Promise<string> {
+  const [entry, ...others] = await readdir(data, { withFileTypes: true });
+  if (entry?.isFile() && others.length === 0) return path.join(data, entry.name);
+  throw new Failure(
+    exitCodes.failed,
+    `backup ${id.slice(0, 8)} should have one regular file, and has something else: choose an earlier one with --at`,
   );
 }
 

@@ -2,8 +2,8 @@
 import * as fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { beforeEach, expect, it, onTestFinished } from 'vitest';
-import type { CommandContext } from '../../../../../src/cli/command.js';
+import { beforeEach, describe, expect, it, onTestFinished } from 'vitest';
+import { type CommandContext, Failure } from '../../../../../src/cli/command.js';
 import type { Backup, SavedPlace } from '../../../../../src/services/backups/format.js';
 import type { ProjectBackup } from '../../../../../src/services/backups/restore/restore-requests.js';
 import {
@@ -66,6 +66,47 @@ it('cannot be led elsewhere by a user who may change the directory of the projec
     fs.symlinkSync(join(top, 'victim'), shop);
   });
   expect([read('victim/data/file'), read('moved/data/file')]).toEqual(['victim', 'saved']);
+});
+
+it('downloads through no link that an outer directory of the backup has brought', async () => {
+  write('victim/file', 'victim');
+  const staging = join(shop, '.openebs-restore-data-aaaaaaaa');
+  fs.mkdirSync(staging, { mode: 0o700 });
+  fs.symlinkSync(join(top, 'victim'), join(staging, 'data'));
+  await expect(restore([])).rejects.toBeInstanceOf(Failure);
+  expect([read('victim/file'), read('shop/data/file')]).toEqual(['victim', 'present']);
+});
+
+describe('a place that is one file', () => {
+  function restoreFile(source: string, fill: (directory: string) => void) {
+    const planned = stub<PlannedDirectory>({
+      backup: stub<PlannedDirectory['backup']>({ id: 'a'.repeat(64), name: 'shop_data' }),
+      place: stub<PlannedDirectory['place']>({ kind: 'directory', source, isFile: true }),
+      spared: [],
+    });
+    return restoreDirectory(planned, join(shop, 'data/file'), (_backup, directory) => {
+      fill(directory);
+      return Promise.resolve();
+    });
+  }
+
+  it('gets the file of its backup', async () => {
+    await restoreFile('/srv/shop/former', (directory) => {
+      fs.writeFileSync(join(directory, 'former'), 'saved');
+    });
+    expect(read('shop/data/file')).toBe('saved');
+  });
+
+  it.each(['/srv/shop/link', '/srv/shop/link/..', '/srv/shop/link/.', '/'])(
+    'stays as it is if %s is no regular file in the backup',
+    async (source) => {
+      const restoring = restoreFile(source, (directory) => {
+        fs.symlinkSync('/etc', join(directory, 'link'));
+      });
+      await expect(restoring).rejects.toBeInstanceOf(Failure);
+      expect(read('shop/data/file')).toBe('present');
+    },
+  );
 });
 
 it('names one move for nested directories that it may not restore to their place', async () => {
