@@ -154,10 +154,9 @@ export const plugin: ServicePlugin<BackupsHealth> = {
       settleMs: SETTLE_MS,
     });
     const rehearsalSchedules = new RehearsalSchedules({
-      node,
       records,
       operations,
-      projectReports,
+      tracker,
       summaries,
       rehearsals,
     });

@@ -37,6 +37,8 @@ export const plugin: ServicePlugin<Pick<Protection, 'views'>> = {
   start(ctx, core, apiOf) {
     const { cache, cephPools, config, engine, node, paths } = core;
     const { reports, sending, tracker } = apiOf(projectsPlugin);
+    // With CLUSTER_API=on, whoever can write a record is root here anyway.
+    const trustedProjects = () => (sending.sharesEngine ? reports.known() : tracker.protectedProjects());
     const deps: ProtectionDeps & TakeoverDeps = {
       node,
       duplicate: core.duplicate,
@@ -62,7 +64,7 @@ export const plugin: ServicePlugin<Pick<Protection, 'views'>> = {
       sharesEngine: sending.sharesEngine,
       failovers: new FailoverRecords(core.ownState, cache),
       bundles: new ReceivedBundles(paths.view(path.join(paths.state, STANDBY_DIRECTORY))),
-      isAskedByProtection: (name, volumes) => isAskedByProtection(reports.known(), { name, node, volumes }),
+      isAskedByProtection: (name, volumes) => isAskedByProtection(trustedProjects(), { name, node, volumes }),
       tracker,
       bootHold: new BootHold(paths.view),
       engineRun: () => identifyEngineRun(paths.view, config.dockerSocket),

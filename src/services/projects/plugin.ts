@@ -142,7 +142,7 @@ export const plugin: ServicePlugin<ProjectsApi> = {
         ...forwarding.share(projectRoutes({ ctx, projects, projectMoves, definitions, disk, inspection })),
         ...projectHostRoutes({ ctx, forwarding, inspection }),
       ],
-      schedules: [new ProjectSnapshotSchedules({ projects, reports, tracker, checkRoutineSpace })],
+      schedules: [new ProjectSnapshotSchedules({ projects, tracker, checkRoutineSpace })],
       tasks: [{ name: 'projects', pace: 'repairs', run: follow }],
       onDockerEvent(item) {
         tracker.onEvent(item);

@@ -18,7 +18,6 @@ import { ownVolumeNames } from './manifest.js';
 import { observeProject } from './observation.js';
 import { ProjectBusyError } from './project-locks.js';
 import type { ProjectService } from './project-service.js';
-import type { ProjectReports } from './reports.js';
 import { removeExpired } from './retention.js';
 import type { ProjectTracker } from './tracker.js';
 
@@ -27,8 +26,7 @@ export const MAX_SCHEDULED_HOLD_MS = 5000;
 
 export interface SnapshotScheduleDeps {
   readonly projects: ProjectService;
-  readonly reports: Pick<ProjectReports, 'owners'>;
-  readonly tracker: Pick<ProjectTracker, 'change'>;
+  readonly tracker: Pick<ProjectTracker, 'change' | 'protectedProjects'>;
   /** @throws `no_space` unless a snapshot of this volume leaves its pool room for other things */
   readonly checkRoutineSpace: (ctx: Ctx, volume: string) => Promise<void>;
 }
@@ -60,9 +58,7 @@ export class ProjectSnapshotSchedules implements Schedule {
   }
 
   #scheduled(): ProjectRecord[] {
-    return this.#parts.reports
-      .owners()
-      .filter((one) => one.node === this.#deps.node && one.hasContainers && scheduleOf(one).size > 0);
+    return this.#parts.tracker.protectedProjects().filter((one) => one.hasContainers && scheduleOf(one).size > 0);
   }
 
   async #run(ctx: Ctx, record: ProjectRecord): Promise<Outcome> {
@@ -86,7 +82,7 @@ export class ProjectSnapshotSchedules implements Schedule {
   async #follow(ctx: Ctx, project: string): Promise<void> {
     const { checkRoutineSpace, projects } = this.#parts;
     const deps = this.#deps;
-    // Any host can write a record, so the schedule that deletes comes from the file of this host.
+    // The user can change the schedule while the snapshot is taken.
     const readSchedule = async () => scheduleOf((await deps.files.findState(project)) ?? {});
     const { manifests } = await deps.files.list(project);
     const taken = manifests.filter(({ kind, state }) => kind === 'schedule' && state === 'complete');

@@ -4,7 +4,8 @@
  *
  * INVARIANTS
  * - It reads no file of any other project, because any host can ask for the backup of a project.
- * - The protection of a project follows its volumes to another host.
+ * - The protection of a project follows its volumes to another host, if that has CLUSTER_API=on. Otherwise
+ *   no record gives a project a protection, or changes it.
  * - While no container is created or removed, it reads only from memory.
  */
 import { randomBytes } from 'node:crypto';
@@ -79,6 +80,8 @@ export class ProjectTracker {
   readonly #locks = new KeyedMutex();
   /** The projects for which this process has written a record. */
   readonly #published = new Set<string>();
+  /** By project: what its state file has. Schedules ask each minute, and read only memory. */
+  readonly #states = new Map<string, ProjectState>();
   readonly #listeners: ((project: string) => void)[] = [];
 
   constructor(life: Ctx, deps: TrackerDeps) {
@@ -125,6 +128,21 @@ export class ProjectTracker {
         this.#queue.add(record.name);
   }
 
+  /**
+   * Returns the protected projects of this host, without stray copies. Any host can write a record, so their
+   * protection comes from the files of this host. All that acts by itself for a project asks here.
+   */
+  protectedProjects(): ProjectRecord[] {
+    const { node, projectRecords, records } = this.#deps;
+    const all = projectRecords.known();
+    return all
+      .filter((record) => record.node === node && ownerOf(records, record, all) === undefined)
+      .flatMap((record) => {
+        const state = this.#states.get(record.name);
+        return state?.protection ? { ...record, ...summaryOf(record.name, state, record.places) } : [];
+      });
+  }
+
   /** Captures and publishes a project. Returns null if this host does not follow it. */
   survey(ctx: Ctx, project: string, options: SurveyOptions = {}): Promise<Survey | null> {
     return this.#locks.run(project, ctx.signal, () => this.#survey(ctx, project, options));
@@ -132,9 +150,8 @@ export class ProjectTracker {
 
   /** Changes the state of a project, also of one that has no containers yet, and publishes it. */
   async change(ctx: Ctx, project: string, change: (now: ProjectState) => ProjectState): Promise<void> {
-    const { files } = this.#deps;
     await this.#locks.run(project, ctx.signal, async () => {
-      await files.saveState(project, change((await files.findState(project)) ?? newState()));
+      await this.#saveState(project, change((await this.#readState(project)) ?? newState()));
     });
     // The queue retries, so shared state that is unavailable does not fail the change.
     await this.survey(ctx, project).catch(() => {
@@ -182,8 +199,8 @@ export class ProjectTracker {
     project: string,
     { isNamed = false, isPreview = false, scans }: SurveyOptions,
   ): Promise<Survey | null> {
-    const { definitions, engine, files, node } = this.#deps;
-    const stored = await files.findState(project);
+    const { definitions, engine, node } = this.#deps;
+    const stored = await this.#readState(project);
     const isFollowed = stored !== null || (isNamed && !isPreview) || (await this.#mountsVolume(ctx, project));
     const definition = isFollowed || isNamed ? await definitions.capture(ctx, project) : null;
     if (definition === null) return this.#withdraw(ctx, project).then(() => null);
@@ -201,11 +218,23 @@ export class ProjectTracker {
     if (scans) state = { ...state, databases: databasesOf(found) };
     places = await this.placesOf(ctx, definition, state);
     if (!isFollowed) return { definition, state, places, scans: found };
-    if (JSON.stringify(state) !== JSON.stringify(stored)) await files.saveState(project, state);
+    if (JSON.stringify(state) !== JSON.stringify(stored)) await this.#saveState(project, state);
     const isInUse = hasContainers || state.protection !== undefined || ownVolumeNames(definition).length > 0;
     if (isInUse) await this.#publish(ctx, { ...summaryOf(project, state, places), hasContainers });
     else await this.#withdraw(ctx, project);
     return { definition, state, places, scans: found };
+  }
+
+  async #readState(project: string): Promise<ProjectState | null> {
+    const state = await this.#deps.files.findState(project);
+    if (state) this.#states.set(project, state);
+    else this.#states.delete(project);
+    return state;
+  }
+
+  async #saveState(project: string, state: ProjectState): Promise<void> {
+    await this.#deps.files.saveState(project, state);
+    this.#states.set(project, state);
   }
 
   /** For the job, Docker would create a local volume that is missing. */
@@ -275,6 +304,7 @@ export class ProjectTracker {
 
   async #forget(ctx: Ctx, project: string): Promise<void> {
     await this.#deps.files.forget(project);
+    this.#states.delete(project);
     await this.#withdraw(ctx, project);
   }
 

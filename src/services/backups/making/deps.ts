@@ -36,7 +36,7 @@ export interface MakingDeps extends Pick<
   readonly engine: DockerClient;
   readonly files: Pick<ManifestFiles, 'findDefinition' | 'findState'>;
   readonly definitions: Pick<Definitions, 'withPresentFiles'>;
-  readonly tracker: Pick<ProjectTracker, 'change' | 'placesOf' | 'survey'>;
+  readonly tracker: Pick<ProjectTracker, 'change' | 'placesOf' | 'protectedProjects' | 'survey'>;
   readonly projectReports: Pick<ProjectReports, 'owners'>;
   readonly summaries: ProjectSummaries;
   /** The setting CLUSTER_API of this host. */

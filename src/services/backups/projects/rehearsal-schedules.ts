@@ -3,16 +3,15 @@ import type { Ctx } from '../../../context.js';
 import { periodNumber } from '../../../lib/time-schedule.js';
 import type { Operations } from '../../../operations/operations.js';
 import type { DueRun, Outcome, Schedule } from '../../../operations/schedules.js';
-import type { ProjectReports } from '../../projects/reports.js';
+import type { ProjectTracker } from '../../projects/tracker.js';
 import { type PlanRecords, projectPlanOf } from './plan.js';
 import type { Rehearsals } from './rehearsal.js';
 import { knownSummary, type ProjectSummaries } from './summaries.js';
 
 export interface RehearsalScheduleDeps {
-  readonly node: string;
   readonly records: PlanRecords;
   readonly operations: Operations;
-  readonly projectReports: Pick<ProjectReports, 'owners'>;
+  readonly tracker: Pick<ProjectTracker, 'protectedProjects'>;
   readonly summaries: ProjectSummaries;
   readonly rehearsals: Pick<Rehearsals, 'begin'>;
 }
@@ -28,12 +27,12 @@ export class RehearsalSchedules implements Schedule {
   }
 
   subjects(): string[] {
-    return this.#own().map(({ name }) => name);
+    return this.#deps.tracker.protectedProjects().map(({ name }) => name);
   }
 
   dueRun(name: string): DueRun | null {
-    const { records, summaries } = this.#deps;
-    const project = this.#own().find((one) => one.name === name);
+    const { records, summaries, tracker } = this.#deps;
+    const project = tracker.protectedProjects().find((one) => one.name === name);
     if (project === undefined) return null;
     const { verification: period } = projectPlanOf(records, project);
     const { last, rehearsal, rehearsalFailure } = knownSummary(summaries, project);
@@ -47,11 +46,6 @@ export class RehearsalSchedules implements Schedule {
       settings: project.protection?.since ?? '',
       run: (ctx) => this.#run(ctx, name),
     };
-  }
-
-  #own() {
-    const { node, projectReports } = this.#deps;
-    return projectReports.owners().filter((one) => one.node === node && one.protection !== undefined);
   }
 
   async #run(ctx: Ctx, project: string): Promise<Outcome> {

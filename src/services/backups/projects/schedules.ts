@@ -51,9 +51,8 @@ export class ProjectBackupSchedules implements Schedule {
   }
 
   #protected(): ProjectRecord[] {
-    const { node, projectReports, records } = this.#deps;
-    if (knownRepositoryNames(records).length === 0) return [];
-    return projectReports.owners().filter((one) => one.node === node && one.protection !== undefined);
+    const { records, tracker } = this.#deps;
+    return knownRepositoryNames(records).length > 0 ? tracker.protectedProjects() : [];
   }
 
   #repositoryIdOf(project: ProjectRecord): string | undefined {

@@ -63,15 +63,13 @@ beforeEach(async () => {
       }),
       snapshot: () => Promise.resolve(stub<BegunSnapshot>({ operation: 'id' })),
     }),
-    reports: {
-      owners: () => [
+    tracker: {
+      protectedProjects: () => [
         recordOf('down', { hasContainers: false }),
         recordOf('without', { protection: protectionOf('none') }),
         recordOf('wiki'),
         recordOf('shop', shop.state),
       ],
-    },
-    tracker: {
       change: (_ctx, _name, change) => Promise.resolve(void (shop.state = change(shop.state))),
     },
     checkRoutineSpace: (_ctx, volume) =>

@@ -58,6 +58,12 @@ async function checkOn(cluster: BackupCluster, ...days: string[]): Promise<void>
   }
 }
 
+/** Writes the record of the project as root on another host could. */
+async function forgeProtection(cluster: BackupCluster, protection: Protection | undefined): Promise<void> {
+  const { projectRecords } = cluster.trackings.get('one')!;
+  await projectRecords.change(ctx, 'shop', (now) => ({ ...now!, protection }));
+}
+
 const daysOf = (cluster: BackupCluster, type: string) =>
   cluster.restic.stored
     .filter(({ backup }) => backup.type === type)
@@ -175,4 +181,21 @@ it('still has the files and the directories after the containers and the files a
   expect(notes).toEqual([expect.stringContaining('/srv/shop/compose.yml no longer exists')]);
   expect(cluster.restic.stored.map(({ backup }) => backup.type)).toEqual(['volume', 'directory', 'project']);
   expect(cluster.restic.stored[2]?.files).toHaveProperty(['/files/srv/shop/compose.yml']);
+});
+
+it('takes no schedule from a forged record of the project', async () => {
+  const cluster = await start({});
+  await recordRepository(ctx, cluster.memory, cluster.plugin('one').deps.records, 'main');
+  await cluster.trackings.get('one')!.tracker.survey(ctx, 'shop');
+  await forgeProtection(cluster, { since: '', options: {}, kept: [], excluded: [], conversions: [] });
+  await checkOn(cluster, '2026-03-01');
+  expect(cluster.restic.stored).toEqual([]);
+});
+
+it('keeps the schedule that root has set, although a forged record has none', async () => {
+  const cluster = await start({});
+  await protect(cluster);
+  await forgeProtection(cluster, undefined);
+  await checkOn(cluster, '2026-03-01');
+  expect(daysOf(cluster, 'project')).toEqual(['01']);
 });

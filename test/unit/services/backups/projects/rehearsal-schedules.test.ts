@@ -63,8 +63,7 @@ it.each<[string, Partial<ProjectBackupSummary>, boolean, RegExp]>([
   const operation = stub<OperationRecord>({ id: 'op', state: 'succeeded' });
   const schedules = new RehearsalSchedules({
     ...deps,
-    node: 'one',
-    projectReports: { owners: () => [shop, { ...shop, name: 'far', node: 'two' }] },
+    tracker: { protectedProjects: () => [shop] },
     operations: stub<Operations>({ awaitEnd: () => Promise.resolve(operation) }),
     rehearsals: {
       begin(_ctx, request) {
