@@ -356,9 +356,10 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
       if (device !== undefined) world.shutDownDevices.add(device);
       return Promise.resolve();
     },
-    holdData: (mountpoint) => {
-      world.heldData.add(mountpoint);
-      const release = () => Promise.resolve(void world.heldData.delete(mountpoint));
+    holdData: (mountpoint, entry) => {
+      const held = entry === undefined ? mountpoint : `${mountpoint}/data/${entry}`;
+      world.heldData.add(held);
+      const release = () => Promise.resolve(void world.heldData.delete(held));
       return Promise.resolve({ [Symbol.asyncDispose]: release });
     },
     isEmpty: () => Promise.resolve(false),

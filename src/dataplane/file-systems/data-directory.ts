@@ -11,6 +11,7 @@ import path from 'node:path';
 import { type Ctx, withDeadline } from '../../context.js';
 import type { Engine } from '../../docker/engine.js';
 import { AppError } from '../../errors.js';
+import { childOf } from '../../lib/files.js';
 import { retryUntilDone } from '../../lib/retry.js';
 import { unlessAborted } from '../../lib/sleep.js';
 import { type Owner, REMAPPED_IDS } from '../../docker/user-remap.js';
@@ -20,6 +21,8 @@ import type { DirectoryOption, VolumeSpec } from '../../config/volume-options/op
 export type RootOwner = Pick<VolumeSpec, DirectoryOption | 'given'>;
 
 const DIRECTORY = constants.O_RDONLY | constants.O_DIRECTORY | constants.O_NOFOLLOW;
+/** Linux's flag to open only a name, also that of a link or a device. Node.js has no constant for it. */
+const O_PATH = 0o10000000;
 
 /**
  * Creates the directory. It gets its owner before its final name, so that a crash never leaves `data` with
@@ -80,6 +83,21 @@ export function openData(directory: string): Promise<FileHandle> {
       ? notADirectory(directory, reason)
       : AppError.from(reason, 'unavailable', `cannot open ${directory}`);
   });
+}
+
+/**
+ * Opens what has this name in `data`, without reading it.
+ * @throws `conflict` unless it is a directory or a regular file
+ */
+export async function openEntry(data: string, name: string): Promise<FileHandle> {
+  const handle = await open(childOf(data, name), O_PATH | constants.O_NOFOLLOW);
+  const found = await handle.stat().catch(() => null);
+  if (found?.isDirectory() || found?.isFile()) return handle;
+  await handle.close();
+  throw new AppError(
+    'conflict',
+    `"${name}" in the volume is neither a directory nor a regular file: find out who has changed the volume`,
+  );
 }
 
 async function setOwner(directory: string, { uid, gid, mode }: RootOwner): Promise<void> {

@@ -25,6 +25,7 @@ import {
   hasData,
   makeData,
   openData,
+  openEntry,
 } from './data-directory.js';
 import { type Ext4Tools, createExt4Tools, type BeforeRepair } from './ext4.js';
 import { awaitsGathering, gatherImportedFiles } from './imported-files.js';
@@ -75,9 +76,10 @@ export interface FileSystems extends DeviceFormatter, Omit<Ext4Tools, 'check'> {
   /**
    * Opens the directory for containers, so that its path cannot be redirected until the result is disposed
    * of. While the directory is open, its file system cannot be unmounted.
+   * @param entry opens the directory or the regular file with this name in it instead
    * @throws `conflict` for a link
    */
-  readonly holdData: (mountpoint: string) => Promise<AsyncDisposable>;
+  readonly holdData: (mountpoint: string, entry?: string) => Promise<AsyncDisposable>;
   /** Returns true if the directory for containers has no files. */
   readonly isEmpty: (mountpoint: string) => Promise<boolean>;
   /** Applies `restoreOwner` to the directory for containers. */
@@ -172,8 +174,9 @@ export function createFileSystems(
   };
 }
 
-async function holdData(mountpoint: string): Promise<AsyncDisposable> {
-  const opening = openData(path.join(mountpoint, DATA_DIRECTORY));
+async function holdData(mountpoint: string, entry?: string): Promise<AsyncDisposable> {
+  const data = path.join(mountpoint, DATA_DIRECTORY);
+  const opening = entry === undefined ? openData(data) : openEntry(data, entry);
   try {
     return await onVolume(mountpoint, () => opening);
   } catch (reason) {

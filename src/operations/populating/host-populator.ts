@@ -33,7 +33,7 @@ import { isHeldExclusively, parseVolumeName, replicaOf } from '../../volumes/rec
 import type { LocalVolumeService } from '../../volumes/requests/local-service.js';
 import { takenNameError } from '../../volumes/volume-errors.js';
 import type { RollbackReplicas } from '../rollback-replicas.js';
-import type { Population, Populator, VolumeToCreate } from './populator.js';
+import type { HoldEntry, Population, Populator, VolumeToCreate } from './populator.js';
 import type { SnapshotChanges } from '../../volumes/snapshot-changes.js';
 
 export interface PopulatorDeps
@@ -102,7 +102,7 @@ export class HostPopulator implements Populator {
   async write<Result>(
     ctx: Ctx,
     population: Population,
-    work: (directory: string) => Promise<Result>,
+    work: (directory: string, hold: HoldEntry) => Promise<Result>,
   ): Promise<Result> {
     const { fileSystems, hostPathOf, paths } = this.#deps;
     const volume = await this.#require(ctx, population);
@@ -114,8 +114,13 @@ export class HostPopulator implements Populator {
     if (onHost === '') throw new AppError('unavailable', 'the Docker engine does not answer yet');
     // Holds the data directory open. The engine resolves the path again for each job, and another host could
     // replace the file system in between.
-    const data = await fileSystems.holdData(mountpoint);
-    const result = await work(path.join(onHost, DATA_DIRECTORY)).finally(() => data[Symbol.asyncDispose]());
+    const held = [await fileSystems.holdData(mountpoint)];
+    const hold: HoldEntry = async (name) => {
+      held.push(await fileSystems.holdData(mountpoint, name));
+    };
+    const result = await work(path.join(onHost, DATA_DIRECTORY), hold).finally(async () => {
+      for (const one of held) await one[Symbol.asyncDispose]();
+    });
     await fileSystems.flush(ctx, mountpoint);
     if ((await fileSystems.observe(mountpoint))?.readOnly !== false) {
       const text = `the file system of volume ${volume.name} has failed during the ${population.kind}: check whether its pool is full`;

@@ -30,6 +30,14 @@ export interface VolumeToCreate {
   readonly adapt?: ((volume: VolumeRecord) => VolumeRecord) | undefined;
 }
 
+/**
+ * Keeps a directory or a regular file open until the work ends, by its name in the directory that containers
+ * see. Call it before the engine gets its path: another host can change the file system on its device, and
+ * the engine follows links.
+ * @throws `conflict` if it is something else, such as a link
+ */
+export type HoldEntry = (name: string) => Promise<void>;
+
 /** Gives an operation exclusive use of a volume while its files are incomplete. */
 export interface Populator {
   /**
@@ -61,7 +69,7 @@ export interface Populator {
   write<Result>(
     ctx: Ctx,
     population: Population,
-    work: (directory: string) => Promise<Result>,
+    work: (directory: string, hold: HoldEntry) => Promise<Result>,
   ): Promise<Result>;
   /** Lets containers use the volume. Call it at or after the point of no return. */
   complete(ctx: Ctx, population: Population): Promise<void>;

@@ -176,7 +176,8 @@ export class BareSteps {
     return stub<Populator>({
       create: (_ctx, { volume }) =>
         Promise.resolve(void this.addVolume(volume, '', { populating: stub({}) })),
-      write: (_ctx, { volume }, work) => work(`/mnt/${volumes.get(volume)!.id}/data`),
+      write: (_ctx, { volume }, work) =>
+        work(`/mnt/${volumes.get(volume)!.id}/data`, () => Promise.resolve()),
       complete: (_ctx, { volume }) =>
         Promise.resolve(void volumes.set(volume, { ...volumes.get(volume)!, populating: undefined })),
       abandon: (_ctx, { volume }) => Promise.resolve(void volumes.delete(volume)),

@@ -7,6 +7,7 @@ import {
   realpathSync,
   rmSync,
   symlinkSync,
+  writeFileSync,
 } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -42,4 +43,18 @@ it('the directory stays open for jobs until their end', async () => {
   expect(openFiles()).toContain(data);
   await held[Symbol.asyncDispose]();
   expect(openFiles()).not.toContain(data);
+});
+
+it('an entry stays open too, unless it is a link', async () => {
+  const data = join(mountpoint, 'data');
+  mkdirSync(join(data, 'directory'), { recursive: true });
+  writeFileSync(join(data, 'file'), '');
+  symlinkSync(tmpdir(), join(data, 'link'));
+  await using _directory = await fileSystems.holdData(mountpoint, 'directory');
+  await using _file = await fileSystems.holdData(mountpoint, 'file');
+  await expect(fileSystems.holdData(mountpoint, 'link')).rejects.toMatchObject({ code: 'conflict' });
+  expect(openFiles().filter((file) => file?.startsWith(data))).toEqual([
+    join(data, 'directory'),
+    join(data, 'file'),
+  ]);
 });
