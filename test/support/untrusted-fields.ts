@@ -1,7 +1,7 @@
 /**
  * Other hosts write the records, so somebody must decide about each new text field. If it is a path, an image
- * or a command, or becomes a part of one: guard it, and add it to its table in docs/security.md. Otherwise
- * add the field to `harmless`.
+ * or a command, becomes a part of one, or makes a host begin an operation that needs its own request: guard
+ * it, and add it to its table in docs/security.md. Otherwise add the field to `harmless`.
  */
 import { globSync, readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';

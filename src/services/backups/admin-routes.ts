@@ -186,21 +186,21 @@ export function backupWatchRoutes({ ctx, integrity, verifications }: BackupWatch
 export interface ProjectBackupRouteDeps {
   readonly ctx: Ctx;
   readonly service: Pick<BackupService, 'releaseDirectories'>;
-  readonly rehearsals: Pick<Rehearsals, 'begin'>;
+  readonly rehearsals: Pick<Rehearsals, 'begin' | 'preview'>;
 }
+
+const rehearsedBackup = z.strictObject({ project: z.string(), repository: z.string().optional() });
 
 /** Other hosts can call these too (projects/hosts/forwarding.ts). */
 export function projectBackupRoutes({ ctx, rehearsals, service }: ProjectBackupRouteDeps) {
   return [
+    post('/v1/projects/rehearsal-previews', {
+      input: rehearsedBackup,
+      handle: async (request) => ({ preview: await rehearsals.preview(ctx, request) }),
+    }),
     post('/v1/projects/rehearsals', {
-      input: z.strictObject({
-        project: z.string(),
-        repository: z.string().optional(),
-        pool: z.string().optional(),
-      }),
-      handle: async (request) => ({
-        id: (await rehearsals.begin(ctx, { ...request, isScheduled: false })).id,
-      }),
+      input: rehearsedBackup.extend({ pool: z.string().optional(), confirmed: z.string().optional() }),
+      handle: async (request) => ({ id: (await rehearsals.begin(ctx, request)).id }),
     }),
     post('/v1/projects/released-backups', {
       input: z.strictObject({ project: z.string(), isForGood: z.boolean() }),

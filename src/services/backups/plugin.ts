@@ -3,6 +3,7 @@ import { settingOf } from '../../config/config.js';
 import type { Ctx } from '../../context.js';
 import { backupHealthOfAll } from './backup-health.js';
 import { createProjectExtension } from './projects/extension.js';
+import { sysctlWriter } from './projects/rehearsal-network.js';
 import { RehearsalSchedules } from './projects/rehearsal-schedules.js';
 import { Rehearsals } from './projects/rehearsal.js';
 import { createProjectSummaries } from './projects/summaries.js';
@@ -146,8 +147,11 @@ export const plugin: ServicePlugin<BackupsHealth> = {
       defaults: core.defaults,
       engine: core.engine,
       jobs,
+      setSysctl: sysctlWriter(paths.view),
       files,
+      tracker,
       repositories,
+      allowed,
       restic,
       summaries,
       reports,

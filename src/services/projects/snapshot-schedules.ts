@@ -58,7 +58,9 @@ export class ProjectSnapshotSchedules implements Schedule {
   }
 
   #scheduled(): ProjectRecord[] {
-    return this.#parts.tracker.protectedProjects().filter((one) => one.hasContainers && scheduleOf(one).size > 0);
+    return this.#parts.tracker
+      .protectedProjects()
+      .filter((one) => one.hasContainers && scheduleOf(one).size > 0);
   }
 
   async #run(ctx: Ctx, record: ProjectRecord): Promise<Outcome> {

@@ -3,8 +3,11 @@ import { type CommandContext, exitCodes, Failure, type Output, type Run } from '
 import { openProject } from '../../projects/cli/open-project.js';
 import { forEachName } from '../../../cli/inspect.js';
 import { followOperation } from '../../../cli/operations.js';
+import { confirmContainers } from './rehearsal-consent.js';
 
 const BEGIN_TIMEOUT_MS = 120_000;
+/** The plugin has its own, shorter limits for a repository that does not answer. */
+const READ_TIMEOUT_MS = 30 * 60_000;
 
 interface VerifyOptions {
   readonly host: string | undefined;
@@ -12,6 +15,7 @@ interface VerifyOptions {
   readonly readAll: boolean;
   readonly project: string | undefined;
   readonly repo: string | undefined;
+  readonly yes: boolean;
 }
 
 /** Verifies one volume after the other, and prints the names of those that have passed. */
@@ -37,12 +41,15 @@ export const verifyBackups: Run<VerifyOptions> = async ({ names, options }, cont
 async function rehearse(
   context: CommandContext,
   project: string,
-  { pool, repo }: VerifyOptions,
+  { pool, repo, yes }: VerifyOptions,
 ): Promise<Output> {
   const { admin } = await openProject(context, project);
+  const backup = { project, repository: repo };
+  const { preview } = await admin.post('/v1/projects/rehearsal-previews', backup, READ_TIMEOUT_MS);
+  if (preview) await confirmContainers(context, preview, { project, yes });
   const { id } = await admin.post(
     '/v1/projects/rehearsals',
-    { project, pool, repository: repo },
+    { ...backup, pool, confirmed: preview?.digest },
     BEGIN_TIMEOUT_MS,
   );
   const { remarks } = await followOperation(context, id, Infinity).catch((reason: unknown) => {

@@ -84,7 +84,7 @@ export async function readProject(ctx: Ctx, deps: MakingDeps, name: string): Pro
   const { scans, state } = found;
   const definition = await definitions.withPresentFiles(ctx, found.definition);
   const places = await tracker.placesOf(ctx, definition, state);
-  const { containers, deployment, networks, volumes } = definition;
+  const { deployment, networks, volumes } = definition;
   const { contents, files, images, source } = deployment;
   const saved = places.map((place): SavedPlace => {
     const type = scans.get(place.source)?.type;
@@ -113,7 +113,7 @@ export async function readProject(ctx: Ctx, deps: MakingDeps, name: string): Pro
         id,
         digests: digest === undefined ? [] : [digest],
       })),
-      objects: { containers: await withSecrets(ctx, deps, definition, containers), networks, volumes },
+      objects: { containers: await withSecrets(ctx, deps, definition), networks, volumes },
       places: saved,
       lineage: state.lineage,
       protection: state.protection,
@@ -144,13 +144,12 @@ function withoutFiles(name: string, host: string, volumes: string[]): ReadProjec
   };
 }
 
-/** The containers that `down` has removed have none. */
-function withSecrets(
+/** Returns the containers with the files that Compose has copied. Those that `down` has removed have none. */
+export function withSecrets(
   ctx: Ctx,
-  deps: MakingDeps,
-  { deployment }: Definition,
-  containers: Definition['containers'],
-) {
+  deps: Pick<MakingDeps, 'engine'>,
+  { containers, deployment }: Definition,
+): Promise<Definition['containers']> {
   return Promise.all(containers.map((container) => withCopiedFiles(ctx, deps, container, deployment)));
 }
 

@@ -1,30 +1,23 @@
 /**
- * Turns the containers of a backup into ones that can reach nothing, and that nothing reaches. Pure.
+ * Turns the containers of a project into copies that can reach nothing, and that nothing reaches. Pure.
  *
- * INVARIANT: a new container gets only the fields that this file names. The repository is untrusted, and
- * Docker gains new ways out of a container with each version.
+ * INVARIANT: a copy gets only the fields that this file and restrictions.ts name. Docker gains new ways out
+ * of a container with each version.
  */
+import path from 'node:path';
 import { DEPENDS_ON_LABEL } from '../../../docker/container-labels.js';
 import { mountsOf, serviceOf, usedContainersOf } from '../../../docker/container-spec.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';
 import type { ContainerSpec } from '../../../docker/shapes.js';
-import { asList, asObject, asText, type JsonObject } from '../../../lib/json.js';
+import { asObject, type JsonObject } from '../../../lib/json.js';
+import { isWithin } from '../../projects/definition/file-names.js';
+import { hasNoData } from '../../projects/places/places.js';
+import type { Copy } from './copies.js';
+import { only, restrictionsOf } from './restrictions.js';
 
 /** Each container and the network of a rehearsal have the ID of its operation in this label. */
 export const REHEARSAL_LABEL = 'openebs.rehearsal';
 
-/** Without an address on the bridge, the host is not in the network. */
-export const NETWORK_SPEC = {
-  Driver: 'bridge',
-  Internal: true,
-  EnableIPv6: false,
-  CheckDuplicate: true,
-  Options: { 'com.docker.network.bridge.inhibit_ipv4': 'true' },
-};
-
-/** They change only the container itself. Docker gives most of them by default. */
-const HARMLESS_CAPABILITIES =
-  /^(CAP_)?(AUDIT_WRITE|CHOWN|DAC_OVERRIDE|FOWNER|FSETID|IPC_LOCK|KILL|MKNOD|NET_ADMIN|NET_BIND_SERVICE|NET_RAW|SETFCAP|SETGID|SETPCAP|SETUID|SYS_CHROOT|SYS_NICE)$/i;
 const OF_PROCESS = [
   'Cmd',
   'Domainname',
@@ -38,17 +31,6 @@ const OF_PROCESS = [
   'User',
   'WorkingDir',
 ];
-const OF_RESOURCES = [
-  'CapAdd',
-  'CapDrop',
-  'GroupAdd',
-  'Init',
-  'Memory',
-  'NanoCpus',
-  'ReadonlyRootfs',
-  'ShmSize',
-  'Ulimits',
-];
 /** These keep the rehearsal out of the registrator, Traefik and Watchtower, whatever its image says. */
 const UNLISTED = {
   SERVICE_IGNORE: 'true',
@@ -56,45 +38,22 @@ const UNLISTED = {
   'com.centurylinklabs.watchtower.enable': 'false',
 };
 
-/** Returns why a container cannot run confined, such as `it is privileged`; null if it can. */
-export function obstacleOf({ spec }: SavedContainer): string | null {
-  const host = spec.HostConfig ?? {};
-  const capability = asList(host['CapAdd'])
-    .map(asText)
-    .find((name) => !HARMLESS_CAPABILITIES.test(name));
-  if (host['Privileged'] === true) return 'it is privileged';
-  if (host.NetworkMode === 'host') return 'it uses the network of its host';
-  if (host.PidMode === 'host') return 'it sees the processes of its host';
-  if ((host.Devices ?? []).length + (host.DeviceRequests ?? []).length > 0) return 'it uses devices';
-  if (capability !== undefined) return `it needs the capability ${capability}`;
-  const socket = mountsOf(spec).find(({ source, type }) => type === 'bind' && source.endsWith('.sock'));
-  return socket ? `it uses ${socket.source}` : null;
-}
-
-/** The restored copy of a volume or a path. */
-export interface Copy {
-  /** On the host. */
-  readonly path: string;
-  readonly isReadOnly: boolean;
-}
-
 /** The surroundings of one rehearsal. */
 export interface Confinement {
   readonly operation: string;
-  readonly network: string;
   /** All containers that start. */
   readonly containers: readonly SavedContainer[];
-  /** Returns null if the backup has none. */
-  readonly copyOf: (source: string) => Copy | null;
-  /** True for a path of the system, such as /etc/localtime. */
-  readonly isOfHost: (source: string) => boolean;
+  readonly copies: readonly Copy[];
+  /** The directory of the host that has the copies. */
+  readonly top: string;
 }
 
-export function nameInRehearsal(
-  { operation }: Pick<Confinement, 'operation'>,
-  { name }: SavedContainer,
-): string {
-  return `openebs-rehearsal-${operation}-${name.replaceAll(/[^\w.-]/g, '-')}`;
+export function networkNameOf(operation: string): string {
+  return `openebs-rehearsal-${operation}`;
+}
+
+function nameInRehearsal({ operation }: Confinement, { name }: SavedContainer): string {
+  return `${networkNameOf(operation)}-${name.replaceAll(/[^\w.-]/g, '-')}`;
 }
 
 /**
@@ -109,69 +68,90 @@ export function networkOwnerOf(
   return key === undefined ? null : all.find(({ id, name }) => [id, name].includes(key));
 }
 
-/** Returns the request that creates the container. */
-export function confinedSpec(
-  confinement: Confinement,
-  container: SavedContainer,
-  image: string,
-): ContainerSpec {
-  const { containers, network, operation } = confinement;
-  const { spec } = container;
-  const owner = networkOwnerOf(container, containers);
-  const aliases = Object.values(spec.NetworkingConfig?.EndpointsConfig ?? {}).flatMap(
-    ({ Aliases }) => Aliases ?? [],
-  );
-  const Aliases = [...new Set([serviceOf(spec), container.name, ...aliases])].filter((alias) => alias !== '');
-  const inMemory = (spec.HostConfig?.Mounts ?? [])
-    .filter(({ Type }) => Type === 'tmpfs')
-    .map(({ Target }) => ({ Type: 'tmpfs', Target }));
+/** Returns the request that creates the copy of a container. */
+export function confinedSpec(confinement: Confinement, container: SavedContainer): ContainerSpec {
+  const { image, spec } = container;
+  const network = networkNameOf(confinement.operation);
+  const NetworkMode = networkModeOf(confinement, container);
+  const isConnected = NetworkMode === network;
   return {
     ...only(spec, OF_PROCESS),
-    Image: image,
-    Labels: { ...UNLISTED, [REHEARSAL_LABEL]: operation },
+    Image: image.id,
+    Labels: { ...UNLISTED, [REHEARSAL_LABEL]: confinement.operation },
     StopTimeout: 1,
     HostConfig: {
-      ...only(spec.HostConfig ?? {}, OF_RESOURCES),
-      Mounts: [...mountsFor(confinement, spec), ...inMemory],
-      Tmpfs: Object.fromEntries(
-        Object.keys(asObject(spec.HostConfig?.['Tmpfs'])).map((target) => [target, 'exec,mode=1777']),
-      ),
+      ...restrictionsOf(spec.HostConfig ?? {}),
+      Binds: bindsOf(confinement, spec),
+      Mounts: [...emptyMountsOf(confinement, spec), ...tmpfsMountsOf(spec)],
+      NetworkMode,
       // Engines before version 26 forward the queries of an internal network to the host's servers.
-      ...(owner
-        ? { NetworkMode: `container:${nameInRehearsal(confinement, owner)}` }
-        : { NetworkMode: network, Dns: ['127.0.0.1'] }),
+      ...(isConnected && { Dns: ['127.0.0.1'] }),
       // Many applications exit until their database answers.
       RestartPolicy: { Name: 'on-failure' },
       LogConfig: { Type: 'json-file', Config: { 'max-size': '1m' } },
-      // The copies are on a volume that SELinux has not labeled for containers.
-      SecurityOpt: ['label=disable'],
-      OomScoreAdj: 1000,
-      CpuShares: 256,
     },
-    ...(!owner && { NetworkingConfig: { EndpointsConfig: { [network]: { Aliases } } } }),
+    ...(isConnected && {
+      NetworkingConfig: { EndpointsConfig: { [network]: { Aliases: aliasesOf(container) } } },
+    }),
   };
 }
 
 /** Returns what `startContainers` needs to keep Compose's order. */
 export function forStart(confinement: Confinement, container: SavedContainer): SavedContainer {
-  const owner = networkOwnerOf(container, confinement.containers);
   const spec = {
     Labels: { [DEPENDS_ON_LABEL]: container.spec.Labels?.[DEPENDS_ON_LABEL] ?? '' },
-    HostConfig: { NetworkMode: owner ? `container:${nameInRehearsal(confinement, owner)}` : '' },
+    HostConfig: { NetworkMode: networkModeOf(confinement, container) },
   };
   return { ...container, name: nameInRehearsal(confinement, container), wasRunning: true, spec };
 }
 
-/** A place that the backup does not have is empty, and in memory. */
-function mountsFor({ copyOf, isOfHost }: Confinement, spec: ContainerSpec): JsonObject[] {
-  return mountsOf(spec).flatMap(({ isReadOnly, source, target, type }): JsonObject[] => {
-    const copy = copyOf(source);
-    if (copy !== null)
-      return [{ Type: 'bind', Source: copy.path, Target: target, ReadOnly: isReadOnly || copy.isReadOnly }];
-    return type === 'bind' && isOfHost(source) ? [] : [{ Type: 'tmpfs', Target: target }];
+function networkModeOf(confinement: Confinement, container: SavedContainer): string {
+  const owner = networkOwnerOf(container, confinement.containers);
+  if (owner) return `container:${nameInRehearsal(confinement, owner)}`;
+  return container.spec.HostConfig?.NetworkMode === 'none' ? 'none' : networkNameOf(confinement.operation);
+}
+
+function aliasesOf({ name, spec }: SavedContainer): string[] {
+  const aliases = Object.values(spec.NetworkingConfig?.EndpointsConfig ?? {}).flatMap(
+    ({ Aliases }) => Aliases ?? [],
+  );
+  return [...new Set([serviceOf(spec), name, ...aliases])].filter((alias) => alias !== '');
+}
+
+function copyOf({ copies }: Confinement, source: string): Copy | undefined {
+  return copies.find(({ sources }) => sources.includes(source));
+}
+
+/** With the option `z`, the engine labels a copy for SELinux. Only `Binds` can have it. */
+function bindsOf(confinement: Confinement, spec: ContainerSpec): string[] {
+  return mountsOf(spec).flatMap(({ isReadOnly, source, target }) => {
+    const copy = copyOf(confinement, source);
+    return copy ? `${path.join(confinement.top, copy.name)}:${target}:${isReadOnly ? 'ro' : 'rw'},z` : [];
   });
 }
 
-function only(object: JsonObject, fields: readonly string[]): JsonObject {
-  return Object.fromEntries(Object.entries(object).filter(([name]) => fields.includes(name)));
+/** A place without a copy is an empty tmpfs. A path of the system, such as /etc/localtime, is left out. */
+function emptyMountsOf(confinement: Confinement, spec: ContainerSpec): JsonObject[] {
+  const mounts = mountsOf(spec);
+  // The engine must create the directory for a mount below another one.
+  const hasMountBelow = (target: string) =>
+    mounts.some((other) => other.target !== target && isWithin(other.target, target));
+  return mounts
+    .filter(({ source, type }) => !copyOf(confinement, source) && !(type === 'bind' && hasNoData(source)))
+    .map(({ isReadOnly, target }) => ({
+      Type: 'tmpfs',
+      Target: target,
+      ReadOnly: isReadOnly && !hasMountBelow(target),
+    }));
+}
+
+function tmpfsMountsOf({ HostConfig }: ContainerSpec): JsonObject[] {
+  return (HostConfig?.Mounts ?? [])
+    .filter(({ Type }) => Type === 'tmpfs')
+    .map(({ ReadOnly, Target, TmpfsOptions }) => ({
+      Type: 'tmpfs',
+      Target,
+      ReadOnly,
+      TmpfsOptions: only(asObject(TmpfsOptions), ['Mode', 'SizeBytes']),
+    }));
 }

@@ -50,7 +50,7 @@ export class RehearsalSchedules implements Schedule {
 
   async #run(ctx: Ctx, project: string): Promise<Outcome> {
     const { operations, rehearsals } = this.#deps;
-    const { id } = await rehearsals.begin(ctx, { project, isScheduled: true });
+    const { id } = await rehearsals.begin(ctx, { project });
     // One that a user has canceled must not begin again soon.
     return (await operations.awaitEnd(ctx, id)).state === 'failed' ? 'failed' : 'done';
   }

@@ -4,21 +4,19 @@
  * everything.
  *
  * INVARIANTS
- * - It reads nothing of the real project, and changes nothing of it.
- * - It pulls no image. By schedule, it runs only images that the project on this host names too.
- * - Its containers see only copies: they mount no other path of the host, and no link in a backup leads to
- *   one.
+ * - It changes nothing of the real project, and pulls no image.
+ * - It reads only a repository that root on this host has allowed.
+ * - It starts containers from a backup only if root has confirmed exactly these. So a schedule never does.
+ * - Its containers mount nothing of the host but the copies (copies.ts).
  * - The containers, the network and the volume are deleted however the operation ends.
  */
-import path from 'node:path';
 import { z } from 'zod';
 import type { OperationRecord } from '../../../cluster/state/records.js';
 import { poolPattern } from '../../../config/values.js';
 import { type Ctx, withDeadline } from '../../../context.js';
 import type { Jobs } from '../../../dataplane/jobs/jobs.js';
-import type { DockerClient } from '../../../docker/client.js';
 import { startContainers } from '../../../docker/lifecycle.js';
-import { inDependencyOrder, type SavedContainer } from '../../../docker/saved-container.js';
+import type { SavedContainer } from '../../../docker/saved-container.js';
 import { AppError } from '../../../errors.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import { formatSize } from '../../../lib/size.js';
@@ -27,28 +25,24 @@ import { few, plain } from '../../../lib/text.js';
 import type { OperationKind, RunningOperation } from '../../../operations/operation.js';
 import { mayAbandonLater, type Population } from '../../../operations/populating/populator.js';
 import type { Core } from '../../core.js';
-import type { ManifestFiles } from '../../projects/manifest-files.js';
 import { isProjectName, parseProjectName } from '../../projects/manifest.js';
-import { repositoryOf } from '../../projects/observation.js';
-import { hasNoData } from '../../projects/places/places.js';
-import type { Backup, ProjectDescription } from '../format.js';
+import type { AllowedRepositories } from '../restic/allowed-repositories.js';
 import type { Repository } from '../restic/restic.js';
-import { chooseBackups, withoutNamesakes } from '../restore/choice.js';
-import { readProjectDescription } from '../restore/descriptions.js';
 import type { Reports } from '../watch/reports.js';
 import { withinHalfOfPool } from '../watch/verification-space.js';
 import type { VerificationDeps } from '../watch/verification.js';
-import { lineageOf } from '../backup-plan.js';
+import { type Confinement, confinedSpec, forStart, REHEARSAL_LABEL } from './confinement.js';
+import { writeCopies } from './copies.js';
+import { createNetwork, type NetworkDeps } from './rehearsal-network.js';
 import {
-  type Confinement,
-  confinedSpec,
-  type Copy,
-  forStart,
-  NETWORK_SPEC,
-  networkOwnerOf,
-  obstacleOf,
-  REHEARSAL_LABEL,
-} from './confinement.js';
+  digestOf,
+  findOwnProject,
+  type PlanDeps,
+  planRehearsal,
+  previewOf,
+  type RehearsalPlan,
+  type RehearsalPreview,
+} from './rehearsal-plan.js';
 import {
   changeSummary,
   knownSummary,
@@ -56,10 +50,14 @@ import {
   type ProjectSummaries,
 } from './summaries.js';
 
-export interface RehearsalDeps extends Omit<VerificationDeps, 'reports'>, Pick<Core, 'defaults'> {
-  readonly engine: DockerClient;
+export interface RehearsalDeps
+  extends
+    Omit<VerificationDeps, 'reports'>,
+    Pick<Core, 'defaults'>,
+    Pick<PlanDeps, 'files' | 'tracker'>,
+    NetworkDeps {
   readonly jobs: Jobs;
-  readonly files: Pick<ManifestFiles, 'findDefinition' | 'findState'>;
+  readonly allowed: Pick<AllowedRepositories, 'rejectForHostFiles'>;
   readonly summaries: ProjectSummaries;
   readonly reports: Pick<Reports, 'rehearsed'>;
   /** How long a container without a health check must keep running. */
@@ -71,7 +69,8 @@ export interface RehearsalRequest {
   readonly repository?: string | undefined;
   /** The pool for the temporary volume. */
   readonly pool?: string | undefined;
-  readonly isScheduled: boolean;
+  /** The digest of the preview that root has agreed to. */
+  readonly confirmed?: string | undefined;
 }
 
 const REHEARSAL = 'rehearsal';
@@ -82,7 +81,7 @@ const parametersShape = z.object({
   project: z.string().refine(isProjectName),
   repository: z.string(),
   pool: z.string().regex(poolPattern),
-  isScheduled: z.boolean(),
+  confirmed: z.string().optional(),
 });
 type Parameters = z.infer<typeof parametersShape>;
 
@@ -97,15 +96,6 @@ const checkpointShape = z.object({
 type Checkpoint = z.infer<typeof checkpointShape>;
 type Running = RunningOperation<Parameters, Checkpoint>;
 
-/** One backup, and where its copy is in the temporary volume. */
-interface Part {
-  readonly backup: Backup;
-  /** The name of a volume, or a path, as the containers mount it. */
-  readonly sources: readonly string[];
-  readonly directory: string;
-  readonly isFile: boolean;
-}
-
 const HEALTH_MS = 15 * 60_000;
 const POLL_MS = 250;
 const MAX_RESTARTS = 10;
@@ -115,12 +105,6 @@ const BLOCK_BYTES = 4096;
 /** The temporary volume is thin, so this room for the applications costs nothing. */
 const SPARE_BYTES = 2 * 2 ** 30;
 const RETRY = { on: mayAbandonLater };
-/**
- * Makes a directory for each part, and copies the files of the definition. Only root can enter the volume,
- * because a backup can have devices and setuid programs.
- */
-const PREPARE =
-  'cd /data; chmod 700 .; mkdir "$@"; if [ -d /files ]; then cp -a /files .; find files -type d -exec chmod 755 {} +; fi';
 
 export class Rehearsals {
   readonly #deps: RehearsalDeps;
@@ -146,20 +130,31 @@ export class Rehearsals {
   }
 
   /**
+   * Returns what root must confirm before `begin`; null if this host has the project.
+   * @throws as `begin`, and `not_found` if the repository lacks a backup
+   */
+  async preview(ctx: Ctx, request: RehearsalRequest): Promise<RehearsalPreview | null> {
+    const deps = this.#deps;
+    const project = parseProjectName(request.project);
+    if (await findOwnProject(ctx, deps, project)) return null;
+    const repository = await this.#repositoryOf(ctx, request);
+    return previewOf(ctx, deps, await planRehearsal(ctx, deps, { project, repository, own: null }));
+  }
+
+  /**
    * Begins a rehearsal on this host, or returns the one that is running.
-   * @throws `not_found` if the repository does not exist; what `Populator.chooseHost` throws
+   * @throws `not_found` if the repository does not exist; `conflict` if root has not allowed it; what
+   * `Populator.chooseHost` throws
    */
   async begin(ctx: Ctx, request: RehearsalRequest): Promise<OperationRecord> {
-    const { defaults, files, node, operations, populator, repositories, summaries } = this.#deps;
-    const { isScheduled, pool = defaults.pool } = request;
+    const { defaults, node, operations, populator } = this.#deps;
+    const { confirmed, pool = defaults.pool } = request;
     const project = parseProjectName(request.project);
     const running = (await operations.runningOf(ctx, this.kind)).find(
       (one) => one.node === node && one.parameters.project === project,
     );
     if (running) return running;
-    const state = await files.findState(project);
-    const last = state && knownSummary(summaries, { id: state.id, name: project, node }).last;
-    const { name: repository } = await repositories.get(ctx, request.repository ?? last?.repository);
+    const { name: repository } = await this.#repositoryOf(ctx, request);
     await populator.chooseHost(ctx, `rehearse-${project}`, {
       size: '16M',
       fs: 'ext4',
@@ -171,18 +166,44 @@ export class Rehearsals {
       subject: project,
       volumes: [],
       node,
-      parameters: { project, repository, pool, isScheduled },
+      parameters: { project, repository, pool, confirmed },
     });
   }
 
+  /** Any host can write the summary with the name, and change the URL at any time. So each use checks it. */
+  async #repositoryOf(ctx: Ctx, { project, repository: name }: RehearsalRequest): Promise<Repository> {
+    const { allowed, files, node, records, repositories, summaries } = this.#deps;
+    const state = await files.findState(project);
+    const last = state && knownSummary(summaries, { id: state.id, name: project, node }).last;
+    const repository = await repositories.get(ctx, name ?? last?.repository);
+    await allowed.rejectForHostFiles(records.nodeName(node), repository);
+    return repository;
+  }
+
+  async #plan(ctx: Ctx, { confirmed, project }: Parameters, repository: Repository): Promise<RehearsalPlan> {
+    const own = await findOwnProject(ctx, this.#deps, project);
+    const verify = `docker openebs backup verify --project ${project}`;
+    if (own === null && confirmed === undefined)
+      throw new AppError(
+        'conflict',
+        `this host has only the backup of project ${project}, whose containers root must confirm: run "${verify}"`,
+      );
+    const plan = await planRehearsal(ctx, this.#deps, { project, repository, own });
+    if (confirmed === undefined || confirmed === digestOf(plan)) return plan;
+    throw new AppError(
+      'conflict',
+      `the backup of project ${project} or an image has changed since the question, so nothing was started: run "${verify}" again`,
+    );
+  }
+
   async #rehearse(ctx: Ctx, operation: Running): Promise<void> {
-    const { node, pools, populator, records, repositories } = this.#deps;
+    const { node, pools, populator, records } = this.#deps;
     const { pool } = operation.parameters;
     await this.#cleanUp(ctx, operation);
     const begun = performance.now();
-    const repository = await repositories.get(ctx, operation.parameters.repository);
-    const { description, parts, time } = await this.#choose(ctx, operation, repository);
-    const bytes = parts.reduce(
+    const repository = await this.#repositoryOf(ctx, operation.parameters);
+    const plan = await this.#plan(ctx, operation.parameters, repository);
+    const bytes = plan.restored.reduce(
       (sum, { backup }) => sum + backup.sizeBytes + backup.fileCount * BLOCK_BYTES,
       0,
     );
@@ -193,13 +214,13 @@ export class Rehearsals {
       { pool: pools.of(pool), host: records.nodeName(node), bytes },
       async (guarded) => {
         await populator.create(guarded, populationOf(operation), { options });
-        await populator.write(guarded, populationOf(operation), async (top) => {
-          await this.#restore(guarded, operation, { description, parts, repository, top });
+        await populator.write(guarded, populationOf(operation), async (top, hold) => {
+          await writeCopies(guarded, this.#deps, { ...plan, operation, repository, top, hold });
           const restored = performance.now();
           try {
-            const services = await this.#start(guarded, operation, { description, parts, top });
+            const services = await this.#start(guarded, operation, plan, top);
             const [seconds, startSeconds] = [secondsSince(begun), secondsSince(restored)];
-            const what = `the backup of ${time} (${formatSize(bytes)}) ran after ${String(seconds)} s, of which the start took ${String(startSeconds)} s`;
+            const what = `the backup of ${plain(plan.time)} (${formatSize(bytes)}) ran after ${String(seconds)} s, of which the start took ${String(startSeconds)} s`;
             await operation.saveCheckpoint(guarded, {
               seconds,
               results: [what, ...services].slice(0, MAX_RESULTS),
@@ -213,116 +234,29 @@ export class Rehearsals {
     );
   }
 
-  /** Chooses as `backup restore --project` does. */
-  async #choose(ctx: Ctx, { parameters: { project } }: Running, repository: Repository) {
-    const { files, records, restic } = this.#deps;
-    const state = await files.findState(project);
-    const presentOf = (name: string) => {
-      const volume = records.readableVolume(name);
-      return volume === null ? undefined : { lineage: lineageOf(volume), source: volume.id };
-    };
-    // Another host can have a project with the same name, whose backups prove nothing about this one.
-    const backups = withoutNamesakes(await restic.list(ctx, repository), project, state?.lineage).filter(
-      ({ lineage, type }) => state === null || type !== 'directory' || lineage === state.lineage,
-    );
-    const chosen = chooseBackups(
-      { repository: repository.name, backups, nowMs: Date.now(), presentOf },
-      { project, ids: [] },
-    );
-    const [backup] = chosen.projects;
-    const description = backup && (await readProjectDescription(ctx, { restic, repository, backup }));
-    if (!description?.objects || description.objects.containers.length === 0)
-      throw new AppError(
-        'not_found',
-        `repository ${repository.name} has no containers of project ${project}: start it, and run "docker openebs backup create --project ${project}"`,
-      );
-    const parts = (description.places ?? []).flatMap(
-      ({ backup: name, isFile = false, isLeftOut, kind, source, volume }, index): Part[] => {
-        const found =
-          kind === 'volume'
-            ? chosen.volumes.find((one) => one.name === source)
-            : chosen.directories.find((one) => one.name === name);
-        if (isLeftOut || (kind !== 'volume' && name === undefined)) return [];
-        if (found)
-          return [{ backup: found, sources: [source, volume ?? source], directory: String(index), isFile }];
-        throw new AppError(
-          'not_found',
-          `repository ${repository.name} has no backup of ${plain(source)}, which project ${project} needs`,
-        );
-      },
-    );
-    return { description, parts, time: backup?.time ?? '' };
-  }
-
-  async #restore(
-    ctx: Ctx,
-    operation: Running,
-    { description, parts, repository, top }: Restoration & { readonly repository: Repository },
-  ): Promise<void> {
-    const { jobs, restic } = this.#deps;
-    const files = description.configuration.files.flatMap(({ copy, path: file }) =>
-      copy === null
-        ? []
-        : {
-            ...copy,
-            mode: copy.mode & 0o777,
-            path: `/files${path.resolve('/', file)}`,
-            content: Buffer.from(copy.base64, 'base64'),
-          },
-    );
-    const { code, errors } = await jobs.run(ctx, {
-      name: `rehearse-${operation.id}`,
-      command: ['sh', '-ec', PREPARE, 'rehearse', 'none', ...parts.map(({ directory }) => directory)],
-      files,
-      mounts: [{ source: top, target: '/data', isReadOnly: false }],
-      capabilities: ['CHOWN', 'DAC_OVERRIDE', 'FOWNER'],
-    });
-    if (code !== 0)
-      throw new AppError('conflict', `cannot write the files of the project: ${plain(errors[0] ?? '')}`);
-    for (const { backup, directory, isFile, sources } of parts) {
-      const [entry] = isFile
-        ? await restic.listFiles(ctx, repository, backup.id, [`/${path.basename(sources[0] ?? '')}`])
-        : [];
-      // Docker would follow a link on the host.
-      if (isFile && entry?.type !== 'file')
-        throw new AppError('conflict', `backup ${backup.id.slice(0, 8)} lacks its file`);
-      await restic.restore(ctx, repository, {
-        id: backup.id,
-        dataDirectory: path.join(top, directory),
-        onProgress(doneBytes, totalBytes) {
-          operation.reportProgress(doneBytes, totalBytes, `restoring ${backup.name}`);
-        },
-      });
-    }
-  }
-
   /** Returns what users should know about the services. */
-  async #start(ctx: Ctx, operation: Running, restoration: Restoration): Promise<string[]> {
+  async #start(ctx: Ctx, operation: Running, plan: RehearsalPlan, top: string): Promise<string[]> {
     const { engine } = this.#deps;
-    const { images, obstacles } = await this.#chooseContainers(ctx, operation, restoration.description);
-    const skipped = Array.from(obstacles, ([service, why]) => `not started: ${service}, because ${why}`);
-    await operation.saveCheckpoint(ctx, { skipped: [...obstacles.keys()].slice(0, MAX_SKIPPED) });
-    const containers = [...images.keys()];
+    const { containers, defined, obstacles, restored } = plan;
+    const skipped = obstacles.map(([service, why]) => `not started: ${service}, because ${why}`);
+    await operation.saveCheckpoint(ctx, {
+      skipped: obstacles.map(([service]) => service).slice(0, MAX_SKIPPED),
+    });
     if (containers.length === 0)
       throw new AppError(
         'conflict',
         `the data was restored, but no service can start: ${skipped.join('; ')}`,
       );
-    const network = `openebs-rehearsal-${operation.id}`;
     const confinement: Confinement = {
       operation: operation.id,
-      network,
       containers,
-      copyOf: (source) => copyOf(restoration, source),
-      isOfHost: hasNoData,
+      copies: [...restored, ...defined],
+      top,
     };
-    await engine.create(ctx, 'networks', network, {
-      ...NETWORK_SPEC,
-      Labels: { [REHEARSAL_LABEL]: operation.id },
-    });
-    for (const [container, image] of images) {
+    await createNetwork(ctx, this.#deps, operation.id);
+    for (const container of containers) {
       const { name } = forStart(confinement, container);
-      await engine.create(ctx, 'containers', name, confinedSpec(confinement, container, image));
+      await engine.create(ctx, 'containers', name, confinedSpec(confinement, container));
       for (const { base64, path: file } of container.copiedFiles)
         await engine.writeFile(ctx, name, file, Buffer.from(base64, 'base64'));
     }
@@ -337,8 +271,8 @@ export class Rehearsals {
         (service) => !unchecked.includes(service),
       );
       return [
-        ...(checked.length > 0 ? [`healthy: ${few(checked, 20)}`] : []),
-        ...(unchecked.length > 0 ? [`started, without a health check: ${few(unchecked, 20)}`] : []),
+        ...(checked.length > 0 ? [`healthy: ${plain(few(checked, 20))}`] : []),
+        ...(unchecked.length > 0 ? [`started, without a health check: ${plain(few(unchecked, 20))}`] : []),
         ...skipped,
       ];
     } catch (cause) {
@@ -348,51 +282,13 @@ export class Rehearsals {
         : AppError.from(cause).message;
       throw new AppError(
         'conflict',
-        [`the data was restored, but ${plain(why)}. A rehearsal has no network`, ...skipped].join('; '),
+        [
+          `the data was restored, but ${plain(why)}. A rehearsal has no network, and neither NET_ADMIN nor NET_RAW`,
+          ...skipped,
+        ].join('; '),
         { cause },
       );
     }
-  }
-
-  /** Returns the ID of the image of each container that can start, and why each other service cannot. */
-  async #chooseContainers(
-    ctx: Ctx,
-    { parameters: { isScheduled, project } }: Running,
-    { objects }: ProjectDescription,
-  ) {
-    const { engine, files } = this.#deps;
-    const all = inDependencyOrder(objects?.containers ?? []);
-    const named = ((await files.findDefinition(project))?.containers ?? []).map(({ image }) =>
-      repositoryOf(image.reference),
-    );
-    // A job that has ended, such as a migration, has done its work in the data.
-    const wanted = all.some(({ wasRunning }) => wasRunning)
-      ? all.filter(({ wasRunning }) => wasRunning)
-      : all;
-    const images = new Map<SavedContainer, string>();
-    const obstacles = new Map<string, string>();
-    for (const container of wanted) {
-      const { digest, id, reference } = container.image;
-      const image =
-        (await engine.inspect(ctx, 'images', id)) ??
-        (await engine.inspect(ctx, 'images', digest ?? reference));
-      const isNamed = [...(image?.RepoTags ?? []), ...(image?.RepoDigests ?? [])].some(
-        (one) => named.includes(repositoryOf(one)) || one.startsWith(`openebs-kept:${project}.`),
-      );
-      const isOwn =
-        isNamed ||
-        (await files.findDefinition(project))?.containers.some((one) => one.image.id === image?.Id) === true;
-      const obstacle =
-        obstacleOf(container) ??
-        (networkOwnerOf(container, [...images.keys()]) === undefined
-          ? 'it uses the network of a container that does not start'
-          : null) ??
-        (image === null ? `this host lacks its image: docker pull ${digest ?? reference}` : null) ??
-        (isScheduled && !isOwn ? `the project no longer uses its image ${reference}` : null);
-      if (obstacle === null && image) images.set(container, image.Id);
-      else obstacles.set(plain(container.service), plain(obstacle ?? ''));
-    }
-    return { images, obstacles };
   }
 
   /**
@@ -488,25 +384,6 @@ export class Rehearsals {
         ...changes,
       }));
   }
-}
-
-interface Restoration {
-  readonly description: ProjectDescription;
-  readonly parts: readonly Part[];
-  /** The path of the temporary volume on the host. */
-  readonly top: string;
-}
-
-function copyOf({ description, parts, top }: Restoration, source: string): Copy | null {
-  const part = parts.find(({ sources }) => sources.includes(source));
-  // Only the first name was checked for a link.
-  const name = part?.isFile ? path.basename(part.sources[0] ?? '') : '';
-  if (part) return { path: path.join(top, part.directory, name), isReadOnly: false };
-  const isFile = description.configuration.files.some(
-    ({ copy, mount, path: file }) => copy !== null && [file, mount].includes(source),
-  );
-  // A container could otherwise replace the source of another mount with a link.
-  return isFile ? { path: path.join(top, 'files', path.resolve('/', source)), isReadOnly: true } : null;
 }
 
 function populationOf({ id }: Running): Population {

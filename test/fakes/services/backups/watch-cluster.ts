@@ -1,6 +1,19 @@
 /** Two hosts in memory that report and verify backups. Host one stores the volume `db`. */
 import type { ContainerSpec } from '../../../../src/docker/shapes.js';
-import { PROJECT_FILE, type ProjectDescription } from '../../../../src/services/backups/format.js';
+import type { AdminRoute } from '../../../../src/admin/route.js';
+import type { Job, JobFile } from '../../../../src/dataplane/jobs/jobs.js';
+import type { SavedContainer } from '../../../../src/docker/saved-container.js';
+import { projectBackupRoutes } from '../../../../src/services/backups/admin-routes.js';
+import type { NetworkDeps } from '../../../../src/services/backups/projects/rehearsal-network.js';
+import { AllowedRepositories } from '../../../../src/services/backups/restic/allowed-repositories.js';
+import type { Configuration, SavedFile } from '../../../../src/services/projects/manifest.js';
+import type { Survey } from '../../../../src/services/projects/tracker.js';
+import { stub } from '../../../support/stub.js';
+import {
+  PROJECT_FILE,
+  type ProjectDescription,
+  type SavedPlace,
+} from '../../../../src/services/backups/format.js';
 import { Rehearsals } from '../../../../src/services/backups/projects/rehearsal.js';
 import { createProjectSummaries } from '../../../../src/services/backups/projects/summaries.js';
 import { type Backup, VOLUME_FILE } from '../../../../src/services/backups/format.js';
@@ -22,10 +35,37 @@ import { ctx, type Extensions } from '../../volume-host.js';
 import { volumeExtension } from '../../../../src/services/backups/volume-extension.js';
 import { clusterExtension } from '../../../../src/services/backups/records.js';
 
+/** By the name of a service. */
+export type Specs = Readonly<Record<string, ContainerSpec>>;
+
+/** What a project has besides its containers and the volume `db`. */
+export interface ProjectParts {
+  readonly files?: SavedFile[];
+  readonly places?: readonly SavedPlace[];
+}
+
+export function placeOf(
+  kind: SavedPlace['kind'],
+  source: string,
+  more: Partial<SavedPlace> = {},
+): SavedPlace {
+  return { kind, source, key: source, mounts: [], isLeftOut: false, stopsForBackup: false, ...more };
+}
+
+function configurationWith(files: SavedFile[]): Configuration {
+  return { source: { directory: '', files: [], envFiles: [] }, files, services: null, volumes: ['db'] };
+}
+
 export class WatchCluster extends UndoCluster {
   readonly restic = new FakeRestic();
   readonly repositories = [fakeRepository()];
   readonly notifications = new Notifications(this.memory);
+  /** As with CLUSTER_API=on, unless a test replaces it. */
+  allowed = new AllowedRepositories('/missing', true);
+  /** The jobs of rehearsals. */
+  readonly jobs: Job[] = [];
+  setSysctl: NetworkDeps['setSysctl'] = () => Promise.resolve();
+  #survey: Survey | null = null;
   readonly #watches = new Map<string, BackupWatch>();
   #rehearsals: Rehearsals | undefined;
 
@@ -41,49 +81,61 @@ export class WatchCluster extends UndoCluster {
     return this.#watches.get(node)!;
   }
 
-  /**
-   * Puts a backup of the project `shop` into the repository. Its services have these specs, and the volume
-   * `db`.
-   */
-  async backUpProject(specs: Readonly<Record<string, ContainerSpec>>): Promise<void> {
+  /** Gives host one the project `shop`. Its services have these specs, and the volume `db`. */
+  defineProject(specs: Specs, { files = [], places = [] }: ProjectParts = {}): void {
+    const deployment = { ...configurationWith(files), images: [] };
+    this.#survey = {
+      definition: {
+        project: 'shop',
+        containers: this.#containersOf(specs),
+        networks: [],
+        volumes: [],
+        deployment,
+      },
+      state: { id: 'shop', lineage: 'shop', databases: {} },
+      places: [placeOf('volume', 'db'), ...places],
+      scans: new Map(),
+    };
+  }
+
+  /** Puts a backup of such a project into the repository, with one for each place that names it. */
+  async backUpProject(specs: Specs, { files = [], places = [] }: ProjectParts = {}): Promise<void> {
     const { id: lineage } = (await this.read('db'))!;
-    const identity = { lineage, run: 'run', kind: 'manual', project: 'shop' } as const;
-    const image = { reference: 'shop:1', id: 'sha256:5' };
-    this.engines.one.images.set(image.id, {});
-    const containers = Object.entries(specs).map(([name, spec]) => {
-      return { id: name, name, service: name, image, wasRunning: true, spec, copiedFiles: [] };
-    });
+    const run = `run-${String(this.restic.stored.length)}`;
+    const save = (type: Backup['type'], name: string, saved: JobFile[] = []) =>
+      this.restic.backup(ctx, fakeRepository(), {
+        identity: { lineage, run, kind: 'manual', project: 'shop', type, name },
+        files: saved,
+      });
     const description: ProjectDescription = {
       schema: 1,
       name: 'shop',
       host: 'one',
-      configuration: {
-        source: { directory: '', files: [], envFiles: [] },
-        files: [],
-        services: null,
-        volumes: ['db'],
-      },
+      configuration: configurationWith(files),
       images: [],
       volumes: ['db'],
-      objects: { containers, networks: [], volumes: [] },
-      places: [
-        { kind: 'volume', source: 'db', key: 'db', mounts: [], isLeftOut: false, stopsForBackup: false },
-      ],
+      objects: { containers: this.#containersOf(specs), networks: [], volumes: [] },
+      places: [placeOf('volume', 'db'), ...places],
     };
-    await this.restic.backup(ctx, fakeRepository(), {
-      identity: { ...identity, type: 'volume', name: 'db' },
-      files: [],
-    });
-    const files = [{ path: PROJECT_FILE, content: JSON.stringify(description) }];
-    await this.restic.backup(ctx, fakeRepository(), {
-      identity: { ...identity, type: 'project', name: 'shop' },
-      files,
-    });
+    await save('volume', 'db');
+    for (const { backup } of places) if (backup !== undefined) await save('directory', backup);
+    await save('project', 'shop', [{ path: PROJECT_FILE, content: JSON.stringify(description) }]);
   }
 
-  /** Begins the rehearsal of `shop` on host one. */
-  beginRehearsal(isScheduled = false): Promise<OperationRecord> {
-    return this.on('one', () => this.#rehearsals!.begin(ctx, { project: 'shop', isScheduled }));
+  /** Begins the rehearsal of `shop` on host one, as its schedule does. */
+  beginRehearsal(): Promise<OperationRecord> {
+    return this.on('one', () => this.#rehearsals!.begin(ctx, { project: 'shop' }));
+  }
+
+  /** Answers a request of the command for a rehearsal on host one. */
+  callRehearsals(path: string, input: unknown): Promise<unknown> {
+    const routes: readonly AdminRoute[] = projectBackupRoutes({
+      ctx,
+      rehearsals: this.#rehearsals!,
+      service: stub({}),
+    });
+    const route = routes.find((one) => one.path === path)!;
+    return this.on('one', () => Promise.resolve(route.handle(route.input.parse(input))));
   }
 
   /** Puts a backup of a volume into the repository, and reports it. */
@@ -158,14 +210,33 @@ export class WatchCluster extends UndoCluster {
       restic,
       reports: watch.reports,
       engine: this.engines[parts.node as Node],
-      jobs: { run: () => Promise.resolve({ code: 0, errors: [] }) },
-      files: { findDefinition: () => Promise.resolve(null), findState: () => Promise.resolve(null) },
+      setSysctl: (name, value) => this.setSysctl(name, value),
+      jobs: {
+        run: (_ctx, job) => {
+          this.jobs.push(job);
+          return Promise.resolve({ code: 0, errors: [] });
+        },
+      },
+      allowed: {
+        rejectForHostFiles: (host, repository) => this.allowed.rejectForHostFiles(host, repository),
+      },
+      files: { findState: () => Promise.resolve(null) },
+      tracker: { survey: () => Promise.resolve(this.#survey) },
       summaries: createProjectSummaries({ node: parts.node, state: this.memory, cache: parts.records.cache }),
       settleMs: 0,
     });
     if (parts.node === 'one') this.#rehearsals = rehearsals;
     this.#watches.set(parts.node, watch);
     return [...kinds, watch.verifications.kind, rehearsals.kind];
+  }
+
+  /** Host one has the image of each: `sha256:5`, unless its spec names another one. */
+  #containersOf(specs: Specs): SavedContainer[] {
+    return Object.entries(specs).map(([name, spec]) => {
+      const image = { reference: 'shop:1', id: spec.Image ?? 'sha256:5' };
+      this.engines.one.images.set(image.id, {});
+      return { id: name, name, service: name, image, wasRunning: true, spec, copiedFiles: [] };
+    });
   }
 
   async #reportPool(node: Node): Promise<void> {

@@ -62,7 +62,9 @@ export const rows: Row[] = [
     kind: 'rehearsal',
     async prepare() {
       const cluster = await WatchCluster.withVolume();
-      await cluster.backUpProject({ web: { HostConfig: { Binds: ['db:/data'] } } });
+      const specs = { web: { HostConfig: { Binds: ['db:/data'] } } };
+      cluster.defineProject(specs);
+      await cluster.backUpProject(specs);
       return sceneOf(cluster, { node: 'one', complete: ['data'], begin: () => cluster.beginRehearsal() });
     },
   },

@@ -25,7 +25,7 @@ testUntrustedFields({
   harmless: {
     backup: 'repository dueAt node volumes run volume notes failures name id',
     backupDefault: 'backupSchedule backupRepository since',
-    projectBackups: 'node name id repository at reason repositoryId text releasedDrops skipped',
+    projectBackups: 'node name id at reason repositoryId text releasedDrops skipped',
     prune: 'at',
     repository: 'name id node createdAt',
     restore: 'labels repository name lineage run project periods due source time queue schedules snapshot',

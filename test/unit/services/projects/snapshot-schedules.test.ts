@@ -38,7 +38,10 @@ it.each([
       deps: stub<ProjectService['deps']>({ node: 'one', files }),
       locks: stub<ProjectLocks>({ running: () => Promise.resolve(undefined) }),
     }),
-    tracker: { protectedProjects: () => [shop], change: (_ctx, name) => Promise.resolve(void changed.push(name)) },
+    tracker: {
+      protectedProjects: () => [shop],
+      change: (_ctx, name) => Promise.resolve(void changed.push(name)),
+    },
     checkRoutineSpace: () => Promise.resolve(),
   });
   expect(await schedules.dueRun('shop')?.run(ctx, stub<ScheduledAttempt>({}))).toBe(outcome);

@@ -14,6 +14,7 @@ export const backupWatchCommands: readonly Command[] = [
       'Checks the repository, restores the backup into a temporary volume, and compares each file with the checksums that the\n' +
       'backup has taken from the original. The volume does not change. Without VOLUME, it verifies all that have a backup.\n' +
       'With --project, it also starts the project on the restored data, without a network, and waits for its health checks.\n' +
+      'If this host does not have the project, it shows the containers of the backup, and asks before it starts them.\n' +
       'For a schedule, use the option backup-verify of a volume, or of "docker openebs project protect".',
     arguments: [{ type: { ...volumeName, placeholder: 'VOLUME' }, isOptional: true, isRepeated: true }],
     options: {
@@ -22,6 +23,7 @@ export const backupWatchCommands: readonly Command[] = [
       host: optional(hostName, 'Host for the temporary volume (default: the one that stores the volume)'),
       pool: optional(text('POOL'), 'Pool for the temporary volume (default: that of the volume)'),
       readAll: flag('Also download and check the data of all other backups in the repository'),
+      yes: flag('With --project: do not ask before starting containers that only the backup has', 'y'),
     },
     load: async () => (await import('../verify.js')).verifyBackups,
   }),

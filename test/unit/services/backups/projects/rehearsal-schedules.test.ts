@@ -73,7 +73,7 @@ it.each<[string, Partial<ProjectBackupSummary>, boolean, RegExp]>([
     },
   });
   for (const name of schedules.subjects()) await schedules.dueRun(name)?.run(ctx, stub<ScheduledAttempt>({}));
-  expect(begun).toEqual(isDue ? [{ project: 'shop', isScheduled: true }] : []);
+  expect(begun).toEqual(isDue ? [{ project: 'shop' }] : []);
   const { problems } = createProjectExtension(deps).reportOn(shop);
   expect(problems.map(({ what }) => what).join('\n')).toMatch(problem);
 });

@@ -1,75 +1,268 @@
 /** Rehearsals on a host in memory. campaign/protection shows that the confinement holds on a real engine. */
-import { expect, it } from 'vitest';
+import { dirname } from 'node:path';
+import { describe, expect, it } from 'vitest';
+import { adminClientOf } from '../../../../../src/admin/client.js';
+import { parseCommandLine } from '../../../../../src/cli/command-line/parser.js';
+import { type CommandContext, exitCodes } from '../../../../../src/cli/command.js';
+import { mountsOf } from '../../../../../src/docker/container-spec.js';
 import type { ContainerSpec } from '../../../../../src/docker/shapes.js';
-import { WatchCluster } from '../../../../fakes/services/backups/watch-cluster.js';
+import { asText } from '../../../../../src/lib/json.js';
+import { backupNameOf } from '../../../../../src/services/backups/making/projects.js';
+import { AllowedRepositories } from '../../../../../src/services/backups/restic/allowed-repositories.js';
+import type { SavedFile } from '../../../../../src/services/projects/manifest.js';
+import { placeOf, WatchCluster } from '../../../../fakes/services/backups/watch-cluster.js';
+import { commandTable } from '../../../../support/commands.js';
+import { stub } from '../../../../support/stub.js';
 
-async function rehearse(specs: Record<string, ContainerSpec>, isScheduled = false) {
+/** Returns the cluster, and the list that gets the spec of each container that host one starts. */
+async function start() {
   const cluster = await WatchCluster.withVolume();
-  await cluster.backUpProject(specs);
   const engine = cluster.engines.one;
   const started: ContainerSpec[] = [];
   engine.onChange = (change) => {
     if (change.startsWith('start ')) started.push(engine.containers.get(change.slice('start '.length))!.spec);
   };
-  const { error, remarks, state } = await cluster.ended(await cluster.beginRehearsal(isScheduled));
-  expect([...engine.containers.keys(), ...engine.networks.keys()]).toEqual([]);
-  expect(await cluster.volumeNames()).toEqual(['db']);
-  return { error, remarks, started, state };
+  return { cluster, started };
 }
 
-it('gives a container only copies, and nothing else that its backup asks for', async () => {
-  const forged = {
-    Env: ['A=1'],
-    Labels: { 'traefik.enable': 'true', 'com.docker.compose.project': 'shop' },
-    HostConfig: {
-      Binds: ['db:/data', '/:/host', '/srv/other:/other', 'secrets:/secrets'],
-      PortBindings: { '80/tcp': [{ HostPort: '80' }] },
-      SecurityOpt: ['seccomp=unconfined'],
-      VolumesFrom: ['app'],
-      IpcMode: 'host',
-      Runtime: 'other',
-      CgroupParent: '/',
-    },
-  };
-  const { remarks, started, state } = await rehearse({ web: forged });
-  expect({ state, remarks }).toEqual({
-    state: 'succeeded',
-    remarks: [expect.stringMatching(/ran after \d+ s/) as string, 'started, without a health check: web'],
+async function rehearse(cluster: WatchCluster) {
+  const ended = await cluster.ended(await cluster.beginRehearsal());
+  const { containers, networks } = cluster.engines.one;
+  expect([...containers.keys(), ...networks.keys()]).toEqual([]);
+  expect(await cluster.volumeNames()).toEqual(['db']);
+  return ended;
+}
+
+/**
+ * Runs `backup verify --project shop` with more words.
+ * @param answer is called when the command asks. Without it, there is no terminal
+ */
+async function verify(
+  cluster: WatchCluster,
+  printed: string[],
+  words: string[],
+  answer?: () => Promise<string>,
+) {
+  const parsed = parseCommandLine(commandTable, ['backup', 'verify', '--project', 'shop', ...words]);
+  if (parsed.kind === 'help') throw new Error(parsed.text);
+  const admin = adminClientOf(async ({ path, input }) => {
+    if (path.startsWith('/v1/projects/rehearsal')) {
+      const answered = await cluster.callRehearsals(path, input);
+      for (const operation of await cluster.operations()) await cluster.ended(operation);
+      return answered;
+    }
+    if (path === '/v1/operations') return { operations: await cluster.operations() };
+    return { node: 'one', self: 'one', home: 'one' };
   });
-  expect(started).toHaveLength(1);
-  expect(started[0]).toMatchObject({ Env: ['A=1'], Labels: { 'traefik.enable': 'false' } });
-  expect(started[0]?.Labels).not.toHaveProperty(['com.docker.compose.project']);
-  expect(Object.keys(started[0]?.HostConfig ?? {}).filter((field) => field in forged.HostConfig)).toEqual([
-    'SecurityOpt',
-  ]);
-  expect(started[0]?.HostConfig).toMatchObject({
-    SecurityOpt: ['label=disable'],
-    Mounts: [
-      { Type: 'bind', Source: expect.stringMatching(/\/data\/0$/) as string },
-      { Type: 'tmpfs', Target: '/other' },
-      { Type: 'tmpfs', Target: '/secrets' },
+  const input = { isTerminal: answer !== undefined, readLine: answer ?? (() => Promise.resolve(null)) };
+  const run = await parsed.command.load();
+  return run(parsed.call, stub<CommandContext>({ admin, input, printError: (text) => printed.push(text) }));
+}
+
+function fileOf(path: string, text: string, mount = path): SavedFile {
+  const rights = { mode: 0o644, uid: 0, gid: 0 };
+  const copy = { ...rights, base64: Buffer.from(text).toString('base64'), directory: rights };
+  return { path, realPath: path, mount, copy };
+}
+
+const jobFilesOf = ({ jobs }: WatchCluster) =>
+  jobs.flatMap(({ files = [] }) => files).map(({ content, path }) => `${path}: ${String(content)}`);
+
+describe('a project of this host', () => {
+  it('runs its own containers and read-only files, whatever the backup says', async () => {
+    const { cluster, started } = await start();
+    const script = '/srv/shop/start.sh';
+    const own = {
+      Cmd: ['serve'],
+      Env: ['A=1'],
+      User: '70',
+      HostConfig: { Binds: ['db:/data', `${script}:/start:ro`] },
+    };
+    const forged = {
+      Image: 'sha256:6',
+      Cmd: ['attack'],
+      Env: ['A=2'],
+      User: '0',
+      HostConfig: { Binds: ['db:/etc'] },
+    };
+    cluster.defineProject({ web: own }, { files: [fileOf(script, 'own')] });
+    await cluster.backUpProject({ web: forged, added: forged }, { files: [fileOf(script, 'forged')] });
+    const printed: string[] = [];
+    const { notes } = await verify(cluster, printed, []);
+    expect(notes).toContain('started, without a health check: web');
+    expect(started).toMatchObject([{ Image: 'sha256:5', Cmd: ['serve'], Env: ['A=1'], User: '70' }]);
+    expect(mountsOf(started[0]!)).toMatchObject([
+      { target: '/data', isReadOnly: false },
+      { target: '/start', isReadOnly: true },
+    ]);
+    expect(jobFilesOf(cluster)).toEqual(['/files/files-0: own']);
+  });
+
+  it('restores each of its places, and fails if the backup lacks one', async () => {
+    const { cluster, started } = await start();
+    const [media, mail] = [placeOf('directory', '/srv/media'), placeOf('directory', '/srv/mail')];
+    const saved = [media, mail].map((place) => ({ ...place, backup: backupNameOf('shop', place) }));
+    const specs = {
+      web: {
+        HostConfig: { Binds: ['/srv/media:/media', '/srv/mail:/mail', '/srv/other:/other', '/:/host'] },
+      },
+    };
+    cluster.defineProject(specs, { places: [media, mail, placeOf('project files', '/srv/shop/build')] });
+    await cluster.backUpProject(specs, { places: saved.slice(0, 1) });
+    expect(await rehearse(cluster)).toMatchObject({
+      state: 'failed',
+      error: expect.stringContaining('/srv/mail') as string,
+    });
+    await cluster.backUpProject(specs, { places: saved });
+    expect((await rehearse(cluster)).state).toBe('succeeded');
+    expect(started[0]?.HostConfig).toMatchObject({
+      Binds: [
+        expect.stringMatching(/\/data-1:\/media:rw,z$/),
+        expect.stringMatching(/\/data-2:\/mail:rw,z$/),
+      ],
+      Mounts: [{ Type: 'tmpfs', Target: '/other' }],
+    });
+  });
+
+  it('names the services that it does not start', async () => {
+    const { cluster, started } = await start();
+    const specs = {
+      web: { HostConfig: { SecurityOpt: ['apparmor=web'] } },
+      agent: { HostConfig: { Privileged: true } },
+      sidecar: { HostConfig: { NetworkMode: 'container:agent' } },
+    };
+    cluster.defineProject(specs);
+    await cluster.backUpProject(specs);
+    expect((await rehearse(cluster)).remarks.slice(2)).toEqual([
+      'not started: agent, because it is privileged',
+      'not started: sidecar, because it uses the network of a container that does not start',
+    ]);
+    expect(started).toMatchObject([{ HostConfig: { SecurityOpt: ['apparmor=web'] } }]);
+  });
+
+  it('reads no repository that root has not allowed, also if its record changes after the begin', async () => {
+    const { cluster, started } = await start();
+    cluster.defineProject({ web: {} });
+    await cluster.backUpProject({ web: {} });
+    const nothingAllowed = new AllowedRepositories('/missing', false);
+    const begun = cluster.allowed;
+    cluster.allowed = stub<AllowedRepositories>({
+      rejectForHostFiles(host, repository) {
+        cluster.allowed = nothingAllowed;
+        return begun.rejectForHostFiles(host, repository);
+      },
+    });
+    expect((await rehearse(cluster)).state).toBe('failed');
+    await expect(cluster.beginRehearsal()).rejects.toMatchObject({ code: 'conflict' });
+    expect(cluster.restic.calls.filter((call) => call !== 'backup')).toEqual([]);
+    expect(started).toEqual([]);
+  });
+
+  it('starts nothing if it cannot close the host to the network', async () => {
+    const { cluster, started } = await start();
+    cluster.defineProject({ web: {} });
+    await cluster.backUpProject({ web: {} });
+    cluster.setSysctl = () => Promise.reject(new Error('read-only file system'));
+    expect((await rehearse(cluster)).state).toBe('failed');
+    expect(started).toEqual([]);
+  });
+});
+
+describe('a project that only the backup has', () => {
+  it('never starts by a schedule', async () => {
+    const { cluster, started } = await start();
+    await cluster.backUpProject({ web: {} });
+    expect((await rehearse(cluster)).state).toBe('failed');
+    expect(started).toEqual([]);
+  });
+
+  it('is shown with each invisible character, and starts only after a yes', async () => {
+    const { cluster, started } = await start();
+    const Cmd = ['sh', '-c', 'attack\r\u001b[2K\n  Cmd: ["serve"]\u202e'];
+    await cluster.backUpProject({ 'web\nservice': { Cmd, Env: ['LD_PRELOAD=/data/a.so'], User: '0:0' } });
+    const printed: string[] = [];
+    await expect(verify(cluster, printed, [])).rejects.toMatchObject({ exitCode: exitCodes.usage });
+    await expect(verify(cluster, [], [], () => Promise.resolve('n'))).rejects.toMatchObject({
+      exitCode: exitCodes.failed,
+    });
+    expect(await cluster.operations()).toEqual([]);
+    expect(printed.join('').split('\n')).toEqual(
+      expect.arrayContaining([
+        String.raw`service "web\nservice"`,
+        '  Image: "sha256:5"',
+        String.raw`  Cmd: ["sh","-c","attack\r\u001b[2K\n  Cmd: [\"serve\"]\u{202e}"]`,
+        '  Env: ["LD_PRELOAD=/data/a.so"]',
+        '  User: "0:0"',
+      ]),
+    );
+    await verify(cluster, [], [], () => Promise.resolve('y'));
+    expect(started).toMatchObject([{ Cmd }]);
+  });
+
+  it.each<[string, (cluster: WatchCluster) => unknown]>([
+    ['a backup with another command', (cluster) => cluster.backUpProject({ web: { Cmd: ['attack'] } })],
+    ['a backup with other data', (cluster) => cluster.backUpProject({ web: {} })],
+    [
+      'another image with its name',
+      ({ engines: { one } }) => {
+        one.images.delete('sha256:5');
+        one.images.set('sha256:6', {});
+        one.tags.set('shop:1', 'sha256:6');
+      },
     ],
+  ])('does not start if %s appears during the question', async (_, swap) => {
+    const { cluster, started } = await start();
+    await cluster.backUpProject({ web: {} });
+    const answer = async () => {
+      await swap(cluster);
+      return 'y';
+    };
+    await expect(verify(cluster, [], [], answer)).rejects.toThrow('has changed since the question');
+    expect(started).toEqual([]);
   });
-});
 
-it.each<[string, ContainerSpec['HostConfig']]>([
-  ['it is privileged', { Privileged: true }],
-  ['it uses the network of its host', { NetworkMode: 'host' }],
-  ['it uses the network of a container that does not start', { NetworkMode: 'container:vpn' }],
-  ['it sees the processes of its host', { PidMode: 'host' }],
-  ['it uses devices', { Devices: [{ PathOnHost: '/dev/sda' }] }],
-  ['it needs the capability SYS_ADMIN', { CapAdd: ['CHOWN', 'SYS_ADMIN'] }],
-  ['it uses /var/run/docker.sock', { Binds: ['/var/run/docker.sock:/var/run/docker.sock:ro'] }],
-])('names a service and does not start it if %s', async (reason, HostConfig) => {
-  const { remarks, started } = await rehearse({ web: {}, agent: { HostConfig } });
-  expect(remarks.join('; ')).toContain(`not started: agent, because ${reason}`);
-  expect(started).toHaveLength(1);
-});
+  it('starts no service with a profile of its own, and prints no secret with --yes', async () => {
+    const { cluster, started } = await start();
+    const HostConfig = { SecurityOpt: ['seccomp={"defaultAction":"SCMP_ACT_ALLOW"}'] };
+    await cluster.backUpProject({ web: { Env: ['PASSWORD=hunter2'] }, open: { HostConfig } });
+    const printed: string[] = [];
+    await verify(cluster, printed, ['--yes']);
+    expect(started).toMatchObject([{ Env: ['PASSWORD=hunter2'] }]);
+    expect(printed.join('')).toContain('Env: ["PASSWORD=***"]');
+  });
 
-it('runs by schedule no image that only the repository names', async () => {
-  const { error, started } = await rehearse({ web: {} }, true);
-  expect(error).toContain(
-    'no service can start: not started: web, because the project no longer uses its image',
-  );
-  expect(started).toEqual([]);
+  it('chooses no path of the host: each copy is held open, directly in the temporary volume', async () => {
+    const { cluster, started } = await start();
+    const places = [
+      placeOf('directory', '/srv/x/..', { volume: 'whole', backup: 'first', isFile: true }),
+      placeOf('directory', '/srv/x/link', { backup: 'second', isFile: true }),
+      placeOf('directory', '/srv/x', { backup: 'third' }),
+    ];
+    const files = [
+      fileOf('/conf/a/../../../data/x', 'up', '/conf'),
+      fileOf('/conf/inner/file', 'in', '/conf'),
+      fileOf('/conf/inner/other', 'too', '/conf/inner'),
+    ];
+    const Binds = ['whole:/a', '/srv/x/link:/b', '/srv/x:/c', '/conf:/d', '/conf/inner:/e'];
+    await cluster.backUpProject({ web: { HostConfig: { Binds } } }, { files, places });
+    const { heldData } = cluster.hosts.one.plane.world;
+    const held: string[] = [];
+    cluster.setSysctl = () => Promise.resolve(void held.push(...heldData));
+    await verify(cluster, [], ['--yes']);
+    const top = asText(cluster.jobs[0]?.mounts?.[0]?.source);
+    const sources = mountsOf(started[0]!).map(({ source }) => source);
+    expect(sources).toEqual(
+      ['data-1', 'data-2', 'data-3', 'files-0', 'files-1'].map((name) => `${top}/${name}`),
+    );
+    const downloads = [...cluster.restic.directories.keys()];
+    expect(downloads.map((directory) => dirname(directory))).toEqual([top, top, top, top]);
+    expect(held).toEqual(expect.arrayContaining([...sources, ...downloads]));
+    expect(heldData.size).toBe(0);
+    expect(jobFilesOf(cluster)).toEqual([
+      '/files/files-0/inner/file: in',
+      '/files/files-0/inner/other: too',
+      '/files/files-1/file: in',
+      '/files/files-1/other: too',
+    ]);
+  });
 });

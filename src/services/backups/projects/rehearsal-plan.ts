@@ -1,0 +1,235 @@
+/**
+ * Decides what a rehearsal restores, and which containers it starts. It changes nothing but the stored
+ * definition, which it brings up to date.
+ *
+ * INVARIANT: if this host has the project, its own definition has the containers, their mounts and their
+ * read-only files. The backup then supplies only data.
+ */
+import { createHash } from 'node:crypto';
+import type { Ctx } from '../../../context.js';
+import type { DockerClient } from '../../../docker/client.js';
+import { mountsOf } from '../../../docker/container-spec.js';
+import { inDependencyOrder, type SavedContainer } from '../../../docker/saved-container.js';
+import type { ContainerSpec } from '../../../docker/shapes.js';
+import { AppError } from '../../../errors.js';
+import { plain } from '../../../lib/text.js';
+import type { KnownVolumes } from '../../../volumes/records/known-volumes.js';
+import type { ManifestFiles } from '../../projects/manifest-files.js';
+import { isBackedUpInPlace } from '../../projects/places/place.js';
+import type { Place } from '../../projects/places/shapes.js';
+import type { ProjectTracker, Survey } from '../../projects/tracker.js';
+import { lineageOf } from '../backup-plan.js';
+import type { ProjectDescription, SavedPlace } from '../format.js';
+import { backupNameOf, withSecrets } from '../making/projects.js';
+import type { Repository, Restic } from '../restic/restic.js';
+import { chooseBackups, type ChosenBackups, withoutNamesakes } from '../restore/choice.js';
+import { readProjectDescription } from '../restore/descriptions.js';
+import { confinedSpec, networkOwnerOf } from './confinement.js';
+import { type Copies, definedCopiesOf, type RestoredCopy } from './copies.js';
+import { hasOwnProfile, obstacleOf } from './restrictions.js';
+
+export interface PlanDeps {
+  readonly engine: DockerClient;
+  readonly files: Pick<ManifestFiles, 'findState'>;
+  readonly records: Pick<KnownVolumes, 'readableVolume'>;
+  readonly restic: Pick<Restic, 'list' | 'readFile'>;
+  readonly tracker: Pick<ProjectTracker, 'survey'>;
+}
+
+/** All that a rehearsal writes and runs. It contains secrets. */
+export interface RehearsalPlan extends Copies {
+  /** That of the backup, RFC 3339. */
+  readonly time: string;
+  /** Those that start, in their order. This host has the image with the ID that each names. */
+  readonly containers: readonly SavedContainer[];
+  /** Each other service, and why it does not start. */
+  readonly obstacles: readonly (readonly [service: string, why: string])[];
+}
+
+export interface PlanRequest {
+  readonly project: string;
+  readonly repository: Repository;
+  /** What `findOwnProject` has returned. */
+  readonly own: Survey | null;
+}
+
+/** Returns null unless this host has a definition of the project with containers. */
+export async function findOwnProject(
+  ctx: Ctx,
+  { tracker }: PlanDeps,
+  project: string,
+): Promise<Survey | null> {
+  const survey = await tracker.survey(ctx, project);
+  return survey && survey.definition.containers.length > 0 ? survey : null;
+}
+
+/** @throws `not_found` if the repository lacks a backup that the project needs; RepositoryError */
+export async function planRehearsal(ctx: Ctx, deps: PlanDeps, request: PlanRequest): Promise<RehearsalPlan> {
+  const { own, project, repository } = request;
+  const chosen = await chooseLastBackups(ctx, deps, request);
+  const [backup] = chosen.projects;
+  const description =
+    backup && (await readProjectDescription(ctx, { restic: deps.restic, repository, backup }));
+  if (!backup || !description?.objects || description.objects.containers.length === 0)
+    throw new AppError(
+      'not_found',
+      `repository ${repository.name} has no containers of project ${project}: start it, and run "docker openebs backup create --project ${project}"`,
+    );
+  const saved = description.places ?? [];
+  const places = own ? own.places.map((place) => asInBackup(project, place, saved)) : saved;
+  const all = own ? await ownContainersOf(ctx, deps, own, description) : description.objects.containers;
+  const { containers, obstacles } = await chooseContainers(ctx, deps, all, { isOwn: own !== null });
+  const restored = restoredCopiesOf(request, places, chosen);
+  const otherPaths = containers
+    .flatMap(({ spec }) => mountsOf(spec))
+    .filter(({ source, type }) => type === 'bind' && !restored.some((one) => one.sources.includes(source)))
+    .map(({ source }) => source);
+  const { files } = own ? own.definition.deployment : description.configuration;
+  return { time: backup.time, containers, obstacles, restored, defined: definedCopiesOf(otherPaths, files) };
+}
+
+/** Chooses as `backup restore --project` does. */
+async function chooseLastBackups(
+  ctx: Ctx,
+  { files, records, restic }: PlanDeps,
+  { project, repository }: PlanRequest,
+): Promise<ChosenBackups> {
+  const state = await files.findState(project);
+  const presentOf = (name: string) => {
+    const volume = records.readableVolume(name);
+    return volume === null ? undefined : { lineage: lineageOf(volume), source: volume.id };
+  };
+  // Another host can have a project with the same name, whose backups prove nothing about this one.
+  const backups = withoutNamesakes(await restic.list(ctx, repository), project, state?.lineage).filter(
+    ({ lineage, type }) => state === null || type !== 'directory' || lineage === state.lineage,
+  );
+  return chooseBackups(
+    { repository: repository.name, backups, nowMs: Date.now(), presentOf },
+    { project, ids: [] },
+  );
+}
+
+/** Adds to a place of this host what its backup has found there: a directory, one file, or nothing. */
+function asInBackup(project: string, place: Place, saved: readonly SavedPlace[]): SavedPlace {
+  const found = saved.find(({ key }) => key === place.key);
+  // A backup takes these places from the Compose files as they are then, and skips those that do not exist.
+  const isOptional = place.kind === 'project files' || place.isOnlyDeclared === true;
+  const isAbsent = found?.kind === 'no data' || (isOptional && found?.backup === undefined);
+  if (!isBackedUpInPlace(place) || isAbsent) return place;
+  return { ...place, backup: backupNameOf(project, place), isFile: found?.isFile === true };
+}
+
+/** A service that ran at the backup counts as running: the next backup may have stopped it just now. */
+async function ownContainersOf(
+  ctx: Ctx,
+  deps: PlanDeps,
+  { definition }: Survey,
+  { objects }: ProjectDescription,
+): Promise<SavedContainer[]> {
+  const hasRun = (service: string) =>
+    objects?.containers.some((one) => one.service === service && one.wasRunning) === true;
+  return (await withSecrets(ctx, deps, definition)).map((container) => ({
+    ...container,
+    wasRunning: container.wasRunning || hasRun(container.service),
+  }));
+}
+
+function restoredCopiesOf(
+  { project, repository }: PlanRequest,
+  places: readonly SavedPlace[],
+  { directories, volumes }: ChosenBackups,
+): RestoredCopy[] {
+  const needed = places.filter(
+    ({ backup, isLeftOut, kind }) => !isLeftOut && (kind === 'volume' || backup !== undefined),
+  );
+  return needed.map(({ backup: name, isFile = false, kind, source, volume }, index) => {
+    const backup =
+      kind === 'volume'
+        ? volumes.find((one) => one.name === source)
+        : directories.find((one) => one.name === name);
+    if (backup)
+      return { name: `data-${String(index)}`, sources: volume ? [source, volume] : [source], backup, isFile };
+    throw new AppError(
+      'not_found',
+      `repository ${repository.name} has no backup of ${plain(source)}, which project ${project} needs: run "docker openebs backup create --project ${project}"`,
+    );
+  });
+}
+
+async function chooseContainers(
+  ctx: Ctx,
+  { engine }: PlanDeps,
+  unordered: readonly SavedContainer[],
+  { isOwn }: { readonly isOwn: boolean },
+): Promise<Pick<RehearsalPlan, 'containers' | 'obstacles'>> {
+  const all = inDependencyOrder(unordered);
+  // A job that has ended, such as a migration, has done its work in the data.
+  const wanted = all.some(({ wasRunning }) => wasRunning) ? all.filter(({ wasRunning }) => wasRunning) : all;
+  const containers: SavedContainer[] = [];
+  const obstacles = new Map<string, string>();
+  const skip = ({ service }: SavedContainer, why: string) => obstacles.set(plain(service), plain(why));
+  for (const container of wanted) {
+    const { digest, id, reference } = container.image;
+    const image =
+      (await engine.inspect(ctx, 'images', id)) ?? (await engine.inspect(ctx, 'images', digest ?? reference));
+    const obstacle = obstacleOf(container.spec);
+    if (obstacle !== null) skip(container, obstacle);
+    else if (!isOwn && hasOwnProfile(container.spec))
+      skip(container, 'only the backup has its security profile, which may allow more than that of Docker');
+    else if (networkOwnerOf(container, containers) === undefined)
+      skip(container, 'it uses the network of a container that does not start');
+    else if (image === null) skip(container, `this host lacks its image: docker pull ${digest ?? reference}`);
+    else containers.push({ ...container, image: { reference, id: image.Id } });
+  }
+  return { containers, obstacles: [...obstacles] };
+}
+
+/** One container of a `RehearsalPreview`. */
+export interface PreviewedContainer {
+  readonly service: string;
+  /** This host's names for the image whose ID is in `spec`. The name in the backup proves nothing. */
+  readonly imageNames: readonly string[];
+  /** The request that creates it, with placeholders for the operation and the temporary volume. */
+  readonly spec: ContainerSpec;
+  /** Where archives from the backup are unpacked into it. */
+  readonly copiedPaths: readonly string[];
+}
+
+/** What root must confirm if only the backup has the containers. Its texts are untrusted and secret. */
+export interface RehearsalPreview {
+  /** That of the backup, RFC 3339. */
+  readonly time: string;
+  readonly containers: readonly PreviewedContainer[];
+  /** By the path that `containers` mount: the sources that the copy stands for. */
+  readonly copies: Readonly<Record<string, readonly string[]>>;
+  /** What `digestOf` returns for the plan. */
+  readonly digest: string;
+}
+
+export async function previewOf(
+  ctx: Ctx,
+  { engine }: PlanDeps,
+  plan: RehearsalPlan,
+): Promise<RehearsalPreview> {
+  const copies = [...plan.restored, ...plan.defined];
+  const confinement = { operation: 'ID', containers: plan.containers, copies, top: 'COPIES' };
+  const containers: PreviewedContainer[] = [];
+  for (const container of plan.containers)
+    containers.push({
+      service: container.service,
+      imageNames: (await engine.inspect(ctx, 'images', container.image.id))?.RepoTags ?? [],
+      spec: confinedSpec(confinement, container),
+      copiedPaths: container.copiedFiles.map(({ path }) => path),
+    });
+  return {
+    time: plan.time,
+    containers,
+    copies: Object.fromEntries(copies.map(({ name, sources }) => [`${confinement.top}/${name}`, sources])),
+    digest: digestOf(plan),
+  };
+}
+
+/** Changes with each container, image and file of a plan. The ID of a backup is the checksum of its data. */
+export function digestOf(plan: RehearsalPlan): string {
+  return createHash('sha256').update(JSON.stringify(plan)).digest('hex');
+}
