@@ -74,8 +74,8 @@ async function runRound(
   const round: Round = { groupSize, tests: {} };
   for (const mutant of living) {
     for (const { test, durationMs } of untriedTests(mutant, baselines).slice(0, testsPerMutant)) {
-      round.tests[test] ??= { timeoutMs: 2500 + 3 * durationMs, mutants: [] };
-      round.tests[test].mutants.push(mutant.id);
+      round.tests[test] ??= { timeoutMs: 2500 + 3 * durationMs, mutants: {} };
+      (round.tests[test].mutants[mutant.kind] ??= []).push(mutant.id);
     }
   }
   const tests = baselines.filter(({ test }) => test in round.tests);

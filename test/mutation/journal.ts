@@ -25,8 +25,17 @@ export interface Baseline {
 export interface Round {
   /** How many mutants are active at once. A group that fails its test is tried again in halves. */
   readonly groupSize: number;
-  /** Test ID -> the mutants to try with that test. */
-  readonly tests: Record<string, { readonly timeoutMs: number; readonly mutants: string[] }>;
+  /** By test ID. */
+  readonly tests: Record<string, TestPlan>;
+}
+
+export interface TestPlan {
+  readonly timeoutMs: number;
+  /**
+   * The mutants to try, by their kind. Two kinds never share a group, because a dropped call would hide that
+   * its guard is dropped too.
+   */
+  readonly mutants: Record<string, string[]>;
 }
 
 export interface Trial {

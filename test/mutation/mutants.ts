@@ -11,6 +11,8 @@ export interface Mutant {
   readonly id: string;
   readonly file: string;
   readonly line: number;
+  /** For example "always false". */
+  readonly kind: string;
   /** For example "always false: volume === null". */
   readonly change: string;
 }
@@ -112,11 +114,11 @@ export function instrument(file: string, source: string): { mutants: Mutant[]; c
   const textOf = (node: Node) => source.slice(node.start, node.end);
 
   /** Returns the ID as a string literal. */
-  function addMutant(node: Node, what: string): string {
-    const change = `${what}: ${textOf(node).replaceAll(/\s+/g, ' ')}`;
+  function addMutant(node: Node, kind: string): string {
+    const change = `${kind}: ${textOf(node).replaceAll(/\s+/g, ' ')}`;
     const earlier = mutants.filter((mutant) => mutant.change === change).length;
     const id = createHash('sha256').update([file, change, earlier].join()).digest('hex').slice(0, 12);
-    mutants.push({ id, file, line: source.slice(0, node.start).split('\n').length, change });
+    mutants.push({ id, file, line: source.slice(0, node.start).split('\n').length, kind, change });
     return `'${id}'`;
   }
 

@@ -72,12 +72,13 @@ export default class MutationRunner extends TestRunner {
   override async onBeforeRunTask(test: RunnerTask): Promise<void> {
     this.#startedAt = ownTime();
     if (round !== undefined) {
-      const living = round.tests[test.id]?.mutants.filter((mutant) => !isKilled(mutant)) ?? [];
-      this.#groups = split(living, round.groupSize);
+      const kinds = Object.values(round.tests[test.id]?.mutants ?? {});
+      const living = kinds.map((mutants) => mutants.filter((mutant) => !isKilled(mutant)));
+      this.#groups = living.flatMap((mutants) => split(mutants, round.groupSize));
       this.#failures.clear();
       // `onAfterRetryTask` ends the repetitions.
       test.repeats = Infinity;
-      if (living.length === 0) test.mode = 'skip';
+      if (this.#groups.length === 0) test.mode = 'skip';
     }
     await super.onBeforeRunTask(test);
   }
