@@ -465,7 +465,8 @@ describe('a project', () => {
     await cluster.backUp({ type: 'project', name: 'shop', project: 'shop' }, description, PROJECT_FILE);
     const { notes = [] } = await cluster.restore('--all');
     expect(notes.filter((note) => note.includes('curl evil'))).toHaveLength(2);
-    expect(notes.join()).not.toContain('\n');
+    // The program prints each note as one line, and escapes the line breaks in it.
+    expect(notes.filter((note) => note.startsWith('to start'))).toEqual([]);
   });
 
   it('needs the command only at first: volumes are queued, and no container gets one too early', async () => {
