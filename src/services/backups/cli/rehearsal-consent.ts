@@ -2,7 +2,7 @@
  * Asks the user before a rehearsal starts containers that only a backup describes. Anybody with the
  * repository's password can forge them.
  */
-import type { CommandContext } from '../../../cli/command.js';
+import { type CommandContext, printLines } from '../../../cli/command.js';
 import { requireConsent } from '../../../cli/consent.js';
 import { asList, asText } from '../../../lib/json.js';
 import { count, plain, splitPair } from '../../../lib/text.js';
@@ -22,12 +22,11 @@ export async function confirmContainers(
   { containers, copies, time }: RehearsalPreview,
   { project, yes }: ConsentOptions,
 ): Promise<void> {
-  const lines = [
+  printLines(context, [
     `This host does not have project ${project}, so the containers come from its backup of ${plain(time)}:`,
     ...containers.flatMap((container) => linesOf(container, { hidesValues: yes })),
     ...Object.entries(copies).map(([copy, sources]) => `${copy} is the backup of ${escaped(sources)}`),
-  ];
-  context.printError(`${lines.join('\n')}\n`);
+  ]);
   await requireConsent(
     context,
     { yes },

@@ -186,7 +186,7 @@ describe('a project that only the backup has', () => {
       exitCode: exitCodes.failed,
     });
     expect(await cluster.operations()).toEqual([]);
-    expect(printed.join('').split('\n')).toEqual(
+    expect(printed.map((line) => line.slice(0, -1))).toEqual(
       expect.arrayContaining([
         String.raw`service "web\nservice"`,
         '  Image: "sha256:5"',
