@@ -13,6 +13,8 @@ use POSIX ();
 # How long a program may clean up after SIGINT. restic removes its lock then.
 my $GRACE_SECONDS = 10;
 my $CANNOT_RUN = 127;
+# The same on x86-64 and ARM64.
+my ($MOUNT_SETATTR, $AT_FDCWD, $AT_RECURSIVE, $MOUNT_ATTR_NOSYMFOLLOW) = (442, -100, 0x8000, 0x200000);
 
 sub new {
     my ($class, $directory) = @_;
@@ -35,6 +37,8 @@ sub receive {
     my ($self, $control) = @_;
     my $file;
     my %take = (
+        identity => sub { check_identity(split /\0/, shift) },
+        nosymfollow => sub { forbid_links(shift) },
         argument => sub { push @{ $self->{command} }, shift },
         variable => sub { my ($name, $value) = split /=/, shift, 2; $self->{environment}{$name} = $value },
         above => sub { $self->{above} = shift },
@@ -47,6 +51,21 @@ sub receive {
         $take{$kind}->($value);
     }
     die "the plugin has not sent the whole job\n";
+}
+
+sub check_identity {
+    my ($device, $inode, $target, $source) = @_;
+    my @found = stat $target or die "cannot find $target: $!\n";
+    return if "@found[0, 1]" eq "$device $inode";
+    die "$source was replaced while Docker mounted it: check the containers that can write to its directory\n";
+}
+
+# Docker has no option for this. Where Linux or Docker's seccomp profile is too old, the job runs without it.
+sub forbid_links {
+    my ($target) = @_;
+    my $attributes = pack 'Q4', $MOUNT_ATTR_NOSYMFOLLOW, 0, 0, 0;
+    syscall $MOUNT_SETATTR, $AT_FDCWD, $target, $AT_RECURSIVE, $attributes, length $attributes;
+    return;
 }
 
 sub write_file {

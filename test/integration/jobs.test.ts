@@ -1,7 +1,16 @@
 /** Jobs with the real Job.pm, as a plain process in place of a container. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import {
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  readdirSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
@@ -20,12 +29,15 @@ let jobs: ContainerJobs;
 let engine: { -readonly [Method in keyof JobOptions['engine']]: JobOptions['engine'][Method] };
 let specs: JobContainerSpec[];
 let calls: string[];
+/** The program that starts Perl, with its first arguments. */
+let launcher: [string, ...string[]];
 let containers: Map<string, { readonly process: ChildProcess; readonly ended: Promise<unknown> }>;
 
 beforeEach(() => {
   folder = mkdtempSync(path.join(tmpdir(), 'jobs-'));
   specs = [];
   calls = [];
+  launcher = ['env'];
   containers = new Map();
   engine = {
     startJob(_ctx, spec) {
@@ -33,7 +45,8 @@ beforeEach(() => {
       calls.push(`start ${spec.name}`);
       const directory = path.join(folder, spec.mounts[0]!.source);
       const args = [`-I${roles}`, '-MJob', '-e', 'Job->new(shift)->run', directory];
-      const process = spawn('perl', args, { stdio: 'ignore', detached: true });
+      const [program, ...first] = launcher;
+      const process = spawn(program, [...first, 'perl', ...args], { stdio: 'ignore', detached: true });
       containers.set(spec.name, { process, ended: once(process, 'exit') });
       return Promise.resolve();
     },
@@ -57,6 +70,38 @@ const leftovers = () => readdirSync(path.join(folder, 'jobs'));
 const ENDLESS =
   '$| = 1; $SIG{INT} = sub { open my $file, ">", shift @ARGV; exit }; print "up\n"; sleep 1 for 1 .. 60';
 const endless = () => ['perl', '-e', ENDLESS, path.join(folder, 'interrupted')];
+
+it.each([
+  ['runs', 'checked', 0],
+  ['does not run', 'other', 127],
+])('%s the program if Docker has mounted the %s directory', async (_what, mounted, code) => {
+  for (const name of ['checked', 'other']) mkdirSync(path.join(folder, name));
+  const { dev: device, ino: inode } = statSync(path.join(folder, 'checked'), { bigint: true });
+  const target = path.join(folder, mounted);
+  const mounts = [{ source: '/srv/data', target, isReadOnly: false, identity: { device, inode } }];
+  const end = await jobs.run(ctx, { name: 'one', command: ['touch', path.join(target, 'file')], mounts });
+  expect(end.code).toBe(code);
+  expect(readdirSync(target)).toEqual(code === 0 ? ['file'] : []);
+});
+
+it.runIf(process.getuid?.() === 0)(
+  'lets the program read a link below a mount, but not follow it',
+  async () => {
+    const target = path.join(folder, 'data');
+    mkdirSync(target);
+    symlinkSync('../secrets', path.join(target, 'link'));
+    launcher = ['unshare', '--mount', 'sh', '-ec', 'mount --bind "$0" "$0"; exec "$@"', target];
+    const lines: string[] = [];
+    await jobs.run(ctx, {
+      name: 'one',
+      command: [...shell('readlink "$0/link"; cat "$0/link/password"'), target],
+      files: [{ path: path.join(folder, 'secrets/password'), content: 'hidden' }],
+      mounts: [{ source: '/srv/data', target, isReadOnly: true, followsNoLinks: true }],
+      onLine: (line) => lines.push(line),
+    });
+    expect(lines).toEqual(['../secrets']);
+  },
+);
 
 it('passes command, environment and files past the engine, and returns lines and the exit code', async () => {
   const file = path.join(folder, 'secrets/a b/key');

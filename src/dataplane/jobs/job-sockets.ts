@@ -82,10 +82,15 @@ export function fieldsOf({
   command,
   environment = {},
   files = [],
-}: Pick<Job, 'abovePid' | 'command' | 'environment' | 'files'>): Buffer[] {
+  mounts = [],
+}: Pick<Job, 'abovePid' | 'command' | 'environment' | 'files' | 'mounts'>): Buffer[] {
   const field = (kind: string, value: string | Buffer) =>
     Buffer.concat([Buffer.from(`${kind} ${String(Buffer.byteLength(value))}\n`), Buffer.from(value)]);
   return [
+    ...mounts.flatMap(({ identity, source, target }) =>
+      identity ? field('identity', [identity.device, identity.inode, target, source].join('\0')) : [],
+    ),
+    ...mounts.filter((one) => one.followsNoLinks).map(({ target }) => field('nosymfollow', target)),
     ...command.map((argument) => field('argument', argument)),
     ...Object.entries(environment).map(([name, value]) => field('variable', `${name}=${value}`)),
     ...files.flatMap(({ content, gid = 0, mode = 0o600, path: file, uid = 0 }) => [

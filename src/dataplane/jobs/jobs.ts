@@ -16,7 +16,18 @@ import type { JobContainerMount } from '../../docker/own-containers.js';
 import { AppError } from '../../errors.js';
 
 /** A directory of the host, or a volume, that a job sees. */
-export type JobMount = JobContainerMount;
+export interface JobMount extends JobContainerMount {
+  /**
+   * What `stat` must say about the mount. Docker finds the source by its name, which somebody may have given
+   * to a link meanwhile. The job then ends with code 127 before its program starts.
+   */
+  readonly identity?: { readonly device: bigint; readonly inode: bigint };
+  /**
+   * Linux follows no link below the mount. A container could otherwise swap a directory that the program is
+   * reading for a link to the job's secrets. It needs SYS_ADMIN and Linux 5.14, and is ignored without them.
+   */
+  readonly followsNoLinks?: boolean;
+}
 
 /** A file that a job finds when it starts. */
 export interface JobFile {
