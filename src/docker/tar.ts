@@ -7,7 +7,7 @@ import { AppError } from '../errors.js';
 /** The part of the package `tar-stream` that this file uses. Its version has no types. */
 interface TarStream {
   extract(): Writable;
-  pack(): Readable & { entry(header: Partial<Header>, content?: string): void; finalize(): void };
+  pack(): Readable & { entry(header: Partial<Header>, content?: string | Buffer): void; finalize(): void };
 }
 
 interface Header {
@@ -36,7 +36,7 @@ export interface TarLink {
 }
 
 /** What an archive says about an entry. `type` is a word such as `file`, `directory` or `fifo`. */
-export type TarEntry = Pick<Header, 'name' | 'type' | 'size' | 'mode' | 'uid' | 'gid' | 'mtime'>;
+export type TarEntry = Pick<Header, 'name' | 'type' | 'mode' | 'uid' | 'gid' | 'mtime' | 'linkname'>;
 
 /**
  * tar-stream recurses for each header within a chunk, so a large chunk of empty headers would overflow the
@@ -81,19 +81,11 @@ export async function readEntries(archive: Buffer): Promise<TarItem[]> {
   return entries.map(({ header, chunks }) => ({ entry: entryOf(header), content: Buffer.concat(chunks) }));
 }
 
-/** Describes the first entry. The rest of the archive may be missing. Returns null if there is no entry. */
-export async function firstEntryOf(archive: Buffer): Promise<TarEntry | null> {
-  const headers: Header[] = [];
-  await extract(archive, ({ header }) => headers.push(header)).catch(() => undefined);
-  const [first] = headers;
-  return first === undefined ? null : entryOf(first);
-}
-
-function entryOf({ name, type, size, mode, uid, gid, mtime, pax }: Header): TarEntry {
+function entryOf({ name, type, linkname, mode, uid, gid, mtime, pax }: Header): TarEntry {
   return {
     name,
     type,
-    size,
+    linkname,
     mode,
     mtime,
     uid: Number(pax?.['uid'] ?? uid),
@@ -150,12 +142,15 @@ export function writeTar(entries: readonly (TarFile | TarLink)[]): Buffer {
   return pack.read() as Buffer;
 }
 
-/** An archive with only this directory, without its content. */
-export function writeDirectory({ name, mode, uid, gid, mtime }: TarEntry): Buffer {
+/** An archive of files, directories and symbolic links, with their owners and modes. */
+export function writeEntries(items: readonly TarItem[]): Buffer {
   const pack = tar.pack();
-  // tar-stream would replace a mode of 0, and an ID with more than six octal digits.
-  const pax = { uid: String(uid), gid: String(gid) };
-  pack.entry({ name, type: 'directory', mode: mode | constants.S_IFDIR, uid, gid, mtime, pax });
+  for (const { content, entry } of items) {
+    // tar-stream would replace a mode of 0, and an ID with more than six octal digits.
+    const pax = { uid: String(entry.uid), gid: String(entry.gid) };
+    const mode = entry.mode | (entry.type === 'directory' ? constants.S_IFDIR : constants.S_IFREG);
+    pack.entry({ ...entry, mode, pax }, entry.type === 'file' ? content : undefined);
+  }
   pack.finalize();
   return pack.read() as Buffer;
 }

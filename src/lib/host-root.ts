@@ -1,18 +1,17 @@
 /**
  * Accesses paths of the host that config.json does not mount, through the root directory of the process that
- * has started the plugin. This is for the plugin's own set-up, which cannot wait for the engine, and for
- * system calls that the engine does not offer. The content of users' files goes through docker/host-files.ts.
+ * has started the plugin. This is for the plugin's own set-up, which cannot wait for the engine. It follows
+ * each link, so a path that a container can change goes through services/projects/paths/ instead.
  */
-import { constants } from 'node:fs';
-import { lstat, open, opendir, readdir, readFile, readlink } from 'node:fs/promises';
+import { opendir, readFile, readlink } from 'node:fs/promises';
 import path from 'node:path';
 import { unlessMissing } from './files.js';
 
 /** Converts a path on the host to the path in this process. */
 type View = (hostPath: string) => string;
 
-/** The limit of Linux. */
-const MAX_LINKS = 40;
+/** Ends a loop of links, and a chain of long ones. */
+const MAX_NAMES = 256;
 
 /**
  * Returns the directory of that process in the host's /proc, as a path in this process; null if the host's
@@ -36,15 +35,17 @@ export async function findHostRoot(view: View): Promise<string> {
  * links is left unresolved.
  */
 export async function resolveLinks(root: string, file: string): Promise<string> {
-  let links = 0;
-  const resolve = async (one: string): Promise<string> => {
-    if (one === '/') return one;
-    const parent = await resolve(path.dirname(one));
-    const here = path.join(parent, path.basename(one));
-    const target = await readlink(path.join(root, here)).catch(() => null);
-    return target === null || ++links > MAX_LINKS ? here : resolve(path.resolve(parent, target));
-  };
-  return resolve(file);
+  const names = file.split('/');
+  let real = '/';
+  for (let count = 0; count < MAX_NAMES && names.length > 0; count += 1) {
+    // `..` leads to the parent of what a link names, so it is resolved only after the names before it.
+    const next = path.join(real, names.shift() ?? '');
+    const target = next === real ? null : await readlink(path.join(root, next)).catch(() => null);
+    if (target === null) real = next;
+    else names.unshift(...target.split('/'));
+    if (target?.startsWith('/')) real = '/';
+  }
+  return path.join(real, ...names);
 }
 
 export interface HostFile {
@@ -73,29 +74,4 @@ export async function isEmptyOnHost(view: View, hostPath: string): Promise<boole
   } finally {
     await directory.close();
   }
-}
-
-/**
- * Flushes a file or a small directory with its content to the host's disk, and also its parent directories.
- */
-export async function syncOnHost(view: View, hostPath: string): Promise<void> {
-  const root = await findHostRoot(view);
-  let file = await resolveLinks(root, hostPath);
-  await syncTree(path.join(root, file));
-  while (file !== '/') {
-    file = path.dirname(file);
-    await syncOne(`${path.join(root, file)}/`);
-  }
-}
-
-async function syncTree(file: string): Promise<void> {
-  const found = await lstat(file);
-  if (found.isDirectory()) for (const name of await readdir(file)) await syncTree(path.join(file, name));
-  if (found.isDirectory() || found.isFile()) await syncOne(file);
-}
-
-/** A user may replace the file meanwhile, with a link or a FIFO. */
-async function syncOne(file: string): Promise<void> {
-  await using handle = await open(file, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK);
-  await handle.sync();
 }

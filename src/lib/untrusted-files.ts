@@ -15,7 +15,7 @@ import { unlessMissing } from './files.js';
  * Opens a path without opening the file, which also works for a socket. Node.js lacks this constant; it is
  * the same on x86-64 and ARM64.
  */
-const O_PATH = 0o10000000;
+export const O_PATH = 0o10000000;
 /** What open(2) reports for a link, for a directory, and for a socket or a pipe without a reader. */
 const NOT_A_FILE = new Set(['ELOOP', 'EISDIR', 'ENXIO']);
 

@@ -49,7 +49,14 @@ export const plugin: ServicePlugin<BackupsHealth> = {
       core;
     const { extensions, notifications, populator } = core;
     const { privateSnapshots, snapshots } = apiOf(snapshotsPlugin);
-    const { definitions, forwarding, projects, reports: projectReports, tracker } = apiOf(projectsPlugin);
+    const {
+      definitions,
+      disk,
+      forwarding,
+      projects,
+      reports: projectReports,
+      tracker,
+    } = apiOf(projectsPlugin);
     const { files } = projects.deps;
     const summaries = createProjectSummaries({ node, state: core.ownState, cache });
     const repositories = createRepositories(state, cache);
@@ -111,10 +118,12 @@ export const plugin: ServicePlugin<BackupsHealth> = {
       privateSnapshots,
       files,
       definitions,
+      disk,
       tracker,
       projectReports,
       summaries,
       sharesEngine: config.clusterApi,
+      dataDirectory: config.dataDirectory,
       maxHoldMs: settingOf(config, maxHoldSetting),
     });
     const restores = new Restores({
@@ -137,6 +146,7 @@ export const plugin: ServicePlugin<BackupsHealth> = {
       notifications,
       tracker,
       files,
+      disk,
     });
     const rehearsals = new Rehearsals({
       node,

@@ -59,7 +59,6 @@ export const plugin: ServicePlugin<Pick<Protection, 'views'>> = {
       files: sending.files,
       definitions: sending.definitions,
       hosts: sending.hosts,
-      syncOnHost: sending.syncOnHost,
       denyVolumeOnce: sending.denyVolumeOnce,
       sharesEngine: sending.sharesEngine,
       failovers: new FailoverRecords(core.ownState, cache),

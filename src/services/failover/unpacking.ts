@@ -10,7 +10,6 @@ import { createContainers } from '../projects/replacement.js';
 import { createNetworks } from '../../docker/creation.js';
 import { newerThanOwn, sparingNewerTags } from '../projects/sending/images.js';
 import type { Bundle } from '../projects/sending/bundle.js';
-import { syncCopies } from '../projects/sending/routes.js';
 import { hasFixedAddress } from '../projects/sending/subnets.js';
 import { introduceVolumes } from '../projects/sending/volume-labels.js';
 import type { FailoverRecord } from './failover-record.js';
@@ -92,7 +91,6 @@ async function placeFiles(ctx: Ctx, deps: FailoverDeps, received: StandbyBundle)
     await deps.bundles.save({ ...received, placed: [...placed] });
   for (const { path, base64 } of received.files.filter((one) => placed.has(one.path)))
     await deps.hosts.unpack(ctx, path, Buffer.from(base64, 'base64'));
-  await syncCopies(ctx, deps, [...placed]);
   // From now on, a changed file is a user's repair, which the next attempt must keep.
   if (placed.size > 0) await deps.bundles.save({ ...received, placed: [] });
 }

@@ -1,3 +1,4 @@
+import { guardJobs } from '../projects/paths/guarded-jobs.js';
 import { plugin as projectsPlugin } from '../projects/plugin.js';
 import type { ServicePlugin } from '../service.js';
 import { importRoutes, protectionRoutes } from './admin-routes.js';
@@ -20,7 +21,7 @@ export const plugin: ServicePlugin<null> = {
       pools: core.pools,
       trash: core.trash,
       renameVolume: (caller, volume, newName) => core.volumes.rename(caller, volume, newName),
-      directoriesOf: (operation) => new JobDirectories(core.jobs, operation),
+      directoriesOf: (operation) => new JobDirectories(guardJobs(core.jobs, disk), operation),
       definitions,
       disk,
       tracker,

@@ -124,6 +124,11 @@ export function projectRoutes({
       input: z.strictObject({ project, snapshot: z.string(), configuration }),
       handle: (request) => projects.rollBack(ctx, request),
     }),
+    post('/v1/projects/outside-changes', {
+      hasFiles: true,
+      input: z.strictObject({ project, snapshot: z.string(), configuration }),
+      handle: async (request) => ({ changes: await projects.findOutsideChanges(request) }),
+    }),
     post('/v1/projects/moves', {
       hasFiles: true,
       input: z.strictObject({

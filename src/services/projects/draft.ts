@@ -1,20 +1,18 @@
 /** Writes the manifest of a new project snapshot, before an operation takes the snapshots of its volumes. */
-import { dirname } from 'node:path';
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { nameByTime } from '../../lib/snapshot-names.js';
 import { servicesNotDescribed } from './comparison.js';
 import { copiedPathsIn } from './definition/definitions.js';
-import { isWithin } from './definition/file-names.js';
 import type { ProjectDeps } from './deps.js';
 import { describePlace, isLeftBehind } from './places/place.js';
 import type { Place } from './places/shapes.js';
 import {
   type Deployment,
   imagesOf,
+  isOutside,
   type Manifest,
   type ProjectObjects,
-  type SavedFile,
   type SavedVolume,
   volumesWithSnapshot,
 } from './manifest.js';
@@ -93,14 +91,9 @@ export async function saveDraft(ctx: Ctx, deps: ProjectDeps, request: DraftReque
 
 /** A rollback must not touch a certificate or any other file that the project only borrows from its host. */
 function withoutForeignMounts(deployment: Deployment): Deployment {
-  const { files, source } = deployment;
-  // The real path of a missing file shows where the directory is without its links.
-  const missing = files.find(({ copy, path }) => copy === null && dirname(path) === source.directory);
-  const isOwn = ({ path, realPath }: SavedFile) =>
-    missing ? isWithin(realPath, dirname(missing.realPath)) : isWithin(path, source.directory);
   return {
     ...deployment,
-    files: files.filter((file) => file.mount === undefined || isOwn(file)),
+    files: deployment.files.filter((file) => file.mount === undefined || !isOutside(file, deployment)),
   };
 }
 

@@ -13,6 +13,7 @@ import {
 import { volumeSpecShape } from '../../docker/shapes.js';
 import { AppError } from '../../errors.js';
 import { quote } from '../../lib/text.js';
+import { isWithin } from './definition/file-names.js';
 
 const rights = z.object({ mode: z.int(), uid: z.int(), gid: z.int() });
 
@@ -52,6 +53,8 @@ export type UnparsedFile = z.infer<typeof unparsedFile>;
 
 /** What the reader has found in the files (definition/reader.ts). */
 const contents = z.object({
+  /** The directory of the project without symbolic links, if its path has any. */
+  realDirectory: z.string().optional(),
   /** The paths of all Compose files, also those from `include` and `extends`. */
   composeFiles: z.array(z.string()),
   /** Those among them from `extends`. */
@@ -116,6 +119,14 @@ export const configurationShape = z.object({
  * The files of a project at one time, and what they mean. Only the command can ask Compose for the services.
  */
 export type Configuration = z.infer<typeof configurationShape>;
+
+/** True if a file is not in the directory of its project, whatever the links in its path say. */
+export function isOutside(
+  { realPath }: SavedFile,
+  { contents, source }: Pick<Configuration, 'contents' | 'source'>,
+): boolean {
+  return !isWithin(realPath, contents?.realDirectory ?? source.directory);
+}
 
 export const deploymentShape = configurationShape.extend({
   images: z.array(savedImageShape),

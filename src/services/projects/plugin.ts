@@ -4,7 +4,7 @@ import { Engines } from '../../cluster/engines/engines.js';
 import type { Ctx } from '../../context.js';
 import { HostFiles } from '../../docker/host-files.js';
 import { hasCode } from '../../errors.js';
-import { locateOnHost, syncOnHost } from '../../lib/host-root.js';
+import { findHostRoot } from '../../lib/host-root.js';
 import { isUnavailable } from '../../volumes/records/liveness.js';
 import type { Core } from '../core.js';
 import { plugin as movesPlugin } from '../moves/plugin.js';
@@ -21,6 +21,7 @@ import { Forwarding } from './hosts/forwarding.js';
 import { clusterExtension, createProjectRecords } from './hosts/records.js';
 import { configurationShape } from './manifest.js';
 import { projectMetrics } from './metrics.js';
+import { findWritableMounts } from './paths/writable.js';
 import { createScanner } from './places/scan.js';
 import { ProjectReports } from './reports.js';
 import { ProjectSnapshotSchedules } from './snapshot-schedules.js';
@@ -63,8 +64,8 @@ export const plugin: ServicePlugin<ProjectsApi> = {
     const forwarding = new Forwarding(ctx, { link, node, records, sharesEngine });
     const disk = new HostDisk({
       files: new HostFiles(engine, 'openebs-project-files'),
-      jobs: core.jobs,
-      locate: (file) => locateOnHost(paths.view, file),
+      findRoot: () => findHostRoot(paths.view),
+      findWritable: (caller) => findWritableMounts(caller, { engine, files }),
     });
     const readOn = (caller: Ctx, home: string, request: ReadRequest) =>
       readOnOtherHost(caller, core, forwarding, { home, request });
@@ -86,7 +87,7 @@ export const plugin: ServicePlugin<ProjectsApi> = {
       records,
       definitions,
       projectRecords,
-      scan: createScanner(core.jobs),
+      scan: createScanner(core.jobs, disk),
       sharesEngine,
     });
     const deps: ProjectMoveDeps = {
@@ -103,9 +104,8 @@ export const plugin: ServicePlugin<ProjectsApi> = {
       beginRollback: (caller, request) => rollbacks.begin(caller, request),
       restoreVolume: (_caller, id, name) => core.restoreVolume(id, name),
       renameVolume: (caller, volume, newName) => core.volumes.rename(caller, volume, newName),
-      hosts: connectHosts(ctx, core),
+      hosts: connectHosts(ctx, core, disk),
       link,
-      syncOnHost: (hostPath) => syncOnHost(paths.view, hostPath),
       denyVolumeOnce: core.denyVolumeOnce,
       sharesEngine,
       notifications: core.notifications,
@@ -172,10 +172,14 @@ async function readOnOtherHost(
   }
 }
 
-function connectHosts(ctx: Ctx, { cache, config, link, liveness, node, paths, records }: Core): ProjectHosts {
+function connectHosts(
+  ctx: Ctx,
+  { cache, config, link, liveness, node, paths, records }: Core,
+  disk: HostDisk,
+): ProjectHosts {
   const engineSocket = paths.view(config.dockerSocket);
   const hostname = records.nodeName(node);
   const unavailableMs = (other: string) => liveness.unavailableMs(other);
   const engines = new Engines({ cache, link, node, hostname, engineSocket, unavailableMs });
-  return new TunneledProjectHosts(ctx, new ApiProxy({ engines, unavailableMs }), node);
+  return new TunneledProjectHosts(ctx, { proxy: new ApiProxy({ engines, unavailableMs }), disk, link, node });
 }

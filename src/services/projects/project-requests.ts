@@ -40,6 +40,11 @@ export interface ProjectRequests {
    * @throws `not_found`; `conflict` if something that it needs is missing
    */
   rollBack(ctx: Ctx, request: ProjectRollbackRequest): Promise<BegunRollback>;
+  /**
+   * Returns what that rollback would change outside of the project's directory. Changes nothing.
+   * @throws `not_found`
+   */
+  findOutsideChanges(request: ProjectRollbackRequest): Promise<OutsideChange[]>;
   /** Tells a rollback that the command has restored the files. */
   confirmFiles(ctx: Ctx, project: string, operation: string): Promise<void>;
   /**
@@ -81,8 +86,19 @@ export interface ProjectSnapshotView extends Pick<
   readonly leftBehind: readonly string[];
   /** The paths of the host that its containers mount. */
   readonly boundPaths: readonly string[];
-  /** The paths that a rollback may write or delete. */
-  readonly files: readonly string[];
+  /** What a rollback may write or delete. */
+  readonly files: readonly FileView[];
+}
+
+/** A file of a snapshot, without its content. */
+export interface FileView extends Pick<SavedFile, 'path' | 'realPath'> {
+  /** Its real path is not in the directory of the project. */
+  readonly isOutside: boolean;
+}
+
+/** What a rollback would do to a file outside of the project's directory. */
+export interface OutsideChange extends Pick<SavedFile, 'path' | 'realPath'> {
+  readonly action: 'write' | 'delete';
 }
 
 /** Whether a rollback to a snapshot would find all that it needs. */

@@ -35,7 +35,9 @@ import {
   type Definition,
   type Deployment,
   imagesOf,
+  isOutside,
   isProjectName,
+  type SavedFile,
   type Manifest,
   ownVolumeNames,
   parseProjectName,
@@ -51,6 +53,7 @@ import type {
   PreparedUpdate,
   ProjectProblem,
   ProjectRequests,
+  OutsideChange,
   ProjectRollbackRequest,
   ProjectSnapshotRequest,
   ProjectSnapshotView,
@@ -223,6 +226,19 @@ export class ProjectService implements ProjectRequests {
       const names = stopped.map(({ name }) => name);
       return { ...begun, cost, holdMs, stopped: names, handover: HANDOVER };
     });
+  }
+
+  async findOutsideChanges({
+    project,
+    snapshot,
+    configuration,
+  }: ProjectRollbackRequest): Promise<OutsideChange[]> {
+    const { deployment } = await this.#complete(parseProjectName(project), snapshot);
+    const isSame = ({ copy, path }: SavedFile) =>
+      configuration.files.some((one) => one.path === path && one.copy?.base64 === copy?.base64);
+    return deployment.files
+      .filter((file) => isOutside(file, deployment) && !isSame(file))
+      .map(({ copy, path, realPath }) => ({ path, realPath, action: copy === null ? 'delete' : 'write' }));
   }
 
   async rollBack(
@@ -447,7 +463,11 @@ function viewOf(manifest: Manifest): ProjectSnapshotView {
     volumes: ownVolumeNames(manifest),
     images: [...new Set(images.map(({ reference }) => reference))],
     boundPaths: [...new Set(containers.flatMap(({ spec }) => boundPathsOf(spec)))],
-    files: deployment.files.map(({ path }) => path),
+    files: deployment.files.map((file) => ({
+      path: file.path,
+      realPath: file.realPath,
+      isOutside: isOutside(file, deployment),
+    })),
   };
 }
 

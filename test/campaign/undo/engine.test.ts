@@ -32,9 +32,7 @@ describe('the files of a host', () => {
 
   beforeAll(async () => {
     await host.shellOk(
-      `set -e; mkdir -p ${DIRECTORY}/sub; cd ${DIRECTORY}; printf 'a\\377' >file; : >empty; chown 5:6 file; chmod 640 file
-      ln -s ${DIRECTORY}/file link; mkfifo pipe; head -c 3000000 /dev/zero >large; chown 7:8 sub; chmod 750 sub
-      echo text >sub/one`,
+      `set -e; mkdir -p ${DIRECTORY}/sub; cd ${DIRECTORY}; echo text | tee file >sub/one; : >empty; head -c 3000000 /dev/zero >large`,
     );
   });
 
@@ -47,34 +45,12 @@ describe('the files of a host', () => {
     expect(await Promise.all(kinds)).toEqual(['file', 'directory', 'missing']);
   });
 
-  it('reads the bytes and the owner of a regular file, also through an absolute link', async () => {
-    const read = (name: string) => filesOfHost().readRegularFile(ctx, `${DIRECTORY}/${name}`, 2);
-    for (const name of ['file', 'link']) {
-      const found = await read(name);
-      expect(found).toMatchObject({ entry: { uid: 5, gid: 6 }, content: Buffer.from([0x61, 0xff]) });
-      expect(found!.entry.mode & 0o777).toBe(0o640);
-    }
-    expect(await read('empty')).toMatchObject({ content: Buffer.alloc(0) });
-    expect(await read('large')).toMatchObject({ content: null });
-    for (const name of ['pipe', 'sub', 'none']) expect(await read(name), name).toBeNull();
-  });
-
-  it('describes a directory with large files, or with mounts below it', async () => {
-    for (const directory of [DIRECTORY, '/srv', '/run', '/'])
-      expect(await filesOfHost().describeDirectory(ctx, directory), directory).toMatchObject({ uid: 0 });
-  });
-
-  it('packs a directory with and without its content, and unpacks it with its owner', async () => {
+  it('writes and reads the files of a small directory', async () => {
     const [files, sub] = [filesOfHost(), `${DIRECTORY}/sub`];
-    const [empty, one] = [await files.packEmpty(ctx, sub), await files.pack(ctx, `${sub}/one`)];
-    await host.shellOk(`rm -r ${sub}`);
-    await files.unpack(ctx, sub, empty);
-    await files.unpack(ctx, `${sub}/one`, one);
     await files.write(ctx, sub, [{ name: 'two', content: 'more' }]);
-    expect(await host.shellOk(`stat -c '%a %u %g' ${sub}`)).toContain('750 7 8');
     expect((await files.read(ctx, sub)).map(({ content }) => content)).toEqual(['text\n', 'more']);
-    await expect(files.pack(ctx, DIRECTORY)).rejects.toMatchObject({ code: 'invalid_argument' });
-    await expect(files.pack(ctx, `${DIRECTORY}/none`)).rejects.toMatchObject({ code: 'conflict' });
+    await expect(files.read(ctx, DIRECTORY)).rejects.toMatchObject({ code: 'invalid_argument' });
+    await expect(files.read(ctx, `${DIRECTORY}/none`)).rejects.toMatchObject({ code: 'conflict' });
   });
 
   it('replaces the helper that a crash has left', async () => {

@@ -24,8 +24,7 @@ it('does not take a file that the engine could not read to its end', async () =>
     code: 'conflict',
     message: 'cannot read /srv/.env completely: let root on its host read it',
   };
-  await expect(files.readRegularFile(ctx, '/srv/.env', 100)).rejects.toMatchObject(error);
-  await expect(files.pack(ctx, '/srv/.env')).rejects.toMatchObject(error);
+  await expect(files.read(ctx, '/srv/.env')).rejects.toMatchObject(error);
 });
 
 it.each([
@@ -34,6 +33,6 @@ it.each([
   ['unavailable', 'does not answer in time', new AppError('canceled', 'too late')],
 ])('throws %s and removes the helper if the engine %s', async (code, _what, reason) => {
   const { files, changes } = filesWith(() => Promise.reject(reason));
-  await expect(files.pack(ctx, '/srv/.env')).rejects.toMatchObject({ code });
+  await expect(files.read(ctx, '/srv/.env')).rejects.toMatchObject({ code });
   expect(changes).toEqual(['remove helper']);
 });

@@ -4,13 +4,7 @@ import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
-import {
-  firstEntryOf,
-  readFilesAndLinks,
-  readTar,
-  writeDirectory,
-  writeTar,
-} from '../../../src/docker/tar.js';
+import { readEntries, readFilesAndLinks, readTar, writeEntries, writeTar } from '../../../src/docker/tar.js';
 
 const DAMAGED = { code: 'conflict' };
 const LONG = `größe-${'x'.repeat(150)}`;
@@ -48,12 +42,12 @@ it('writes what it and tar can read', async () => {
   expect(listing(writeTar(entries))).toMatch(/^-rw-r--r-- 0\/0 .*\n.* empty\n.* link -> removed\n$/);
 });
 
-it('keeps the mode and a large owner of a directory, from the beginning of its archive', async () => {
+it('keeps the mode and a large owner of a directory', async () => {
   mkdirSync(join(directory, 'secret'));
-  writeFileSync(join(directory, 'secret/large'), Buffer.alloc(100_000));
   const archive = pack('--format=pax', '--mode=0', '--owner=1000000', '--group=200000000', 'secret');
-  const entry = await firstEntryOf(archive.subarray(0, 4000));
-  expect(listing(writeDirectory(entry!))).toMatch(/^d--------- 1000000\/200000000 .* secret\/\n$/);
+  expect(listing(writeEntries(await readEntries(archive)))).toMatch(
+    /^d--------- 1000000\/200000000 .* secret\/\n$/,
+  );
 });
 
 it.each([100, 512, 600])('rejects an archive that ends after %i bytes', async (length) => {

@@ -1,9 +1,8 @@
-import { execFileSync } from 'node:child_process';
-import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, rmSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
-import { isEmptyOnHost, resolveLinks, syncOnHost } from '../../../src/lib/host-root.js';
+import { isEmptyOnHost, resolveLinks } from '../../../src/lib/host-root.js';
 
 let root: string;
 const view = (hostPath: string) => join(root, hostPath);
@@ -24,12 +23,11 @@ it('follows an absolute link inside the other root, and ends in a loop of links'
   expect(await resolveLinks(root, '/loop')).toMatch(/^\/loop/);
 });
 
-it('syncs a directory behind a link, and opens no FIFO or link in it', async () => {
-  writeFileSync(view('/disk/shop/file'), 'text');
-  symlinkSync('/nowhere', view('/disk/shop/link'));
-  execFileSync('mkfifo', [view('/disk/shop/pipe')]);
-  await syncOnHost(view, '/srv/shop');
-  await expect(syncOnHost(view, '/srv/other')).rejects.toMatchObject({ code: 'ENOENT' });
+it('goes from what a link names to its parent, as Linux does', async () => {
+  mkdirSync(view('/disk/shop/a/b'), { recursive: true });
+  symlinkSync('a/b', view('/disk/shop/deep'));
+  symlinkSync('deep/../../file', view('/disk/shop/link'));
+  expect(await resolveLinks(root, '/srv/shop/link')).toBe('/disk/shop/file');
 });
 
 it('a directory behind a link is empty only without an entry of any kind', async () => {

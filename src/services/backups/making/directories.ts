@@ -79,7 +79,7 @@ export interface DirectoryUpload {
   readonly onProgress: OnProgress;
 }
 
-/** @throws `not_found` if the place is gone; RepositoryError */
+/** @throws `not_found` if the place is gone; UntrustedLinkError; RepositoryError */
 export async function uploadDirectory(ctx: Ctx, deps: MakingDeps, upload: DirectoryUpload): Promise<Backup> {
   const { identity, onProgress, place, repository } = upload;
   const { isFile = false, kind, source } = place;
@@ -91,31 +91,39 @@ export async function uploadDirectory(ctx: Ctx, deps: MakingDeps, upload: Direct
   if (kind === 'local volume' && (await deps.engine.inspect(ctx, 'volumes', source)) === null) throw gone;
   const content = `${JSON.stringify({ schema: 1, project: identity.project, source }, null, 2)}\n`;
   try {
-    return await deps.restic.backup(ctx, repository, {
-      identity,
-      live: {
-        mount: jobMountOf(place, isFile ? path.join(DATA_PATH, path.basename(source)) : DATA_PATH),
-        excludes: excludesOf(deps, upload),
-      },
-      files: [{ path: DIRECTORY_FILE, content }],
-      onProgress,
-    });
+    const target = isFile ? path.join(DATA_PATH, path.basename(source)) : DATA_PATH;
+    return await deps.disk.withMount(ctx, jobMountOf(place, target), async (mount) =>
+      deps.restic.backup(ctx, repository, {
+        identity,
+        live: { mount, excludes: await excludesOf(ctx, deps, upload, mount.source) },
+        files: [{ path: DIRECTORY_FILE, content }],
+        onProgress,
+      }),
+    );
   } catch (reason) {
     throw reason instanceof MissingSourceError ? gone : reason;
   }
 }
 
-/** Leaves out the other places below it, and what would make the backup contain itself or all volumes. */
-function excludesOf({ paths }: MakingDeps, { place, places, repository }: DirectoryUpload): string[] {
+/**
+ * Leaves out the other places below it, and what would make the backup contain itself or all volumes.
+ * @param realPath that of the place
+ */
+async function excludesOf(
+  ctx: Ctx,
+  { dataDirectory, disk, paths }: MakingDeps,
+  { place, places, repository }: DirectoryUpload,
+  realPath: string,
+): Promise<string[]> {
   if (place.kind === 'local volume') return [];
   const location = parseLocation(repository.url);
   const others = places
-    .filter((one) => one !== place && (one.backup !== undefined || one.isLeftOut))
-    .map(({ source }) => source);
-  const inside = [...others, paths.state, ...(location.kind === 'directory' ? [location.path] : [])].filter(
-    (other) => other !== place.source && isWithin(other, place.source),
-  );
+    .filter((one) => (one.backup !== undefined || one.isLeftOut) && isWithin(one.source, place.source))
+    .map(({ source }) => path.join(realPath, path.relative(place.source, source)));
+  const own = [paths.state, dataDirectory, location.kind === 'directory' ? location.path : undefined];
+  const real = await Promise.all(own.flatMap((one) => (one === undefined ? [] : disk.realPathOf(ctx, one))));
+  const inside = [...others, ...real].filter((other) => other !== realPath && isWithin(other, realPath));
   const literal = (other: string) =>
-    path.join(DATA_PATH, path.relative(place.source, other)).replaceAll(/[\\[\]*?]/g, '\\$&');
+    path.join(DATA_PATH, path.relative(realPath, other)).replaceAll(/[\\[\]*?]/g, '\\$&');
   return [...inside.map(literal), ...LEFTOVERS];
 }

@@ -82,6 +82,8 @@ export interface RestoredProject extends Pick<Configuration, 'source' | 'files'>
   readonly unnamedVolumes?: OverrideContent['mounted'];
   /** The directories that have become volumes. */
   readonly conversions?: readonly { readonly source: string; readonly volume: string }[];
+  /** The directories of this host in which containers can make links. */
+  readonly writablePaths?: readonly string[];
 }
 
 /** The files of a project, with what the user should know before starting it. */

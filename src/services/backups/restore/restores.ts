@@ -20,6 +20,7 @@ import { queryHostPools } from '../../../volumes/space/pool-query.js';
 import { takenNameError } from '../../../volumes/volume-errors.js';
 import type { DockerClient } from '../../../docker/client.js';
 import { isComposeLabel } from '../../../docker/container-labels.js';
+import type { ProjectDisk } from '../../projects/definition/disk.js';
 import { inDirectory } from '../../projects/places/conversions.js';
 import { parseProjectName } from '../../projects/manifest.js';
 import type { ManifestFiles } from '../../projects/manifest-files.js';
@@ -66,6 +67,7 @@ export interface RestoreDeps
   readonly notifications: Pick<Notifications, 'noteFormer'>;
   readonly service: Pick<VolumeService, 'get' | 'remove'>;
   readonly engine: Pick<DockerClient, 'create' | 'inspect' | 'registerVolume'>;
+  readonly disk: Pick<ProjectDisk, 'writablePaths'>;
   readonly tracker: Pick<ProjectTracker, 'change'>;
   readonly files: Pick<ManifestFiles, 'findState'>;
 }
@@ -243,8 +245,13 @@ export class Restores implements RestoreRequests {
   }
 
   async readProject(ctx: Ctx, repository: string, backup: Backup): Promise<ProjectBackup> {
-    const { repositories, restic } = this.#deps;
-    return readProjectBackup(ctx, { restic, repository: await repositories.get(ctx, repository), backup });
+    const { disk, repositories, restic } = this.#deps;
+    const read = await readProjectBackup(ctx, {
+      restic,
+      repository: await repositories.get(ctx, repository),
+      backup,
+    });
+    return { ...read, writablePaths: await disk.writablePaths(ctx) };
   }
 
   async provideLocalVolume(

@@ -11,6 +11,7 @@ import { textOf } from '../../projects/manifest.js';
 import type { Deployment } from '../../projects/manifest.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';
 import { observeContainers } from '../../projects/observation.js';
+import { UntrustedLinkError } from '../../projects/paths/open-path.js';
 import { OF_EACH_HOST } from '../../projects/sending/paths.js';
 import type { PathKind } from '../../../docker/host-files.js';
 import type { DockerClient } from '../../../docker/client.js';
@@ -65,7 +66,11 @@ export async function readMountedFiles(
     const problem = problemOfPath(path, kind, written.includes(path));
     if (problem !== null) problems.push(problem);
     else if (!isOfEachHost(path)) {
-      const archive = await deps.hosts.pack(ctx, path);
+      const archive = await deps.hosts.pack(ctx, path).catch((reason: unknown) => {
+        if (!(reason instanceof UntrustedLinkError)) throw reason;
+        problems.push(`it mounts ${path}, but ${reason.message}`);
+        return null;
+      });
       const need = await needOf(path, kind, archive);
       if (archive) archives.set(path, archive);
       needs.push(need);

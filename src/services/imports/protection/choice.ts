@@ -87,6 +87,7 @@ function obstacleOf(facts: ChoiceFacts, place: Place): string | null {
   if (place.isOnlyDeclared) return 'no container mounts it now';
   if (isShare === true) return 'it is a network share';
   if (scan === undefined) return 'it does not exist';
+  if (scan.type === 'untrusted link') return 'its path has a symbolic link that a container may have made';
   if (scan.type !== 'directory') return 'it is a single file';
   if (scan.isMounted) return 'it is a disk or a share, or has one in it';
   if (kind === 'directory') return obstacleOfDirectory(facts, place);

@@ -112,14 +112,14 @@ export function textOfOverride(
 
 /** Returns the file to write. It gets the owner of the first Compose file. */
 export function overrideFile(
-  { deployment: { files, source } }: Definition,
+  { deployment: { contents, files, source } }: Definition,
   file: string,
   text: string,
 ): SavedFile {
   const root = { mode: 0o755, uid: 0, gid: 0 };
   const { uid, gid } = files.find((one) => one.path === source.files[0])?.copy ?? root;
-  const sibling = files.find((one) => one.copy === null && path.dirname(one.path) === path.dirname(file));
-  const directory = sibling ? path.dirname(sibling.realPath) : path.dirname(file);
+  const isInProject = path.dirname(file) === source.directory;
+  const directory = (isInProject ? contents?.realDirectory : undefined) ?? path.dirname(file);
   const copy = { mode: 0o644, uid, gid, base64: Buffer.from(text).toString('base64'), directory: root };
   return { path: file, realPath: path.join(directory, path.basename(file)), copy };
 }

@@ -9,6 +9,7 @@ import type {
   BegunRollback,
   ListedProject,
   ListedSnapshot,
+  ProjectRollbackRequest,
   ProjectSnapshotView,
   ProjectView,
 } from '../project-requests.js';
@@ -24,7 +25,7 @@ import {
 import { type ForceOption, notFound, removeEach } from '../../../cli/inspect.js';
 import { followOperation } from '../../../cli/operations.js';
 import { type ListOptions, listOf } from '../../../cli/output/listing.js';
-import { span } from '../../../cli/output/table.js';
+import { span, table } from '../../../cli/output/table.js';
 import { findPoint } from '../../../cli/point-in-time.js';
 import { confirmSnapshotCost, type YesOption } from '../../snapshots/cli/cost.js';
 import { requireConsent } from '../../../cli/consent.js';
@@ -82,13 +83,10 @@ export const rollBackProject: Run<YesOption> = async ({ names: [project = '', na
     open,
     toComposeProject(open),
     open.view.mounted,
-    snapshot.files,
+    snapshot.files.map(({ path }) => path),
   );
-  const request: InputOf<'POST', '/v1/projects/rollbacks'> = {
-    project,
-    snapshot: snapshot.name,
-    configuration,
-  };
+  const request: ProjectRollbackRequest = { project, snapshot: snapshot.name, configuration };
+  const forbidden = await confirmOutsideChanges(context, open, { request, snapshot }, options);
   const begun = await open.admin.post('/v1/projects/rollbacks', request, CHANGE_TIMEOUT_MS);
   const { keptAs, firstKeptAs, volumes, unchangedVolumes, skippedVolumes, setAside } = begun;
   for (const done of begun.preparations) printProgress(context, done);
@@ -97,7 +95,7 @@ export const rollBackProject: Run<YesOption> = async ({ names: [project = '', na
       context,
       `rolling ${project}${open.isHere ? '' : ` on host ${open.host}`} back to ${snapshot.name} of ${ageOf(snapshot)}; if this command is interrupted, repeat it`,
     );
-  const { changed, problems, remarks = [] } = await finishRollback(context, open, begun);
+  const { changed, problems, remarks = [] } = await finishRollback(context, open, begun, forbidden);
   const done = {
     volumes: begun.lacksOnlyFiles ? [] : volumes,
     unchangedVolumes,
@@ -140,17 +138,50 @@ async function confirmLeftBehind(
   });
 }
 
+/**
+ * Other projects and the host itself can use a file outside of the project's directory.
+ * @returns the real paths of those that the rollback must leave as they are
+ */
+async function confirmOutsideChanges(
+  context: CommandContext,
+  { admin }: OpenProject,
+  { request, snapshot }: { readonly request: ProjectRollbackRequest; readonly snapshot: ProjectSnapshotView },
+  options: YesOption,
+): Promise<string[]> {
+  const outside = snapshot.files.filter(({ isOutside }) => isOutside).map(({ realPath }) => realPath);
+  if (outside.length === 0) return [];
+  const { changes } = await admin.post('/v1/projects/outside-changes', request);
+  if (changes.length > 0) {
+    const rows = changes.map(({ action, path, realPath }) => [
+      realPath,
+      action,
+      path === realPath ? '' : path,
+    ]);
+    context.printError(
+      `The rollback changes files outside of the directory of project ${request.project}:\n`,
+    );
+    context.printError(table(['FILE', 'ACTION', 'LINK'], rows));
+    await requireConsent(context, options, {
+      question: 'Change these files?',
+      outcome: 'nothing was rolled back',
+    });
+  }
+  return outside.filter((realPath) => !changes.some((one) => one.realPath === realPath));
+}
+
 /** Restores the files when the operation waits for them, and follows it to its end. */
 async function finishRollback(
   context: CommandContext,
   { admin, home, isHomeHere, view: { name: project } }: OpenProject,
   begun: BegunRollback,
+  forbidden: readonly string[],
 ): Promise<RestoredFiles & { readonly remarks?: readonly string[] }> {
   const { operation, handover, lastStep, lacksOnlyFiles } = begun;
   const follow = (...steps: string[]) => followOperation(context, operation, OPERATION_TIMEOUT_MS, ...steps);
   // A slow or repeated command can miss the handover.
   if (!lacksOnlyFiles) await follow(handover, lastStep);
-  const restored = await (isHomeHere ? restoreFiles(begun.files) : restoreFilesOn(home, begun.files));
+  const files = { files: begun.files, forbidden };
+  const restored = await (isHomeHere ? restoreFiles(files) : restoreFilesOn(home, files));
   const isComplete = restored.problems.length === 0;
   if (isComplete) await admin.post('/v1/projects/restored-files', { project, operation });
   if (lacksOnlyFiles) return restored;
@@ -211,7 +242,7 @@ function waysBack(project: string, { keptAs, firstKeptAs }: BegunRollback): stri
  */
 function missingPaths({ boundPaths, files }: ProjectSnapshotView): string[] {
   const missing = boundPaths.filter(
-    (path) => !files.some((file) => isWithin(file, path)) && !existsSync(path),
+    (path) => !files.some((file) => isWithin(file.path, path)) && !existsSync(path),
   );
   return missing.length === 0
     ? []

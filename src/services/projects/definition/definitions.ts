@@ -20,6 +20,7 @@ import type { ProjectHostDeps } from '../host-deps.js';
 import {
   type Definition,
   type Deployment,
+  isOutside,
   type SavedFile,
   type SavedVolume,
   type UnparsedFile,
@@ -28,6 +29,7 @@ import {
 import { observeContainers, observeProject, savedImageOf } from '../observation.js';
 import { readOnlyPathsOf } from '../places/places.js';
 import { mountsOf } from '../../../docker/container-spec.js';
+import { isWithin } from './file-names.js';
 import { findManager } from './managers.js';
 import { type ReaderDeps, type ReadFiles, readProjectFiles, type ReadRequest } from './reader.js';
 
@@ -84,7 +86,7 @@ export class Definitions {
    */
   async withPresentFiles(ctx: Ctx, definition: Definition): Promise<Definition> {
     const { containers, deployment } = definition;
-    const read = await this.#read(ctx, deployment, containers);
+    const read = await this.#withoutUntrusted(ctx, await this.#read(ctx, deployment, containers), deployment);
     const unparsed = read.contents?.unparsed ?? [];
     await this.#saveUnparsedEdits(ctx, definition, unparsed);
     if (unparsed.length > 0) {
@@ -115,6 +117,30 @@ export class Definitions {
       });
     });
     for (const listener of this.#listeners) listener(project);
+  }
+
+  /**
+   * A container that can write to a Compose file or an env file can name any file of the host there. So a new
+   * one outside of the project counts only after root has run Compose with it.
+   */
+  async #withoutUntrusted(ctx: Ctx, read: ReadFiles, applied: Deployment): Promise<ReadFiles> {
+    const { contents, files } = read;
+    const named = files.filter(({ copy, mount }) => copy !== null && mount === undefined);
+    const added = named.filter(
+      (file) => isOutside(file, read) && !applied.files.some(({ path }) => path === file.path),
+    );
+    if (contents === undefined || added.length === 0) return read;
+    const writable = await this.#deps.disk.writablePaths(ctx);
+    if (!named.some(({ realPath }) => writable.some((one) => isWithin(realPath, one)))) return read;
+    const reason = 'a container may have added it to the files of the project since "docker compose up"';
+    return {
+      ...read,
+      files: files.filter((file) => !added.includes(file)),
+      contents: {
+        ...contents,
+        lacking: [...contents.lacking, ...added.map(({ path }) => ({ path, reason }))],
+      },
+    };
   }
 
   async #observe(ctx: Ctx, project: string, stored: Definition | null): Promise<Definition | null> {

@@ -1,17 +1,21 @@
-/** Reads and writes the small files of projects on this host. */
-import { randomBytes } from 'node:crypto';
-import { stat } from 'node:fs/promises';
+/** All access of the plugin to the files and directories of projects on this host. */
 import path from 'node:path';
 import type { Ctx } from '../../../context.js';
-import type { Jobs } from '../../../dataplane/jobs/jobs.js';
-import type { HostFiles, RegularFile } from '../../../docker/host-files.js';
+import { type JobMount, MissingSourceError } from '../../../dataplane/jobs/jobs.js';
+import type { HostFiles } from '../../../docker/host-files.js';
+import { readEntries, type TarEntry, type TarItem, writeEntries } from '../../../docker/tar.js';
 import { AppError, hasCode } from '../../../errors.js';
-import type { FileRights } from '../../../lib/files.js';
-import type { HostFile } from '../../../lib/host-root.js';
-import { plain } from '../../../lib/text.js';
+import { resolveLinks } from '../../../lib/host-root.js';
+import { onDisk } from '../../../lib/on-disk.js';
 import type { SavedFile } from '../manifest.js';
+import { openPath, type PathRules, realPathOf, UntrustedLinkError } from '../paths/open-path.js';
+import { readSavedFile, realNameOf, writeSavedFile } from '../paths/saved-files.js';
+import { itemOf, readTree, writeTree } from '../paths/trees.js';
 
-/** Each call throws `conflict` if a path cannot be used, and `unavailable` if the engine does not answer. */
+/**
+ * Each call throws UntrustedLinkError if a link that a container can have made leads out of its mount,
+ * `conflict` if a path cannot be used, and `unavailable` if the engine or the disk does not answer.
+ */
 export interface ProjectDisk {
   /** Returns null if the file is too large. Anything but a regular file has no copy. */
   readFile(ctx: Ctx, file: string, maxBytes: number): Promise<SavedFile | null>;
@@ -22,72 +26,49 @@ export interface ProjectDisk {
   readSmall(ctx: Ctx, file: string, maxBytes: number): Promise<readonly SavedFile[] | 'missing' | null>;
   /** Returns a path without symbolic links, also if its last parts do not exist. */
   realPathOf(ctx: Ctx, file: string): Promise<string>;
-  /** Replaces a file atomically and durably, or deletes it if it has no copy. Its directory must exist. */
+  /** Replaces the file at its real path atomically and durably, or deletes it if it has no copy. */
   write(ctx: Ctx, file: SavedFile): Promise<void>;
+  /** Returns the real paths of the directories in which containers can make links. */
+  writablePaths(ctx: Ctx): Promise<string[]>;
+  /**
+   * Lets `use` run a job with a path of the host. The mount that it gets has the real path, and fails the job
+   * if Docker finds anything else there. This follows no link at all that a container can have made.
+   * @throws MissingSourceError
+   */
+  withMount<T>(ctx: Ctx, mount: JobMount, use: (mount: JobMount) => Promise<T>): Promise<T>;
+}
+
+/** Archives of small files and directories, for other hosts. They throw as `ProjectDisk` does. */
+export interface ProjectArchives {
+  /** Returns a tar archive of a file or directory, with owners and modes. Null if it has more than 1 MiB. */
+  pack(ctx: Ctx, path: string): Promise<Buffer | null>;
+  /** Like `pack`, for a directory without its content. */
+  packEmpty(ctx: Ctx, directory: string): Promise<Buffer>;
+  /** Writes what another host has packed at this path, durably. */
+  unpack(ctx: Ctx, path: string, archive: Buffer): Promise<void>;
 }
 
 export interface DiskDeps {
-  readonly files: Pick<HostFiles, 'kindOf' | 'readRegularFile' | 'readTree'>;
-  readonly jobs: Jobs;
-  /**
-   * Follows a path of the host, also if its last parts do not exist. A mount that hangs would block a thread,
-   * so the engine must have reached the path before.
-   */
-  readonly locate: (file: string) => Promise<HostFile>;
+  readonly files: Pick<HostFiles, 'kindOf'>;
+  /** Returns the root directory of the host, as a path in this process. */
+  readonly findRoot: () => Promise<string>;
+  /** Returns the sources of the writable mounts of containers, which may have links. */
+  readonly findWritable: (ctx: Ctx) => Promise<readonly string[]>;
 }
 
-/** One command reads each file several times, and each read takes the engine a container. */
-const CACHE_MS = 120_000;
-/** A file can change again without a new time for this long. */
-const TIME_STEP_MS = 2000;
+const MAX_ARCHIVE_BYTES = 2 ** 20;
+/** A small directory can have 2,000 files, and a write waits for the disk after each. */
+const DISK_MS = 120_000;
 
-/** `mv` replaces a symbolic link, and never writes through one. */
-const REPLACE =
-  'cp -p /new/file "$1.$2" || { rm -f "$1.$2"; exit 1; }; sync "$1.$2"; mv -T "$1.$2" "$1"; sync /to';
-const DELETE = 'rm -f "$1"; sync /to';
-
-export class HostDisk implements ProjectDisk {
+export class HostDisk implements ProjectDisk, ProjectArchives {
   readonly #deps: DiskDeps;
-  /** By the device, the inode and the time of the last change. */
-  readonly #cache = new Map<string, RegularFile>();
 
   constructor(deps: DiskDeps) {
     this.#deps = deps;
   }
 
-  async readFile(ctx: Ctx, file: string, maxBytes: number): Promise<SavedFile | null> {
-    const { files, locate } = this.#deps;
-    const place = ['missing', 'directory'].includes(await files.kindOf(ctx, file))
-      ? null
-      : await locate(file);
-    const found = place && (await this.#readUnlessCached(ctx, file, place, maxBytes));
-    if (place === null || found === null) {
-      // For a file that does not exist, the name itself counts: a rollback must delete a new link, not its
-      // target.
-      const realPath = path.join((await locate(path.dirname(file))).onHost, path.basename(file));
-      return { path: file, realPath, copy: null };
-    }
-    if (found.content === null || found.content.length > maxBytes) return null;
-    const directory = rightsOf(await stat(`${path.dirname(place.inPlugin)}/`));
-    const copy = { ...rightsOf(found.entry), base64: found.content.toString('base64'), directory };
-    return { path: file, realPath: place.onHost, copy };
-  }
-
-  async #readUnlessCached(
-    ctx: Ctx,
-    file: string,
-    place: HostFile,
-    maxBytes: number,
-  ): Promise<RegularFile | null> {
-    const before = await stat(place.inPlugin).catch(() => null);
-    const key = before && JSON.stringify([place.onHost, before.dev, before.ino, before.ctimeMs]);
-    const isSettled = before !== null && Date.now() - before.ctimeMs > TIME_STEP_MS;
-    const found = this.#cache.get(key ?? '') ?? (await this.#deps.files.readRegularFile(ctx, file, maxBytes));
-    if (key !== null && isSettled && found?.content && !this.#cache.has(key)) {
-      this.#cache.set(key, found);
-      setTimeout(() => this.#cache.delete(key), CACHE_MS).unref();
-    }
-    return found;
+  readFile(ctx: Ctx, file: string, maxBytes: number): Promise<SavedFile | null> {
+    return this.#access(ctx, 'read', file, (rules) => readSavedFile(file, maxBytes, rules));
   }
 
   async readSmall(
@@ -95,52 +76,103 @@ export class HostDisk implements ProjectDisk {
     file: string,
     maxBytes: number,
   ): Promise<readonly SavedFile[] | 'missing' | null> {
-    if ((await this.#deps.files.kindOf(ctx, file)) === 'file') {
-      const saved = await this.readFile(ctx, file, maxBytes).catch((reason: unknown) => {
-        if (hasCode(reason, 'conflict')) return null;
-        throw reason;
+    try {
+      return await this.#access(ctx, 'read', file, async (rules) => {
+        await using opened = await openPath(file, rules);
+        const { found, realPath } = opened;
+        if (found === null) return 'missing';
+        const items = await readTree(found, '.', maxBytes);
+        const parent = itemOf({ ...found, stats: found.directory }, '..');
+        return items && savedFilesOf({ path: file, realPath }, [parent, ...items]);
       });
-      return saved?.copy ? [saved] : null;
+    } catch (reason) {
+      if (hasCode(reason, 'conflict') && !(reason instanceof UntrustedLinkError)) return null;
+      throw reason;
     }
-    const entries = await this.#deps.files.readTree(ctx, file, maxBytes);
-    if (entries === null || entries === 'missing') return entries;
-    if (entries.some(({ entry }) => !['file', 'directory'].includes(entry.type))) return null;
-    const { onHost: realPath } = await this.#deps.locate(file);
-    const directories = new Map(entries.map(({ name, entry }) => [name, rightsOf(entry)]));
-    return entries.flatMap(({ name, entry, content }) => {
-      const directory = directories.get(path.dirname(name));
-      if (entry.type !== 'file' || directory === undefined) return [];
-      const copy = { ...rightsOf(entry), base64: content.toString('base64'), directory };
-      return { path: path.join(file, name), realPath: path.join(realPath, name), copy };
+  }
+
+  realPathOf(ctx: Ctx, file: string): Promise<string> {
+    return this.#access(ctx, 'find', file, (rules) => realPathOf(file, rules));
+  }
+
+  write(ctx: Ctx, file: SavedFile): Promise<void> {
+    return this.#access(ctx, 'write', file.realPath, ({ root }) => writeSavedFile(file, root));
+  }
+
+  async writablePaths(ctx: Ctx): Promise<string[]> {
+    const root = await this.#deps.findRoot();
+    const real: string[] = [];
+    for (const source of await this.#deps.findWritable(ctx)) {
+      // The hung share of one container must stop no other project, and take only one thread.
+      const share = source.split('/', 3).join('/');
+      real.push(await onDisk(share, () => resolveLinks(root, source)).catch(() => source));
+    }
+    // With `/` among them, no link of the host would be root's own.
+    return real.filter((one) => one !== '/');
+  }
+
+  async withMount<T>(ctx: Ctx, mount: JobMount, use: (mount: JobMount) => Promise<T>): Promise<T> {
+    const { isVolume, source } = mount;
+    if (isVolume) return use({ ...mount, followsNoLinks: true });
+    // While the file is open, no other one can get its inode.
+    await using opened = await this.#access(ctx, 'read', source, (rules) =>
+      openPath(source, { ...rules, followsInside: false }),
+    );
+    if (opened.found === null) throw new MissingSourceError(source);
+    const { dev: device, ino: inode } = opened.found.stats;
+    return await use({
+      ...mount,
+      source: opened.realPath,
+      identity: { device, inode },
+      followsNoLinks: true,
     });
   }
 
-  async realPathOf(ctx: Ctx, file: string): Promise<string> {
-    await this.#deps.files.kindOf(ctx, file);
-    return (await this.#deps.locate(file)).onHost;
+  pack(ctx: Ctx, file: string): Promise<Buffer | null> {
+    return this.#access(ctx, 'read', file, async (rules) => {
+      await using opened = await openPath(file, rules);
+      if (opened.found === null) throw new AppError('conflict', `cannot read ${file}: it does not exist`);
+      const items = await readTree(opened.found, path.basename(file), MAX_ARCHIVE_BYTES);
+      return items && writeEntries(items.filter(({ entry }) => entry.type !== 'special'));
+    });
   }
 
-  async write(ctx: Ctx, { path: file, realPath, copy }: SavedFile): Promise<void> {
-    const directory = path.dirname(realPath);
-    if ((await this.realPathOf(ctx, directory)) !== directory)
-      throw new AppError(
-        'conflict',
-        `a symbolic link has changed, and the path was ${realPath}: restore the link`,
-      );
-    const id = randomBytes(6).toString('hex');
-    const target = path.join('/to', path.basename(realPath));
-    const { code, errors } = await this.#deps.jobs.run(ctx, {
-      name: `write-${id}`,
-      command: ['sh', '-ec', copy === null ? DELETE : REPLACE, 'write', target, id],
-      files:
-        copy === null ? [] : [{ ...copy, path: '/new/file', content: Buffer.from(copy.base64, 'base64') }],
-      mounts: [{ source: directory, target: '/to', isReadOnly: false }],
-      capabilities: ['CHOWN', 'DAC_OVERRIDE', 'FOWNER'],
+  packEmpty(ctx: Ctx, directory: string): Promise<Buffer> {
+    return this.#access(ctx, 'read', directory, async (rules) => {
+      await using opened = await openPath(directory, rules);
+      if (opened.found?.stats.isDirectory())
+        return writeEntries([itemOf(opened.found, path.basename(directory))]);
+      throw new AppError('conflict', `cannot read ${directory}: it is no directory`);
     });
-    if (code !== 0) throw new AppError('conflict', `cannot write ${file}: ${plain(errors[0] ?? '')}`);
+  }
+
+  unpack(ctx: Ctx, file: string, archive: Buffer): Promise<void> {
+    return this.#access(ctx, 'write', file, async (rules) => {
+      await writeTree(await realNameOf(file, rules), await readEntries(archive), rules.root);
+    });
+  }
+
+  /** @param verb completes "cannot ..." in an error message */
+  async #access<T>(ctx: Ctx, verb: string, file: string, use: (rules: PathRules) => Promise<T>): Promise<T> {
+    const { files, findRoot } = this.#deps;
+    // A mount that hangs would block a thread of the plugin, so the engine goes there first.
+    await files.kindOf(ctx, file);
+    const rules = { root: await findRoot(), writable: () => this.writablePaths(ctx), followsInside: true };
+    return onDisk(file, () => use(rules), DISK_MS).catch((reason: unknown) => {
+      throw AppError.from(reason, 'conflict', `cannot ${verb} ${file}`);
+    });
   }
 }
 
-function rightsOf({ mode, uid, gid }: FileRights): FileRights {
-  return { mode: mode & 0o777, uid, gid };
+/** @param items by their names relative to `top`, with its directory as `..` */
+function savedFilesOf(top: Omit<SavedFile, 'copy'>, items: readonly TarItem[]): SavedFile[] | null {
+  if (items.some(({ entry }) => !['file', 'directory'].includes(entry.type))) return null;
+  const rightsOf = ({ mode, uid, gid }: TarEntry) => ({ mode: mode & 0o777, uid, gid });
+  const rights = new Map(items.map(({ entry }) => [entry.name, rightsOf(entry)]));
+  return items.flatMap(({ content, entry }) => {
+    const directory = rights.get(path.join(entry.name, '..'));
+    if (entry.type !== 'file' || directory === undefined) return [];
+    const copy = { ...rightsOf(entry), base64: content.toString('base64'), directory };
+    return { path: path.join(top.path, entry.name), realPath: path.join(top.realPath, entry.name), copy };
+  });
 }

@@ -6,6 +6,7 @@ import type { Ctx } from '../../../context.js';
 import type { ComposeSource } from '../../../docker/compose-source.js';
 import { hasCode } from '../../../errors.js';
 import { type Configuration, type DeclaredMount, type SavedFile, textOf } from '../manifest.js';
+import { UntrustedLinkError } from '../paths/open-path.js';
 import { Budget } from './budget.js';
 import type { Declaration, FileGroup, Grant, References } from './compose-file.js';
 import type { ProjectDisk } from './disk.js';
@@ -94,7 +95,11 @@ class Reading {
     for (const file of [...(isFound ? defaultPathsOf(source) : []), ...more]) await this.#readFile(file, []);
     this.#leftBytes = Math.min(this.#leftBytes, MAX_MOUNTED_BYTES);
     for (const one of new Set(mounted)) await this.#readMounted(one);
+    const realDirectory = isFound
+      ? await this.#disk.realPathOf(this.#ctx, source.directory)
+      : source.directory;
     const contents = {
+      ...(realDirectory !== source.directory && { realDirectory }),
       composeFiles: [...this.#composeFiles],
       extendedFiles: this.#extendedFiles,
       services: Array.from(this.#profiles, ([name, profiles]) => ({ name, profiles: [...profiles] })),
@@ -248,7 +253,8 @@ class Reading {
 
   async #readFile(file: string, earlier = this.#earlier): Promise<SavedFile | undefined> {
     if (this.#files.has(file) || this.#lacking.has(file)) return this.#files.get(file);
-    const found = await this.#disk.readFile(this.#ctx, file, this.#leftBytes);
+    const found = await this.#unlessUntrusted(file, this.#disk.readFile(this.#ctx, file, this.#leftBytes));
+    if (found === undefined) return undefined;
     if (found === null) {
       this.#lacking.set(file, 'the files of a project may have 2 MiB together');
       return undefined;
@@ -261,12 +267,26 @@ class Reading {
 
   async #readMounted(mounted: string): Promise<void> {
     if (this.#files.has(mounted)) return;
-    const found = await this.#disk.readSmall(this.#ctx, mounted, this.#leftBytes);
+    const found = await this.#unlessUntrusted(
+      mounted,
+      this.#disk.readSmall(this.#ctx, mounted, this.#leftBytes),
+    );
     const files = found === 'missing' ? this.#earlier.filter((one) => one.mount === mounted) : (found ?? []);
     if (found === 'missing' && files.length > 0) this.#deleted.push(mounted);
     // A file that Compose reads belongs to the project, also if a container mounts its directory.
     for (const file of files.filter((one) => !this.#files.has(one.path)))
       this.#add({ ...file, mount: mounted });
+  }
+
+  /** A container's link must prevent neither a snapshot nor the rollback after a break-in. */
+  async #unlessUntrusted<T>(file: string, reading: Promise<T>): Promise<T | undefined> {
+    try {
+      return await reading;
+    } catch (reason) {
+      if (!(reason instanceof UntrustedLinkError)) throw reason;
+      this.#lacking.set(file, reason.message);
+      return undefined;
+    }
   }
 
   #add(file: SavedFile): void {

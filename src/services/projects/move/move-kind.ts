@@ -40,7 +40,7 @@ import {
   unpackProject,
 } from '../sending/bundle.js';
 import { introduceVolumes } from '../sending/volume-labels.js';
-import { sendHistory, syncRoute, volumesRoute } from '../sending/routes.js';
+import { sendHistory, volumesRoute } from '../sending/routes.js';
 import { readComposeTexts, withoutAutomaticSubnets } from '../sending/subnets.js';
 import { isUpdatedThere } from './changes.js';
 import {
@@ -233,7 +233,7 @@ async function start(ctx: Ctx, deps: ProjectMoveDeps, plan: Plan, operation: Run
       (await observeContainers(ctx, { engine, records: deps.records }, bundle.project)).containers.length ===
       0
     )
-      for (const path of mountedCopies) await copyPath(ctx, deps, node, path);
+      for (const path of mountedCopies) await deps.hosts.copyPath(ctx, node, path);
     await deps.link.request(ctx, node, volumesRoute, mountedVolumesOf(bundle));
     await unpackProject(ctx, engine, await sparingNewerTags(ctx, engine, withImageIds(bundle, imageIds)));
     await startContainers(ctx, engine, bundle.containers);
@@ -349,22 +349,12 @@ async function copyComposeFiles(
   for (const path of composeCopies)
     try {
       if ((await isMissing(node, path)) && !(await isMissing(deps.node, path)))
-        await copyPath(ctx, deps, node, path);
+        await deps.hosts.copyPath(ctx, node, path);
     } catch (reason) {
       if (ctx.signal.aborted || isTemporary(reason)) throw reason;
       problems.push(`${path} (${AppError.from(reason).message.trim()})`);
     }
   return problems;
-}
-
-async function copyPath(
-  ctx: Ctx,
-  { hosts, link }: ProjectMoveDeps,
-  node: string,
-  path: string,
-): Promise<void> {
-  await hosts.copyPath(ctx, node, path);
-  await link.request(ctx, node, syncRoute, [path]);
 }
 
 /**

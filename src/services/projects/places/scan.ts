@@ -4,12 +4,19 @@ import type { Ctx } from '../../../context.js';
 import { type JobMount, type Jobs, MissingSourceError } from '../../../dataplane/jobs/jobs.js';
 import { AppError } from '../../../errors.js';
 import { plain } from '../../../lib/text.js';
+import type { ProjectDisk } from '../definition/disk.js';
+import { guardJobs } from '../paths/guarded-jobs.js';
+import { UntrustedLinkError } from '../paths/open-path.js';
+import { hasNoData } from './places.js';
 import type { Place } from './shapes.js';
 
 /** What is in a place. */
 export interface Scan {
-  /** `special`: a socket, a pipe or a device. */
-  readonly type: 'directory' | 'file' | 'special';
+  /**
+   * - `special`: a socket, a pipe or a device; or a link leads to a directory of the system.
+   * - `untrusted link`: its path has a link that a container can have made. Nothing has looked behind it.
+   */
+  readonly type: 'directory' | 'file' | 'special' | 'untrusted link';
   /** What its files occupy, and their number. The scan ends at `MAX_FILES`. */
   readonly bytes: number;
   readonly files: number;
@@ -36,34 +43,52 @@ export function jobMountOf({ kind, source }: Pick<Place, 'kind' | 'source'>, tar
   return { source, target, isReadOnly: true, ...(kind === 'local volume' && { isVolume: true }) };
 }
 
-export function createScanner(jobs: Jobs): Scanner {
-  const scan: Scanner = async (ctx, places) => {
-    if (places.length === 0) return new Map();
-    // A single file keeps its name, which may show that it is a database.
-    const mounts = places.map((place, index) =>
-      jobMountOf(place, `/places/${String(index)}/${nameOf(place)}`),
-    );
-    const lines: string[] = [];
-    try {
-      const { code, errors } = await jobs.run(ctx, {
-        name: `scan-${randomBytes(6).toString('hex')}`,
-        command: [...PERL, String(MAX_FILES), DATABASE_FILE, ...mounts.map(({ target }) => target)],
-        mounts,
-        capabilities: ['DAC_OVERRIDE'],
-        onLine: (line) => lines.push(line),
-      });
-      if (code !== 0)
-        throw new AppError('conflict', `cannot look into the directories: ${plain(errors[0] ?? '')}`);
-    } catch (reason) {
-      const others = places.filter(
-        ({ source }) => !(reason instanceof MissingSourceError && source === reason.source),
-      );
-      if (others.length === places.length) throw reason;
-      return scan(ctx, others);
+export function createScanner(jobs: Jobs, disk: Pick<ProjectDisk, 'withMount'>): Scanner {
+  return async (ctx, places) => {
+    const scans = new Map<string, Scan>();
+    const readable: Place[] = [];
+    for (const place of places) {
+      const type = await typeOfPath(ctx, disk, place);
+      if (type === 'readable') readable.push(place);
+      else if (type !== 'missing') scans.set(place.source, { ...NOTHING, type });
     }
-    return new Map(places.map(({ source }, index) => [source, parseScan(lines[index] ?? '')]));
+    return new Map([...scans, ...(await scanAll(ctx, guardJobs(jobs, disk), readable))]);
   };
-  return scan;
+}
+
+const NOTHING = { bytes: 0, files: 0, isMounted: false, database: undefined };
+
+/** Returns what the path of a place shows without a job. */
+async function typeOfPath(
+  ctx: Ctx,
+  disk: Pick<ProjectDisk, 'withMount'>,
+  place: Place,
+): Promise<'readable' | 'missing' | 'special' | 'untrusted link'> {
+  try {
+    const { source } = await disk.withMount(ctx, jobMountOf(place, '/'), (mount) => Promise.resolve(mount));
+    return source !== place.source && hasNoData(source) ? 'special' : 'readable';
+  } catch (reason) {
+    if (reason instanceof MissingSourceError) return 'missing';
+    if (reason instanceof UntrustedLinkError) return 'untrusted link';
+    throw reason;
+  }
+}
+
+async function scanAll(ctx: Ctx, jobs: Jobs, places: readonly Place[]): Promise<Map<string, Scan>> {
+  if (places.length === 0) return new Map();
+  // A single file keeps its name, which may show that it is a database.
+  const mounts = places.map((place, index) => jobMountOf(place, `/places/${String(index)}/${nameOf(place)}`));
+  const lines: string[] = [];
+  const { code, errors } = await jobs.run(ctx, {
+    name: `scan-${randomBytes(6).toString('hex')}`,
+    command: [...PERL, String(MAX_FILES), DATABASE_FILE, ...mounts.map(({ target }) => target)],
+    mounts,
+    capabilities: ['DAC_OVERRIDE'],
+    onLine: (line) => lines.push(line),
+  });
+  if (code !== 0)
+    throw new AppError('conflict', `cannot look into the directories: ${plain(errors[0] ?? '')}`);
+  return new Map(places.map(({ source }, index) => [source, parseScan(lines[index] ?? '')]));
 }
 
 const PERL = ['perl', '-I/usr/local/lib/openebs', '-MScan', '-e', 'Scan::scan_all(@ARGV)', '--'];

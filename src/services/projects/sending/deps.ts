@@ -8,8 +8,6 @@ export interface SendingDeps extends Pick<
 > {
   readonly hosts: ProjectHosts;
   readonly link: Pick<LinkCalls, 'request' | 'stream'>;
-  /** Waits until the disk of this host has a file or a small directory. */
-  readonly syncOnHost: (hostPath: string) => Promise<void>;
   /** Runs a call of the engine, during which the driver answers once that it does not have this volume. */
   readonly denyVolumeOnce: (name: string, call: () => Promise<void>) => Promise<void>;
   /** The setting CLUSTER_API of this host. */

@@ -6,9 +6,10 @@ import type { PathKind } from '../../../docker/host-files.js';
 import type { Ctx } from '../../../context.js';
 import type { DockerClient } from '../../../docker/client.js';
 import type { TarFile } from '../../../docker/tar.js';
+import type { ProjectArchives } from '../definition/disk.js';
 
 /** Reaches any host by its node ID. A call throws `unavailable` if that host does not answer. */
-export interface ProjectHosts {
+export interface ProjectHosts extends ProjectArchives {
   /** Asks all hosts for containers of a project. */
   search(ctx: Ctx, project: string): Promise<ProjectSearch>;
   engineOf(node: string): DockerClient;
@@ -19,18 +20,9 @@ export interface ProjectHosts {
   read(ctx: Ctx, node: string, path: string): Promise<readonly TarFile[] | null>;
   /**
    * Copies what `read` can return from this host to the same path of another one, with owners, modes and
-   * missing parents.
+   * missing parents. Resolves when its disk has them.
    */
   copyPath(ctx: Ctx, node: string, path: string): Promise<void>;
-  /**
-   * Returns a tar archive of a file or directory of this host, with owners and modes. Null if it has more
-   * than 1 MiB.
-   */
-  pack(ctx: Ctx, path: string): Promise<Buffer | null>;
-  /** Like `pack`, for a directory without its content. */
-  packEmpty(ctx: Ctx, directory: string): Promise<Buffer>;
-  /** Writes what another host has packed at this path. Its parent must exist. */
-  unpack(ctx: Ctx, path: string, archive: Buffer): Promise<void>;
 }
 
 /** Where a project is. */

@@ -2,7 +2,7 @@
  * The requests that the plugin of the receiving host serves for a project. Everything else uses its engine.
  */
 import { Readable } from 'node:stream';
-import { text } from 'node:stream/consumers';
+import { buffer, text } from 'node:stream/consumers';
 import { z } from 'zod';
 import type { Ctx } from '../../../context.js';
 import type { PublishedPort } from '../../../docker/container-spec.js';
@@ -66,12 +66,12 @@ export const volumesRoute: RequestRoute<readonly string[], null> = {
   output: z.null(),
 };
 
-/** Takes the paths that were copied to a host, and answers when its disk has them. */
-export const syncRoute: RequestRoute<readonly string[], null> = {
-  name: 'project-sync',
-  action: 'wait for the files on',
-  input: z.array(z.string().startsWith('/')),
-  output: z.null(),
+/** Takes a path, and its tar archive as the body. Answers when the disk has it. */
+export const fileRoute: Route<string> = {
+  name: 'project-file',
+  action: 'send a file of a project to',
+  input: z.string().startsWith('/'),
+  timeoutMs: 150_000,
 };
 
 /** Takes the name of a project, and a `ProjectHistory` as its body, which can be too large for a request. */
@@ -113,10 +113,10 @@ export function serveReceiving(ctx: Ctx, link: LinkRoutes, deps: ReceivingDeps):
   link.serveRequest(ctx, volumesRoute, (caller, { input }) =>
     untilMountable(caller, deps, input).then(() => null),
   );
-  link.serveRequest(ctx, syncRoute, async (caller, { input }) => {
+  link.serveStream(ctx, fileRoute, async (caller, { input, body }) => {
     requireSharedEngine(deps);
-    await syncCopies(caller, deps, input);
-    return null;
+    await deps.hosts.unpack(caller, input, await buffer(body));
+    return Readable.from([]);
   });
   link.serveRequest(ctx, relabelRoute, async (caller, { input }) => {
     requireSharedEngine(deps);
@@ -166,17 +166,6 @@ export function requireSharedEngine({
     `the setting CLUSTER_API of host ${records.nodeName(node)} is off: run "sudo docker openebs set CLUSTER_API=on" there. ` +
       'Both hosts need it, and it makes root on any host root on them',
   );
-}
-
-/**
- * Syncs files that the engine has written. It does not do that itself, so they would be empty after a power
- * failure. Never rejects: some file systems cannot sync a directory.
- */
-export async function syncCopies(ctx: Ctx, deps: SendingDeps, paths: readonly string[]): Promise<void> {
-  for (const path of paths)
-    await deps.syncOnHost(path).catch((err: unknown) => {
-      ctx.log.warn({ err, path }, 'cannot sync a file of a project');
-    });
 }
 
 /**

@@ -1,4 +1,8 @@
 /** Lets the code for projects reach the engines and files of the other hosts. */
+import { dirname } from 'node:path';
+import { Readable } from 'node:stream';
+import { text } from 'node:stream/consumers';
+import type { Link } from '../../../cluster/link/link.js';
 import type { EngineHost } from '../../../cluster/engines/engines.js';
 import type { Ctx } from '../../../context.js';
 import { AppError, hasCode } from '../../../errors.js';
@@ -10,66 +14,87 @@ import { copyImage } from '../../../cluster/docker-api/image-copy.js';
 import { findMembers } from '../../../cluster/docker-api/project-members.js';
 import type { DockerClient } from '../../../docker/client.js';
 import type { TarFile } from '../../../docker/tar.js';
+import type { ProjectArchives, ProjectDisk } from '../definition/disk.js';
+import { fileRoute } from './routes.js';
 
-/** Implements `ProjectHosts` with the tunnels to the engines. */
+export interface TunnelDeps {
+  readonly proxy: ApiProxy;
+  readonly disk: ProjectArchives & Pick<ProjectDisk, 'realPathOf'>;
+  readonly link: Pick<Link, 'stream'>;
+  readonly node: string;
+}
+
+/** Implements `ProjectHosts` with the tunnels to the engines. Each plugin packs and writes its own files. */
 export class TunneledProjectHosts implements ProjectHosts {
   readonly #ctx: Ctx;
-  readonly #proxy: ApiProxy;
+  readonly #deps: TunnelDeps;
   readonly #helper: string;
 
-  constructor(ctx: Ctx, proxy: ApiProxy, node: string) {
+  constructor(ctx: Ctx, deps: TunnelDeps) {
     this.#ctx = ctx;
-    this.#proxy = proxy;
+    this.#deps = deps;
     // Several hosts can use the files of one host at the same time.
-    this.#helper = `openebs-files-${node.replaceAll(/[^\w.-]/g, '-')}`;
+    this.#helper = `openebs-files-${deps.node.replaceAll(/[^\w.-]/g, '-')}`;
   }
 
   async search(ctx: Ctx, project: string): Promise<ProjectSearch> {
-    const prompt = await findMembers(ctx, this.#proxy, project, false);
+    const prompt = await findMembers(ctx, this.#deps.proxy, project, false);
     const isOpen = prompt.found.length === 0 && prompt.missing.length > 0;
-    const { found, missing } = isOpen ? await findMembers(ctx, this.#proxy, project, true) : prompt;
+    const { found, missing } = isOpen ? await findMembers(ctx, this.#deps.proxy, project, true) : prompt;
     return { nodes: found.map(({ host }) => host.node), failures: missing.map(({ reason }) => reason) };
   }
 
   engineOf(node: string): DockerClient {
-    return this.#proxy.engineOf(this.#ctx, this.#hostOf(node));
+    return this.#deps.proxy.engineOf(this.#ctx, this.#hostOf(node));
   }
 
   copyImage(ctx: Ctx, { id, node, onBytes }: ImageCopy): Promise<string> {
-    const copy = { image: id, from: this.#proxy.own(), to: this.#hostOf(node) };
-    return copyImage(ctx, this.#proxy, copy, onBytes);
+    const copy = { image: id, from: this.#deps.proxy.own(), to: this.#hostOf(node) };
+    return copyImage(ctx, this.#deps.proxy, copy, onBytes);
   }
 
   kindOf(ctx: Ctx, node: string, path: string): Promise<PathKind> {
     return this.#filesOf(this.#hostOf(node)).kindOf(ctx, path);
   }
 
-  read(ctx: Ctx, node: string, path: string): Promise<readonly TarFile[] | null> {
+  async read(ctx: Ctx, node: string, path: string): Promise<readonly TarFile[] | null> {
+    // The result is only compared. But a link that would fail the copy must fail the preflight check.
+    if (node === this.#deps.node) await this.#deps.disk.realPathOf(ctx, path);
     return this.#filesOf(this.#hostOf(node)).read(ctx, path).catch(nullIfTooLarge);
   }
 
-  copyPath(ctx: Ctx, node: string, path: string): Promise<void> {
-    return this.#filesOf().copy(ctx, path, this.#filesOf(this.#hostOf(node)));
+  async copyPath(ctx: Ctx, node: string, path: string): Promise<void> {
+    const send = async (input: string, archive: Buffer) =>
+      text(await this.#deps.link.stream(ctx, node, fileRoute, { input, body: Readable.from([archive]) }));
+    const archive = await this.pack(ctx, path);
+    if (archive === null)
+      throw new AppError('invalid_argument', `cannot copy ${path}: it is larger than 1 MiB`);
+    // The owners and modes of its directories may be the only protection of a password file.
+    const missing: string[] = [];
+    for (let one = dirname(path); (await this.kindOf(ctx, node, one)) === 'missing'; one = dirname(one))
+      missing.unshift(one);
+    for (const one of missing) await send(one, await this.packEmpty(ctx, one));
+    await send(path, archive);
   }
 
   pack(ctx: Ctx, path: string): Promise<Buffer | null> {
-    return this.#filesOf().pack(ctx, path).catch(nullIfTooLarge);
+    return this.#deps.disk.pack(ctx, path);
   }
 
   packEmpty(ctx: Ctx, directory: string): Promise<Buffer> {
-    return this.#filesOf().packEmpty(ctx, directory);
+    return this.#deps.disk.packEmpty(ctx, directory);
   }
 
   unpack(ctx: Ctx, path: string, archive: Buffer): Promise<void> {
-    return this.#filesOf().unpack(ctx, path, archive);
+    return this.#deps.disk.unpack(ctx, path, archive);
   }
 
-  #filesOf(host = this.#proxy.own()): HostFiles {
-    return new HostFiles(this.#proxy.engineOf(this.#ctx, host), this.#helper);
+  #filesOf(host: EngineHost): HostFiles {
+    return new HostFiles(this.#deps.proxy.engineOf(this.#ctx, host), this.#helper);
   }
 
   #hostOf(node: string): EngineHost {
-    const host = this.#proxy.hosts().find((one) => one.node === node);
+    const host = this.#deps.proxy.hosts().find((one) => one.node === node);
     if (host) return host;
     throw new AppError(
       'unavailable',

@@ -157,6 +157,7 @@ export class BackupCluster extends UndoCluster {
       engine,
       files: tracking.files,
       definitions: tracking.definitions,
+      disk: this.disk,
       tracker: tracking.tracker,
       projectReports: tracking.reports,
       summaries,

@@ -157,6 +157,7 @@ export class RestoreCluster extends UndoCluster {
       users,
       jobs: { run },
       engine: stub<RestoreDeps['engine']>({ registerVolume: register }),
+      disk: { writablePaths: () => Promise.resolve([]) },
       tracker: { change: () => Promise.resolve() },
       files: { findState: () => Promise.resolve(null) },
       restic: this.restic,

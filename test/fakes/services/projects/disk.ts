@@ -1,4 +1,5 @@
 /** The small files of a host in memory. */
+import type { JobMount } from '../../../../src/dataplane/jobs/jobs.js';
 import { AppError } from '../../../../src/errors.js';
 import type { ProjectDisk } from '../../../../src/services/projects/definition/disk.js';
 import { type SavedFile, textOf } from '../../../../src/services/projects/manifest.js';
@@ -9,8 +10,11 @@ export class FakeDisk implements ProjectDisk {
   /** The paths in `files` that root may not read. */
   readonly unreadable = new Set<string>();
 
-  /** The path of a symbolic link -> where it leads. Only `realPathOf` follows these. */
+  /** The path of a symbolic link -> where it leads. Only `realPathOf` and `withMount` follow these. */
   readonly links = new Map<string, string>();
+
+  /** The directories to which containers can write. */
+  readonly writable: string[] = [];
 
   constructor(files = new Map<string, string>()) {
     this.files = files;
@@ -41,6 +45,14 @@ export class FakeDisk implements ProjectDisk {
     if (file.copy === null) this.files.delete(file.path);
     else this.files.set(file.path, textOf(file));
     return Promise.resolve();
+  }
+
+  writablePaths(): Promise<string[]> {
+    return Promise.resolve(this.writable);
+  }
+
+  async withMount<T>(ctx: unknown, mount: JobMount, use: (mount: JobMount) => Promise<T>): Promise<T> {
+    return use({ ...mount, source: await this.realPathOf(ctx, mount.source) });
   }
 
   #saved(path: string): SavedFile {

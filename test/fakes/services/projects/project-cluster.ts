@@ -139,7 +139,6 @@ export class ProjectCluster {
     const given = {
       hosts: this.#hostsOf(node),
       link: this.#linkOf(node),
-      syncOnHost: () => Promise.resolve(),
       denyVolumeOnce: (name: string, call: () => Promise<void>) => this[node].engine.forgetting(name, call),
       sharesEngine: !this.unshared.has(node),
     };

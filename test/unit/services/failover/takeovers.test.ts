@@ -512,7 +512,7 @@ describe('the new host', () => {
       unpack: (_ctx, _path, archive) => Promise.resolve(void (present = archive)),
     });
     await two.fail();
-    await two.start({ hosts, syncOnHost: () => Promise.resolve() });
+    await two.start({ hosts });
     await protect('web');
     const bundle = await two.bundles.get({ name: 'container.web', version: VERSION });
     await two.bundles.save({
@@ -526,7 +526,7 @@ describe('the new host', () => {
     present = repaired;
     starts.mockRestore();
     await two.fail();
-    await two.start({ hosts, syncOnHost: () => Promise.resolve() });
+    await two.start({ hosts });
     await untilRunsOn(two);
     expect(present.equals(repaired)).toBe(true);
   });

@@ -45,7 +45,6 @@ beforeEach(() => {
   deps = stub<FailoverDeps>({
     node: 'two',
     engine,
-    syncOnHost: () => Promise.resolve(),
     denyVolumeOnce: (name, call) => engine.forgetting(name, call),
     records: stub<FailoverDeps['records']>({
       fetch: () => Promise.resolve(stub<VolumeRecord>({ id: 'id' })),

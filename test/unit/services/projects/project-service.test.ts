@@ -162,6 +162,39 @@ describe('a rollback', () => {
     expect(shop.contents.get('cache')).toBe('cached');
   });
 
+  it('names the files outside of the project that it would change, by their real paths', async () => {
+    const configuration = configurationOf(first);
+    const [compose] = configuration.files;
+    const at = (name: string, realPath: string, copy = compose!.copy) => ({
+      path: join(configuration.source.directory, name),
+      realPath,
+      copy,
+    });
+    const same = at('same.env', '/etc/same.env');
+    const inside = at('inside.env', join(configuration.source.directory, 'real.env'));
+    const files = [
+      compose!,
+      same,
+      inside,
+      at('.env', '/etc/shared.env'),
+      at('added.env', '/etc/added.env', null),
+    ];
+    await succeeded(
+      shop.service.snapshot(ctx, {
+        project: 'shop',
+        name: 'good',
+        configuration: { ...configuration, files },
+      }),
+    );
+    const now = { ...configuration, files: [same, at('added.env', '/etc/added.env')] };
+    expect(
+      await shop.service.findOutsideChanges({ project: 'shop', snapshot: 'good', configuration: now }),
+    ).toMatchObject([
+      { realPath: '/etc/shared.env', action: 'write' },
+      { realPath: '/etc/added.env', action: 'delete' },
+    ]);
+  });
+
   it('does not report the containers that it replaces as removed by a user', async () => {
     await succeeded(beginSnapshot('good'));
     await update();

@@ -4,6 +4,7 @@
  * INVARIANTS
  * - It follows no link below the project's directory, writes into no hidden subdirectory and no directory of
  *   the system, and writes no file that a login would run.
+ * - It follows no link that a container can have made.
  * - The user has named the directory, or has agreed to each path (consent.ts).
  * - It replaces a different file only if the user has asked for that, and then keeps the former one.
  */
@@ -12,7 +13,7 @@ import path from 'node:path';
 import { exists, type FileRights, unlessMissing, writeFileAtomic } from '../../../../lib/files.js';
 import { nameByTime } from '../../../../lib/snapshot-names.js';
 import { few, forShell, plain, quote } from '../../../../lib/text.js';
-import type { RestoredProject } from '../../restore/restore-requests.js';
+import type { ProjectBackup, RestoredProject } from '../../restore/restore-requests.js';
 import { exitCodes, Failure } from '../../../../cli/command.js';
 import {
   DEFAULT_FILES,
@@ -23,7 +24,14 @@ import {
   OVERRIDE_FILES,
 } from '../../../projects/definition/file-names.js';
 import { overrideText } from '../../../projects/definition/override-text.js';
-import { openDirectory, pathIn, wouldBeRealPath } from '../../../projects/cli/project-files.js';
+import {
+  localRules,
+  openPath,
+  pathIn,
+  realPathOf,
+  UntrustedLinkError,
+} from '../../../projects/paths/open-path.js';
+import { openDirectory } from '../../../projects/paths/saved-files.js';
 
 /** What the user has said about the files of projects. */
 export interface FileChoices {
@@ -108,17 +116,62 @@ function withRestoredVolumes(project: RestoredProject): RestoredProject {
   };
 }
 
+/**
+ * Returns the real path, up to the first link that leads nowhere or that a container can have made. That link
+ * stays in the result, where it keeps the restore from writing.
+ */
+async function trustedPathOf(project: RestoredProject, file: string): Promise<string> {
+  try {
+    await using opened = await openPath(file, localRules(project.writablePaths));
+    if (opened.found !== null) return opened.realPath;
+  } catch (reason) {
+    if (!(reason instanceof UntrustedLinkError)) throw reason;
+  }
+  return path.join(await trustedPathOf(project, path.dirname(file)), path.basename(file));
+}
+
+/**
+ * Adds the directories to which the containers of the backup could write. This host may know none of these
+ * containers, but an earlier restore or a copy has brought their links.
+ */
+export async function withOwnWritablePaths(
+  project: ProjectBackup,
+  choices: FileChoices,
+): Promise<ProjectBackup> {
+  const { directory } = await findPlace(project, choices);
+  const writablePaths = [...(project.writablePaths ?? [])];
+  for (const { source } of project.places.filter(({ kind }) => kind === 'directory'))
+    writablePaths.push(
+      await trustedPathOf({ ...project, writablePaths }, wantedPathOf(project, directory, source)),
+    );
+  return { ...project, writablePaths: writablePaths.filter((one) => one !== '/') };
+}
+
+/** A path in the project's former directory moves with it. */
+function wantedPathOf(project: RestoredProject, directory: string, former: string): string {
+  return isOwnPath(project, former)
+    ? path.join(directory, relativePath(project, former))
+    : path.resolve('/', former);
+}
+
+function isOwnPath({ source }: RestoredProject, former: string): boolean {
+  return isWithin(path.resolve('/', former), path.resolve('/', source.directory));
+}
+
 async function findPlace(project: RestoredProject, { filesIn }: FileChoices): Promise<Place> {
   if (filesIn === undefined)
-    return { named: '/', directory: await wouldBeRealPath(path.resolve('/', project.source.directory)) };
+    return {
+      named: '/',
+      directory: await trustedPathOf(project, path.resolve('/', project.source.directory)),
+    };
   // The project's name comes from the backup, so a symbolic link with that name must not be followed.
-  const named = await wouldBeRealPath(path.resolve(filesIn));
+  const named = await trustedPathOf(project, path.resolve(filesIn));
   return { named, directory: path.join(named, project.name) };
 }
 
 /** Where a path of a project goes. */
 export interface Destination {
-  /** Absolute, and without links, except its last part. */
+  /** Absolute, and without links, except one that leads nowhere or that a container can have made. */
   readonly target: string;
   /** It may not go to its place, so it goes to a subdirectory of the project. */
   readonly isElsewhere: boolean;
@@ -131,11 +184,9 @@ export async function destinationOf(
   choices: FileChoices,
 ): Promise<Destination> {
   const { directory, named } = await findPlace(project, choices);
-  const isOwn = isWithin(path.resolve('/', former), path.resolve('/', project.source.directory));
-  const wanted = isOwn ? path.join(directory, relativePath(project, former)) : path.resolve('/', former);
-  const resolved = path.join(await wouldBeRealPath(path.dirname(wanted)), path.basename(wanted));
-  // A link such as `data -> /mnt/disk/data` is usual. The question shows where it leads.
-  const target = await wouldBeRealPath(resolved);
+  const isOwn = isOwnPath(project, former);
+  // Root's own link, such as `data -> /mnt/disk/data`, is usual. The question shows where it leads.
+  const target = await trustedPathOf(project, wantedPathOf(project, directory, former));
   // Data is often in a hidden directory of its project, such as `.data`.
   const isTrusted =
     isOwn &&
@@ -166,8 +217,8 @@ async function outsidePlaceOf(
   { filesIn }: FileChoices,
 ): Promise<string | null> {
   const file = path.resolve('/', former);
-  if (filesIn !== undefined || isWithin(file, path.resolve('/', project.source.directory))) return null;
-  const target = path.join(await wouldBeRealPath(path.dirname(file)), path.basename(file));
+  if (filesIn !== undefined || isOwnPath(project, file)) return null;
+  const target = path.join(await trustedPathOf(project, path.dirname(file)), path.basename(file));
   return SYSTEM.test(target) || LOGIN.test(target) || isHidden(path.dirname(target)) ? null : target;
 }
 
@@ -240,7 +291,7 @@ async function rejectUnsafeTarget(
       project,
       `include ${target}, but a backup may not write to a directory of the system, or to a hidden one`,
     );
-  if ((await wouldBeRealPath(parent)) !== parent)
+  if ((await realPathOf(parent, localRules())) !== parent)
     throw refusal(project, `include ${target}, but a restore writes through no symbolic link`);
   if ((await unlessMissing(lstat(target)))?.isDirectory() && !(await isEmptyDirectory(target)))
     throw refusal(project, `include ${target}, which is now a directory with other files`);
@@ -262,7 +313,8 @@ export async function writeGuardLinks(project: RestoredProject, { directory }: F
     const name = path.relative(path.resolve('/', project.source.directory), path.resolve('/', source));
     const link = path.join(directory, name);
     const isOwn = name !== '' && isWithin(link, directory) && !TRUSTED.test(link) && !LOGIN.test(link);
-    if (!isOwn || (await wouldBeRealPath(link)) !== link || (await unlessMissing(lstat(link)))) continue;
+    if (!isOwn || (await realPathOf(link, localRules())) !== link || (await unlessMissing(lstat(link))))
+      continue;
     await using parent = await openDirectory(path.dirname(link));
     await symlink(GUARD_PREFIX + encodeURIComponent(volume), pathIn(parent, path.basename(link)));
   }

@@ -18,8 +18,9 @@ import { exists, unlessMissing } from '../../../../lib/files.js';
 import { asList, asObject, asText } from '../../../../lib/json.js';
 import { nameByTime } from '../../../../lib/snapshot-names.js';
 import { few, forShell } from '../../../../lib/text.js';
-import { openDirectory, pathIn, wouldBeRealPath } from '../../../projects/cli/project-files.js';
 import { isWithin } from '../../../projects/definition/file-names.js';
+import { localRules, pathIn, realPathOf } from '../../../projects/paths/open-path.js';
+import { openDirectory } from '../../../projects/paths/saved-files.js';
 import { describePlace } from '../../../projects/places/place.js';
 import type { Backup, SavedPlace } from '../../format.js';
 import type { ProjectBackup } from '../../restore/restore-requests.js';
@@ -34,6 +35,8 @@ export interface PlannedDirectory {
   readonly replaces: boolean;
   /** The relative paths of the places in it that its backup leaves out, and that stay as they are. */
   readonly spared: readonly string[];
+  /** The directories to which containers can write. The staging directory stays out of them. */
+  readonly writablePaths?: readonly string[] | undefined;
 }
 
 export interface DirectoriesPlan {
@@ -79,7 +82,14 @@ export async function planDirectories(
         .filter((one) => one !== place && isWithin(one.source, place.source))
         .filter(({ isLeftOut, kind }) => isLeftOut || kind === 'project files')
         .map(({ source }) => path.relative(place.source, source));
-      directories.push({ backup, place, target: found.target, replaces: found.hasFiles, spared });
+      directories.push({
+        backup,
+        place,
+        target: found.target,
+        replaces: found.hasFiles,
+        spared,
+        writablePaths: project.writablePaths,
+      });
       if (!found.isElsewhere) continue;
       // A directory moves together with the one that contains it.
       const isInOther = misplaced.some((target) => isWithin(found.target, target));
@@ -119,7 +129,9 @@ async function findTarget(
   const { target, isElsewhere } = await destinationOf(project, place.source, choices);
   const found = await unlessMissing(lstat(target));
   if (found?.isSymbolicLink())
-    return `a link is in its place. If it is a volume now, first run "docker openebs project unprotect ${project.name}"`;
+    return `a link is in its place. If it is a volume now, first run "docker openebs project unprotect ${project.name}". Otherwise remove the link, which a container may have made`;
+  if ((await realPathOf(target, localRules())) !== target)
+    return `its path has a link that a container may have made. Remove that link`;
   const isFilled = (await hasFiles(target)) && !(await isResumed(target, backup));
   const wouldReplace = isFilled && place.kind === 'directory' && !choices.all && choices.files !== 'keep';
   if (wouldReplace && (await isDisk(target)))
@@ -148,7 +160,7 @@ async function rejectIfUsed(
     .flatMap((container) => asList(asObject(container)['Mounts']))
     .map(asObject))
     if (Type === 'bind')
-      real.set(asText(Source), await wouldBeRealPath(asText(Source)).catch(() => asText(Source)));
+      real.set(asText(Source), await realPathOf(asText(Source), localRules()).catch(() => asText(Source)));
   const usersOf = (container: unknown) => {
     const { Mounts, Names } = asObject(container);
     const isUsed = asList(Mounts)
@@ -188,7 +200,7 @@ export async function restoreDirectory(
     throw new Failure(exitCodes.failed, `${target} is a disk that has files`);
   const staging = isDirect
     ? await makePrivate(stagingOf(target, backup))
-    : await makeStaging(parent, target, backup);
+    : await makeStaging(parent, target, planned);
   const data = isDirect ? target : path.join(staging, 'data');
   await mkdir(data, { recursive: true });
   // The backup of an outer directory can bring a staging directory with a link in it.
@@ -250,9 +262,13 @@ async function moveBack(from: string, to: string): Promise<void> {
  * The job gets this directory by its path. So it goes where no other user can replace it, if its disk has
  * such a place.
  */
-async function makeStaging(parent: FileHandle, target: string, backup: Backup): Promise<string> {
+async function makeStaging(
+  parent: FileHandle,
+  target: string,
+  { backup, writablePaths = [] }: PlannedDirectory,
+): Promise<string> {
   const beside = stagingOf(target, backup);
-  const safe = await lastPrivateAncestor(path.dirname(target));
+  const safe = await lastPrivateAncestor(path.dirname(target), writablePaths);
   if (safe === path.dirname(target)) return makePrivate(beside);
   try {
     // Two mounts of one disk have the same device, so only a rename shows that they are different.
@@ -271,10 +287,11 @@ async function makeStaging(parent: FileHandle, target: string, backup: Backup): 
 }
 
 /** Returns the longest beginning of a path that only this user and root can change. */
-async function lastPrivateAncestor(directory: string): Promise<string> {
+async function lastPrivateAncestor(directory: string, writablePaths: readonly string[]): Promise<string> {
   if (directory === '/') return directory;
-  const above = await lastPrivateAncestor(path.dirname(directory));
-  if (above !== path.dirname(directory)) return above;
+  const above = await lastPrivateAncestor(path.dirname(directory), writablePaths);
+  // The user root of a container owns what root owns.
+  if (above !== path.dirname(directory) || writablePaths.includes(directory)) return above;
   const { mode, uid } = await lstat(directory);
   const isSticky = (mode & 0o1000) !== 0;
   return [0, process.getuid?.()].includes(uid) && (isSticky || (mode & 0o022) === 0) ? directory : above;

@@ -23,6 +23,7 @@ import {
   type FileChoices,
   type FilesPlan,
   planProjectFiles,
+  withOwnWritablePaths,
   writeGuardLinks,
   writeProjectFiles,
 } from './compose-files.js';
@@ -141,7 +142,8 @@ class Restore {
     for (const one of projects) {
       try {
         const request = { repository, backup: one };
-        const backup = await this.#context.admin.post('/v1/restores/project', request, READ_TIMEOUT_MS);
+        const read = await this.#context.admin.post('/v1/restores/project', request, READ_TIMEOUT_MS);
+        const backup = await withOwnWritablePaths(read, choices);
         const files = await planProjectFiles(backup, choices);
         const directories = await planDirectories(this.#context, backup, this.#plan.directories, choices);
         planned.push({ origin: one, backup, files, directories });

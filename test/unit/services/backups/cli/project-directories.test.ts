@@ -6,6 +6,7 @@ import { beforeEach, describe, expect, it, onTestFinished } from 'vitest';
 import { type CommandContext, Failure } from '../../../../../src/cli/command.js';
 import type { Backup, SavedPlace } from '../../../../../src/services/backups/format.js';
 import type { ProjectBackup } from '../../../../../src/services/backups/restore/restore-requests.js';
+import { withOwnWritablePaths } from '../../../../../src/services/backups/cli/restore/compose-files.js';
 import {
   planDirectories,
   type PlannedDirectory,
@@ -15,6 +16,7 @@ import { stub } from '../../../../support/stub.js';
 
 let top: string;
 let shop: string;
+let writablePaths: string[];
 
 beforeEach(() => {
   top = fs.realpathSync(fs.mkdtempSync(join(tmpdir(), 'restored-')));
@@ -22,6 +24,7 @@ beforeEach(() => {
     fs.rmSync(top, { recursive: true });
   });
   shop = join(top, 'shop');
+  writablePaths = [];
   write('shop/data/file', 'present');
 });
 
@@ -37,6 +40,7 @@ function restore(spared: string[], meanwhile: (directory: string) => void = () =
     backup: stub<PlannedDirectory['backup']>({ id: 'a'.repeat(64), name: 'shop_data' }),
     place: stub<PlannedDirectory['place']>({ kind: 'directory', source: join(shop, 'data') }),
     spared,
+    writablePaths,
   });
   return restoreDirectory(planned, join(shop, 'data'), (_backup, directory) => {
     meanwhile(directory);
@@ -57,16 +61,20 @@ it('changes nothing if the download fails', async () => {
   expect(read('shop/data/file')).toBe('present');
 });
 
-it('cannot be led elsewhere by a user who may change the directory of the project', async () => {
-  fs.chmodSync(shop, 0o777);
-  write('victim/data/file', 'victim');
-  await restore([], (directory) => {
-    expect(directory.startsWith(`${shop}/`)).toBe(false);
-    fs.renameSync(shop, join(top, 'moved'));
-    fs.symlinkSync(join(top, 'victim'), shop);
-  });
-  expect([read('victim/data/file'), read('moved/data/file')]).toEqual(['victim', 'saved']);
-});
+it.each(['user', 'container'])(
+  'cannot be led elsewhere by a %s that may change the directory of the project',
+  async (who) => {
+    if (who === 'user') fs.chmodSync(shop, 0o777);
+    else writablePaths.push(shop);
+    write('victim/data/file', 'victim');
+    await restore([], (directory) => {
+      expect(directory.startsWith(`${shop}/`)).toBe(false);
+      fs.renameSync(shop, join(top, 'moved'));
+      fs.symlinkSync(join(top, 'victim'), shop);
+    });
+    expect([read('victim/data/file'), read('moved/data/file')]).toEqual(['victim', 'saved']);
+  },
+);
 
 it('downloads through no link that an outer directory of the backup has brought', async () => {
   write('victim/file', 'victim');
@@ -109,8 +117,9 @@ describe('a place that is one file', () => {
   );
 });
 
-it('names one move for nested directories that it may not restore to their place', async () => {
-  const places = [shop, '/etc/app/backups', '/etc/app'].map((source) =>
+/** Plans the restore of a project with these directories. */
+async function plan(sources: readonly string[]) {
+  const places = sources.map((source) =>
     stub<SavedPlace>({
       kind: 'directory',
       source,
@@ -120,17 +129,32 @@ it('names one move for nested directories that it may not restore to their place
       isLeftOut: false,
     }),
   );
-  const project = stub<ProjectBackup>({
-    name: 'shop',
-    places,
-    source: { directory: shop, files: [], envFiles: [] },
-  });
+  const source = { directory: shop, files: [], envFiles: [] };
+  const more = { files: [], volumes: [], externalNetworks: [], gaps: [], notes: [] };
+  const project: ProjectBackup = { ...more, name: 'shop', places, source, writablePaths };
   const context = stub<CommandContext>({
     engine: stub<CommandContext['engine']>({ ask: () => Promise.resolve([]) }),
   });
-  const backups = places.map(({ source }) => stub<Backup>({ name: source, id: 'a'.repeat(64) }));
+  const backups = sources.map((name) => stub<Backup>({ name, id: 'a'.repeat(64) }));
   const choices = { all: false, files: undefined, filesIn: undefined };
-  const { directories, gaps } = await planDirectories(context, project, backups, choices);
+  return planDirectories(context, await withOwnWritablePaths(project, choices), backups, choices);
+}
+
+it("restores through root's link, and through none in a directory of the project or of another container", async () => {
+  write('victim/below/file', 'victim');
+  for (const name of ['disk', 'foreign']) fs.mkdirSync(join(top, name));
+  fs.symlinkSync('../disk', join(shop, 'own'));
+  for (const name of ['shop/data/last', 'shop/data/middle', 'foreign/link'])
+    fs.symlinkSync(join(top, 'victim'), join(top, name));
+  writablePaths.push(join(top, 'foreign'));
+  const names = ['shop/data/last', 'shop/data/middle/below', 'foreign/link', 'shop/own', 'shop/data'];
+  const { directories, gaps } = await plan(names.map((name) => join(top, name)));
+  expect(directories.map(({ target }) => target)).toEqual([join(top, 'disk'), join(shop, 'data')]);
+  expect(gaps).toHaveLength(3);
+});
+
+it('names one move for nested directories that it may not restore to their place', async () => {
+  const { directories, gaps } = await plan([shop, '/etc/app/backups', '/etc/app']);
   expect(directories).toHaveLength(3);
   expect(gaps.map((gap) => gap.split(': ').at(-1))).toEqual([
     `mkdir -p /etc && mv -T ${shop}/restored-from-elsewhere/etc/app /etc/app`,

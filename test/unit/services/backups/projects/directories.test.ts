@@ -199,3 +199,30 @@ it('keeps the schedule that root has set, although a forged record has none', as
   await checkOn(cluster, '2026-03-01');
   expect(daysOf(cluster, 'project')).toEqual(['01']);
 });
+
+it('reads a directory by its real path, and leaves out the state directory if a link leads into it', async () => {
+  const cluster = await start({});
+  cluster.disk.links.set(LIBRARY, '/disk').set('/var/lib/openebs', '/disk/state');
+  cluster.restic.directories.set('/disk', { '/content': 'photos' });
+  const backup = vi.spyOn(cluster.restic, 'backup');
+  await cluster.backUp('shop', { type: 'project' });
+  const [live] = backup.mock.calls.flatMap(([, , request]) => request.live ?? []);
+  expect(live?.mount.source).toBe('/disk');
+  expect(live?.excludes).toContain('/data/state');
+});
+
+it.each([
+  ['no', '/srv/shop'],
+  ['a', LIBRARY],
+])(
+  'takes %s file from elsewhere that only an edit names, if containers write to %s',
+  async (takes, writable) => {
+    const cluster = await start({});
+    cluster.disk.writable.push(writable);
+    await cluster.backUp('shop', { type: 'project' });
+    cluster.files.set('/etc/shadow', 'root').set('/srv/shop/new.env', 'A=1');
+    cluster.files.set('/srv/shop/compose.yml', 'services: { app: { env_file: [/etc/shadow, new.env] } }');
+    const { notes } = await cluster.backUp('shop', { type: 'project' });
+    expect(notes).toEqual(takes === 'no' ? [expect.stringContaining('gap: no backup has /etc/shadow')] : []);
+  },
+);

@@ -4,7 +4,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { readComposeCall } from '../../../../../src/services/projects/cli/compose-call.js';
-import { readFile, restoreFiles } from '../../../../../src/services/projects/cli/project-files.js';
+import { restoreFiles } from '../../../../../src/services/projects/cli/project-files.js';
+import type { SavedFile } from '../../../../../src/services/projects/manifest.js';
+import { localRules } from '../../../../../src/services/projects/paths/open-path.js';
+import { readSavedFile } from '../../../../../src/services/projects/paths/saved-files.js';
 
 let directory: string;
 const at = (name: string) => join(directory, name);
@@ -12,7 +15,10 @@ const write = (name: string, text = '') => {
   fs.writeFileSync(at(name), text);
 };
 
-const readFiles = (paths: readonly string[]) => Promise.all(paths.map((file) => readFile(file, 2 ** 21)));
+const readFiles = (paths: readonly string[]) =>
+  Promise.all(paths.map(async (file) => (await readSavedFile(file, 2 ** 21, localRules()))!));
+const restore = (files: readonly SavedFile[], forbidden: readonly string[] = []) =>
+  restoreFiles({ files, forbidden });
 
 beforeEach(() => {
   directory = fs.realpathSync(fs.mkdtempSync(join(tmpdir(), 'project-')));
@@ -29,7 +35,7 @@ it('restores content, mode and deleted directories, and deletes what did not exi
   fs.rmSync(at('conf'), { recursive: true });
   for (const name of ['edited', 'added']) write(name, 'new');
   fs.chmodSync(at('edited'), 0o666);
-  expect(await restoreFiles(saved)).toEqual({
+  expect(await restore(saved)).toEqual({
     changed: ['edited', 'conf/deleted', 'added'].map(at),
     problems: [],
   });
@@ -43,7 +49,7 @@ it('writes through a link that is still the same, and never through another one'
   write('real', 'new');
   fs.rmSync(at('plain'));
   fs.symlinkSync('victim', at('plain'));
-  const { changed, problems } = await restoreFiles(saved);
+  const { changed, problems } = await restore(saved);
   expect(changed).toEqual([at('link')]);
   expect(problems).toEqual([expect.stringContaining('a symbolic link has changed')]);
   expect(['real', 'victim'].map((name) => fs.readFileSync(at(name), 'utf8'))).toEqual(['real', 'victim']);
@@ -57,7 +63,7 @@ it('deletes a link that the update has added, but nothing behind a link', async 
   fs.rmdirSync(at('conf'));
   fs.symlinkSync('etc', at('conf'));
   fs.symlinkSync('etc/passwd', at('.env'));
-  expect(await restoreFiles(saved)).toEqual({
+  expect(await restore(saved)).toEqual({
     changed: [at('.env')],
     problems: [expect.stringContaining('a symbolic link has changed')],
   });
@@ -72,7 +78,7 @@ it('gives a deleted directory its owner and mode, because they may be all that p
   fs.chmodSync(at('deep/private'), 0o700);
   const saved = await readFiles([at('deep/private/db.env')]);
   fs.rmSync(at('deep'), { recursive: true });
-  await restoreFiles(saved);
+  await restore(saved);
   expect(fs.statSync(at('deep/private'))).toMatchObject({ uid, mode: fs.constants.S_IFDIR | 0o700 });
 });
 
@@ -81,18 +87,36 @@ it('replaces the empty directory that Docker creates for a mounted file that is 
   const saved = await readFiles([at('.env')]);
   fs.rmSync(at('.env'));
   fs.mkdirSync(at('.env'));
-  expect(await restoreFiles(saved)).toEqual({ changed: [at('.env')], problems: [] });
+  expect(await restore(saved)).toEqual({ changed: [at('.env')], problems: [] });
 });
 
-it('leaves pipes and directories alone, and refuses huge files', async () => {
+it('leaves pipes and directories alone', async () => {
   execFileSync('mkfifo', [at('pipe')]);
   fs.mkdirSync(at('.env'));
-  expect(await restoreFiles(await readFiles([at('pipe'), at('.env')]))).toEqual({
+  expect(await restore(await readFiles([at('pipe'), at('.env')]))).toEqual({
     changed: [],
     problems: [],
   });
-  write('huge', 'x'.repeat(3 * 2 ** 20));
-  await expect(readFiles([at('huge')])).rejects.toThrow('more than 2 MiB');
+});
+
+it('changes no file to which the user has not agreed, and does not mind one that is right', async () => {
+  const names = ['agreed', 'forbidden', 'same'];
+  for (const name of names) write(name, 'old');
+  const saved = await readFiles(names.map(at));
+  for (const name of ['agreed', 'forbidden']) write(name, 'new');
+  const { changed, problems } = await restore(saved, [at('forbidden'), at('same')]);
+  expect(changed).toEqual([at('agreed')]);
+  expect(problems).toHaveLength(1);
+  expect(fs.readFileSync(at('forbidden'), 'utf8')).toBe('new');
+});
+
+it('replaces a hard link, and leaves its other name as it is', async () => {
+  for (const name of ['.env', 'victim']) write(name, name);
+  const saved = await readFiles([at('.env')]);
+  fs.rmSync(at('.env'));
+  fs.linkSync(at('victim'), at('.env'));
+  await restore(saved);
+  expect(['.env', 'victim'].map((name) => fs.readFileSync(at(name), 'utf8'))).toEqual(['.env', 'victim']);
 });
 
 const callOf = (line: string, env = {}, cwd = directory) =>

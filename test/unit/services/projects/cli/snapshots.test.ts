@@ -1,14 +1,21 @@
 /** What `project rollback` and `project ls` print. */
-import { expect, it } from 'vitest';
+import { existsSync, mkdtempSync, realpathSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect, it, onTestFinished } from 'vitest';
 import { adminClientOf } from '../../../../../src/admin/client.js';
-import type { CommandContext } from '../../../../../src/cli/command.js';
+import { type CommandContext, exitCodes } from '../../../../../src/cli/command.js';
 import {
   defaultSnapshot,
   listProjects,
   listProjectSnapshots,
   rollBackProject,
 } from '../../../../../src/services/projects/cli/snapshots.js';
-import type { BegunRollback, ListedSnapshot } from '../../../../../src/services/projects/project-requests.js';
+import type {
+  BegunRollback,
+  ListedSnapshot,
+  OutsideChange,
+} from '../../../../../src/services/projects/project-requests.js';
 import { stub } from '../../../../support/stub.js';
 
 const good: ListedSnapshot = {
@@ -44,7 +51,11 @@ const rollback: BegunRollback = {
 };
 
 /** A plugin whose rollback has failed for lack of its files, until the command confirms them. */
-function contextWith(snapshot: Partial<ListedSnapshot>, begun: Partial<BegunRollback> = {}): CommandContext {
+function contextWith(
+  snapshot: Partial<ListedSnapshot>,
+  begun: Partial<BegunRollback> = {},
+  changes: OutsideChange[] = [],
+): CommandContext {
   const project = {
     name: 'shop',
     source: { files: [] },
@@ -62,6 +73,7 @@ function contextWith(snapshot: Partial<ListedSnapshot>, begun: Partial<BegunRoll
     '/v1/projects/read-files': { source: project.source, files: [] },
     '/v1/projects/:name': project,
     '/v1/projects/rollbacks': { ...rollback, ...begun },
+    '/v1/projects/outside-changes': { changes },
     '/v1/operations': { operations: [operation] },
   };
   const admin = adminClientOf(({ path }) => {
@@ -89,6 +101,30 @@ it('asks before a rollback that leaves data behind', async () => {
     'nothing was rolled back: read the lines above, and add --yes',
   );
   expect((await rollBack(context, true)).exitCode).toBe(0);
+});
+
+it('changes a file outside of the project only after a question that shows its real path', async () => {
+  const directory = realpathSync(mkdtempSync(join(tmpdir(), 'shared-')));
+  onTestFinished(() => {
+    rmSync(directory, { recursive: true });
+  });
+  const [path, realPath] = [join(directory, 'link/shared.env'), join(directory, 'shared.env')];
+  symlinkSync('.', join(directory, 'link'));
+  writeFileSync(realPath, 'newer');
+  const snapshot = { files: [{ path, realPath, isOutside: true }] };
+  const begun = { files: [{ path, realPath, copy: null }] };
+  const printed: string[] = [];
+  const asking = contextWith(snapshot, begun, [{ path, realPath, action: 'delete' }]);
+  Object.assign(asking, { printError: (text: string) => printed.push(text) });
+
+  await expect(rollBack(asking)).rejects.toMatchObject({ exitCode: exitCodes.usage });
+  expect(printed.join('')).toContain(realPath);
+  // The file has changed only after the plugin compared it.
+  expect((await rollBack(contextWith(snapshot, begun), true)).exitCode).toBe(exitCodes.failed);
+  expect(existsSync(realPath)).toBe(true);
+  expect((await rollBack(asking, true)).exitCode).toBe(exitCodes.ok);
+  expect(existsSync(realPath)).toBe(false);
+  expect((await rollBack(contextWith(snapshot, begun))).exitCode).toBe(exitCodes.ok);
 });
 
 it.each([

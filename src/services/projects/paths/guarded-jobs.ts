@@ -1,0 +1,16 @@
+/** Gives jobs the directories of users. */
+import type { Ctx } from '../../../context.js';
+import type { Job, JobEnd, JobMount, Jobs } from '../../../dataplane/jobs/jobs.js';
+import type { ProjectDisk } from '../definition/disk.js';
+
+/**
+ * Returns jobs that get each path of the host through `withMount`. So they also throw UntrustedLinkError.
+ */
+export function guardJobs(jobs: Jobs, disk: Pick<ProjectDisk, 'withMount'>): Jobs {
+  const run = (ctx: Ctx, job: Job, opened: readonly JobMount[]): Promise<JobEnd> => {
+    const next = job.mounts?.[opened.length];
+    if (next === undefined) return jobs.run(ctx, { ...job, mounts: opened });
+    return disk.withMount(ctx, next, (mount) => run(ctx, job, [...opened, mount]));
+  };
+  return { run: (ctx, job) => run(ctx, job, []) };
+}
