@@ -409,6 +409,7 @@ export const parts: readonly Part[] = [
       'src/services/projects/',
       'src/services/imports/',
       'src/services/backups/',
+      'plugin/roles/Job.pm',
       'plugin/roles/Scan.pm',
       'docs/protect.md',
     ],

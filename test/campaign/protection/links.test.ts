@@ -1,0 +1,95 @@
+/** Containers without any capability put links into their own mounts, to get at the files of the host. */
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { Application, idleService, startApplicationHost } from '../../support/applications.js';
+import { whyNoConda } from '../../support/conda.js';
+import type { LabHost } from '../../support/lab.js';
+
+const MARKER = '/var/lib/marker';
+
+let host: LabHost;
+
+const confined = (more: object) =>
+  idleService({ cap_drop: ['ALL'], read_only: true, security_opt: ['no-new-privileges'], ...more });
+
+if (whyNoConda !== null) console.warn(`skipped the links of containers: ${whyNoConda}`);
+
+describe.skipIf(whyNoConda !== null)('the links of a container', () => {
+  beforeAll(async () => {
+    host = await startApplicationHost('links');
+    await host.shellOk(`mkdir -m 700 ${MARKER}; echo host >${MARKER}/crontab`);
+  });
+
+  afterAll(() => host.close());
+
+  it('lead no rollback to a file of the host, and it asks for the file behind a link of root', async () => {
+    const wiki = new Application(host, 'wiki');
+    await host.shellOk('mkdir /srv/wiki-disk; ln -s wiki-disk /srv/wiki; echo A=1 >/srv/shared.env');
+    const app = confined({ env_file: './config/app.env', volumes: ['./config:/config', 'db:/db'] });
+    const volumes = { db: { driver: 'openebs', driver_opts: { size: '64M' } } };
+    await wiki.write({ 'compose.yaml': { services: { app }, volumes }, 'config/app.env': 'B=1' });
+    await wiki.run('ln -s /srv/shared.env .env; docker compose up -d');
+    await wiki.inside(
+      'app',
+      `cd /config; mkdir -p a/b/c/d/e a${MARKER}; echo B=container >a${MARKER}/crontab
+      ln -s a/b/c/d/e deep; ln -sf deep/../../../..${MARKER}/crontab app.env`,
+    );
+    await wiki.run('docker compose up -d; docker openebs snapshot create -p wiki good --yes');
+    await wiki.inside('app', `ln -sf ${MARKER}/crontab /config/app.env`);
+
+    const refused = await wiki.try('docker openebs snapshot rollback -p wiki --at good --yes');
+    expect(await wiki.run(`cat ${MARKER}/crontab`)).toBe('host');
+    expect(refused, refused.stdout).toMatchObject({ code: 1 });
+    expect(await wiki.run('docker openebs snapshot ls -p wiki --format json')).toContain(
+      `/srv/wiki-disk/config/a${MARKER}/crontab`,
+    );
+
+    await wiki.run(`ln -sf a${MARKER}/crontab config/app.env; docker openebs snapshot rollback -p wiki --at good --yes
+      echo A=2 >.env`);
+    expect(await wiki.run('docker openebs snapshot rollback -p wiki --at good --yes')).toMatch(
+      /^\/srv\/shared\.env +write +\/srv\/wiki\/\.env$/m,
+    );
+    expect(await wiki.run('cat /srv/shared.env; readlink .env')).toBe('A=1\n/srv/shared.env');
+  }, 600_000);
+
+  it('lead neither a backup nor a restore to a directory of the host', async () => {
+    const media = new Application(host, 'media');
+    const services = {
+      library: confined({ volumes: ['./media:/data'] }),
+      loader: confined({ volumes: ['./media/downloads:/downloads', './db:/db'] }),
+    };
+    await media.write({ 'compose.yaml': { services }, 'media/downloads/film': 'film', 'db/PG_VERSION': '1' });
+    await media.run(`docker compose up -d
+      echo password-of-the-test | docker openebs backup repo add nas /srv/repository --password-file - --create
+      docker openebs backup create --project media --repo nas --yes`);
+    const swap = `cd /data; mv downloads real; ln -s ${MARKER} downloads`;
+    await media.inside('library', swap);
+
+    const backup = await media.try('docker openebs backup create --project media --repo nas --yes');
+    expect(backup, backup.stdout).toMatchObject({ code: 1 });
+    expect(backup.stdout).toContain('symbolic link /srv/media/media/downloads');
+
+    // The link outlasts its container.
+    await media.run('docker compose down');
+    const restore = await media.try('docker openebs backup restore --project media --repo nas --yes');
+    expect(restore, restore.stdout).toMatchObject({ code: 1 });
+    expect(await media.run(`ls -d ${MARKER}* ${MARKER}/*; find . -name crontab`)).toBe(
+      `${MARKER}\n${MARKER}/crontab`,
+    );
+  }, 600_000);
+
+  it('lead no copy of unprotect to a directory of the host', async () => {
+    const shop = new Application(host, 'shop');
+    const app = confined({ volumes: ['./state/db:/db'] });
+    await shop.write({ 'compose.yaml': { services: { app } }, 'state/db/PG_VERSION': '1' });
+    await shop.run(`docker compose up -d; docker openebs project protect shop -o backup=none --yes
+      test -L state/db; mkdir /srv/victim; mv state kept; mkdir state
+      docker run -d --name neighbour --network none --cap-drop ALL -v /srv/shop:/shop lab sleep 100000
+      docker exec neighbour sh -c 'rmdir /shop/state; ln -s /srv/victim /shop/state'`);
+    const refused = await shop.try('docker openebs project unprotect shop --yes');
+    expect(await shop.run('ls -A /srv/victim')).toBe('');
+    expect(refused, refused.stdout).toMatchObject({ code: 1 });
+
+    await shop.run('rm state; mv kept state; docker openebs project unprotect shop --yes');
+    expect(await shop.run('test ! -L state/db; cat state/db/PG_VERSION')).toBe('1');
+  }, 600_000);
+});
