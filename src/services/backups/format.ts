@@ -14,6 +14,8 @@
  */
 import { z } from 'zod';
 import { fileSystems } from '../../config/values.js';
+import { AppError } from '../../errors.js';
+import { periods as allPeriods } from '../../lib/time-schedule.js';
 import { configurationShape, definitionShape } from '../projects/manifest.js';
 import { placeShape, projectStateShape, protectionShape } from '../projects/places/shapes.js';
 
@@ -96,6 +98,9 @@ export const projectDescriptionShape = z.object({
 /** What is needed to start a project again. */
 export type ProjectDescription = z.infer<typeof projectDescriptionShape>;
 
+/** restic takes a comma for the end of a tag, so a value with one could add any other tag. */
+const tagValue = z.string().regex(/^[^,]{0,255}$/);
+
 export const identityShape = z.object({
   type: z.enum(['volume', 'project', 'directory']),
   /** Name of the volume or of the project. For a directory, see `backupNameOf`. */
@@ -104,36 +109,35 @@ export const identityShape = z.object({
    * Names the series: the ID of the volume that began it, or for a directory that of the project. Retention
    * never touches another series.
    */
-  lineage: z.string(),
+  lineage: tagValue,
   /** ID of the operation. The backups of a project and of its volumes share it. */
-  run: z.string(),
+  run: tagValue,
+  /** Random. By it, a host finds what its interrupted upload has saved (making/open-uploads.ts). */
+  upload: tagValue.optional(),
   /** Retention only removes scheduled backups. */
   kind: z.enum(['manual', 'schedule']),
   /** The Compose project of a volume; for a project, its name. */
-  project: z.string().optional(),
+  project: tagValue.optional(),
   /** Only for a scheduled backup of a volume: the periods for which it counts, such as `daily`. */
-  periods: z.array(z.string()).readonly().optional(),
+  periods: z.array(tagValue).max(allPeriods.length).readonly().optional(),
   /** With `periods`: higher than that of each earlier one in its series, whatever the clock says. */
   sequence: z.int().optional(),
   /**
    * With `periods`: when the backup became due, by the clock of the host that runs the schedule. RFC 3339.
    */
-  due: z.string().optional(),
+  due: tagValue.optional(),
   /**
    * The ID of the volume; for a project, the ID of its first volume. A restored copy in another cluster has
    * the same lineage, but a different source.
    */
-  source: z.string().optional(),
+  source: tagValue.optional(),
   /**
    * It has all files of the volume, but something else has failed, such as a dump or the files of its
    * project.
    */
   isOfFailedRun: z.literal(true).optional(),
 });
-/**
- * Says what a backup contains, and why it was made. No value contains a comma, which restic takes for the end
- * of a tag.
- */
+/** Says what a backup contains, and why it was made. */
 export type BackupIdentity = z.infer<typeof identityShape>;
 
 export const backupShape = identityShape.extend({
@@ -171,9 +175,16 @@ export function resticHostOf({ type, name }: Pick<BackupIdentity, 'type' | 'name
   return `${HOST_PREFIXES.get(type) ?? ''}${name}`;
 }
 
+/** @throws `invalid_argument` if a value cannot be in a tag */
 export function tagsOf(identity: BackupIdentity): string[] {
-  const { type, lineage, run, kind, project, periods, sequence, due, source } = identity;
-  const values = { type, lineage, run, kind, project, periods: periods?.join('+'), sequence, due, source };
+  if (!identityShape.safeParse(identity).success)
+    throw new AppError(
+      'invalid_argument',
+      `a record gives the backup of ${identity.name} an invalid tag: find out who has written it to etcd`,
+    );
+  const { type, lineage, run, upload, kind, project, periods, sequence, due, source } = identity;
+  const joined = periods?.join('+');
+  const values = { type, lineage, run, upload, kind, project, periods: joined, sequence, due, source };
   const tags = Object.entries(values).flatMap(([key, value]) =>
     value === undefined ? [] : `${key}=${String(value)}`,
   );
@@ -185,7 +196,7 @@ export function identityOf(host: string, tags: readonly string[]): BackupIdentit
   if (!tags.includes(OWN_TAG)) return null;
   const valueOf = (key: string) => tags.find((tag) => tag.startsWith(`${key}=`))?.slice(key.length + 1);
   const [type, project, periods] = [valueOf('type'), valueOf('project'), valueOf('periods')];
-  const source = valueOf('source');
+  const [source, upload] = [valueOf('source'), valueOf('upload')];
   const parsed = identityShape.safeParse({
     type,
     name: host.slice(HOST_PREFIXES.get(type ?? '')?.length ?? 0),
@@ -199,6 +210,7 @@ export function identityOf(host: string, tags: readonly string[]): BackupIdentit
       due: valueOf('due'),
     }),
     ...(source !== undefined && { source }),
+    ...(upload !== undefined && { upload }),
     ...(tags.includes(FAILED_RUN_TAG) && { isOfFailedRun: true }),
   });
   return parsed.success ? parsed.data : null;

@@ -20,6 +20,7 @@ import {
   restoreRoutes,
 } from './admin-routes.js';
 import { startMaking } from './making/build.js';
+import { UPLOADS_DIRECTORY } from './making/open-uploads.js';
 import { backupMetrics, type BackupsHealth } from './metrics.js';
 import { createCatalog } from './repositories/catalog.js';
 import { createRepositories, type Repositories } from './repositories/repositories.js';
@@ -40,7 +41,7 @@ const SETTLE_MS = 5000;
 
 export const plugin: ServicePlugin<BackupsHealth> = {
   status,
-  files: [ALLOWED_FILE],
+  files: [ALLOWED_FILE, UPLOADS_DIRECTORY],
   volumes: volumeExtension,
   cluster: clusterExtension,
   metrics: [backupMetrics],

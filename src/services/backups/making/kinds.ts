@@ -175,7 +175,6 @@ async function removeExpired(
   if (ofProject) await reportDrops(ctx, deps, ofProject, all);
   // In a damaged repository, an old backup may be the only one that can be restored.
   await deps.integrity.check(ctx, repository);
-  const hasReplaced = (backup: Backup) => isOf(running, backup) && backup.run !== run.id;
   const volumes = await scheduledVolumes(ctx, deps, running, repository);
   // A failed verification may mean corrupt data, and newer backups may share that data. So old ones stay.
   const unverified = volumes.filter(({ volume }) => summaryOf(volume).verifyFailure !== undefined);
@@ -184,11 +183,7 @@ async function removeExpired(
     unverified.map(({ volume }) => `old backups of ${volume.name} stay, because its verification has failed`),
   );
   const trusted = volumes.filter((one) => !unverified.includes(one));
-  const expired = expiredBackups(all, [...trusted, ...directories], {
-    id: run.id,
-    hasReplaced,
-    project: ofProject?.key.id,
-  });
+  const expired = expiredBackups(all, [...trusted, ...directories], { id: run.id, project: ofProject?.key.id });
   if (expired.length === 0) return true;
   // A restore takes no lock, and may be reading the oldest backup.
   if ((await operations.running(ctx)).some((one) => isRestoringFrom(one, repository.name))) {
@@ -307,13 +302,7 @@ async function claimDailyPrune(ctx: Ctx, { state }: MakingDeps, repository: Repo
 async function undo(ctx: Ctx, deps: MakingDeps, running: RunningBackup): Promise<void> {
   const run = new BackupRun(deps, running, 'manual');
   await run.cleanUp(ctx);
-  // An unreachable repository must not prevent the operation from ending.
-  await run.invalidateOpenUpload(ctx).catch(async (reason: unknown) => {
-    ctx.signal.throwIfAborted();
-    await run.note(ctx, [
-      `the interrupted upload may have left a backup that lacks files: ${AppError.from(reason).message}`,
-    ]);
-  });
+  await run.giveUpOpenUpload(ctx);
   const { failure, volumes } = running;
   if (failure === null) return;
   await noteProjectFailure(ctx, deps, running, failure);

@@ -4,7 +4,8 @@
  * INVARIANTS
  * - Retention removes only the scheduled backups of this very volume. The volume from which it was restored
  *   may still be in use in another cluster.
- * - Each hour, day, week or month counts once, however often it was backed up.
+ * - Each hour, day, week or month counts once, however often it was backed up. So the backup of an
+ *   interrupted attempt expires once a later attempt has repeated it.
  * - The sequence numbers of a volume's backups say which are the oldest, never their times
  *   (lib/time-schedule.ts).
  * - The newest backup of a volume never expires. A backup of a failed run never makes a complete one expire.
@@ -51,8 +52,6 @@ interface Retention {
 export interface FinishedRun {
   /** Its tag `run`. */
   readonly id: string;
-  /** True for a backup from an interrupted attempt, which this run has repeated. */
-  readonly hasReplaced: (backup: Backup) => boolean;
   /** The ID of its project. It is the source of the files of a project without volumes. */
   readonly project?: string | undefined;
 }
@@ -112,7 +111,7 @@ export function expiredBackups(
   volumes: readonly Scheduled[],
   run: FinishedRun,
 ): Backup[] {
-  const ofVolumes = volumes.flatMap((scheduled) => expiredOfVolume(all, scheduled, run));
+  const ofVolumes = volumes.flatMap((scheduled) => expiredOfVolume(all, scheduled));
   const ofProjects = expiredProjectFiles(all, volumes, ofVolumes, run);
   const ids = new Set([...ofVolumes, ...ofProjects].map(({ id }) => id));
   return all.filter(({ id }) => ids.has(id));
@@ -123,14 +122,12 @@ export function dropsOf(all: readonly Backup[], scheduled: Scheduled): Decline<B
   return allSharpDrops(unreleased(seriesOf(all, scheduled), scheduled), dataBytesOf);
 }
 
-function expiredOfVolume(all: readonly Backup[], scheduled: Scheduled, run: FinishedRun): Backup[] {
+function expiredOfVolume(all: readonly Backup[], scheduled: Scheduled): Backup[] {
   const series = seriesOf(all, scheduled);
-  const counted = series.filter((one) => !run.hasReplaced(one));
-  const complete = counted.filter(({ isOfFailedRun }) => isOfFailedRun !== true);
+  const complete = series.filter(({ isOfFailedRun }) => isOfFailedRun !== true);
   const expired = [
-    ...series.filter((one) => run.hasReplaced(one)),
     ...surplusOf(scheduled.schedule, complete),
-    ...surplusOf(scheduled.schedule, counted).filter(({ isOfFailedRun }) => isOfFailedRun === true),
+    ...surplusOf(scheduled.schedule, series).filter(({ isOfFailedRun }) => isOfFailedRun === true),
   ];
   // The last backup before a drop may be of a failed run. Then the last complete one stays too.
   const kept = [series, complete].flatMap((one) => keptForDrops(unreleased(one, scheduled)));

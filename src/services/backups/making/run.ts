@@ -8,8 +8,8 @@
  *   upload.
  * - The checkpoint names the hosts of containers before any command or stop, so that a later run or the
  *   cleanup resumes them.
- * - The checkpoint names an upload until restic has reported its result. If the upload is interrupted, its
- *   backup may lack files and is invalidated.
+ * - A file of this host names an upload until restic has reported its result (open-uploads.ts). If the upload
+ *   is interrupted, its backup may lack files and is invalidated.
  */
 import { z } from 'zod';
 import type { Ctx } from '../../../context.js';
@@ -39,6 +39,7 @@ import {
   usingHostShape,
   usingHostsOf,
 } from './labeled-containers.js';
+import { OpenUpload } from './open-uploads.js';
 import { type ReadProject, readProject } from './projects.js';
 import type { SeriesPlace } from './retention.js';
 import { filesOfProject, findDockerFacts, uploadCopy } from './upload.js';
@@ -68,8 +69,6 @@ export const backupCheckpoint = z.object({
    * backup.
    */
   holdsDirectories: z.boolean().default(false),
-  /** The upload that has started and has not reported a result. */
-  openUpload: z.object({ run: z.string(), volume: z.string() }).nullable().default(null),
   /** What users should know. */
   notes: z.array(z.string()).default([]),
   /** Errors that will fail this run, after it has saved the volumes. */
@@ -112,11 +111,13 @@ export class BackupRun {
   readonly #deps: MakingDeps;
   readonly #operation: RunningBackup;
   readonly #kind: BackupIdentity['kind'];
+  readonly #openUpload: OpenUpload;
 
   constructor(deps: MakingDeps, operation: RunningBackup, kind: BackupIdentity['kind']) {
     this.#deps = deps;
     this.#operation = operation;
     this.#kind = kind;
+    this.#openUpload = new OpenUpload(deps.paths, operation.id);
   }
 
   /** The tag `run` of the newest run. Each has its own, so that a restore never mixes two points in time. */
@@ -130,7 +131,7 @@ export class BackupRun {
     await this.cleanUp(ctx);
     await this.#save(ctx, { runs: this.#saved.runs + 1, failures: [] });
     try {
-      await this.invalidateOpenUpload(ctx);
+      await this.#invalidateOpenUpload(ctx);
       const choice = await choose();
       if (choice.volumes.length > 0 || choice.isProjectDue) await this.#run(ctx, choice);
     } catch (cause) {
@@ -155,22 +156,33 @@ export class BackupRun {
     await this.#operation.release(ctx);
   }
 
+  /** For the end of the operation, which an unreachable repository must not prevent. */
+  async giveUpOpenUpload(ctx: Ctx): Promise<void> {
+    try {
+      await this.#invalidateOpenUpload(ctx);
+    } catch (reason) {
+      ctx.signal.throwIfAborted();
+      await this.note(ctx, [
+        `the interrupted upload may have left a backup that lacks files: ${AppError.from(reason).message}`,
+      ]);
+      await this.#openUpload.end();
+    }
+  }
+
   /** Invalidates the backup that an interrupted upload may have saved, so that no restore uses it. */
-  async invalidateOpenUpload(ctx: Ctx): Promise<void> {
-    const { openUpload } = this.#saved;
-    if (openUpload === null) return;
+  async #invalidateOpenUpload(ctx: Ctx): Promise<void> {
+    const upload = await this.#openUpload.find();
+    if (upload === null) return;
     const { repositories, restic } = this.#deps;
     const repository = await repositories.get(ctx, this.#operation.parameters.repository);
-    const saved = (await restic.list(ctx, repository)).find(
-      ({ name, run, type }) => type !== 'project' && run === openUpload.run && name === openUpload.volume,
-    );
+    const saved = (await restic.list(ctx, repository)).find((backup) => backup.upload === upload);
     if (saved && !(await restic.invalidate(ctx, repository, saved.id))) {
       ctx.signal.throwIfAborted();
       await this.note(ctx, [
         `backup ${saved.id.slice(0, 8)} was interrupted, and may lack files: do not restore it`,
       ]);
     }
-    await this.#save(ctx, { openUpload: null });
+    await this.#openUpload.end();
   }
 
   /** Adds lines to the remarks of the operation. */
@@ -312,22 +324,22 @@ export class BackupRun {
         lineage: lineageOf(volume),
         source: volume.id,
         run: this.id,
+        upload: await this.#openUpload.begin(),
         kind: this.#kind,
         ...place,
         project,
         ...(this.#saved.failures.length > 0 && { isOfFailedRun: true as const }),
       } as const;
       const upload = { ...copy, repository: parameters.repository, identity, docker };
-      await this.#save(ctx, { openUpload: { run: this.id, volume: name } });
       const backup = await uploadCopy(ctx, this.#deps, upload, (doneBytes, totalBytes) => {
         if (totalBytes > 0) this.#operation.reportProgress(doneBytes, totalBytes, `uploading ${name}`);
       });
-      await this.#save(ctx, { openUpload: null });
+      await this.#openUpload.end();
       return backup;
     } catch (reason) {
       // If the snapshot was lost, the abort reason is the better error.
       ctx.signal.throwIfAborted();
-      if (!isTemporary(reason) && !hasCode(reason, 'canceled')) await this.#save(ctx, { openUpload: null });
+      if (!isTemporary(reason) && !hasCode(reason, 'canceled')) await this.#openUpload.end();
       throw reason;
     }
   }
@@ -372,21 +384,20 @@ export class BackupRun {
     };
     try {
       const repository = await this.#repositoryForHostFiles(ctx);
-      await this.#save(ctx, { openUpload: { run: this.id, volume: name } });
       const backup = await uploadDirectory(ctx, this.#deps, {
         repository,
-        identity,
+        identity: { ...identity, upload: await this.#openUpload.begin() },
         place,
         places: description.places ?? [],
         onProgress,
       });
-      await this.#save(ctx, { openUpload: null });
+      await this.#openUpload.end();
       await failPoint('after directory upload');
       return [backup];
     } catch (reason) {
       ctx.signal.throwIfAborted();
       if (isTemporary(reason) || hasCode(reason, 'canceled')) throw reason;
-      await this.#save(ctx, { openUpload: null });
+      await this.#openUpload.end();
       await this.#addFailures(ctx, [`not ${describePlace(place)}: ${AppError.from(reason).message}`]);
       return [];
     }

@@ -30,6 +30,7 @@ const IDENTITY: BackupIdentity = {
   name: 'db',
   lineage: 'v111111111',
   run: 'op1',
+  upload: '0123456789abcdef',
   kind: 'schedule',
   project: 'shop',
   periods: ['daily', 'weekly'],

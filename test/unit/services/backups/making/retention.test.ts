@@ -68,7 +68,7 @@ function scheduledDirectory(
 /** The run of the last backup in the list has just ended. */
 function staying(all: readonly Backup[], ...volumes: Scheduled[]): string {
   const id = all.at(-1)!.run;
-  const expired = expiredBackups(all, volumes, { id, hasReplaced: ({ run }) => run === `${id}-interrupted` });
+  const expired = expiredBackups(all, volumes, { id });
   return all.flatMap((one) => (expired.includes(one) ? [] : one.id)).join(' ');
 }
 
@@ -93,12 +93,11 @@ describe('the backups of a volume', () => {
     ['the highest number, whatever the times', 'daily:1', [db(1, { sequence: 9 }), db(2)], 'db1'],
     ['the later one of a day', 'daily:2', [db(1), db(2), db(3, { due: timeOf(2) })], 'db1 db3'],
     [
-      'an interrupted one that was not made again',
-      'none',
-      [db(1, { run: '2-interrupted' }), cache(2)],
-      'db1 cache2',
+      'none of an interrupted attempt',
+      'daily:2',
+      [db(1), db(2, { due: timeOf(3), sequence: 3 }), db(3)],
+      'db1 db3',
     ],
-    ['none of an interrupted attempt', 'daily:2', [db(1), db(2, { run: '3-interrupted' }), db(3)], 'db1 db3'],
     [
       'complete ones beside failed runs',
       'daily:2',
@@ -197,7 +196,7 @@ describe('a sharp drop', () => {
       [1, 3, 5].flatMap((day) => [db(day), db(day + 1, EMPTY)]),
       'db1 db2 db3 db4 db5 db6',
     ],
-    ['after an interrupted attempt', 'daily:1', [db(1, { run: '2-interrupted' }), db(2, EMPTY)], 'db1 db2'],
+    ['after an interrupted attempt', 'daily:1', [db(1, { due: timeOf(2) }), db(2, EMPTY)], 'db1 db2'],
   ])('keeps the last backup %s', check);
 
   it('is reported until the user releases it, and a later one counts again', () => {
