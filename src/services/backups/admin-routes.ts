@@ -5,7 +5,7 @@ import { repositoryAccessShape } from './repositories/repository-record.js';
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { changeBackupDefault, type DefaultsDeps, readBackupDefault } from './defaults.js';
-import { type Backup, backupShape } from './format.js';
+import { type Backup, backupShape, byTime } from './format.js';
 import type { BackupService } from './making/backup-service.js';
 import { listPlans, type PlanListDeps } from './plan-list.js';
 import type { Rehearsals } from './projects/rehearsal.js';
@@ -43,7 +43,7 @@ export interface BackupMessage extends Backup {
 }
 
 export interface BackupsMessage {
-  /** The oldest is first. */
+  /** Also the incomplete ones. The oldest is first. */
   readonly backups: readonly BackupMessage[];
   /** Why repositories could not be read. */
   readonly problems: readonly string[];
@@ -93,7 +93,7 @@ async function listBackups(deps: RepositoryRouteDeps, name: string | undefined):
   const kept = deps.service.keptBackups();
   const lists = chosen.map(async (repository): Promise<BackupMessage[]> => {
     try {
-      return (await catalog.list(ctx, repository)).map((backup) => ({
+      return (await catalog.listAll(ctx, repository)).map((backup) => ({
         ...backup,
         repository: repository.name,
         isKept: kept.has(backup.id.slice(0, 8)),
@@ -103,11 +103,7 @@ async function listBackups(deps: RepositoryRouteDeps, name: string | undefined):
       return [];
     }
   });
-  const backups = (await Promise.all(lists)).flat();
-  return {
-    backups: backups.toSorted((one, other) => Date.parse(one.time) - Date.parse(other.time)),
-    problems,
-  };
+  return { backups: (await Promise.all(lists)).flat().toSorted(byTime), problems };
 }
 
 export interface BackupRunRouteDeps extends DefaultsDeps {

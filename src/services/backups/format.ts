@@ -9,7 +9,8 @@
  * - The backup of a directory or a local volume of a project has the host `directory-NAME`. It has the files
  *   in `/data`, and `/openebs/directory.json` says where they were.
  * - A snapshot that has fewer files than its tag `files=N` says is incomplete.
- * - A snapshot with the tag `incomplete=ID` only says that the snapshot with this ID lacks files.
+ * - A snapshot with the tag `incomplete=ID` only says that the snapshot with this ID may lack files. Whoever
+ *   has the password can add one, so it never keeps a user from a backup.
  * - Tags say the rest. A volume can be called `project-shop`, so only the tag `type` tells the two apart.
  */
 import { z } from 'zod';
@@ -86,6 +87,8 @@ export const projectDescriptionShape = z.object({
   ),
   /** Names of its volumes that the same run has backed up. */
   volumes: z.array(z.string()),
+  /** The IDs of the other backups of that run. Unlike tags, they cannot be forged. */
+  backups: z.array(z.string()).optional(),
   /**
    * With `configuration`, they are its definition. These and the next fields are missing if that was unknown.
    */
@@ -150,6 +153,8 @@ export const backupShape = identityShape.extend({
   fileCount: z.number(),
   /** How much it has added to the repository. */
   addedBytes: z.number(),
+  /** Why it does not count. `marked`: another snapshot says so. `lacks files`: it says so itself. */
+  incomplete: z.enum(['marked', 'lacks files']).optional(),
 });
 export type Backup = z.infer<typeof backupShape>;
 
@@ -165,6 +170,11 @@ const FAILED_RUN_TAG = 'failed-run';
  */
 export function hasFiles({ fileCount }: Backup): boolean {
   return fileCount > 1;
+}
+
+/** Sorts the oldest backup first. */
+export function byTime(one: Backup, other: Backup): number {
+  return Date.parse(one.time) - Date.parse(other.time);
 }
 
 /**

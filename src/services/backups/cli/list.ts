@@ -2,7 +2,7 @@
 import type { BackupMessage } from '../admin-routes.js';
 import { exitCodes, type Run } from '../../../cli/command.js';
 import { type ListOptions, listOf } from '../../../cli/output/listing.js';
-import { size } from '../../../cli/output/table.js';
+import { count, size } from '../../../cli/output/table.js';
 
 /** Longer than the plugin waits for a repository that does not answer. */
 const LIST_MS = 10 * 60_000;
@@ -10,19 +10,28 @@ const LIST_MS = 10 * 60_000;
 interface BackupListOptions extends ListOptions {
   readonly project: string | undefined;
   readonly repo: string | undefined;
+  readonly all: boolean;
 }
 
 export const listBackups: Run<BackupListOptions> = async ({ names: [volume], options }, { admin }) => {
   const query = { repository: options.repo };
   const answer = await admin.get('/v1/repositories/backups', query, LIST_MS);
-  const backups = answer.backups
+  const selected = answer.backups
     .filter(({ name, type }) => volume === undefined || (type !== 'project' && name === volume))
     .filter(({ project }) => options.project === undefined || project === options.project);
+  const backups = selected.filter(({ incomplete }) => options.all || incomplete === undefined);
+  const hidden = selected.length - backups.length;
+  const byShortId = Map.groupBy(answer.backups, shortId);
+  // 8 digits are few enough to forge a second backup that begins with them.
+  const idOf = (backup: BackupMessage) =>
+    byShortId.get(shortId(backup))?.some(({ id }) => id !== backup.id) ? backup.id : shortId(backup);
+  const rowOf = (backup: BackupMessage) => [idOf(backup), ...cellsOf(backup)];
   const heads = ['ID', 'VOLUME', 'PROJECT', 'TIME', 'KIND', 'SIZE', 'ADDED', 'REPOSITORY'];
   return {
-    ...listOf({ items: backups, heads, rowOf: row }, options),
+    ...listOf({ items: backups, heads, rowOf }, options),
     notes: [
       ...answer.problems,
+      ...(hidden > 0 ? [`not shown: ${count(hidden, 'incomplete backup')}. To list all, add --all`] : []),
       ...(backups.length === 0 &&
       volume !== undefined &&
       answer.backups.some(({ project }) => project === volume)
@@ -37,10 +46,13 @@ function shortId({ id }: BackupMessage): string {
   return id.slice(0, 8);
 }
 
-function row(backup: BackupMessage): readonly string[] {
+const INCOMPLETE = { marked: 'marked as incomplete', 'lacks files': 'lacks files' };
+
+function cellsOf(backup: BackupMessage): readonly string[] {
   const { addedBytes, isKept, kind, name, project = '-', repository, sizeBytes, time, type } = backup;
   const content = { volume: name, directory: `${name} (in place)`, project: '(project files)' }[type];
   const toSecond = time.replace(/\.\d+Z$/, 'Z');
-  const why = isKept ? `${kind} (kept)` : kind;
-  return [shortId(backup), content, project, toSecond, why, size(sizeBytes), size(addedBytes), repository];
+  const remark = backup.incomplete ? INCOMPLETE[backup.incomplete] : isKept && 'kept';
+  const why = remark ? `${kind} (${remark})` : kind;
+  return [content, project, toSecond, why, size(sizeBytes), size(addedBytes), repository];
 }

@@ -206,7 +206,7 @@ export class BackupRun {
       volumes.length > 0 ? await this.#uploadVolumes(life, volumes) : [new Date().toISOString(), []];
     // A library that is newer than its database has only files too many, so the directories come second.
     const directories = read ? await this.#uploadDirectories(life, read, placeOf) : [];
-    const files = read && (await this.#uploadProject(life, read, uploaded));
+    const files = read && (await this.#uploadProject(life, read, uploaded, directories));
     const { failures } = this.#saved;
     const saved = volumes.length > 0 ? 'the files of the volumes are saved, but ' : 'it is incomplete: ';
     if (failures.length > 0) throw new AppError('conflict', `${saved}${failures.join('. Also, ')}`);
@@ -425,6 +425,7 @@ export class BackupRun {
     ctx: Ctx,
     { description, survey }: ReadProject,
     uploaded: readonly Backup[],
+    directories: readonly Backup[],
   ): Promise<Backup> {
     const { name } = description;
     const { lineage, source } = uploaded[0] ?? {
@@ -433,7 +434,11 @@ export class BackupRun {
     };
     return this.#deps.restic.backup(ctx, await this.#repositoryForHostFiles(ctx), {
       identity: { type: 'project', name, lineage, source, run: this.id, kind: this.#kind, project: name },
-      files: filesOfProject({ ...description, volumes: uploaded.map((backup) => backup.name) }),
+      files: filesOfProject({
+        ...description,
+        volumes: uploaded.map((backup) => backup.name),
+        backups: [...uploaded, ...directories].map(({ id }) => id),
+      }),
     });
   }
 

@@ -17,17 +17,19 @@ const listRoute: Route<string> = { name: 'backup-list', action: 'list the backup
 export interface CatalogDeps {
   readonly node: string;
   readonly link: Pick<Link, 'stream' | 'serveStream'>;
-  readonly restic: Pick<Restic, 'list'>;
+  readonly restic: Pick<Restic, 'listAll'>;
   readonly repositories: Repositories;
 }
 
-/** Like `Restic.list`, but if this host does not find the repository, it asks the host that has added it. */
-export type Catalog = Pick<Restic, 'list'>;
+/** Like `Restic.listAll`, but a host that does not find the repository asks the one that has added it. */
+export interface Catalog {
+  listAll(ctx: Ctx, repository: Repository): Promise<Backup[]>;
+}
 
 /** The catalog serves other hosts until `process` aborts. */
 export function createCatalog(process: Ctx, { link, node, repositories, restic }: CatalogDeps): Catalog {
   link.serveStream(process, listRoute, async (ctx, { input }) => {
-    const backups = await restic.list(ctx, await repositories.get(ctx, input));
+    const backups = await restic.listAll(ctx, await repositories.get(ctx, input));
     return Readable.from([Buffer.from(JSON.stringify(backups))]);
   });
   const listThere = async (ctx: Ctx, repository: Repository): Promise<Backup[]> => {
@@ -35,8 +37,8 @@ export function createCatalog(process: Ctx, { link, node, repositories, restic }
     return z.array(backupShape).parse(await json(await link.stream(ctx, repository.node, listRoute, upload)));
   };
   return {
-    list: (ctx, repository) =>
-      restic.list(ctx, repository).catch((reason: unknown) => {
+    listAll: (ctx, repository) =>
+      restic.listAll(ctx, repository).catch((reason: unknown) => {
         if (!hasProblem(reason, 'missing') || repository.node === node) throw reason;
         return listThere(ctx, repository).catch((err: unknown) => {
           ctx.log.warn({ err }, 'the host that has added the repository cannot list its backups either');

@@ -7,7 +7,7 @@ import type { BackupReports } from '../watch/backup-reports.js';
 import type { Repositories } from './repositories.js';
 
 export interface IntegrityDeps {
-  readonly restic: Pick<Restic, 'check' | 'forget' | 'list' | 'repair'>;
+  readonly restic: Pick<Restic, 'check' | 'forget' | 'listAll' | 'repair'>;
   readonly repositories: Pick<Repositories, 'get'>;
   readonly reports: Pick<BackupReports, 'repositoryChecked'>;
 }
@@ -95,10 +95,11 @@ export class Integrity {
     const { repositories, restic } = this.#deps;
     const repository = await repositories.get(ctx, name);
     const shortIds = await restic.repair(ctx, repository);
-    const all = await restic.list(ctx, repository);
+    // A mark may be forged, so the removal of a marked backup needs consent too.
+    const all = (await restic.listAll(ctx, repository)).filter((one) => one.incomplete !== 'lacks files');
     const isDamaged = ({ id }: Backup) => shortIds.some((shortId) => id.startsWith(shortId));
     const damaged = all.filter(isDamaged).map((backup) => {
-      const later = all.slice(all.indexOf(backup)).filter((one) => !isDamaged(one));
+      const later = all.slice(all.indexOf(backup)).filter((one) => !isDamaged(one) && !one.incomplete);
       return { ...backup, isReplaced: later.some((one) => replaces(one, backup)) };
     });
     // Removal needs this caution because all backups appear damaged while a server's files are briefly
@@ -106,7 +107,7 @@ export class Integrity {
     const mayRemove = ({ isReplaced }: DamagedBackup) =>
       removal === 'all' || (removal === 'replaced' && isReplaced);
     if (!damaged.every(mayRemove)) return { damaged, removed: [] };
-    // Besides `damaged`, the IDs include only incomplete backups and their markers, which are never restored.
+    // Besides `damaged`, the IDs include only backups that lack files, and marks.
     await restic.forget(ctx, repository, shortIds);
     this.#intactUntilMs.delete(repository.id);
     await this.check(ctx, repository).catch((cause: unknown) => {

@@ -2,6 +2,7 @@
 import { asObject, asText, parseJson } from '../../../lib/json.js';
 import { plain, quote } from '../../../lib/text.js';
 import { DATA_PATH } from '../format.js';
+import { MAX_BACKUPS } from '../limits.js';
 import { REPOSITORY_MOUNT, type RepositoryAccess, withoutSecrets } from './access.js';
 import { RepositoryError, type RepositoryProblem } from './restic.js';
 
@@ -164,7 +165,11 @@ function wordsFor(
     damaged: ['is damaged', `run "docker openebs backup repo repair ${repository.name}"`],
     'append-only': [
       'does not let this cluster delete backups',
-      'with a login that may delete, run "restic forget --prune" and the IDs of the backups that you give up ("docker openebs backup ls")',
+      'remove old backups, or repair the repository, with restic on its server',
+    ],
+    'too many backups': [
+      `has more than ${String(MAX_BACKUPS)} backups`,
+      'remove old or forged ones with "restic forget". A restore with --at ID still works',
     ],
     missing: [
       `is not at ${repository.url} for host ${host}`,

@@ -26,7 +26,7 @@ import type { ResticCommand, ResticCommands } from './commands.js';
 import { failureOf, isFailedRemoval, isFullAt, repositoryError } from './failures.js';
 import { imageAccessOf } from './image.js';
 import type { RepositoryLocks } from './locks.js';
-import { parseBackups, parseDamagedIds, parseEntries, restoreStatus, sizesOf } from './messages.js';
+import { parseDamagedIds, parseEntries, restoreStatus, sizesOf } from './messages.js';
 import {
   type BackupEntry,
   type BackupRequest,
@@ -41,6 +41,7 @@ import {
   type ResticRestoreRequest,
 } from './restic.js';
 import type { RepositorySetup } from './setup.js';
+import { SnapshotList } from './snapshot-list.js';
 
 export interface ResticParts {
   readonly commands: ResticCommands;
@@ -53,8 +54,9 @@ const WRITING = [...READING, 'CHOWN', 'FOWNER', 'FSETID', 'MKNOD', 'SETFCAP'];
 /** A backup waits longer than the 30 minutes after which the lock of a dead host expires. */
 const BACKUP_WAIT_MINUTES = 45;
 const REMOVAL_WAIT_MINUTES = 10;
-/** About 50,000 backups. */
 const MAX_LIST_BYTES = 48 << 20;
+/** An append-only repository refuses each removal, so it gets only the first batch of many thousands. */
+const FORGET_BATCH = 100;
 /** How long a check of the repository's ID stays valid. Each check costs a job and 0.5 s of CPU time. */
 const CHECKED_MS = 30_000;
 const RESTORE_ROOT = '/target';
@@ -69,11 +71,21 @@ export class JobRestic implements Restic {
   }
 
   async list(ctx: Ctx, repository: Repository): Promise<Backup[]> {
+    return (await this.listAll(ctx, repository)).filter(({ incomplete }) => incomplete === undefined);
+  }
+
+  async listAll(ctx: Ctx, repository: Repository, ids: readonly string[] = []): Promise<Backup[]> {
     // Forces the check, because it fails within seconds if the server is down, and a user is waiting.
     this.#checked.delete(repository.name);
     await this.#rejectOther(ctx, repository);
-    const command = { words: ['snapshots', '--json', `--tag=${OWN_TAG}`] };
-    return parseBackups(await this.#parts.commands.read(ctx, repository, command, MAX_LIST_BYTES));
+    const { commands } = this.#parts;
+    const list = new SnapshotList();
+    const onOutput = (chunk: Buffer) => {
+      if (!list.add(chunk)) throw repositoryError(commands.attemptOn(repository), 'too many backups');
+    };
+    const filter = ids.length > 0 ? ['--', ...ids] : [`--tag=${OWN_TAG}`];
+    await commands.run(ctx, repository, { words: ['snapshots', '--json', ...filter], onOutput });
+    return list.backups();
   }
 
   async backup(ctx: Ctx, repository: Repository, request: BackupRequest): Promise<Backup> {
@@ -190,7 +202,10 @@ export class JobRestic implements Restic {
   }
 
   async forget(ctx: Ctx, repository: Repository, ids: readonly string[]): Promise<void> {
-    if (ids.length > 0) await this.#remove(ctx, repository, { words: ['forget', '--', ...ids] });
+    for (let first = 0; first < ids.length; first += FORGET_BATCH) {
+      const batch = ids.slice(first, first + FORGET_BATCH);
+      await this.#remove(ctx, repository, { words: ['forget', '--', ...batch] });
+    }
   }
 
   /**

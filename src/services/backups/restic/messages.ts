@@ -1,7 +1,7 @@
 /** Reads what restic prints with `--json`. */
 import { z } from 'zod';
-import { asList, parseJson } from '../../../lib/json.js';
-import { type Backup, DATA_PATH, FILES_TAG, identityOf, INCOMPLETE_TAG } from '../format.js';
+import { parseJson } from '../../../lib/json.js';
+import { type Backup, DATA_PATH } from '../format.js';
 import type { BackupEntry } from './restic.js';
 
 /** restic leaves out numbers that are 0. */
@@ -46,7 +46,8 @@ export const restoreStatus = z.object({
   files_skipped: count,
 });
 
-const snapshot = z.object({
+/** One item of the answer to `snapshots`. */
+export const snapshotMessage = z.object({
   id,
   time,
   hostname: z.string(),
@@ -63,26 +64,6 @@ export function sizesOf(
     fileCount: summary.total_files_processed,
     addedBytes: summary.data_added_packed,
   };
-}
-
-/** Reads the answer to `snapshots`. Returns the complete backups of the plugin, the oldest first. */
-export function parseBackups(text: string): Backup[] {
-  const snapshots = asList(parseJson(text)).flatMap((value) => snapshot.safeParse(value).data ?? []);
-  const tags = new Set(snapshots.flatMap((one) => one.tags));
-  const backups = snapshots.flatMap((one) => {
-    const isIncomplete = lacksFiles(one) || tags.has(`${INCOMPLETE_TAG}${one.id}`);
-    const identity = isIncomplete ? null : identityOf(one.hostname, one.tags);
-    return identity ? [{ ...identity, id: one.id, time: one.time, ...sizesOf(one.summary) }] : [];
-  });
-  return backups.toSorted((one, other) => Date.parse(one.time) - Date.parse(other.time));
-}
-
-/**
- * `restic repair snapshots` adds the tag `repaired` to a copy from which it has removed the damaged parts.
- */
-function lacksFiles({ summary, tags }: z.infer<typeof snapshot>): boolean {
-  const expected = tags.find((tag) => tag.startsWith(FILES_TAG))?.slice(FILES_TAG.length) ?? 0;
-  return summary.total_files_processed < Number(expected) || tags.includes('repaired');
 }
 
 /**

@@ -35,6 +35,8 @@ const codes = {
   damaged: 'internal',
   /** The server refuses to delete. */
   'append-only': 'conflict',
+  /** It has more than `MAX_BACKUPS`. */
+  'too many backups': 'conflict',
   /** There is no repository at the URL, or another one. */
   missing: 'conflict',
   /** A file of the volume cannot be read. */
@@ -166,6 +168,11 @@ export interface CheckRequest {
 export interface Restic {
   /** Lists the complete backups of the plugin, the oldest first. */
   list(ctx: Ctx, repository: Repository): Promise<Backup[]>;
+  /**
+   * Like `list`, but with the incomplete backups.
+   * @param ids beginnings of IDs. Reads only these, so that no other file matters, and no mark either
+   */
+  listAll(ctx: Ctx, repository: Repository, ids?: readonly string[]): Promise<Backup[]>;
   /** Makes a backup. If a file cannot be read, it fails, and `list` does not show what it has saved. */
   backup(ctx: Ctx, repository: Repository, request: BackupRequest): Promise<Backup>;
   /**

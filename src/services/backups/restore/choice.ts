@@ -2,7 +2,7 @@
 import { AppError } from '../../../errors.js';
 import { formatSize } from '../../../lib/size.js';
 import { few, nearest, quote, splitLines } from '../../../lib/text.js';
-import { type Backup, hasFiles } from '../format.js';
+import { type Backup, byTime, hasFiles } from '../format.js';
 import type { RestoreRequest } from './restore-requests.js';
 
 /** What the user wants back. */
@@ -23,7 +23,7 @@ export interface ChosenBackups {
 export interface BackupInventory {
   /** Name of the repository. */
   readonly repository: string;
-  /** The oldest is first. */
+  /** Also the incomplete ones. The oldest is first. */
   readonly backups: readonly Backup[];
   readonly nowMs: number;
   /** Returns the volume that has this name now. */
@@ -34,17 +34,22 @@ export interface BackupInventory {
 export type BackupOrigin = Pick<Backup, 'lineage' | 'source'>;
 
 const CLOCK_TOLERANCE_MS = 10 * 60_000;
+const MAX_SHOWN_RIVALS = 10;
+const SEE_ALL = 'choose one with --at ID, from "docker openebs backup ls --all"';
 
 /**
- * Chooses the newest backup of each selected volume, and the files of its project that belong to it.
+ * Chooses the newest complete backup of each selected volume, and the files of its project that belong to it.
+ * An ID chooses its backup, whatever other backups say. Of two IDs for one volume, the last counts.
  * @throws `not_found` with what the repository has; `conflict` if different volumes have had one name;
  * `invalid_argument`
  */
 export function chooseBackups(inventory: BackupInventory, selection: Selection): ChosenBackups {
-  const wanted = backupsOf(inventory.backups, selection);
+  const named = namedBackups(inventory, selection);
+  const isNamed = (backup: Backup) => named.has(backup);
+  const complete = inventory.backups.filter(({ incomplete }) => incomplete === undefined);
+  const selected = new Set(backupsOf(complete, selection));
+  const wanted = inventory.backups.filter((one) => selected.has(one) || isNamed(one));
   if (wanted.length === 0) throw nothingError(inventory, selection);
-  const named = selection.ids.map((id) => findById(wanted, id));
-  const isNamed = (backup: Backup) => named.some((one) => one === backup || isSameRun(one, backup));
   const eligible = upTo(wanted, selection.atMs, isNamed);
   const volumes: Backup[] = [];
   const directories: Backup[] = [];
@@ -68,6 +73,13 @@ export function chooseBackups(inventory: BackupInventory, selection: Selection):
   const projects = [...byName(eligible, 'project').values()].flatMap(
     (all) => filesFor([...volumes, ...directories], all.filter(isNamed), all) ?? [],
   );
+  const incomplete = describeIncomplete(
+    inventory,
+    selection,
+    [...volumes, ...directories, ...projects],
+    isNamed,
+  );
+  const hasOnlyIds = selection.ids.length > 0 && selection.atMs === undefined && !wantsAll(selection);
   return {
     volumes,
     directories,
@@ -75,12 +87,14 @@ export function chooseBackups(inventory: BackupInventory, selection: Selection):
     notes: [
       ...notes,
       ...tooNew.notes,
+      ...incomplete.notes,
+      ...(hasOnlyIds ? describeUnnamed([...volumes, ...directories].filter((one) => !isNamed(one))) : []),
       ...describeNamesakes(directories),
       ...describeMixedRuns(volumes),
       ...describeFailedRuns(volumes, eligible),
       ...describeFuture(volumes, inventory),
     ],
-    problems: [...problems, ...tooNew.problems],
+    problems: [...problems, ...tooNew.problems, ...incomplete.problems],
   };
 }
 
@@ -158,14 +172,82 @@ function describeNamesakes(directories: readonly Backup[]): string[] {
     );
 }
 
-function findById(backups: readonly Backup[], id: string): Backup {
-  const [found, ...others] = backups.filter((backup) => backup.id.startsWith(id));
+/** @throws `invalid_argument` unless exactly one backup has an ID that begins so */
+export function findById(backups: readonly Backup[], id: string): Backup {
+  const all = backups.filter((backup) => backup.id.startsWith(id));
+  const [found, ...others] = all;
   if (found !== undefined && others.length === 0) return found;
-  const cause = found === undefined ? 'is no backup of what you restore' : 'is the beginning of several IDs';
-  throw new AppError(
-    'invalid_argument',
-    `${quote(id, 64)} ${cause}: use an ID from "docker openebs backup ls"`,
+  const text =
+    found === undefined
+      ? 'is no backup of what you restore: use an ID from "docker openebs backup ls --all"'
+      : `is the beginning of several IDs: use one of ${few(all.map((one) => one.id))}`;
+  throw new AppError('invalid_argument', `${quote(id, 64)} ${text}`);
+}
+
+/**
+ * Returns the backups with these IDs, and for the other volumes and projects those of the same runs. It
+ * ignores marks, and the project that has used a volume last: a snapshot that was added later says both.
+ */
+function namedBackups(inventory: BackupInventory, selection: Selection): Set<Backup> {
+  const { backups } = inventory;
+  const { ids, project, volume } = selection;
+  const ofSelection = new Set(backupsOf(backups, selection));
+  const possible = backups.filter(
+    (one) => ofSelection.has(one) || (volume === undefined && one.project === project),
   );
+  if (possible.length === 0) throw nothingError(inventory, selection);
+  const byId = new Map(ids.map((id) => findById(possible, id)).map((one) => [targetOf(one), one]));
+  const runs = new Set([...byId.values()].map(runOf));
+  const ofRuns = possible.filter(
+    (one) => runs.has(runOf(one)) && !byId.has(targetOf(one)) && one.incomplete !== 'lacks files',
+  );
+  for (const rivals of Map.groupBy(ofRuns, (one) => `${runOf(one)} ${targetOf(one)}`).values())
+    if (rivals.length > 1) throw rivalsError(rivals);
+  return new Set([...byId.values(), ...ofRuns]);
+}
+
+/** A volume and a directory with one name are the same data, before and after `project protect`. */
+function targetOf({ name, type }: Backup): string {
+  return type === 'project' ? `project ${name}` : name;
+}
+
+/** A run makes one backup of each volume. */
+function rivalsError(rivals: readonly Backup[]): AppError {
+  const lines = rivals
+    .slice(0, MAX_SHOWN_RIVALS)
+    .map((one) => `  --at ${one.id}   ${backupSubjectOf(one)}, ${timeOf(one.time)}`);
+  const cause = `${String(rivals.length)} backups claim the same place in one run, so some are forged`;
+  const remedy = "Use the ID of the project's files, or add the real one:";
+  return new AppError('conflict', [`${cause}. ${remedy}`, ...lines]);
+}
+
+/**
+ * Reports the incomplete backups that the user has named, and the marked ones that a restore skips although
+ * they are the newest.
+ */
+function describeIncomplete(
+  { backups }: BackupInventory,
+  selection: Selection,
+  chosen: readonly Backup[],
+  isNamed: (backup: Backup) => boolean,
+): Pick<ChosenBackups, 'notes' | 'problems'> {
+  const notes = chosen.flatMap(({ id, incomplete, name }) => {
+    const what = incomplete === 'marked' ? 'is marked as incomplete' : 'lacks files';
+    return incomplete ? `backup ${id.slice(0, 8)} of ${name} ${what}: check the restored data` : [];
+  });
+  const problems: string[] = [];
+  const marked = backupsOf(backups, selection).filter(
+    ({ incomplete, time }) => incomplete === 'marked' && Date.parse(time) <= (selection.atMs ?? Infinity),
+  );
+  for (const [target, newest] of new Map(marked.map((one) => [targetOf(one), one]))) {
+    const taken = chosen.find((one) => targetOf(one) === target);
+    const subject = backupSubjectOf(newest);
+    if (taken === undefined)
+      problems.push(`${subject} is not restored, because its backups are marked as incomplete: ${SEE_ALL}`);
+    else if (!isNamed(taken) && byTime(taken, newest) < 0)
+      notes.push(`a newer backup of ${subject} is marked as incomplete: ${SEE_ALL}`);
+  }
+  return { notes, problems };
 }
 
 function runOf({ run, project, name }: Backup): string {
@@ -268,6 +350,12 @@ function describeTooNew(
   return { notes, problems };
 }
 
+function describeUnnamed(backups: readonly Backup[]): string[] {
+  return backups.map(
+    ({ name }) => `no ID names a backup of ${name}, so it gets its newest one: to choose, add another --at`,
+  );
+}
+
 function describeFuture(volumes: readonly Backup[], { nowMs }: BackupInventory): string[] {
   return volumes
     .filter(({ time }) => Date.parse(time) > nowMs + CLOCK_TOLERANCE_MS)
@@ -337,7 +425,13 @@ function describeMixedRuns(volumes: readonly Backup[]): string[] {
 }
 
 /** Compose puts the name of the project before that of a volume, which users often leave out. */
-function nothingError({ repository, backups }: BackupInventory, { volume, project }: Selection): AppError {
+function nothingError({ repository, backups }: BackupInventory, selection: Selection): AppError {
+  if (backupsOf(backups, selection).length > 0)
+    return new AppError(
+      'not_found',
+      `repository ${repository} has only incomplete or marked backups for this restore: ${SEE_ALL}`,
+    );
+  const { volume, project } = selection;
   const name = volume ?? project;
   if (name === undefined) return new AppError('not_found', `repository ${repository} has no backups`);
   const type = volume === undefined ? 'project' : 'volume';

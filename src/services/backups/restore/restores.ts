@@ -29,6 +29,7 @@ import type { Backup, ProjectDescription, VolumeDescription } from '../format.js
 import type { Repositories } from '../repositories/repositories.js';
 import type { Repository, Restic } from '../restic/restic.js';
 import type { Notifications } from '../../../cluster/notifications/notifications.js';
+import { findCandidates } from './candidates.js';
 import { chooseBackups, newerBackups, backupSubjectOf, wantsAll, withoutNamesakes } from './choice.js';
 import {
   type OpenBackup,
@@ -62,7 +63,7 @@ import { summaryOf, backupFields } from '../volume-fields.js';
 export interface RestoreDeps
   extends RestoreKindDeps, Pick<VolumeDeps, 'pools' | 'defaults' | 'extensions' | 'link'> {
   readonly operations: Operations;
-  readonly restic: Pick<Restic, 'list' | 'listFiles' | 'readFile' | 'restore'>;
+  readonly restic: Pick<Restic, 'list' | 'listAll' | 'listFiles' | 'readFile' | 'restore'>;
   readonly repositories: Repositories;
   readonly notifications: Pick<Notifications, 'noteFormer'>;
   readonly service: Pick<VolumeService, 'get' | 'remove'>;
@@ -114,18 +115,19 @@ export class Restores implements RestoreRequests {
       const volume = records.readableVolume(name);
       return volume === null ? undefined : { lineage: lineageOf(volume), source: volume.id };
     };
-    const { ids, project } = request;
+    const { project } = request;
+    const { backups: candidates, ids } = await findCandidates(ctx, restic, repository, request);
     const state = project === undefined || ids.length > 0 ? null : await this.#deps.files.findState(project);
-    const backups = withoutNamesakes(await restic.list(ctx, repository), project, state?.lineage);
-    const elsewhere = await this.#searchOtherRepositories(ctx, request, repository, backups);
+    const backups = withoutNamesakes(candidates, project, state?.lineage);
+    const complete = backups.filter(({ incomplete }) => incomplete === undefined);
+    const elsewhere = await this.#searchOtherRepositories(ctx, request, repository, complete);
     if (elsewhere.problems.length > 0 && (!wantsAll(request) || backups.length === 0))
       throw new AppError('conflict', elsewhere.problems);
     const isCurrent = (backup: Backup) =>
-      !elsewhere.newer.includes(backupSubjectOf(backup)) ||
-      request.ids.some((id) => backup.id.startsWith(id));
+      !elsewhere.newer.includes(backupSubjectOf(backup)) || ids.some((id) => backup.id.startsWith(id));
     const choice = chooseBackups(
       { repository: repository.name, backups, nowMs: Date.now(), presentOf },
-      request,
+      { ...request, ids },
     );
     const planning = { request, repository, operations: await operations.running(ctx) };
     const restores: PlannedRestore[] = [];

@@ -66,6 +66,14 @@ export function describeRestic(title: string, ctx: Ctx, start: () => Promise<Res
       expect(listed[0]!.fileCount - listed[1]!.fileCount).toBe(Object.keys(FILES).length);
     });
 
+    it('lists all backups, or only those whose IDs begin as it is told', async () => {
+      const [first, second, third] = [await backUp(FILES), await backUp({}), await backUp(FILES)];
+      const idsOf = async (ids?: string[]) =>
+        (await restic.listAll(ctx, repository, ids)).map(({ id }) => id);
+      expect(await idsOf()).toEqual([first.id, second.id, third.id]);
+      expect(await idsOf([third.id, 'f'.repeat(64), first.id.slice(0, 8)])).toEqual([first.id, third.id]);
+    });
+
     it('restores files whatever their size and time say, and deletes others only on request', async () => {
       const { id } = await backUp(FILES);
       world.write({ '/top': 'ONE', '/new': 'five' });

@@ -4,7 +4,7 @@
  */
 import { createHash } from 'node:crypto';
 import { expect } from 'vitest';
-import type { Backup } from '../../../../src/services/backups/format.js';
+import { type Backup, byTime } from '../../../../src/services/backups/format.js';
 import {
   chooseRepository,
   type Repositories,
@@ -104,8 +104,14 @@ export class FakeRestic implements Restic {
 
   async list(ctx: Ctx, { name }: Repository): Promise<Backup[]> {
     await this.#begin('list', ctx);
-    const found = this.stored.filter(({ repository }) => repository === name).map(({ backup }) => backup);
-    return found.toSorted((one, other) => Date.parse(one.time) - Date.parse(other.time));
+    return this.#backupsIn(name).filter(({ incomplete }) => incomplete === undefined);
+  }
+
+  async listAll(ctx: Ctx, { name }: Repository, ids: readonly string[] = []): Promise<Backup[]> {
+    await this.#begin('listAll', ctx);
+    return this.#backupsIn(name).filter(
+      ({ id }) => ids.length === 0 || ids.some((one) => id.startsWith(one)),
+    );
   }
 
   async backup(ctx: Ctx, { name }: Repository, request: BackupRequest): Promise<Backup> {
@@ -193,6 +199,11 @@ export class FakeRestic implements Restic {
     this.calls.push(method);
     await this.before(method, ctx);
     ctx.signal.throwIfAborted();
+  }
+
+  #backupsIn(name: string): Backup[] {
+    const found = this.stored.filter(({ repository }) => repository === name).map(({ backup }) => backup);
+    return found.toSorted(byTime);
   }
 
   #damagedIn({ name }: Repository): StoredBackup[] {

@@ -255,11 +255,30 @@ it('lists the backups of all repositories that answer, by volume and by project'
   expect(await backup('ls -q --project shop')).toEqual([0, ids.slice(1).join('')]);
   expect((await backup('ls'))[1]).toMatch(/\(project files\) +shop +\S+Z +manual/);
   await backup('repo add away /mnt/away');
-  const list = restic.list.bind(restic);
-  restic.list = (caller, one) =>
+  const list = restic.listAll.bind(restic);
+  restic.listAll = (caller, one) =>
     one.name === 'away' ? Promise.reject(new RepositoryError('unreachable', 'no answer')) : list(caller, one);
   expect(await backup('ls -q')).toEqual([1, `${ids.join('')}no answer\n`]);
   expect(await backup('ls -q --repo nas')).toEqual([0, ids.join('')]);
+});
+
+it('lists incomplete backups with --all, and IDs in full if their beginnings are the same', async () => {
+  await backup('repo add nas /mnt/nas');
+  const identity: BackupIdentity = { type: 'volume', name: 'db', lineage: 'v', run: 'o', kind: 'manual' };
+  const made = await restic.backup(ctx, fakeRepository('nas'), { identity, files: [] });
+  const [marked, twin, lacking] = ['a'.repeat(64), 'a'.repeat(8).padEnd(64, 'b'), 'c'.repeat(64)];
+  const added = [
+    { ...made, id: marked, incomplete: 'marked' },
+    { ...made, id: twin },
+    { ...made, id: lacking, incomplete: 'lacks files' },
+  ] as const;
+  restic.stored = added.map((one) => ({ repository: 'nas', backup: one, data: {}, files: {} }));
+  expect(await backup('ls -q')).toEqual([
+    0,
+    `${twin}\nnot shown: 2 incomplete backups. To list all, add --all\n`,
+  ]);
+  expect((await backup('ls -q --all'))[1].trim().split('\n').toSorted()).toEqual([marked, twin, 'cccccccc']);
+  expect((await backup('ls --all db'))[1]).toMatch(/\(marked as incomplete\)[^]*\(lacks files\)/);
 });
 
 it('lets the host that has added a directory list it for a host without it', async () => {
@@ -274,10 +293,10 @@ it('lets the host that has added a directory list it for a host without it', asy
     },
     stream: (_ctx, _node, _route, { input }) => answer(input),
   });
-  const without = { list: () => Promise.reject(new RepositoryError('missing', 'not here')) };
+  const without = { listAll: () => Promise.reject(new RepositoryError('missing', 'not here')) };
   const catalog = createCatalog(ctx, { node: 'n2', link, restic: without, repositories });
   createCatalog(ctx, { node: repository.node, link, restic, repositories: fakeRepositories() });
-  expect(await catalog.list(ctx, repository)).toEqual([made]);
+  expect(await catalog.listAll(ctx, repository)).toEqual([made]);
 });
 
 it('allows only the URLs that a command has named, and none that only a record has', async () => {

@@ -26,7 +26,7 @@ function open(all: Backup[] = []) {
   const integrity = new Integrity({
     restic: {
       check,
-      list: () => Promise.resolve(all),
+      listAll: () => Promise.resolve(all),
       repair: () => Promise.resolve(all.map(({ id }) => id).filter((id) => id.startsWith('bad'))),
       forget: (_ctx, _repository, ids) => Promise.resolve(void forgotten.push(...ids)),
     },
@@ -42,6 +42,13 @@ describe('a repair', () => {
     await integrity.repair(ctx, 'main', removal);
     return forgotten;
   }
+
+  it('needs consent for a marked backup, which replaces none, but not for one that lacks files', async () => {
+    const incomplete = 'marked';
+    expect(await removedBy('none', [backup('bad', { incomplete })])).toEqual([]);
+    expect(await removedBy('replaced', [backup('bad'), backup('good', { incomplete })])).toEqual([]);
+    expect(await removedBy('none', [backup('bad', { incomplete: 'lacks files' })])).toEqual(['bad']);
+  });
 
   it('removes a replaced backup only on request, and the last one only by force', async () => {
     expect(await removedBy('none', [backup('bad'), backup('good')])).toEqual([]);

@@ -9,6 +9,7 @@ import {
   resticHostOf,
   tagsOf,
 } from '../../../../src/services/backups/format.js';
+import { MAX_BACKUPS } from '../../../../src/services/backups/limits.js';
 import { AllowedRepositories } from '../../../../src/services/backups/restic/allowed-repositories.js';
 import { buildRestic } from '../../../../src/services/backups/restic/build.js';
 import { lockOwnerOf } from '../../../../src/services/backups/restic/locks.js';
@@ -254,6 +255,58 @@ it.each([
     output: JSON.stringify([{ ...snapshot, tags: [...tagsOf(identity), ...more] }]),
   });
   expect(await restic.list(ctx, repository)).toHaveLength(listed);
+});
+
+describe('snapshots that somebody has added', () => {
+  const real = { id: ID, time: '2026-01-01T00:00:00Z', hostname: 'db', tags: tagsOf(identity) };
+  const forged = { ...real, id: 'b'.repeat(64) };
+  const answerWith = (snapshots: readonly object[]) => {
+    scripts['snapshots'] = () => ({ code: 0, output: JSON.stringify(snapshots) });
+  };
+
+  it('hide a marked backup only from the list of complete ones', async () => {
+    answerWith([real, { ...forged, tags: [...real.tags, `incomplete=${ID}`] }]);
+    expect(await restic.list(ctx, repository)).toMatchObject([{ id: forged.id }]);
+    expect((await restic.listAll(ctx, repository)).map(({ incomplete }) => incomplete)).toEqual([
+      'marked',
+      undefined,
+    ]);
+  });
+
+  it.each<[string, object]>([
+    ['is larger than the limit for one', { paths: ['x'.repeat(2 << 20)] }],
+    ['has braces, quotes and backslashes', { hostname: '}}\\"{', username: '\\' }],
+    ['has a long tag', { tags: ['openebs', `run=${'x'.repeat(256)}`, ...real.tags] }],
+    ['has no tags', { tags: null }],
+    ['has an invalid time', { time: '2026-01-01T00:00:00+24:00' }],
+  ])('do not disturb the list if one %s', async (_title, fields) => {
+    answerWith([{ ...forged, ...fields }, real]);
+    expect(await restic.listAll(ctx, repository)).toMatchObject([{ id: ID }]);
+  });
+
+  it('fail the list if they are too many', async () => {
+    const text = JSON.stringify(forged);
+    scripts['snapshots'] = () => ({
+      code: 0,
+      output: `[${Array(MAX_BACKUPS + 1)
+        .fill(text)
+        .join()}]`,
+    });
+    await expect(restic.listAll(ctx, repository)).rejects.toMatchObject({ problem: 'too many backups' });
+  });
+});
+
+it('removes backups in batches, and asks an append-only repository only for the first', async () => {
+  const ids = Array.from({ length: 250 }, (_, index) => String(index));
+  await restic.forget(ctx, repository, ids);
+  expect(jobsOf('forget').flatMap((job) => wordsOf(job).split(' ').slice(1))).toEqual(ids);
+  jobs = [];
+  scripts['forget'] = () => ({
+    code: 3,
+    errors: ['Remove(<snapshot/0>) failed: unexpected HTTP response (403)'],
+  });
+  await expect(restic.forget(ctx, repository, ids)).rejects.toMatchObject({ problem: 'append-only' });
+  expect(jobsOf('forget').map((job) => wordsOf(job).split(' ').length - 1)).toEqual([100]);
 });
 
 it('fails if restic saves fewer files than the job has counted, although it reports no error', async () => {

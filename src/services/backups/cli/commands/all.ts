@@ -1,4 +1,4 @@
-import { type Command, optional, withOptions } from '../../../../cli/command-line/declaration.js';
+import { type Command, flag, optional, withOptions } from '../../../../cli/command-line/declaration.js';
 import { projectName } from '../../../projects/cli/commands.js';
 import { backupRunCommands } from './runs.js';
 import { backupWatchCommands } from './watch.js';
@@ -20,6 +20,7 @@ export const backupCommands: readonly Command[] = [
     options: {
       project: optional(projectName, 'Only those of this Compose project', 'p'),
       repo: optional(repositoryName, 'Only those in this repository'),
+      all: flag('Also those that are incomplete, or that another backup marks as incomplete', 'a'),
       ...listOptions('IDs'),
     },
     isReadOnly: true,

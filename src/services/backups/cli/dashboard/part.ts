@@ -173,5 +173,6 @@ async function readProjectCost(admin: AdminClient, name: string): Promise<Cost> 
 async function readBackups(admin: AdminClient): Promise<BackupsMessage> {
   const { repositories } = await admin.get('/v1/repositories');
   if (repositories.length === 0) return { backups: [], problems: [] };
-  return admin.get('/v1/repositories/backups', {}, SLOW_MS);
+  const { backups, problems } = await admin.get('/v1/repositories/backups', {}, SLOW_MS);
+  return { backups: backups.filter(({ incomplete }) => incomplete === undefined), problems };
 }

@@ -402,6 +402,7 @@ it('backs up the volumes of a project from two hosts at one time, and then its f
   expect(projectDescriptionShape.parse(JSON.parse(description))).toMatchObject({
     host: 'two',
     volumes: ['db', 'files'],
+    backups: cluster.restic.stored.slice(0, 2).map(({ backup }) => backup.id),
     images: [{ reference: 'app', digests: ['app@sha256:1'] }],
   });
   await expect(cluster.begin('blog', { type: 'project' })).rejects.toThrow('has a Compose project blog');

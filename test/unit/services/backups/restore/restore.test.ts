@@ -363,6 +363,17 @@ it('restores into a new directory that only its user can enter', async () => {
   expect(downloads(cluster)).toBe(1);
 });
 
+it('restores a marked backup by its ID, and not without it', async () => {
+  const cluster = await start();
+  const stored = cluster.restic.stored[0]!;
+  cluster.restic.stored = [{ ...stored, backup: { ...stored.backup, incomplete: 'marked' } }];
+  await expect(cluster.restore('db')).rejects.toMatchObject({ code: 'not_found' });
+  expect(await cluster.restore(`db --at ${stored.backup.id.slice(0, 8)}`)).toMatchObject({
+    exitCode: 0,
+    document: { restored: ['db'] },
+  });
+});
+
 it('writes into no directory that only a record names', async () => {
   const cluster = await start();
   await cluster.restore(`db --to ${temporaryDirectory()}/new`);

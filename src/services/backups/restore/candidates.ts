@@ -1,0 +1,62 @@
+/**
+ * Finds the backups among which a restore chooses. Whoever has the password can add a snapshot with any tags
+ * and any time, also to an append-only repository. Only an ID cannot be forged: it is a hash of the content.
+ */
+import type { Ctx } from '../../../context.js';
+import type { Backup, ProjectDescription } from '../format.js';
+import { hasProblem, type Repository, type Restic } from '../restic/restic.js';
+import { findById, type Selection } from './choice.js';
+import { readProjectDescription } from './descriptions.js';
+
+export interface Candidates {
+  /** Also the incomplete ones. The oldest is first. */
+  readonly backups: readonly Backup[];
+  /** The IDs of the selection, after those that it implies. */
+  readonly ids: readonly string[];
+}
+
+/**
+ * The ID of a project's files implies the IDs of the backups that were made with them. With `--project`, it
+ * also rules out the volumes that the project did not have.
+ * @throws RepositoryError; `invalid_argument` for an unknown ID; `conflict` for a damaged description
+ */
+export async function findCandidates(
+  ctx: Ctx,
+  restic: Pick<Restic, 'listAll' | 'readFile'>,
+  repository: Repository,
+  selection: Selection,
+): Promise<Candidates> {
+  const { ids, project, volume } = selection;
+  const all = await restic.listAll(ctx, repository).catch((reason: unknown) => {
+    if (ids.length > 0 && hasProblem(reason, 'too many backups')) return null;
+    throw reason;
+  });
+  const listed = all ?? (await restic.listAll(ctx, repository, ids));
+  if (volume !== undefined) return { backups: listed, ids };
+  const named = ids.map((id) => findById(listed, id));
+  const descriptions: ProjectDescription[] = [];
+  for (const backup of named.filter(({ type }) => type === 'project'))
+    descriptions.push(await readProjectDescription(ctx, { restic, repository, backup }));
+  if (descriptions.length === 0) return { backups: listed, ids };
+  const madeWith = new Set(descriptions.flatMap((one) => one.backups ?? []));
+  const backups = all ?? (await restic.listAll(ctx, repository, [...madeWith, ...ids]));
+  // Some may have expired.
+  const implied = backups.filter(({ id }) => madeWith.has(id));
+  const names = new Set([...descriptions.flatMap(dataNamesOf), ...[...named, ...implied].map(nameOf)]);
+  return {
+    backups: project === undefined ? backups : backups.filter(({ name }) => names.has(name)),
+    ids: [...implied.map(({ id }) => id), ...ids],
+  };
+}
+
+function nameOf({ name }: Backup): string {
+  return name;
+}
+
+/** Also has those that were not due in the run of this description. */
+function dataNamesOf({ configuration, places = [] }: ProjectDescription): string[] {
+  return [
+    ...configuration.volumes,
+    ...places.map(({ backup, source, volume }) => backup ?? volume ?? source),
+  ];
+}
