@@ -10,6 +10,7 @@ import { backupPlanOf } from './backup-plan.js';
 import { type PlanRecords, projectPlanOf, volumeRecordsOf } from './projects/plan.js';
 import { knownSummary, type ProjectBackupSummary, type ProjectSummaries } from './projects/summaries.js';
 import { knownDefault } from './records.js';
+import { type AppendOnlyRepository, knownAppendOnly } from './repositories/append-only.js';
 import { backupFields, summaryOf } from './volume-fields.js';
 
 export interface PlanListDeps {
@@ -34,6 +35,8 @@ export interface ListedProjectPlan
 export interface PlanList {
   readonly projects: readonly ListedProjectPlan[];
   readonly volumes: readonly ListedPlan[];
+  /** The repositories in which no schedule can remove a backup. */
+  readonly appendOnly: readonly AppendOnlyRepository[];
 }
 
 const HOUR_MS = 3_600_000;
@@ -64,7 +67,7 @@ export function listPlans({ projectReports, records, summaries }: PlanListDeps, 
       rehearsalFailure,
     };
   });
-  return { projects, volumes: records.volumes().map(planOf) };
+  return { projects, volumes: records.volumes().map(planOf), appendOnly: knownAppendOnly(records) };
 }
 
 /**

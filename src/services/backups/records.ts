@@ -14,6 +14,8 @@ export const backupKeys = {
   backupDefault: `${keys.root}backup-default`,
   /** When a host has last begun to delete unused data in a repository. */
   prune: (repositoryId: string) => `${keys.root}prunes/${repositoryId}`,
+  /** Exists while a repository refuses to remove old backups. */
+  appendOnly: (repositoryId: string) => `${keys.root}append-only/${repositoryId}`,
   /** A place for backups, with its secrets. */
   repository: (name: string) => `${keys.root}repositories/${name}`,
   repositories: `${keys.root}repositories/`,
@@ -22,7 +24,12 @@ export const backupKeys = {
 } as const;
 
 export const clusterExtension: ClusterExtension = {
-  cachedPrefixes: [backupKeys.backupDefault, backupKeys.repositories, backupKeys.projectBackups],
+  cachedPrefixes: [
+    backupKeys.backupDefault,
+    backupKeys.repositories,
+    backupKeys.projectBackups,
+    backupKeys.appendOnly(''),
+  ],
   keysOfHost: (node) => [`${backupKeys.projectBackups}${node}`],
 };
 
@@ -36,6 +43,9 @@ export const backupDefaultRecord = codec('backup default', {
 export type BackupDefaultRecord = typeof backupDefaultRecord extends Codec<infer Value> ? Value : never;
 
 export const pruneRecord = codec('prune', { at: z.string() });
+
+/** `backups` is how many the repository had at its last refusal. */
+export const appendOnlyRecord = codec('append-only', { backups: z.int() });
 
 /** This host's copy of shared state. */
 export interface CachedRecords {

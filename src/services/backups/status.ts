@@ -11,7 +11,9 @@ import {
   type StatusSources,
   wrong,
 } from '../../admin/status/finding.js';
+import { MAX_BACKUPS } from './limits.js';
 import type { ListedProjectPlan } from './plan-list.js';
+import type { AppendOnlyRepository } from './repositories/append-only.js';
 
 type Problem = NonNullable<VolumeMessage['status']['backupProblems']>[number];
 
@@ -36,10 +38,12 @@ export const status: ServiceStatus = { read };
 async function read({ admin, documents }: StatusSources): Promise<StatusPart> {
   const [known, plans] = await Promise.all([documents, getIfAnswered(admin, '/v1/backup-plans')]);
   const { volumes } = known.volumes;
+  const appendOnly = plans?.appendOnly ?? [];
   return {
-    findings: [...backupFindings(volumes)],
+    findings: [...backupFindings(volumes), ...appendOnlyFindings(appendOnly)],
     lines: [
       ['backups', backupsLine(volumes, Date.now())],
+      ['append-only', appendOnlyLine(appendOnly)],
       ['projects', projectsLine(plans?.projects ?? [])],
     ],
     volumeCounts: { backedUp: volumes.filter(({ status }) => status.lastBackupAt !== undefined).length },
@@ -73,6 +77,26 @@ export function* backupFindings(volumes: readonly VolumeMessage[]): Generator<Fi
       kind === 'overdue' || kind === 'failed' ? affected.map((one) => one.status.host ?? '') : [];
     yield about({ volumes: names, causedBy }, finding);
   }
+}
+
+/** Announces the limit early: from there on, scheduled backups fail. */
+function appendOnlyFindings(repositories: readonly AppendOnlyRepository[]): Finding[] {
+  return repositories
+    .filter(({ backups }) => backups > MAX_BACKUPS / 2)
+    .map(({ backups, name }) =>
+      wrong(
+        `repository ${name}`,
+        `it is append-only and has ${count(backups, 'backup')}. Backups fail beyond ${String(MAX_BACKUPS)}`,
+        'on its server, run "restic forget --keep-within 90d --prune", or with fewer days. This report ends after the next scheduled backup',
+      ),
+    );
+}
+
+/** For example `vault has 120 backups; only the server can remove old ones`. Empty without any. */
+function appendOnlyLine(repositories: readonly AppendOnlyRepository[]): string {
+  if (repositories.length === 0) return '';
+  const counts = repositories.map(({ backups, name }) => `${name} has ${count(backups, 'backup')}`);
+  return `${few(counts)}; only the server can remove old ones`;
 }
 
 /** Omits problems that follow from another one. For example, a failed backup is also overdue. */

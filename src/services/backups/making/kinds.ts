@@ -15,6 +15,7 @@ import { unchanged } from '../../../cluster/state/transaction.js';
 import { releasedUpTo } from '../backup-health.js';
 import { backupPlanOf } from '../backup-plan.js';
 import type { Backup } from '../format.js';
+import { forgetExpired } from '../repositories/append-only.js';
 import { hasProblem, type Repository } from '../restic/restic.js';
 import { isRestoringFrom } from '../restore/restore-kinds.js';
 import type { MakingDeps } from './deps.js';
@@ -183,18 +184,17 @@ async function removeExpired(
     unverified.map(({ volume }) => `old backups of ${volume.name} stay, because its verification has failed`),
   );
   const trusted = volumes.filter((one) => !unverified.includes(one));
-  const expired = expiredBackups(all, [...trusted, ...directories], { id: run.id, project: ofProject?.key.id });
+  const expired = expiredBackups(all, [...trusted, ...directories], {
+    id: run.id,
+    project: ofProject?.key.id,
+  });
   if (expired.length === 0) return true;
   // A restore takes no lock, and may be reading the oldest backup.
   if ((await operations.running(ctx)).some((one) => isRestoringFrom(one, repository.name))) {
     await run.note(ctx, ['old backups stay until the next run, because a restore is running']);
     return false;
   }
-  await restic.forget(
-    ctx,
-    repository,
-    expired.map(({ id }) => id),
-  );
+  await forgetExpired(ctx, deps, repository, { ids: expired.map(({ id }) => id), backups: all.length });
   if (!(await claimDailyPrune(ctx, deps, repository))) return true;
   await restic.prune(ctx, repository).catch(async (reason: unknown) => {
     // Releases today's claim. Otherwise the next runs would skip the prune and report success.

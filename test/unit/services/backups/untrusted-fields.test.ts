@@ -1,5 +1,9 @@
 import { manualBackupKind, scheduledBackupKind } from '../../../../src/services/backups/making/kinds.js';
-import { backupDefaultRecord, pruneRecord } from '../../../../src/services/backups/records.js';
+import {
+  appendOnlyRecord,
+  backupDefaultRecord,
+  pruneRecord,
+} from '../../../../src/services/backups/records.js';
 import { projectBackupsRecord } from '../../../../src/services/backups/projects/summaries.js';
 import { repositoryRecord } from '../../../../src/services/backups/repositories/repository-record.js';
 import { restoreKind } from '../../../../src/services/backups/restore/restore-kinds.js';
@@ -11,6 +15,7 @@ import { testUntrustedFields } from '../../../support/untrusted-fields.js';
 testUntrustedFields({
   sources: 'src/services/backups/**/*.ts',
   records: {
+    appendOnly: appendOnlyRecord,
     backupDefault: backupDefaultRecord,
     projectBackups: projectBackupsRecord,
     prune: pruneRecord,
@@ -28,7 +33,8 @@ testUntrustedFields({
     projectBackups: 'node name id at reason repositoryId text releasedDrops skipped',
     prune: 'at',
     repository: 'name id node createdAt',
-    restore: 'labels repository name lineage run upload project periods due source time queue schedules snapshot',
+    restore:
+      'labels repository name lineage run upload project periods due source time queue schedules snapshot',
     'scheduled backup': 'repository dueAt node volumes notes failures name id',
     verification: 'name id repository time',
     volume:

@@ -8,6 +8,7 @@ import { listVolumes } from '../../../../../src/cli/volumes.js';
 import { dashboard } from '../../../../../src/services/backups/cli/dashboard/part.js';
 import { fallbackKindOf } from '../../../../../src/services/backups/cli/fallback.js';
 import { cli } from '../../../../../src/services/backups/cli/index.js';
+import { MAX_BACKUPS } from '../../../../../src/services/backups/limits.js';
 import type { RepositoryView } from '../../../../../src/services/backups/repositories/repository-service.js';
 import { runAsUser } from '../../../../support/run-as-user.js';
 import { stub } from '../../../../support/stub.js';
@@ -56,10 +57,26 @@ it('adds the last backup to "volume ls", and a line to "status"', async () => {
     findings: [],
     lines: [
       ['backups', 'none: no volume has a backup ("docker openebs backup --help")'],
+      ['append-only', ''],
       ['projects', ''],
     ],
     volumeCounts: { backedUp: 0 },
   });
+});
+
+it('names each append-only repository in "status", and reports only one that nears the limit', async () => {
+  const appendOnly = [
+    { name: 'small', backups: MAX_BACKUPS / 2 },
+    { name: 'large', backups: MAX_BACKUPS / 2 + 1 },
+  ];
+  const admin = adminClientOf(() => Promise.resolve({ projects: [], volumes: [], appendOnly }));
+  const documents = Promise.resolve(stub<Documents>({ volumes: { volumes: [] } }));
+  const { findings, lines } = await cli.status!.read!(stub<StatusSources>({ admin, documents }));
+  expect(lines).toContainEqual([
+    'append-only',
+    expect.stringMatching(/^small has 25000 .* large has 25001 /),
+  ]);
+  expect(findings).toMatchObject([{ object: 'repository large' }]);
 });
 
 it('a change of the default needs root, and the advice hides the password in a URL', async () => {

@@ -3,6 +3,7 @@ import { afterEach, beforeEach, expect, it, onTestFinished, vi } from 'vitest';
 import { changeBackupDefault, readBackupDefault } from '../../../../../src/services/backups/defaults.js';
 import { identityOf, tagsOf, VOLUME_FILE } from '../../../../../src/services/backups/format.js';
 import type { Removal } from '../../../../../src/services/backups/repositories/integrity.js';
+import { knownAppendOnly } from '../../../../../src/services/backups/repositories/append-only.js';
 import { RepositoryError } from '../../../../../src/services/backups/restic/restic.js';
 import { repairRepository } from '../../../../../src/services/backups/cli/repair.js';
 import type { AdminClient } from '../../../../../src/admin/client.js';
@@ -11,7 +12,11 @@ import { PROJECT_LABEL } from '../../../../../src/docker/container-labels.js';
 import { backupHealthOf } from '../../../../../src/services/backups/backup-health.js';
 import { updateVolume } from '../../../../../src/volumes/requests/update.js';
 import { BackupCluster } from '../../../../fakes/services/backups/backup-cluster.js';
-import { fakeRepositories, fakeRepository } from '../../../../fakes/services/backups/restic.js';
+import {
+  fakeRepositories,
+  fakeRepository,
+  recordRepository,
+} from '../../../../fakes/services/backups/restic.js';
 import { NODES } from '../../../../fakes/services/snapshots/snapshot-cluster.js';
 import { ctx } from '../../../../fakes/volume-host.js';
 import { eventually } from '../../../../support/eventually.js';
@@ -296,7 +301,7 @@ it('fails with the remedy if a copy would hold the writers for too long', async 
   ]);
 });
 
-it('backs up to an append-only repository, and remarks that old backups stay', async () => {
+it('backs up to an append-only repository, and shows that old backups stay until it removes one', async () => {
   const cluster = await start('daily:1');
   cluster.restic.before = (method) => {
     if (method === 'forget') throw new RepositoryError('append-only', 'it is append-only');
@@ -308,6 +313,15 @@ it('backs up to an append-only repository, and remarks that old backups stay', a
     remarks: ['old backups stay: it is append-only'],
   });
   expect(cluster.retentions).toEqual([null, null]);
+  const { records } = cluster.plugin('two').deps;
+  await recordRepository(ctx, cluster.memory, records, 'other');
+  await recordRepository(ctx, cluster.memory, records, 'main');
+  expect(knownAppendOnly(records)).toEqual([{ name: 'main', backups: 2 }]);
+  cluster.restic.before = () => undefined;
+  await checkOn(cluster, '2026-03-03');
+  await eventually(() => {
+    expect(knownAppendOnly(records)).toEqual([]);
+  });
 });
 
 it('reports a prune that fails, and tries it again on the same day', async () => {
