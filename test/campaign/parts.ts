@@ -244,6 +244,7 @@ export const parts: readonly Part[] = [
       'plugin/roles/BackupFiles.pm',
       'plugin/roles/Job.pm',
       'docs/restore.md',
+      'docs/ransomware.md',
     ],
     steps: [folder('backups')],
   },

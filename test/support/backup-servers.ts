@@ -86,9 +86,14 @@ export async function startSftpServer(host: LabHost): Promise<BackupServer> {
   return { ...control, url, credentials: { sshKey }, directory };
 }
 
+/** Returns the path of rclone. Needs micromamba (`whyNoConda`). */
+export function rcloneProgram(): Promise<string> {
+  return condaProgram('rclone', RCLONE_VERSION);
+}
+
 /** Starts rclone as restic's REST server. Needs micromamba (`whyNoConda`). */
 export async function startRestServer(host: LabHost): Promise<BackupServer> {
-  const rclone = await condaProgram('rclone', RCLONE_VERSION);
+  const rclone = await rcloneProgram();
   const credentials = { user: 'lab', secret: 'lab:rest@secret/$&' };
   const [directory, address] = ['/var/lib/rest-server', `${host.address}:8000`];
   const environment = [`RCLONE_USER=${credentials.user}`, `RCLONE_PASS=${credentials.secret}`];
