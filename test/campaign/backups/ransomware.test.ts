@@ -104,6 +104,7 @@ async function attack(shop: Application, login: string, real: readonly BackupMes
   await shop.run(`${login}
     docker openebs backup create --project shop
     ${copies.join('\n')}
+    restic rewrite -q --new-time '2099-01-01 00:00:00' ${real.map(({ id }) => id).join(' ')}
     restic backup -q --host _incomplete --tag openebs,${marks} /dev/null
     long=$(head -c 100000 /dev/zero | tr '\\0' x)
     restic backup -q --tag openebs $(for n in $(seq 12); do echo --tag $n$long; done) /dev/null
