@@ -292,8 +292,7 @@ describe('the files of a project', () => {
       files(3, ofShop),
       files(4, ofShop),
     ];
-    const expired = (project?: string) =>
-      expiredBackups(all, [], { id: '4', project, hasReplaced: () => false }).map(({ id }) => id);
+    const expired = (project?: string) => expiredBackups(all, [], { id: '4', project }).map(({ id }) => id);
     expect(expired(ofShop.source)).toEqual(['shop3']);
     expect(expired()).toEqual([]);
   });
