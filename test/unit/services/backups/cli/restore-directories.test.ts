@@ -24,9 +24,12 @@ let backups: Backup[];
 /** What the engine lists. */
 let volumes: object[];
 let containers: object[];
-/** Runs after each download. It can throw, as a download that fails. */
+let requests: BeginRequest[];
+/** The ID of the backup whose download fails. */
+let failing: string;
 let afterDownload: (backup: Backup, directory: string) => void;
 let adopted: string[];
+let printed: string;
 
 beforeEach(() => {
   top = fs.realpathSync(fs.mkdtempSync(join(tmpdir(), 'restored-')));
@@ -34,6 +37,7 @@ beforeEach(() => {
     fs.rmSync(top, { recursive: true });
   });
   [projects, backups, volumes, containers, adopted] = [[], [], [], [], []];
+  [requests, failing, printed] = [[], '', ''];
   afterDownload = () => undefined;
 });
 
@@ -83,10 +87,13 @@ function addProject(name: string, places: SavedPlace[], names: string[] = []): v
   });
 }
 
-function download({ planned: { backup, target } }: BeginRequest): object {
+/** A download writes only when the command asks for its end. */
+function endDownload(): object {
+  const { backup, target } = requests.at(-1)!.planned;
   fs.writeFileSync(join(target, 'file'), backup.id);
   afterDownload(backup, target);
-  return { operation: 'download', notes: [] };
+  const state = backup.id === failing ? 'failed' : 'succeeded';
+  return { operations: [{ id: 'download', state, step: '', error: '', remarks: [] }] };
 }
 
 function answer(path: string, input: object): object {
@@ -106,9 +113,10 @@ function answer(path: string, input: object): object {
       adopted.push(backup.name);
       return {};
     case '/v1/restores':
-      return download(input as BeginRequest);
+      requests.push(input as BeginRequest);
+      return { operation: 'download', notes: [] };
     default:
-      return { operations: [{ id: 'download', state: 'succeeded', step: '', error: '', remarks: [] }] };
+      return endDownload();
   }
 }
 
@@ -122,7 +130,7 @@ function restore(changes: Partial<RestoreOptions> = {}): Promise<Output> {
       ask: (path) => Promise.resolve(path === '/volumes' ? { Volumes: volumes } : containers),
     }),
     input: { isTerminal: false, readLine: () => Promise.resolve(null) },
-    printError: () => undefined,
+    printError: (text) => (printed += text),
   });
   return restoreBackups({ names: [], options }, context);
 }
@@ -152,6 +160,8 @@ describe('a project with two directories and two local volumes, of which one eac
       'volumes/logs.kept/file': 'present',
     });
     expect(adopted).toEqual(['shop']);
+    // The default repository can change after the plan.
+    expect(new Set(requests.map(({ request }) => request.repository))).toEqual(new Set(['main']));
   });
 
   it.each<Partial<RestoreOptions>>([{ all: true }, { files: 'keep' }])(
@@ -170,6 +180,17 @@ describe('a project with two directories and two local volumes, of which one eac
   it('does not change without consent', async () => {
     await expect(restore({ yes: false })).rejects.toMatchObject({ exitCode: exitCodes.usage });
     expect(tree()).toEqual(PRESENT);
+  });
+
+  it('is shown with what each place loses', async () => {
+    await restore();
+    const rows = [...printed.matchAll(/^(.+?) +(create|replace) /gm)].map(([, place, action]) => [place, action]);
+    expect(Object.fromEntries(rows)).toEqual({
+      [join(top, 'shop/db/')]: 'create',
+      [join(top, 'shop/mail/')]: 'replace',
+      'volume cache': 'create',
+      'volume logs': 'replace',
+    });
   });
 
   it('needs consent with --files-in only to replace a volume', async () => {
@@ -206,9 +227,7 @@ describe('a project with two directories and two local volumes, of which one eac
   });
 
   it('keeps the place whose download fails, gets the others, and fails', async () => {
-    afterDownload = ({ id }) => {
-      if (id === 'mail') throw new Error('no answer');
-    };
+    failing = 'mail';
     expect(await restore()).toMatchObject({ exitCode: exitCodes.failed });
     expect(tree()).toMatchObject({ ...MISSING, 'shop/mail/file': 'present', 'volumes/logs/file': 'logs' });
   });
@@ -283,6 +302,18 @@ it('moves only those places back into a replaced directory that its backup leave
     'shop/data.kept/old/file': 'present',
     'shop/other/file': 'present',
   });
+});
+
+it('needs consent also for a directory that is missing', async () => {
+  addProject('shop', [directory('elsewhere')]);
+  await expect(restore({ yes: false })).rejects.toMatchObject({ exitCode: exitCodes.usage });
+});
+
+it('puts a guard link in place of a directory that has become a volume', async () => {
+  addProject('shop', []);
+  projects = projects.map((one) => ({ ...one, conversions: [{ source: join(top, 'shop/db'), volume: 'db' }] }));
+  await restore();
+  expect(fs.lstatSync(join(top, 'shop/db')).isSymbolicLink()).toBe(true);
 });
 
 it('restores a single file as a file', async () => {

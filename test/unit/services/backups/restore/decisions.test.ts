@@ -165,7 +165,8 @@ describe('with a newer backup of one volume in another repository', () => {
         ? Promise.reject(new RepositoryError('unreachable', 'no answer'))
         : list(caller, repository);
     const { notes, restores: planned } = await plan({ volume: 'db' });
-    expect([notes.length, planned.length]).toEqual([1, 1]);
+    expect(planned).toMatchObject([{ backup: stale }]);
+    expect(notes).toEqual([expect.stringContaining('cannot check repository other')]);
   });
 });
 
@@ -202,6 +203,18 @@ describe('with the volumes db and mail in the repository', () => {
     const newest = await backUp('main', { ...scheduled, source: 'restored', sequence: 1 });
     addVolume('db', { id: 'restored', lineage: 'id-db' });
     expect((await plan({ volume: 'db' })).restores).toMatchObject([{ backup: newest }]);
+  });
+
+  it('asks the user if the newest backup is of a copy, while its original exists', async () => {
+    await backUp('main', { name: 'db', source: 'copy' });
+    expect(await actionsOf({ volume: 'db' })).toEqual(['create db']);
+    addVolume('db');
+    await expect(plan({ volume: 'db' })).rejects.toMatchObject(CONFLICT);
+  });
+
+  it('takes a backup that the user names, although it is from after the time for the others', async () => {
+    const selection = { project: 'shop', atMs: Date.parse(db.time), ids: [mail.id] };
+    expect(await actionsOf(selection)).toEqual(['create db', 'create mail']);
   });
 
   it('does not take a half-filled volume for a restored one', async () => {
@@ -326,6 +339,19 @@ describe('a project', () => {
       [earlier]: [],
       [later]: [last],
     });
+  });
+
+  it('gets the backup of a directory into a directory, and never into a volume', async () => {
+    await backUp('main', { type: 'directory', name: 'data', project: 'shop' });
+    await expect(plan({ volume: 'data' })).rejects.toMatchObject({ code: 'invalid_argument' });
+    expect(await actionsOf({ volume: 'data', directory: '/restored' })).toEqual(['extract /restored']);
+  });
+
+  it('has its answers for the paths in its new directory', async () => {
+    const protection = { ...protectionOf({}), excluded: ['/srv/shop/cache', '/mnt/media'] };
+    const request = await backUpShop({ lineage: OWN, protection });
+    await restores.adoptProject(ctx, { ...request, directory: '/opt/shop' });
+    expect(state.protection?.excluded).toEqual(['/opt/shop/cache', '/mnt/media']);
   });
 
   it('gets its own directory, not the newer one of a project with its name on another host', async () => {
