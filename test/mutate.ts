@@ -36,10 +36,9 @@ const FIRST_ROUNDS: readonly RoundSize[] = [
   { testsPerMutant: 1, groupSize: 1 },
   { testsPerMutant: 2, groupSize: 3 },
 ];
-const LATER_ROUNDS: readonly RoundSize[] = [
-  { testsPerMutant: 8, groupSize: 12 },
-  { testsPerMutant: Infinity, groupSize: 48 },
-];
+const MIDDLE_ROUND: RoundSize = { testsPerMutant: 8, groupSize: 12 };
+/** It is repeated while it kills, because each kill voids the runs of that mutant's groups. */
+const LAST_ROUND: RoundSize = { testsPerMutant: Infinity, groupSize: 48 };
 
 const { ONLY = '', AGAIN = '', REPORT = '' } = process.env;
 const isChosen = (file: string) => ONLY.split(' ').some((word) => file.includes(word));
@@ -58,9 +57,15 @@ async function runTests(tests: readonly string[]): Promise<void> {
   await once(child, 'exit');
 }
 
-/** Returns the tests that reach a mutant and have not run with it, the fastest first. */
-function untriedTests({ id }: Mutant, baselines: readonly Baseline[]): Baseline[] {
-  const tried = new Set(readTrials(id).map(({ test }) => test));
+const findKilled = () => new Set(mutants.map(({ id }) => id).filter(isKilled));
+
+/**
+ * Returns the tests that reach a mutant and have not run with it, the fastest first. A run in a group counts
+ * only while the whole group lives: a real defect can cause the refusal that a test expects.
+ */
+function untriedTests({ id }: Mutant, baselines: readonly Baseline[], killed: ReadonlySet<string>): Baseline[] {
+  const valid = readTrials(id).filter(({ group = [] }) => !group.some((other) => killed.has(other)));
+  const tried = new Set(valid.map(({ test }) => test));
   return baselines
     .filter((baseline) => baseline.hasPassed && baseline.mutants.includes(id) && !tried.has(baseline.test))
     .sort((one, other) => one.durationMs - other.durationMs);
@@ -70,10 +75,11 @@ async function runRound(
   { testsPerMutant, groupSize }: RoundSize,
   baselines: readonly Baseline[],
 ): Promise<void> {
-  const living = mutants.filter(({ id }) => !isKilled(id));
+  const killed = findKilled();
+  const living = mutants.filter(({ id }) => !killed.has(id));
   const round: Round = { groupSize, tests: {} };
   for (const mutant of living) {
-    for (const { test, durationMs } of untriedTests(mutant, baselines).slice(0, testsPerMutant)) {
+    for (const { test, durationMs } of untriedTests(mutant, baselines, killed).slice(0, testsPerMutant)) {
       round.tests[test] ??= { timeoutMs: 2500 + 3 * durationMs, mutants: {} };
       (round.tests[test].mutants[mutant.kind] ??= []).push(mutant.id);
     }
@@ -94,11 +100,16 @@ async function run(): Promise<void> {
   if (baselines.length === 0) throw new Error(`no test has run: see ${DIRECTORY}/vitest.log`);
   for (const { file, title } of baselines.filter(({ hasPassed }) => !hasPassed))
     console.log(`not used, because it fails without a mutant: ${file}: ${title}`);
-  const rounds = AGAIN === '' ? [...FIRST_ROUNDS, ...LATER_ROUNDS] : LATER_ROUNDS;
-  for (const size of rounds) await runRound(size, baselines);
+  if (AGAIN === '') for (const size of FIRST_ROUNDS) await runRound(size, baselines);
+  await runRound(MIDDLE_ROUND, baselines);
+  let killedBefore: number;
+  do {
+    killedBefore = findKilled().size;
+    await runRound(LAST_ROUND, baselines);
+  } while (findKilled().size > killedBefore);
 }
 
-function verdictOf(mutant: Mutant, baselines: readonly Baseline[]): string {
+function verdictOf(mutant: Mutant, baselines: readonly Baseline[], killed: ReadonlySet<string>): string {
   const trials = readTrials(mutant.id);
   const outcomes = trials.map(({ outcome }) => outcome);
   const count = (wanted: string) => outcomes.filter((outcome) => outcome === wanted).length;
@@ -107,16 +118,17 @@ function verdictOf(mutant: Mutant, baselines: readonly Baseline[]): string {
   // Its test process has ended, or its test cannot be repeated.
   const passed = new Set(trials.filter(({ outcome }) => outcome === 'passed').map(({ test }) => test));
   if (trials.some(({ test }) => !passed.has(test))) return 'unclear';
-  if (untriedTests(mutant, baselines).length > 0) return 'unfinished';
+  if (untriedTests(mutant, baselines, killed).length > 0) return 'unfinished';
   return outcomes.length === 0 ? 'not reached' : 'survived';
 }
 
 function report(): void {
   const baselines = readBaselines();
-  const verdicts = Map.groupBy(mutants, (mutant) => verdictOf(mutant, baselines));
-  for (const mutant of mutants.filter(({ id }) => !isKilled(id))) {
+  const killed = findKilled();
+  const verdicts = Map.groupBy(mutants, (mutant) => verdictOf(mutant, baselines, killed));
+  for (const mutant of mutants.filter(({ id }) => !killed.has(id))) {
     const { file, line, change } = mutant;
-    console.log(`${file}:${String(line)}: ${verdictOf(mutant, baselines)}: ${change.slice(0, 120)}`);
+    console.log(`${file}:${String(line)}: ${verdictOf(mutant, baselines, killed)}: ${change.slice(0, 120)}`);
   }
   const counts = [...verdicts].map(([verdict, found]) => `${String(found.length)} ${verdict}`);
   console.log(`${String(mutants.length)} mutants: ${counts.join(', ')}`);

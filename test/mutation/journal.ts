@@ -42,6 +42,8 @@ export interface Trial {
   readonly test: string;
   /** `void`: the test has failed, but it then also failed without the mutant. */
   readonly outcome: 'started' | 'passed' | 'failed' | 'timeout' | 'void';
+  /** For a test that has passed: all mutants that were active. */
+  readonly group?: readonly string[];
 }
 
 export function append(file: string, entry: Baseline | Trial): void {

@@ -130,7 +130,8 @@ export default class MutationRunner extends TestRunner {
     const missed = group.filter((mutant) => !reached.has(mutant));
     const repeated = missed.length < group.length ? missed : [];
     if (repeated.length > 0) this.#groups.push(repeated);
-    for (const mutant of group) if (!repeated.includes(mutant)) note(mutant, test, 'passed');
+    for (const mutant of group.filter((one) => !repeated.includes(one)))
+      append(`${TRIALS}/${mutant}`, { test: test.id, outcome: 'passed', group });
   }
 
   #noteFailed(group: readonly string[]): void {
