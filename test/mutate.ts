@@ -63,7 +63,11 @@ const findKilled = () => new Set(mutants.map(({ id }) => id).filter(isKilled));
  * Returns the tests that reach a mutant and have not run with it, the fastest first. A run in a group counts
  * only while the whole group lives: a real defect can cause the refusal that a test expects.
  */
-function untriedTests({ id }: Mutant, baselines: readonly Baseline[], killed: ReadonlySet<string>): Baseline[] {
+function untriedTests(
+  { id }: Mutant,
+  baselines: readonly Baseline[],
+  killed: ReadonlySet<string>,
+): Baseline[] {
   const valid = readTrials(id).filter(({ group = [] }) => !group.some((other) => killed.has(other)));
   const tried = new Set(valid.map(({ test }) => test));
   return baselines

@@ -49,6 +49,8 @@ export class BareSteps {
   readonly deps: ProtectionDeps;
   /** The containers that the operation starts at its end. */
   suspended: readonly SavedContainer[] = [];
+  /** Why those containers must not start if the operation is lost. */
+  danger: string | undefined;
   #created = 0;
 
   constructor() {
@@ -213,7 +215,8 @@ export class BareSteps {
         for (const volume of volumes) pinned.delete(volume);
         return Promise.resolve();
       },
-      suspend: async (_ctx, containers) => {
+      suspend: async (_ctx, containers, options) => {
+        this.danger = options?.danger ?? this.danger;
         const added = containers.filter(({ id }) => !this.suspended.some((known) => known.id === id));
         this.suspended = [...this.suspended, ...added];
         for (const { id, wasRunning } of containers) if (wasRunning) await engine.stopContainer(ctx, id);

@@ -230,3 +230,7 @@ it('ends the protection, and removes only the snapshots with one of its volumes'
   expect(host.state.protection).toBeUndefined();
   expect(host.calls).toContain('deleteDeployments');
 });
+
+it('cannot be canceled once it removes containers', () => {
+  expect(exportKind(host.deps).steps.find(({ isPointOfNoReturn }) => isPointOfNoReturn)?.name).toBe(REPLACE);
+});

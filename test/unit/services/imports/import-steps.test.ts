@@ -200,6 +200,23 @@ it('fails at once if it could not write the override file', async () => {
   await expect(steps.run(MEASURE)).rejects.toBe(failure);
 });
 
+it('does not test the directory of the override file with that very file', async () => {
+  const written: string[] = [];
+  host.disk.write = (_ctx, { path, realPath }) => Promise.resolve(void written.push(path, realPath));
+  await steps.run(SET_ASIDE);
+  expect(written).not.toContain(OVERRIDE);
+});
+
+it('marks its containers as unsafe to start before it renames an original', async () => {
+  await steps.run(COMPARE);
+  expect(host.danger).toBeUndefined();
+  host.afterJob = (job) => {
+    if (job === 'retire') throw failure;
+  };
+  await expect(steps.run()).rejects.toBe(failure);
+  expect(host.danger).toBeDefined();
+});
+
 it('does not take another directory for the original when its first step is repeated', async () => {
   await steps.run(MEASURE);
   host.engine.putAnother('/srv/shop/mail', '');
@@ -239,6 +256,24 @@ describe('the undo', () => {
     expect([...host.volumes.keys()]).toEqual([`${name}-unverified-op`]);
     expect(host.contentOf(`${name}-unverified-op`)).toBe(name);
     expect(host.running()).toEqual([]);
+  });
+
+  it('keeps a copy while it cannot check an original that may have moved', async () => {
+    await steps.run(SET_ASIDE);
+    await host.engine.remove(ctx, 'volumes', 'logs-original');
+    host.afterJob = (job) => {
+      if (job === 'inspect') throw failure;
+    };
+    await expect(steps.undo()).rejects.toBe(failure);
+    expect(host.contentOf('logs')).toBe('logs');
+  });
+
+  it('keeps the only copy, and marks the containers, if an original is lost before its rename', async () => {
+    await steps.run(COMPARE);
+    host.engine.directories.delete(directoryOf('logs'));
+    await steps.undo();
+    expect(host.contentOf('logs-unverified-op')).toBe('logs');
+    expect(host.danger).toBeDefined();
   });
 
   it('renames no other volume that has got the name of such a copy', async () => {
@@ -337,4 +372,8 @@ it('stops asking for the local driver only for the volumes that it has replaced'
   const changed = host.engine.containers.get('web')!.spec.HostConfig;
   expect(changed?.VolumeDriver).toBe('');
   expect(changed?.Mounts?.map((mount) => mount.VolumeOptions)).toEqual([{}, VolumeOptions]);
+});
+
+it('cannot be canceled once it removes containers', () => {
+  expect(importKind(host.deps).steps.find(({ isPointOfNoReturn }) => isPointOfNoReturn)?.name).toBe(REPLACE);
 });

@@ -67,11 +67,12 @@ describe.each(['db', 'mail'])('the check before it, for volume %s,', (volume) =>
 describe('the operation, which keeps the newer state as snapshot 2,', () => {
   let hasResumed: boolean;
   let problems: string[];
+  let childFailure: AppError | null;
   /** The volumes of each child that it has begun. */
   let begun: (readonly string[])[];
 
   beforeEach(() => {
-    [hasResumed, problems, begun] = [false, [], []];
+    [hasResumed, problems, childFailure, begun] = [false, [], null, []];
     shop.take(BOTH);
     shop.change('2', { kind: 'rollback', state: 'draft' });
     Object.assign(shop.deps, {
@@ -85,7 +86,7 @@ describe('the operation, which keeps the newer state as snapshot 2,', () => {
     remark: () => Promise.resolve(),
     children: stub<Children>({
       begin: (_ctx, _name, begin) => begin(stub({})),
-      awaitSuccess: () => Promise.resolve(),
+      awaitSuccess: () => (childFailure ? Promise.reject(childFailure) : Promise.resolve()),
     }),
     containers: stub<OperationContainers>({
       pin: () => Promise.resolve(),
@@ -156,6 +157,23 @@ describe('the operation, which keeps the newer state as snapshot 2,', () => {
     await run('preparing the data');
     expect(begun.at(-1)).toEqual(['db']);
     expect(namesOf(shop.manifests[1]!.volumes.filter(({ lacksSnapshot }) => lacksSnapshot))).toBe('mail');
+  });
+
+  it.each(['preparing the data', 'rolling back the volumes'])('waits for its child in "%s"', async (step) => {
+    childFailure = new AppError('no_space', 'the pool is full');
+    await expect(run(step)).rejects.toBe(childFailure);
+  });
+
+  it('stops nothing if a container has appeared since its beginning, beside one that it knows', async () => {
+    shop.change('2', { containers: (await observeContainers(ctx, shop.deps, 'shop')).containers });
+    await shop.addContainer('worker', 'shop', 'db');
+    await expect(run('stopping the containers')).rejects.toMatchObject({ code: 'conflict' });
+  });
+
+  it('cannot be canceled once the volumes have switched', () => {
+    const { steps } = projectRollbackKind(shop.deps);
+    const last = steps.findIndex(({ name }) => name === 'rolling back the volumes');
+    expect(steps.findIndex(({ isPointOfNoReturn }) => isPointOfNoReturn)).toBe(last + 1);
   });
 
   it('fails if a container does not start', async () => {

@@ -184,7 +184,10 @@ describe('a project with two directories and two local volumes, of which one eac
 
   it('is shown with what each place loses', async () => {
     await restore();
-    const rows = [...printed.matchAll(/^(.+?) +(create|replace) /gm)].map(([, place, action]) => [place, action]);
+    const rows = [...printed.matchAll(/^(.+?) +(create|replace) /gm)].map(([, place, action]) => [
+      place,
+      action,
+    ]);
     expect(Object.fromEntries(rows)).toEqual({
       [join(top, 'shop/db/')]: 'create',
       [join(top, 'shop/mail/')]: 'replace',
@@ -311,7 +314,10 @@ it('needs consent also for a directory that is missing', async () => {
 
 it('puts a guard link in place of a directory that has become a volume', async () => {
   addProject('shop', []);
-  projects = projects.map((one) => ({ ...one, conversions: [{ source: join(top, 'shop/db'), volume: 'db' }] }));
+  projects = projects.map((one) => ({
+    ...one,
+    conversions: [{ source: join(top, 'shop/db'), volume: 'db' }],
+  }));
   await restore();
   expect(fs.lstatSync(join(top, 'shop/db')).isSymbolicLink()).toBe(true);
 });
