@@ -58,7 +58,7 @@ export const TARGETS: readonly Target[] = [
       'integration/transfer-files',
     ],
   },
-  { folders: ['dataplane/pools/ceph'], tests: ['unit/dataplane/pools/ceph'] },
+  { folders: ['dataplane/pools/ceph'], tests: ['unit/dataplane/pools/ceph', 'contract/ceph-pool'] },
   {
     folders: ['cluster'],
     tests: ['unit/cluster', 'contract/state', 'contract/etcd', 'integration/cluster-cli'],
