@@ -22,6 +22,10 @@ export interface ModelHost {
   version: CephVersion;
   copy: Copy | null;
   clockAheadMs?: number;
+  obstacles?: string[];
+  takenPorts?: number[];
+  /** The addresses that it does not reach. */
+  unreachable?: string[];
 }
 
 export class ModelCeph {
@@ -84,6 +88,7 @@ export class ModelCeph {
     images: this.#command(() => this.images),
     measureCommits: this.#command(() => 300),
     markDown: this.#command(() => undefined),
+    repairGroup: this.#command(() => undefined),
     requireRelease: this.#command(() => undefined),
     spreadOver: this.#command(() => undefined),
     weigh: this.#command(() => undefined),
@@ -151,9 +156,9 @@ export class ModelCeph {
         copy: host.copy,
       })),
       loadImage: does(() => host.version),
-      findObstacles: does(() => []),
-      listen: does(() => []),
-      connect: does(() => []),
+      findObstacles: does(() => host.obstacles ?? []),
+      listen: does(() => host.takenPorts ?? []),
+      connect: does(({ addresses }) => addresses.filter((one) => host.unreachable?.includes(one))),
       maxSize: does(() => 100 * GIB),
       prepare: does(({ medium, member, pool }) => {
         const disk = {

@@ -1,0 +1,187 @@
+/** `pool repair` gives up only what is lost, and only what the user has agreed to. */
+import { expect, it, vi } from 'vitest';
+import { FOUR, ModelPool, THREE } from '../../../fakes/services/replication/model-pool.js';
+import { ctx } from '../../../fakes/volume-host.js';
+
+const plan = ({ requests }: ModelPool) => requests.planRepair(ctx, 'safe');
+const both = (...members: string[]) => ({ monitors: members, recorded: members });
+
+async function expectObstacle(model: ModelPool): Promise<void> {
+  const before = await model.members();
+  expect((await plan(model)).obstacle).not.toBeNull();
+  await expect(model.repair()).rejects.toMatchObject({ code: 'conflict' });
+  expect([model.changes, await model.members()]).toEqual([[], before]);
+}
+
+it('changes nothing in a pool that works', async () => {
+  const model = await ModelPool.on(THREE);
+  const commands = (['markDown', 'removeOsd', 'repairGroup', 'setCopiesForWrite', 'createPool'] as const).map(
+    (name) => vi.spyOn(model.admin, name),
+  );
+  expect(await plan(model)).toEqual({ actions: [], obstacle: null, warning: null });
+  await model.requests.repair(ctx, 'safe', 'an earlier warning');
+  expect([model.changes, commands.flatMap(({ mock }) => mock.calls)]).toEqual([[], []]);
+});
+
+it('replaces a broken monitor while the others have a majority, and no other', async () => {
+  const model = await ModelPool.on([...FOUR, 'five']);
+  model.stop('two', 'mon');
+  model.ceph.host('three').isUp = false;
+  const removal = vi.spyOn(model.admin, 'removeMonitor');
+  expect((await plan(model)).warning).toBeNull();
+  await model.repair();
+  expect(model.changes).toEqual(['eraseMonitor two', 'start two mon']);
+  expect(removal.mock.calls.map(([, { name }]) => name)).toEqual([model.copyOf('two').name]);
+  expect(model.ceph.holders()).toHaveLength(5);
+});
+
+it('leaves a monitor that only the network keeps out of the majority', async () => {
+  const model = await ModelPool.on(THREE);
+  const { name } = model.copyOf('two');
+  model.distort = ({ monitors }) => ({
+    monitors: monitors.map((one) => ({ ...one, isInQuorum: one.name !== name })),
+  });
+  await model.repair();
+  expect(model.changes).toEqual([]);
+});
+
+it('leaves a monitor that works again after the check', async () => {
+  const model = await ModelPool.on(THREE);
+  model.stop('two', 'mon');
+  model.before = (event) =>
+    event === 'replacing broken monitors' && (model.copyOf('two').daemons.mon!.problem = null);
+  await model.repair();
+  expect(model.changes).toEqual([]);
+});
+
+it('without a majority, replaces no monitor that only crashes: it may have the newest maps', async () => {
+  const model = await ModelPool.on(THREE);
+  for (const node of ['two', 'three']) model.stop(node, 'mon', 'not_running');
+  await expectObstacle(model);
+});
+
+it('without a majority, replaces the monitors whose data is lost, after a warning', async () => {
+  const model = await ModelPool.on(THREE);
+  for (const node of ['two', 'three']) model.stop(node, 'mon', 'file_missing');
+  const markDown = vi.spyOn(model.admin, 'markDown');
+  await expect(model.requests.repair(ctx, 'safe', null)).rejects.toMatchObject({ code: 'conflict' });
+  expect(model.changes).toEqual([]);
+  await model.repair();
+  expect(model.changes.filter((one) => !one.startsWith('start'))).toEqual([
+    'setMonitors one',
+    'eraseMonitor three',
+    'eraseMonitor two',
+  ]);
+  expect([model.ceph.holders(), model.ceph.copiesForWrite, markDown.mock.calls]).toEqual([THREE, 2, []]);
+});
+
+it.each<[string, (model: ModelPool) => unknown]>([
+  [
+    'two hosts are down, but in the cluster',
+    ({ ceph }) => ['two', 'three'].map((one) => (ceph.host(one).isUp = false)),
+  ],
+  [
+    'only half of the remaining hosts answer',
+    (model) => {
+      model.lose('two');
+      model.ceph.host('three').isUp = false;
+    },
+  ],
+  [
+    'all monitors have lost their data',
+    (model) => THREE.map((node) => model.stop(node, 'mon', 'file_missing')),
+  ],
+])('changes nothing if %s', async (_name, arrange) => {
+  const model = await ModelPool.on(THREE);
+  arrange(model);
+  await expectObstacle(model);
+});
+
+it('changes nothing if three removed hosts may have had all copies of some data', async () => {
+  const model = await ModelPool.on([...FOUR, 'five']);
+  model.lose('two', 'three', 'four');
+  await expectObstacle(model);
+});
+
+it('takes a removed host out, and keeps two copies for each write', async () => {
+  const model = await ModelPool.on(THREE);
+  model.lose('two');
+  await model.requests.repair(ctx, 'safe', null);
+  expect(await model.members()).toEqual(both('one', 'three'));
+  expect([model.ceph.holders(), model.ceph.copiesForWrite]).toEqual([['one', 'three'], 2]);
+});
+
+it('keeps a removed host that has the only current copy of some data', async () => {
+  const model = await ModelPool.on(THREE);
+  model.lose('two');
+  model.distort = ({ groups }) => ({ groups: [...groups!, { ...groups![0]!, holders: [] }] });
+  await expect(model.repair()).rejects.toMatchObject({ code: 'conflict' });
+  expect(model.ceph.holders()).toEqual(THREE);
+});
+
+it('moves the data of a removed host that still runs, before it takes it out', async () => {
+  const model = await ModelPool.on(FOUR);
+  model.nodes.delete('two');
+  const evacuation = vi.spyOn(model.admin, 'setIn');
+  // A copy fails right after the evacuation.
+  let questions = 0;
+  model.distort = () => {
+    if (evacuation.mock.calls.length > 0 && ++questions === 1) model.stop('three', 'osd');
+    return {};
+  };
+  await expect(model.repair()).rejects.toMatchObject({ code: 'conflict' });
+  expect(model.ceph.holders()).toEqual(FOUR);
+  model.copyOf('three').daemons.osd!.problem = null;
+  await model.repair();
+  expect(await model.members()).toEqual(both('four', 'one', 'three'));
+});
+
+it('goes on with one host only if the user has agreed to the loss of exactly the others', async () => {
+  const model = await ModelPool.on(THREE);
+  model.lose('two', 'three');
+  const lost = model.ceph.osds.filter(({ uuid }) => uuid !== model.copyOf('one').osdUuid).map(({ id }) => id);
+  const markDown = vi.spyOn(model.admin, 'markDown');
+  for (const agreed of [null, 'another warning'])
+    await expect(model.requests.repair(ctx, 'safe', agreed)).rejects.toMatchObject({ code: 'conflict' });
+  expect(model.changes).toEqual([]);
+  await model.repair();
+  expect(await model.members()).toEqual(both('one'));
+  expect(markDown.mock.calls.map(([, { id }]) => id)).toEqual(lost);
+  expect([model.ceph.copiesForWrite, model.registered?.monitors]).toEqual([1, ['[v2:10.0.0.1:23794]']]);
+});
+
+it('asks again before it lets writers go on with one copy after an interrupted repair', async () => {
+  const model = await ModelPool.on(THREE);
+  model.lose('two', 'three');
+  await model.repair();
+  expect((await plan(model)).warning).toBeNull();
+  model.ceph.copiesForWrite = 2;
+  await expect(model.requests.repair(ctx, 'safe', null)).rejects.toMatchObject({ code: 'conflict' });
+  expect(model.ceph.copiesForWrite).toBe(2);
+});
+
+it('gives monitors and clients new addresses, and deletes nothing', async () => {
+  const model = await ModelPool.on(THREE);
+  for (const node of ['two', 'three']) model.ceph.host(node).address += '0';
+  expect((await plan(model)).warning).toBeNull();
+  await model.repair();
+  expect(model.changes.toSorted()).toEqual(['setMonitors one', 'setMonitors three', 'setMonitors two']);
+  const addresses = ['10.0.0.1', '10.0.0.30', '10.0.0.20'];
+  expect((await model.record()).members.map(({ address }) => address)).toEqual(addresses);
+  expect(model.registered?.monitors).toEqual(addresses.map((address) => `[v2:${address}:23794]`));
+});
+
+it('gets the records back from the copy of this host, and repairs only damaged groups', async () => {
+  const model = await ModelPool.on(THREE);
+  const { fsid } = await model.record();
+  model.ownFile = await model.fileOf('one');
+  await model.pool.change(ctx, () => (model.registered = null));
+  model.distort = ({ groups }) => ({
+    groups: [...groups!, { ...groups![0]!, id: '1.1', states: ['inconsistent'] }],
+  });
+  const repairGroup = vi.spyOn(model.admin, 'repairGroup');
+  await expect(model.requests.repair(ctx, 'other', null)).rejects.toMatchObject({ code: 'not_found' });
+  await model.repair();
+  expect([(await model.record()).fsid, model.registered?.fsid]).toEqual([fsid, fsid]);
+  expect(repairGroup.mock.calls.map(([, id]) => id)).toEqual(['1.1']);
+});
