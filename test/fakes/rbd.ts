@@ -92,7 +92,7 @@ export class ModelRbd {
   start(name = 'ceph', node = 'one'): Pool {
     return createCephPools(ctx, {
       ceph: this.ceph,
-      jobs: this.#jobs,
+      jobs: this.jobs,
       node,
       isAttached: (volumeId) => this.attached.has(volumeId),
       requireOwned: (caller, pool) => new Ownership(this.ceph, pool).require(caller, 'ours'),
@@ -228,7 +228,7 @@ export class ModelRbd {
   };
 
   /** A sender writes the text of its image as one line. */
-  readonly #jobs: Jobs = {
+  readonly jobs: Jobs = {
     run: async (caller, job) => {
       const blockdev = JSON.parse(job.command.find((word) => word.startsWith('{'))!) as Blockdev;
       const spec = [blockdev.pool, blockdev.namespace, blockdev.image].filter(Boolean).join('/');

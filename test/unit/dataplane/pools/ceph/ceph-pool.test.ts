@@ -1,12 +1,14 @@
 /** What only a Ceph pool has to do: locks, the blocklist, other clusters, and rollbacks in place. */
 import { setImmediate } from 'node:timers/promises';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { cephConfig } from '../../../../../src/dataplane/pools/ceph/client/ceph.js';
+import { IDENTIFYING_BYTES } from '../../../../../src/dataplane/file-systems/identify.js';
+import { CEPH_ERRNO, cephConfig, CephError } from '../../../../../src/dataplane/pools/ceph/client/ceph.js';
 import { ForeignImage } from '../../../../../src/dataplane/pools/ceph/foreign-image.js';
 import { LostDataError, type Pool, type Replica } from '../../../../../src/dataplane/pools/pool.js';
 import type { Pass } from '../../../../../src/dataplane/pools/transfers.js';
 import { AppError } from '../../../../../src/errors.js';
 import { type FailPoint, hookFailPoints } from '../../../../../src/lib/fail-points.js';
+import * as sleeping from '../../../../../src/lib/sleep.js';
 import { ignore, labelOf } from '../../../../contract/snapshots-contract.js';
 import { CEPH_POOL, ctx, type ModelImage, ModelRbd } from '../../../../fakes/rbd.js';
 
@@ -228,6 +230,19 @@ describe('a Ceph that fails', () => {
 });
 
 describe('the creation of an image', () => {
+  it.each([
+    ['removes a name without a header', CEPH_ERRNO.EEXIST, ['create', 'rm', 'create']],
+    ['removes nothing after another error', CEPH_ERRNO.EACCES, ['create']],
+  ])('%s', async (_name, code, expected) => {
+    const commands: string[] = [];
+    rbd.before = (command) => {
+      if (command !== 'info' && commands.push(command) === 1)
+        throw new CephError(CEPH_POOL, { code, stderr: '' });
+    };
+    await Promise.allSettled([pool.create(ctx, clone, () => Promise.resolve(true))]);
+    expect(commands).toEqual(expected);
+  });
+
   it('keeps the data and the size of one that exists', async () => {
     await pool.create(ctx, { ...one, sizeBytes: 4 * MIB }, () => Promise.resolve(true));
     expect(rbd.imageOf(one)).toMatchObject({ text: 'newest', size: 8 * MIB });
@@ -241,6 +256,35 @@ describe('the creation of an image', () => {
     await pool.create(ctx, clone, () => Promise.resolve(true));
     expect(rbd.imageOf(clone)).toBe(theirs);
     expect(commands.mock.calls.map(([, , [command]]) => command)).not.toContain('rm');
+  });
+});
+
+describe('the space of a pool', () => {
+  const usageOf = (name: string, stored: number, more = {}) => ({
+    name,
+    stats: { stored, max_avail: 900, ...more },
+  });
+
+  it.each([
+    ['is that of its own RBD pool', 1, [usageOf('another', 1), usageOf('docker', 100)], 900],
+    ['ends at its quota', 1, [usageOf('docker', 100, { quota_bytes: 300 })], 200],
+    [
+      'is no reason to purge while Ceph does not know it',
+      0,
+      [usageOf('docker', 0, { max_avail: 0 })],
+      2 ** 50,
+    ],
+  ])('%s', async (_name, totalBytes, pools, freeBytes) => {
+    vi.spyOn(rbd.ceph, 'ask').mockResolvedValue({ stats: { total_bytes: totalBytes }, pools });
+    expect(await pool.disk()).toMatchObject({ freeBytes });
+  });
+
+  it('is awaited after a purge, so that outdated figures cause no second one', async () => {
+    rbd.sizeBytes = 100 * MIB;
+    const before = await pool.disk();
+    vi.spyOn(sleeping, 'sleep').mockImplementation(() => Promise.resolve(void (rbd.sizeBytes += MIB)));
+    await pool.awaitRelease(ctx, { before, purgedBytes: 3 * MIB });
+    expect(rbd.sizeBytes).toBe(103 * MIB);
   });
 });
 
@@ -321,6 +365,20 @@ describe('a rollback', () => {
     await pool.verify({ ...one, generation: await rollBack() });
   });
 
+  it('takes its source away from a host that may still wake', async () => {
+    const before = image.snapshots[0]!.name;
+    await crashAt('before image rollback', rollBack);
+    expect(image.snapshots[0]!.name).not.toBe(before);
+    await rollBack();
+    expect(image.snapshots[0]!.name).toBe(before);
+  });
+
+  it('does not open the image after its operation has gone to another host', async () => {
+    const confirm = () => (image.text === 'a' ? Promise.reject(new Error('removed')) : Promise.resolve());
+    await expect(rollBack('kept', pool, confirm)).rejects.toThrow('removed');
+    await expectRefusal('conflict', () => pool.verify(one));
+  });
+
   it('gives outdated data a generation after that of the records', async () => {
     const rollback = { name: 'a', kept: labelOf('kept'), progress: ignore };
     expect(await pool.snapshots.rollBack(ctx, { ...one, generation: 5 }, rollback)).toBe(6);
@@ -384,6 +442,29 @@ describe('snapshots', () => {
     await pool.snapshots.delete(ctx, other, 'a');
     expect([await namesOfSnapshots(one), await namesOfSnapshots(other)]).toEqual([['a'], ['b']]);
     expect(image.snapshots).toHaveLength(1);
+  });
+
+  it('keep all their periods, which decide when they expire', async () => {
+    for (const periods of [[], ['daily', 'weekly']]) {
+      const label = labelOf(`with-${String(periods.length)}`, { periods });
+      await pool.snapshots.capture(ctx, one, label.name, ignore);
+      expect(await pool.snapshots.commit(ctx, one, label)).toMatchObject({ periods });
+    }
+  });
+
+  it('fail if their image or their capture is gone', async () => {
+    await pool.snapshots.capture(ctx, one, 'b', ignore);
+    image.snapshots.pop();
+    await expectRefusal('not_found', () => pool.snapshots.commit(ctx, one, labelOf('b')));
+    await expect(pool.snapshots.capture(ctx, clone, 'b', ignore)).rejects.toBeInstanceOf(LostDataError);
+  });
+
+  it('leave no image behind if a clone or a private copy fails', async () => {
+    await crashAt('before clone rename', makeClone);
+    await pool.snapshots.capture(ctx, one, 'b', ignore);
+    vi.spyOn(rbd.jobs, 'run').mockResolvedValue({ code: 1, errors: ['no FUSE'] });
+    await expect(pool.snapshots.keepPrivate(ctx, one, 'b')).rejects.toMatchObject({ code: 'unavailable' });
+    expect(rbd.images.size).toBe(2);
   });
 
   it('are deleted by name, not by age', async () => {
@@ -470,6 +551,47 @@ describe('a move', () => {
     await expectRefusal('not_found', adopt);
   });
 
+  it('only reads its source, and tells the sender which pass is the last', async () => {
+    const jobs = vi.spyOn(rbd.jobs, 'run');
+    await transfer(true);
+    const senders = jobs.mock.calls
+      .map(([, { command }]) => command.join(' '))
+      .filter((one) => one.includes(' send '));
+    expect(senders).toEqual([
+      expect.stringMatching(/"read-only":true.* off .* send live /),
+      expect.stringMatching(/"read-only":true.* off .* send final /),
+    ]);
+  });
+
+  it('marks its source only after the sender has ended', async () => {
+    const run = rbd.jobs.run.bind(rbd.jobs);
+    const ended = Promise.withResolvers<undefined>();
+    vi.spyOn(rbd.jobs, 'run').mockImplementation((caller, job) =>
+      run(caller, job).finally(() => ended.promise),
+    );
+    await pool.transfers.send(ctx, one, { sizeBytes: one.sizeBytes });
+    const marking = pool.moveMarks.mark(one, successor);
+    await setImmediate();
+    expect(await pool.moveMarks.find(one)).toBeNull();
+    ended.resolve(undefined);
+    await marking;
+  });
+
+  it('fails if its job cannot open the image', async () => {
+    vi.spyOn(rbd.jobs, 'run').mockResolvedValue({ code: 1, errors: ['no FUSE'] });
+    await expect(transfer(true)).rejects.toMatchObject({ code: 'unavailable' });
+    await expectRefusal('not_found', adopt);
+  });
+
+  it('gives a snapshot from before a growth its own size', async () => {
+    await pool.grow(ctx, one, 16 * MIB);
+    await transfer(true);
+    expect(imageWith('.incoming')).toMatchObject({
+      size: 16 * MIB,
+      snapshots: [{ size: 8 * MIB, text: 'a' }],
+    });
+  });
+
   it('sends no outdated data', async () => {
     const newer = { ...one, generation: 2 };
     await expectRefusal('conflict', () => pool.transfers.offer(ctx, newer));
@@ -526,6 +648,15 @@ describe('the import of an image', () => {
   ])('refuses one %s', async (_name, code, facts) => {
     Object.assign(image, facts);
     await expectRefusal(code, () => foreign().examine(ctx));
+  });
+
+  it('finds the file system, the size and the generation of one', async () => {
+    image.text = 'XFSB'.padEnd(IDENTIFYING_BYTES, '\0');
+    image.metadata['openebs.state'] = '{"generation":3}';
+    image.snapshots.push({ name: 'a', size: 1, text: '' });
+    expect(await foreign().examine(ctx)).toMatchObject({ fs: 'xfs', sizeBytes: 8 * MIB, generation: 3 });
+    image.features = [];
+    await expectRefusal('invalid_argument', () => foreign().examine(ctx));
   });
 
   it('gives it the lock that keeps a second writer out, and replaces no volume', async () => {
