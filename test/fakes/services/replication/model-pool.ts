@@ -32,6 +32,9 @@ export class ModelPool {
   readonly state = createMemoryState();
   /** The record with which hosts use the volumes. */
   registered: CephPoolRecord | null = null;
+  isDefault = false;
+  /** The monitors of the last login to Ceph. */
+  monitorsTried: readonly string[] = [];
   volumes: VolumeRecord[] = [];
   trash: VolumeRecord[] = [];
   /** The operations that other hosts run. */
@@ -90,7 +93,10 @@ export class ModelPool {
     records: this.#records,
     call: this.#call,
     ownFile: () => Promise.resolve(this.ownFile),
-    connect: () => this.admin,
+    connect: ({ monitors }) => {
+      this.monitorsTried = monitors;
+      return this.admin;
+    },
   });
 
   readonly deps: RequestDeps = {
@@ -108,7 +114,8 @@ export class ModelPool {
       has: () => this.registered !== null,
       rejectIfNameIsTaken: () => undefined,
       checkAllHere: () => Promise.resolve({}),
-      create: (_ctx, { fsid, monitors, name }) => {
+      create: (_ctx, { fsid, isDefault, monitors, name }) => {
+        this.isDefault = isDefault === true;
         this.registered = stub<CephPoolRecord>({ name, fsid, monitors });
         return Promise.resolve([]);
       },

@@ -21,6 +21,7 @@ import type { RoleStatus } from '../../../../src/dataplane/roles/role-client.js'
 import type { RoleContainer } from '../../../../src/dataplane/roles/role-container.js';
 import type { OwnImage } from '../../../../src/docker/own-image.js';
 import { AppError } from '../../../../src/errors.js';
+import { hookFailPoints } from '../../../../src/lib/fail-points.js';
 import type { CephTools } from '../../../../src/services/replication/ceph/admin.js';
 import { type Daemon, DAEMONS } from '../../../../src/services/replication/ceph/configuration.js';
 import { clusterExtension } from '../../../../src/services/replication/cluster-extension.js';
@@ -153,6 +154,7 @@ beforeEach(() => {
 });
 
 afterEach(() => {
+  hookFailPoints(null);
   vi.restoreAllMocks();
   rmSync(host.root, { recursive: true });
 });
@@ -232,6 +234,21 @@ describe('a device', () => {
     expect(contentOf(host.second)).toBe('');
   });
 
+  it('is known as ours after a crash that follows its label', async () => {
+    hookFailPoints((point) =>
+      point === 'after member disk' ? Promise.reject(new Error('crash')) : undefined,
+    );
+    await expect(prepare()).rejects.toThrow('crash');
+    await member.erase(ctx, { fsid });
+    expect(contentOf(host.second)).toBe('');
+  });
+
+  it('is not taken while the cluster is taken down', async () => {
+    host.isBeingTakenDown = true;
+    await expect(prepare()).rejects.toMatchObject({ code: 'conflict' });
+    expect(contentOf(host.second)).toBe('');
+  });
+
   it('is found again by an interrupted preparation, which leaves the disk that has its name now', async () => {
     writeTo(host.first, 'orders');
     await prepare();
@@ -273,6 +290,32 @@ describe('a device', () => {
 });
 
 describe('the daemons', () => {
+  it.each([
+    ['a file', () => ({ sizeBytes: MIB }), ['osd', 'disk.img'], () => []],
+    ['a device', () => ({ device: host.second }), ['osd'], () => [host.second]],
+  ])('see only their own data, with %s', async (_name, medium, files, disks) => {
+    await join(medium());
+    const seen = [...host.containers.values()].map(({ container }) => [
+      container.binds?.map(({ source }) => path.basename(source)),
+      container.devices,
+    ]);
+    expect(seen).toEqual([
+      [['mon'], []],
+      [[], []],
+      [files, disks()],
+    ]);
+  });
+
+  it('do not keep a container whose device has another name now', async () => {
+    await join();
+    const running = [...host.containers];
+    swapDisks();
+    for (const [name, container] of running) host.containers.set(name, container);
+    host.status = { state: 'error', code: 'file_missing', error: 'its disk has other data' };
+    await start('osd');
+    expect(host.log).toEqual(['kill osd', 'start osd']);
+  });
+
   it('are formatted once, whatever is missing later', async () => {
     await prepare({ sizeBytes: MIB });
     for (const daemon of [...DAEMONS, ...DAEMONS]) await start(daemon);
@@ -349,7 +392,9 @@ describe('the daemons', () => {
 
   it('lose only the data of the monitor when it is replaced', async () => {
     await join({ sizeBytes: MIB });
-    await member.eraseMonitor(ctx, { fsid, members: [own, peer] });
+    const members = [own, { ...peer, address: '10.1.0.2' }];
+    await member.eraseMonitor(ctx, { fsid, members });
+    expect(await member.file()).toMatchObject({ members, monitorMap: { members } });
     expect(['mon', 'osd', 'disk.img'].map((name) => existsSync(host.file(name)))).toEqual([
       false,
       true,

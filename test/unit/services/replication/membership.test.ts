@@ -54,7 +54,58 @@ it.each<[string, (model: ModelPool) => Promise<unknown>]>([
   await command(model);
 });
 
+it('cannot be canceled once a step gives the pool to volumes, or gives up a copy', () => {
+  const steps = new ModelPool().requests.kinds.flatMap((kind) => kind.steps);
+  expect(steps.filter((step) => step.isPointOfNoReturn).map(({ name }) => name)).toEqual([
+    'adding the pool to the cluster',
+    'taking the host out of the pool',
+    'removing the pool from the cluster',
+  ]);
+});
+
+describe('the record', () => {
+  it('does not come back after another host has deleted it', async () => {
+    const { pool, state } = await ModelPool.on(THREE);
+    const transact = state.transact.bind(state);
+    vi.spyOn(state, 'transact').mockImplementationOnce(async (...late) => {
+      await pool.change(ctx, () => null);
+      return transact(...late);
+    });
+    expect(await pool.change(ctx, (now) => now && { ...now, members: now.members.slice(1) })).toBeNull();
+    expect(await pool.fetch(ctx)).toBeNull();
+  });
+
+  it('takes its members from no other Ceph', async () => {
+    const model = await ModelPool.on(THREE);
+    const ceph = await (await ModelPool.on(FOUR)).admin.observe(ctx);
+    await model.pool.noteMembers(ctx, OTHER_FSID, ceph);
+    expect((await model.record()).members).toHaveLength(3);
+  });
+});
+
 describe('the creation', () => {
+  it('keeps no other number of copies than three', async () => {
+    const model = new ModelPool();
+    const request = {
+      name: 'safe',
+      size: '4G',
+      nodes: THREE,
+      port: 23_794,
+      isEncrypted: true,
+      isDefault: false,
+    };
+    await expectRefusal(model, 'invalid_argument', () =>
+      model.requests.create(ctx, { ...request, replicas: 2 }),
+    );
+  });
+
+  it('gives the pool to volumes only when all its disks serve', async () => {
+    const model = new ModelPool();
+    model.distort = ({ osds }) => ({ osds: osds.map((one) => ({ ...one, isUp: one.id !== 1 })) });
+    await expect(model.create(THREE)).rejects.toMatchObject({ code: 'unavailable' });
+    expect(model.registered).toBeNull();
+  });
+
   it.each([[['one', 'two']], [['one', 'two', 'two']]])('needs three hosts, not %j', async (nodes) => {
     const model = new ModelPool();
     await expectRefusal(model, 'invalid_argument', () => model.create(nodes));
@@ -210,6 +261,26 @@ describe('adding a host', () => {
     model.ceph.monitors = model.ceph.monitors.filter(({ name }) => name !== model.copyOf('two').name);
     at(model, 'giving up lost copies', () => (model.copyOf('two').daemons.osd!.problem = null));
     await expectRefusal(model, 'conflict', () => model.add('two'));
+  });
+
+  it('deletes no copy whose monitor has joined after the check', async () => {
+    const model = await ModelPool.on(THREE);
+    await model.add('four');
+    const { name } = model.copyOf('four');
+    model.ceph.osds.pop();
+    model.changes.length = 0;
+    const observe = vi.spyOn(model.admin, 'observe');
+    const { osds, ...joined } = await model.admin.observe(ctx);
+    model.ceph.monitors = model.ceph.monitors.filter((one) => one.name !== name);
+    const survey = model.pool.survey.bind(model.pool);
+    at(model, 'giving up lost copies', () =>
+      vi.spyOn(model.pool, 'survey').mockImplementationOnce(async (...call) => {
+        const found = await survey(...call);
+        observe.mockResolvedValue({ ...joined, osds });
+        return found;
+      }),
+    );
+    await expectRefusal(model, 'conflict', () => model.add('four'));
   });
 
   it('deletes no copy while Ceph does not know who has the data', async () => {

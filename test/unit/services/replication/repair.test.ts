@@ -183,5 +183,69 @@ it('gets the records back from the copy of this host, and repairs only damaged g
   await expect(model.requests.repair(ctx, 'other', null)).rejects.toMatchObject({ code: 'not_found' });
   await model.repair();
   expect([(await model.record()).fsid, model.registered?.fsid]).toEqual([fsid, fsid]);
+  expect(model.isDefault).toBe(false);
   expect(repairGroup.mock.calls.map(([, id]) => id)).toEqual(['1.1']);
+});
+
+it('goes on with the one host that still has its files, and marks the other disks as down', async () => {
+  const model = await ModelPool.on(THREE);
+  const { osdUuid } = model.copyOf('one');
+  for (const node of ['two', 'three']) model.ceph.host(node).copy = null;
+  const markDown = vi.spyOn(model.admin, 'markDown');
+  expect((await plan(model)).warning).not.toBeNull();
+  await model.repair();
+  expect(model.changes).toEqual(['setMonitors one']);
+  const lost = model.ceph.osds.filter(({ uuid }) => uuid !== osdUuid).map(({ id }) => id);
+  expect(markDown.mock.calls.map(([, { id }]) => id)).toEqual(lost);
+});
+
+it('lets writers go on with one copy only with consent, also if a host is lost during the repair', async () => {
+  const model = await ModelPool.on(THREE);
+  for (const [left, agreed] of [
+    [1, null],
+    [2, 'an earlier warning'],
+  ] as const) {
+    model.before = (event) => {
+      model.distort = ({ monitors }) => (event === 'finishing' ? { monitors: monitors.slice(0, left) } : {});
+    };
+    await model.requests.repair(ctx, 'safe', agreed);
+  }
+  expect(model.ceph.copiesForWrite).toBe(2);
+});
+
+it('lets a new monitor join the others, so that it cannot form a Ceph of its own', async () => {
+  const model = await ModelPool.on(THREE);
+  model.stop('two', 'mon');
+  const call = vi.spyOn(model.deps, 'call');
+  await model.repair();
+  const [, , , input] = call.mock.calls.find(([, , name]) => name === 'eraseMonitor')!;
+  const members = ['one', 'three', 'two'].map((node) => ({ name: model.copyOf(node).name }));
+  expect(input).toMatchObject({ members });
+});
+
+it('tells clients no list that the monitors have not taken, and changes no other pool with this name', async () => {
+  const model = await ModelPool.on(THREE);
+  const { monitors } = await model.admin.observe(ctx);
+  const before = model.registered!;
+  model.ceph.host('two').address = '10.1.0.2';
+  model.distort = () => ({ monitors });
+  await expect(model.repair()).rejects.toMatchObject({ code: 'unavailable' });
+  expect(model.registered).toEqual(before);
+  model.distort = () => ({});
+  model.ceph.host('two').address = '10.2.0.2';
+  model.registered = { ...before, fsid: 'another' };
+  await model.repair();
+  expect(model.registered.monitors).toEqual(before.monitors);
+});
+
+it('also asks the monitors that this host knows, if they are of the same pool', async () => {
+  const model = await ModelPool.on(THREE);
+  const own = { ...(await model.fileOf('one')), address: '10.1.0.1' };
+  const counts: number[] = [];
+  for (const fsid of [own.pool.fsid, 'another']) {
+    model.ownFile = { ...own, pool: { ...own.pool, fsid } };
+    await model.survey();
+    counts.push(model.monitorsTried.length);
+  }
+  expect(counts).toEqual([4, 3]);
 });
