@@ -7,8 +7,10 @@ import { type RunnerTask, type RunnerTestCase, TestRunner } from 'vitest';
 import { append, BASELINES, isKilled, ROUND, type Round, type Trial, TRIALS } from './journal.js';
 import type { Probes } from './mutants.js';
 
-/** A mutant that passes more probes in one test is in an endless loop, which no timer can interrupt. */
-const MAX_PROBES = 5_000_000;
+/** No timer can interrupt an endless loop, so every so many probes read the clock. */
+const PROBES_PER_CHECK = 32;
+/** A loop that goes on for this long after its deadline catches the error. */
+const KILL_AFTER_MS = 10_000;
 // Tests can replace the global ones.
 const { setInterval, clearInterval } = globalThis;
 const now = performance.now.bind(performance);
@@ -26,12 +28,13 @@ const round = existsSync(ROUND) ? (JSON.parse(readFileSync(ROUND, 'utf8')) as Ro
 const reached = new Set<string>();
 let active = new Set<string>();
 let probeCount = 0;
+/** When the current run of a test times out, by `ownTime`. */
+let deadline = Infinity;
 
 function probe<T>(id: string, actual: T, mutated: T): T {
-  if (active.size > 0 && ++probeCount > MAX_PROBES) {
-    // The loop may catch the error.
-    if (probeCount > MAX_PROBES + 1000) process.kill(process.pid, 'SIGKILL');
-    throw new Error('the test is in an endless loop');
+  if (active.size > 0 && ++probeCount % PROBES_PER_CHECK === 0 && ownTime() > deadline) {
+    if (ownTime() > deadline + KILL_AFTER_MS) process.kill(process.pid, 'SIGKILL');
+    throw new Error('the test takes too long');
   }
   if (Boolean(actual) !== Boolean(mutated)) reached.add(id);
   return active.has(id) ? mutated : actual;
@@ -88,14 +91,13 @@ export default class MutationRunner extends TestRunner {
     this.#group = this.#groups.shift() ?? [];
     active = new Set(this.#group);
     reached.clear();
-    probeCount = 0;
     this.#hasTimedOut = false;
     if (active.size === 1) for (const mutant of active) note(mutant, test, 'started');
   }
 
   async runTask(test: RunnerTestCase): Promise<void> {
     const timeout = Promise.withResolvers<never>();
-    const deadline = ownTime() + (round?.tests[test.id]?.timeoutMs ?? test.timeout);
+    deadline = ownTime() + (round?.tests[test.id]?.timeoutMs ?? test.timeout);
     const timer = setInterval(() => {
       if (ownTime() < deadline) return;
       this.#hasTimedOut = true;
@@ -109,6 +111,7 @@ export default class MutationRunner extends TestRunner {
       throw reason;
     } finally {
       clearInterval(timer);
+      deadline = Infinity;
     }
   }
 
