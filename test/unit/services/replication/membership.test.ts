@@ -472,6 +472,16 @@ describe('the removal of an old copy', () => {
     expect(hostsWithCopy(model)).not.toContain('one');
   });
 
+  it('asks the Ceph of the copy, not that of another pool of the cluster', async () => {
+    const model = await start();
+    const members = [{ name: 'five-00000000', address: '10.9.9.9' }];
+    await model.pool.change(ctx, (now) => ({ ...now!, fsid: OTHER_FSID, members }));
+    await expectRefusal(model, 'in_use', () => removeOld(model, true));
+    expect(model.monitorsTried.toSorted()).toEqual(
+      [1, 2, 3, 4].map((last) => `[v2:10.0.0.${String(last)}:23794]`),
+    );
+  });
+
   it('deletes the copy of a clone only while the original serves it at another address', async () => {
     const model = await start('two');
     model.ceph.host('one').address = model.copyOf('two').address;

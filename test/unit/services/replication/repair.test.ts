@@ -249,3 +249,16 @@ it('also asks the monitors that this host knows, if they are of the same pool', 
   }
   expect(counts).toEqual([4, 3]);
 });
+
+it('marks no disk as down whose host only lacks its monitor, or is only away', async () => {
+  const model = await ModelPool.on([...FOUR, 'five']);
+  model.ceph.host('three').isUp = false;
+  const { name } = model.copyOf('two');
+  model.before = (event) => {
+    if (event === 'giving up the copies of removed hosts')
+      model.ceph.monitors = model.ceph.monitors.filter((one) => one.name !== name);
+  };
+  const markDown = vi.spyOn(model.admin, 'markDown');
+  await model.repair();
+  expect(markDown).not.toHaveBeenCalled();
+});
