@@ -26,7 +26,10 @@ describe.skipIf(whyNoConda !== null)('the links of a container', () => {
     await host.shellOk('mkdir /srv/wiki-disk; ln -s wiki-disk /srv/wiki; echo A=1 >/srv/shared.env');
     const app = confined({ env_file: './config/app.env', volumes: ['./config:/config', 'db:/db'] });
     const volumes = { db: { driver: 'openebs', driver_opts: { size: '64M' } } };
-    await wiki.write({ 'compose.yaml': { services: { app }, volumes }, 'config/app.env': 'B=1' });
+    await wiki.write({
+      'compose.yaml': { name: 'wiki', services: { app }, volumes },
+      'config/app.env': 'B=1',
+    });
     await wiki.run('ln -s /srv/shared.env .env; docker compose up -d');
     await wiki.inside(
       'app',
@@ -55,9 +58,9 @@ describe.skipIf(whyNoConda !== null)('the links of a container', () => {
     const media = new Application(host, 'media');
     const services = {
       library: confined({ volumes: ['./media:/data'] }),
-      loader: confined({ volumes: ['./media/downloads:/downloads', './db:/db'] }),
+      loader: confined({ volumes: ['./media/downloads:/downloads'] }),
     };
-    await media.write({ 'compose.yaml': { services }, 'media/downloads/film': 'film', 'db/PG_VERSION': '1' });
+    await media.write({ 'compose.yaml': { services }, 'media/downloads/film': 'film' });
     await media.run(`docker compose up -d
       echo password-of-the-test | docker openebs backup repo add nas /srv/repository --password-file - --create
       docker openebs backup create --project media --repo nas --yes`);
@@ -81,9 +84,9 @@ describe.skipIf(whyNoConda !== null)('the links of a container', () => {
     const shop = new Application(host, 'shop');
     const app = confined({ volumes: ['./state/db:/db'] });
     await shop.write({ 'compose.yaml': { services: { app } }, 'state/db/PG_VERSION': '1' });
-    await shop.run(`docker compose up -d; docker openebs project protect shop -o backup=none --yes
+    await shop.run(`docker compose up -d; docker openebs project protect shop --yes
       test -L state/db; mkdir /srv/victim; mv state kept; mkdir state
-      docker run -d --name neighbour --network none --cap-drop ALL -v /srv/shop:/shop lab sleep 100000
+      docker run -d --name neighbour --network none --cap-drop ALL -v /srv/shop:/shop lab
       docker exec neighbour sh -c 'rmdir /shop/state; ln -s /srv/victim /shop/state'`);
     const refused = await shop.try('docker openebs project unprotect shop --yes');
     expect(await shop.run('ls -A /srv/victim')).toBe('');
