@@ -160,7 +160,7 @@ async function confirmOutsideChanges(
     context.printError(
       `The rollback changes files outside of the directory of project ${request.project}:\n`,
     );
-    context.printError(table(['FILE', 'ACTION', 'LINK'], rows));
+    printLines(context, table(['FILE', 'ACTION', 'LINK'], rows));
     await requireConsent(context, options, {
       question: 'Change these files?',
       outcome: 'nothing was rolled back',
