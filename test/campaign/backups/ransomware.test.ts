@@ -65,8 +65,8 @@ function loginOf(vault: Vault, password: string): string {
 }
 
 async function backupsOf(shop: Application, words: string): Promise<BackupMessage[]> {
-  const lines = await shop.run(`docker openebs backup ls ${words} --format json 2>/dev/null`);
-  return lines.split('\n').flatMap((line) => (line === '' ? [] : (JSON.parse(line) as BackupMessage)));
+  const lines = (await shop.run(`docker openebs backup ls ${words} --format json`)).split('\n');
+  return lines.filter((line) => line.startsWith('{')).map((line) => JSON.parse(line) as BackupMessage);
 }
 
 /** A schedule whose removals the server refuses succeeds, and `status` shows that without an alarm. */

@@ -55,6 +55,9 @@ const WRITING = [...READING, 'CHOWN', 'FOWNER', 'FSETID', 'MKNOD', 'SETFCAP'];
 const BACKUP_WAIT_MINUTES = 45;
 const REMOVAL_WAIT_MINUTES = 10;
 const MAX_LIST_BYTES = 48 << 20;
+/** How many IDs one command lists, and how many of these commands may crash. Each takes about a second. */
+const LIST_BATCH = 500;
+const MAX_LIST_CRASHES = 50;
 /** An append-only repository refuses each removal, so it gets only the first batch of many thousands. */
 const FORGET_BATCH = 100;
 /** How long a check of the repository's ID stays valid. Each check costs a job and 0.5 s of CPU time. */
@@ -78,14 +81,61 @@ export class JobRestic implements Restic {
     // Forces the check, because it fails within seconds if the server is down, and a user is waiting.
     this.#checked.delete(repository.name);
     await this.#rejectOther(ctx, repository);
-    const { commands } = this.#parts;
     const list = new SnapshotList();
+    try {
+      await this.#readSnapshots(
+        ctx,
+        repository,
+        list,
+        ids.length > 0 ? ['--', ...ids] : [`--tag=${OWN_TAG}`],
+      );
+    } catch (reason) {
+      if (ids.length > 0 || !hasProblem(reason, 'failed')) throw reason;
+      return this.#listAroundCrashes(ctx, repository);
+    }
+    return list.backups();
+  }
+
+  /**
+   * restic skips a snapshot that it cannot decrypt, but crashes on a file of less than 16 bytes. Halving the
+   * IDs finds such files.
+   */
+  async #listAroundCrashes(ctx: Ctx, repository: Repository): Promise<Backup[]> {
+    const command = { words: ['list', 'snapshots'] };
+    const text = await this.#parts.commands.read(ctx, repository, command, MAX_LIST_BYTES);
+    const list = new SnapshotList();
+    let crashes = 0;
+    const hasRead = (ids: readonly string[]) =>
+      this.#readSnapshots(ctx, repository, list, ['--', ...ids]).then(
+        () => true,
+        (reason: unknown) => {
+          crashes += 1;
+          if (!hasProblem(reason, 'failed') || crashes > MAX_LIST_CRASHES) throw reason;
+          return false;
+        },
+      );
+    const read = async (ids: readonly string[]): Promise<void> => {
+      if (ids.length <= LIST_BATCH && (await hasRead(ids))) return;
+      if (ids.length <= 1) return;
+      const half = Math.ceil(ids.length / 2);
+      await read(ids.slice(0, half));
+      await read(ids.slice(half));
+    };
+    await read(text.match(/^[0-9a-f]{64}$/gm) ?? []);
+    return list.backups();
+  }
+
+  async #readSnapshots(
+    ctx: Ctx,
+    repository: Repository,
+    list: SnapshotList,
+    filter: readonly string[],
+  ): Promise<void> {
+    const { commands } = this.#parts;
     const onOutput = (chunk: Buffer) => {
       if (!list.add(chunk)) throw repositoryError(commands.attemptOn(repository), 'too many backups');
     };
-    const filter = ids.length > 0 ? ['--', ...ids] : [`--tag=${OWN_TAG}`];
     await commands.run(ctx, repository, { words: ['snapshots', '--json', ...filter], onOutput });
-    return list.backups();
   }
 
   async backup(ctx: Ctx, repository: Repository, request: BackupRequest): Promise<Backup> {

@@ -28,7 +28,7 @@ export async function findCandidates(
 ): Promise<Candidates> {
   const { ids, project, volume } = selection;
   const all = await restic.listAll(ctx, repository).catch((reason: unknown) => {
-    if (ids.length > 0 && hasProblem(reason, 'too many backups')) return null;
+    if (ids.length > 0 && hasProblem(reason, 'too many backups', 'failed')) return null;
     throw reason;
   });
   const listed = all ?? (await restic.listAll(ctx, repository, ids));

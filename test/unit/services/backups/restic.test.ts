@@ -284,6 +284,27 @@ describe('snapshots that somebody has added', () => {
     expect(await restic.listAll(ctx, repository)).toMatchObject([{ id: ID }]);
   });
 
+  /** restic crashes if it reads one of the short files, which have the lowest IDs. */
+  function addShortFiles(count: number): void {
+    const short = Array.from({ length: count }, (_, index) => String(index).padStart(64, '0'));
+    const all = [...short, real.id, forged.id];
+    scripts['list snapshots'] = () => ({ code: 0, output: all.join('\n') });
+    scripts['snapshots'] = (job) => {
+      const ids = wordsOf(job).split(' ').slice(1);
+      return ids.length === 0 || ids.some((id) => short.includes(id))
+        ? { code: 2, errors: ['panic: runtime error: slice bounds out of range [16:7]'] }
+        : { code: 0, output: JSON.stringify([real, forged].filter(({ id }) => ids.includes(id))) };
+    };
+  }
+
+  it('do not disturb the list if a few of them crash restic, and fail it if many do', async () => {
+    addShortFiles(3);
+    expect(await restic.listAll(ctx, repository)).toMatchObject([{ id: ID }, { id: forged.id }]);
+    addShortFiles(600);
+    await expect(restic.listAll(ctx, repository)).rejects.toMatchObject({ problem: 'failed' });
+    expect(await restic.listAll(ctx, repository, [ID])).toMatchObject([{ id: ID }]);
+  });
+
   it('fail the list if they are too many', async () => {
     const text = JSON.stringify(forged);
     scripts['snapshots'] = () => ({

@@ -81,16 +81,16 @@ describe.each<[string, Backup[]]>([
 });
 
 describe('an ID', () => {
-  it('works if the repository has too many backups for a list', async () => {
+  it.each(['too many backups', 'failed'] as const)('works without the list: %s', async (problem) => {
     const restic = repositoryWith(real);
     const listAll = restic.listAll.bind(restic);
     vi.spyOn(restic, 'listAll').mockImplementation((caller, repository, ids = []) =>
       ids.length > 0
         ? listAll(caller, repository, ids)
-        : Promise.reject(new RepositoryError('too many backups', 'too many')),
+        : Promise.reject(new RepositoryError(problem, 'no list')),
     );
     expect((await choose(restic, { project: 'shop', ids: ['files'] })).words).toBe('db uploads files');
-    await expect(choose(restic, { project: 'shop' })).rejects.toMatchObject({ problem: 'too many backups' });
+    await expect(choose(restic, { project: 'shop' })).rejects.toMatchObject({ problem });
   });
 
   it("of a volume wins over the one that the project's files name", async () => {
