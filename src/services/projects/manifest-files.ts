@@ -1,9 +1,8 @@
 /** Keeps the manifests of project snapshots on this host, in files that only root can read. */
 import { mkdir, readdir, readFile, rm } from 'node:fs/promises';
-import path from 'node:path';
 import { z } from 'zod';
 import { AppError } from '../../errors.js';
-import { readJsonFile, removeUnfinished, unlessMissing, writeFileAtomic } from '../../lib/files.js';
+import { childOf, readJsonFile, removeUnfinished, unlessMissing, writeFileAtomic } from '../../lib/files.js';
 import { parseJson } from '../../lib/json.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import {
@@ -47,7 +46,8 @@ export interface ProjectFiles {
 }
 
 /**
- * Reads and writes the files of all projects. The caller checks the names, and changes one project at a time.
+ * Reads and writes the files of all projects. The caller changes one project at a time. Each method throws
+ * `invalid_argument` for a name that could lead to another directory: the plugin trusts what it reads here.
  */
 export class ManifestFiles {
   readonly #directory: string;
@@ -64,7 +64,7 @@ export class ManifestFiles {
 
   /** Reads all manifests of a project, in any state. */
   async list(project: string): Promise<ProjectFiles> {
-    const files = (await unlessMissing(readdir(path.join(this.#directory, project)))) ?? [];
+    const files = (await unlessMissing(readdir(this.#directoryOf(project)))) ?? [];
     const manifests: Manifest[] = [];
     const damaged: string[] = [];
     for (const file of files.filter((one) => one.startsWith(PREFIX) && one.endsWith(SUFFIX))) {
@@ -102,7 +102,7 @@ export class ManifestFiles {
 
   /** Deletes a manifest if it exists. */
   delete(project: string, name: string): Promise<void> {
-    return rm(path.join(this.#directory, project, fileOf(name)), { force: true });
+    return rm(this.#pathOf(project, fileOf(name)), { force: true });
   }
 
   /** Returns what the last runs of `compose up` have applied or tried to apply, the newest first. */
@@ -118,7 +118,7 @@ export class ManifestFiles {
   }
 
   deleteDeployments(project: string): Promise<void> {
-    return rm(path.join(this.#directory, project, DEPLOYMENTS), { force: true });
+    return rm(this.#pathOf(project, DEPLOYMENTS), { force: true });
   }
 
   /** Returns null if it is missing or damaged. The next capture then writes it again. */
@@ -136,7 +136,7 @@ export class ManifestFiles {
    */
   findState(project: string): Promise<ProjectState | null> {
     const damaged = `/var/lib/openebs/projects/${project}/${STATE} is damaged: delete it, and run "docker openebs project protect ${project}"`;
-    return readJsonFile(path.join(this.#directory, project, STATE), projectStateShape, damaged);
+    return readJsonFile(this.#pathOf(project, STATE), projectStateShape, damaged);
   }
 
   saveState(project: string, state: ProjectState): Promise<void> {
@@ -145,14 +145,13 @@ export class ManifestFiles {
 
   /** Deletes the state and the definition of a project. Its snapshots stay. */
   async forget(project: string): Promise<void> {
-    for (const file of [STATE, DEFINITION])
-      await rm(path.join(this.#directory, project, file), { force: true });
+    for (const file of [STATE, DEFINITION]) await rm(this.#pathOf(project, file), { force: true });
   }
 
   /** Reads what `saveMove` has written. Returns null if the project is not moving. */
   findMove<Plan>(project: string, shape: z.ZodType<Plan>): Promise<Plan | null> {
     const damaged = `/var/lib/openebs/projects/${project}/${MOVE} is damaged: make sure that only one host has the project, and delete the file`;
-    return readJsonFile(path.join(this.#directory, project, MOVE), shape, damaged);
+    return readJsonFile(this.#pathOf(project, MOVE), shape, damaged);
   }
 
   /** Writes the plan for the move of a project atomically. */
@@ -162,7 +161,7 @@ export class ManifestFiles {
 
   /** Deletes that plan if it exists. */
   deleteMove(project: string): Promise<void> {
-    return rm(path.join(this.#directory, project, MOVE), { force: true });
+    return rm(this.#pathOf(project, MOVE), { force: true });
   }
 
   /** Returns null if the last rollback was not interrupted. */
@@ -177,20 +176,28 @@ export class ManifestFiles {
 
   /** Deletes that note if it exists. */
   deleteInterruptedRollback(project: string): Promise<void> {
-    return rm(path.join(this.#directory, project, INTERRUPTED), { force: true });
+    return rm(this.#pathOf(project, INTERRUPTED), { force: true });
+  }
+
+  #directoryOf(project: string): string {
+    return childOf(this.#directory, project);
+  }
+
+  #pathOf(project: string, file: string): string {
+    return childOf(this.#directoryOf(project), file);
   }
 
   #text(project: string, file: string): Promise<string | null> {
-    return unlessMissing(readFile(path.join(this.#directory, project, file), 'utf8'));
+    return unlessMissing(readFile(this.#pathOf(project, file), 'utf8'));
   }
 
   async #write(project: string, file: string, value: object): Promise<void> {
-    const directory = path.join(this.#directory, project);
+    const directory = this.#directoryOf(project);
     await mkdir(directory, { recursive: true, mode: 0o700 });
     // One write would take the temporary file of another one for the leftover of a crash.
     await this.#writes.run(project, new AbortController().signal, async () => {
       await removeUnfinished(directory);
-      await writeFileAtomic(path.join(directory, file), JSON.stringify(value));
+      await writeFileAtomic(childOf(directory, file), JSON.stringify(value));
     });
   }
 }

@@ -10,7 +10,7 @@ import { checkpointOf } from '../../../operations/operation.js';
 import { volumesOf } from '../../projects/hosts/records.js';
 import { projectPlanOf } from '../projects/plan.js';
 import { changeSummary } from '../projects/summaries.js';
-import { parseProjectName } from '../../projects/manifest.js';
+import { isProjectName, parseProjectName } from '../../projects/manifest.js';
 import { requireVolume, runningController } from '../../snapshots/hosts.js';
 import type { OperationRecord } from '../../../cluster/state/records.js';
 import { withReleasedDrops } from '../backup-health.js';
@@ -50,7 +50,7 @@ interface Located {
 const projectRoute: RequestRoute<string, FoundProject> = {
   name: 'backup-find-project',
   action: 'look for the project on',
-  input: z.string(),
+  input: z.string().refine(isProjectName),
   output: z.object({
     name: z.string(),
     hasContainers: z.boolean(),

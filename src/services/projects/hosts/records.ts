@@ -7,6 +7,7 @@ import type { ClusterExtension } from '../../../cluster/extension.js';
 import { codec } from '../../../cluster/state/codec.js';
 import { keys } from '../../../cluster/state/keys.js';
 import type { VolumeRecords } from '../../../volumes/records/volume-records.js';
+import { isProjectName } from '../manifest.js';
 import { placeShape, projectStateShape } from '../places/shapes.js';
 import { type HostListDeps, HostLists } from './host-lists.js';
 
@@ -18,7 +19,7 @@ export const clusterExtension: ClusterExtension = {
 };
 
 const summaryShape = projectStateShape.omit({ databases: true }).extend({
-  name: z.string(),
+  name: z.string().refine(isProjectName),
   hasContainers: z.boolean(),
   /** Only those that can have data. */
   places: z.array(placeShape),
