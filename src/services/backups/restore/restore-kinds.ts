@@ -28,7 +28,7 @@ import { backupFields } from '../volume-fields.js';
 
 export interface RestoreKindDeps extends PopulatingKindDeps, RoomDeps {
   readonly jobs: Jobs;
-  readonly restic: Pick<Restic, 'restore'>;
+  readonly restic: Pick<Restic, 'listAll' | 'restore'>;
   readonly repositories: Pick<Repositories, 'get'>;
   readonly reports: Pick<BackupReports, 'restored'>;
 }
@@ -80,6 +80,7 @@ export function restoreKind(deps: RestoreKindDeps): PopulatingKind<RestoreSource
       const { source } = operation.parameters;
       return queues.run(source.queue, ctx.signal, () =>
         twiceIfDamaged(async () => {
+          await rejectUnlessOfVolume(ctx, deps, source);
           // The snapshot, and the volumes before this one in the queue, have taken space.
           await checkRoom(ctx, deps, operation);
           if (source.paths.length === 0) await empty(ctx, deps, operation, directory);
@@ -114,6 +115,22 @@ export function extractionKind(deps: RestoreKindDeps): OperationKind<Extraction>
     undo: (ctx, operation) =>
       operation.remark(ctx, `${operation.parameters.directory} may have a part of the files`),
   };
+}
+
+/**
+ * Any host can ask for a restore, and can read the volume afterwards. So the repository must confirm that the
+ * backup is of a volume: that of a directory has files of a host.
+ * @throws `conflict`; RepositoryError
+ */
+async function rejectUnlessOfVolume(
+  ctx: Ctx,
+  { repositories, restic }: RestoreKindDeps,
+  { backup: { id }, repository }: RestoreSource,
+): Promise<void> {
+  const listed = await restic.listAll(ctx, await repositories.get(ctx, repository), [id]);
+  if (listed.some((one) => one.id === id && one.type === 'volume')) return;
+  const text = `repository ${repository} has no backup ${id.slice(0, 8)} of a volume: choose one from "docker openebs backup ls"`;
+  throw new AppError('conflict', text);
 }
 
 function checkRoom(

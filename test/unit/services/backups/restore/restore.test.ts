@@ -6,6 +6,7 @@ import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { changeBackupDefault } from '../../../../../src/services/backups/defaults.js';
 import {
   type BackupIdentity,
+  DIRECTORY_FILE,
   PROJECT_FILE,
   VOLUME_FILE,
 } from '../../../../../src/services/backups/format.js';
@@ -386,6 +387,27 @@ it('writes into no directory that only a record names', async () => {
     const ended = await cluster.plugin('one').operations.awaitEnd(ctx, forged.id);
     expect(ended.error).toContain('no command on that host has asked for it');
   }
+  expect(downloads(cluster)).toBe(1);
+});
+
+it('gives no volume the directory of a project, which a forged record calls a volume', async () => {
+  const cluster = await start();
+  await cluster.backUp({ type: 'directory', name: 'shop_secrets' }, {}, DIRECTORY_FILE);
+  await cluster.restore('db');
+  const [own] = await cluster.operations();
+  const { source, ...others } = own!.parameters as { source: object };
+  const backup = { ...cluster.restic.stored[1]!.backup, type: 'volume' };
+  const parameters = { ...others, volume: 'copy', source: { ...source, backup } };
+  const forged = newOperationRecord({
+    kind: own!.kind,
+    subject: 'copy',
+    volumes: [],
+    node: 'one',
+    parameters,
+  });
+  const then = [{ put: keys.operation(forged.id), value: records.operation.encode(forged) }];
+  await cluster.memory.transact(ctx, { if: [], then });
+  expect(await cluster.plugin('one').operations.awaitEnd(ctx, forged.id)).toMatchObject({ state: 'failed' });
   expect(downloads(cluster)).toBe(1);
 });
 
