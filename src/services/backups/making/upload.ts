@@ -42,10 +42,13 @@ export interface Upload {
 
 const dockerShape = volumeDescriptionShape.pick({ labels: true, dockerOptions: true });
 
+/** The caller chooses the files of a volume. They must not pass for those of a directory of this host. */
+const volumeIdentityShape = identityShape.extend({ type: z.literal('volume') });
+
 const uploadRoute: RequestRoute<Upload & AttemptKey, Backup> = {
   name: 'backup-upload',
   action: 'upload the backup from',
-  input: attemptKey.extend({ repository: z.string(), identity: identityShape, docker: dockerShape }),
+  input: attemptKey.extend({ repository: z.string(), identity: volumeIdentityShape, docker: dockerShape }),
   output: backupShape,
 };
 

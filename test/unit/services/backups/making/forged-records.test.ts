@@ -4,6 +4,7 @@ import { keys } from '../../../../../src/cluster/state/keys.js';
 import { newOperationRecord } from '../../../../../src/cluster/state/operation-record.js';
 import { type OperationRecord, records } from '../../../../../src/cluster/state/records.js';
 import { AppError } from '../../../../../src/errors.js';
+import { asObject } from '../../../../../src/lib/json.js';
 import { type BackupIdentity, identityShape, tagsOf } from '../../../../../src/services/backups/format.js';
 import { BackupCluster } from '../../../../fakes/services/backups/backup-cluster.js';
 import { ctx } from '../../../../fakes/volume-host.js';
@@ -64,6 +65,19 @@ it('does not take a scheduled backup for an interrupted attempt because a record
   const parameters = { repository: 'main', dueAt: '2026-03-02T01:00:00Z' };
   await forge(cluster, { id: formerOperationId(cluster), parameters, checkpoint: { runs: 1 } });
   expect(cluster.contents()).toEqual(['db: first', 'db: second']);
+});
+
+it.each(['directory', 'project'])('saves no volume as the backup of a %s', async (type) => {
+  const cluster = await start();
+  const { link } = cluster.undo('one');
+  const request = link.request.bind(link);
+  vi.spyOn(link, 'request').mockImplementation((caller, node, route, input, progress) => {
+    const { identity } = asObject(input);
+    const forged = { ...asObject(input), identity: { ...asObject(identity), type } };
+    return request(caller, node, route, identity === undefined ? input : forged, progress);
+  });
+  expect(await cluster.ended(await cluster.begin('db'))).toMatchObject({ state: 'failed' });
+  expect(cluster.restic.stored).toEqual([]);
 });
 
 it.each(['lineage', 'run', 'project', 'due', 'source', 'upload', 'periods'])(
