@@ -16,8 +16,9 @@ export interface Candidates {
 }
 
 /**
- * The ID of a project's files implies the IDs of the backups that were made with them. With `--project`, it
- * also rules out the volumes that the project did not have.
+ * The ID of a project's files implies the IDs of the backups that were made with them, and rules out all
+ * others that claim their run. With `--project`, it also rules out the volumes that the project did not
+ * back up.
  * @throws RepositoryError; `invalid_argument` for an unknown ID; `conflict` for a damaged description
  */
 export async function findCandidates(
@@ -35,16 +36,22 @@ export async function findCandidates(
   if (volume !== undefined) return { backups: listed, ids };
   const named = ids.map((id) => findById(listed, id));
   const descriptions: ProjectDescription[] = [];
-  for (const backup of named.filter(({ type }) => type === 'project'))
-    descriptions.push(await readProjectDescription(ctx, { restic, repository, backup }));
+  const knownRuns = new Set<string>();
+  for (const backup of named.filter(({ type }) => type === 'project')) {
+    const description = await readProjectDescription(ctx, { restic, repository, backup });
+    descriptions.push(description);
+    if (description.backups !== undefined) knownRuns.add(backup.run);
+  }
   if (descriptions.length === 0) return { backups: listed, ids };
   const madeWith = new Set(descriptions.flatMap((one) => one.backups ?? []));
   const backups = all ?? (await restic.listAll(ctx, repository, [...madeWith, ...ids]));
   // Some may have expired.
   const implied = backups.filter(({ id }) => madeWith.has(id));
   const names = new Set([...descriptions.flatMap(dataNamesOf), ...[...named, ...implied].map(nameOf)]);
+  const isForged = ({ id, run }: Backup) =>
+    knownRuns.has(run) && !madeWith.has(id) && !named.some((one) => one.id === id);
   return {
-    backups: project === undefined ? backups : backups.filter(({ name }) => names.has(name)),
+    backups: backups.filter((one) => !isForged(one) && (project === undefined || names.has(one.name))),
     ids: [...implied.map(({ id }) => id), ...ids],
   };
 }
@@ -54,9 +61,9 @@ function nameOf({ name }: Backup): string {
 }
 
 /** Also has those that were not due in the run of this description. */
-function dataNamesOf({ configuration, places = [] }: ProjectDescription): string[] {
-  return [
-    ...configuration.volumes,
-    ...places.map(({ backup, source, volume }) => backup ?? volume ?? source),
-  ];
+function dataNamesOf({ configuration, places }: ProjectDescription): readonly string[] {
+  if (places === undefined) return configuration.volumes;
+  return places
+    .filter(({ isLeftOut }) => !isLeftOut)
+    .flatMap(({ backup, kind, source }) => backup ?? (kind === 'volume' ? source : []));
 }

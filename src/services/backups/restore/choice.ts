@@ -70,8 +70,12 @@ export function chooseBackups(inventory: BackupInventory, selection: Selection):
   if (problems.length > 0 && !wantsAll(selection))
     throw new AppError('conflict', problems.flatMap(splitLines));
   const tooNew = describeTooNew(inventory, selection, wanted, eligible);
+  const hasNamedId = ({ id }: Backup) => selection.ids.some((one) => id.startsWith(one));
   const projects = [...byName(eligible, 'project').values()].flatMap(
-    (all) => filesFor([...volumes, ...directories], all.filter(isNamed), all) ?? [],
+    (all) =>
+      all.filter(isNamed).findLast(hasNamedId) ??
+      filesFor([...volumes, ...directories], all.filter(isNamed), all) ??
+      [],
   );
   const incomplete = describeIncomplete(
     inventory,

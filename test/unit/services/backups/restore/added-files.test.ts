@@ -40,9 +40,9 @@ const description: ProjectDescription = {
   backups: [db.id, uploads.id],
 };
 
-function repositoryWith(backups: readonly Backup[]): FakeRestic {
+function repositoryWith(backups: readonly Backup[], fields: Partial<ProjectDescription> = {}): FakeRestic {
   const restic = new FakeRestic();
-  const saved = { '/openebs/project.json': JSON.stringify(description) };
+  const saved = { '/openebs/project.json': JSON.stringify({ ...description, ...fields }) };
   restic.stored = backups.map((one) => ({ repository: 'main', backup: one, data: {}, files: saved }));
   return restic;
 }
@@ -123,6 +123,32 @@ describe('an ID', () => {
     const { notes, words } = await choose([mail, ...real], { project: 'shop', ids: ['files'] });
     expect(words).toBe('db mail uploads files');
     expect(notes).toContainEqual(expect.stringContaining('no ID names a backup of mail'));
+  });
+
+  it.each([1, 2])("of a project's files ignores %i backups that only claim its run", async (count) => {
+    const mail = backup('mail', 'mail', 0, { run: 'sunday' });
+    const forged = [backup('first', 'mail', 0), backup('second', 'mail', 0)].slice(0, count);
+    const { notes, words } = await choose([...forged, mail, ...real], { project: 'shop', ids: ['files'] });
+    expect(words).toBe('db mail uploads files');
+    expect(notes).toContainEqual(expect.stringContaining('no ID names a backup of mail'));
+  });
+
+  it.each([
+    ['is left out', { kind: 'volume', isLeftOut: true }],
+    ['belongs to another project', { kind: 'borrowed volume', isLeftOut: false }],
+  ] as const)("of a project's files restores no volume that %s", async (_title, fields) => {
+    const place = { source: 'mail', key: 'mail', mounts: [], stopsForBackup: false, ...fields };
+    const all = [...real, backup('mail', 'mail', 9, { run: 'later' })];
+    const { words } = await choose(repositoryWith(all, { places: [place] }), {
+      project: 'shop',
+      ids: ['files'],
+    });
+    expect(words).toBe('db uploads files');
+  });
+
+  it('of a project without Compose files wins over a backup that has some', async () => {
+    const all = [db, uploads, { ...files, fileCount: 1 }, forge(files, { run: 'later' })];
+    expect((await choose(all, { project: 'shop', ids: ['files'] })).words).toBe('db uploads files');
   });
 
   it('restores a backup that lacks files only if it names that one, and warns', async () => {
