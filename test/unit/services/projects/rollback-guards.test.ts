@@ -1,5 +1,5 @@
 /** What keeps the rollback of a project with two volumes to snapshot 1 from harming data. */
-import { beforeEach, describe, expect, it } from 'vitest';
+import { beforeEach, describe, expect, it, vi } from 'vitest';
 import type { OperationRecord } from '../../../../src/cluster/state/records.js';
 import { AppError } from '../../../../src/errors.js';
 import type { Children, RunningOperation } from '../../../../src/operations/operation.js';
@@ -168,6 +168,16 @@ describe('the operation, which keeps the newer state as snapshot 2,', () => {
     shop.change('2', { containers: (await observeContainers(ctx, shop.deps, 'shop')).containers });
     await shop.addContainer('worker', 'shop', 'db');
     await expect(run('stopping the containers')).rejects.toMatchObject({ code: 'conflict' });
+  });
+
+  it('pins the older images, and lets its child start no container on the older data', async () => {
+    switchOnly();
+    const pin = vi.spyOn(operation.containers, 'pin');
+    const beginRollback = vi.spyOn(shop.deps, 'beginRollback');
+    await run('preparing the data');
+    expect(pin).toHaveBeenCalledOnce();
+    expect(beginRollback.mock.lastCall?.[1]).toMatchObject({ restart: false });
+    pin.mockRestore();
   });
 
   it('cannot be canceled once the volumes have switched', () => {
