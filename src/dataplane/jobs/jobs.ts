@@ -21,12 +21,12 @@ export interface JobMount extends JobContainerMount {
    * What `stat` must say about the mount. Docker finds the source by its name, which somebody may have given
    * to a link meanwhile. The job then ends with code 127 before its program starts.
    */
-  readonly identity?: { readonly device: bigint; readonly inode: bigint };
+  readonly identity?: { readonly device: bigint; readonly inode: bigint } | undefined;
   /**
    * Linux follows no link below the mount. A container could otherwise swap a directory that the program is
    * reading for a link to the job's secrets. It needs SYS_ADMIN and Linux 5.14, and is ignored without them.
    */
-  readonly followsNoLinks?: boolean;
+  readonly followsNoLinks?: boolean | undefined;
 }
 
 /** A file that a job finds when it starts. */

@@ -347,7 +347,7 @@ function markCommand(id: string): ResticCommand {
  * mode back.
  */
 function restoreCommand(request: ResticRestoreRequest): ResticCommand {
-  const { dataDirectory, deletesOthers = false, id, paths = ['/'], verifies = false } = request;
+  const { dataDirectory, deletesOthers = false, guards, id, paths = ['/'], verifies = false } = request;
   if (paths.length === 0) throw new AppError('invalid_argument', 'a restore needs at least one path');
   const includes = paths.map((one) => `--include=${pathInBackup(one).replaceAll(/[\\[\]*?]/g, '\\$&')}`);
   const options = [
@@ -357,7 +357,7 @@ function restoreCommand(request: ResticRestoreRequest): ResticCommand {
   ];
   return {
     words: ['restore', '--json', '--sparse', '--overwrite=always', ...options, ...includes, '--', id],
-    mounts: [{ source: dataDirectory, target: `${RESTORE_ROOT}${DATA_PATH}`, isReadOnly: false }],
+    mounts: [{ source: dataDirectory, target: `${RESTORE_ROOT}${DATA_PATH}`, isReadOnly: false, ...guards }],
     keepsAttributes: true,
     capabilities: WRITING,
     avoidsCache: verifies,

@@ -118,6 +118,8 @@ export interface ResticRestoreRequest {
   readonly id: string;
   /** The directory of the host that gets the content of `/data`, and also its owner, mode and attributes. */
   readonly dataDirectory: string;
+  /** For a directory that a container can replace, or write to. */
+  readonly guards?: Pick<JobMount, 'identity' | 'followsNoLinks'> | undefined;
   /** Only these files and directories: literal paths in the volume that begin with `/`. By default, all. */
   readonly paths?: readonly string[] | undefined;
   /** Deletes the files that the backup does not have; with `paths`, only below these. */

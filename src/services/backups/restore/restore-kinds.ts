@@ -20,14 +20,16 @@ import {
 } from '../../../operations/populating/populating-kind.js';
 import { rejectUnlessRoom, type RoomDeps } from '../../../operations/populating/space.js';
 import type { OperationRecord } from '../../../cluster/state/records.js';
+import type { ProjectDisk } from '../../projects/definition/disk.js';
 import { backupShape, DATA_PATH } from '../format.js';
 import type { Repositories } from '../repositories/repositories.js';
-import { NoRoomError, type Restic, twiceIfDamaged } from '../restic/restic.js';
+import { NoRoomError, type Restic, type ResticRestoreRequest, twiceIfDamaged } from '../restic/restic.js';
 import type { BackupReports } from '../watch/backup-reports.js';
 import { backupFields } from '../volume-fields.js';
 
 export interface RestoreKindDeps extends PopulatingKindDeps, RoomDeps {
   readonly jobs: Jobs;
+  readonly disk: Pick<ProjectDisk, 'withMount'>;
   readonly restic: Pick<Restic, 'listAll' | 'restore'>;
   readonly repositories: Pick<Repositories, 'get'>;
   readonly reports: Pick<BackupReports, 'restored'>;
@@ -85,9 +87,11 @@ export function restoreKind(deps: RestoreKindDeps): PopulatingKind<RestoreSource
           await checkRoom(ctx, deps, operation);
           if (source.paths.length === 0) await empty(ctx, deps, operation, directory);
           await failPoint('before restore downloads');
-          await download(ctx, deps, operation, directory).catch(async (reason: unknown) => {
-            throw reason instanceof NoRoomError ? await explainNoRoom(ctx, deps, operation) : reason;
-          });
+          await download(ctx, deps, operation, { dataDirectory: directory }).catch(
+            async (reason: unknown) => {
+              throw reason instanceof NoRoomError ? await explainNoRoom(ctx, deps, operation) : reason;
+            },
+          );
         }),
       );
     },
@@ -107,8 +111,7 @@ export function extractionKind(deps: RestoreKindDeps): OperationKind<Extraction>
     steps: [
       {
         name: 'restoring the files',
-        run: (ctx, operation) =>
-          twiceIfDamaged(() => download(ctx, deps, operation, operation.parameters.directory)),
+        run: (ctx, operation) => twiceIfDamaged(() => extract(ctx, deps, operation)),
       },
     ],
     // Keeps the directory: the files recovered from a damaged repository may be the only remaining copy.
@@ -193,16 +196,24 @@ async function empty(
   throw new AppError('conflict', text);
 }
 
+/** A container that mounts a directory above this one could make root write its files anywhere, by a link. */
+function extract(ctx: Ctx, deps: RestoreKindDeps, operation: RunningOperation<Extraction>): Promise<void> {
+  const mount = { source: operation.parameters.directory, target: DATA_PATH, isReadOnly: false };
+  return deps.disk.withMount(ctx, mount, ({ followsNoLinks, identity, source }) =>
+    download(ctx, deps, operation, { dataDirectory: source, guards: { followsNoLinks, identity } }),
+  );
+}
+
 async function download(
   ctx: Ctx,
   { repositories, restic }: RestoreKindDeps,
   operation: RunningOperation<Pick<Extraction, 'source'>>,
-  dataDirectory: string,
+  destination: Pick<ResticRestoreRequest, 'dataDirectory' | 'guards'>,
 ): Promise<void> {
   const { backup, paths, repository } = operation.parameters.source;
   await restic.restore(ctx, await repositories.get(ctx, repository), {
     id: backup.id,
-    dataDirectory,
+    ...destination,
     paths: paths.length === 0 ? undefined : paths,
     onProgress(doneBytes, totalBytes) {
       operation.reportProgress(doneBytes, totalBytes);

@@ -68,7 +68,7 @@ export interface RestoreDeps
   readonly notifications: Pick<Notifications, 'noteFormer'>;
   readonly service: Pick<VolumeService, 'get' | 'remove'>;
   readonly engine: Pick<DockerClient, 'create' | 'inspect' | 'registerVolume'>;
-  readonly disk: Pick<ProjectDisk, 'writablePaths'>;
+  readonly disk: Pick<ProjectDisk, 'withMount' | 'writablePaths'>;
   readonly tracker: Pick<ProjectTracker, 'change'>;
   readonly files: Pick<ManifestFiles, 'findState'>;
 }

@@ -23,6 +23,7 @@ import type { BuiltSnapshots } from '../../../../src/services/snapshots/build.js
 import { commandTable } from '../../../support/commands.js';
 import { stub } from '../../../support/stub.js';
 import { fakeRepositories, fakeRepository, FakeRestic } from './restic.js';
+import { FakeDisk } from '../projects/disk.js';
 import type { Node, PluginParts } from '../snapshots/snapshot-cluster.js';
 import { UndoCluster } from '../snapshots/undo-cluster.js';
 import { ctx, type Extensions } from '../../volume-host.js';
@@ -54,6 +55,7 @@ class ContentRestic extends FakeRestic {
 
 export class RestoreCluster extends UndoCluster {
   readonly restic = new ContentRestic();
+  readonly disk = new FakeDisk();
   /** What Docker has learned about new volumes, by their names. */
   readonly registered = new Map<string, VolumeMetadata>();
   /** The directories that jobs have emptied. */
@@ -157,7 +159,7 @@ export class RestoreCluster extends UndoCluster {
       users,
       jobs: { run },
       engine: stub<RestoreDeps['engine']>({ registerVolume: register }),
-      disk: { writablePaths: () => Promise.resolve([]) },
+      disk: this.disk,
       tracker: { change: () => Promise.resolve() },
       files: { findState: () => Promise.resolve(null) },
       restic: this.restic,

@@ -407,6 +407,16 @@ it('writes large sparse files before restic does, and the small ones too if the 
   ]);
 });
 
+it('lets each job of a restore check its directory', async () => {
+  scripts[`dump ${ID} /openebs/sparse-files`] = () => ({ code: 0, output: '5000000 6000000 2f61\n' });
+  scripts['dump'] = () => ({ code: 0 });
+  scripts['restore'] = () => ({ code: 0 });
+  const guards = { identity: { device: 1n, inode: 2n }, followsNoLinks: true };
+  await restic.restore(ctx, repository, { id: ID, dataDirectory: '/media', guards });
+  const mounts = jobs.flatMap((job) => job.mounts ?? []).filter(({ source }) => source === '/media');
+  expect(mounts).toMatchObject([guards, guards]);
+});
+
 it('repairs the index, and names the backups that lack data without changing them', async () => {
   scripts['repair index'] = () => ({ code: 0 });
   scripts['repair snapshots'] = () => ({

@@ -201,17 +201,21 @@ export async function restoreDirectory(
   const staging = isDirect
     ? await makePrivate(stagingOf(target, backup))
     : await makeStaging(parent, target, planned);
-  const data = isDirect ? target : path.join(staging, 'data');
-  await mkdir(data, { recursive: true });
+  // On a disk without a private place, a container can replace these two as well.
+  await using openStaging = await openDirectory(staging);
+  const staged = pathIn(openStaging, 'data');
   // The backup of an outer directory can bring a staging directory with a link in it.
-  if (!(await lstat(data)).isDirectory())
+  if ((await unlessMissing(lstat(staged)))?.isDirectory() === false)
     throw new Failure(exitCodes.failed, `somebody else has made ${staging}: remove it`);
+  if (!isDirect) await mkdir(staged, { recursive: true });
+  const data = isDirect ? target : path.join(staging, 'data');
+  await using openData = await openDirectory(data);
   await download(backup, data);
   await promisify(execFile)('sync', ['-f', data]);
-  const restored = place.isFile ? await fileIn(data, backup) : data;
+  const restored = place.isFile ? await fileIn(pathIn(openData), backup) : staged;
   const kept = isDirect ? null : await setAside(parent, path.basename(target));
   if (!isDirect) await rename(restored, pathIn(parent, path.basename(target)));
-  if (!isDirect && place.isFile) await rmdir(data);
+  if (!isDirect && place.isFile) await rmdir(staged);
   await rmdir(staging);
   if (kept === null) return `restored ${name}`;
   const former = path.join(path.dirname(target), kept);

@@ -1,7 +1,7 @@
 /** How a restored directory gets to its place, in real directories. */
 import * as fs from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { beforeEach, describe, expect, it, onTestFinished } from 'vitest';
 import { type CommandContext, Failure } from '../../../../../src/cli/command.js';
 import type { Backup, SavedPlace } from '../../../../../src/services/backups/format.js';
@@ -85,6 +85,15 @@ it('downloads through no link that an outer directory of the backup has brought'
   expect([read('victim/file'), read('shop/data/file')]).toEqual(['victim', 'present']);
 });
 
+it('takes nothing from where a link leads that has replaced the staging directory', async () => {
+  write('victim/data/file', 'victim');
+  await restore([], (directory) => {
+    fs.renameSync(dirname(directory), join(shop, 'moved'));
+    fs.symlinkSync(join(top, 'victim'), dirname(directory));
+  }).catch(() => undefined);
+  expect(fs.readdirSync(join(top, 'victim'))).toEqual(['data']);
+});
+
 describe('a place that is one file', () => {
   function restoreFile(source: string, fill: (directory: string) => void) {
     const planned = stub<PlannedDirectory>({
@@ -103,6 +112,15 @@ describe('a place that is one file', () => {
       fs.writeFileSync(join(directory, 'former'), 'saved');
     });
     expect(read('shop/data/file')).toBe('saved');
+  });
+
+  it('does not come from where a link leads that has replaced its download', async () => {
+    write('victim/key', 'victim');
+    await restoreFile('/srv/shop/former', (directory) => {
+      fs.renameSync(directory, join(shop, 'moved'));
+      fs.symlinkSync(join(top, 'victim'), directory);
+    }).catch(() => undefined);
+    expect([read('victim/key'), read('shop/data/file')]).toEqual(['victim', 'present']);
   });
 
   it.each(['/srv/shop/link', '/srv/shop/link/..', '/srv/shop/link/.', '/'])(

@@ -26,6 +26,7 @@ import { fakeRepositories, fakeRepository, FakeRestic } from '../../../../fakes/
 import { MemoryEngine } from '../../../../fakes/memory-engine.js';
 import { ctx } from '../../../../fakes/volume-host.js';
 import { readyVolumeWith } from '../../../../fakes/volume.js';
+import { FakeDisk } from '../../../../fakes/services/projects/disk.js';
 import { stub } from '../../../../support/stub.js';
 
 let restic: FakeRestic;
@@ -187,7 +188,9 @@ describe('with the volumes db and mail in the repository', () => {
   });
 
   it('writes only the files that the user has named', async () => {
-    const kind = extractionKind(stub<RestoreDeps>({ restic, repositories: fakeRepositories() }));
+    const kind = extractionKind(
+      stub<RestoreDeps>({ disk: new FakeDisk(), restic, repositories: fakeRepositories() }),
+    );
     const source = { repository: 'main', backup: db, paths: ['/file'], queue: '' };
     const parameters = { directory: '/restored', source };
     await kind.steps[0]!.run(

@@ -13,6 +13,7 @@ import {
 import { NoRoomError, RepositoryError } from '../../../../../src/services/backups/restic/restic.js';
 import { Notifications } from '../../../../../src/cluster/notifications/notifications.js';
 import { backupFindings } from '../../../../../src/services/backups/status.js';
+import { UntrustedLinkError } from '../../../../../src/services/projects/paths/open-path.js';
 import { reserveOf } from '../../../../../src/dataplane/pools/pool-space.js';
 import type { FailPoint } from '../../../../../src/lib/fail-points.js';
 import { sleep } from '../../../../../src/lib/sleep.js';
@@ -373,6 +374,19 @@ it('restores a marked backup by its ID, and not without it', async () => {
     exitCode: 0,
     document: { restored: ['db'] },
   });
+});
+
+it('downloads into the directory that it has opened, and through no link of a container', async () => {
+  const cluster = await start();
+  const guards = { identity: { device: 1n, inode: 2n }, followsNoLinks: true };
+  const restore = vi.spyOn(cluster.restic, 'restore');
+  vi.spyOn(cluster.disk, 'withMount')
+    .mockRejectedValueOnce(new UntrustedLinkError({ link: '/media/new', mount: '/media', owner: 0n }))
+    .mockImplementationOnce((_ctx, mount, use) => use({ ...mount, ...guards, source: '/real' }));
+  expect((await cluster.restore(`db --to ${temporaryDirectory()}/new`)).exitCode).toBe(1);
+  expect(restore).not.toHaveBeenCalled();
+  await cluster.restore(`db --to ${temporaryDirectory()}/new`);
+  expect(restore.mock.lastCall?.[2]).toMatchObject({ dataDirectory: '/real', guards });
 });
 
 it('writes into no directory that only a record names', async () => {
