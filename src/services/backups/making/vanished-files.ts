@@ -5,22 +5,23 @@
 import path from 'node:path';
 import type { Ctx } from '../../../context.js';
 import { AppError, hasCode } from '../../../errors.js';
-import { few, quote } from '../../../lib/text.js';
-import type { Configuration } from '../../projects/manifest.js';
+import { few, plain, quote } from '../../../lib/text.js';
 import { lineageOf } from '../backup-plan.js';
 import { hasFiles } from '../format.js';
 import { hasProblem, type Repository, RepositoryError } from '../restic/restic.js';
 import { readProjectBackup } from '../restore/descriptions.js';
+import type { ProjectBackup } from '../restore/restore-requests.js';
 import type { MakingDeps } from './deps.js';
 import type { ReadProject } from './projects.js';
 
-type Files = Pick<Configuration, 'source' | 'files'>;
+type Files = Pick<ProjectBackup, 'source' | 'files' | 'places'>;
 
 /**
  * Compares the files of a project with those in its last backup. The paths from the repository are never
  * opened.
  * @returns notes about the files that the project no longer names
- * @throws `conflict` if it still names a file that is gone. Otherwise retention would remove the last copy.
+ * @throws `conflict` if it still names a file that is gone, or a directory that has become a pipe or the
+ * like. Otherwise retention would remove the last copy.
  */
 export async function rejectVanishedFiles(
   ctx: Ctx,
@@ -31,6 +32,18 @@ export async function rejectVanishedFiles(
   const { configuration, name } = project.description;
   const last = await readLastFiles(ctx, deps, repository, project);
   if (last === null) return [];
+  const consent = `To go on without it: docker openebs backup create --project ${name} --repo ${repository.name} --allow-missing-files`;
+  // A container can do that to a directory below its mount, while another one still writes to the real one.
+  const replaced = last.places
+    .filter(
+      ({ backup, source }) => backup !== undefined && project.survey?.scans.get(source)?.type === 'special',
+    )
+    .map(({ source }) => plain(source));
+  if (replaced.length > 0)
+    throw new AppError(
+      'conflict',
+      `${few(replaced)} is now a pipe, a socket, a device or a link into the system, and its last backup has files. Put it back. ${consent}`,
+    );
   // The project may be in another directory now.
   const placesNow = (file: string) => [
     file,
@@ -44,7 +57,7 @@ export async function rejectVanishedFiles(
     throw new AppError(
       'conflict',
       `${few(vanished)} is gone or too large, and its last backup has it. Put it back, or run "docker compose up -d --force-recreate" ` +
-        `in the project's new directory. To go on without it: docker openebs backup create --project ${name} --repo ${repository.name} --allow-missing-files`,
+        `in the project's new directory. ${consent}`,
     );
   return lacking.map(
     ([file = '']) => `no longer kept: ${quote(file, 200)}, which the project does not name now`,

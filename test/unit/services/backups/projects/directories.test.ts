@@ -101,6 +101,16 @@ it('keeps the last backup before a disk went missing, until the user releases it
   expect(daysOf(cluster, 'directory')).toEqual(['05']);
 });
 
+it('fails if a pipe has taken the place of a directory, until the user accepts that', async () => {
+  const cluster = await start({});
+  await cluster.backUp('shop', { type: 'project' });
+  cluster.scans.set(LIBRARY, { type: 'special' });
+  await expect(cluster.backUp('shop', { type: 'project' })).rejects.toThrow(LIBRARY);
+  await cluster.backUp('shop', { type: 'project', allowsMissingFiles: true });
+  await cluster.backUp('shop', { type: 'project' });
+  expect([daysOf(cluster, 'directory').length, daysOf(cluster, 'project').length]).toEqual([1, 3]);
+});
+
 it('reports a database that it reads while it runs, on each host and in a notification', async () => {
   const cluster = await start({ backup: 'daily:2' });
   cluster.scans.set(LIBRARY, { database: 'PG_VERSION' });
