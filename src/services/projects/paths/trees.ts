@@ -9,7 +9,7 @@ import { isWithin } from '../definition/file-names.js';
 import { openEntry, type OpenFile, pathIn } from './open-path.js';
 import { openDirectory, readContent, replaceFile } from './saved-files.js';
 
-/** What an entry takes besides its content, as in a tar archive. So empty files count too. */
+/** What an entry takes besides its path and its content, as in a tar archive. So empty files count too. */
 const ENTRY_BYTES = 512;
 const NO_CONTENT = Buffer.alloc(0);
 
@@ -56,7 +56,8 @@ class TreeReading {
   async #addEntries({ handle }: OpenFile, directory: string): Promise<boolean> {
     const names: string[] = [];
     for await (const { name } of await opendir(pathIn(handle))) {
-      if (!this.#take(ENTRY_BYTES)) return false;
+      // Linux does not limit the depth, so the paths of 2,000 empty files can take 500 MB.
+      if (!this.#take(ENTRY_BYTES + directory.length + name.length)) return false;
       names.push(name);
     }
     for (const name of names.toSorted()) {

@@ -301,6 +301,13 @@ describe('an archive for another host', () => {
     ]);
   });
 
+  it('counts the paths of its entries, which grow with the square of its depth', async () => {
+    const deep = join(CONFIG, ...Array<string>(15).fill('d'.repeat(250)));
+    for (let count = 0; count < 300; count += 1) write(`${deep}/${String(count)}`, '');
+    expect(await disk.pack(ctx, CONFIG)).toBeNull();
+    expect(await disk.readSmall(ctx, CONFIG, 2 ** 20)).toBeNull();
+  });
+
   it("is not written through a container's link, above its path or in it", async () => {
     const [file, directory] = [(await disk.pack(ctx, `${CONFIG}/sub/key`))!, (await disk.pack(ctx, CONFIG))!];
     link(`${CONFIG}/sub`, `../../..${dirname(SECRET)}`);
