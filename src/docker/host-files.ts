@@ -6,6 +6,7 @@
  * archive. So symbolic links resolve as on the host, a mount that hangs blocks no thread of the plugin, a
  * pipe or a device is never opened, and another host's files need its setting CLUSTER_API.
  */
+import { randomBytes } from 'node:crypto';
 import path from 'node:path';
 import { type Ctx, withDeadline } from '../context.js';
 import { AppError } from '../errors.js';
@@ -22,8 +23,6 @@ import { readTar, type TarFile, type TarLink, writeTar } from './tar.js';
  */
 export type PathKind = 'directory' | 'file' | 'missing' | 'unknown';
 
-/** A name that no directory contains. */
-const NONEXISTENT_NAME = 'openebs-no-such-file';
 /** Where the helper container has the path. */
 const INSIDE = '/mounted';
 const MAX_ARCHIVE_BYTES = 2 ** 20;
@@ -62,9 +61,11 @@ export class HostFiles {
    * and why.
    */
   async kindOf(ctx: Ctx, file: string): Promise<PathKind> {
+    // A container could create a file with a known name, and each call would then leave a helper behind.
+    const nonexistent = `openebs-no-such-file-${randomBytes(8).toString('hex')}`;
     const binds = [
       { Source: file, Target: '/one' },
-      { Source: path.join(file, NONEXISTENT_NAME), Target: '/other' },
+      { Source: path.join(file, nonexistent), Target: '/other' },
     ];
     try {
       await this.#engine.create(ctx, 'containers', '', helperWith(binds));
@@ -73,7 +74,7 @@ export class HostFiles {
       if (refusalOf(reason) === undefined) throw reason;
       if (refusalOf(reason) !== 400) return 'unknown';
       const isMissing = engineReports(reason, 'path_missing');
-      if (!namesPath(reason, NONEXISTENT_NAME)) return isMissing ? 'missing' : 'unknown';
+      if (!namesPath(reason, nonexistent)) return isMissing ? 'missing' : 'unknown';
       return isMissing ? 'directory' : 'file';
     }
   }
