@@ -61,7 +61,7 @@ describe.skipIf(whyNoConda !== null)('the links of a container', () => {
       loader: confined({ volumes: ['./media/downloads:/downloads'] }),
     };
     await media.write({ 'compose.yaml': { services }, 'media/downloads/film': 'film' });
-    await media.run(`docker compose up -d
+    await media.run(`docker compose up -d; mkdir /srv/repository
       echo password-of-the-test | docker openebs backup repo add nas /srv/repository --password-file - --create
       docker openebs backup create --project media --repo nas --yes`);
     const swap = `cd /data; mv downloads real; ln -s ${MARKER} downloads`;
