@@ -115,7 +115,8 @@ function multicastWorld(): Promise<DiscoveryWorld> {
   const group = `239.255.${String(randomInt(256))}.${String(randomInt(256))}`;
   const port = randomInt(20_000, 30_000);
   const fingerprint = randomBytes(32).toString('hex');
-  const discovery = create('multicast', { fingerprint, group: { group, port } });
+  // This search ends by itself, and its pauses alone take most of `LIMIT_MS`.
+  const discovery = create('multicast', { fingerprint, group: { group, port }, limitMs: 60_000 });
   let announced = new AbortController();
   let published: readonly Address[] = [];
   const leave = () => {

@@ -33,7 +33,7 @@ async function etcdWorld(forgets: boolean): Promise<BackendWorld> {
     read: (keys) => Promise.all(keys.map(async (key) => (await look.get(ctx, key))?.value)),
     start(owner, options) {
       const state = connect();
-      const backend = new EtcdBackend({ ...options, state, owner, leaseMs: 5_000 });
+      const backend = new EtcdBackend({ ...options, state, owner });
       return {
         backend,
         async kill() {
