@@ -8,7 +8,6 @@ import { deleteFromTrash, listTrash } from '../dataplane/pools/file/trash.js';
 import { deleteBacking } from '../dataplane/pools/file/file-pool.js';
 import { readPoolNames, requireDirectory } from '../dataplane/pools/file/pool-directory.js';
 import type { Pools } from '../dataplane/pools/pools.js';
-import { VOLUME_ID } from '../dataplane/volume-id.js';
 import { AppError, hasCode } from '../errors.js';
 import { failPoint } from '../lib/fail-points.js';
 import { readJsonFile } from '../lib/files.js';
@@ -190,8 +189,6 @@ export class HostTeardown {
 async function deleteVolumes(ctx: Ctx, { node, state, paths }: HostTeardownDeps): Promise<void> {
   const { entries } = await state.range(ctx, keys.volumes);
   for (const { record } of readable(ctx, records.volume, entries, 'the data of its volume is not deleted')) {
-    // Skip an invalid ID: the pool would reject it, and the teardown would never end.
-    if (!VOLUME_ID.test(record.id)) continue;
     for (const replica of record.replicas.filter((one) => one.node === node)) {
       // Fails if the pool's directory is missing. If the directory exists, but the pool's disk is not mounted
       // there, this finds nothing to delete: the data stays on that disk, without a record.

@@ -8,7 +8,7 @@ export const defaultOptions = parseOptions({}, { sizeBytes: 2 ** 30, fs: 'ext4',
 
 export const readyVolume: VolumeRecord = {
   ...withActiveReplica(newVolumeRecord('db', defaultOptions, 'node-a'), { state: 'ready' }),
-  id: 'v1',
+  id: 'v111111111',
   status: 'ready',
   formatted: true,
   epoch: 1,

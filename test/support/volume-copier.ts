@@ -11,7 +11,7 @@ const [model = '', node = '', count] = process.argv.slice(2);
 const { ctx, state } = connectToOwn('copier', '/var/lib/openebs/certificates', ['https://127.0.0.1:23790']);
 const record = records.volume.decodeOrNull((await state.get(ctx, keys.volume(model)))!)!;
 const puts = Array.from({ length: Number(count) }, (_, index) => {
-  const [name, id] = [`many-${String(index)}`, `m${String(index)}`];
+  const [name, id] = [`many-${String(index)}`, `vm${String(index).padStart(8, '0')}`];
   const value = records.volume.encode({ ...record, name, id, replicas: [{ ...record.replicas[0], node }] });
   return { put: keys.volume(name), value };
 });

@@ -9,6 +9,7 @@ import { poolPattern } from '../../config/values.js';
 import { notificationKinds } from '../notifications/notification-kinds.js';
 import { sectorSizes } from '../../config/volume-options/mkfs-options.js';
 import { directoryOptions, recordedOptions } from '../../config/volume-options/options.js';
+import { VOLUME_ID } from '../../dataplane/volume-id.js';
 import { clusterRecords } from './cluster-records.js';
 import { type Codec, codec } from './codec.js';
 import { containerRecords } from './container-records.js';
@@ -19,6 +20,8 @@ import { containerRecords } from './container-records.js';
  */
 const id = z.string().regex(/^[a-z0-9][a-z0-9-]{0,40}$/);
 export { id as idShape };
+/** Any other ID could name a directory beside the mountpoints (dataplane/mounts/mountpoints.ts). */
+const volumeId = z.string().regex(VOLUME_ID);
 const pool = z.string().regex(poolPattern);
 const iqn = z.string().regex(/^iqn\.[a-z0-9.:-]{1,200}$/);
 const account = z.string().regex(/^[A-Za-z0-9_-]{1,128}$/);
@@ -156,7 +159,7 @@ const deletion = z.object({
 
 /** A volume that the plugin has purged from the trash before its time. */
 export const earlyDeletionShape = z.object({
-  volumeId: id,
+  volumeId,
   name: z.string(),
   pool: z.string(),
   /** The name of the host that has purged it. */
@@ -178,7 +181,7 @@ const { sizeBytes: wantedBytes, pool: _pool, ...fixedOptions } = recordedOptions
 const volumeShape = {
   name: z.string().regex(/^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,254}$/),
   /** Short, lower case, unique: part of the names of containers, files and IQNs. */
-  id,
+  id: volumeId,
   ...fixedOptions,
   /** The size that the user has asked for. */
   wantedBytes,
@@ -206,7 +209,7 @@ const volumeShape = {
   reservation: reservation.optional(),
   populating: populating.optional(),
   /** Set until a clone has its data, which the operation `clone` copies from the volume with this ID. */
-  cloning: z.object({ originId: id }).optional(),
+  cloning: z.object({ originId: volumeId }).optional(),
   /**
    * The fields of the options that `volume update` has changed. A repeated create may still name their first
    * values.
@@ -261,7 +264,7 @@ export const records = {
   volume: codec('volume', volumeShape),
   target: codec('target', {
     volume: z.string(),
-    volumeId: id,
+    volumeId,
     node: z.string(),
     iqn,
     address: z.string().refine((value) => isIP(value) !== 0, 'not an IP address'),
@@ -283,7 +286,7 @@ export const records = {
   sharedVolume: codec('shared volume', { volume: z.string() }),
   attachment: codec('attachment', {
     volume: z.string(),
-    volumeId: id,
+    volumeId,
     node: z.string(),
     epoch: z.int().nonnegative(),
     initiatorIqn: iqn,
@@ -306,7 +309,7 @@ export const records = {
    */
   eviction: codec('eviction', {
     volume: z.string(),
-    volumeId: id,
+    volumeId,
     /** Epoch of the attachment that is no longer valid. */
     epoch: z.int().nonnegative(),
     /** Set if the volume was never created completely: the pool in which the node must delete its data. */

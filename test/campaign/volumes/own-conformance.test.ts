@@ -49,7 +49,8 @@ describe('the driver of the plugin', () => {
     for (let at = 0; at < MANY; at += 50) {
       const then = Array.from({ length: 50 }, (_, index) => {
         const name = `seeded-${String(at + index)}`;
-        const value = records.volume.encode({ ...readyVolume, name, id: `s${String(at + index)}` });
+        const id = `vs${String(at + index).padStart(8, '0')}`;
+        const value = records.volume.encode({ ...readyVolume, name, id });
         return { put: keys.volume(name), value };
       });
       await state.transact(ctx, { if: [], then });

@@ -6,6 +6,7 @@ import path from 'node:path';
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { createHostPaths } from '../../../src/dataplane/host-paths.js';
+import { mountPlacesOf } from '../../../src/dataplane/mounts/mountpoints.js';
 import { specText } from '../../../src/dataplane/roles/role-directory.js';
 import {
   backingFile,
@@ -14,7 +15,6 @@ import {
   movedDirectory,
   snapshotsDirectory,
 } from '../../../src/dataplane/pools/file/layout.js';
-import { VOLUME_ID } from '../../../src/dataplane/volume-id.js';
 import { AppError } from '../../../src/errors.js';
 import { quote } from '../../../src/lib/text.js';
 import { records } from '../../../src/cluster/state/records.js';
@@ -416,11 +416,6 @@ describe('a record', () => {
           expect(reason).toMatchObject({ code: 'internal' });
           return;
         }
-        if (!VOLUME_ID.test(read.id)) {
-          const replica = { pool: 'default', volumeId: read.id };
-          expect(() => backingDirectory(paths, replica)).toThrow('is not the ID of a volume');
-          return;
-        }
         expect(
           inside(
             `${state}pools/`,
@@ -438,6 +433,22 @@ describe('a record', () => {
       }),
       { numRuns: runsOf(5000) },
     );
+  });
+
+  // A link in the file system that is mounted there would choose where the next volume is mounted.
+  it.each(['staging', 'pin'] as const)('cannot name the directory with the %s of each volume', (place) => {
+    const id = path.basename(path.dirname(mountPlacesOf(paths.mountpoint(volume.id))[place]));
+    const eviction = { schema: 1, volume: 'db', epoch: 1 };
+    const isRead = (kind: keyof typeof records, record: object) =>
+      records[kind].decodeOrNull({ key: 'k', value: JSON.stringify(record) }) !== null;
+    const readWith = (volumeId: string) => [
+      isRead('volume', { ...volume, id: volumeId }),
+      isRead('target', { ...target, volumeId }),
+      isRead('attachment', { ...attachment, volumeId }),
+      isRead('eviction', { ...eviction, volumeId }),
+    ];
+    expect(readWith(volume.id)).toEqual([true, true, true, true]);
+    expect(readWith(id)).toEqual([false, false, false, false]);
   });
 
   it('or a call of another host names no other directory in or outside of a pool', () => {

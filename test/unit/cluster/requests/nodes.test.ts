@@ -9,7 +9,7 @@ import type { State } from '../../../../src/cluster/state/state.js';
 import { readyVolumeWith } from '../../../fakes/volume.js';
 
 const ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
-const id = '1'.repeat(8);
+const id = 'v111111111';
 let state: State;
 
 beforeEach(async () => {

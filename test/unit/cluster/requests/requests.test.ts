@@ -22,7 +22,7 @@ import { stub } from '../../../support/stub.js';
 import type { ClusterExtension } from '../../../../src/cluster/extension.js';
 
 const ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
-const id = '1'.repeat(8);
+const id = 'v111111111';
 let root: string;
 let paths: HostPaths;
 let state: State;
