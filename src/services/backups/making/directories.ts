@@ -8,8 +8,10 @@ import { MissingSourceError } from '../../../dataplane/jobs/jobs.js';
 import { usedContainersOf } from '../../../docker/container-spec.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';
 import { AppError } from '../../../errors.js';
+import { plain } from '../../../lib/text.js';
 import { isWithin } from '../../projects/definition/file-names.js';
 import { observeContainers } from '../../projects/observation.js';
+import { UntrustedLinkError } from '../../projects/paths/open-path.js';
 import { describePlace } from '../../projects/places/place.js';
 import { jobMountOf } from '../../projects/places/scan.js';
 import { type Backup, type BackupIdentity, DATA_PATH, DIRECTORY_FILE, type SavedPlace } from '../format.js';
@@ -120,10 +122,36 @@ async function excludesOf(
   const others = places
     .filter((one) => (one.backup !== undefined || one.isLeftOut) && isWithin(one.source, place.source))
     .map(({ source }) => path.join(realPath, path.relative(place.source, source)));
-  const own = [paths.state, dataDirectory, location.kind === 'directory' ? location.path : undefined];
-  const real = await Promise.all(own.flatMap((one) => (one === undefined ? [] : disk.realPathOf(ctx, one))));
+  const own = [
+    ['the state directory', paths.state],
+    ['the data directory', dataDirectory],
+    [`repository ${repository.name}`, location.kind === 'directory' ? location.path : undefined],
+  ] as const;
+  const real = await Promise.all(
+    own.flatMap(([name, one]) => (one === undefined ? [] : realPathOfOwn(ctx, disk, name, one))),
+  );
   const inside = [...others, ...real].filter((other) => other !== realPath && isWithin(other, realPath));
   const literal = (other: string) =>
     path.join(DATA_PATH, path.relative(realPath, other)).replaceAll(/[\\[\]*?]/g, '\\$&');
   return [...inside.map(literal), ...LEFTOVERS];
+}
+
+/** No Compose file names these directories, so an untrusted link needs another remedy. */
+async function realPathOfOwn(
+  ctx: Ctx,
+  disk: MakingDeps['disk'],
+  name: string,
+  directory: string,
+): Promise<string> {
+  try {
+    return await disk.realPathOf(ctx, directory);
+  } catch (reason) {
+    if (!(reason instanceof UntrustedLinkError)) throw reason;
+    const [link, mount] = [plain(reason.link), plain(reason.mount)];
+    throw new AppError(
+      'conflict',
+      `${name} is behind the symbolic link ${link}, which a container may have made, because it can write to ${mount}: ` +
+        `mount ${mount} read-only in all containers, or replace the link with a bind mount of its target`,
+    );
+  }
 }

@@ -47,12 +47,17 @@ export interface OpenPath extends AsyncDisposable {
 
 /** A path goes through a link that a container may have made, and that root must not follow. */
 export class UntrustedLinkError extends AppError {
+  readonly link: string;
+  readonly mount: string;
+
   constructor({ link, mount }: UntrustedLink) {
     super(
       'conflict',
       `a container can write to ${plain(mount)}, so it may have made the symbolic link ${plain(link)}: ` +
         'remove the link, or name its target in the Compose file if you have made it',
     );
+    this.link = link;
+    this.mount = mount;
   }
 }
 

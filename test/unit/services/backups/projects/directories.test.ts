@@ -2,6 +2,7 @@
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { PROJECT_LABEL } from '../../../../../src/docker/container-labels.js';
 import { RepositoryError } from '../../../../../src/services/backups/restic/restic.js';
+import { UntrustedLinkError } from '../../../../../src/services/projects/paths/open-path.js';
 import type { Protection } from '../../../../../src/services/projects/places/shapes.js';
 import { BackupCluster } from '../../../../fakes/services/backups/backup-cluster.js';
 import { recordRepository } from '../../../../fakes/services/backups/restic.js';
@@ -219,6 +220,19 @@ it('reads a directory by its real path, and leaves out the state directory if a 
   const [live] = backup.mock.calls.flatMap(([, , request]) => request.live ?? []);
   expect(live?.mount.source).toBe('/disk');
   expect(live?.excludes).toContain('/data/state');
+});
+
+it('names the repository, and no Compose file, if a container may have made the link to it', async () => {
+  const cluster = await start({});
+  const realPathOf = cluster.disk.realPathOf.bind(cluster.disk);
+  await cluster.backUp('shop', { type: 'project' });
+  const untrusted = new UntrustedLinkError({ link: '/mnt/backups', mount: '/mnt', owner: 0n });
+  vi.spyOn(cluster.disk, 'realPathOf').mockImplementation((caller, file) =>
+    /^\/(srv\/shop|var\/lib)/.test(file) ? realPathOf(caller, file) : Promise.reject(untrusted),
+  );
+  await expect(cluster.backUp('shop', { type: 'project' })).rejects.toThrow(
+    /repository main.*\/mnt\/backups.*mount \/mnt read-only/,
+  );
 });
 
 it.each([
