@@ -72,7 +72,13 @@ export function projectRoutes({
       handle: (request) => inspectProject(ctx, inspection, request.project),
     }),
     post('/v1/projects/read-files', {
-      input: z.strictObject({ source: configuration.shape.source, mounted: paths, more: paths }),
+      input: z.strictObject({
+        source: configuration.shape.source,
+        mounted: paths,
+        more: paths,
+        accepted: paths.optional(),
+        project: project.optional(),
+      }),
       handle: (request) => definitions.readHere(ctx, request),
     }),
     post('/v1/projects/write-file', {

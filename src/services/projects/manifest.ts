@@ -51,6 +51,10 @@ const unparsedFile = z.object({ path: z.string(), reason: z.string() });
 /** A file that exceeds a limit of the parser. The reason is a clause, such as "it is nested too deeply". */
 export type UnparsedFile = z.infer<typeof unparsedFile>;
 
+/** Why nothing copies one of `untrustedPaths`. */
+export const UNTRUSTED =
+  'it is outside of the project, and a container can write to a Compose file or an env file, so it may have named this path';
+
 /** What the reader has found in the files (definition/reader.ts). */
 const contents = z.object({
   /** The directory of the project without symbolic links, if its path has any. */
@@ -72,7 +76,12 @@ const contents = z.object({
   /** The variables that have neither a value in an env file nor a default. */
   unsetVariables: z.array(z.string()),
   /** The files that Compose needs, and that have no copy. */
-  lacking: z.array(z.object({ path: z.string(), reason: z.string() })),
+  lacking: z.array(z.object({ path: z.string(), reason: z.string(), isUntrusted: z.boolean().optional() })),
+  /**
+   * The files, mounts and build contexts that a container may have chosen (definition/trust.ts). Such a file
+   * is lacking, with `isUntrusted`, until root has accepted it.
+   */
+  untrustedPaths: z.array(z.string()).optional(),
   /** What these files name and declare is missing in the other fields. */
   unparsed: z.array(unparsedFile).optional(),
   /** The paths that no longer exist. Their copies are from an earlier reading. */

@@ -119,9 +119,10 @@ export async function readProject(ctx: Ctx, deps: MakingDeps, name: string): Pro
       protection: state.protection,
     },
     survey: { ...found, definition, places },
-    unreadFiles: [...files.filter(({ copy }) => copy === null), ...(contents?.lacking ?? [])].map(
-      (file) => file.path,
-    ),
+    unreadFiles: [
+      ...files.filter(({ copy }) => copy === null),
+      ...(contents?.lacking ?? []).filter(({ isUntrusted }) => !isUntrusted),
+    ].map((file) => file.path),
     notes: [
       ...places.flatMap((place) => noteOn(name, place)),
       ...notesOnDefinition({ ...definition, deployment: { ...deployment, images: [] } }),

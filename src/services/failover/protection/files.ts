@@ -116,7 +116,12 @@ export async function readComposeFiles(
   observed: Observed,
 ): Promise<ComposeFiles> {
   const { source } = await observeContainers(ctx, deps, observed.name);
-  const { contents, files } = await deps.definitions.readHere(ctx, { source, mounted: [], more: [] });
+  const { contents, files } = await deps.definitions.readHere(ctx, {
+    project: observed.name,
+    source,
+    mounted: [],
+    more: [],
+  });
   const archives = new Map<string, Buffer>();
   const kept = await deps.bundles.keptFiles(observed.name);
   for (const { path } of files.filter(({ copy, path }) => copy !== null && !OF_EACH_HOST.test(path))) {

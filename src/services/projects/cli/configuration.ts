@@ -48,7 +48,7 @@ export async function readConfiguration(
 ): Promise<ReadConfiguration> {
   const { source } = project;
   const [read, model] = await Promise.all([
-    home.post('/v1/projects/read-files', { source, mounted, more }, READ_TIMEOUT_MS),
+    home.post('/v1/projects/read-files', { project: project.name, source, mounted, more }, READ_TIMEOUT_MS),
     isHomeHere && source.files.length > 0 ? readModel(project) : asObject({}),
   ]);
   const volumes = Object.values(asObject(model['volumes'])).map((volume) => asText(asObject(volume)['name']));

@@ -73,6 +73,7 @@ function protectionOf(project: string, place: Place): readonly [string, string] 
     'read-only': ['-', 'no: it is only read'],
     'missing file': ['no', 'GAP: not found'],
     'unparsed file': ['no', 'GAP: not parsed'],
+    'untrusted path': ['no', 'GAP: not accepted'],
     'shell variable': ['no', 'GAP: in no file'],
     'no data': ['-', 'no data'],
   };

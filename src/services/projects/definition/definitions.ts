@@ -20,7 +20,6 @@ import type { ProjectHostDeps } from '../host-deps.js';
 import {
   type Definition,
   type Deployment,
-  isOutside,
   type SavedFile,
   type SavedVolume,
   type UnparsedFile,
@@ -29,13 +28,17 @@ import {
 import { observeContainers, observeProject, savedImageOf } from '../observation.js';
 import { readOnlyPathsOf } from '../places/places.js';
 import { mountsOf } from '../../../docker/container-spec.js';
-import { isWithin } from './file-names.js';
 import { findManager } from './managers.js';
 import { type ReaderDeps, type ReadFiles, readProjectFiles, type ReadRequest } from './reader.js';
 
 export interface DefinitionDeps extends ProjectHostDeps, ReaderDeps {
   /** Lets another host read its files. Returns null if that host may not, or cannot, be asked. */
   readonly readOn: (ctx: Ctx, node: string, request: ReadRequest) => Promise<ReadFiles | null>;
+}
+
+/** With a project, the files that root has accepted for it on this host are read too. */
+export interface ProjectReadRequest extends ReadRequest {
+  readonly project?: string | undefined;
 }
 
 export class Definitions {
@@ -48,8 +51,13 @@ export class Definitions {
   }
 
   /** Reads files of this host as they are now, also those that a manager keeps. */
-  async readHere(ctx: Ctx, request: ReadRequest, earlier: readonly SavedFile[] = []): Promise<ReadFiles> {
+  async readHere(
+    ctx: Ctx,
+    { project, ...asked }: ProjectReadRequest,
+    earlier: readonly SavedFile[] = [],
+  ): Promise<ReadFiles> {
     const deps = this.#deps;
+    const request = project === undefined ? asked : { ...asked, accepted: await this.#acceptedOf(project) };
     const manager = await findManager(ctx, deps.engine, request.source);
     if (manager === null) return readProjectFiles(ctx, deps, request, earlier);
     const { name, namesFiles, source } = manager;
@@ -85,8 +93,8 @@ export class Definitions {
    * named before it exceeded a limit of the parser.
    */
   async withPresentFiles(ctx: Ctx, definition: Definition): Promise<Definition> {
-    const { containers, deployment } = definition;
-    const read = await this.#withoutUntrusted(ctx, await this.#read(ctx, deployment, containers), deployment);
+    const { containers, deployment, project } = definition;
+    const read = await this.#read(ctx, project, deployment, containers);
     const unparsed = read.contents?.unparsed ?? [];
     await this.#saveUnparsedEdits(ctx, definition, unparsed);
     if (unparsed.length > 0) {
@@ -119,28 +127,9 @@ export class Definitions {
     for (const listener of this.#listeners) listener(project);
   }
 
-  /**
-   * A container that can write to a Compose file or an env file can name any file of the host there. So a new
-   * one outside of the project counts only after root has run Compose with it.
-   */
-  async #withoutUntrusted(ctx: Ctx, read: ReadFiles, applied: Deployment): Promise<ReadFiles> {
-    const { contents, files } = read;
-    const named = files.filter(({ copy, mount }) => copy !== null && mount === undefined);
-    const added = named.filter(
-      (file) => isOutside(file, read) && !applied.files.some(({ path }) => path === file.path),
-    );
-    if (contents === undefined || added.length === 0) return read;
-    const writable = await this.#deps.disk.writablePaths(ctx);
-    if (!named.some(({ realPath }) => writable.some((one) => isWithin(realPath, one)))) return read;
-    const reason = 'a container may have added it to the files of the project since "docker compose up"';
-    return {
-      ...read,
-      files: files.filter((file) => !added.includes(file)),
-      contents: {
-        ...contents,
-        lacking: [...contents.lacking, ...added.map(({ path }) => ({ path, reason }))],
-      },
-    };
+  async #acceptedOf(project: string): Promise<readonly string[]> {
+    const { protection } = (await this.#deps.files.findState(project)) ?? {};
+    return (protection?.kept ?? []).filter((key) => key.startsWith('/'));
   }
 
   async #observe(ctx: Ctx, project: string, stored: Definition | null): Promise<Definition | null> {
@@ -213,6 +202,13 @@ export class Definitions {
         file.copy && (contents.lacking.some(({ path }) => path === file.path) || setting.includes(file.path)),
     );
     const isFound = ({ path }: { readonly path: string }) => found.some((one) => one.path === path);
+    const accepted = await this.#acceptedOf(project);
+    // A file that root has accepted can still lack a copy, for another reason.
+    const lacking = contents.lacking.flatMap((one) =>
+      one.isUntrusted && accepted.includes(one.path)
+        ? (now.contents?.lacking ?? []).filter(({ path }) => path === one.path)
+        : one,
+    );
     return {
       ...deployment,
       unparsedEdits: undefined,
@@ -221,7 +217,7 @@ export class Definitions {
         ...contents,
         services: contents.services.filter(({ name }) => !isRemoved(name)),
         ...(found.length > 0 && { copiedPaths: now.contents?.copiedPaths }),
-        lacking: contents.lacking.filter((one) => !isFound(one)),
+        lacking: lacking.filter((one) => !isFound(one)),
         setVariables: contents.setVariables && [...contents.setVariables, ...nowSet],
         unsetVariables: contents.unsetVariables.filter((name) => !nowSet.includes(name)),
       },
@@ -288,10 +284,10 @@ export class Definitions {
     const origin = observed.containers.length > 0 || stored === null ? observed : stored.deployment;
     const { source, home } = origin;
     // Compose has just done without a file that is missing now, unless all are gone.
-    const present = await this.#read(ctx, { source, home, files: [] }, containers);
+    const present = await this.#read(ctx, project, { source, home, files: [] }, containers);
     const isGone = stored !== null && !hasComposeFile(present);
     const read = isGone
-      ? await this.#read(ctx, { source, home, files: stored.deployment.files }, containers)
+      ? await this.#read(ctx, project, { source, home, files: stored.deployment.files }, containers)
       : present;
     return { ...read, home, services: null, volumes: [], images: await this.#imagesOf(ctx, containers) };
   }
@@ -299,12 +295,13 @@ export class Definitions {
   /** A move or a failover has put copies on this host, so they take the place of a home that is lost. */
   async #read(
     ctx: Ctx,
+    project: string,
     { source, home, files }: Origin,
     containers: readonly SavedContainer[],
   ): Promise<ReadFiles> {
     const { node, readOn } = this.#deps;
     const mounted = readOnlyPathsOf(containers);
-    const request = { source, mounted, more: [] };
+    const request = { source, mounted, more: [], accepted: await this.#acceptedOf(project) };
     const atHome = home === undefined || home === node ? null : await readOn(ctx, home, request);
     return atHome?.files.some(({ path }) => source.files.includes(path))
       ? atHome

@@ -5,13 +5,14 @@ import path from 'node:path';
 import type { Ctx } from '../../../context.js';
 import type { ComposeSource } from '../../../docker/compose-source.js';
 import { hasCode } from '../../../errors.js';
-import { type Configuration, type DeclaredMount, type SavedFile, textOf } from '../manifest.js';
+import { type Configuration, type DeclaredMount, type SavedFile, textOf, UNTRUSTED } from '../manifest.js';
 import { UntrustedLinkError } from '../paths/open-path.js';
 import { Budget } from './budget.js';
 import type { Declaration, FileGroup, Grant, References } from './compose-file.js';
 import type { ProjectDisk } from './disk.js';
 import { defaultPathsOf } from './file-names.js';
 import type { Parser } from './parser.js';
+import { PathTrust } from './trust.js';
 import type { Variables } from './variables.js';
 
 export interface ReaderDeps {
@@ -26,6 +27,8 @@ export interface ReadRequest {
   readonly mounted: readonly string[];
   /** Files that are read in any case. */
   readonly more: readonly string[];
+  /** Files that root has accepted, although a container may have named them. */
+  readonly accepted?: readonly string[] | undefined;
 }
 
 /** The part of a configuration that needs no Compose. */
@@ -37,10 +40,13 @@ const MAX_BYTES = 2 * 2 ** 20;
 const MAX_MOUNTED_BYTES = MAX_BYTES / 2;
 /** Limits the nesting of Compose files that include each other. */
 const MAX_DEPTH = 8;
+/** `--env-file /dev/null` is the usual way to read none. */
+const NO_FILE = '/dev/null';
 
 /**
  * Reads the Compose files of a project, and all that they name. A file that Compose would read if it existed
- * has no copy. One that exceeds a limit of the parser is in `contents.unparsed`.
+ * has no copy. One that exceeds a limit of the parser is in `contents.unparsed`. It does not open a
+ * path that a container may have chosen (trust.ts).
  * @param earlier an earlier reading. It supplies the files that are gone
  * @throws `conflict` if a file exists and cannot be read; `unavailable` if the engine does not answer
  */
@@ -50,7 +56,7 @@ export async function readProjectFiles(
   request: ReadRequest,
   earlier: readonly SavedFile[] = [],
 ): Promise<ReadFiles> {
-  return new Reading(ctx, deps, earlier).read(request);
+  return new Reading(ctx, deps, request, earlier).read();
 }
 
 class Reading {
@@ -58,6 +64,8 @@ class Reading {
   readonly #disk: ProjectDisk;
   readonly #parser: Parser;
   readonly #budget = new Budget();
+  readonly #request: ReadRequest;
+  readonly #trust: PathTrust;
   readonly #earlier: readonly SavedFile[];
   readonly #files = new Map<string, SavedFile>();
   readonly #composeFiles = new Set<string>();
@@ -77,16 +85,22 @@ class Reading {
   readonly #copiedSources = new Set<string>();
   readonly #grants: Grant[] = [];
   readonly #deleted: string[] = [];
+  readonly #untrusted = new Set<string>();
+  /** The untrusted files that it has not read. */
+  readonly #refused = new Set<string>();
   #leftBytes = MAX_BYTES;
 
-  constructor(ctx: Ctx, { disk, parser }: ReaderDeps, earlier: readonly SavedFile[]) {
+  constructor(ctx: Ctx, { disk, parser }: ReaderDeps, request: ReadRequest, earlier: readonly SavedFile[]) {
     this.#ctx = ctx;
     this.#disk = disk;
     this.#parser = parser;
+    this.#request = request;
+    this.#trust = new PathTrust(ctx, disk, request.source.directory);
     this.#earlier = earlier;
   }
 
-  async read({ source, mounted, more }: ReadRequest): Promise<ReadFiles> {
+  async read(): Promise<ReadFiles> {
+    const { source, mounted, more } = this.#request;
     if (source.files.length > 0) await this.#readGroup(source, shellVariablesOf(source), 0);
     const isFound = source.files.some((file) => this.#files.get(file)?.copy);
     // Compose may have run on another machine, or in a container.
@@ -98,6 +112,9 @@ class Reading {
     const realDirectory = isFound
       ? await this.#disk.realPathOf(this.#ctx, source.directory)
       : source.directory;
+    const directories = [...this.#mounts.values()].map((mount) => mount.source);
+    for (const one of [...directories.filter((one) => one.startsWith('/')), ...this.#buildContexts])
+      if (!(await this.#trust.trusts(one))) this.#untrusted.add(one);
     const contents = {
       ...(realDirectory !== source.directory && { realDirectory }),
       composeFiles: [...this.#composeFiles],
@@ -114,7 +131,11 @@ class Reading {
       buildContexts: [...this.#buildContexts],
       setVariables: [...this.#setVariables],
       unsetVariables: [...this.#unsetVariables],
-      lacking: Array.from(this.#lacking, ([file, reason]) => ({ path: file, reason })),
+      lacking: [
+        ...Array.from(this.#lacking, ([file, reason]) => ({ path: file, reason })),
+        ...Array.from(this.#refused, (file) => ({ path: file, reason: UNTRUSTED, isUntrusted: true })),
+      ],
+      ...(this.#untrusted.size > 0 && { untrustedPaths: [...this.#untrusted] }),
       unparsed: Array.from(this.#unparsed, ([file, reason]) => ({ path: file, reason })),
       deleted: this.#deleted,
     };
@@ -134,6 +155,7 @@ class Reading {
       texts.set(file, textOf(await this.#readFile(file)));
       if (name !== '.env' && this.#files.get(file)?.copy === null) this.#files.delete(file);
     }
+    for (const file of texts.keys()) this.#noteParsed(file);
     const variables = await this.#withEnvFiles(outer, texts);
     for (const name of variables.keys()) this.#setVariables.add(name);
     for (const file of files) {
@@ -201,6 +223,7 @@ class Reading {
     this.#composeFiles.add(file);
     if (isExtended) this.#extendedFiles.push(file);
     const text = await this.#readRequired(file);
+    this.#noteParsed(file);
     const named = await this.#withinLimits(file, () => this.#referencesOf(text, directory, variables));
     if (named === null) return;
     for (const source of named.copiedSources) this.#copiedSources.add(source);
@@ -242,17 +265,33 @@ class Reading {
     return named;
   }
 
+  #noteParsed(file: string): void {
+    const saved = this.#files.get(file);
+    if (saved?.copy) this.#trust.addParsed(saved.realPath);
+  }
+
+  /** The paths of the request come from root, or from the containers that exist. */
+  async #mayRead(file: string): Promise<boolean> {
+    const { accepted = [], more, mounted, source } = this.#request;
+    const given = [source.files, source.envFiles, mounted, more, [NO_FILE]];
+    if (given.some((paths) => paths.includes(file)) || (await this.#trust.trusts(file))) return true;
+    this.#untrusted.add(file);
+    if (accepted.includes(file)) return true;
+    this.#refused.add(file);
+    return false;
+  }
+
   /** Returns the text of a file without which Compose fails. */
   async #readRequired(file: string): Promise<string> {
     const saved = await this.#readFile(file);
-    // `--env-file /dev/null` is the usual way to read none.
-    if (!saved?.copy && !this.#lacking.has(file) && file !== '/dev/null')
+    if (!saved?.copy && !this.#lacking.has(file) && !this.#refused.has(file) && file !== NO_FILE)
       this.#lacking.set(file, 'it was not found');
     return textOf(saved);
   }
 
   async #readFile(file: string, earlier = this.#earlier): Promise<SavedFile | undefined> {
     if (this.#files.has(file) || this.#lacking.has(file)) return this.#files.get(file);
+    if (!(await this.#mayRead(file))) return undefined;
     const found = await this.#unlessUntrusted(file, this.#disk.readFile(this.#ctx, file, this.#leftBytes));
     if (found === undefined) return undefined;
     if (found === null) {

@@ -1,7 +1,8 @@
 /**
  * The places where a project keeps data, and what protects each. The command uses this module too, so it
- * imports only types.
+ * imports nothing of the plugin.
  */
+import { forShell } from '../../../lib/text.js';
 import type { Place } from './shapes.js';
 
 /** True if a backup reads the place as it is, without a snapshot. */
@@ -38,7 +39,7 @@ export interface Gap {
 export function gapOf(project: string, place: Place): Gap | null {
   const { database, isLeftOut, key, kind, reason = '', stopsForBackup } = place;
   const protect = `docker openebs project protect ${project}`;
-  const accept = `To leave it out: ${protect} --exclude ${key}`;
+  const accept = `To leave it out: ${protect} --exclude ${forShell(key)}`;
   const name = describePlace(place);
   if (isLeftOut) return null;
   if (kind === 'foreign volume')
@@ -52,6 +53,11 @@ export function gapOf(project: string, place: Place): Gap | null {
     return {
       what: `no backup has ${name}, because ${reason}`,
       todo: `put it on the host of the project. ${accept}`,
+    };
+  if (kind === 'untrusted path')
+    return {
+      what: `no backup has ${name}, because ${reason}`,
+      todo: `if you have named it yourself, accept it: ${protect} --keep ${forShell(key)}. ${accept}`,
     };
   if (kind === 'unparsed file')
     return {

@@ -5,7 +5,13 @@ import { isOwnDriver } from '../../../docker/containers.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';
 import { isAnonymousVolume } from '../../../lib/anonymous-volumes.js';
 import { isWithin } from '../definition/file-names.js';
-import { type Definition, type SavedVolume, unparsedFilesOf } from '../manifest.js';
+import {
+  type DeclaredMount,
+  type Definition,
+  type SavedVolume,
+  unparsedFilesOf,
+  UNTRUSTED,
+} from '../manifest.js';
 import { hiddenMountsOf, isSameMount } from './conversions.js';
 import type { Place, PlaceMount, ProjectState } from './shapes.js';
 
@@ -54,7 +60,11 @@ export function placesOf(facts: PlaceFacts): Place[] {
   );
   const contexts = (deployment.contents?.buildContexts ?? [])
     .filter((source) => !hasNoData(source))
-    .map((source): Found => ({ kind: 'project files', source, key: source, mounts: [] }));
+    .map((source): Found =>
+      isRefused(facts, source)
+        ? untrustedPlaceOf(source)
+        : { kind: 'project files', source, key: source, mounts: [] },
+    );
   const variables = [...new Set(deployment.shellVariables?.map(({ name }) => name))].map((source): Found => ({
     kind: 'shell variable',
     source,
@@ -69,7 +79,13 @@ export function placesOf(facts: PlaceFacts): Place[] {
     reason,
   }));
   const all = [
-    ...mergeByKey([...ofVolumes, ...ofPaths, ...contexts, ...missingFilesOf(facts.definition)]),
+    ...mergeByKey([
+      ...ofVolumes,
+      ...ofPaths,
+      ...contexts,
+      ...missingFilesOf(facts),
+      ...acceptedFilesOf(facts),
+    ]),
     ...unparsed,
     ...variables,
   ];
@@ -132,9 +148,12 @@ function placesOfPaths(facts: PlaceFacts, used: readonly Use[]): Found[] {
   const added = declared.filter(
     ({ isReadOnly, source }) => isConverted(source) || !(isReadOnly || hasNoData(source)),
   );
-  return [...new Set([...used, ...added].map(({ source }) => source))].map((source) => {
+  const isTrusted = ({ source }: DeclaredMount) => isConverted(source) || !isRefused(facts, source);
+  const refused = added.filter((one) => !isTrusted(one)).map(({ source }) => untrustedPlaceOf(source));
+  const sources = new Set([...used, ...added.filter(isTrusted)].map(({ source }) => source));
+  const trusted = Array.from(sources, (source): Found => {
     const own = used.find((one) => one.source === source)?.mounts;
-    const more = declared.filter((one) => one.source === source);
+    const more = declared.filter((one) => one.source === source && isTrusted(one));
     const mounts = [
       ...(own ?? []),
       ...more.map(({ isReadOnly, service, target }) => ({ service, target, isReadOnly })),
@@ -142,6 +161,26 @@ function placesOfPaths(facts: PlaceFacts, used: readonly Use[]): Found[] {
     const kind = isConverted(source) ? 'directory' : kindOfPath(facts, source, mounts);
     return { kind, source, key: source, mounts, ...(own === undefined && { isOnlyDeclared: true }) };
   });
+  return [...trusted, ...refused];
+}
+
+/** True if a container may have written this path into the files, and root has not accepted it. */
+function isRefused({ definition, protection }: PlaceFacts, source: string): boolean {
+  const { untrustedPaths = [] } = definition.deployment.contents ?? {};
+  return untrustedPaths.includes(source) && !protection?.kept.includes(source);
+}
+
+function untrustedPlaceOf(source: string): Found {
+  return { kind: 'untrusted path', source, key: source, mounts: [], reason: UNTRUSTED };
+}
+
+/** They stay places, so that root can change the answer. */
+function acceptedFilesOf({ definition: { deployment }, protection }: PlaceFacts): Found[] {
+  const { lacking = [], untrustedPaths = [] } = deployment.contents ?? {};
+  const files = [...deployment.files, ...lacking].map(({ path }) => path);
+  return (protection?.kept ?? [])
+    .filter((source) => untrustedPaths.includes(source) && files.includes(source))
+    .map((source) => ({ kind: 'definition', source, key: source, mounts: [] }));
 }
 
 function hiddenMountOf({ definition, protection }: PlaceFacts, volume: string): Pick<Found, 'reason'> {
@@ -190,17 +229,23 @@ function kindOfPath(
   return isWithin(source, compose.directory) ? 'project files' : 'read-only';
 }
 
-function missingFilesOf({ deployment: { contents, source } }: PlaceFacts['definition']): Found[] {
+function missingFilesOf(facts: PlaceFacts): Found[] {
+  const { contents, source } = facts.definition.deployment;
   const place = { kind: 'missing file', mounts: [] as PlaceMount[] } as const;
   if (source.files.length === 0)
     return [{ ...place, source: '', key: COMPOSE_FILES, reason: 'no label of its containers names them' }];
-  return (contents?.lacking ?? []).map(({ path, reason }) => ({ ...place, source: path, key: path, reason }));
+  return (contents?.lacking ?? []).flatMap(({ isUntrusted, path, reason }) => {
+    if (!isUntrusted) return { ...place, source: path, key: path, reason };
+    return isRefused(facts, path) ? untrustedPlaceOf(path) : [];
+  });
 }
 
 /** One path can be a build context, a mount, and the directory of a volume. */
 function mergeByKey(places: readonly Found[]): Found[] {
   return Array.from(Map.groupBy(places, ({ source }) => source).values()).flatMap((same) => {
-    const chosen = ['directory', 'project files'].map((kind) => same.find((one) => one.kind === kind));
+    const chosen = ['directory', 'project files', 'untrusted path'].map((kind) =>
+      same.find((one) => one.kind === kind),
+    );
     const first = chosen.find(Boolean) ?? same[0];
     return first ? { ...first, mounts: same.flatMap(({ mounts }) => mounts) } : [];
   });

@@ -31,6 +31,7 @@ export const placeShape = z.object({
     'read-only',
     'missing file',
     'unparsed file',
+    'untrusted path',
     'shell variable',
     'no data',
   ]),
@@ -76,7 +77,7 @@ export const protectionShape = z.object({
   since: z.string(),
   /** `snapshots`, and the options of later services, such as `backup`. */
   options: z.record(z.string(), z.string()),
-  /** The keys of the places that stay as they are. */
+  /** The keys of the places that stay as they are. An untrusted path among them is accepted. */
   kept: z.array(z.string()),
   /** The keys of the places that are left out. */
   excluded: z.array(z.string()),
