@@ -7,7 +7,7 @@ import { usedContainersOf, portsOf } from '../../../docker/container-spec.js';
 import { isSameImage, runsOn } from '../../../docker/images.js';
 import { isAnonymousVolume } from '../../../lib/anonymous-volumes.js';
 import { labelsOf, PROJECT_LABEL } from '../../../docker/container-labels.js';
-import { few } from '../../../lib/text.js';
+import { few, forShell } from '../../../lib/text.js';
 import type { SavedVolume } from '../manifest.js';
 import type { SavedImage, SavedNetwork } from '../../../docker/saved-container.js';
 import { observeContainers } from '../observation.js';
@@ -54,7 +54,11 @@ export async function checkHost(
     engine: deps.hosts.engineOf(node),
     host: deps.records.nodeName(node),
   };
-  findings.push(...(await checkContainers(ctx, subject)), ...checkReferences(subject));
+  findings.push(
+    ...(await checkContainers(ctx, subject)),
+    ...checkReferences(subject),
+    ...checkUntrustedFiles(bundle),
+  );
   const architecture = await deps.hosts.engineOf(node).architecture(ctx);
   for (const { image } of new Map(bundle.containers.map((one) => [one.image.id, one])).values())
     findings.push(...(await checkImage(ctx, subject, image, architecture)));
@@ -82,6 +86,16 @@ export async function checkOwnHost(ctx: Ctx, deps: SendingDeps, bundle: Bundle):
   for (const volume of bundle.volumes.filter(({ id }) => id !== null))
     findings.push(...(await checkUsers(ctx, { deps, bundle }, volume)));
   return { findings, newVolumes: [], mountedCopies: [], composeCopies: [] };
+}
+
+function checkUntrustedFiles({ deployment, project }: Bundle): PreflightFinding[] {
+  const refused = (deployment.contents?.lacking ?? []).filter(({ isUntrusted }) => isUntrusted);
+  return refused.map(({ path, reason }) =>
+    loss(
+      `${path} is not copied, because ${reason}. ` +
+        `If you have named it yourself, accept it: docker openebs project protect ${project} --keep ${forShell(path)}`,
+    ),
+  );
 }
 
 async function askPlugin(

@@ -138,6 +138,14 @@ it('takes along the files that its Compose files name, also if it begins on anot
   expect(Object.fromEntries(cluster.files.two)).toMatchObject(named);
 });
 
+it('moves only by force without a file that a container may have named', async () => {
+  cluster.one.disk.writable.push('/srv/shop');
+  cluster.files.one.set(COMPOSE_FILE, 'services: { db: { env_file: /root/key } }').set('/root/key', 'A=1');
+  await expect(begin()).rejects.toThrow('--keep /root/key');
+  await moved({ force: true });
+  expect(cluster.files.two.has('/root/key')).toBe(false);
+});
+
 function changeHostConfig(name: string, more: JsonObject): void {
   const container = cluster.one.engine.containers.get(name)!;
   container.spec = { ...container.spec, HostConfig: { ...asObject(container.spec.HostConfig), ...more } };
