@@ -21,10 +21,12 @@ export const listBackups: Run<BackupListOptions> = async ({ names: [volume], opt
     .filter(({ project }) => options.project === undefined || project === options.project);
   const backups = selected.filter(({ incomplete }) => options.all || incomplete === undefined);
   const hidden = selected.length - backups.length;
-  const byShortId = Map.groupBy(answer.backups, shortId);
   // 8 digits are few enough to forge a second backup that begins with them.
-  const idOf = (backup: BackupMessage) =>
-    byShortId.get(shortId(backup))?.some(({ id }) => id !== backup.id) ? backup.id : shortId(backup);
+  const fullIds = new Map(answer.backups.map((backup) => [shortId(backup), backup.id]));
+  const ambiguous = new Set(
+    answer.backups.filter((backup) => fullIds.get(shortId(backup)) !== backup.id).map(shortId),
+  );
+  const idOf = (backup: BackupMessage) => (ambiguous.has(shortId(backup)) ? backup.id : shortId(backup));
   const rowOf = (backup: BackupMessage) => [idOf(backup), ...cellsOf(backup)];
   const heads = ['ID', 'VOLUME', 'PROJECT', 'TIME', 'KIND', 'SIZE', 'ADDED', 'REPOSITORY'];
   return {
