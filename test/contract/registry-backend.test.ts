@@ -30,7 +30,10 @@ async function etcdWorld(forgets: boolean): Promise<BackendWorld> {
   return {
     key: (name) => `/reg/${name}`,
     value: (text) => text,
-    read: (keys) => Promise.all(keys.map(async (key) => (await look.get(ctx, key))?.value)),
+    async read(keys) {
+      const { entries } = await look.range(ctx, '/reg/');
+      return keys.map((wanted) => entries.find(({ key }) => key === wanted)?.value);
+    },
     start(owner, options) {
       const state = connect();
       const backend = new EtcdBackend({ ...options, state, owner });
