@@ -119,7 +119,7 @@ const longRuns = {
 };
 
 /** The test files of which `make test` runs only a sample. */
-const withSamples = globSync('test/{unit,integration}/**/*.test.ts').filter((file) =>
+const withSamples = globSync('test/{unit,contract,integration}/**/*.test.ts').filter((file) =>
   /support\/exhaustive\.js';$/m.test(readFileSync(file, 'utf8')),
 );
 
@@ -502,7 +502,12 @@ export const parts: readonly Part[] = [
       'test/fuzz/',
     ],
     steps: [
-      { name: 'exhaustive', projects: ['unit', 'integration'], files: withSamples, env: { EXHAUSTIVE: '1' } },
+      {
+        name: 'exhaustive',
+        projects: ['unit', 'contract', 'integration'],
+        files: withSamples,
+        env: { EXHAUSTIVE: '1' },
+      },
     ],
   },
   // Needs both processors, so it comes last.

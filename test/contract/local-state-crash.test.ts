@@ -14,6 +14,7 @@ import { createLog } from '../../src/log.js';
 import { openLocalState } from '../../src/cluster/state/local/local-state.js';
 import { eventually } from '../support/eventually.js';
 import { createRandom } from '../support/random.js';
+import { isExhaustive } from '../support/exhaustive.js';
 
 const KILLS = Number(process.env['STATE_KILLS'] ?? '2');
 const SEED = Number(process.env['STATE_SEED'] ?? String(Date.now() % 1_000_000));
@@ -117,7 +118,7 @@ describe('state in a local file', () => {
 
   const points: readonly (readonly [FailPoint, number])[] = (
     ['before state write', 'before state flush', 'after state flush'] as const
-  ).flatMap((point) => [1, 2, 9].map((hit) => [point, hit] as const));
+  ).flatMap((point) => (isExhaustive ? [1, 2, 9] : [2]).map((hit) => [point, hit] as const));
 
   it.each(points)(
     'keeps acknowledged writes when its process dies at the fail point "%s" (occurrence %i)',
