@@ -61,7 +61,7 @@ describe('a change calls for', () => {
   });
 
   it('the parts whose tests start a program', () => {
-    expect(namesFor('test/support/state-writer.ts')).toEqual(['chance']);
+    expect(namesFor('test/support/state-writer.ts')).toEqual(['exhaustive', 'chance']);
   });
 
   it('the parts that cover a user of a library', () => {
