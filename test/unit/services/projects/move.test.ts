@@ -140,10 +140,10 @@ it('takes along the files that its Compose files name, also if it begins on anot
 
 it('moves only by force without a file that a container may have named', async () => {
   cluster.one.disk.writable.push('/srv/shop');
-  cluster.files.one.set(COMPOSE_FILE, 'services: { db: { env_file: /root/key } }').set('/root/key', 'A=1');
-  await expect(begin()).rejects.toThrow('--keep /root/key');
+  cluster.files.one.set(COMPOSE_FILE, 'services: { db: { env_file: /etc/key } }').set('/etc/key', 'A=1');
+  await expect(begin()).rejects.toThrow('--keep /etc/key');
   await moved({ force: true });
-  expect(cluster.files.two.has('/root/key')).toBe(false);
+  expect(cluster.files.two.has('/etc/key')).toBe(false);
 });
 
 function changeHostConfig(name: string, more: JsonObject): void {
