@@ -29,7 +29,8 @@ let next = 0;
 
 beforeAll(async () => {
   etcd = await startEtcd();
-  reader = createEtcdState({ endpoints: [etcd.endpoint], log });
+  // It lists ten thousand keys with one call.
+  reader = createEtcdState({ endpoints: [etcd.endpoint], log, callTimeoutMs: 60_000 });
 }, 60_000);
 
 afterAll(async () => {
@@ -179,6 +180,8 @@ describe('claims in etcd', () => {
     const names = Array.from({ length: 3000 }, (_, index) => `${prefix}/${String(index)}`);
     const [one, two] = [start('one'), start('two')];
     for (const name of names.slice(0, 2500)) one.backend.want(name, wanted('v'));
+    // At the same time, the owners would spend most of the test on retries of single keys.
+    await one.backend.settled();
     for (const name of names.slice(500)) two.backend.want(name, wanted('v'));
     await Promise.all([one.backend.settled(), two.backend.settled()]);
     expect((await reader.range(ctx, `${prefix}/`)).entries).toHaveLength(3000);
