@@ -35,6 +35,20 @@ async function fill(key: (index: number) => string): Promise<void> {
   await waitFor('etcd raises the alarm NOSPACE', async () => (await alarms()).includes('NOSPACE'));
 }
 
+/**
+ * Fills a single member so that no defragmentation helps. `fill` alone is not enough: the quota also counts
+ * free pages, and their number depends on how many writes etcd has committed together.
+ */
+async function fillWithData(prefix: string): Promise<void> {
+  const { endpoint } = members[0]!;
+  for (let round = 0; ; round += 1) {
+    await fill((index) => `${prefix}${String(round)}-${String(index)}`);
+    await state.members.defragment(ctx, endpoint);
+    if ((await state.members.status(ctx, endpoint)).dbBytes > 0.95 * QUOTA) return;
+    await state.members.disarmNoSpace(ctx);
+  }
+}
+
 function createUpkeep() {
   const observation = new Observation({ state, members: state.members, unavailableMs: () => 0 });
   const defragmented: string[] = [];
@@ -93,7 +107,7 @@ for (const count of [1, 3]) {
 
 it('the upkeep reports which keys fill etcd, and frees the space after they are deleted', async () => {
   await start(1);
-  await fill((index) => `/openebs/events/node/${String(index)}`);
+  await fillWithData('/openebs/events/node/');
   const run = createUpkeep();
   await finishUpkeep(run);
   expect(await alarms()).toEqual(['NOSPACE']);
