@@ -228,13 +228,13 @@ tests:
 
   - interval: 1m
     input_series:
-      - series: openebs_projects_unprotected{job="openebs", instance="web1"}
+      - series: openebs_projects_failover_unready{job="openebs", instance="web1"}
         values: 0+0x19 1+0x20
-      - series: openebs_projects_unprotected{job="openebs", instance="web2"}
+      - series: openebs_projects_failover_unready{job="openebs", instance="web2"}
         values: 0+0x19 1+0x20
     alert_rule_test:
-      - { alertname: OpenEBSProjectUnprotected, eval_time: 34m, exp_alerts: [] }
-      - alertname: OpenEBSProjectUnprotected
+      - { alertname: OpenEBSProjectCannotFailOver, eval_time: 34m, exp_alerts: [] }
+      - alertname: OpenEBSProjectCannotFailOver
         eval_time: 35m
         exp_alerts:
           - exp_labels: { severity: warning, job: openebs }

@@ -115,8 +115,8 @@ groups:
           summary: 'Pool {{ $labels.pool }} has fewer than three copies'
           description: Reboot no host. Run "docker openebs status".
 
-      - alert: OpenEBSProjectUnprotected
-        expr: max by (job) (openebs_projects_unprotected) > 0
+      - alert: OpenEBSProjectCannotFailOver
+        expr: max by (job) (openebs_projects_failover_unready) > 0
         for: 15m
         labels: { severity: warning }
         annotations:

@@ -24,7 +24,7 @@ test.runIf(hasLongFigures)(
     const { failoverAfterMs, heartbeatMs } = parseConfig({});
     const seconds: number[] = [];
     for (let round = 0; round < SLOW_ROUNDS; round += 1) {
-      const { active, standby, third } = await lab.untilProtected();
+      const { active, standby, third } = await lab.untilReady();
       await requireSoakImage(third);
       const ms = await timedMs(() =>
         Promise.all([lab.powerOff(active), lab.shop.untilAnswers(standby, third)]),

@@ -1,4 +1,4 @@
-/** Three hosts with a protected shop, whose data is in Ceph or on the third host. */
+/** Three hosts with a shop with a standby, whose data is in Ceph or on the third host. */
 import { expect } from 'vitest';
 import { addCephPool, type CephOptions, type LabCeph, startCeph } from './ceph.js';
 import { installCephClient } from './ceph-client.js';
@@ -100,7 +100,7 @@ export class FailoverLab {
   }
 
   /** Waits until the cluster is whole, and the shop works and can fail over. */
-  async untilProtected(): Promise<Places> {
+  async untilReady(): Promise<Places> {
     const [first] = this.hosts as [LabHost];
     await waitForVoters(first, 3);
     await waitFor(

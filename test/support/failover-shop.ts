@@ -1,5 +1,5 @@
 /**
- * A protected Compose project that notes what it does in a journal outside of all hosts. So the journal
+ * A Compose project with failover that notes what it does in a journal outside of all hosts. So the journal
  * survives power failures, and has the events of all hosts in their order.
  */
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';

@@ -1,15 +1,16 @@
 import type { MetricGroup } from '../../registrator/metric-group.js';
-import type { Protection } from './protection/protection.js';
+import type { Preparation } from './standby/preparation.js';
 
-export const failoverMetrics: MetricGroup<Pick<Protection, 'views'>> = {
+export const failoverMetrics: MetricGroup<Pick<Preparation, 'views'>> = {
   prefix: 'openebs_projects_',
   metrics: {
-    unprotected:
+    failover_unready:
       'Projects and containers of all hosts that have asked for failover, and cannot have it now. `docker openebs project ls` says why.',
   },
-  read: (protection) => ({
+  read: (preparation) => ({
     all: {
-      unprotected: protection.views().filter(({ state }) => !['protected', 'stopped'].includes(state)).length,
+      failover_unready: preparation.views().filter(({ state }) => !['ready', 'stopped'].includes(state))
+        .length,
     },
   }),
 };

@@ -8,8 +8,8 @@ import { failoverRoutes } from './admin-routes.js';
 import { ReceivedBundles } from './bundles.js';
 import { failoverMetrics } from './metrics.js';
 import { createProjectExtension, isAskedByProtection } from './project-extension.js';
-import type { ProtectionDeps } from './protection/deps.js';
-import { Protection } from './protection/protection.js';
+import type { StandbyDeps } from './standby/deps.js';
+import { Preparation } from './standby/preparation.js';
 import { FailoverRecords } from './records.js';
 import { pauseSetting } from './settings.js';
 import { BootHold } from './takeover/boot-hold.js';
@@ -24,7 +24,7 @@ import { status } from './status.js';
 /** Has a file for each project of which this host is the standby, with its configuration. */
 const STANDBY_DIRECTORY = 'standby';
 
-export const plugin: ServicePlugin<Pick<Protection, 'views'>> = {
+export const plugin: ServicePlugin<Pick<Preparation, 'views'>> = {
   status,
   files: [STANDBY_DIRECTORY],
   volumes: {
@@ -39,7 +39,7 @@ export const plugin: ServicePlugin<Pick<Protection, 'views'>> = {
     const { reports, sending, tracker } = apiOf(projectsPlugin);
     // With CLUSTER_API=on, whoever can write a record is root here anyway.
     const trustedProjects = () => (sending.sharesEngine ? reports.known() : tracker.protectedProjects());
-    const deps: ProtectionDeps & TakeoverDeps = {
+    const deps: StandbyDeps & TakeoverDeps = {
       node,
       duplicate: core.duplicate,
       state: core.ownState,
@@ -78,16 +78,16 @@ export const plugin: ServicePlugin<Pick<Protection, 'views'>> = {
     };
     serveTargetTest(ctx, core);
     const takeovers: Takeovers = new Takeovers(ctx, deps);
-    const protection = new Protection(ctx, deps);
+    const preparation = new Preparation(ctx, deps);
     takeovers.onSettled((name) => {
-      protection.check(name);
+      preparation.check(name);
     });
     tracker.onRecord((name) => {
-      protection.checkIfConcerned(name);
+      preparation.checkIfConcerned(name);
     });
     reports.extensions.push(
       createProjectExtension(({ name, node: own }) =>
-        protection
+        preparation
           .views()
           .find(
             (one) => one.kind === 'project' && one.name === name && one.host === core.records.nodeName(own),
@@ -95,14 +95,14 @@ export const plugin: ServicePlugin<Pick<Protection, 'views'>> = {
       ),
     );
     return {
-      api: protection,
+      api: preparation,
       routes: failoverRoutes(
-        () => ({ host: core.records.nodeName(node), failovers: protection.views() }),
+        () => ({ host: core.records.nodeName(node), failovers: preparation.views() }),
         (name) => acceptFormerVersion(ctx, deps, name),
       ),
       problems: () => takeovers.problems(),
       onDockerEvent(item) {
-        protection.onEvent(item);
+        preparation.onEvent(item);
       },
       close: () => takeovers.close(),
     };

@@ -5,9 +5,9 @@ import type { FailoverView } from './view.js';
 export function standbyOf({ state, standby, problems: [problem] }: FailoverView): string {
   const cause = problem === undefined ? '' : `: ${problem}`;
   const texts: Record<FailoverView['state'], string> = {
-    protected: standby ?? '',
+    ready: standby ?? '',
     preparing: 'in preparation',
-    unprotected: standby === null ? `none${cause}` : `${standby}, but ${problem ?? ''}`,
+    unready: standby === null ? `none${cause}` : `${standby}, but ${problem ?? ''}`,
     down: `${standby ?? ''}, but only with the version from before its update`,
     stopped: 'none: it is stopped',
     starting: `none: it is failing over${cause}`,

@@ -22,7 +22,7 @@ async function read({ admin }: StatusSources): Promise<StatusPart> {
   return { findings: [...failoverFindings(answer?.failovers ?? [])] };
 }
 
-/** Reports nothing about those that are protected or stopped. */
+/** Reports nothing about those that are ready or stopped. */
 export function* failoverFindings(failovers: readonly FailoverView[]): Generator<Finding> {
   for (const failover of failovers) {
     const { name, state, unavailableHost } = failover;
@@ -37,7 +37,7 @@ function* findingsOn(failover: FailoverView): Generator<Finding> {
   const { differentFiles = [], kind, name, host, separations = [], standby, state, problems } = failover;
   const object = `${kind} ${name}`;
   const cause = problems.map((problem) => `: ${problem}`).join('');
-  if (state === 'unprotected')
+  if (state === 'unready')
     yield wrong(
       object,
       `cannot fail over from host ${host}: ${problems.join('; ')}`,
@@ -50,14 +50,14 @@ function* findingsOn(failover: FailoverView): Generator<Finding> {
       `is down: host ${host} was lost during its update, before host ${standby ?? ''} had the new version`,
       `bring host ${host} back, or start the version from before the update: docker openebs project failover ${name}`,
     );
-  if (state === 'protected' && differentFiles.length > 0)
+  if (state === 'ready' && differentFiles.length > 0)
     yield wrong(
       object,
       `its standby ${standby ?? ''} has another version of ${few(differentFiles)}`,
       `on host ${standby ?? ''}, remove that version, or make both equal`,
       'a failover leaves it there, and the next "docker compose up" would use it',
     );
-  if (state === 'protected' && separations.length > 0)
+  if (state === 'ready' && separations.length > 0)
     yield wrong(
       object,
       `a failover to host ${standby ?? ''} would cut it off: ${separations.join('; ')}`,
@@ -70,7 +70,7 @@ function* findingsOn(failover: FailoverView): Generator<Finding> {
       `does not start on host ${host} after its failover${cause}`,
       `fix the cause that is named above, and start its containers on host ${host}`,
     );
-  if (state === 'protected' && failover.unavailableHost !== undefined)
+  if (state === 'ready' && failover.unavailableHost !== undefined)
     yield note(
       object,
       `starts on its standby ${standby ?? ''} by itself, about a minute after the loss of host ${host}. After a clean shutdown, it waits 15 minutes (FAILOVER_PAUSE)`,

@@ -10,18 +10,18 @@ export interface FailoverView {
   readonly kind: 'project' | 'container';
   readonly host: string;
   /**
-   * - `protected`: its standby has all that it needs.
+   * - `ready`: its standby has all that it needs.
    * - `preparing`: its host is choosing a standby, or sending images.
-   * - `unprotected`: it cannot fail over now.
+   * - `unready`: it cannot fail over now.
    * - `down`: its host was lost during an update. The standby has only the version from before.
    * - `stopped`: none of its containers should run.
    * - `starting`, `failed`: `host` has taken it over, and it does not run there yet.
    */
-  readonly state: 'protected' | 'preparing' | 'unprotected' | 'down' | 'stopped' | 'starting' | 'failed';
+  readonly state: 'ready' | 'preparing' | 'unready' | 'down' | 'stopped' | 'starting' | 'failed';
   readonly standby: string | null;
-  /** Why it is unprotected or does not start, with the remedies. */
+  /** Why it is unready or does not start, with the remedies. */
   readonly problems: readonly string[];
-  /** The host whose loss has left it unprotected. In the state `protected`, its own host. */
+  /** The host whose loss has left it unready. In the state `ready`, its own host. */
   readonly unavailableHost?: string;
   /** The files of Compose of which its standby has another version. */
   readonly differentFiles?: readonly string[];
@@ -66,7 +66,7 @@ export function listFailovers(deps: Deps): FailoverView[] {
         ...view,
         host: nameOf(node),
         standby: null,
-        state: 'unprotected',
+        state: 'unready',
         problems: [problemOf(node)],
         failovers: 0,
       }));
@@ -91,12 +91,12 @@ function stateOf(
   if (takeover) return { state: takeover.state, problems: [takeover.problem ?? []].flat() };
   if (isDown({ liveness }, record)) return { state: 'down', problems: [] };
   if (running.length === 0) return { state: 'stopped', problems: [] };
-  if (problems.length > 0) return { state: 'unprotected', problems };
+  if (problems.length > 0) return { state: 'unready', problems };
   const isReady = standby !== null && version !== null;
   const needed = isReady ? standby : node;
   const unavailableHost = records.nodeName(needed);
   if (isUnavailable(liveness, needed))
-    return { state: 'unprotected', problems: [`host ${unavailableHost} is unavailable`], unavailableHost };
+    return { state: 'unready', problems: [`host ${unavailableHost} is unavailable`], unavailableHost };
   const lost = isUnavailable(liveness, node) && { unavailableHost: records.nodeName(node) };
-  return { state: isReady ? 'protected' : 'preparing', problems: [], ...lost };
+  return { state: isReady ? 'ready' : 'preparing', problems: [], ...lost };
 }

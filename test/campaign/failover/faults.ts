@@ -1,5 +1,5 @@
 /**
- * The faults that a protected project must survive without a human, under pgbench and a writer that syncs.
+ * The faults that a project with a standby must survive without a human, under pgbench and a writer that syncs.
  * After each, every acknowledged write is there, and no writer has written after its successor.
  */
 import { readFileSync } from 'node:fs';
@@ -22,7 +22,7 @@ export const BEYOND_FAILOVER_MS = 30_000;
 export const ETCD_PORTS = '-p tcp -m multiport --ports 23790,23791';
 
 /**
- * Sets the hosts up, and gives each test a shop that is protected. Returns a function that tells where it
+ * Sets the hosts up, and gives each test a shop that is ready. Returns a function that tells where it
  * runs.
  */
 export function useLab(lab: FailoverLab): () => Places {
@@ -34,7 +34,7 @@ export function useLab(lab: FailoverLab): () => Places {
       console.log(logs());
     });
     await lab.repair();
-    places = await lab.untilProtected();
+    places = await lab.untilReady();
   });
   afterAll(() => lab.close());
   return () => places;
@@ -232,7 +232,7 @@ export function testLostHosts(lab: FailoverLab, places: () => Places): void {
       await lab.ceph.powerOn();
     }
     // If the old host needs longer to boot than FAILOVER_AFTER, the standby takes over.
-    const now = await lab.untilProtected();
+    const now = await lab.untilReady();
     expect([active.name, standby.name]).toContain(now.active.name);
     await expectShop(lab, now.active, now.number);
   });

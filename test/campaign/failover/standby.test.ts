@@ -93,10 +93,10 @@ const untilReported = (problem: RegExp) =>
   until('status reports the problem', async () => {
     expect((await openebs(three, 'status')).stdout.replaceAll(/\s+/g, ' ')).toMatch(problem);
   });
-const untilStandby = (name: string, standby: string) => untilView(name, { state: 'protected', standby });
+const untilStandby = (name: string, standby: string) => untilView(name, { state: 'ready', standby });
 const untilNone = (name: string, ...problems: RegExp[]) =>
   untilView(name, {
-    state: 'unprotected',
+    state: 'unready',
     standby: null,
     problems: problems.map((problem): unknown => expect.stringMatching(problem)),
   });
@@ -233,8 +233,8 @@ END
     const status = await openebs(two, 'status');
     expect(status.code).toBe(1);
     expect(status.stdout).toEqual(expect.stringMatching(/container near.*cannot fail over/));
-    expect(await askAdmin(two, '/metrics')).toMatch(/^openebs_projects_unprotected 11$/m);
-    expect(await openebsOk(two, 'events --type project --action unprotected')).toContain(
+    expect(await askAdmin(two, '/metrics')).toMatch(/^openebs_projects_failover_unready 11$/m);
+    expect(await openebsOk(two, 'events --type project --action failover-unready')).toContain(
       'container.writable',
     );
     expect(one.log()).toContain('container writable cannot fail over');
@@ -307,12 +307,12 @@ END
     await run(two, 'twin', `${LABEL} --network none`);
     await until('both are listed', async () => {
       expect(await viewsOf('twin')).toMatchObject([
-        { host: 'one', state: 'protected' },
-        { host: 'two', state: 'unprotected' },
+        { host: 'one', state: 'ready' },
+        { host: 'two', state: 'unready' },
       ]);
     });
     await one.ok('kill', 'twin');
-    await untilView('twin', { host: 'two', state: 'protected', standby: 'three' });
+    await untilView('twin', { host: 'two', state: 'ready', standby: 'three' });
     await two.ok('kill', 'twin');
     await untilView('twin', { host: 'two', state: 'stopped' });
     await one.ok('rm', 'twin');
@@ -381,7 +381,7 @@ END
     );
     expect(networks).toMatch(/"orders".*\n.*"proxy".*"site_back"/);
     expect(await two.ok('port', 'site-web-1')).toMatch(/(?=.*:8080)(?=.*udp -> \S+:5353)/s);
-    await untilView('far', { host: 'two', state: 'unprotected' });
+    await untilView('far', { host: 'two', state: 'unready' });
     expect(await inside(two, 'far-app-1', 'cat /run/secrets/pin')).toBe('4711');
     expect(await three.ok('port', 'solo')).toContain(':7070');
     expect(await inside(three, 'solo', 'echo $WORD')).toBe('word');

@@ -1,5 +1,5 @@
 /**
- * Keeps a starting engine from starting the containers of protected projects, which may run on another host
+ * Keeps a starting engine from starting the containers of projects with failover, which may run on another host
  * by now.
  *
  * The engine waits for the plugin's socket before it loads its containers, and it restarts only containers

@@ -3,7 +3,7 @@ import { keys } from '../../../cluster/state/keys.js';
 import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
 import { SINGLE_CONTAINER } from '../../../docker/container-labels.js';
-import { withFormerVersion } from '../protection/record-changes.js';
+import { withFormerVersion } from '../standby/record-changes.js';
 import { titleOf } from '../records.js';
 import { isDown } from '../view.js';
 import type { TakeoverDeps } from './deps.js';

@@ -13,7 +13,7 @@ import {
 import type { ProjectEviction } from '../failover-record.js';
 import type { FailoverDeps } from '../deps.js';
 import { inspectContainersOf } from '../members.js';
-import { asksForFailover } from '../protection/observation.js';
+import { asksForFailover } from '../standby/observation.js';
 import { titleOf } from '../records.js';
 import { successorOf } from './decision.js';
 import type { TakeoverDeps } from './deps.js';

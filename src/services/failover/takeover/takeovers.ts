@@ -93,7 +93,7 @@ export class Takeovers {
 
   /**
    * False while the containers of a project are held at boot, or belong to a project that has failed over.
-   * They must not be protected then.
+   * They must not get a standby then.
    */
   isSettled(name: string): boolean {
     const { cache, node } = this.#deps;

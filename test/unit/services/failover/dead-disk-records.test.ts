@@ -6,8 +6,8 @@ import { expect, it, onTestFinished, vi } from 'vitest';
 import { OwnEvents } from '../../../../src/docker/own-events.js';
 import { AppError } from '../../../../src/errors.js';
 import { ReceivedBundles } from '../../../../src/services/failover/bundles.js';
-import type { ProtectionDeps } from '../../../../src/services/failover/protection/deps.js';
-import { Protection } from '../../../../src/services/failover/protection/protection.js';
+import type { StandbyDeps } from '../../../../src/services/failover/standby/deps.js';
+import { Preparation } from '../../../../src/services/failover/standby/preparation.js';
 import { FailoverRecords } from '../../../../src/services/failover/records.js';
 import { openRecordCache } from '../../../../src/cluster/state/record-cache.js';
 import { createMemoryState } from '../../../fakes/memory-state.js';
@@ -24,7 +24,7 @@ const DEAD = new AppError('unavailable', 'the disk fails');
 
 async function openHost() {
   const [state, engine, stopping] = [createMemoryState(), new MemoryEngine(), new AbortController()];
-  const directory = mkdtempSync(join(tmpdir(), 'protection-'));
+  const directory = mkdtempSync(join(tmpdir(), 'preparation-'));
   const file = join(directory, 'cache.json');
   const cache = await openRecordCache({ state, prefixes: [failoverKeys.failovers], file, log: ctx.log });
   onTestFinished(async () => {
@@ -42,43 +42,43 @@ async function openHost() {
   const record = { schema: 1, name: NAME, node: 'one', number: 0, observed, ...COVER, ...lists } as const;
   await failovers.change(ctx, NAME, () => record);
   const testDisks = vi.fn<() => Promise<void>>().mockRejectedValue(DEAD);
-  const deps = stub<ProtectionDeps>({
+  const deps = stub<StandbyDeps>({
     node: 'one',
     engine,
     failovers,
-    definitions: stub<ProtectionDeps['definitions']>({
+    definitions: stub<StandbyDeps['definitions']>({
       readHere: (_ctx, { source }) => Promise.resolve({ source, files: [] }),
     }),
     sharesEngine: true,
-    disks: stub<ProtectionDeps['disks']>({ require: testDisks }),
+    disks: stub<StandbyDeps['disks']>({ require: testDisks }),
     events: new OwnEvents(),
     isSettled: () => true,
     isAskedByProtection: () => false,
     etcdHosts: () => [],
     bundles: new ReceivedBundles(join(directory, 'standby')),
-    link: stub<ProtectionDeps['link']>({ serveRequest: () => undefined, serveStream: () => undefined }),
-    liveness: stub<ProtectionDeps['liveness']>({ unavailableMs: () => 0 }),
-    operations: stub<ProtectionDeps['operations']>({ running: () => Promise.resolve([]) }),
-    records: stub<ProtectionDeps['records']>({
+    link: stub<StandbyDeps['link']>({ serveRequest: () => undefined, serveStream: () => undefined }),
+    liveness: stub<StandbyDeps['liveness']>({ unavailableMs: () => 0 }),
+    operations: stub<StandbyDeps['operations']>({ running: () => Promise.resolve([]) }),
+    records: stub<StandbyDeps['records']>({
       nodeName: (id) => id,
       nodes: () => [],
       isOfCluster: () => true,
     }),
   });
-  const protection = new Protection({ ...ctx, signal: stopping.signal }, deps);
+  const preparation = new Preparation({ ...ctx, signal: stopping.signal }, deps);
   const refusals = () => testDisks.mock.settledResults.filter(({ type }) => type === 'rejected').length;
   /** The second round begins only when the first one has ended. */
   const checkTwice = async () => {
     for (const count of [1, 2]) {
-      protection.check(NAME);
+      preparation.check(NAME);
       await expect.poll(refusals).toBeGreaterThanOrEqual(count);
     }
   };
   const repairDisk = () => {
     testDisks.mockResolvedValue();
-    protection.check(NAME);
+    preparation.check(NAME);
   };
-  return { checkTwice, engine, protection, record, repairDisk, testDisks, now: () => failovers.get(NAME) };
+  return { checkTwice, engine, preparation, record, repairDisk, testDisks, now: () => failovers.get(NAME) };
 }
 
 it.each<[string, (engine: MemoryEngine) => unknown, object | null]>([
@@ -108,11 +108,11 @@ it('keeps the standby if the disk dies during the search for one, and hides the 
 });
 
 it('withdraws the older version when it finds a new container', async () => {
-  const { engine, now, protection } = await openHost();
+  const { engine, now, preparation } = await openHost();
   engine.containers.clear();
   await engine.create(ctx, 'containers', 'web', SPEC);
   await engine.startContainer(ctx, 'web');
-  protection.check(NAME);
+  preparation.check(NAME);
   await eventually(() => {
     expect(now()).toMatchObject({ version: null });
   });

@@ -4,7 +4,7 @@ import {
   withAssignment,
   withFormerVersion,
   withLocalProject,
-} from '../../../../src/services/failover/protection/record-changes.js';
+} from '../../../../src/services/failover/standby/record-changes.js';
 import type { FailoverRecord } from '../../../../src/services/failover/failover-record.js';
 
 const facts = { name: 'shop', running: ['db', 'web'], volumes: ['data'] };

@@ -7,19 +7,19 @@ import { text } from 'node:stream/consumers';
 import { beforeEach, describe, expect, it } from 'vitest';
 import { AppError } from '../../../../src/errors.js';
 import { digestOf, isReplaceable } from '../../../../src/services/failover/archives.js';
-import { chooseStandby, type FailedCopy } from '../../../../src/services/failover/protection/choice.js';
-import type { ProtectionDeps } from '../../../../src/services/failover/protection/deps.js';
-import { readComposeFiles } from '../../../../src/services/failover/protection/files.js';
-import { obstaclesTo } from '../../../../src/services/failover/protection/eligibility.js';
-import { assess } from '../../../../src/services/failover/protection/needs.js';
+import { chooseStandby, type FailedCopy } from '../../../../src/services/failover/standby/choice.js';
+import type { StandbyDeps } from '../../../../src/services/failover/standby/deps.js';
+import { readComposeFiles } from '../../../../src/services/failover/standby/files.js';
+import { obstaclesTo } from '../../../../src/services/failover/standby/eligibility.js';
+import { assess } from '../../../../src/services/failover/standby/needs.js';
 import {
   isInterrupted,
   observe,
   type Observed,
-} from '../../../../src/services/failover/protection/observation.js';
-import type { StandbyAssignment } from '../../../../src/services/failover/protection/record-changes.js';
-import { connectedTo, type Partner } from '../../../../src/services/failover/protection/partners.js';
-import { checkRoute, type Neighbour } from '../../../../src/services/failover/protection/routes.js';
+} from '../../../../src/services/failover/standby/observation.js';
+import type { StandbyAssignment } from '../../../../src/services/failover/standby/record-changes.js';
+import { connectedTo, type Partner } from '../../../../src/services/failover/standby/partners.js';
+import { checkRoute, type Neighbour } from '../../../../src/services/failover/standby/routes.js';
 import type { JsonObject } from '../../../../src/lib/json.js';
 import type { FailoverRecord } from '../../../../src/services/failover/failover-record.js';
 import type { OperationRecord } from '../../../../src/cluster/state/records.js';
@@ -55,8 +55,8 @@ let failedCopies: Map<string, FailedCopy>;
 let partners: Partner[];
 let neighbours: Neighbour[];
 
-function filesOf(own: string): ProtectionDeps['hosts'] {
-  return stub<ProtectionDeps['hosts']>({
+function filesOf(own: string): StandbyDeps['hosts'] {
+  return stub<StandbyDeps['hosts']>({
     engineOf: (node) => hosts[node]!.engine,
     kindOf: (_ctx, node, path) => Promise.resolve(hosts[node]!.files.has(path) ? 'file' : 'missing'),
     pack: (_ctx, path) => {
@@ -74,7 +74,7 @@ function filesOf(own: string): ProtectionDeps['hosts'] {
   });
 }
 
-const link = stub<ProtectionDeps['link']>({
+const link = stub<StandbyDeps['link']>({
   request: async (caller, node, route, input) => {
     const obstacles = await obstaclesTo(caller, depsOf(node), checkRoute.input.parse(input));
     return route.output.parse({ obstacles, isInconclusive: false, missingDirectories: [], versions: [] });
@@ -85,29 +85,29 @@ const link = stub<ProtectionDeps['link']>({
   },
 });
 
-function depsOf(node: string): ProtectionDeps {
-  return stub<ProtectionDeps>({
+function depsOf(node: string): StandbyDeps {
+  return stub<StandbyDeps>({
     node,
     link,
     engine: hosts[node]!.engine,
     hosts: filesOf(node),
-    definitions: stub<ProtectionDeps['definitions']>({
+    definitions: stub<StandbyDeps['definitions']>({
       readHere: (_ctx, { source }) => Promise.resolve({ source, files: [] }),
     }),
     sharesEngine: true,
-    disks: stub<ProtectionDeps['disks']>({ problem: () => hosts[node]!.diskProblem }),
+    disks: stub<StandbyDeps['disks']>({ problem: () => hosts[node]!.diskProblem }),
     isSettled: () => true,
     isAskedByProtection: () => false,
     etcdHosts: () => etcdHosts,
     freeMemoryBytes: () => 2 ** 30,
-    scheduling: stub<ProtectionDeps['scheduling']>({}),
-    bundles: stub<ProtectionDeps['bundles']>({
+    scheduling: stub<StandbyDeps['scheduling']>({}),
+    bundles: stub<StandbyDeps['bundles']>({
       formerFiles: () => Promise.resolve(hosts[node]!.former),
       keptFiles: () => Promise.resolve({}),
     }),
-    failovers: stub<ProtectionDeps['failovers']>({ all: () => [] }),
-    liveness: stub<ProtectionDeps['liveness']>({ unavailableMs: (other) => Number(hosts[other]!.isAway) }),
-    records: stub<ProtectionDeps['records']>({
+    failovers: stub<StandbyDeps['failovers']>({ all: () => [] }),
+    liveness: stub<StandbyDeps['liveness']>({ unavailableMs: (other) => Number(hosts[other]!.isAway) }),
+    records: stub<StandbyDeps['records']>({
       nodeName: (id) => id,
       nodes: () => [...NODES],
       isDrained: (other) => hosts[other]!.isDrained,
@@ -278,7 +278,7 @@ describe('a container that has stopped', () => {
     const all = running.map((fields) =>
       stub<OperationRecord>({ state: 'running', node: 'one', volumes: [], ...fields }),
     );
-    const operations = stub<ProtectionDeps['operations']>({ running: () => Promise.resolve(all) });
+    const operations = stub<StandbyDeps['operations']>({ running: () => Promise.resolve(all) });
     const observed = stub<Observed>({
       name: 'shop',
       volumes: [{ name: 'data', id: '1', isMounted: true, spec: {} }],

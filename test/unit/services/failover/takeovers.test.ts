@@ -146,7 +146,7 @@ class Host {
   }
 }
 
-async function protect(
+async function prepare(
   container: string,
   more: Partial<FailoverRecord> = {},
   spec: object = {},
@@ -202,7 +202,7 @@ afterEach(async () => {
 
 describe('the decision', () => {
   it('trap 4: is made once, also by two processes of the standby, and no other host starts anything', async () => {
-    await protect('web');
+    await prepare('web');
     const twin = new Host('two');
     await twin.boot({ engine: two.engine });
     await one.fail();
@@ -215,7 +215,7 @@ describe('the decision', () => {
   it('trap 5: waits for FAILOVER_AFTER', async () => {
     await two.fail();
     await two.start({ failoverAfterMs: 3_600_000 });
-    await protect('web');
+    await prepare('web');
     await one.fail();
     await quiet();
     expect((await record()).node).toBe('one');
@@ -224,20 +224,20 @@ describe('the decision', () => {
   it('is not made on an outdated view of the heartbeats', async () => {
     await two.fail();
     await two.start({ liveness: stub<Liveness>({ unavailableMs: (node) => (node === 'one' ? 1e9 : 0) }) });
-    await protect('web');
+    await prepare('web');
     await quiet();
     expect((await record()).node).toBe('one');
   });
 
   it.each([{ version: null }, { running: [] }])('is not made with %j', async (fields) => {
-    await protect('web', fields);
+    await prepare('web', fields);
     await one.fail();
     await quiet();
     expect((await record()).node).toBe('one');
   });
 
   it('is not made by a standby that has lost the bundle', async () => {
-    await protect('web');
+    await prepare('web');
     await two.bundles.delete({ name: 'container.web', version: VERSION });
     await one.fail();
     await quiet();
@@ -245,7 +245,7 @@ describe('the decision', () => {
   });
 
   it('waits for the end of a pause', async () => {
-    await protect('web');
+    await prepare('web');
     await one.takeovers.close();
     await one.fail();
     await quiet();
@@ -275,7 +275,7 @@ describe('a host with a project in Ceph', () => {
     await one.fail();
     await one.start({ records, isCutOffFromPool, heartbeatMs: 1 });
     failStarts(two, "error while mounting volume 'data'");
-    await protect('web');
+    await prepare('web');
     return handOver;
   }
 
@@ -285,7 +285,7 @@ describe('a host with a project in Ceph', () => {
     await two.fail();
     const records = recordsWith({ readableVolume: () => volume });
     await two.start({ records, volumes: { mount, unmount } });
-    await protect('web', {}, { HostConfig: { Binds: ['data:/data'] } });
+    await prepare('web', {}, { HostConfig: { Binds: ['data:/data'] } });
     await one.fail();
     await eventually(() => {
       expect(mount.mock.calls.length).toBeGreaterThan(MAX_ATTEMPTS);
@@ -326,7 +326,7 @@ describe('a host with a project whose volume is on a third host', () => {
     await one.fail();
     await one.start({ records, isCutOffFromTarget, heartbeatMs: 1 });
     failStarts(two, "error while mounting volume 'data'");
-    await protect('web');
+    await prepare('web');
     return handOver;
   }
 
@@ -365,7 +365,7 @@ describe('a host whose disk fails', () => {
     const records = recordsWith({ readableVolume: () => volume, attachment: () => attachment, handOver });
     await one.fail();
     await one.start({ records, isCutOffFromPool: never });
-    await protect('web');
+    await prepare('web');
     return handOver;
   }
 
@@ -406,7 +406,7 @@ describe('a host whose disk fails', () => {
           .mockImplementation(() => Promise.resolve(void (one.diskFailingMs = 0))),
     ],
   ])('keeps its project if %s', async (_, change) => {
-    await protect('web');
+    await prepare('web');
     one.diskFailingMs = LONG_ENOUGH_MS;
     change();
     await quiet();
@@ -415,7 +415,7 @@ describe('a host whose disk fails', () => {
   });
 
   it('keeps its project until the standby is back, and does not take it again when the disk works', async () => {
-    await protect('web');
+    await prepare('web');
     await two.fail();
     await quiet();
     one.diskFailingMs = LONG_ENOUGH_MS;
@@ -430,7 +430,7 @@ describe('a host whose disk fails', () => {
   });
 
   it('takes back a project that the standby cannot start, but only when the disk works again', async () => {
-    await protect('web');
+    await prepare('web');
     failStarts(two, 'port is already allocated');
     one.diskFailingMs = LONG_ENOUGH_MS;
     await untilTakeover({ state: 'failed' });
@@ -441,7 +441,7 @@ describe('a host whose disk fails', () => {
   });
 
   it('gives a project back that it was starting', async () => {
-    await protect('web');
+    await prepare('web');
     const starts = vi.spyOn(two.engine, 'startContainer').mockImplementation(never);
     await one.fail();
     await eventually(() => {
@@ -453,7 +453,7 @@ describe('a host whose disk fails', () => {
   });
 
   it('gives it back to a host that keeps its containers, although it is just giving them up', async () => {
-    await protect('web');
+    await prepare('web');
     const starts = vi.spyOn(two.engine, 'startContainer').mockImplementation(never);
     await one.fail();
     await eventually(() => {
@@ -473,7 +473,7 @@ describe('a host whose disk fails', () => {
   });
 
   it('takes no project', async () => {
-    await protect('web');
+    await prepare('web');
     two.diskFailingMs = 1;
     await one.fail();
     await quiet();
@@ -481,7 +481,7 @@ describe('a host whose disk fails', () => {
   });
 
   it('does not pause the failover when it shuts down', async () => {
-    await protect('web');
+    await prepare('web');
     await two.fail();
     await one.fail();
     one.diskFailingMs = 1;
@@ -492,7 +492,7 @@ describe('a host whose disk fails', () => {
 
 describe('the new host', () => {
   it('trap 7: gives up after limited tries, says why, and ends the failover when a user starts the container', async () => {
-    await protect('web');
+    await prepare('web');
     const starts = failStarts(two, 'port is already allocated');
     await one.fail();
     await untilTakeover({ state: 'failed', problem: expect.stringContaining('already allocated') as string });
@@ -513,7 +513,7 @@ describe('the new host', () => {
     });
     await two.fail();
     await two.start({ hosts });
-    await protect('web');
+    await prepare('web');
     const bundle = await two.bundles.get({ name: 'container.web', version: VERSION });
     await two.bundles.save({
       ...bundle,
@@ -532,7 +532,7 @@ describe('the new host', () => {
   });
 
   it('waits for a volume without a limit', async () => {
-    await protect('web');
+    await prepare('web');
     const starts = failStarts(two, "error while mounting volume 'data'");
     await one.fail();
     await eventually(() => {
@@ -547,7 +547,7 @@ describe('the new host', () => {
     ['lets the next project pass a start that only waits', 1, 6],
   ])('%s', async (_, slotMs, count) => {
     two.pace.slotMs = slotMs;
-    for (const name of ['a', 'b', 'c', 'd', 'e', 'web']) await protect(name);
+    for (const name of ['a', 'b', 'c', 'd', 'e', 'web']) await prepare(name);
     const gate = Promise.withResolvers<undefined>();
     const starts = vi.spyOn(two.engine, 'startContainer').mockReturnValue(gate.promise);
     await one.fail();
@@ -562,7 +562,7 @@ describe('the new host', () => {
 
 describe('the old host', () => {
   it('starts its containers after a boot only when it has a heartbeat, and ends its pause', async () => {
-    await protect('web');
+    await prepare('web');
     await two.fail();
     await one.fail();
     await one.takeovers.close();
@@ -580,7 +580,7 @@ describe('the old host', () => {
   });
 
   it('removes its containers without a start, even if the project has ended meanwhile', async () => {
-    await protect('web');
+    await prepare('web');
     await one.fail();
     await untilRunsOn(two);
     await drop(failoverKeys.failover('container.web'));
@@ -600,7 +600,7 @@ describe('the old host', () => {
         await host.fail();
         await host.start({ heartbeatMs: 1 });
       }
-      await protect('web');
+      await prepare('web');
       failStarts(two, message);
       await one.fail();
       await untilTakeover({ mayReturn: true });
@@ -615,7 +615,7 @@ describe('the old host', () => {
   );
 
   it('tries again after a boot until the volumes are available, also without a restart policy', async () => {
-    await protect('web');
+    await prepare('web');
     await two.fail();
     await one.fail();
     const starts = failStarts(one, "error while mounting volume 'data'");
@@ -628,7 +628,7 @@ describe('the old host', () => {
   });
 
   it('starts nothing if it is restored from an image after it has cleaned up', async () => {
-    await protect('web', {}, { HostConfig: { RestartPolicy: { Name: 'always' } } });
+    await prepare('web', {}, { HostConfig: { RestartPolicy: { Name: 'always' } } });
     await one.fail();
     await untilRunsOn(two);
     await drop(failoverKeys.projectEviction('one', 'container.web'));
@@ -640,7 +640,7 @@ describe('the old host', () => {
   });
 
   it('starts nothing until it knows that it is no clone of a running host', async () => {
-    await protect('web');
+    await prepare('web');
     await two.fail();
     await one.fail();
     const duplicate = { host: null, isChecked: false };
@@ -655,7 +655,7 @@ describe('the old host', () => {
     { Labels: {}, left: 1 },
     { Labels: { 'openebs.failover': 'true' }, left: 0 },
   ])('removes a newer container of that name only with the label: %j', async ({ Labels, left }) => {
-    await protect('web');
+    await prepare('web');
     await one.fail();
     await untilRunsOn(two);
     await drop(failoverKeys.failover('container.web'));
@@ -670,7 +670,7 @@ describe('the old host', () => {
 
   it('keeps a project that has returned to it if an older state backup is restored', async () => {
     await put(keys.cluster, JSON.stringify({ schema: 1, id: 'id', createdAt: new Date().toISOString() }));
-    await protect('web');
+    await prepare('web');
     await one.fail();
     await untilRunsOn(two);
     const backup = await encodeStateBackup(await state.range(ctx, keys.root), new Date());
@@ -694,7 +694,7 @@ describe('the old host', () => {
   });
 
   it('takes over again if the new host is lost before it has a standby', async () => {
-    await protect('web');
+    await prepare('web');
     await one.fail();
     await untilRunsOn(two);
     await two.fail();
@@ -704,7 +704,7 @@ describe('the old host', () => {
   });
 
   it('keeps its containers while the new host has not started them, and takes over if that one is lost', async () => {
-    await protect('web');
+    await prepare('web');
     failStarts(two, "error while mounting volume 'data'");
     await one.fail();
     await untilTakeover({ from: 'one' });

@@ -22,7 +22,7 @@ import { isOwnNetwork } from '../../projects/replacement.js';
 import { isOnEveryHost } from '../../projects/sending/preflight.js';
 import { sharedPoolsOf, storingNode } from '../../../volumes/records/volume.js';
 import { titleOf } from '../records.js';
-import type { ProtectionDeps } from './deps.js';
+import type { StandbyDeps } from './deps.js';
 import { type Archives, type ComposeFiles, needOf, readMountedFiles } from './files.js';
 import type { Observed } from './observation.js';
 import type { Needs, NetworkNeed } from './routes.js';
@@ -54,7 +54,7 @@ export function standbyTagOf({ id }: SavedImage): string {
 /** Reads only this host and the records; it calls no other host. */
 export async function assess(
   ctx: Ctx,
-  deps: ProtectionDeps,
+  deps: StandbyDeps,
   observed: Observed,
   compose: ComposeFiles,
 ): Promise<Assessment> {
@@ -93,7 +93,7 @@ export async function assess(
 /** @param problems gets one for each image that this host has lost */
 async function imagesOf(
   ctx: Ctx,
-  deps: ProtectionDeps,
+  deps: StandbyDeps,
   { containers }: Observed,
   problems: string[],
 ): Promise<Needs['images']> {
@@ -108,7 +108,7 @@ async function imagesOf(
 }
 
 /** Returns the problems that can be found from memory. */
-function ownProblemsOf(deps: ProtectionDeps, observed: Observed): string[] {
+function ownProblemsOf(deps: StandbyDeps, observed: Observed): string[] {
   const { containers, labelProblems, volumes } = observed;
   const isMember = (key: string) => containers.some(({ id, name }) => [id, name, `/${name}`].includes(key));
   const host = deps.records.nodeName(deps.node);
@@ -128,7 +128,7 @@ function ownProblemsOf(deps: ProtectionDeps, observed: Observed): string[] {
   ];
 }
 
-function volumeProblemOf(deps: ProtectionDeps, observed: Observed, volume: SavedVolume): string | null {
+function volumeProblemOf(deps: StandbyDeps, observed: Observed, volume: SavedVolume): string | null {
   const { name, id } = volume;
   if (id === null)
     return isOnEveryHost(volume)
@@ -203,7 +203,7 @@ export function subnetsOf({ IPAM }: NetworkSpec): string[] {
 }
 
 /** Counts the used or reserved memory. A container's limit says little about what it needs. */
-async function memoryOf(ctx: Ctx, { engine }: ProtectionDeps, { containers }: Observed): Promise<number> {
+async function memoryOf(ctx: Ctx, { engine }: StandbyDeps, { containers }: Observed): Promise<number> {
   let bytes = 0;
   for (const { id, spec } of containers.filter(({ wasRunning }) => wasRunning)) {
     const reserved = spec.HostConfig?.MemoryReservation ?? 0;
@@ -215,7 +215,7 @@ async function memoryOf(ctx: Ctx, { engine }: ProtectionDeps, { containers }: Ob
 /** @param problems gets one for each invalid label */
 async function constraintsOf(
   ctx: Ctx,
-  { engine }: ProtectionDeps,
+  { engine }: StandbyDeps,
   { members }: Observed,
   problems: string[],
 ): Promise<Placement['constraints']> {

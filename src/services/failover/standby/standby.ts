@@ -13,7 +13,7 @@ import { WorkQueue } from '../../../lib/work-queue.js';
 import { requireSharedEngine } from '../../projects/sending/routes.js';
 import type { FailoverRecord } from '../failover-record.js';
 import { type BundleKey, standbyBundleShape } from '../bundles.js';
-import type { ProtectionDeps } from './deps.js';
+import type { StandbyDeps } from './deps.js';
 import { differentFilesOf, missingParents, obstaclesTo } from './eligibility.js';
 import { neighboursIn } from './partners.js';
 import { STANDBY_IMAGES } from './needs.js';
@@ -34,7 +34,7 @@ interface Expected {
 
 /** Serves the hosts of projects. */
 export class Standby {
-  readonly #deps: ProtectionDeps;
+  readonly #deps: StandbyDeps;
   #tidying: WorkQueue | null = null;
   /** Checks run one at a time, because two would conflict when they test the same port. */
   readonly #locks = new KeyedMutex();
@@ -42,7 +42,7 @@ export class Standby {
   readonly #unnamed = new Map<string, number>();
   readonly #expected = new Map<string, Expected>();
 
-  constructor(deps: ProtectionDeps) {
+  constructor(deps: StandbyDeps) {
     this.#deps = deps;
   }
 

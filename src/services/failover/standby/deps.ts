@@ -3,7 +3,7 @@ import type { Link } from '../../../cluster/link/link.js';
 import type { Scheduling } from '../../../volumes/scheduling.js';
 import type { FailoverDeps } from '../deps.js';
 
-export interface ProtectionDeps extends FailoverDeps {
+export interface StandbyDeps extends FailoverDeps {
   readonly link: Link;
   readonly scheduling: Pick<Scheduling, 'rankForContainer'>;
   /**

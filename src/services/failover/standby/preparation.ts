@@ -29,7 +29,7 @@ import { type FailoverView, listFailovers } from '../view.js';
 import { adoptIfStartedByHand } from './adoption.js';
 import { chooseStandby, type FailedCopy } from './choice.js';
 import type { Delivered } from './delivery.js';
-import type { ProtectionDeps } from './deps.js';
+import type { StandbyDeps } from './deps.js';
 import { type ComposeFiles, readComposeFiles } from './files.js';
 import { assess, type Assessment } from './needs.js';
 import { FAILOVER_LABEL, isInterrupted, observe, type Observed } from './observation.js';
@@ -50,7 +50,7 @@ import { failoverKeys } from '../keys.js';
 
 /** Files, ports and images change without an event on this host. */
 const RECHECK_MS = 60_000;
-const UNPROTECTED_MS = 15_000;
+const UNREADY_MS = 15_000;
 /** The end of an operation causes no event of Docker. */
 const INTERRUPTED_MS = 10_000;
 /** This check reads only memory. */
@@ -70,12 +70,12 @@ interface Project {
 }
 
 /**
- * Protects the projects of this host, and acts as a standby for other hosts, until the signal aborts. Without
+ * Prepares the projects of this host, and acts as a standby for other hosts, until the signal aborts. Without
  * such projects, no timer runs.
  */
-export class Protection {
+export class Preparation {
   readonly #ctx: Ctx;
-  readonly #deps: ProtectionDeps;
+  readonly #deps: StandbyDeps;
   readonly #projects = new Map<string, Project>();
   readonly #searches: WorkQueue;
   readonly #recordings: WorkQueue;
@@ -84,7 +84,7 @@ export class Protection {
   readonly #standby: Standby;
   #clusterState = '';
 
-  constructor(ctx: Ctx, deps: ProtectionDeps) {
+  constructor(ctx: Ctx, deps: StandbyDeps) {
     this.#ctx = ctx;
     this.#deps = deps;
     this.#standby = new Standby(deps);
@@ -161,7 +161,7 @@ export class Protection {
     if (local) await adoptIfStartedByHand(ctx, deps, local);
     const isConcerned = local !== null || this.#isAboutThisHost(before);
     const record = isConcerned ? await this.#write(name, local, before) : null;
-    this.#follow(name, isProtectable(record, deps.node) ? observed : null);
+    this.#follow(name, needsStandby(record, deps.node) ? observed : null);
     return pauseAfter(before?.node === deps.node ? before.takeover : undefined, local);
   }
 
@@ -210,7 +210,7 @@ export class Protection {
   async #prepareStandby(name: string): Promise<number | null> {
     const { failovers, node } = this.#deps;
     const [project, record] = [this.#projects.get(name), failovers.get(name)];
-    if (!project || !record || !isProtectable(record, node)) return null;
+    if (!project || !record || !needsStandby(record, node)) return null;
     const local = localProjectOf(project.observed);
     const assignment = await this.#findStandby(project, record).catch((reason: unknown) => {
       // An engine that stops or restarts changes nothing about the standby.
@@ -228,7 +228,7 @@ export class Protection {
     if (assignment.standby !== record.standby)
       for (const one of this.#partnersOf(name)) this.#preparations.add(one.name);
     if (isNews && isDeepStrictEqual(after?.problems, assignment.problems)) this.#report(name, assignment);
-    return assignment.problems.length > 0 ? UNPROTECTED_MS : null;
+    return assignment.problems.length > 0 ? UNREADY_MS : null;
   }
 
   async #findStandby(project: Project, record: FailoverRecord): Promise<StandbyAssignment> {
@@ -297,7 +297,7 @@ export class Protection {
     else log.warn(attributes, `${titleOf(name)} cannot fail over`);
     events.note({
       type: 'project',
-      action: reason === '' ? 'protected' : 'unprotected',
+      action: reason === '' ? 'failover-ready' : 'failover-unready',
       actorId: name,
       attributes,
     });
@@ -333,7 +333,7 @@ async function ownFilesOf({ archives, compose }: Assessment): Promise<Record<str
 /** Reads the running operations only if a container has stopped. */
 async function readLocalProject(
   ctx: Ctx,
-  deps: ProtectionDeps,
+  deps: StandbyDeps,
   observed: Observed,
   before: FailoverRecord | null,
 ): Promise<LocalProject> {
@@ -352,7 +352,7 @@ function pauseAfter(takeover: FailoverRecord['takeover'], local: LocalProject | 
   return local && (local.isInterrupted ? INTERRUPTED_MS : RECHECK_MS);
 }
 
-function isProtectable(record: FailoverRecord | null, node: string): boolean {
+function needsStandby(record: FailoverRecord | null, node: string): boolean {
   return record?.node === node && !record.takeover && record.running.length > 0;
 }
 

@@ -16,7 +16,7 @@ import { problemOfPort } from '../../projects/sending/ports.js';
 import { digestOf, isReplaceable } from '../archives.js';
 import { inspectContainersOf } from '../members.js';
 import { titleOf } from '../records.js';
-import type { ProtectionDeps } from './deps.js';
+import type { StandbyDeps } from './deps.js';
 import { originOf, subnetsOf } from './needs.js';
 import type { Needs, NetworkNeed, PathNeed } from './routes.js';
 
@@ -26,7 +26,7 @@ const GIB = 2 ** 30;
  * Returns why this host cannot be the standby. Each text completes a message that starts with "host NAME ".
  * @throws `unavailable` if its disk fails, which may be temporary
  */
-export async function obstaclesTo(ctx: Ctx, deps: ProtectionDeps, needs: Needs): Promise<string[]> {
+export async function obstaclesTo(ctx: Ctx, deps: StandbyDeps, needs: Needs): Promise<string[]> {
   const { name } = needs;
   const diskProblem = deps.disks.problem();
   if (diskProblem !== null) throw new AppError('unavailable', diskProblem);
@@ -46,7 +46,7 @@ export async function obstaclesTo(ctx: Ctx, deps: ProtectionDeps, needs: Needs):
   return obstacles;
 }
 
-async function takenNames(ctx: Ctx, deps: ProtectionDeps, { containers, volumes }: Needs): Promise<string[]> {
+async function takenNames(ctx: Ctx, deps: StandbyDeps, { containers, volumes }: Needs): Promise<string[]> {
   const obstacles: string[] = [];
   for (const name of containers)
     if (await deps.engine.inspect(ctx, 'containers', name))
@@ -60,7 +60,7 @@ async function takenNames(ctx: Ctx, deps: ProtectionDeps, { containers, volumes 
   return obstacles;
 }
 
-async function lackingResources(ctx: Ctx, deps: ProtectionDeps, needs: Needs): Promise<string[]> {
+async function lackingResources(ctx: Ctx, deps: StandbyDeps, needs: Needs): Promise<string[]> {
   const own = await deps.engine.architecture(ctx);
   const obstacles = needs.images
     .filter(({ architecture }) => !runsOn({ Architecture: architecture }, own))
@@ -80,7 +80,7 @@ async function lackingResources(ctx: Ctx, deps: ProtectionDeps, needs: Needs): P
   return obstacles;
 }
 
-async function lackingFeatures(ctx: Ctx, { engine }: ProtectionDeps, needs: Needs): Promise<string[]> {
+async function lackingFeatures(ctx: Ctx, { engine }: StandbyDeps, needs: Needs): Promise<string[]> {
   const info = await engine.info(ctx);
   const plugins = (await engine.list(ctx, 'plugins')).filter(({ Enabled }) => Enabled);
   const logDrivers = ['none', ...info.logDrivers, ...plugins.map(({ Name }) => Name)];
@@ -104,7 +104,7 @@ async function lackingFeatures(ctx: Ctx, { engine }: ProtectionDeps, needs: Need
 
 async function networkObstacles(
   ctx: Ctx,
-  deps: ProtectionDeps,
+  deps: StandbyDeps,
   { name: project, swarmManagers }: Needs,
   need: NetworkNeed,
 ): Promise<string[]> {
@@ -155,12 +155,7 @@ function contains(subnet: string, inner: string): boolean {
 }
 
 /** This host must have the expected content at the path, or an older version that the project left here. */
-async function pathObstacles(
-  ctx: Ctx,
-  deps: ProtectionDeps,
-  name: string,
-  need: PathNeed,
-): Promise<string[]> {
+async function pathObstacles(ctx: Ctx, deps: StandbyDeps, name: string, need: PathNeed): Promise<string[]> {
   const { hosts, node } = deps;
   const { path, kind, digest, isLarge } = need;
   const here = await hosts.kindOf(ctx, node, path);
@@ -175,7 +170,7 @@ async function pathObstacles(
 
 async function isContentUsable(
   ctx: Ctx,
-  deps: ProtectionDeps,
+  deps: StandbyDeps,
   name: string,
   { path, digest, names }: PathNeed,
 ): Promise<boolean> {
@@ -191,7 +186,7 @@ async function isContentUsable(
  * Returns the files of Compose of which this host has its own version. They are no obstacle, because the
  * failover does not read them. But the next `compose up` does.
  */
-export async function differentFilesOf(ctx: Ctx, deps: ProtectionDeps, needs: Needs): Promise<string[]> {
+export async function differentFilesOf(ctx: Ctx, deps: StandbyDeps, needs: Needs): Promise<string[]> {
   const different: string[] = [];
   for (const file of needs.composeFiles)
     if ((await pathObstacles(ctx, deps, needs.name, file)).length > 0) different.push(file.path);
@@ -201,7 +196,7 @@ export async function differentFilesOf(ctx: Ctx, deps: ProtectionDeps, needs: Ne
 /** Returns the directories above these paths that this host lacks, parents first. */
 export async function missingParents(
   ctx: Ctx,
-  { hosts, node }: ProtectionDeps,
+  { hosts, node }: StandbyDeps,
   paths: readonly string[],
 ): Promise<string[]> {
   const parents = new Set(paths.map((path) => posix.dirname(path)));

@@ -5,7 +5,7 @@
 import type { Ctx } from '../../../context.js';
 import { few } from '../../../lib/text.js';
 import { titleOf } from '../records.js';
-import type { ProtectionDeps } from './deps.js';
+import type { StandbyDeps } from './deps.js';
 import type { Observed } from './observation.js';
 import type { Neighbour, NetworkNeed } from './routes.js';
 
@@ -45,7 +45,7 @@ export function connectedTo(
 /** Returns the containers of this host that run in these networks, as far as they are bridges. */
 export async function neighboursIn(
   ctx: Ctx,
-  { engine }: Pick<ProtectionDeps, 'engine'>,
+  { engine }: Pick<StandbyDeps, 'engine'>,
   networks: readonly NetworkNeed[],
 ): Promise<Neighbour[]> {
   const found: Neighbour[] = [];
@@ -65,7 +65,7 @@ export async function neighboursIn(
  * @param there the standby's neighbours. One with the same name, such as a proxy, takes the place of one here
  */
 export function separationsOf(
-  { records }: Pick<ProtectionDeps, 'records'>,
+  { records }: Pick<StandbyDeps, 'records'>,
   {
     neighbours,
     partners,

@@ -11,7 +11,7 @@ import type { Bundle } from '../../projects/sending/bundle.js';
 import { withoutAutomaticSubnets } from '../../projects/sending/subnets.js';
 import { textIn } from '../archives.js';
 import type { StandbyBundle } from '../bundles.js';
-import type { ProtectionDeps } from './deps.js';
+import type { StandbyDeps } from './deps.js';
 import { type Assessment, standbyTagOf } from './needs.js';
 import { bundleRoute, type Verdict } from './routes.js';
 
@@ -36,7 +36,7 @@ export interface DeliveryTarget {
  */
 export async function deliver(
   ctx: Ctx,
-  deps: ProtectionDeps,
+  deps: StandbyDeps,
   assessment: Assessment,
   { node, verdict, last }: DeliveryTarget,
 ): Promise<Delivered> {
