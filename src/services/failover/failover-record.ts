@@ -46,7 +46,7 @@ export const failoverRecord = codec('failover', {
   /** Counts its failovers. */
   number: z.int().nonnegative(),
   /** The hosts that run a different project with the same name. Those projects cannot fail over. */
-  namesakes: texts,
+  nameConflicts: texts,
   /** Those of them whose project names the same volumes, and so is a stray copy. */
   strays: texts.optional(),
   /**

@@ -59,7 +59,7 @@ export function listFailovers(deps: Deps): FailoverView[] {
       record.strays?.includes(node)
         ? `it is a stray copy of the one on host ${view.host}: remove it with "${removal}"`
         : `host ${view.host} runs one with the same name: rename one of them`;
-    const namesakes = record.namesakes
+    const nameConflicts = record.nameConflicts
       // After a failover, the old host removes its copy when it is back.
       .filter((node) => deps.records.isOfCluster(node) && !isUnavailable(deps.liveness, node))
       .map((node): FailoverView => ({
@@ -72,7 +72,7 @@ export function listFailovers(deps: Deps): FailoverView[] {
       }));
     const { differentFiles, separations } = record;
     const warnings = { ...(differentFiles && { differentFiles }), ...(separations && { separations }) };
-    return [{ ...view, ...warnings }, ...namesakes];
+    return [{ ...view, ...warnings }, ...nameConflicts];
   });
 }
 

@@ -131,7 +131,7 @@ function rejectIfLost({ failoverAfterMs, liveness, node, records }: DrainDeps, o
 }
 
 /** Why the move of a volume was refused, or has failed. */
-interface Obstacle {
+interface Blocker {
   readonly reason: string;
   /** No data was copied, so another attempt costs nothing. */
   readonly isRefusal: boolean;
@@ -142,7 +142,7 @@ class DrainAttempt {
   readonly #deps: DrainDeps;
   readonly #drain: Drain;
   /** This field and the next have volume IDs as keys. */
-  readonly #obstacles = new Map<string, Obstacle>();
+  readonly #blockers = new Map<string, Blocker>();
   readonly #bytes = new Map<string, number>();
   #doneBytes = 0;
 
@@ -160,7 +160,7 @@ class DrainAttempt {
       );
     for (let round = 0; round < ROUNDS; round++) {
       const stored = await this.#stored(ctx);
-      for (const volume of stored.filter(({ id }) => this.#obstacles.get(id)?.isRefusal !== false))
+      for (const volume of stored.filter(({ id }) => this.#blockers.get(id)?.isRefusal !== false))
         await this.#move(ctx, volume);
     }
     const left = await this.#stored(ctx);
@@ -189,7 +189,7 @@ class DrainAttempt {
       throw cause;
     });
     this.#doneBytes += this.#bytes.get(volume.id) ?? 0;
-    if (reason !== null) this.#obstacles.set(volume.id, { reason, isRefusal: false });
+    if (reason !== null) this.#blockers.set(volume.id, { reason, isRefusal: false });
   }
 
   /**
@@ -234,14 +234,14 @@ class DrainAttempt {
     } catch (reason) {
       ctx.signal.throwIfAborted();
       if (hasCode(reason, 'no_leader', 'deadline_exceeded')) throw reason;
-      this.#obstacles.set(id, { reason: AppError.from(reason).message, isRefusal: true });
+      this.#blockers.set(id, { reason: AppError.from(reason).message, isRefusal: true });
       return null;
     }
   }
 
   /** Returns the errors of moves whose volumes have left. They name containers that do not run. */
   #lateFailures(left: readonly VolumeRecord[]): string[] {
-    return [...this.#obstacles]
+    return [...this.#blockers]
       .filter(([id, { isRefusal }]) => !isRefusal && !left.some((volume) => volume.id === id))
       .map(([, { reason }]) => reason)
       .slice(0, MAX_REASONS);
@@ -254,7 +254,7 @@ class DrainAttempt {
       const otherwise = isStoredOn(volume, node)
         ? 'it has come to the host meanwhile'
         : 'its new host has not accepted the data';
-      const reason = this.#obstacles.get(volume.id)?.reason ?? otherwise;
+      const reason = this.#blockers.get(volume.id)?.reason ?? otherwise;
       return `  ${volume.name}: ${indentRest(reason)}`;
     });
     const more = left.length > MAX_REASONS ? [`  and ${String(left.length - MAX_REASONS)} more`] : [];

@@ -194,7 +194,7 @@ async function checkAndDeliver(
   const { assessment, failedCopies, last } = search;
   const memoryBytes = assessment.needs.memoryBytes + search.promisedBytes(node);
   const verdict = await deps.link.request(ctx, node, checkRoute, { ...assessment.needs, memoryBytes });
-  const reasons = verdict.obstacles.map((text) => `host ${deps.records.nodeName(node)} ${text}`);
+  const reasons = verdict.blockers.map((text) => `host ${deps.records.nodeName(node)} ${text}`);
   if (reasons.length > 0) return { reasons, isInconclusive: verdict.isInconclusive };
   const delivered = await deliver(ctx, deps, assessment, { node, verdict, last }).catch((reason: unknown) => {
     if (hasCode(reason, 'conflict'))

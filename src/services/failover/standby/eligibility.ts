@@ -26,7 +26,7 @@ const GIB = 2 ** 30;
  * Returns why this host cannot be the standby. Each text completes a message that starts with "host NAME ".
  * @throws `unavailable` if its disk fails, which may be temporary
  */
-export async function obstaclesTo(ctx: Ctx, deps: StandbyDeps, needs: Needs): Promise<string[]> {
+export async function findBlockers(ctx: Ctx, deps: StandbyDeps, needs: Needs): Promise<string[]> {
   const { name } = needs;
   const diskProblem = deps.disks.problem();
   if (diskProblem !== null) throw new AppError('unavailable', diskProblem);
@@ -35,49 +35,48 @@ export async function obstaclesTo(ctx: Ctx, deps: StandbyDeps, needs: Needs): Pr
   if (!deps.isSettled(name)) return ['has not removed the containers from before the last failover yet'];
   if ((await inspectContainersOf(ctx, deps, name)).length > 0)
     return [`has a ${titleOf(name)} too: remove one of them`];
-  const obstacles = [
+  const blockers = [
     ...(await takenNames(ctx, deps, needs)),
     ...(await lackingResources(ctx, deps, needs)),
     ...(await lackingFeatures(ctx, deps, needs)),
   ];
-  for (const network of needs.networks)
-    obstacles.push(...(await networkObstacles(ctx, deps, needs, network)));
-  for (const path of needs.paths) obstacles.push(...(await pathObstacles(ctx, deps, name, path)));
-  return obstacles;
+  for (const network of needs.networks) blockers.push(...(await networkBlockers(ctx, deps, needs, network)));
+  for (const path of needs.paths) blockers.push(...(await pathBlockers(ctx, deps, name, path)));
+  return blockers;
 }
 
 async function takenNames(ctx: Ctx, deps: StandbyDeps, { containers, volumes }: Needs): Promise<string[]> {
-  const obstacles: string[] = [];
+  const blockers: string[] = [];
   for (const name of containers)
     if (await deps.engine.inspect(ctx, 'containers', name))
-      obstacles.push(`has a container with the name ${name}: rename or remove it`);
+      blockers.push(`has a container with the name ${name}: rename or remove it`);
   // Lists the volumes, because inspecting an openebs volume would register it in the engine without its
   // labels.
   const local = volumes.length === 0 ? [] : await deps.engine.list(ctx, 'volumes', { driver: ['local'] });
   for (const { Name, Options } of local)
     if (volumes.some(({ name, origin }) => name === Name && origin !== originOf(Options)))
-      obstacles.push(`has a local volume with the name ${Name}: remove that one`);
-  return obstacles;
+      blockers.push(`has a local volume with the name ${Name}: remove that one`);
+  return blockers;
 }
 
 async function lackingResources(ctx: Ctx, deps: StandbyDeps, needs: Needs): Promise<string[]> {
   const own = await deps.engine.architecture(ctx);
-  const obstacles = needs.images
+  const blockers = needs.images
     .filter(({ architecture }) => !runsOn({ Architecture: architecture }, own))
     .map(({ reference, architecture }) => `cannot run the image ${reference}, which is for ${architecture}`);
   for (const port of needs.ports) {
     const problem = await problemOfPort(port);
-    if (problem !== null) obstacles.push(`cannot publish its ports: ${problem}`);
+    if (problem !== null) blockers.push(`cannot publish its ports: ${problem}`);
   }
   if (needs.cephPools.length > 0)
     await deps.prepareCephClient(ctx).catch((reason: unknown) => {
-      obstacles.push(`cannot use Ceph: ${AppError.from(reason).message}`);
+      blockers.push(`cannot use Ceph: ${AppError.from(reason).message}`);
     });
   if (needs.memoryBytes > deps.freeMemoryBytes()) {
     const needed = (needs.memoryBytes / GIB).toFixed(1);
-    obstacles.push(`has less free memory than the ${needed} GiB that it would have to take over`);
+    blockers.push(`has less free memory than the ${needed} GiB that it would have to take over`);
   }
-  return obstacles;
+  return blockers;
 }
 
 async function lackingFeatures(ctx: Ctx, { engine }: StandbyDeps, needs: Needs): Promise<string[]> {
@@ -102,7 +101,7 @@ async function lackingFeatures(ctx: Ctx, { engine }: StandbyDeps, needs: Needs):
   ];
 }
 
-async function networkObstacles(
+async function networkBlockers(
   ctx: Ctx,
   deps: StandbyDeps,
   { name: project, swarmManagers }: Needs,
@@ -119,7 +118,7 @@ async function networkObstacles(
     return [ambiguousNetworkText(name)];
   if (here && isOwn && labelsOf(here)[PROJECT_LABEL] !== project)
     return [`has another network with the name ${name}: remove it`];
-  if (here) return addresses.flatMap((address) => addressObstacles(here, address));
+  if (here) return addresses.flatMap((address) => addressBlockers(here, address));
   // Other drivers depend on the interfaces of a host.
   if (!isOwn && driver !== 'bridge') return [`lacks the ${driver} network ${name}: create it there`];
   // Without fixed addresses, the network can have any subnet.
@@ -133,7 +132,7 @@ async function networkObstacles(
     );
 }
 
-function addressObstacles(network: Network, address: string): string[] {
+function addressBlockers(network: Network, address: string): string[] {
   const name = network.Name;
   if (!subnetsOf(network).some((subnet) => contains(subnet, address)))
     return [`has a network ${name} without the address ${address}: give it the same subnet`];
@@ -155,7 +154,7 @@ function contains(subnet: string, inner: string): boolean {
 }
 
 /** This host must have the expected content at the path, or an older version that the project left here. */
-async function pathObstacles(ctx: Ctx, deps: StandbyDeps, name: string, need: PathNeed): Promise<string[]> {
+async function pathBlockers(ctx: Ctx, deps: StandbyDeps, name: string, need: PathNeed): Promise<string[]> {
   const { hosts, node } = deps;
   const { path, kind, digest, isLarge } = need;
   const here = await hosts.kindOf(ctx, node, path);
@@ -183,13 +182,13 @@ async function isContentUsable(
 }
 
 /**
- * Returns the files of Compose of which this host has its own version. They are no obstacle, because the
+ * Returns the files of Compose of which this host has its own version. They are no blocker, because the
  * failover does not read them. But the next `compose up` does.
  */
 export async function differentFilesOf(ctx: Ctx, deps: StandbyDeps, needs: Needs): Promise<string[]> {
   const different: string[] = [];
   for (const file of needs.composeFiles)
-    if ((await pathObstacles(ctx, deps, needs.name, file)).length > 0) different.push(file.path);
+    if ((await pathBlockers(ctx, deps, needs.name, file)).length > 0) different.push(file.path);
   return different;
 }
 

@@ -170,10 +170,10 @@ function foreignVolumeProblemOf({ members }: Observed, { name, spec }: SavedVolu
     return `volume ${name} has the driver ${driver}, so the plugin cannot keep a lost host from writing to it: use an openebs volume`;
   if (!isAnonymousVolume(name))
     return `volume ${name} is a local volume: convert it with "docker openebs volume import ${name}"`;
-  const [place = name] = members.flatMap((member) =>
+  const [mount = name] = members.flatMap((member) =>
     member.Mounts.filter(({ Name }) => Name === name).map((one) => `${one.Destination} of ${nameOf(member)}`),
   );
-  return `${place} is an anonymous local volume: mount an openebs volume there, or a tmpfs if its data may be lost`;
+  return `${mount} is an anonymous local volume: mount an openebs volume there, or a tmpfs if its data may be lost`;
 }
 
 /** An engine refuses a container that asks for more than it has. */

@@ -138,7 +138,7 @@ export class Preparation {
 
   #isAboutThisHost(record: FailoverRecord | null): boolean {
     const { node } = this.#deps;
-    return record !== null && (record.node === node || record.namesakes.includes(node));
+    return record !== null && (record.node === node || record.nameConflicts.includes(node));
   }
 
   async #search(): Promise<null> {
@@ -187,7 +187,7 @@ export class Preparation {
       if: [{ key: failoverKeys.projectEviction(node, name), absent: true }],
       then: [],
     });
-    if (record?.namesakes.includes(node) && !before?.namesakes.includes(node)) {
+    if (record?.nameConflicts.includes(node) && !before?.nameConflicts.includes(node)) {
       const problems = [`host ${records.nodeName(record.node)} runs one with the same name`];
       this.#report(name, { standby: null, version: null, problems });
     }

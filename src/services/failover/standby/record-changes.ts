@@ -57,14 +57,14 @@ export function withLocalProject(
   if (record.node === node) return local && updated(record, local);
   if (running && (isAbandoned(record, writer) || isOfStrayCopy(record, running, writer)))
     return newRecord(running, node, record.number);
-  return withNamesake(record, node, running);
+  return withNameConflict(record, node, running);
 }
 
 /** Returns the record of a project that has no standby yet. */
 export function newRecord(local: LocalProject, node: string, number: number): FailoverRecord {
   const { name, running, volumes, containers } = local;
   const facts = { name, running, volumes, observed: { node, containers } };
-  return { schema: 1, ...facts, node, standby: null, version: null, problems: [], number, namesakes: [] };
+  return { schema: 1, ...facts, node, standby: null, version: null, problems: [], number, nameConflicts: [] };
 }
 
 /**
@@ -112,14 +112,18 @@ function describes({ observed }: FailoverRecord, { containers }: LocalProject): 
 }
 
 /** @param running null unless this host runs a project with the name */
-function withNamesake(record: FailoverRecord, node: string, running: LocalProject | null): FailoverRecord {
+function withNameConflict(
+  record: FailoverRecord,
+  node: string,
+  running: LocalProject | null,
+): FailoverRecord {
   const listed = (nodes: readonly string[], isListed: boolean) =>
     [...nodes.filter((one) => one !== node), ...(isListed ? [node] : [])].toSorted();
   const isStray = running?.volumes.some((name) => record.volumes.includes(name)) === true;
   const strays = listed(record.strays ?? [], isStray);
   return unlessEqual(record, {
     ...record,
-    namesakes: listed(record.namesakes, running !== null),
+    nameConflicts: listed(record.nameConflicts, running !== null),
     strays: strays.length > 0 ? strays : undefined,
   });
 }

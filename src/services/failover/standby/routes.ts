@@ -68,8 +68,8 @@ export type Neighbour = z.infer<typeof neighbourShape>;
 
 const verdictShape = z.object({
   /** Why the host cannot be the standby. Each completes a message that starts with "host NAME ". */
-  obstacles: texts,
-  /** True if the only obstacle is a Ceph that does not answer, which may be the same for all hosts. */
+  blockers: texts,
+  /** True if the only blocker is a Ceph that does not answer, which may be the same for all hosts. */
   isInconclusive: z.boolean(),
   /** The parents of the copies that it lacks. */
   missingDirectories: texts,

@@ -14,7 +14,7 @@ import { requireSharedEngine } from '../../projects/sending/routes.js';
 import type { FailoverRecord } from '../failover-record.js';
 import { type BundleKey, standbyBundleShape } from '../bundles.js';
 import type { StandbyDeps } from './deps.js';
-import { differentFilesOf, missingParents, obstaclesTo } from './eligibility.js';
+import { differentFilesOf, missingParents, findBlockers } from './eligibility.js';
 import { neighboursIn } from './partners.js';
 import { STANDBY_IMAGES } from './needs.js';
 import { QUEUE_PACE } from './pace.js';
@@ -78,14 +78,14 @@ export class Standby {
 
   async #check(ctx: Ctx, needs: Needs): Promise<Verdict> {
     const { name, images, copies } = needs;
-    const obstacles = await this.#locks.run('checks', ctx.signal, () => obstaclesTo(ctx, this.#deps, needs));
-    const isInconclusive = obstacles.length === 0;
+    const blockers = await this.#locks.run('checks', ctx.signal, () => findBlockers(ctx, this.#deps, needs));
+    const isInconclusive = blockers.length === 0;
     for (const pool of isInconclusive ? needs.cephPools : [])
       if (!(await this.#deps.reachesPool(ctx, pool)))
-        obstacles.push(`cannot use pool ${pool}: run "docker openebs status" there`);
-    if (obstacles.length > 0)
+        blockers.push(`cannot use pool ${pool}: run "docker openebs status" there`);
+    if (blockers.length > 0)
       return {
-        obstacles,
+        blockers,
         isInconclusive,
         missingDirectories: [],
         differentFiles: [],
@@ -101,7 +101,7 @@ export class Standby {
     for (const key of await this.#deps.bundles.list())
       if (key.name === name && (await this.#deps.bundles.find(key))) versions.push(key.version);
     return {
-      obstacles,
+      blockers,
       isInconclusive: false,
       versions,
       missingDirectories: await missingParents(ctx, this.#deps, copies),

@@ -59,7 +59,7 @@ export type Plan = z.infer<typeof planShape>;
 
 /**
  * Makes the plan for a project that has not stopped yet.
- * @throws `conflict` with all obstacles
+ * @throws `conflict` with all blockers
  */
 export async function makePlan(
   ctx: Ctx,
@@ -72,7 +72,7 @@ export async function makePlan(
   const textsOf = (kind: PreflightFinding['kind']) =>
     findings.filter((one) => one.kind === kind).map(({ text }) => text);
   const losses = textsOf('loss');
-  const refused = [...textsOf('obstacle'), ...(force ? [] : losses)];
+  const refused = [...textsOf('blocker'), ...(force ? [] : losses)];
   if (refused.length > 0) {
     const host = deps.records.nodeName(node);
     const head = `cannot move project ${bundle.project} to host ${host}:`;

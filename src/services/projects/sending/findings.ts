@@ -3,16 +3,16 @@
 /** One fact. Its text is for users. */
 export interface PreflightFinding {
   /**
-   * - `obstacle`: the project cannot run there.
+   * - `blocker`: the project cannot run there.
    * - `loss`: it can, but with other data than here.
    * - `note`: users should know it.
    */
-  readonly kind: 'obstacle' | 'loss' | 'note';
+  readonly kind: 'blocker' | 'loss' | 'note';
   readonly text: string;
 }
 
 /** Returns a finding that keeps the project from running on the other host. */
-export const obstacle = (text: string): PreflightFinding => ({ kind: 'obstacle', text });
+export const blocker = (text: string): PreflightFinding => ({ kind: 'blocker', text });
 
 /** Returns a finding about data that the project would not have on the other host. */
 export const loss = (text: string): PreflightFinding => ({ kind: 'loss', text });

@@ -8,7 +8,7 @@ import type { Ctx } from '../../../context.js';
 import { GRAPHICS_CARD, pathsOf, writablePathsOf } from '../../../docker/container-spec.js';
 import { few } from '../../../lib/text.js';
 import type { SendingDeps } from './deps.js';
-import { type PreflightFinding, loss, note, obstacle } from './findings.js';
+import { type PreflightFinding, loss, note, blocker } from './findings.js';
 import type { Bundle } from './bundle.js';
 
 /**
@@ -90,11 +90,11 @@ async function checkUncopied(
 ): Promise<PreflightFinding[]> {
   const host = deps.records.nodeName(node);
   const isThere = await hasSameKind(ctx, deps, { node, path });
-  if (OF_EACH_HOST.test(path)) return isThere ? [] : [obstacle(`it uses ${path}, which host ${host} lacks`)];
+  if (OF_EACH_HOST.test(path)) return isThere ? [] : [blocker(`it uses ${path}, which host ${host} lacks`)];
   if (isThere)
     return [loss(`it can write to ${path}, which is not copied: it gets the ${path} of host ${host}`)];
   return [
-    obstacle(
+    blocker(
       `it can write to ${path}, which host ${host} lacks: mount it read-only, or turn it into a volume ("docker openebs project protect")`,
     ),
   ];
@@ -120,14 +120,12 @@ async function checkReadOnly(
   const host = deps.records.nodeName(node);
   const isMissingThere = (await hosts.kindOf(ctx, node, path)) === 'missing';
   if ((await hosts.kindOf(ctx, deps.node, path)) === 'missing')
-    return isMissingThere ? [obstacle(`it mounts ${path}, which no longer exists: put it back`)] : [];
+    return isMissingThere ? [blocker(`it mounts ${path}, which no longer exists: put it back`)] : [];
   const here = await hosts.read(ctx, deps.node, path);
   if (isMissingThere)
-    return here
-      ? 'copy'
-      : [obstacle(`it mounts ${path}, which has more than 1 MiB: copy it to host ${host}`)];
+    return here ? 'copy' : [blocker(`it mounts ${path}, which has more than 1 MiB: copy it to host ${host}`)];
   if (!(await hasSameKind(ctx, deps, { node, path })))
-    return [obstacle(`${path} is a directory on host ${host}, and a file here: remove that directory`)];
+    return [blocker(`${path} is a directory on host ${host}, and a file here: remove that directory`)];
   if (here === null) return [loss(`${path} is too large to compare: it gets the ${path} of host ${host}`)];
   if (isDeepStrictEqual(here, await hosts.read(ctx, node, path))) return [];
   return [

@@ -13,7 +13,7 @@ import type { SavedImage, SavedNetwork } from '../../../docker/saved-container.j
 import { observeContainers } from '../observation.js';
 import { isOwnNetwork } from '../replacement.js';
 import type { SendingDeps } from './deps.js';
-import { type PreflightFinding, loss, note, obstacle } from './findings.js';
+import { type PreflightFinding, loss, note, blocker } from './findings.js';
 import { keepsTag } from './images.js';
 import type { Bundle } from './bundle.js';
 import { type PathPreflight, checkPaths } from './paths.js';
@@ -108,26 +108,26 @@ async function askPlugin(
   const host = deps.records.nodeName(node);
   const ports = containers.filter(({ wasRunning }) => wasRunning).flatMap(({ spec }) => portsOf(spec));
   const { manifests } = await deps.files.list(project);
-  const { namesakes, portProblems, snapshots } = await deps.link.request(ctx, node, preflightRoute, {
+  const { nameConflicts, portProblems, snapshots } = await deps.link.request(ctx, node, preflightRoute, {
     project,
     ports,
     volumeIds: bundle.volumes.flatMap(({ id }) => id ?? []),
     lineage: (await deps.files.findState(project))?.lineage,
     snapshots: manifests.map(({ name, createdAt }) => ({ name, createdAt })),
   });
-  const findings = portProblems.map((problem) => obstacle(`${problem} on host ${host}`));
+  const findings = portProblems.map((problem) => blocker(`${problem} on host ${host}`));
   const removal = (names: readonly string[]) =>
     `"docker openebs snapshot rm -p ${project} ${names.join(' ')}"`;
   if (snapshots.length > 0)
     findings.push(
-      obstacle(
+      blocker(
         `host ${host} has snapshots of another project ${project}. If nobody needs their data, delete them there for good: ${removal(snapshots)}`,
       ),
     );
-  if (namesakes.length > 0)
+  if (nameConflicts.length > 0)
     findings.push(
-      obstacle(
-        `host ${host} has other snapshots of this project with the same names. Delete them on one of the hosts: ${removal(namesakes)}`,
+      blocker(
+        `host ${host} has other snapshots of this project with the same names. Delete them on one of the hosts: ${removal(nameConflicts)}`,
       ),
     );
   return findings;
@@ -137,21 +137,21 @@ async function checkContainers(
   ctx: Ctx,
   { deps, bundle, engine, host }: Subject,
 ): Promise<PreflightFinding[]> {
-  const { containers: namesakes } = await observeContainers(
+  const { containers: present } = await observeContainers(
     ctx,
     { engine, records: deps.records },
     bundle.project,
   );
-  if (namesakes.length > 0)
+  if (present.length > 0)
     return [
-      obstacle(
+      blocker(
         `host ${host} has a project ${bundle.project} too, and a host can have only one of that name: choose another host, or remove that project's containers there, which deletes their logs and their files outside of volumes`,
       ),
     ];
   const findings: PreflightFinding[] = [];
   for (const { name } of bundle.containers)
     if (await engine.inspect(ctx, 'containers', name))
-      findings.push(obstacle(`host ${host} has a container with the name ${name}: rename or remove it`));
+      findings.push(blocker(`host ${host} has a container with the name ${name}: rename or remove it`));
   return findings;
 }
 
@@ -161,7 +161,7 @@ function checkReferences({ bundle: { containers }, node, host }: Subject): Prefl
   return containers.flatMap(({ name, spec }) => {
     const findings = usedContainersOf(spec)
       .filter((key) => !isMember(key))
-      .map((key) => obstacle(`${name} uses the container ${key}, which is not a part of the project`));
+      .map((key) => blocker(`${name} uses the container ${key}, which is not a part of the project`));
     const pinned = spec.Labels?.['openebs.node'] ?? '';
     if (['', node, host].includes(pinned)) return findings;
     return [
@@ -178,10 +178,10 @@ async function checkImage(
   architecture: string,
 ): Promise<PreflightFinding[]> {
   const own = await deps.engine.inspect(ctx, 'images', id);
-  if (own === null) return [obstacle(`its image ${reference} was removed: run "docker compose up -d" first`)];
+  if (own === null) return [blocker(`its image ${reference} was removed: run "docker compose up -d" first`)];
   if (!runsOn(own, architecture))
     return [
-      obstacle(`its image ${reference} is for ${own.Architecture}, but host ${host} needs ${architecture}`),
+      blocker(`its image ${reference} is for ${own.Architecture}, but host ${host} needs ${architecture}`),
     ];
   const tagged = await engine.inspect(ctx, 'images', reference);
   if (tagged === null || isSameImage(tagged, own)) return [];
@@ -197,11 +197,11 @@ async function checkNetwork(ctx: Ctx, subject: Subject, network: SavedNetwork): 
   const there = await engine.inspect(ctx, 'networks', name);
   if (network.spec.Driver === 'overlay') return checkOverlay(ctx, subject, name, there);
   const isOwn = isOwnNetwork(bundle.project, network);
-  if (!isOwn && !there) return [obstacle(`host ${host} lacks the external network ${name}: create it there`)];
+  if (!isOwn && !there) return [blocker(`host ${host} lacks the external network ${name}: create it there`)];
   // A network such as macvlan is that of the hosts.
   if (!isOwn && network.spec.Driver !== 'bridge') return [];
   if (isOwn && there && labelsOf(there)[PROJECT_LABEL] !== bundle.project)
-    return [obstacle(`host ${host} has another network with the name ${name}: remove it`)];
+    return [blocker(`host ${host} has another network with the name ${name}: remove it`)];
   const joined = Object.entries((await deps.engine.inspect(ctx, 'networks', name))?.Containers ?? {});
   const others = joined
     .filter(([id]) => !bundle.containers.some((one) => one.id === id))
@@ -219,9 +219,9 @@ async function checkOverlay(
   there: Network | null,
 ): Promise<PreflightFinding[]> {
   if (there && there.Driver !== 'overlay')
-    return [obstacle(`host ${host} has another network with the name ${name}: remove it`)];
+    return [blocker(`host ${host} has another network with the name ${name}: remove it`)];
   if (isInSwarmOf(await engine.info(ctx), (await deps.engine.info(ctx)).swarm?.managers)) return [];
-  return [obstacle(`host ${host} ${notInSwarmText(name)}`)];
+  return [blocker(`host ${host} ${notInSwarmText(name)}`)];
 }
 
 /** Follows "host NAME ". */
@@ -244,12 +244,12 @@ async function checkUsers(
   const users = await deps.engine.volumeUsers(ctx, name);
   const others = users.filter((user) => !bundle.containers.some((one) => one.name === user));
   if (others.length > 0)
-    return [obstacle(`other containers use its volume ${name}: stop ${few(others)} first`)];
+    return [blocker(`other containers use its volume ${name}: stop ${few(others)} first`)];
   const record = await records.fetch(ctx, name);
   const user = (record && records.usedBy(record)) ?? deps.node;
   if (user !== deps.node)
     return [
-      obstacle(`host ${records.nodeName(user)} uses its volume ${name}: stop the containers there first`),
+      blocker(`host ${records.nodeName(user)} uses its volume ${name}: stop the containers there first`),
     ];
   return [];
 }
@@ -262,7 +262,7 @@ async function checkBorrowed(
 ): Promise<PreflightFinding[]> {
   if (id !== null) return [];
   if ((await engine.inspect(ctx, 'volumes', name))?.Driver === 'local')
-    return [obstacle(`host ${host} has a local volume with the name ${name}: remove that one`)];
+    return [blocker(`host ${host} has a local volume with the name ${name}: remove that one`)];
   return [note(`volume ${name} is not its own, and does not move: host ${host} uses it where it is`)];
 }
 

@@ -20,7 +20,7 @@ import type { SendingDeps } from './deps.js';
 import { problemOfPort } from './ports.js';
 import { relabelRoute, relabelVolume } from './volume-labels.js';
 
-/** Asks a host about obstacles to a project. */
+/** Asks a host about blockers to a project. */
 interface Question {
   readonly project: string;
   readonly ports: readonly PublishedPort[];
@@ -30,18 +30,18 @@ interface Question {
   readonly snapshots: readonly Pick<Manifest, 'name' | 'createdAt'>[];
 }
 
-/** The obstacles that a host has found. */
+/** The blockers that a host has found. */
 interface Answer {
   /** The names of its snapshots of another project with this name. */
   readonly snapshots: readonly string[];
   /** The names of its snapshots of this project that the sent ones would replace, although they differ. */
-  readonly namesakes: readonly string[];
+  readonly nameConflicts: readonly string[];
   readonly portProblems: readonly string[];
 }
 
 /** Asks a host for what its engine cannot tell. */
 export const preflightRoute: RequestRoute<Question, Answer> = {
-  name: 'project-survey',
+  name: 'project-check',
   action: 'send a project to',
   input: z.object({
     project: z.string(),
@@ -52,7 +52,7 @@ export const preflightRoute: RequestRoute<Question, Answer> = {
   }),
   output: z.object({
     snapshots: z.array(z.string()),
-    namesakes: z.array(z.string()),
+    nameConflicts: z.array(z.string()),
     portProblems: z.array(z.string()),
   }),
   timeoutMs: 20_000,
@@ -134,21 +134,22 @@ export function serveReceiving(ctx: Ctx, link: LinkRoutes, deps: ReceivingDeps):
   });
 }
 
-/** A failover leaves the project's own snapshots on its old host. They are no obstacle to its return. */
+/** A failover leaves the project's own snapshots on its old host. They are no blocker to its return. */
 export function snapshotsInTheWay(
   { manifests, damaged }: { readonly manifests: readonly Manifest[]; readonly damaged: readonly string[] },
   { lineage, snapshots, volumeIds }: Pick<Question, 'lineage' | 'snapshots' | 'volumeIds'>,
-): Pick<Answer, 'snapshots' | 'namesakes'> {
+): Pick<Answer, 'snapshots' | 'nameConflicts'> {
   const isSameProject = manifests.some((one) =>
     volumeIds.length === 0
       ? lineage !== undefined && one.lineage === lineage
       : one.volumes.some(({ id }) => id !== null && volumeIds.includes(id)),
   );
-  if (!isSameProject) return { snapshots: [...manifests.map(({ name }) => name), ...damaged], namesakes: [] };
-  const namesakes = manifests.filter(({ createdAt, name }) =>
+  if (!isSameProject)
+    return { snapshots: [...manifests.map(({ name }) => name), ...damaged], nameConflicts: [] };
+  const nameConflicts = manifests.filter(({ createdAt, name }) =>
     snapshots.some((sent) => sent.name === name && sent.createdAt !== createdAt),
   );
-  return { snapshots: [], namesakes: namesakes.map(({ name }) => name) };
+  return { snapshots: [], nameConflicts: nameConflicts.map(({ name }) => name) };
 }
 
 /**

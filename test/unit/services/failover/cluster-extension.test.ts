@@ -8,7 +8,7 @@ import { ctx } from '../../../fakes/volume-host.js';
 
 it('ends the failover of the projects of a host that leaves', async () => {
   const state = createMemoryState();
-  const lists = { problems: [], running: [], volumes: [], namesakes: [] };
+  const lists = { problems: [], running: [], volumes: [], nameConflicts: [] };
   for (const node of ['a', 'b']) {
     const value = failoverRecord.encode({
       schema: 1,

@@ -38,7 +38,7 @@ async function openHost() {
   await engine.startContainer(ctx, 'web');
   const failovers = new FailoverRecords(state, cache);
   const observed = { node: 'one', containers: [engine.containers.get('web')!.id] };
-  const lists = { running: ['web'], problems: [], volumes: [], namesakes: [] };
+  const lists = { running: ['web'], problems: [], volumes: [], nameConflicts: [] };
   const record = { schema: 1, name: NAME, node: 'one', number: 0, observed, ...COVER, ...lists } as const;
   await failovers.change(ctx, NAME, () => record);
   const testDisks = vi.fn<() => Promise<void>>().mockRejectedValue(DEAD);

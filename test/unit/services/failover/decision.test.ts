@@ -27,7 +27,7 @@ const known: FailoverRecord = {
   running: ['web'],
   problems: [],
   volumes: ['db'],
-  namesakes: [],
+  nameConflicts: [],
 };
 const recordIs = (changes: Partial<FailoverRecord>): Writes => ({
   [failoverKeys.failover(NAME)]: failoverRecord.encode({ ...known, ...changes }),

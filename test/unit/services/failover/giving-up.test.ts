@@ -38,7 +38,7 @@ const notEvicted: Writes = { [failoverKeys.projectEviction('one', NAME)]: null }
 
 function projectIs(changes: Partial<FailoverRecord>): Writes {
   const place = { name: NAME, node: 'one', standby: 'two', version: '0123456789abcdef', number: 0 };
-  const lists = { running: ['web'], volumes: ['db'], problems: [], namesakes: [] };
+  const lists = { running: ['web'], volumes: ['db'], problems: [], nameConflicts: [] };
   return {
     [failoverKeys.failover(NAME)]: failoverRecord.encode({ schema: 1, ...place, ...lists, ...changes }),
   };

@@ -17,7 +17,7 @@ const record: FailoverRecord = {
   node: 'one',
   observed: { node: 'one', containers: ['1', '2'] },
   number: 3,
-  namesakes: [],
+  nameConflicts: [],
 };
 /** @param user the host that uses the volume */
 const writer = (node: string, user: string | null = null) => ({
@@ -87,7 +87,7 @@ describe('what the host of a project records', () => {
 describe('a second project with the same name', () => {
   it('is noted while it runs, and does not get the record', () => {
     const after = seenBy('three', { volumes: ['other'] });
-    expect(after).toEqual({ ...record, namesakes: ['three'] });
+    expect(after).toEqual({ ...record, nameConflicts: ['three'] });
     expect(seenBy('three', { running: [] }, after)).toEqual(record);
   });
 

@@ -10,7 +10,7 @@ import { digestOf, isReplaceable } from '../../../../src/services/failover/archi
 import { chooseStandby, type FailedCopy } from '../../../../src/services/failover/standby/choice.js';
 import type { StandbyDeps } from '../../../../src/services/failover/standby/deps.js';
 import { readComposeFiles } from '../../../../src/services/failover/standby/files.js';
-import { obstaclesTo } from '../../../../src/services/failover/standby/eligibility.js';
+import { findBlockers } from '../../../../src/services/failover/standby/eligibility.js';
 import { assess } from '../../../../src/services/failover/standby/needs.js';
 import {
   isInterrupted,
@@ -76,8 +76,8 @@ function filesOf(own: string): StandbyDeps['hosts'] {
 
 const link = stub<StandbyDeps['link']>({
   request: async (caller, node, route, input) => {
-    const obstacles = await obstaclesTo(caller, depsOf(node), checkRoute.input.parse(input));
-    return route.output.parse({ obstacles, isInconclusive: false, missingDirectories: [], versions: [] });
+    const blockers = await findBlockers(caller, depsOf(node), checkRoute.input.parse(input));
+    return route.output.parse({ blockers, isInconclusive: false, missingDirectories: [], versions: [] });
   },
   stream: async (_ctx, node, _route, { body }) => {
     hosts[node]!.bundles.push(await text(body));

@@ -161,7 +161,7 @@ async function prepare(
   await two.bundles.save({ name, version: VERSION, bundle, tags: [], files: [] });
   const place = { name, node: 'one', standby: 'two', version: VERSION, number: 0, running: [container] };
   const observed = { node: 'one', containers: containers.map(({ id }) => id) };
-  const lists = { observed, problems: [], volumes: ['data'], namesakes: [] };
+  const lists = { observed, problems: [], volumes: ['data'], nameConflicts: [] };
   await put(failoverKeys.failover(name), failoverRecord.encode({ schema: 1, ...place, ...lists, ...more }));
   await eventually(() => {
     expect(one.list?.projects).toContain(name);

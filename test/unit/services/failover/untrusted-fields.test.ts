@@ -6,7 +6,7 @@ testUntrustedFields({
   records: { failover: failoverRecord, projectEviction },
   kinds: {},
   harmless: {
-    failover: 'node standby problems volumes namesakes strays differentFiles separations from problem',
+    failover: 'node standby problems volumes nameConflicts strays differentFiles separations from problem',
     projectEviction: 'to volumes',
   },
 });

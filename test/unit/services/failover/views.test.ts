@@ -17,7 +17,7 @@ const shop: FailoverRecord = {
   running: ['db'],
   volumes: [],
   number: 0,
-  namesakes: [],
+  nameConflicts: [],
 };
 
 const row = { name: 'shop', containers: '1', snapshots: '0', newest: '' };

@@ -120,7 +120,7 @@ it('does not replace a snapshot that a failover has left, with another one of th
   await expect(begin()).rejects.toThrow('has other snapshots of this project with the same names');
 });
 
-it('tells the snapshots of a project without volumes from those of a namesake', () => {
+it('tells the snapshots of a project without volumes from those of another with its name', () => {
   const present = { manifests: [stub<Manifest>({ name: 'good', lineage: 'own', volumes: [] })], damaged: [] };
   const inTheWay = (lineage?: string) =>
     snapshotsInTheWay(present, { lineage, snapshots: [], volumeIds: [] }).snapshots;
@@ -322,7 +322,7 @@ describe('before anything stops, a move', () => {
   const outsider = (node: Node, name: string, spec: JsonObject) =>
     cluster[node].engine.create(ctx, 'containers', name, { Image: cluster[node].pull('other', ''), ...spec });
 
-  const obstacles: Record<string, () => unknown> = {
+  const blockers: Record<string, () => unknown> = {
     'it can write to /srv/uploads, which host two lacks': () => {
       mount('/srv/uploads:/uploads');
     },
@@ -395,7 +395,7 @@ describe('before anything stops, a move', () => {
     return cluster[node].start();
   }
 
-  it.each(Object.entries(obstacles))('refuses even with --force: %s', async (text, prepare) => {
+  it.each(Object.entries(blockers))('refuses even with --force: %s', async (text, prepare) => {
     await prepare();
     cluster.history.length = 0;
     await expect(begin({ force: true })).rejects.toThrow(text);
