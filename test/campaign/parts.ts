@@ -410,6 +410,7 @@ export const parts: readonly Part[] = [
       'src/services/projects/',
       'src/services/imports/',
       'src/services/backups/',
+      'src/dataplane/user-files/',
       'plugin/roles/Job.pm',
       'plugin/roles/Scan.pm',
       'docs/protect.md',

@@ -28,7 +28,8 @@ export const TARGETS: readonly Target[] = [
   },
   { folders: ['services/snapshots'], tests: ['unit/services/snapshots'] },
   { folders: ['services/moves'], tests: ['unit/services/moves'] },
-  { folders: ['services/projects'], tests: ['unit/services/projects', 'unit/services/imports/definitions'] },
+  { folders: ['services/projects'], tests: ['unit/services/projects'] },
+  { folders: ['services/projects/protection'], tests: ['unit/services/projects/protection'] },
   { folders: ['services/imports'], tests: ['unit/services/imports', 'contract/services/imports'] },
   { folders: ['services/backups'], tests: ['unit/services/backups', 'integration/services/backups'] },
   {
@@ -58,6 +59,7 @@ export const TARGETS: readonly Target[] = [
       'integration/transfer-files',
     ],
   },
+  { folders: ['dataplane/user-files'], tests: ['unit/services/projects/definition/disk'] },
   { folders: ['dataplane/pools/ceph'], tests: ['unit/dataplane/pools/ceph', 'contract/ceph-pool'] },
   {
     folders: ['cluster'],

@@ -3,7 +3,7 @@ import { z } from 'zod';
 import { post } from '../../admin/route.js';
 import type { Ctx } from '../../context.js';
 import type { Imports } from './imports.js';
-import type { Protections } from './protection/protections.js';
+import type { Protections } from '../projects/protection/protections.js';
 
 declare module '../../admin/contract.js' {
   interface RouteGroups {

@@ -4,7 +4,7 @@ import type { Operations } from '../../operations/operations.js';
 import type { Populator } from '../../operations/populating/populator.js';
 import type { VolumeDeps } from '../../volumes/deps.js';
 import type { VolumeKey } from '../../volumes/records/volume-records.js';
-import type { ProjectDisk } from '../projects/definition/disk.js';
+import type { UserDisk } from '../../dataplane/user-files/disk.js';
 import type { ProjectDeps } from '../projects/deps.js';
 import type { ProjectLocks } from '../projects/project-locks.js';
 import type { ProjectReports } from '../projects/reports.js';
@@ -21,7 +21,7 @@ export interface ImportDeps extends Pick<
   readonly renameVolume: (ctx: Ctx, volume: VolumeKey, newName: string) => Promise<void>;
   /** Takes the ID of an import. */
   readonly directoriesOf: (operation: string) => Directories;
-  readonly disk: Pick<ProjectDisk, 'readFile' | 'realPathOf' | 'write'>;
+  readonly disk: Pick<UserDisk, 'readFile' | 'realPathOf' | 'write'>;
   readonly tracker: ProjectTracker;
 }
 

@@ -12,9 +12,9 @@ import {
   type Jobs,
   MissingSourceError,
 } from '../../dataplane/jobs/jobs.js';
+import { GUARD_PREFIX } from '../../dataplane/user-files/open-path.js';
 import { AppError } from '../../errors.js';
 import { plain } from '../../lib/text.js';
-import { GUARD_PREFIX } from '../projects/definition/file-names.js';
 
 export interface DirectoryUsage {
   /** What its files occupy on the disk, without their holes. */

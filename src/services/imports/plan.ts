@@ -1,6 +1,7 @@
 /** Decides what an import does, from the request and from Docker's volumes. Pure functions. */
 import path from 'node:path';
 import { z } from 'zod';
+import { savedFileShape } from '../../dataplane/user-files/shapes.js';
 import { AppError } from '../../errors.js';
 import { placementOptions } from '../../lib/placement.js';
 import { formatSize, parseSize } from '../../lib/size.js';
@@ -8,7 +9,6 @@ import { quote } from '../../lib/text.js';
 import { HASH_LABEL } from '../../docker/saved-container.js';
 import { directoryOptions } from '../../config/volume-options/options.js';
 import type { Volume } from '../../docker/shapes.js';
-import { savedFileShape } from '../projects/manifest.js';
 import { conversionShape } from '../projects/places/shapes.js';
 import type { DirectoryUsage } from './directories.js';
 

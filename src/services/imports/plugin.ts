@@ -1,11 +1,11 @@
-import { guardJobs } from '../projects/paths/guarded-jobs.js';
+import { guardJobs } from '../../dataplane/user-files/guarded-jobs.js';
 import { plugin as projectsPlugin } from '../projects/plugin.js';
 import type { ServicePlugin } from '../service.js';
 import { importRoutes, protectionRoutes } from './admin-routes.js';
 import type { ProtectionDeps } from './deps.js';
 import { JobDirectories } from './directories.js';
 import { Imports } from './imports.js';
-import { Protections } from './protection/protections.js';
+import { Protections } from '../projects/protection/protections.js';
 
 export const plugin: ServicePlugin<null> = {
   start(ctx, core, apiOf) {

@@ -23,7 +23,7 @@ import type { OperationContainers } from '../../operations/suspension/operation-
 import { rejectUnlessRestartable } from '../../operations/suspension/suspensions.js';
 import type { ImportDeps } from './deps.js';
 import { anonymousVolumeOf, boundDirectoryOf, type ImportPlan, type Source } from './plan.js';
-import { withOverride, withRemounts } from './protection/mounts.js';
+import { withOverride, withRemounts } from './mounts.js';
 
 type Deps = Pick<ImportDeps, 'engine'>;
 

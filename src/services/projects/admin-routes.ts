@@ -2,11 +2,12 @@
 import { z } from 'zod';
 import { get, post } from '../../admin/route.js';
 import type { Ctx } from '../../context.js';
-import type { ProjectDisk } from './definition/disk.js';
+import type { UserDisk } from '../../dataplane/user-files/disk.js';
+import { savedFileShape } from '../../dataplane/user-files/shapes.js';
 import type { Definitions } from './definition/definitions.js';
 import { type Forwarding, routeNameShape } from './hosts/forwarding.js';
 import { type InspectionDeps, inspectProject, locateProject } from './inspection.js';
-import { configurationShape as configuration, savedFileShape } from './manifest.js';
+import { configurationShape as configuration } from './manifest.js';
 import type { ProjectMoveRequests, ProjectRequests } from './project-requests.js';
 
 declare module '../../admin/contract.js' {
@@ -21,7 +22,7 @@ export interface ProjectRouteDeps {
   readonly projects: ProjectRequests;
   readonly projectMoves: ProjectMoveRequests;
   readonly definitions: Pick<Definitions, 'readHere'>;
-  readonly disk: Pick<ProjectDisk, 'write'>;
+  readonly disk: Pick<UserDisk, 'write'>;
   readonly inspection: InspectionDeps;
 }
 

@@ -1,7 +1,8 @@
 /** Compares the files of a project with its containers. These functions only read their arguments. */
 import { createHash } from 'node:crypto';
+import type { SavedFile } from '../../dataplane/user-files/shapes.js';
 import { labelsOf } from '../../docker/container-labels.js';
-import type { Configuration, Deployment, SavedFile, Service } from './manifest.js';
+import type { Configuration, Deployment, Service } from './manifest.js';
 import { HASH_LABEL, type SavedContainer } from '../../docker/saved-container.js';
 
 /**

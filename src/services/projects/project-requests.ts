@@ -4,8 +4,9 @@
  */
 import type { Ctx } from '../../context.js';
 import type { SnapshotCost } from '../../dataplane/pools/snapshots.js';
+import type { SavedFile } from '../../dataplane/user-files/shapes.js';
 import type { ComposeSource } from '../../docker/compose-source.js';
-import type { Configuration, Manifest, SavedFile } from './manifest.js';
+import type { Configuration, Manifest } from './manifest.js';
 
 /**
  * Takes, lists, restores and removes project snapshots. A change waits briefly for an earlier one of the same

@@ -4,6 +4,7 @@
  */
 import type { Ctx } from '../../context.js';
 import type { SnapshotCost } from '../../dataplane/pools/snapshots.js';
+import type { SavedFile } from '../../dataplane/user-files/shapes.js';
 import { boundPathsOf } from '../../docker/container-spec.js';
 import { AppError } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
@@ -37,7 +38,6 @@ import {
   imagesOf,
   isOutside,
   isProjectName,
-  type SavedFile,
   type Manifest,
   ownVolumeNames,
   parseProjectName,

@@ -1,7 +1,7 @@
 import type { Link } from '../../../cluster/link/link.js';
 import type { Operations } from '../../../operations/operations.js';
 import type { Definitions } from '../../projects/definition/definitions.js';
-import type { ProjectDisk } from '../../projects/definition/disk.js';
+import type { UserDisk } from '../../../dataplane/user-files/disk.js';
 import type { ManifestFiles } from '../../projects/manifest-files.js';
 import type { ProjectReports } from '../../projects/reports.js';
 import type { ProjectTracker } from '../../projects/tracker.js';
@@ -37,7 +37,7 @@ export interface MakingDeps extends Pick<
   readonly engine: DockerClient;
   readonly files: Pick<ManifestFiles, 'findDefinition' | 'findState'>;
   readonly definitions: Pick<Definitions, 'withPresentFiles'>;
-  readonly disk: Pick<ProjectDisk, 'realPathOf' | 'withMount'>;
+  readonly disk: Pick<UserDisk, 'realPathOf' | 'withMount'>;
   readonly tracker: Pick<ProjectTracker, 'change' | 'placesOf' | 'protectedProjects' | 'survey'>;
   readonly projectReports: Pick<ProjectReports, 'owners'>;
   readonly summaries: ProjectSummaries;

@@ -10,12 +10,12 @@
 import path from 'node:path';
 import type { Ctx } from '../../../context.js';
 import type { Job, JobFile, Jobs } from '../../../dataplane/jobs/jobs.js';
+import type { SavedFile } from '../../../dataplane/user-files/shapes.js';
 import { AppError } from '../../../errors.js';
+import { isWithin } from '../../../lib/paths.js';
 import { plain } from '../../../lib/text.js';
 import type { RunningOperation } from '../../../operations/operation.js';
 import type { HoldEntry } from '../../../operations/populating/populator.js';
-import { isWithin } from '../../projects/definition/file-names.js';
-import type { SavedFile } from '../../projects/manifest.js';
 import type { Backup } from '../format.js';
 import type { Repository, Restic } from '../restic/restic.js';
 

@@ -1,6 +1,7 @@
 /** Reads what a backup says about its volume or its project. That is untrusted input. */
 import type { z } from 'zod';
 import type { Ctx } from '../../../context.js';
+import { textOf } from '../../../dataplane/user-files/shapes.js';
 import { AppError } from '../../../errors.js';
 import { parseJson } from '../../../lib/json.js';
 import { quote } from '../../../lib/text.js';
@@ -8,7 +9,7 @@ import { labelsOf, PROJECT_LABEL } from '../../../docker/container-labels.js';
 import { isAnonymousVolume } from '../../../lib/anonymous-volumes.js';
 import type { OverrideContent } from '../../projects/definition/override-text.js';
 import { notesOnDefinition } from '../../projects/inspection.js';
-import { parseProjectName, textOf } from '../../projects/manifest.js';
+import { parseProjectName } from '../../projects/manifest.js';
 import { describePlace, gapOf } from '../../projects/places/place.js';
 import { isOwnNetwork } from '../../projects/replacement.js';
 import { volumeOptions } from '../../../config/volume-options/options.js';

@@ -20,7 +20,7 @@ import {
 } from '../../../operations/populating/populating-kind.js';
 import { rejectUnlessRoom, type RoomDeps } from '../../../operations/populating/space.js';
 import type { OperationRecord } from '../../../cluster/state/records.js';
-import type { ProjectDisk } from '../../projects/definition/disk.js';
+import type { UserDisk } from '../../../dataplane/user-files/disk.js';
 import { backupShape, DATA_PATH } from '../format.js';
 import type { Repositories } from '../repositories/repositories.js';
 import { NoRoomError, type Restic, type ResticRestoreRequest, twiceIfDamaged } from '../restic/restic.js';
@@ -29,7 +29,7 @@ import { backupFields } from '../volume-fields.js';
 
 export interface RestoreKindDeps extends PopulatingKindDeps, RoomDeps {
   readonly jobs: Jobs;
-  readonly disk: Pick<ProjectDisk, 'withMount'>;
+  readonly disk: Pick<UserDisk, 'withMount'>;
   readonly restic: Pick<Restic, 'listAll' | 'restore'>;
   readonly repositories: Pick<Repositories, 'get'>;
   readonly reports: Pick<BackupReports, 'restored'>;

@@ -20,7 +20,7 @@ import { queryHostPools } from '../../../volumes/space/pool-query.js';
 import { takenNameError } from '../../../volumes/volume-errors.js';
 import type { DockerClient } from '../../../docker/client.js';
 import { isComposeLabel } from '../../../docker/container-labels.js';
-import type { ProjectDisk } from '../../projects/definition/disk.js';
+import type { UserDisk } from '../../../dataplane/user-files/disk.js';
 import { inDirectory } from '../../projects/places/conversions.js';
 import { parseProjectName } from '../../projects/manifest.js';
 import type { ManifestFiles } from '../../projects/manifest-files.js';
@@ -68,7 +68,7 @@ export interface RestoreDeps
   readonly notifications: Pick<Notifications, 'noteFormer'>;
   readonly service: Pick<VolumeService, 'get' | 'remove'>;
   readonly engine: Pick<DockerClient, 'create' | 'inspect' | 'registerVolume'>;
-  readonly disk: Pick<ProjectDisk, 'withMount' | 'writablePaths'>;
+  readonly disk: Pick<UserDisk, 'withMount' | 'writablePaths'>;
   readonly tracker: Pick<ProjectTracker, 'change'>;
   readonly files: Pick<ManifestFiles, 'findState'>;
 }

@@ -4,14 +4,14 @@
  */
 import { posix } from 'node:path';
 import type { Ctx } from '../../../context.js';
+import { textOf } from '../../../dataplane/user-files/shapes.js';
 import { GRAPHICS_CARD, pathsOf, writablePathsOf } from '../../../docker/container-spec.js';
 import { readCopiedFiles } from '../../../docker/copied-files.js';
 import { copiedPathsIn } from '../../projects/definition/definitions.js';
-import { textOf } from '../../projects/manifest.js';
 import type { Deployment } from '../../projects/manifest.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';
 import { observeContainers } from '../../projects/observation.js';
-import { UntrustedLinkError } from '../../projects/paths/open-path.js';
+import { UntrustedLinkError } from '../../../dataplane/user-files/open-path.js';
 import { OF_EACH_HOST } from '../../projects/sending/paths.js';
 import type { PathKind } from '../../../docker/host-files.js';
 import type { DockerClient } from '../../../docker/client.js';

@@ -62,7 +62,7 @@ export const projectProtect: Command = withOptions({
     dryRun: flag('Only show the plan'),
     yes: flag('Do not ask', 'y'),
   },
-  load: async () => (await import('./protection.js')).protectProject,
+  load: async () => (await import('../../projects/cli/protection.js')).protectProject,
 });
 
 export const projectUnprotect: Command = withOptions({
@@ -73,5 +73,5 @@ export const projectUnprotect: Command = withOptions({
     'Copies the present data back, deletes the override file, and ends the schedules. Its backups stay.',
   arguments: [{ type: projectName }],
   options: { yes: flag('Do not ask', 'y') },
-  load: async () => (await import('./protection.js')).unprotectProject,
+  load: async () => (await import('../../projects/cli/protection.js')).unprotectProject,
 });

@@ -1,9 +1,14 @@
 /** Restores the files of a Compose project, on this host or through the plugin on the one that has them. */
 import type { AdminClient } from '../../../admin/client.js';
+import type { SavedFile } from '../../../dataplane/user-files/shapes.js';
 import { AppError } from '../../../errors.js';
-import type { SavedFile } from '../manifest.js';
-import { localRules, realPathOf } from '../paths/open-path.js';
-import { changedLinkError, readSavedFile, realNameOf, writeSavedFile } from '../paths/saved-files.js';
+import { localRules, realPathOf } from '../../../dataplane/user-files/open-path.js';
+import {
+  changedLinkError,
+  readSavedFile,
+  realNameOf,
+  writeSavedFile,
+} from '../../../dataplane/user-files/saved-files.js';
 
 /** No snapshot has a larger file. */
 const MAX_BYTES = 2 * 2 ** 20;

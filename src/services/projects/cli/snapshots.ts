@@ -2,9 +2,9 @@
 import { existsSync } from 'node:fs';
 import type { InputOf } from '../../../admin/contract.js';
 
+import { isWithin } from '../../../lib/paths.js';
 import { describeDataRecovery } from '../../../lib/snapshot-names.js';
 import { few } from '../../../lib/text.js';
-import { isWithin } from '../definition/file-names.js';
 import type {
   BegunRollback,
   ListedProject,

@@ -10,6 +10,7 @@
  * - A host reads the files of another one only if both have CLUSTER_API=on.
  */
 import type { Ctx } from '../../../context.js';
+import type { SavedFile } from '../../../dataplane/user-files/shapes.js';
 import type { ComposeSource } from '../../../docker/compose-source.js';
 import { isOwnDriver } from '../../../docker/containers.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';
@@ -20,7 +21,6 @@ import type { ProjectHostDeps } from '../host-deps.js';
 import {
   type Definition,
   type Deployment,
-  type SavedFile,
   type SavedVolume,
   type UnparsedFile,
   unparsedFilesOf,

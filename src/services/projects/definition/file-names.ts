@@ -15,12 +15,6 @@ export const OVERRIDE_FILES = [
 /** Each shell has these variables, or Compose sets them itself. */
 export const ALWAYS_SET = 'HOME LANG LOGNAME PATH PWD SHELL TERM USER COMPOSE_PROJECT_NAME'.split(' ');
 
-/**
- * A converted directory is a link to this path and the name of its volume. Nothing can create that: /proc
- * takes no new entries.
- */
-export const GUARD_PREFIX = '/proc/moved-to-openebs-volume/';
-
 /** True if Compose finds the first file of a project without `--file`. */
 export function hasDefaultName({ directory, files: [first = ''] }: ComposeSource): boolean {
   return DEFAULT_FILES.some((name) => path.join(directory, name) === first);
@@ -36,9 +30,4 @@ export function defaultPathsOf(source: ComposeSource): string[] {
 export function defaultOverrideOf({ directory, files: [first = ''] }: ComposeSource): string {
   const isOld = path.basename(first).startsWith('docker-');
   return path.join(directory, isOld ? 'docker-compose.override.yml' : 'compose.override.yaml');
-}
-
-/** True if `inner` is the directory `outer`, or is below it. */
-export function isWithin(inner: string, outer: string): boolean {
-  return outer !== '' && path.join(inner, '/').startsWith(path.join(outer, '/'));
 }

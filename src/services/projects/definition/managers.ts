@@ -7,7 +7,7 @@ import type { Ctx } from '../../../context.js';
 import type { DockerClient } from '../../../docker/client.js';
 import type { ComposeSource } from '../../../docker/compose-source.js';
 import type { ContainerSummary, Mount } from '../../../docker/shapes.js';
-import { isWithin } from './file-names.js';
+import { isWithin } from '../../../lib/paths.js';
 
 const MANAGERS = [
   { name: 'Portainer', image: /portainer/, namesFiles: true },

@@ -3,20 +3,21 @@
  */
 import path from 'node:path';
 import type { Ctx } from '../../../context.js';
+import { type SavedFile, textOf } from '../../../dataplane/user-files/shapes.js';
 import type { ComposeSource } from '../../../docker/compose-source.js';
 import { hasCode } from '../../../errors.js';
-import { type Configuration, type DeclaredMount, type SavedFile, textOf, UNTRUSTED } from '../manifest.js';
-import { UntrustedLinkError } from '../paths/open-path.js';
+import { type Configuration, type DeclaredMount, UNTRUSTED } from '../manifest.js';
+import { UntrustedLinkError } from '../../../dataplane/user-files/open-path.js';
 import { Budget } from './budget.js';
 import type { Declaration, FileGroup, Grant, References } from './compose-file.js';
-import type { ProjectDisk } from './disk.js';
+import type { UserDisk } from '../../../dataplane/user-files/disk.js';
 import { defaultPathsOf } from './file-names.js';
 import type { Parser } from './parser.js';
 import { PathTrust } from './trust.js';
 import type { Variables } from './variables.js';
 
 export interface ReaderDeps {
-  readonly disk: ProjectDisk;
+  readonly disk: UserDisk;
   readonly parser: Parser;
 }
 
@@ -61,7 +62,7 @@ export async function readProjectFiles(
 
 class Reading {
   readonly #ctx: Ctx;
-  readonly #disk: ProjectDisk;
+  readonly #disk: UserDisk;
   readonly #parser: Parser;
   readonly #budget = new Budget();
   readonly #request: ReadRequest;

@@ -1,10 +1,11 @@
 /** Finds the variables that a user's shell has given Compose, and that no file of the project has. */
 import path from 'node:path';
+import { type SavedFile, textOf } from '../../../dataplane/user-files/shapes.js';
 import { mountsOf } from '../../../docker/container-spec.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';
 import { asList, asText } from '../../../lib/json.js';
 import { splitPair } from '../../../lib/text.js';
-import { type DeclaredMount, type Deployment, type SavedFile, textOf } from '../manifest.js';
+import type { DeclaredMount, Deployment } from '../manifest.js';
 import { type WrittenService, writtenServicesOf } from './compose-file.js';
 import { ALWAYS_SET } from './file-names.js';
 import { interpolate, namesIn, parseEnvFile, type Variables } from './variables.js';

@@ -1,7 +1,7 @@
 /** Decides which paths of the host the files of a project may name. */
 import type { Ctx } from '../../../context.js';
-import type { ProjectDisk } from './disk.js';
-import { isWithin } from './file-names.js';
+import type { UserDisk } from '../../../dataplane/user-files/disk.js';
+import { isWithin } from '../../../lib/paths.js';
 
 /**
  * A container that can write to a Compose file or an env file can name any path there. So from the first such
@@ -9,7 +9,7 @@ import { isWithin } from './file-names.js';
  */
 export class PathTrust {
   readonly #ctx: Ctx;
-  readonly #disk: Pick<ProjectDisk, 'writablePaths'>;
+  readonly #disk: Pick<UserDisk, 'writablePaths'>;
   readonly #directory: string;
   /** The files that are not yet compared with the mounts. Most projects never need that. */
   readonly #parsed: string[] = [];
@@ -17,7 +17,7 @@ export class PathTrust {
   readonly #mounts = new Set<string>();
   #writable: readonly string[] | undefined;
 
-  constructor(ctx: Ctx, disk: Pick<ProjectDisk, 'writablePaths'>, directory: string) {
+  constructor(ctx: Ctx, disk: Pick<UserDisk, 'writablePaths'>, directory: string) {
     this.#ctx = ctx;
     this.#disk = disk;
     this.#directory = directory;

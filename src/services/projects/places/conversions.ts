@@ -1,6 +1,6 @@
 /** Compares what `project protect` has converted with the Compose files as they are now. Pure functions. */
 import path from 'node:path';
-import { isWithin } from '../definition/file-names.js';
+import { isWithin } from '../../../lib/paths.js';
 import type { DeclaredMount } from '../manifest.js';
 import type { Conversion, PlaceMount, Protection } from './shapes.js';
 

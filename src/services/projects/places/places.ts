@@ -4,7 +4,7 @@ import { mountsOf } from '../../../docker/container-spec.js';
 import { isOwnDriver } from '../../../docker/containers.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';
 import { isAnonymousVolume } from '../../../lib/anonymous-volumes.js';
-import { isWithin } from '../definition/file-names.js';
+import { isWithin } from '../../../lib/paths.js';
 import {
   type DeclaredMount,
   type Definition,

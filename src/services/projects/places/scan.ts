@@ -4,9 +4,9 @@ import type { Ctx } from '../../../context.js';
 import { type JobMount, type Jobs, MissingSourceError } from '../../../dataplane/jobs/jobs.js';
 import { AppError } from '../../../errors.js';
 import { plain } from '../../../lib/text.js';
-import type { ProjectDisk } from '../definition/disk.js';
-import { guardJobs } from '../paths/guarded-jobs.js';
-import { UntrustedLinkError } from '../paths/open-path.js';
+import type { UserDisk } from '../../../dataplane/user-files/disk.js';
+import { guardJobs } from '../../../dataplane/user-files/guarded-jobs.js';
+import { UntrustedLinkError } from '../../../dataplane/user-files/open-path.js';
 import { hasNoData } from './places.js';
 import type { Place } from './shapes.js';
 
@@ -43,7 +43,7 @@ export function jobMountOf({ kind, source }: Pick<Place, 'kind' | 'source'>, tar
   return { source, target, isReadOnly: true, ...(kind === 'local volume' && { isVolume: true }) };
 }
 
-export function createScanner(jobs: Jobs, disk: Pick<ProjectDisk, 'withMount'>): Scanner {
+export function createScanner(jobs: Jobs, disk: Pick<UserDisk, 'withMount'>): Scanner {
   return async (ctx, places) => {
     const scans = new Map<string, Scan>();
     const readable: Place[] = [];
@@ -61,7 +61,7 @@ const NOTHING = { bytes: 0, files: 0, isMounted: false, database: undefined };
 /** Returns what the path of a place shows without a job. */
 async function typeOfPath(
   ctx: Ctx,
-  disk: Pick<ProjectDisk, 'withMount'>,
+  disk: Pick<UserDisk, 'withMount'>,
   place: Place,
 ): Promise<'readable' | 'missing' | 'special' | 'untrusted link'> {
   try {

@@ -14,12 +14,12 @@ import { copyImage } from '../../../cluster/docker-api/image-copy.js';
 import { findMembers } from '../../../cluster/docker-api/project-members.js';
 import type { DockerClient } from '../../../docker/client.js';
 import type { TarFile } from '../../../docker/tar.js';
-import type { ProjectArchives, ProjectDisk } from '../definition/disk.js';
+import type { UserArchives, UserDisk } from '../../../dataplane/user-files/disk.js';
 import { fileRoute } from './routes.js';
 
 export interface TunnelDeps {
   readonly proxy: ApiProxy;
-  readonly disk: ProjectArchives & Pick<ProjectDisk, 'realPathOf'>;
+  readonly disk: UserArchives & Pick<UserDisk, 'realPathOf'>;
   readonly link: Pick<Link, 'stream'>;
   readonly node: string;
 }

@@ -20,7 +20,7 @@ import { createProjectExtension } from '../../../../src/services/backups/project
 import { createProjectSummaries } from '../../../../src/services/backups/projects/summaries.js';
 import { clusterExtension as ofProjects } from '../../../../src/services/projects/hosts/records.js';
 import type { Scan } from '../../../../src/services/projects/places/scan.js';
-import { FakeDisk } from '../projects/disk.js';
+import { FakeDisk } from '../../user-disk.js';
 import { createTracking, type Tracking } from '../projects/tracking.js';
 import type { BuiltSnapshots } from '../../../../src/services/snapshots/build.js';
 import type { OperationRecord } from '../../../../src/cluster/state/records.js';

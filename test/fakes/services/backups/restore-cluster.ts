@@ -23,7 +23,7 @@ import type { BuiltSnapshots } from '../../../../src/services/snapshots/build.js
 import { commandTable } from '../../../support/commands.js';
 import { stub } from '../../../support/stub.js';
 import { fakeRepositories, fakeRepository, FakeRestic } from './restic.js';
-import { FakeDisk } from '../projects/disk.js';
+import { FakeDisk } from '../../user-disk.js';
 import type { Node, PluginParts } from '../snapshots/snapshot-cluster.js';
 import { UndoCluster } from '../snapshots/undo-cluster.js';
 import { ctx, type Extensions } from '../../volume-host.js';

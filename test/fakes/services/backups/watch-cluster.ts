@@ -1,4 +1,5 @@
 /** Two hosts in memory that report and verify backups. Host one stores the volume `db`. */
+import type { SavedFile } from '../../../../src/dataplane/user-files/shapes.js';
 import type { ContainerSpec } from '../../../../src/docker/shapes.js';
 import type { AdminRoute } from '../../../../src/admin/route.js';
 import type { Job, JobFile } from '../../../../src/dataplane/jobs/jobs.js';
@@ -6,7 +7,7 @@ import type { SavedContainer } from '../../../../src/docker/saved-container.js';
 import { projectBackupRoutes } from '../../../../src/services/backups/admin-routes.js';
 import type { NetworkDeps } from '../../../../src/services/backups/projects/rehearsal-network.js';
 import { AllowedRepositories } from '../../../../src/services/backups/restic/allowed-repositories.js';
-import type { Configuration, SavedFile } from '../../../../src/services/projects/manifest.js';
+import type { Configuration } from '../../../../src/services/projects/manifest.js';
 import type { Survey } from '../../../../src/services/projects/tracker.js';
 import { stub } from '../../../support/stub.js';
 import {

@@ -18,7 +18,7 @@ import type { ProjectState } from '../../../../src/services/projects/places/shap
 import { stub } from '../../../support/stub.js';
 import { ctx } from '../../volume-host.js';
 import { readyVolume } from '../../volume.js';
-import { FakeDisk } from '../projects/disk.js';
+import { FakeDisk } from '../../user-disk.js';
 import { createFakeDirectories } from './directories.js';
 import { directoryOf, LocalVolumesEngine } from './import-host.js';
 

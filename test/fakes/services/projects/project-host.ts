@@ -11,7 +11,7 @@ import { labelsOf, PROJECT_LABEL } from '../../../../src/docker/container-labels
 import type { OperationKind } from '../../../../src/operations/operation.js';
 import type { Operations } from '../../../../src/operations/operations.js';
 import type { ProjectDeps } from '../../../../src/services/projects/deps.js';
-import { FakeDisk } from './disk.js';
+import { FakeDisk } from '../../user-disk.js';
 import { createTracking, type Tracking } from './tracking.js';
 import { clusterExtension } from '../../../../src/services/projects/hosts/records.js';
 import type { Configuration } from '../../../../src/services/projects/manifest.js';

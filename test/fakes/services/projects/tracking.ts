@@ -4,7 +4,7 @@ import type { State } from '../../../../src/cluster/state/state.js';
 import type { Ctx } from '../../../../src/context.js';
 import type { DockerClient } from '../../../../src/docker/client.js';
 import { Definitions } from '../../../../src/services/projects/definition/definitions.js';
-import type { ProjectDisk } from '../../../../src/services/projects/definition/disk.js';
+import type { UserDisk } from '../../../../src/dataplane/user-files/disk.js';
 import {
   createProjectRecords,
   type ProjectRecords,
@@ -21,7 +21,7 @@ export interface TrackedHost {
   readonly records: VolumeRecords;
   readonly state: State;
   readonly engine: DockerClient;
-  readonly disk: ProjectDisk;
+  readonly disk: UserDisk;
   /** The state directory. */
   readonly directory: string;
   /** Returns null for a place that does not exist. By default, each is a small directory. */

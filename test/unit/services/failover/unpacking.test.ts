@@ -1,13 +1,13 @@
 /** Projects that arrive on one host at the same time, and what they share. */
 import { basename, dirname } from 'node:path';
 import { beforeEach, describe, expect, it, vi } from 'vitest';
+import type { SavedFile } from '../../../../src/dataplane/user-files/shapes.js';
 import { AppError } from '../../../../src/errors.js';
 import type { FailoverDeps } from '../../../../src/services/failover/deps.js';
 import type { Digests, StandbyBundle } from '../../../../src/services/failover/bundles.js';
 import { unpackReceived } from '../../../../src/services/failover/unpacking.js';
 import { readComposeFiles } from '../../../../src/services/failover/standby/files.js';
 import type { Observed } from '../../../../src/services/failover/standby/observation.js';
-import type { SavedFile } from '../../../../src/services/projects/manifest.js';
 import { asText } from '../../../../src/lib/json.js';
 import { startContainers } from '../../../../src/docker/lifecycle.js';
 import { type Bundle, unpackProject } from '../../../../src/services/projects/sending/bundle.js';

@@ -1,6 +1,6 @@
 /** The row of this service in unit/operations/interruptions.test.ts. */
 import { directoryOf, ImportHost } from '../../../fakes/services/imports/import-host.js';
-import { beginProtection, dataOf, startWiki } from '../../../fakes/services/imports/protected-host.js';
+import { beginProtection, dataOf, startWiki } from '../../../fakes/services/projects/protected-host.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { hostsOf, prunableSpec, type Row } from '../../../support/interruptions.js';
 

@@ -5,7 +5,7 @@ import type { KindShapes } from '../../../../src/operations/operation.js';
 import type { OperationWith } from '../../../../src/operations/operations.js';
 import type { ProtectionDeps } from '../../../../src/services/imports/deps.js';
 import { Imports } from '../../../../src/services/imports/imports.js';
-import { Protections } from '../../../../src/services/imports/protection/protections.js';
+import { Protections } from '../../../../src/services/projects/protection/protections.js';
 import type { Conversion, Protection } from '../../../../src/services/projects/places/shapes.js';
 import { BareSteps } from '../../../fakes/services/imports/bare-steps.js';
 import { ctx } from '../../../fakes/volume-host.js';

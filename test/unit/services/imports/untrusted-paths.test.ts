@@ -7,7 +7,7 @@ import {
   beginProtection,
   DIRECTORY,
   startWiki,
-} from '../../../fakes/services/imports/protected-host.js';
+} from '../../../fakes/services/projects/protected-host.js';
 import { ctx } from '../../../fakes/volume-host.js';
 
 const COMPOSE_FILE = `${DIRECTORY}/compose.yaml`;

@@ -11,6 +11,7 @@
 import { lstat, readdir, readFile, rename, rmdir, stat, symlink } from 'node:fs/promises';
 import path from 'node:path';
 import { exists, type FileRights, unlessMissing, writeFileAtomic } from '../../../../lib/files.js';
+import { isWithin } from '../../../../lib/paths.js';
 import { nameByTime } from '../../../../lib/snapshot-names.js';
 import { few, forShell, plain, quote } from '../../../../lib/text.js';
 import type { ProjectBackup, RestoredProject } from '../../restore/restore-requests.js';
@@ -18,20 +19,19 @@ import { exitCodes, Failure } from '../../../../cli/command.js';
 import {
   DEFAULT_FILES,
   defaultOverrideOf,
-  GUARD_PREFIX,
   hasDefaultName,
-  isWithin,
   OVERRIDE_FILES,
 } from '../../../projects/definition/file-names.js';
 import { overrideText } from '../../../projects/definition/override-text.js';
 import {
+  GUARD_PREFIX,
   localRules,
   openPath,
   pathIn,
   realPathOf,
   UntrustedLinkError,
-} from '../../../projects/paths/open-path.js';
-import { openDirectory } from '../../../projects/paths/saved-files.js';
+} from '../../../../dataplane/user-files/open-path.js';
+import { openDirectory } from '../../../../dataplane/user-files/saved-files.js';
 
 /** What the user has said about the files of projects. */
 export interface FileChoices {

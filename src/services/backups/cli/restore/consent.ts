@@ -5,7 +5,7 @@
 import type { FileRights } from '../../../../lib/files.js';
 import { type CommandContext, exitCodes, Failure, printLines } from '../../../../cli/command.js';
 import { table } from '../../../../cli/output/table.js';
-import { isWithin } from '../../../projects/definition/file-names.js';
+import { isWithin } from '../../../../lib/paths.js';
 import type { FilesPlan, PlannedFile } from './compose-files.js';
 import type { PlannedDirectory } from './project-directories.js';
 

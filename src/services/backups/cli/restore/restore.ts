@@ -2,6 +2,7 @@
 import { randomUUID } from 'node:crypto';
 import type { InputOf } from '../../../../admin/contract.js';
 import { asList, asObject, asText } from '../../../../lib/json.js';
+import { isWithin } from '../../../../lib/paths.js';
 import { few, forShell, plain, splitLines } from '../../../../lib/text.js';
 import type {
   PlannedRestore,
@@ -27,7 +28,6 @@ import {
   writeGuardLinks,
   writeProjectFiles,
 } from './compose-files.js';
-import { isWithin } from '../../../projects/definition/file-names.js';
 import type { Backup } from '../../format.js';
 import { confirmFiles } from './consent.js';
 import {

@@ -4,6 +4,7 @@ import { tmpdir, userInfo } from 'node:os';
 import { dirname, join } from 'node:path';
 import { beforeEach, describe, expect, it, onTestFinished } from 'vitest';
 import { parse } from 'yaml';
+import { GUARD_PREFIX } from '../../../../../src/dataplane/user-files/open-path.js';
 import {
   destinationOf,
   type FileChoices,
@@ -13,7 +14,6 @@ import {
 } from '../../../../../src/services/backups/cli/restore/compose-files.js';
 import { prepareDirectory } from '../../../../../src/services/backups/cli/restore/directory.js';
 import type { RestoredProject } from '../../../../../src/services/backups/restore/restore-requests.js';
-import { GUARD_PREFIX } from '../../../../../src/services/projects/definition/file-names.js';
 
 const NO_CHOICES: FileChoices = { filesIn: undefined, files: undefined };
 const REFUSED = { exitCode: 1 };

@@ -2,7 +2,7 @@
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { PROJECT_LABEL } from '../../../../../src/docker/container-labels.js';
 import { RepositoryError } from '../../../../../src/services/backups/restic/restic.js';
-import { UntrustedLinkError } from '../../../../../src/services/projects/paths/open-path.js';
+import { UntrustedLinkError } from '../../../../../src/dataplane/user-files/open-path.js';
 import type { Protection } from '../../../../../src/services/projects/places/shapes.js';
 import { BackupCluster } from '../../../../fakes/services/backups/backup-cluster.js';
 import { recordRepository } from '../../../../fakes/services/backups/restic.js';

@@ -26,7 +26,7 @@ import { fakeRepositories, fakeRepository, FakeRestic } from '../../../../fakes/
 import { MemoryEngine } from '../../../../fakes/memory-engine.js';
 import { ctx } from '../../../../fakes/volume-host.js';
 import { readyVolumeWith } from '../../../../fakes/volume.js';
-import { FakeDisk } from '../../../../fakes/services/projects/disk.js';
+import { FakeDisk } from '../../../../fakes/user-disk.js';
 import { stub } from '../../../../support/stub.js';
 
 let restic: FakeRestic;

@@ -13,7 +13,7 @@ import {
 import { NoRoomError, RepositoryError } from '../../../../../src/services/backups/restic/restic.js';
 import { Notifications } from '../../../../../src/cluster/notifications/notifications.js';
 import { backupFindings } from '../../../../../src/services/backups/status.js';
-import { UntrustedLinkError } from '../../../../../src/services/projects/paths/open-path.js';
+import { UntrustedLinkError } from '../../../../../src/dataplane/user-files/open-path.js';
 import { reserveOf } from '../../../../../src/dataplane/pools/pool-space.js';
 import type { FailPoint } from '../../../../../src/lib/fail-points.js';
 import { sleep } from '../../../../../src/lib/sleep.js';

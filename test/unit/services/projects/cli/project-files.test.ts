@@ -3,11 +3,11 @@ import * as fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
+import type { SavedFile } from '../../../../../src/dataplane/user-files/shapes.js';
 import { readComposeCall } from '../../../../../src/services/projects/cli/compose-call.js';
 import { restoreFiles } from '../../../../../src/services/projects/cli/project-files.js';
-import type { SavedFile } from '../../../../../src/services/projects/manifest.js';
-import { localRules } from '../../../../../src/services/projects/paths/open-path.js';
-import { readSavedFile } from '../../../../../src/services/projects/paths/saved-files.js';
+import { localRules } from '../../../../../src/dataplane/user-files/open-path.js';
+import { readSavedFile } from '../../../../../src/dataplane/user-files/saved-files.js';
 
 let directory: string;
 const at = (name: string) => join(directory, name);

@@ -1,13 +1,13 @@
 /** Which files belong to a project. */
 import { expect, it } from 'vitest';
+import type { SavedFile } from '../../../../../src/dataplane/user-files/shapes.js';
 import type { Parser } from '../../../../../src/services/projects/definition/parser.js';
 import { readProjectFiles } from '../../../../../src/services/projects/definition/reader.js';
 import {
   interpolate,
   variablesOfEnvFile,
 } from '../../../../../src/services/projects/definition/variables.js';
-import type { SavedFile } from '../../../../../src/services/projects/manifest.js';
-import { FakeDisk } from '../../../../fakes/services/projects/disk.js';
+import { FakeDisk } from '../../../../fakes/user-disk.js';
 import { parser } from '../../../../fakes/services/projects/parser.js';
 import { ctx } from '../../../../fakes/volume-host.js';
 

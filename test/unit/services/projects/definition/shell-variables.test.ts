@@ -3,7 +3,7 @@ import { expect, it } from 'vitest';
 import type { ContainerSpec } from '../../../../../src/docker/shapes.js';
 import { readProjectFiles } from '../../../../../src/services/projects/definition/reader.js';
 import { variablesFromShell } from '../../../../../src/services/projects/definition/shell-variables.js';
-import { FakeDisk } from '../../../../fakes/services/projects/disk.js';
+import { FakeDisk } from '../../../../fakes/user-disk.js';
 import { parser } from '../../../../fakes/services/projects/parser.js';
 import { ctx } from '../../../../fakes/volume-host.js';
 

@@ -9,8 +9,8 @@ import type { ApiProxy } from '../../../../../src/cluster/docker-api/api-proxy.j
 import type { EngineHost } from '../../../../../src/cluster/engines/engines.js';
 import { HostFiles } from '../../../../../src/docker/host-files.js';
 import type { HttpDockerClient } from '../../../../../src/docker/http-client.js';
-import { HostDisk } from '../../../../../src/services/projects/definition/disk.js';
-import { UntrustedLinkError } from '../../../../../src/services/projects/paths/open-path.js';
+import { HostDisk } from '../../../../../src/dataplane/user-files/disk.js';
+import { UntrustedLinkError } from '../../../../../src/dataplane/user-files/open-path.js';
 import { TunneledProjectHosts } from '../../../../../src/services/projects/sending/tunneled-hosts.js';
 import { ctx } from '../../../../fakes/volume-host.js';
 import { stub } from '../../../../support/stub.js';

@@ -2,9 +2,9 @@
 import { parse } from 'yaml';
 import { mountsOf } from '../../../../src/docker/container-spec.js';
 import type { JsonObject } from '../../../../src/lib/json.js';
-import type { ProtectRequest } from '../../../../src/services/imports/protection/protections.js';
+import type { ProtectRequest } from '../../../../src/services/projects/protection/protections.js';
 import { ctx } from '../../volume-host.js';
-import { directoryOf, ImportHost } from './import-host.js';
+import { directoryOf, ImportHost } from '../imports/import-host.js';
 
 export const DIRECTORY = '/srv/wiki';
 export const ANONYMOUS = 'a'.repeat(64);

@@ -1,22 +1,22 @@
-/** All access of the plugin to the files and directories of projects on this host. */
+/** All access of the plugin to the files and directories of users on this host. */
 import path from 'node:path';
-import type { Ctx } from '../../../context.js';
-import { type JobMount, MissingSourceError } from '../../../dataplane/jobs/jobs.js';
-import type { HostFiles } from '../../../docker/host-files.js';
-import { readEntries, type TarEntry, type TarItem, writeEntries } from '../../../docker/tar.js';
-import { AppError, hasCode } from '../../../errors.js';
-import { resolveLinks } from '../../../lib/host-root.js';
-import { onDisk } from '../../../lib/on-disk.js';
-import type { SavedFile } from '../manifest.js';
-import { openPath, type PathRules, realPathOf, UntrustedLinkError } from '../paths/open-path.js';
-import { readSavedFile, realNameOf, writeSavedFile } from '../paths/saved-files.js';
-import { itemOf, readTree, writeTree } from '../paths/trees.js';
+import type { Ctx } from '../../context.js';
+import { type JobMount, MissingSourceError } from '../jobs/jobs.js';
+import type { HostFiles } from '../../docker/host-files.js';
+import { readEntries, type TarEntry, type TarItem, writeEntries } from '../../docker/tar.js';
+import { AppError, hasCode } from '../../errors.js';
+import { resolveLinks } from '../../lib/host-root.js';
+import { onDisk } from '../../lib/on-disk.js';
+import { openPath, type PathRules, realPathOf, UntrustedLinkError } from './open-path.js';
+import { readSavedFile, realNameOf, writeSavedFile } from './saved-files.js';
+import type { SavedFile } from './shapes.js';
+import { itemOf, readTree, writeTree } from './trees.js';
 
 /**
  * Each call throws UntrustedLinkError if a link that a container can have made leads out of its mount,
  * `conflict` if a path cannot be used, and `unavailable` if the engine or the disk does not answer.
  */
-export interface ProjectDisk {
+export interface UserDisk {
   /** Returns null if the file is too large. Anything but a regular file has no copy. */
   readFile(ctx: Ctx, file: string, maxBytes: number): Promise<SavedFile | null>;
   /**
@@ -38,8 +38,8 @@ export interface ProjectDisk {
   withMount<T>(ctx: Ctx, mount: JobMount, use: (mount: JobMount) => Promise<T>): Promise<T>;
 }
 
-/** Archives of small files and directories, for other hosts. They throw as `ProjectDisk` does. */
-export interface ProjectArchives {
+/** Archives of small files and directories, for other hosts. They throw as `UserDisk` does. */
+export interface UserArchives {
   /** Returns a tar archive of a file or directory, with owners and modes. Null if it has more than 1 MiB. */
   pack(ctx: Ctx, path: string): Promise<Buffer | null>;
   /** Like `pack`, for a directory without its content. */
@@ -60,7 +60,7 @@ const MAX_ARCHIVE_BYTES = 2 ** 20;
 /** A small directory can have 2,000 files, and a write waits for the disk after each. */
 const DISK_MS = 120_000;
 
-export class HostDisk implements ProjectDisk, ProjectArchives {
+export class HostDisk implements UserDisk, UserArchives {
   readonly #deps: DiskDeps;
 
   constructor(deps: DiskDeps) {

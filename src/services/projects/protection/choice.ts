@@ -1,13 +1,13 @@
 /** Decides which places of a project become volumes. Pure functions. */
 import path from 'node:path';
 import { AppError } from '../../../errors.js';
+import { isWithin } from '../../../lib/paths.js';
 import { formatSize } from '../../../lib/size.js';
 import { few, quote } from '../../../lib/text.js';
-import { isWithin } from '../../projects/definition/file-names.js';
-import type { DeclaredMount } from '../../projects/manifest.js';
-import { hiddenMountsOf, isSameMount, withDeclarations } from '../../projects/places/conversions.js';
-import { MAX_FILES, type Scan } from '../../projects/places/scan.js';
-import type { Conversion, Place, Protection } from '../../projects/places/shapes.js';
+import type { DeclaredMount } from '../manifest.js';
+import { hiddenMountsOf, isSameMount, withDeclarations } from '../places/conversions.js';
+import { MAX_FILES, type Scan } from '../places/scan.js';
+import type { Conversion, Place, Protection } from '../places/shapes.js';
 
 /** What the user has said about places, by their keys. */
 export interface Answers {

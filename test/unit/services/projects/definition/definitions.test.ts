@@ -1,9 +1,14 @@
 /** What a host remembers of a protected project when its user changes it. */
 import { expect, it } from 'vitest';
-import { textOf } from '../../../../src/services/projects/manifest.js';
-import type { ImportHost } from '../../../fakes/services/imports/import-host.js';
-import { addService, DIRECTORY, planOf, startWiki } from '../../../fakes/services/imports/protected-host.js';
-import { ctx } from '../../../fakes/volume-host.js';
+import { textOf } from '../../../../../src/dataplane/user-files/shapes.js';
+import type { ImportHost } from '../../../../fakes/services/imports/import-host.js';
+import {
+  addService,
+  DIRECTORY,
+  planOf,
+  startWiki,
+} from '../../../../fakes/services/projects/protected-host.js';
+import { ctx } from '../../../../fakes/volume-host.js';
 
 const COMPOSE_FILE = `${DIRECTORY}/compose.yaml`;
 

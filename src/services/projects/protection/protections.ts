@@ -2,28 +2,29 @@
 import { dirname } from 'node:path';
 import { poolPattern } from '../../../config/values.js';
 import type { Ctx } from '../../../context.js';
+import { textOf } from '../../../dataplane/user-files/shapes.js';
 import { FILES_LABEL } from '../../../docker/compose-source.js';
 import { isOwnContainer, labelsOf, PROJECT_LABEL } from '../../../docker/container-labels.js';
 import { nameOf } from '../../../docker/containers.js';
 import { AppError } from '../../../errors.js';
+import { isWithin } from '../../../lib/paths.js';
 import { nameByTime } from '../../../lib/snapshot-names.js';
 import { asText } from '../../../lib/json.js';
 import { quote } from '../../../lib/text.js';
 import { normalizeSchedule, scheduleSyntax } from '../../../lib/time-schedule.js';
 import type { OperationKind } from '../../../operations/operation.js';
 import { activeReplica } from '../../../volumes/records/volume.js';
-import { copiedPathsIn } from '../../projects/definition/definitions.js';
-import { isWithin } from '../../projects/definition/file-names.js';
-import { requireSurvey } from '../../projects/inspection.js';
-import { type Definition, ownVolumeNames, textOf, unparsedFilesOf } from '../../projects/manifest.js';
-import { withDeclarations } from '../../projects/places/conversions.js';
-import { hasNoData } from '../../projects/places/places.js';
-import type { Conversion, Place, Protection } from '../../projects/places/shapes.js';
-import { MAX_SCHEDULED_HOLD_MS } from '../../projects/snapshot-schedules.js';
-import type { Survey } from '../../projects/tracker.js';
-import type { ProtectionDeps } from '../deps.js';
-import type { Imports } from '../imports.js';
-import { type ImportPlan, localSource, type Source } from '../plan.js';
+import { copiedPathsIn } from '../definition/definitions.js';
+import { requireSurvey } from '../inspection.js';
+import { type Definition, ownVolumeNames, unparsedFilesOf } from '../manifest.js';
+import { withDeclarations } from '../places/conversions.js';
+import { hasNoData } from '../places/places.js';
+import type { Conversion, Place, Protection } from '../places/shapes.js';
+import { MAX_SCHEDULED_HOLD_MS } from '../snapshot-schedules.js';
+import type { Survey } from '../tracker.js';
+import type { ProtectionDeps } from '../../imports/deps.js';
+import type { Imports } from '../../imports/imports.js';
+import { type ImportPlan, localSource, type Source } from '../../imports/plan.js';
 import {
   type Answers,
   applyAnswers,

@@ -1,27 +1,28 @@
 /** Which places `project protect` converts, how it names them, and which file it may write. */
 import { describe, expect, it } from 'vitest';
-import { FILES_LABEL } from '../../../../src/docker/compose-source.js';
-import { mountsOf } from '../../../../src/docker/container-spec.js';
-import type { Volume } from '../../../../src/docker/shapes.js';
+import type { SavedFile } from '../../../../../src/dataplane/user-files/shapes.js';
+import { FILES_LABEL } from '../../../../../src/docker/compose-source.js';
+import { mountsOf } from '../../../../../src/docker/container-spec.js';
+import type { Volume } from '../../../../../src/docker/shapes.js';
 import {
   boundDirectoryOf,
   directorySource,
   freeName,
   localSource,
-} from '../../../../src/services/imports/plan.js';
+} from '../../../../../src/services/imports/plan.js';
 import {
   type Answers,
   applyAnswers,
   type ChoiceFacts,
   chooseConversions,
   volumeNameOf,
-} from '../../../../src/services/imports/protection/choice.js';
-import { withOverride, withRemounts } from '../../../../src/services/imports/protection/mounts.js';
-import { overrideFile, placeOverride } from '../../../../src/services/imports/protection/override.js';
-import type { Definition, Deployment, SavedFile } from '../../../../src/services/projects/manifest.js';
-import type { Scan } from '../../../../src/services/projects/places/scan.js';
-import type { Conversion, Place, Protection } from '../../../../src/services/projects/places/shapes.js';
-import { stub } from '../../../support/stub.js';
+} from '../../../../../src/services/projects/protection/choice.js';
+import { withOverride, withRemounts } from '../../../../../src/services/imports/mounts.js';
+import { overrideFile, placeOverride } from '../../../../../src/services/projects/protection/override.js';
+import type { Definition, Deployment } from '../../../../../src/services/projects/manifest.js';
+import type { Scan } from '../../../../../src/services/projects/places/scan.js';
+import type { Conversion, Place, Protection } from '../../../../../src/services/projects/places/shapes.js';
+import { stub } from '../../../../support/stub.js';
 
 const TOP = '/srv/shop';
 const NONE: Protection = { since: '', options: {}, kept: [], excluded: [], conversions: [] };

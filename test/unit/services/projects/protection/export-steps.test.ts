@@ -3,17 +3,17 @@
  * that were directories, one that was a local volume, and one that was anonymous.
  */
 import { beforeEach, describe, expect, it } from 'vitest';
-import { AppError } from '../../../../src/errors.js';
+import { AppError } from '../../../../../src/errors.js';
 import {
   destinationOf,
   exportKind,
   type ExportPlan,
-} from '../../../../src/services/imports/protection/export-kind.js';
-import type { Manifest, SavedVolume } from '../../../../src/services/projects/manifest.js';
-import { BareSteps, type Steps } from '../../../fakes/services/imports/bare-steps.js';
-import { directoryOf } from '../../../fakes/services/imports/import-host.js';
-import { ctx } from '../../../fakes/volume-host.js';
-import { stub } from '../../../support/stub.js';
+} from '../../../../../src/services/projects/protection/export-kind.js';
+import type { Manifest, SavedVolume } from '../../../../../src/services/projects/manifest.js';
+import { BareSteps, type Steps } from '../../../../fakes/services/imports/bare-steps.js';
+import { directoryOf } from '../../../../fakes/services/imports/import-host.js';
+import { ctx } from '../../../../fakes/volume-host.js';
+import { stub } from '../../../../support/stub.js';
 
 const COPY = 'copying the files';
 const COMPARE = 'comparing the files';

@@ -3,16 +3,17 @@
  * targets, so no file of the user changes.
  */
 import path from 'node:path';
+import { type SavedFile, textOf } from '../../../dataplane/user-files/shapes.js';
 import {
   defaultOverrideOf,
   defaultPathsOf,
   hasDefaultName,
   OVERRIDE_FILES,
-} from '../../projects/definition/file-names.js';
-import { overrideText } from '../../projects/definition/override-text.js';
-import { type Definition, type SavedFile, textOf } from '../../projects/manifest.js';
-import { isSameMount } from '../../projects/places/conversions.js';
-import type { Conversion, PlaceMount } from '../../projects/places/shapes.js';
+} from '../definition/file-names.js';
+import { overrideText } from '../definition/override-text.js';
+import type { Definition } from '../manifest.js';
+import { isSameMount } from '../places/conversions.js';
+import type { Conversion, PlaceMount } from '../places/shapes.js';
 import { labelsOf } from '../../../docker/container-labels.js';
 import { asText } from '../../../lib/json.js';
 

@@ -2,12 +2,12 @@
 import { type BigIntStats, constants } from 'node:fs';
 import { type FileHandle, lstat, mkdir, open, rmdir, unlink } from 'node:fs/promises';
 import path from 'node:path';
-import { AppError } from '../../../errors.js';
-import { type FileRights, syncPath, unlessMissing, writeFileAtomic } from '../../../lib/files.js';
-import { plain } from '../../../lib/text.js';
-import { O_PATH } from '../../../lib/untrusted-files.js';
-import type { SavedFile } from '../manifest.js';
+import { AppError } from '../../errors.js';
+import { type FileRights, syncPath, unlessMissing, writeFileAtomic } from '../../lib/files.js';
+import { plain } from '../../lib/text.js';
+import { O_PATH } from '../../lib/untrusted-files.js';
 import { openEntry, type OpenFile, openPath, pathIn, type PathRules, realPathOf } from './open-path.js';
+import type { SavedFile } from './shapes.js';
 
 /**
  * Takes the real path, the owner and the content from one open file. Anything but a regular file has no copy,

@@ -2,7 +2,7 @@
 import { expect, it } from 'vitest';
 import type { DockerClient } from '../../../../../src/docker/client.js';
 import type { Definition } from '../../../../../src/services/projects/manifest.js';
-import { findWritableMounts } from '../../../../../src/services/projects/paths/writable.js';
+import { findWritableMounts } from '../../../../../src/services/projects/definition/writable.js';
 import { ctx } from '../../../../fakes/volume-host.js';
 import { stub } from '../../../../support/stub.js';
 

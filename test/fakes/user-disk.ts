@@ -1,10 +1,10 @@
 /** The small files of a host in memory. */
-import type { JobMount } from '../../../../src/dataplane/jobs/jobs.js';
-import { AppError } from '../../../../src/errors.js';
-import type { ProjectDisk } from '../../../../src/services/projects/definition/disk.js';
-import { type SavedFile, textOf } from '../../../../src/services/projects/manifest.js';
+import type { JobMount } from '../../src/dataplane/jobs/jobs.js';
+import { type SavedFile, textOf } from '../../src/dataplane/user-files/shapes.js';
+import { AppError } from '../../src/errors.js';
+import type { UserDisk } from '../../src/dataplane/user-files/disk.js';
 
-export class FakeDisk implements ProjectDisk {
+export class FakeDisk implements UserDisk {
   /** Path -> content. */
   readonly files: Map<string, string>;
   /** The paths in `files` that root may not read. */

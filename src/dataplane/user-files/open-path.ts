@@ -8,10 +8,16 @@
 import { type BigIntStats, constants } from 'node:fs';
 import { type FileHandle, open, readlink } from 'node:fs/promises';
 import path from 'node:path';
-import { AppError } from '../../../errors.js';
-import { plain } from '../../../lib/text.js';
-import { O_PATH } from '../../../lib/untrusted-files.js';
-import { GUARD_PREFIX, isWithin } from '../definition/file-names.js';
+import { AppError } from '../../errors.js';
+import { isWithin } from '../../lib/paths.js';
+import { plain } from '../../lib/text.js';
+import { O_PATH } from '../../lib/untrusted-files.js';
+
+/**
+ * A converted directory is a link to this path and the name of its volume. Nothing can create that: /proc
+ * takes no new entries.
+ */
+export const GUARD_PREFIX = '/proc/moved-to-openebs-volume/';
 
 /** What decides where a path leads. */
 export interface PathRules {

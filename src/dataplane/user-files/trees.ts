@@ -1,11 +1,11 @@
 /** Reads and writes small directories through descriptors. No link in them is followed. */
 import { chmod, chown, lchown, lstat, lutimes, opendir, readlink, symlink, unlink } from 'node:fs/promises';
 import path from 'node:path';
-import type { TarEntry, TarItem } from '../../../docker/tar.js';
-import { AppError } from '../../../errors.js';
-import { removeUnlessDirectory, syncPath, unlessMissing } from '../../../lib/files.js';
-import { quote } from '../../../lib/text.js';
-import { isWithin } from '../definition/file-names.js';
+import type { TarEntry, TarItem } from '../../docker/tar.js';
+import { AppError } from '../../errors.js';
+import { removeUnlessDirectory, syncPath, unlessMissing } from '../../lib/files.js';
+import { isWithin } from '../../lib/paths.js';
+import { quote } from '../../lib/text.js';
 import { openEntry, type OpenFile, pathIn } from './open-path.js';
 import { openDirectory, readContent, replaceFile } from './saved-files.js';
 

@@ -1,10 +1,10 @@
 /** `project protect` and `project unprotect` on a host in memory. */
 import { expect, it } from 'vitest';
-import { AppError } from '../../../../src/errors.js';
-import { asList, asObject } from '../../../../src/lib/json.js';
-import type { ProtectRequest } from '../../../../src/services/imports/protection/protections.js';
-import type { Scan } from '../../../../src/services/projects/places/scan.js';
-import type { ImportHost } from '../../../fakes/services/imports/import-host.js';
+import { AppError } from '../../../../../src/errors.js';
+import { asList, asObject } from '../../../../../src/lib/json.js';
+import type { ProtectRequest } from '../../../../../src/services/projects/protection/protections.js';
+import type { Scan } from '../../../../../src/services/projects/places/scan.js';
+import type { ImportHost } from '../../../../fakes/services/imports/import-host.js';
 import {
   addService,
   ANONYMOUS,
@@ -15,9 +15,9 @@ import {
   overrideOf,
   planOf,
   startWiki,
-} from '../../../fakes/services/imports/protected-host.js';
-import { ctx } from '../../../fakes/volume-host.js';
-import { eventually } from '../../../support/eventually.js';
+} from '../../../../fakes/services/projects/protected-host.js';
+import { ctx } from '../../../../fakes/volume-host.js';
+import { eventually } from '../../../../support/eventually.js';
 
 const DATA = `${DIRECTORY}/data`;
 const plain = {

@@ -1,0 +1,6 @@
+import path from 'node:path';
+
+/** True if `inner` is the directory `outer`, or is below it. */
+export function isWithin(inner: string, outer: string): boolean {
+  return outer !== '' && path.join(inner, '/').startsWith(path.join(outer, '/'));
+}
