@@ -10,7 +10,8 @@ import { type Gap, gapOf } from './places/place.js';
 import type { Place, Protection } from './places/shapes.js';
 import type { ProjectReports } from './reports.js';
 import type { SendingDeps } from './sending/deps.js';
-import type { ProjectTracker, Survey } from './tracker.js';
+import type { ProjectTracker } from './tracker.js';
+import type { Project } from './project.js';
 
 export interface InspectionDeps extends Pick<
   SendingDeps,
@@ -39,17 +40,17 @@ export interface ProjectInspection {
 }
 
 /** @throws `not_found` if this host has never had a container of the project */
-export async function requireSurvey(
+export async function requireProject(
   ctx: Ctx,
   { node, records, tracker }: Pick<InspectionDeps, 'node' | 'records' | 'tracker'>,
   project: string,
-): Promise<Survey> {
-  const survey = await tracker.survey(ctx, parseProjectName(project), {
+): Promise<Project> {
+  const inspected = await tracker.inspect(ctx, parseProjectName(project), {
     isNamed: true,
     isPreview: true,
     scans: true,
   });
-  if (survey) return survey;
+  if (inspected) return inspected;
   throw new AppError(
     'not_found',
     `host ${records.nodeName(node)} has no containers of a Compose project ${project}: start it with "docker compose up -d", or check its name with "docker compose ls --all"`,
@@ -62,7 +63,7 @@ export async function inspectProject(
   project: string,
 ): Promise<ProjectInspection> {
   const { node, records, reports } = deps;
-  const { definition, places, state } = await requireSurvey(ctx, deps, project);
+  const { definition, places, state } = await requireProject(ctx, deps, project);
   const { home = node, files, source } = definition.deployment;
   const { containers } = await observeContainers(ctx, deps, project);
   const record = { ...state, name: project, node, hasContainers: containers.length > 0, places: [...places] };

@@ -36,6 +36,7 @@ import { isBackedUpInPlace } from './places/place.js';
 import { placesOf, type ServiceLabels } from './places/places.js';
 import type { Scan, Scanner } from './places/scan.js';
 import type { Place, ProjectState } from './places/shapes.js';
+import type { Project } from './project.js';
 
 export interface TrackerDeps extends ProjectHostDeps {
   readonly definitions: Definitions;
@@ -45,16 +46,7 @@ export interface TrackerDeps extends ProjectHostDeps {
   readonly sharesEngine: boolean;
 }
 
-/** A project of this host, with each place where it keeps data. */
-export interface Survey {
-  readonly definition: Definition;
-  readonly state: ProjectState;
-  readonly places: readonly Place[];
-  /** By the source of a place. Empty unless the caller has asked for a scan. */
-  readonly scans: ReadonlyMap<string, Scan>;
-}
-
-export interface SurveyOptions {
+export interface InspectOptions {
   /** Root on this host has named the project, so it counts even without an openebs volume. */
   readonly isNamed?: boolean;
   /**
@@ -88,7 +80,7 @@ export class ProjectTracker {
     this.#deps = deps;
     this.#queue = new WorkQueue(life, {
       what: 'read the definition of a project',
-      run: (key) => (key === ALL ? this.#addAll(life) : this.survey(life, key)).then(() => null),
+      run: (key) => (key === ALL ? this.#addAll(life) : this.inspect(life, key)).then(() => null),
       concurrency: 1,
       slotMs: 60_000,
       debounceMs: DEBOUNCE_MS,
@@ -112,7 +104,7 @@ export class ProjectTracker {
     this.#listeners.push(listener);
   }
 
-  /** Surveys a project soon, although none of its containers has changed. */
+  /** Inspects a project soon, although none of its containers has changed. */
   lookAgain(project: string): void {
     this.#queue.add(project);
   }
@@ -144,8 +136,8 @@ export class ProjectTracker {
   }
 
   /** Captures and publishes a project. Returns null if this host does not follow it. */
-  survey(ctx: Ctx, project: string, options: SurveyOptions = {}): Promise<Survey | null> {
-    return this.#locks.run(project, ctx.signal, () => this.#survey(ctx, project, options));
+  inspect(ctx: Ctx, project: string, options: InspectOptions = {}): Promise<Project | null> {
+    return this.#locks.run(project, ctx.signal, () => this.#inspect(ctx, project, options));
   }
 
   /** Changes the state of a project, also of one that has no containers yet, and publishes it. */
@@ -154,7 +146,7 @@ export class ProjectTracker {
       await this.#saveState(project, change((await this.#readState(project)) ?? newState()));
     });
     // The queue retries, so shared state that is unavailable does not fail the change.
-    await this.survey(ctx, project).catch(() => {
+    await this.inspect(ctx, project).catch(() => {
       this.#queue.add(project);
     });
   }
@@ -194,11 +186,11 @@ export class ProjectTracker {
     for (const name of [...names, ...(await files.projects())].filter(isProjectName)) this.#queue.add(name);
   }
 
-  async #survey(
+  async #inspect(
     ctx: Ctx,
     project: string,
-    { isNamed = false, isPreview = false, scans }: SurveyOptions,
-  ): Promise<Survey | null> {
+    { isNamed = false, isPreview = false, scans }: InspectOptions,
+  ): Promise<Project | null> {
     const { definitions, engine, node } = this.#deps;
     const stored = await this.#readState(project);
     const isFollowed = stored !== null || (isNamed && !isPreview) || (await this.#mountsVolume(ctx, project));

@@ -38,7 +38,7 @@ export interface MakingDeps extends Pick<
   readonly files: Pick<ManifestFiles, 'findDefinition' | 'findState'>;
   readonly definitions: Pick<Definitions, 'withPresentFiles'>;
   readonly disk: Pick<UserDisk, 'realPathOf' | 'withMount'>;
-  readonly tracker: Pick<ProjectTracker, 'change' | 'placesOf' | 'protectedProjects' | 'survey'>;
+  readonly tracker: Pick<ProjectTracker, 'change' | 'placesOf' | 'protectedProjects' | 'inspect'>;
   readonly projectReports: Pick<ProjectReports, 'owners'>;
   readonly summaries: ProjectSummaries;
   /** The setting CLUSTER_API of this host. */

@@ -223,9 +223,9 @@ async function scheduledProject(
 ): Promise<ScheduledProject | null> {
   const { node, records, summaries, tracker } = deps;
   // A project whose files cannot be read must not keep its volumes from their backups. The run reports that.
-  const survey = name === undefined ? null : await tracker.survey(ctx, name).catch(() => null);
-  if (name === undefined || survey === null) return null;
-  const { places, state } = survey;
+  const inspected = name === undefined ? null : await tracker.inspect(ctx, name).catch(() => null);
+  if (name === undefined || inspected === null) return null;
+  const { places, state } = inspected;
   const { id, lineage, protection } = state;
   const { schedule } = projectPlanOf(records, { places: [...places], protection });
   const summary = knownSummary(summaries, { id, name, node });

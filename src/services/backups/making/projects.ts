@@ -10,7 +10,7 @@ import { type Definition, isProjectName, ownVolumeNames } from '../../projects/m
 import { observeProject } from '../../projects/observation.js';
 import { describePlace, gapOf, isBackedUpInPlace } from '../../projects/places/place.js';
 import type { Place } from '../../projects/places/shapes.js';
-import type { Survey } from '../../projects/tracker.js';
+import type { Project } from '../../projects/project.js';
 import type { ProjectDescription, SavedPlace } from '../format.js';
 import type { MakingDeps } from './deps.js';
 
@@ -28,7 +28,7 @@ export interface FoundProject {
 export interface ReadProject {
   readonly description: Omit<ProjectDescription, 'volumes'>;
   /** Null if this host may not read its files. */
-  readonly survey: Survey | null;
+  readonly inspected: Project | null;
   /** The paths that the project names or may have, and that are missing, too large, or no regular files. */
   readonly unreadFiles: readonly string[];
   /** What the backup does not have, for users. */
@@ -79,7 +79,7 @@ export async function readProject(ctx: Ctx, deps: MakingDeps, name: string): Pro
   const { definitions, node, records, sharesEngine, tracker } = deps;
   const host = records.nodeName(node);
   // With CLUSTER_API=on, root on any host is root here.
-  const found = await tracker.survey(ctx, name, { isNamed: sharesEngine, scans: true });
+  const found = await tracker.inspect(ctx, name, { isNamed: sharesEngine, scans: true });
   if (found === null) return withoutFiles(name, host, ownVolumeNames(await observeProject(ctx, deps, name)));
   const { scans, state } = found;
   const definition = await definitions.withPresentFiles(ctx, found.definition);
@@ -118,7 +118,7 @@ export async function readProject(ctx: Ctx, deps: MakingDeps, name: string): Pro
       lineage: state.lineage,
       protection: state.protection,
     },
-    survey: { ...found, definition, places },
+    inspected: { ...found, definition, places },
     unreadFiles: [
       ...files.filter(({ copy }) => copy === null),
       ...(contents?.lacking ?? []).filter(({ isUntrusted }) => !isUntrusted),
@@ -139,7 +139,7 @@ function withoutFiles(name: string, host: string, volumes: string[]): ReadProjec
   };
   return {
     description: { schema: 1, name, host, configuration, images: [] },
-    survey: null,
+    inspected: null,
     unreadFiles: [],
     notes: ['not kept: the Compose files, which no container names while the project uses an openebs volume'],
   };

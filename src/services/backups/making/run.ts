@@ -197,7 +197,7 @@ export class BackupRun {
     const { project, repository } = this.#operation.parameters;
     const read = project === undefined ? null : await this.#readProject(life, project);
     await this.note(life, read?.notes ?? []);
-    if (volumes.length === 0 && read?.survey === null)
+    if (volumes.length === 0 && read?.inspected === null)
       throw new AppError(
         'not_found',
         `this host has no containers of project ${read.description.name}, or may not read its files: run the command there`,
@@ -216,9 +216,9 @@ export class BackupRun {
         .slice(0, MAX_RESULTS)
         .map(({ addedBytes, id, name, sizeBytes }) => ({ name, id, sizeBytes, addedBytes })),
     });
-    if (read?.survey && files) {
+    if (read?.inspected && files) {
       const last = { id: files.id, repository, at: new Date().toISOString() };
-      const key = { id: read.survey.state.id, name: files.name };
+      const key = { id: read.inspected.state.id, name: files.name };
       await changeSummary(life, this.#deps, key, (now) => ({ ...now, last, failure: undefined }));
     }
     const reported = volumes.map(({ key }, index): VolumeBackup => {
@@ -367,12 +367,12 @@ export class BackupRun {
 
   async #uploadDirectory(
     ctx: Ctx,
-    { description, survey }: ReadProject,
+    { description, inspected }: ReadProject,
     place: DirectoryPlace,
     series?: SeriesPlace | null,
   ): Promise<Backup[]> {
     const { backup: name } = place;
-    const { id: source, lineage = '' } = survey?.state ?? {};
+    const { id: source, lineage = '' } = inspected?.state ?? {};
     const identity = {
       ...({ type: 'directory', name, lineage, source, run: this.id, kind: this.#kind } as const),
       ...series,
@@ -409,8 +409,8 @@ export class BackupRun {
     const { project } = this.#operation.parameters;
     if (!this.#saved.holdsDirectories || project === undefined) return;
     const problems = await this.#operation.containers.resume(ctx);
-    const survey = await deps.tracker.survey(ctx, project);
-    const places = (survey?.places ?? [])
+    const inspected = await deps.tracker.inspect(ctx, project);
+    const places = (inspected?.places ?? [])
       .filter(isBackedUpInPlace)
       .map((place) => ({ ...place, backup: '' }));
     problems.push(
@@ -423,14 +423,14 @@ export class BackupRun {
 
   async #uploadProject(
     ctx: Ctx,
-    { description, survey }: ReadProject,
+    { description, inspected }: ReadProject,
     uploaded: readonly Backup[],
     directories: readonly Backup[],
   ): Promise<Backup> {
     const { name } = description;
     const { lineage, source } = uploaded[0] ?? {
-      lineage: survey?.state.lineage ?? '',
-      source: survey?.state.id,
+      lineage: inspected?.state.lineage ?? '',
+      source: inspected?.state.id,
     };
     return this.#deps.restic.backup(ctx, await this.#repositoryForHostFiles(ctx), {
       identity: { type: 'project', name, lineage, source, run: this.id, kind: this.#kind, project: name },

@@ -36,7 +36,8 @@ export async function rejectVanishedFiles(
   // A container can do that to a directory below its mount, while another one still writes to the real one.
   const replaced = last.places
     .filter(
-      ({ backup, source }) => backup !== undefined && project.survey?.scans.get(source)?.type === 'special',
+      ({ backup, source }) =>
+        backup !== undefined && project.inspected?.scans.get(source)?.type === 'special',
     )
     .map(({ source }) => plain(source));
   if (replaced.length > 0)

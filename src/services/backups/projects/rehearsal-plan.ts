@@ -17,7 +17,8 @@ import type { KnownVolumes } from '../../../volumes/records/known-volumes.js';
 import type { ManifestFiles } from '../../projects/manifest-files.js';
 import { isBackedUpInPlace } from '../../projects/places/place.js';
 import type { Place } from '../../projects/places/shapes.js';
-import type { ProjectTracker, Survey } from '../../projects/tracker.js';
+import type { ProjectTracker } from '../../projects/tracker.js';
+import type { Project } from '../../projects/project.js';
 import { lineageOf } from '../backup-plan.js';
 import type { ProjectDescription, SavedPlace } from '../format.js';
 import { backupNameOf, withSecrets } from '../making/projects.js';
@@ -33,7 +34,7 @@ export interface PlanDeps {
   readonly files: Pick<ManifestFiles, 'findState'>;
   readonly records: Pick<KnownVolumes, 'readableVolume'>;
   readonly restic: Pick<Restic, 'list' | 'readFile'>;
-  readonly tracker: Pick<ProjectTracker, 'survey'>;
+  readonly tracker: Pick<ProjectTracker, 'inspect'>;
 }
 
 /** All that a rehearsal writes and runs. It contains secrets. */
@@ -50,7 +51,7 @@ export interface PlanRequest {
   readonly project: string;
   readonly repository: Repository;
   /** What `findOwnProject` has returned. */
-  readonly own: Survey | null;
+  readonly own: Project | null;
 }
 
 /** Returns null unless this host has a definition of the project with containers. */
@@ -58,9 +59,9 @@ export async function findOwnProject(
   ctx: Ctx,
   { tracker }: PlanDeps,
   project: string,
-): Promise<Survey | null> {
-  const survey = await tracker.survey(ctx, project);
-  return survey && survey.definition.containers.length > 0 ? survey : null;
+): Promise<Project | null> {
+  const inspected = await tracker.inspect(ctx, project);
+  return inspected && inspected.definition.containers.length > 0 ? inspected : null;
 }
 
 /** @throws `not_found` if the repository lacks a backup that the project needs; RepositoryError */
@@ -123,7 +124,7 @@ function asInBackup(project: string, place: Place, saved: readonly SavedPlace[])
 async function ownContainersOf(
   ctx: Ctx,
   deps: PlanDeps,
-  { definition }: Survey,
+  { definition }: Project,
   { objects }: ProjectDescription,
 ): Promise<SavedContainer[]> {
   const hasRun = (service: string) =>

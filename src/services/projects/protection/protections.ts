@@ -15,13 +15,13 @@ import { normalizeSchedule, scheduleSyntax } from '../../../lib/time-schedule.js
 import type { OperationKind } from '../../../operations/operation.js';
 import { activeReplica } from '../../../volumes/records/volume.js';
 import { copiedPathsIn } from '../definition/definitions.js';
-import { requireSurvey } from '../inspection.js';
+import { requireProject } from '../inspection.js';
 import { type Definition, ownVolumeNames, unparsedFilesOf } from '../manifest.js';
 import { withDeclarations } from '../places/conversions.js';
 import { hasNoData } from '../places/places.js';
 import type { Conversion, Place, Protection } from '../places/shapes.js';
 import { MAX_SCHEDULED_HOLD_MS } from '../snapshot-schedules.js';
-import type { Survey } from '../tracker.js';
+import type { Project } from '../project.js';
 import type { ProtectionDeps } from '../../imports/deps.js';
 import type { Imports } from '../../imports/imports.js';
 import { type ImportPlan, localSource, type Source } from '../../imports/plan.js';
@@ -199,10 +199,10 @@ export class Protections {
   async #plan(ctx: Ctx, request: ProtectRequest): Promise<Planned> {
     const deps = this.#deps;
     const { project } = request;
-    const survey = await requireSurvey(ctx, deps, project);
-    const { scans, state } = survey;
-    this.#rejectStrayCopy(project, survey);
-    const definition = await deps.definitions.withPresentFiles(ctx, survey.definition);
+    const inspected = await requireProject(ctx, deps, project);
+    const { scans, state } = inspected;
+    this.#rejectStrayCopy(project, inspected);
+    const definition = await deps.definitions.withPresentFiles(ctx, inspected.definition);
     const [unparsed] = unparsedFilesOf(definition.deployment);
     // The new override file would lack the services of that file.
     if (unparsed)
@@ -217,7 +217,7 @@ export class Protections {
     const former = state.protection ?? NOTHING.protection;
     const { directory } = source;
     const { protection: answered, wanted } = applyAnswers(
-      { directory, places: survey.places, project, protection: former },
+      { directory, places: inspected.places, project, protection: former },
       request,
     );
     const places = await deps.tracker.placesOf(ctx, definition, { ...state, protection: answered });
@@ -344,7 +344,7 @@ export class Protections {
       .map(({ name }) => name);
   }
 
-  #rejectStrayCopy(project: string, { places, state }: Survey): void {
+  #rejectStrayCopy(project: string, { places, state }: Project): void {
     const { node, records, reports } = this.#deps;
     const owner = reports.ownerOf({
       ...state,

@@ -8,16 +8,17 @@ import { projectBackupRoutes } from '../../../../src/services/backups/admin-rout
 import type { NetworkDeps } from '../../../../src/services/backups/projects/rehearsal-network.js';
 import { AllowedRepositories } from '../../../../src/services/backups/restic/allowed-repositories.js';
 import type { Configuration } from '../../../../src/services/projects/manifest.js';
-import type { Survey } from '../../../../src/services/projects/tracker.js';
+import type { Project } from '../../../../src/services/projects/project.js';
 import { stub } from '../../../support/stub.js';
 import {
+  type Backup,
   PROJECT_FILE,
   type ProjectDescription,
   type SavedPlace,
+  VOLUME_FILE,
 } from '../../../../src/services/backups/format.js';
 import { Rehearsals } from '../../../../src/services/backups/projects/rehearsal.js';
 import { createProjectSummaries } from '../../../../src/services/backups/projects/summaries.js';
-import { type Backup, VOLUME_FILE } from '../../../../src/services/backups/format.js';
 import { type BackupWatch, buildBackupWatch } from '../../../../src/services/backups/watch/build.js';
 import { Notifications } from '../../../../src/cluster/notifications/notifications.js';
 import type { VerificationRequest } from '../../../../src/services/backups/watch/verification.js';
@@ -66,7 +67,7 @@ export class WatchCluster extends UndoCluster {
   /** The jobs of rehearsals. */
   readonly jobs: Job[] = [];
   setSysctl: NetworkDeps['setSysctl'] = () => Promise.resolve();
-  #survey: Survey | null = null;
+  #project: Project | null = null;
   readonly #watches = new Map<string, BackupWatch>();
   #rehearsals: Rehearsals | undefined;
 
@@ -85,7 +86,7 @@ export class WatchCluster extends UndoCluster {
   /** Gives host one the project `shop`. Its services have these specs, and the volume `db`. */
   defineProject(specs: Specs, { files = [], places = [] }: ProjectParts = {}): void {
     const deployment = { ...configurationWith(files), images: [] };
-    this.#survey = {
+    this.#project = {
       definition: {
         project: 'shop',
         containers: this.#containersOf(specs),
@@ -222,7 +223,7 @@ export class WatchCluster extends UndoCluster {
         rejectForHostFiles: (host, repository) => this.allowed.rejectForHostFiles(host, repository),
       },
       files: { findState: () => Promise.resolve(null) },
-      tracker: { survey: () => Promise.resolve(this.#survey) },
+      tracker: { inspect: () => Promise.resolve(this.#project) },
       summaries: createProjectSummaries({ node: parts.node, state: this.memory, cache: parts.records.cache }),
       settleMs: 0,
     });

@@ -26,7 +26,7 @@ async function start(model: object, writable = [DIRECTORY], binds: string[] = []
 /** Returns the paths that are copied or backed up, and those that are gaps. */
 async function pathsOf(host: ImportHost): Promise<Record<'taken' | 'gaps', string[]>> {
   const { definitions, tracker } = host.tracking;
-  const { definition, places } = (await tracker.survey(ctx, 'wiki', { isNamed: true }))!;
+  const { definition, places } = (await tracker.inspect(ctx, 'wiki', { isNamed: true }))!;
   const present = await definitions.withPresentFiles(ctx, definition);
   const files = [...definition.deployment.files, ...present.deployment.files].filter(({ copy }) => copy);
   const read = [...places, ...(await tracker.placesOf(ctx, present))].filter(isBackedUpInPlace);

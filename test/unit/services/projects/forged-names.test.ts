@@ -20,7 +20,7 @@ it('copies no file of the host into a volume that the record of a project names'
   cluster.files.set('/srv/shop/compose.yml', 'services: { app: {} }').set('/etc/shadow', 'root: secret');
   await cluster.run('one', 'app', 'db');
   const { projectRecords, tracker } = cluster.trackings.get('one')!;
-  const { definition, state } = (await tracker.survey(ctx, 'shop'))!;
+  const { definition, state } = (await tracker.inspect(ctx, 'shop'))!;
 
   const name = '../volume';
   const volume = join(cluster.hosts.one.directory, 'volume');
@@ -41,7 +41,7 @@ it('copies no file of the host into a volume that the record of a project names'
     add.mockRestore();
   });
   tracker.check();
-  for (const [queued] of [...add.mock.calls]) await tracker.survey(ctx, queued);
+  for (const [queued] of [...add.mock.calls]) await tracker.inspect(ctx, queued);
   expect(readFileSync(join(volume, 'definition.json'), 'utf8')).not.toContain(btoa('root: secret'));
   expect(projectRecords.known().map((one) => one.name)).not.toContain(name);
 });

@@ -84,7 +84,7 @@ it('takes along the protection of a project without volumes, there and back', as
     expect(await ended(begin({ node: to }, from))).toMatchObject({ state: 'succeeded', error: '' });
     expect(await cluster[to].tracking.files.findState('shop')).toMatchObject({ protection });
     await expect.poll(() => cluster[from].tracking.reports.owners().map(({ node }) => node)).toEqual([to]);
-    await cluster[from].tracking.tracker.survey(ctx, 'shop');
+    await cluster[from].tracking.tracker.inspect(ctx, 'shop');
     expect(await cluster[from].tracking.files.findState('shop')).toBeNull();
   }
 });

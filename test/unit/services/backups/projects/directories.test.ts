@@ -197,7 +197,7 @@ it('still has the files and the directories after the containers and the files a
 it('takes no schedule from a forged record of the project', async () => {
   const cluster = await start({});
   await recordRepository(ctx, cluster.memory, cluster.plugin('one').deps.records, 'main');
-  await cluster.trackings.get('one')!.tracker.survey(ctx, 'shop');
+  await cluster.trackings.get('one')!.tracker.inspect(ctx, 'shop');
   await forgeProtection(cluster, { since: '', options: {}, kept: [], excluded: [], conversions: [] });
   await checkOn(cluster, '2026-03-01');
   expect(cluster.restic.stored).toEqual([]);

@@ -12,8 +12,8 @@ import { ctx } from '../../../../fakes/volume-host.js';
 
 const COMPOSE_FILE = `${DIRECTORY}/compose.yaml`;
 
-const survey = async (host: ImportHost) =>
-  (await host.tracking.tracker.survey(ctx, 'wiki', { isNamed: true, scans: true }))!;
+const inspect = async (host: ImportHost) =>
+  (await host.tracking.tracker.inspect(ctx, 'wiki', { isNamed: true, scans: true }))!;
 
 async function remove(host: ImportHost, container: string): Promise<void> {
   await host.engine.stopContainer(ctx, container);
@@ -24,11 +24,11 @@ it('forgets a service that was removed, and keeps the files from which the other
   const host = await startWiki();
   await addService(host, 'worker', []);
   const deployed = host.disk.files.get(COMPOSE_FILE);
-  await survey(host);
+  await inspect(host);
   await remove(host, 'worker');
-  expect((await survey(host)).definition.containers).toHaveLength(2);
+  expect((await inspect(host)).definition.containers).toHaveLength(2);
   host.disk.files.set(COMPOSE_FILE, 'services: { app: { image: newer } }');
-  const { containers, deployment } = (await survey(host)).definition;
+  const { containers, deployment } = (await inspect(host)).definition;
   expect(containers.map(({ service }) => service)).toEqual(['app']);
   expect(textOf(deployment.files.find(({ path }) => path === COMPOSE_FILE))).toBe(deployed);
 });
@@ -36,7 +36,7 @@ it('forgets a service that was removed, and keeps the files from which the other
 it('closes the gap of a missing file when the file is there', async () => {
   const host = await startWiki();
   host.disk.files.set(COMPOSE_FILE, 'include: [db.yaml]\nservices: { app: {} }');
-  const kinds = async () => (await survey(host)).places.map(({ kind }) => kind);
+  const kinds = async () => (await inspect(host)).places.map(({ kind }) => kind);
   expect(await kinds()).toContain('missing file');
   host.disk.files.set(`${DIRECTORY}/db.yaml`, 'services: {}');
   expect(await kinds()).not.toContain('missing file');
@@ -45,7 +45,7 @@ it('closes the gap of a missing file when the file is there', async () => {
 const TOO_LARGE = `A=${'x'.repeat(1000)}\nB=${'$A'.repeat(1000)}`;
 
 const unparsedOf = async (host: ImportHost) =>
-  (await survey(host)).places.filter(({ kind }) => kind === 'unparsed file').map(({ source }) => source);
+  (await inspect(host)).places.filter(({ kind }) => kind === 'unparsed file').map(({ source }) => source);
 
 it('has a gap for a file that it cannot parse, and forgets no service, until the file is corrected', async () => {
   const host = await startWiki();
@@ -55,7 +55,7 @@ it('has a gap for a file that it cannot parse, and forgets no service, until the
   expect(await unparsedOf(host)).toEqual([COMPOSE_FILE]);
   await expect(planOf(host)).rejects.toMatchObject({ code: 'conflict' });
   await remove(host, 'worker');
-  expect((await survey(host)).definition.containers).toHaveLength(2);
+  expect((await inspect(host)).definition.containers).toHaveLength(2);
   host.disk.files.set(COMPOSE_FILE, correct);
   expect(await unparsedOf(host)).toEqual([]);
 });
@@ -64,14 +64,14 @@ it('has a gap for a file that a container writes later, and keeps the deployed f
   const host = await startWiki();
   host.disk.files.set(COMPOSE_FILE, 'services: { app: { env_file: app.env } }');
   host.disk.files.set(`${DIRECTORY}/app.env`, 'A=1');
-  const { definition } = await survey(host);
+  const { definition } = await inspect(host);
   host.disk.files.set(COMPOSE_FILE, 'x: &x [*x]').set(`${DIRECTORY}/stack.env`, TOO_LARGE);
   const { deployment } = await host.tracking.definitions.withPresentFiles(ctx, definition);
   expect(deployment.files.map(({ path }) => path)).toContain(`${DIRECTORY}/app.env`);
   expect(await unparsedOf(host)).toEqual([`${DIRECTORY}/stack.env`, COMPOSE_FILE]);
   host.disk.files.set(COMPOSE_FILE, 'services: { app: {} }').delete(`${DIRECTORY}/stack.env`);
   expect(await unparsedOf(host)).toEqual([]);
-  expect((await survey(host)).definition.deployment.files).toEqual(definition.deployment.files);
+  expect((await inspect(host)).definition.deployment.files).toEqual(definition.deployment.files);
 });
 
 it('has a gap for a variable whose value has come from a shell, until .env sets it', async () => {
@@ -92,11 +92,11 @@ it('has a gap for a variable whose value has come from a shell, until .env sets 
   ];
   host.disk.files.set(COMPOSE_FILE, JSON.stringify({ services: { app: { environment } } }));
   const variables = async () =>
-    (await survey(host)).places.filter(({ kind }) => kind === 'shell variable').map(({ key }) => key);
+    (await inspect(host)).places.filter(({ kind }) => kind === 'shell variable').map(({ key }) => key);
   expect(await variables()).toEqual(['DB_PASSWORD', 'KEY', 'MODE']);
   host.disk.files.set(`${DIRECTORY}/.env`, 'DB_PASSWORD=secret');
   expect(await variables()).toEqual(['KEY', 'MODE']);
-  const { files } = (await survey(host)).definition.deployment;
+  const { files } = (await inspect(host)).definition.deployment;
   expect(textOf(files.find(({ path }) => path === `${DIRECTORY}/.env`))).toBe('DB_PASSWORD=secret');
 });
 
@@ -109,10 +109,10 @@ it('suspects no shell if a container is older than the files', async () => {
     );
   host.engine.containers.get('app')!.spec['Env'] = ['MODE=slow'];
   write('slow');
-  await survey(host);
+  await inspect(host);
   await addService(host, 'worker', []);
   write('fast');
-  expect((await survey(host)).places.map(({ kind }) => kind)).not.toContain('shell variable');
+  expect((await inspect(host)).places.map(({ kind }) => kind)).not.toContain('shell variable');
 });
 
 it('reads all files again when the Compose file comes after a mounted one, as in a move', async () => {
@@ -120,19 +120,19 @@ it('reads all files again when the Compose file comes after a mounted one, as in
   host.disk.files.set(`${DIRECTORY}/proxy.conf`, 'listen 80');
   await addService(host, 'proxy', [`${DIRECTORY}/proxy.conf:/proxy.conf:ro`]);
   host.disk.files.delete(COMPOSE_FILE);
-  await survey(host);
+  await inspect(host);
   host.disk.files.set(COMPOSE_FILE, 'services: { app: {}, proxy: {} }').set(`${DIRECTORY}/.env`, 'A=1');
-  const { contents, files } = (await survey(host)).definition.deployment;
+  const { contents, files } = (await inspect(host)).definition.deployment;
   expect(contents?.services.map(({ name }) => name)).toEqual(['app', 'proxy']);
   expect(textOf(files.find(({ path }) => path === `${DIRECTORY}/.env`))).toBe('A=1');
 });
 
 it('still knows a local volume after `down --volumes`, and does not create it again', async () => {
   const host = await startWiki();
-  await survey(host);
+  await inspect(host);
   await remove(host, 'app');
   await host.engine.remove(ctx, 'volumes', 'wiki_cache');
-  const { places, scans } = await survey(host);
+  const { places, scans } = await inspect(host);
   expect(places).toContainEqual(expect.objectContaining({ kind: 'local volume', source: 'wiki_cache' }));
   expect(scans.has('wiki_cache')).toBe(false);
 });
@@ -149,7 +149,7 @@ it.each([
   });
   host.disk.files.clear();
   host.disk.files.set('/opt/stacks/wiki/compose.yaml', 'services: { app: {} }');
-  const { contents, source } = (await survey(host)).definition.deployment;
+  const { contents, source } = (await inspect(host)).definition.deployment;
   expect(source.files).toEqual(['/opt/stacks/wiki/compose.yaml']);
   expect(contents).toMatchObject({ manager: { name }, lacking: [] });
 });

@@ -45,7 +45,7 @@ const reasonFor = async (host: ImportHost, source: string, changes: Partial<Prot
   (await planOf(host, changes)).places.find(({ place }) => place.source === source)?.reason;
 
 async function expectGaps(host: ImportHost, ...gaps: string[]): Promise<void> {
-  await host.tracking.tracker.survey(ctx, 'wiki', { scans: true });
+  await host.tracking.tracker.inspect(ctx, 'wiki', { scans: true });
   await eventually(() => {
     const found = host.tracking.reports.all().map((report) => report.gaps.map(({ what }) => what));
     expect(found).toEqual([gaps.map((gap) => expect.stringContaining(gap) as string)]);
@@ -184,7 +184,7 @@ it('writes no override file that another project would read too', async () => {
 it('does not follow a project that root has only looked at', async () => {
   const host = await startWiki();
   await planOf(host);
-  expect(await host.tracking.tracker.survey(ctx, 'wiki')).toBeNull();
+  expect(await host.tracking.tracker.inspect(ctx, 'wiki')).toBeNull();
 });
 
 it.each<[string, Partial<Scan>, string | null]>([
