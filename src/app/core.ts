@@ -3,6 +3,10 @@ import path from 'node:path';
 import type { TrashRequests } from '../admin/routes/trash.js';
 import { keys } from '../cluster/state/keys.js';
 import { records } from '../cluster/state/records.js';
+import { HostDisk } from '../dataplane/user-files/disk.js';
+import { findWritableMounts } from '../dataplane/user-files/writable.js';
+import { HostFiles } from '../docker/host-files.js';
+import { findHostRoot } from '../lib/host-root.js';
 import { decodeAll } from '../volumes/records/known-volumes.js';
 import { DiskWatch, writeTestByte } from '../dataplane/disk-watch.js';
 import { OwnEvents } from '../docker/own-events.js';
@@ -72,6 +76,11 @@ export function buildCore({ cluster, driver, host, trashRequests, volumes }: Cor
     jobs: host.jobs,
     roles: host.roles,
     disks: createDiskWatch(host),
+    userDisk: new HostDisk({
+      files: new HostFiles(host.engine, 'openebs-project-files'),
+      findRoot: () => findHostRoot(paths.view),
+      findWritable: (ctx) => findWritableMounts(ctx, host.engine),
+    }),
     events,
 
     state: cluster.state,

@@ -15,6 +15,7 @@ import type { HostPathOf } from '../dataplane/mounts/host-mounts.js';
 import type { Pools } from '../dataplane/pools/pools.js';
 import type { CephClient } from '../dataplane/pools/ceph/client/client.js';
 import type { RoleContainers } from '../dataplane/roles/role-container.js';
+import type { HostDisk } from '../dataplane/user-files/disk.js';
 import type { Targets } from '../dataplane/vsm/targets.js';
 import type { Engine } from '../docker/engine.js';
 import type { OwnEvents } from '../docker/own-events.js';
@@ -52,6 +53,7 @@ export interface Core {
   readonly jobs: Jobs;
   readonly roles: RoleContainers;
   readonly disks: DiskWatch;
+  readonly userDisk: HostDisk;
   readonly events: OwnEvents;
 
   // The cluster.

@@ -59,7 +59,10 @@ export const TARGETS: readonly Target[] = [
       'integration/transfer-files',
     ],
   },
-  { folders: ['dataplane/user-files'], tests: ['unit/services/projects/definition/disk'] },
+  {
+    folders: ['dataplane/user-files'],
+    tests: ['unit/services/projects/definition/disk', 'unit/services/projects/definition/writable'],
+  },
   { folders: ['dataplane/pools/ceph'], tests: ['unit/dataplane/pools/ceph', 'contract/ceph-pool'] },
   {
     folders: ['cluster'],

@@ -48,12 +48,14 @@ export interface UserArchives {
   unpack(ctx: Ctx, path: string, archive: Buffer): Promise<void>;
 }
 
+/** Returns the sources of writable mounts of containers, which may have links. */
+export type FindWritable = (ctx: Ctx) => Promise<readonly string[]>;
+
 export interface DiskDeps {
   readonly files: Pick<HostFiles, 'kindOf'>;
   /** Returns the root directory of the host, as a path in this process. */
   readonly findRoot: () => Promise<string>;
-  /** Returns the sources of the writable mounts of containers, which may have links. */
-  readonly findWritable: (ctx: Ctx) => Promise<readonly string[]>;
+  readonly findWritable: FindWritable;
 }
 
 const MAX_ARCHIVE_BYTES = 2 ** 20;
@@ -62,9 +64,16 @@ const DISK_MS = 120_000;
 
 export class HostDisk implements UserDisk, UserArchives {
   readonly #deps: DiskDeps;
+  readonly #finders: FindWritable[];
 
   constructor(deps: DiskDeps) {
     this.#deps = deps;
+    this.#finders = [deps.findWritable];
+  }
+
+  /** For a service that knows the mounts of containers which do not exist now. */
+  distrust(find: FindWritable): void {
+    this.#finders.push(find);
   }
 
   readFile(ctx: Ctx, file: string, maxBytes: number): Promise<SavedFile | null> {
@@ -102,7 +111,8 @@ export class HostDisk implements UserDisk, UserArchives {
   async writablePaths(ctx: Ctx): Promise<string[]> {
     const root = await this.#deps.findRoot();
     const real: string[] = [];
-    for (const source of await this.#deps.findWritable(ctx)) {
+    const found = await Promise.all(this.#finders.map((find) => find(ctx)));
+    for (const source of new Set(found.flat())) {
       // The hung share of one container must stop no other project, and take only one thread.
       const share = source.split('/', 3).join('/');
       real.push(await onDisk(share, () => resolveLinks(root, source)).catch(() => source));

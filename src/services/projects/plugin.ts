@@ -2,9 +2,7 @@ import path from 'node:path';
 import { ApiProxy } from '../../cluster/docker-api/api-proxy.js';
 import { Engines } from '../../cluster/engines/engines.js';
 import type { Ctx } from '../../context.js';
-import { HostFiles } from '../../docker/host-files.js';
 import { hasCode } from '../../errors.js';
-import { findHostRoot } from '../../lib/host-root.js';
 import { isUnavailable } from '../../volumes/records/liveness.js';
 import type { Core } from '../core.js';
 import { plugin as movesPlugin } from '../moves/plugin.js';
@@ -14,14 +12,14 @@ import { keyOf, requireVolume, runningController } from '../snapshots/hosts.js';
 import { checkRoutineSpaceRoute } from '../snapshots/routes.js';
 import { projectHostRoutes, projectRoutes } from './admin-routes.js';
 import { Definitions } from './definition/definitions.js';
-import { HostDisk, type UserDisk } from '../../dataplane/user-files/disk.js';
+import type { HostDisk, UserDisk } from '../../dataplane/user-files/disk.js';
 import { createParser } from './definition/parser.js';
 import type { ReadFiles, ReadRequest } from './definition/reader.js';
 import { Forwarding } from './hosts/forwarding.js';
 import { clusterExtension, createProjectRecords } from './hosts/records.js';
 import { configurationShape } from './manifest.js';
 import { projectMetrics } from './metrics.js';
-import { findWritableMounts } from './definition/writable.js';
+import { findDefinedMounts } from './definition/writable.js';
 import { createScanner } from './places/scan.js';
 import { ProjectReports } from './reports.js';
 import { ProjectSnapshotSchedules } from './snapshot-schedules.js';
@@ -62,11 +60,8 @@ export const plugin: ServicePlugin<ProjectsApi> = {
     const files = new ManifestFiles(paths.view(path.join(paths.state, PROJECTS_DIRECTORY)));
     const sharesEngine = config.clusterApi;
     const forwarding = new Forwarding(ctx, { link, node, records, sharesEngine });
-    const disk = new HostDisk({
-      files: new HostFiles(engine, 'openebs-project-files'),
-      findRoot: () => findHostRoot(paths.view),
-      findWritable: (caller) => findWritableMounts(caller, { engine, files }),
-    });
+    const disk = core.userDisk;
+    disk.distrust(() => findDefinedMounts(files));
     const readOn = (caller: Ctx, home: string, request: ReadRequest) =>
       readOnOtherHost(caller, core, forwarding, { home, request });
     const definitions = new Definitions({

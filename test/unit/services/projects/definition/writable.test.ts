@@ -1,8 +1,11 @@
 /** Where containers can make links. */
 import { expect, it } from 'vitest';
+import { HostDisk } from '../../../../../src/dataplane/user-files/disk.js';
+import { findWritableMounts } from '../../../../../src/dataplane/user-files/writable.js';
 import type { DockerClient } from '../../../../../src/docker/client.js';
+import type { ManifestFiles } from '../../../../../src/services/projects/manifest-files.js';
 import type { Definition } from '../../../../../src/services/projects/manifest.js';
-import { findWritableMounts } from '../../../../../src/services/projects/definition/writable.js';
+import { findDefinedMounts } from '../../../../../src/services/projects/definition/writable.js';
 import { ctx } from '../../../../fakes/volume-host.js';
 import { stub } from '../../../../support/stub.js';
 
@@ -18,13 +21,18 @@ function find(
   definitions: Record<string, Definition> = {},
 ) {
   const list = (_ctx: unknown, kind: string) => Promise.resolve(listed[kind] ?? []);
-  return findWritableMounts(ctx, {
-    engine: { list: list as DockerClient['list'] },
-    files: {
-      projects: () => Promise.resolve(Object.keys(definitions)),
-      findDefinition: (project) => Promise.resolve(definitions[project] ?? null),
-    },
+  const engine = stub<DockerClient>({ list: list as DockerClient['list'] });
+  const files = stub<ManifestFiles>({
+    projects: () => Promise.resolve(Object.keys(definitions)),
+    findDefinition: (project) => Promise.resolve(definitions[project] ?? null),
   });
+  const disk = new HostDisk({
+    files: stub({}),
+    findRoot: () => Promise.resolve(import.meta.dirname),
+    findWritable: () => findWritableMounts(ctx, engine),
+  });
+  disk.distrust(() => findDefinedMounts(files));
+  return disk.writablePaths(ctx);
 }
 
 it("has the writable mounts of each container without Docker's socket, and the directories of bound volumes", async () => {
