@@ -3,12 +3,10 @@ import { z } from 'zod';
 import { post } from '../../admin/route.js';
 import type { Ctx } from '../../context.js';
 import type { Imports } from './imports.js';
-import type { Protections } from '../projects/protection/protections.js';
 
 declare module '../../admin/contract.js' {
   interface RouteGroups {
     readonly imports: typeof importRoutes;
-    readonly protections: typeof protectionRoutes;
   }
 }
 
@@ -29,41 +27,6 @@ export function importRoutes({ ctx, imports }: ImportRouteDeps) {
         recreate: z.boolean(),
       }),
       handle: (request) => imports.importVolume(ctx, request),
-    }),
-  ];
-}
-
-const places = z.array(z.string()).readonly();
-const ofProject = z.strictObject({ project: z.string() });
-const protection = ofProject.extend({
-  keep: places,
-  convert: places,
-  exclude: places,
-  options,
-  hasExtraFile: z.boolean(),
-  pool: z.string().optional(),
-});
-
-/** Other hosts can call these too (projects/hosts/forwarding.ts). */
-export function protectionRoutes(ctx: Ctx, protections: Protections) {
-  return [
-    post('/v1/projects/protection-plans', {
-      input: protection,
-      handle: (request) => protections.plan(ctx, request),
-    }),
-    post('/v1/projects/protections', {
-      input: protection.extend({ agreed: places }),
-      handle: async ({ agreed, ...request }) => ({
-        operation: await protections.protect(ctx, request, agreed),
-      }),
-    }),
-    post('/v1/projects/export-plans', {
-      input: ofProject,
-      handle: ({ project }) => protections.planRemoval(ctx, project),
-    }),
-    post('/v1/projects/exports', {
-      input: ofProject,
-      handle: async ({ project }) => ({ operation: await protections.unprotect(ctx, project) }),
     }),
   ];
 }

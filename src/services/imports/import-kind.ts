@@ -212,10 +212,10 @@ class Import {
       const original = await this.#describeOriginal(ctx, source);
       results.push(`volume ${source.name} has a size of ${size}, and its original ${original}`);
     }
-    const namesakes = (await this.#originals.namesakes(ctx)).map(
+    const late = (await this.#originals.volumesWithLateFiles(ctx)).map(
       ({ Name }) => `the local volume ${Name} has what containers wrote while the plugin was down`,
     );
-    await this.#operation.remark(ctx, ...results, ...namesakes, ...this.#operation.checkpoint().warnings);
+    await this.#operation.remark(ctx, ...results, ...late, ...this.#operation.checkpoint().warnings);
     const problems = await this.#operation.containers.resume(ctx);
     if (problems.length > 0)
       throw new AppError('conflict', `the data is imported. But ${problems.join('. Also, ')}`);

@@ -73,7 +73,7 @@ export class Imports {
   async check(ctx: Ctx, plan: ImportPlan): Promise<void> {
     rejectUnfitOptions(plan.options);
     for (const source of plan.sources) {
-      await this.#rejectNamesake(ctx, source);
+      await this.#rejectNameConflict(ctx, source);
       await this.#deps.populator.check(ctx, source.name, plan.options);
     }
     await findUsers(ctx, this.#deps, plan);
@@ -99,7 +99,7 @@ export class Imports {
    * Rejects a local volume if an openebs volume has the same name. The import cannot rename it, and removing
    * either would lose data.
    */
-  async #rejectNamesake(ctx: Ctx, { name, directory, local }: Source): Promise<void> {
+  async #rejectNameConflict(ctx: Ctx, { name, directory, local }: Source): Promise<void> {
     if (local === undefined || (await this.#deps.records.fetchRecord(ctx, name)) === null) return;
     throw new AppError(
       'conflict',

@@ -1,9 +1,8 @@
 /** Changes the mounts and labels of a container, as Compose would with or without the override file. Pure. */
 import { posix } from 'node:path';
-import { FILES_LABEL } from '../../docker/compose-source.js';
+import { CONVERTED_LABEL, FILES_LABEL } from '../../docker/compose-source.js';
 import { mountsOf } from '../../docker/container-spec.js';
 import type { ContainerSpec } from '../../docker/shapes.js';
-import { CONVERTED_LABEL } from '../projects/comparison.js';
 
 /** Replaces each mount of one path or volume with a mount of another. A path begins with a slash. */
 export interface Remount {

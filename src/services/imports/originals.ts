@@ -16,10 +16,10 @@ import { anonymousVolumeOf, freeName, rejectUnknownLayout, type Source } from '.
 /** A volume that keeps an original has the ID of its import in this label. */
 const KEPT_LABEL = 'openebs.import';
 /**
- * The same label for a volume that keeps the files of a namesake: a local volume that Docker created under
+ * The same label for a volume that keeps late files: those of a local volume that Docker has created under
  * the same name while the plugin was down.
  */
-const NAMESAKE_LABEL = 'openebs.import.namesake';
+const LATE_LABEL = 'openebs.import.late';
 /**
  * No prune removes a local volume that has options. This one means "no quota", so it changes nothing else.
  */
@@ -140,8 +140,8 @@ export class Originals {
   }
 
   /**
-   * Removes the local volume with the name. Docker deletes its files with it, so a namesake that has some is
-   * set aside first.
+   * Removes the local volume with the name. Docker deletes its files with it, so late files are set aside
+   * first.
    */
   async removeLocal(ctx: Ctx, name: string): Promise<void> {
     const volume = await this.#find(ctx, name);
@@ -149,16 +149,16 @@ export class Originals {
     const from = volume.Mountpoint;
     if (volume.Options['device'] === undefined && (await this.#hasFiles(ctx, from))) {
       rejectUnknownLayout(volume);
-      await this.#moveInto(ctx, from, await this.#volumeForNamesake(ctx, name));
+      await this.#moveInto(ctx, from, await this.#volumeForLateFiles(ctx, name));
     }
     await this.#deps.engine.remove(ctx, 'volumes', name);
     await failPoint('after import has removed the local volume');
   }
 
   /** Lists the volumes in which `removeLocal` has kept files. */
-  async namesakes(ctx: Ctx): Promise<Volume[]> {
+  async volumesWithLateFiles(ctx: Ctx): Promise<Volume[]> {
     const all = await this.#deps.engine.list(ctx, 'volumes');
-    return all.filter(({ Labels }) => Labels[NAMESAKE_LABEL] === this.#operation);
+    return all.filter(({ Labels }) => Labels[LATE_LABEL] === this.#operation);
   }
 
   /** Renames the directory of a local volume to that of another one, if Docker really has that one there. */
@@ -173,11 +173,11 @@ export class Originals {
   }
 
   /** Returns the name of an empty volume. An earlier attempt may have left one. */
-  async #volumeForNamesake(ctx: Ctx, name: string): Promise<string> {
-    for (const left of await this.namesakes(ctx))
+  async #volumeForLateFiles(ctx: Ctx, name: string): Promise<string> {
+    for (const left of await this.volumesWithLateFiles(ctx))
       if (!(await this.#hasFiles(ctx, left.Mountpoint))) return left.Name;
     const fresh = freeName(name, 'meanwhile', await this.#deps.engine.list(ctx, 'volumes'));
-    await this.#create(ctx, fresh, NAMESAKE_LABEL);
+    await this.#create(ctx, fresh, LATE_LABEL);
     return fresh;
   }
 

@@ -1,7 +1,8 @@
 import { guardJobs } from '../../dataplane/user-files/guarded-jobs.js';
 import { plugin as projectsPlugin } from '../projects/plugin.js';
+import { protectionRoutes } from '../projects/protection/admin-routes.js';
 import type { ServicePlugin } from '../service.js';
-import { importRoutes, protectionRoutes } from './admin-routes.js';
+import { importRoutes } from './admin-routes.js';
 import type { ProtectionDeps } from './deps.js';
 import { JobDirectories } from './directories.js';
 import { Imports } from './imports.js';

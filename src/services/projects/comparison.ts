@@ -1,15 +1,10 @@
 /** Compares the files of a project with its containers. These functions only read their arguments. */
 import { createHash } from 'node:crypto';
 import type { SavedFile } from '../../dataplane/user-files/shapes.js';
+import { CONVERTED_LABEL } from '../../docker/compose-source.js';
 import { labelsOf } from '../../docker/container-labels.js';
 import type { Configuration, Deployment, Service } from './manifest.js';
 import { HASH_LABEL, type SavedContainer } from '../../docker/saved-container.js';
-
-/**
- * Marks a container whose mounts the plugin has changed together with the Compose files. Only Compose can
- * compute its new hash, so it keeps the former one until the next `up`.
- */
-export const CONVERTED_LABEL = 'openebs.converted';
 
 /**
  * Returns the services whose containers were created from other files or variables. None if that is unknown.

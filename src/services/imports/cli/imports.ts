@@ -5,8 +5,11 @@ import { plain } from '../../../lib/text.js';
 import type { BegunImport } from '../imports.js';
 import { type CommandContext, exitCodes, Failure, type Output, type Run } from '../../../cli/command.js';
 import { followOperation } from '../../../cli/operations.js';
-import { CHANGE_TIMEOUT_MS, OPERATION_TIMEOUT_MS } from '../../projects/cli/snapshots.js';
 import { parseOptArguments } from '../../../cli/volume-options.js';
+
+const BEGIN_TIMEOUT_MS = 5 * 60_000;
+/** A copy of a large volume takes hours. */
+const COPY_TIMEOUT_MS = 24 * 3_600_000;
 
 interface VolumeImportOptions {
   readonly opt: readonly string[];
@@ -23,7 +26,7 @@ export const importVolume: Run<VolumeImportOptions> = async ({ names: [volume = 
     options: parseOptArguments(options.opt),
     recreate: options.recreate,
   };
-  const begun = await context.admin.post('/v1/imports/volumes', request, CHANGE_TIMEOUT_MS);
+  const begun = await context.admin.post('/v1/imports/volumes', request, BEGIN_TIMEOUT_MS);
   return { document: { volume, ...begun }, text: `${volume}\n`, notes: await follow(context, begun) };
 };
 
@@ -39,13 +42,13 @@ async function importImage(
       '--rbd-image makes a new volume of an image: leave --from and --recreate out',
     );
   const request: InputOf<'POST', '/v1/imports/images'> = { volume, image, options: parseOptArguments(opt) };
-  const { remarks } = await admin.post('/v1/imports/images', request, CHANGE_TIMEOUT_MS);
+  const { remarks } = await admin.post('/v1/imports/images', request, BEGIN_TIMEOUT_MS);
   return { document: { volume }, text: `${volume}\n`, notes: remarks };
 }
 
 /** Returns the notes about the result. */
 async function follow(context: CommandContext, { operation, originals }: BegunImport): Promise<string[]> {
-  const { remarks } = await followOperation(context, operation, OPERATION_TIMEOUT_MS);
+  const { remarks } = await followOperation(context, operation, COPY_TIMEOUT_MS);
   const removal = `when everything works, free that space: docker volume rm ${originals.join(' ')}`;
   return originals.length === 0 ? [...remarks] : [...remarks, removal];
 }

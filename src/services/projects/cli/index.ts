@@ -1,11 +1,17 @@
 import type { CliExtension } from '../../../cli/extension.js';
 import { membershipCommands } from '../../../cli/commands/membership.js';
-import { leaveWithMoves, projectCommands, snapshotCommandsWithProjects } from './commands.js';
+import {
+  leaveWithMoves,
+  projectCommands,
+  projectProtect,
+  projectUnprotect,
+  snapshotCommandsWithProjects,
+} from './commands.js';
 import { dashboard } from './dashboard.js';
 import { status } from '../status.js';
 
 export const cli: CliExtension = {
-  commands: projectCommands,
+  commands: [...projectCommands, projectProtect, projectUnprotect],
   replacements: [...snapshotCommandsWithProjects, leaveWithMoves(membershipCommands)],
   groups: { project: 'Protect and move Compose projects' },
   hiddenCommands: { compose: async () => (await import('./provider.js')).answerCompose },

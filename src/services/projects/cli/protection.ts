@@ -23,7 +23,7 @@ import { type OpenProject, openProject } from './open-project.js';
 import { CHANGE_TIMEOUT_MS, OPERATION_TIMEOUT_MS } from './snapshots.js';
 import { describePlace, gapOf, isBackedUpInPlace } from '../places/place.js';
 import { UNASKED_HOLD_MS, type YesOption } from '../../snapshots/cli/cost.js';
-import type { ExportPlan } from '../protection/export-kind.js';
+import type { ExportPlan } from '../../imports/export.js';
 import type { PlannedPlace, ProtectionPlan } from '../protection/protections.js';
 
 interface ProtectOptions extends YesOption {

@@ -34,7 +34,7 @@ export interface ChoiceFacts {
    */
   readonly realPaths: ReadonlyMap<string, string>;
   /** Why Compose would not read an override file; null if it would. */
-  readonly overrideObstacle: string | null;
+  readonly overrideBlocker: string | null;
 }
 
 /** What happens to one place. */
@@ -64,15 +64,15 @@ export function chooseConversions(facts: ChoiceFacts): Choice[] {
     ({ isLeftOut, kind }) => !isLeftOut && ['directory', 'local volume'].includes(kind),
   );
   return candidates.map((place) => {
-    const obstacle = obstacleOf(facts, place);
-    if (!facts.wanted.includes(place.key)) return { place, reason: obstacle ?? preferenceOf(facts, place) };
-    if (obstacle === null) return { place, reason: null };
-    throw new AppError('conflict', `${place.key} cannot become a volume, because ${obstacle}`);
+    const blocker = blockerOf(facts, place);
+    if (!facts.wanted.includes(place.key)) return { place, reason: blocker ?? preferenceOf(facts, place) };
+    if (blocker === null) return { place, reason: null };
+    throw new AppError('conflict', `${place.key} cannot become a volume, because ${blocker}`);
   });
 }
 
 /** Returns why a place cannot become a volume. */
-function obstacleOf(facts: ChoiceFacts, place: Place): string | null {
+function blockerOf(facts: ChoiceFacts, place: Place): string | null {
   const { foreignMounts, places, protection, scans } = facts;
   const { isShare, key, kind, mounts, source } = place;
   const scan = scans.get(source);
@@ -90,17 +90,19 @@ function obstacleOf(facts: ChoiceFacts, place: Place): string | null {
   if (scan.type === 'untrusted link') return 'its path has a symbolic link that a container may have made';
   if (scan.type !== 'directory') return 'it is a single file';
   if (scan.isMounted) return 'it is a disk or a share, or has one in it';
-  if (kind === 'directory') return obstacleOfDirectory(facts, place);
+  if (kind === 'directory') return blockerOfDirectory(facts, place);
   const other = foreignMounts.get(source);
   if (other !== undefined) return `container ${other} uses it too`;
   const isReplicated = mounts.length > 0 && places.some((one) => one !== place && one.key === key);
   if (isReplicated) return 'each replica of its service has its own';
+  const isNamedVolume = key === source;
+  if (isNamedVolume) return null;
   // Only the override file gives a service a name for its anonymous volume.
-  return key === source ? null : facts.overrideObstacle;
+  return facts.overrideBlocker;
 }
 
-function obstacleOfDirectory(facts: ChoiceFacts, { source, volume }: Place): string | null {
-  const { directory, files, foreignMounts, overrideObstacle, places, realPaths } = facts;
+function blockerOfDirectory(facts: ChoiceFacts, { source, volume }: Place): string | null {
+  const { directory, files, foreignMounts, overrideBlocker, places, realPaths } = facts;
   const realOf = (one: string) => realPaths.get(one) ?? one;
   const real = realOf(source);
   const overlaps = (other: string) =>
@@ -120,7 +122,7 @@ function obstacleOfDirectory(facts: ChoiceFacts, { source, volume }: Place): str
   );
   if (own) return `the project also uses ${own.source}`;
   const [, user] = [...foreignMounts].find(([mounted]) => overlaps(mounted)) ?? [];
-  return user === undefined ? overrideObstacle : `container ${user} uses it too`;
+  return user === undefined ? overrideBlocker : `container ${user} uses it too`;
 }
 
 /** Returns why a place had better stay as it is. */

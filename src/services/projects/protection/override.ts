@@ -24,11 +24,11 @@ const FIRST_LINE = '# Written by "docker openebs project protect", which replace
 const SETS_COMPOSE_FILE = /^[ \t]*(export[ \t]+)?COMPOSE_FILE[ \t]*=/m;
 
 /** Where the override file of a project goes. */
-export interface OverridePlace {
+export interface OverrideLocation {
   /** Null if no file can work. */
   readonly path: string | null;
   /** Why Compose would not read it by itself; null if it would. */
-  readonly obstacle: string | null;
+  readonly blocker: string | null;
 }
 
 /** What decides about the override file besides the definition. */
@@ -39,16 +39,16 @@ export interface Surroundings {
   readonly neighbour: string | undefined;
 }
 
-export function placeOverride(
+export function locateOverride(
   { containers, deployment }: Definition,
   { isAtHome, neighbour }: Surroundings,
-): OverridePlace {
+): OverrideLocation {
   const { contents, files, source } = deployment;
   const present = files.filter(({ copy, path: file }) => copy !== null && !contents?.deleted.includes(file));
   const isOfCompose1 = containers.some(({ spec }) =>
     asText(labelsOf(spec)['com.docker.compose.version']).startsWith('1.'),
   );
-  const impossible = (obstacle: string) => ({ path: null, obstacle });
+  const impossible = (blocker: string) => ({ path: null, blocker });
   if (!isAtHome) return impossible('its Compose files are on another host');
   if (neighbour !== undefined) return impossible(`project ${neighbour} uses the same Compose files`);
   if (!present.some((file) => file.path === source.files[0]))
@@ -59,7 +59,7 @@ export function placeOverride(
   const ours = present.find(isOverrideOfPlugin)?.path;
   const extra = path.join(source.directory, EXTRA_FILE);
   if (ours !== undefined && (ours !== extra || source.files.includes(ours)))
-    return { path: ours, obstacle: null };
+    return { path: ours, blocker: null };
   const override = present.find(
     (file) => OVERRIDE_FILES.includes(path.basename(file.path)) && defaultPathsOf(source).includes(file.path),
   );
@@ -68,11 +68,11 @@ export function placeOverride(
   if (override)
     return {
       path: extra,
-      obstacle: `Compose reads only one override file, and the project has ${path.basename(override.path)} ${remedy}`,
+      blocker: `Compose reads only one override file, and the project has ${path.basename(override.path)} ${remedy}`,
     };
   if (source.files.length > 1 || !hasDefaultName(source) || namesFiles)
-    return { path: extra, obstacle: `with --file or COMPOSE_FILE, Compose reads no override file ${remedy}` };
-  return { path: defaultOverrideOf(source), obstacle: null };
+    return { path: extra, blocker: `with --file or COMPOSE_FILE, Compose reads no override file ${remedy}` };
+  return { path: defaultOverrideOf(source), blocker: null };
 }
 
 export function isOverrideOfPlugin(file: SavedFile): boolean {

@@ -33,8 +33,8 @@ import {
   volumeNameOf,
   withPresentMounts,
 } from './choice.js';
-import { type ExportPlan, exportKind } from './export-kind.js';
-import { overrideFile, placeOverride, textOfOverride } from './override.js';
+import { type ExportPlan, exportKind } from '../../imports/export.js';
+import { overrideFile, locateOverride, textOfOverride } from './override.js';
 
 /** Asks for the protection of a project. */
 export interface ProtectRequest extends Answers {
@@ -222,7 +222,7 @@ export class Protections {
     );
     const places = await deps.tracker.placesOf(ctx, definition, { ...state, protection: answered });
     const { foreignMounts, neighbour } = await this.#neighbours(ctx, definition);
-    const placed = placeOverride(definition, { isAtHome: home === deps.node, neighbour });
+    const placed = locateOverride(definition, { isAtHome: home === deps.node, neighbour });
     const paths = [...places.map((place) => place.source), ...foreignMounts.keys()];
     const choices = chooseConversions({
       project,
@@ -240,7 +240,7 @@ export class Protections {
         ctx,
         paths.filter((one) => one.startsWith('/')),
       ),
-      overrideObstacle: request.hasExtraFile && placed.path !== null ? null : placed.obstacle,
+      overrideBlocker: request.hasExtraFile && placed.path !== null ? null : placed.blocker,
     });
     const sources = await this.#sourcesOf(ctx, definition, choices);
     const earlier = withPresentMounts(former.conversions, places, definition.deployment.contents?.mounts);
@@ -251,14 +251,14 @@ export class Protections {
     const text = textOfOverride(definition, conversions);
     const isNeeded = conversions.some(
       ({ composeKey, from }) =>
-        from !== 'local volume' || (composeKey !== undefined && placed.obstacle === null),
+        from !== 'local volume' || (composeKey !== undefined && placed.blocker === null),
     );
     const present = files.find(
       (one) => one.path === placed.path && !definition.deployment.contents?.deleted.includes(one.path),
     );
     const override =
       placed.path !== null && isNeeded && textOf(present) !== text
-        ? { path: placed.path, text, isReadByItself: placed.obstacle === null }
+        ? { path: placed.path, text, isReadByItself: placed.blocker === null }
         : null;
     const bytesOf = (place: Place) => scans.get(place.source)?.bytes ?? null;
     const planned = places.map((place) => ({

@@ -53,7 +53,7 @@ function converted(places: Place[], facts: Partial<ChoiceFacts> = {}, scan: Part
     files: [],
     foreignMounts: new Map(),
     realPaths: new Map(),
-    overrideObstacle: null,
+    overrideBlocker: null,
     ...facts,
   });
   const chosen = choices.filter(({ reason }) => reason === null);
@@ -118,7 +118,7 @@ describe('of two places, it converts', () => {
     [
       'only named volumes without an override file',
       [db, first, local('cache')],
-      { overrideObstacle: 'none' },
+      { overrideBlocker: 'none' },
       'cache',
     ],
     [
@@ -280,8 +280,8 @@ describe('the override file', () => {
     ],
     ['without the Compose file', definitionOf({ '.env': '' }), null, false],
   ])('has its place %s', (_when, definition, name, isRead) => {
-    const { obstacle, path } = placeOverride(definition, { isAtHome: true, neighbour: undefined });
-    expect([path, obstacle === null]).toEqual([name && `${TOP}/${name}`, isRead]);
+    const { blocker, path } = placeOverride(definition, { isAtHome: true, neighbour: undefined });
+    expect([path, blocker === null]).toEqual([name && `${TOP}/${name}`, isRead]);
   });
 
   it('has no place if the files are on another host', () => {

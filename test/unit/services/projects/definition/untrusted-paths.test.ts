@@ -1,14 +1,14 @@
 /** A file to which a container can write chooses no path of the host. */
 import { expect, it } from 'vitest';
-import { gapOf, isBackedUpInPlace } from '../../../../src/services/projects/places/place.js';
-import type { ImportHost } from '../../../fakes/services/imports/import-host.js';
+import { gapOf, isBackedUpInPlace } from '../../../../../src/services/projects/places/place.js';
+import type { ImportHost } from '../../../../fakes/services/imports/import-host.js';
 import {
   addService,
   beginProtection,
   DIRECTORY,
   startWiki,
-} from '../../../fakes/services/projects/protected-host.js';
-import { ctx } from '../../../fakes/volume-host.js';
+} from '../../../../fakes/services/projects/protected-host.js';
+import { ctx } from '../../../../fakes/volume-host.js';
 
 const COMPOSE_FILE = `${DIRECTORY}/compose.yaml`;
 const SECRET = '/root/secret';

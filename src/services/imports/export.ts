@@ -11,23 +11,23 @@
 import path from 'node:path';
 import { createHash } from 'node:crypto';
 import { z } from 'zod';
-import type { Ctx } from '../../../context.js';
-import { composeProjectOf, isOwnContainer } from '../../../docker/container-labels.js';
-import { nameOf } from '../../../docker/containers.js';
-import type { Container } from '../../../docker/shapes.js';
-import { AppError, hasCode } from '../../../errors.js';
-import { failPoint } from '../../../lib/fail-points.js';
-import { few, quote } from '../../../lib/text.js';
-import { type OperationKind, RETRY_ALWAYS, type RunningOperation } from '../../../operations/operation.js';
-import { forgetDeployments } from '../kept-images.js';
-import { conversionShape } from '../places/shapes.js';
-import { removeSnapshot } from '../removal.js';
-import type { ProtectionDeps } from '../../imports/deps.js';
-import type { CopyPair, Directories } from '../../imports/directories.js';
-import { NEVER_PRUNED } from '../../imports/originals.js';
-import { inspectUsers, RecreatedUsers, saveAll } from '../../imports/users.js';
-import { withOverride, withRemounts } from '../../imports/mounts.js';
-import { isOverrideOfPlugin } from './override.js';
+import type { Ctx } from '../../context.js';
+import { composeProjectOf, isOwnContainer } from '../../docker/container-labels.js';
+import { nameOf } from '../../docker/containers.js';
+import type { Container } from '../../docker/shapes.js';
+import { AppError, hasCode } from '../../errors.js';
+import { failPoint } from '../../lib/fail-points.js';
+import { few, quote } from '../../lib/text.js';
+import { type OperationKind, RETRY_ALWAYS, type RunningOperation } from '../../operations/operation.js';
+import { forgetDeployments } from '../projects/kept-images.js';
+import { conversionShape } from '../projects/places/shapes.js';
+import { removeSnapshot } from '../projects/removal.js';
+import type { ProtectionDeps } from './deps.js';
+import type { CopyPair, Directories } from './directories.js';
+import { NEVER_PRUNED } from './originals.js';
+import { inspectUsers, RecreatedUsers, saveAll } from './users.js';
+import { withOverride, withRemounts } from './mounts.js';
+import { isOverrideOfPlugin } from '../projects/protection/override.js';
 
 const planShape = z.object({
   project: z.string(),

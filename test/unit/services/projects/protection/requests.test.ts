@@ -1,15 +1,15 @@
 /** Which running operation a repeated command follows, and which volumes `project unprotect` takes. */
 import { beforeEach, expect, it } from 'vitest';
-import type { OperationRecord } from '../../../../src/cluster/state/records.js';
-import type { KindShapes } from '../../../../src/operations/operation.js';
-import type { OperationWith } from '../../../../src/operations/operations.js';
-import type { ProtectionDeps } from '../../../../src/services/imports/deps.js';
-import { Imports } from '../../../../src/services/imports/imports.js';
-import { Protections } from '../../../../src/services/projects/protection/protections.js';
-import type { Conversion, Protection } from '../../../../src/services/projects/places/shapes.js';
-import { BareSteps } from '../../../fakes/services/imports/bare-steps.js';
-import { ctx } from '../../../fakes/volume-host.js';
-import { stub } from '../../../support/stub.js';
+import type { OperationRecord } from '../../../../../src/cluster/state/records.js';
+import type { KindShapes } from '../../../../../src/operations/operation.js';
+import type { OperationWith } from '../../../../../src/operations/operations.js';
+import type { ProtectionDeps } from '../../../../../src/services/imports/deps.js';
+import { Imports } from '../../../../../src/services/imports/imports.js';
+import { Protections } from '../../../../../src/services/projects/protection/protections.js';
+import type { Conversion, Protection } from '../../../../../src/services/projects/places/shapes.js';
+import { BareSteps } from '../../../../fakes/services/imports/bare-steps.js';
+import { ctx } from '../../../../fakes/volume-host.js';
+import { stub } from '../../../../support/stub.js';
 
 let host: BareSteps;
 /** The operation that runs, of whichever kind the code asks for. */

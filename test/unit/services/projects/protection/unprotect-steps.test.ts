@@ -4,11 +4,7 @@
  */
 import { beforeEach, describe, expect, it } from 'vitest';
 import { AppError } from '../../../../../src/errors.js';
-import {
-  destinationOf,
-  exportKind,
-  type ExportPlan,
-} from '../../../../../src/services/projects/protection/export-kind.js';
+import { destinationOf, exportKind, type ExportPlan } from '../../../../../src/services/imports/export.js';
 import type { Manifest, SavedVolume } from '../../../../../src/services/projects/manifest.js';
 import { BareSteps, type Steps } from '../../../../fakes/services/imports/bare-steps.js';
 import { directoryOf } from '../../../../fakes/services/imports/import-host.js';
