@@ -22,7 +22,7 @@ const layers = [
 ];
 
 /** No service builds on these, so each can be left out (without-service.sh). */
-const optionalServices = ['imports', 'backups', 'failover', 'replication'];
+const optionalServices = ['backups', 'failover', 'replication'];
 
 /** Packages that only the listed folders may import. */
 const owners = {

@@ -34,7 +34,7 @@ export class ChildOperations implements Children {
     name: string,
     begin: (parent: Parent) => Promise<OperationRecord | null>,
   ): Promise<OperationRecord | null> {
-    const earlier = await this.#find(ctx, name);
+    const earlier = await this.find(ctx, name);
     if (earlier !== null) return earlier;
     const child = await begin({ id: this.#parentId, child: name });
     if (child !== null) await failPoint('after child has begun');
@@ -54,7 +54,7 @@ export class ChildOperations implements Children {
     const ended = new AbortController();
     const following = { ...ctx, signal: AbortSignal.any([ctx.signal, ended.signal]) };
     const awaitOne = async (name: string) => {
-      const child = await this.#find(following, name);
+      const child = await this.find(following, name);
       if (child === null) return;
       rejectIfFailed(await follow(following, this.#deps, { id: child.id, step }, onChange));
       const totalBytes = reported.get(child.id)?.totalBytes;
@@ -72,7 +72,7 @@ export class ChildOperations implements Children {
       await follow(ctx, this.#deps, { id }, onChange).catch(unlessMissing);
   }
 
-  #find(ctx: Ctx, name: string): Promise<OperationRecord | null> {
+  find(ctx: Ctx, name: string): Promise<OperationRecord | null> {
     return this.#deps.operations.find(ctx, childId({ id: this.#parentId, child: name }));
   }
 }
@@ -113,7 +113,8 @@ export function describeStall({ kind, subject, error, progress }: OperationRecor
   return error === '' || progress !== null ? undefined : `waiting for the ${kind} of ${subject} (${error})`;
 }
 
-function rejectIfFailed({ state, error, kind, subject }: OperationRecord): void {
+/** @throws `conflict` with the error of an operation that has failed or was canceled */
+export function rejectIfFailed({ state, error, kind, subject }: OperationRecord): void {
   if (state === 'failed' || state === 'canceled')
     throw new AppError('conflict', splitLines(error || `the ${kind} of ${subject} was canceled`));
 }

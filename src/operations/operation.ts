@@ -130,6 +130,8 @@ export interface RunningOperation<Parameters, Checkpoint = unknown> {
    * Returns any other operation when it has ended. Cancels one whose host was removed, which would never end.
    */
   awaitOther(ctx: Ctx, id: string, onChange?: OnChange): Promise<OperationRecord>;
+  /** For `undo`: true if the step with this name has begun, whether or not it has ended. */
+  hasReached(step: string): boolean;
   /** True if the `attempts` of the current step allow no further one. */
   isLastAttempt(): boolean;
   /**
@@ -160,6 +162,8 @@ export type OnChange = (now: OperationRecord) => void;
 
 /** The operations that an operation has begun. It gives each a name, and each name has at most one child. */
 export interface Children {
+  /** Returns the child with this name, running or ended; null if there is none. */
+  find(ctx: Ctx, name: string): Promise<OperationRecord | null>;
   /**
    * Returns the child with this name, running or ended. Calls `begin` only if there is none.
    * @param begin passes `parent` on to `Operations.begin`, or returns null if there is nothing to do
@@ -210,4 +214,10 @@ export function isUnfinished({ state, ending }: OperationRecord): boolean {
 /** True while more steps may run. */
 export function isAdvancing({ state, ending }: OperationRecord): boolean {
   return state === 'running' && ending === null;
+}
+
+/** Implements `RunningOperation.hasReached`. A step of another version may come after any of this one. */
+export function hasReached({ steps }: OperationKind, current: string, step: string): boolean {
+  const names = steps.map(({ name }) => name);
+  return !names.includes(current) || names.indexOf(current) >= names.indexOf(step);
 }

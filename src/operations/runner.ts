@@ -35,6 +35,7 @@ import { awaitParent, ChildOperations, follow } from './children.js';
 import { type LocalRequests, UnrequestedError } from './local-requests.js';
 import {
   checkpointOf,
+  hasReached,
   isAdvancing,
   isUnfinished,
   type OperationKind,
@@ -338,6 +339,7 @@ class Run {
       containers: this.#containers,
       awaitParent: (ctx) => awaitParent(ctx, this.#deps, operation),
       awaitOther: (ctx, other, onChange) => follow(ctx, this.#deps, { id: other }, onChange),
+      hasReached: (step) => hasReached(kind, operation.step, step),
       isLastAttempt: () => this.#attempts?.isLast ?? false,
       hold: (ctx, hold) => this.#hold(ctx, hold),
       reserve: (ctx) => this.#reserveWhenFree(ctx, kind),

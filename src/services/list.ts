@@ -7,8 +7,8 @@ export async function loadServices(): Promise<Service[]> {
   const modules = await Promise.all([
     import('./snapshots/index.js'),
     import('./moves/index.js'),
-    import('./projects/index.js'),
     import('./imports/index.js'),
+    import('./projects/index.js'),
     import('./backups/index.js'),
     import('./failover/index.js'),
     import('./replication/index.js'),

@@ -10,20 +10,13 @@ declare module '../../admin/contract.js' {
   }
 }
 
-export interface ImportRouteDeps {
-  readonly ctx: Ctx;
-  readonly imports: Pick<Imports, 'importVolume'>;
-}
-
-const options = z.record(z.string(), z.string());
-
-export function importRoutes({ ctx, imports }: ImportRouteDeps) {
+export function importRoutes(ctx: Ctx, imports: Imports) {
   return [
     post('/v1/imports/volumes', {
       input: z.strictObject({
         volume: z.string(),
         from: z.string().optional(),
-        options,
+        options: z.record(z.string(), z.string()),
         recreate: z.boolean(),
       }),
       handle: (request) => imports.importVolume(ctx, request),

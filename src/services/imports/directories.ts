@@ -121,6 +121,9 @@ export interface Directories {
   syncVolumes(ctx: Ctx, directory: string): Promise<void>;
 }
 
+/** Takes the ID of an operation, which names the jobs. */
+export type DirectoriesOf = (operation: string) => Directories;
+
 /**
  * The attributes of btrfs fit no other file system, and xfs shows its ACLs once more as `trusted.SGI_ACL_*`.
  * With a filter for attributes, rsync no longer skips `system.*` by itself.

@@ -29,12 +29,12 @@ import { few, quote } from '../../lib/text.js';
 import { type OperationKind, RETRY_ALWAYS, type RunningOperation } from '../../operations/operation.js';
 import { mayAbandonLater, type Population } from '../../operations/populating/populator.js';
 import { rejectUnlessRoom } from '../../operations/populating/space.js';
+import type { Core } from '../core.js';
 import { checkScheduleOfNewVolume } from '../snapshots/schedule-limits.js';
 import { poolOf } from '../../volumes/records/volume.js';
-import type { ImportDeps } from './deps.js';
-import type { Comparison, CopyPair, Directories, Equality } from './directories.js';
+import type { Comparison, CopyPair, Directories, DirectoriesOf, Equality } from './directories.js';
 import { keptDirectoryOf, type Original, Originals } from './originals.js';
-import { anonymousVolumeOf, chooseSize, type ImportPlan, planShape, type Source } from './plan.js';
+import { chooseSize, type ImportPlan, importPlanShape, type Source } from './plan.js';
 import { finalErrorOf, findUsers, pinnedNames, RecreatedUsers, removeUsers } from './users.js';
 
 const IMPORT = 'import';
@@ -67,11 +67,12 @@ const checkpointShape = z.object({
 
 type Checkpoint = z.infer<typeof checkpointShape>;
 
-export function importKind(deps: ImportDeps): OperationKind<ImportPlan, Checkpoint> {
-  const of = (operation: RunningOperation<ImportPlan, Checkpoint>) => new Import(deps, operation);
+export function importKind(core: Core, directoriesOf: DirectoriesOf): OperationKind<ImportPlan, Checkpoint> {
+  const of = (operation: RunningOperation<ImportPlan, Checkpoint>) =>
+    new Import(core, directoriesOf(operation.id), operation);
   return {
     name: IMPORT,
-    parameters: planShape,
+    parameters: importPlanShape,
     checkpoint: checkpointShape,
     steps: [
       { name: 'measuring the files', run: (ctx, operation) => of(operation).measure(ctx) },
@@ -96,20 +97,20 @@ export function importKind(deps: ImportDeps): OperationKind<ImportPlan, Checkpoi
 
 /** The steps of one import. */
 class Import {
-  readonly #deps: ImportDeps;
+  readonly #core: Core;
   readonly #operation: RunningOperation<ImportPlan, Checkpoint>;
   readonly #sources: readonly Source[];
   readonly #directories: Directories;
   readonly #originals: Originals;
   readonly #users: RecreatedUsers;
 
-  constructor(deps: ImportDeps, operation: RunningOperation<ImportPlan, Checkpoint>) {
-    this.#deps = deps;
+  constructor(core: Core, directories: Directories, operation: RunningOperation<ImportPlan, Checkpoint>) {
+    this.#core = core;
     this.#operation = operation;
     this.#sources = operation.parameters.sources;
-    this.#directories = deps.directoriesOf(operation.id);
-    this.#originals = new Originals(deps, operation.id);
-    this.#users = new RecreatedUsers(deps, operation.containers, operation.parameters.copiedPaths);
+    this.#directories = directories;
+    this.#originals = new Originals(core.engine, directories, operation.id);
+    this.#users = new RecreatedUsers(core.engine, operation.containers, operation.parameters.copiedPaths);
   }
 
   async measure(ctx: Ctx): Promise<void> {
@@ -126,7 +127,7 @@ class Import {
       const usage = await this.#directories.measure(ctx, directory);
       sizes.push({
         bytes: usage.bytes,
-        option: chooseSize(name, usage, given, this.#deps.defaults.sizeBytes),
+        option: chooseSize(name, usage, given, this.#core.defaults.sizeBytes),
       });
     }
     await this.#operation.saveCheckpoint(ctx, { sizes });
@@ -135,13 +136,13 @@ class Import {
   async create(ctx: Ctx): Promise<void> {
     for (const source of this.#sources) {
       const options = { ...this.#operation.parameters.options, size: this.#sizeOf(source).option };
-      await this.#deps.populator.create(ctx, this.#populationOf(source), { options });
+      await this.#core.populator.create(ctx, this.#populationOf(source), { options });
     }
     const needs = this.#sources.map((source) => ({ name: source.name, bytes: this.#sizeOf(source).bytes }));
-    await rejectUnlessRoom(ctx, this.#deps, needs, 'choose another pool with -o pool');
+    await rejectUnlessRoom(ctx, this.#core, needs, 'choose another pool with -o pool');
     for (const { name, bytes } of needs) {
-      const volume = await this.#deps.records.fetch(ctx, name);
-      if (volume !== null) await checkScheduleOfNewVolume(poolOf(this.#deps.pools, volume), volume, bytes);
+      const volume = await this.#core.records.fetch(ctx, name);
+      if (volume !== null) await checkScheduleOfNewVolume(poolOf(this.#core.pools, volume), volume, bytes);
     }
   }
 
@@ -159,7 +160,7 @@ class Import {
    * A repeated step starts over, because a power failure may have damaged the copy.
    */
   async compare(ctx: Ctx): Promise<void> {
-    const users = await findUsers(ctx, this.#deps, this.#operation.parameters);
+    const users = await findUsers(ctx, this.#core.engine, this.#operation.parameters);
     const changedSince = users.some(({ wasRunning }) => wasRunning)
       ? await this.#compareWhileRunning(ctx)
       : undefined;
@@ -175,7 +176,9 @@ class Import {
   }
 
   async setAside(ctx: Ctx): Promise<void> {
-    const locals = this.#sources.filter(({ conversion, local }) => (local ?? conversion) !== undefined);
+    const locals = this.#sources.filter(
+      (one) => (one.local ?? one.renamedTo ?? one.anonymousVolume) !== undefined,
+    );
     const originals = locals.map((source) => this.#originalOf(source));
     await this.#suspendUsers(ctx, HALFWAY);
     await forEachConcurrently(originals, AT_ONCE, (original) => this.#originals.prepare(ctx, original));
@@ -187,16 +190,15 @@ class Import {
   }
 
   async replace(ctx: Ctx): Promise<void> {
-    const { populator } = this.#deps;
+    const { populator } = this.#core;
     await this.#operation.saveCheckpoint(ctx, { phase: 'replacing' });
     const { override } = this.#operation.parameters;
-    await removeUsers(ctx, this.#deps, this.#users, this.#operation.parameters);
+    await removeUsers(ctx, this.#core.engine, this.#users, this.#operation.parameters);
     // No rename keeps a container from an anonymous volume, so one may have run until now.
-    for (const source of this.#sources.filter(anonymousVolumeOf))
-      if ((await this.#deps.records.fetch(ctx, source.name))?.populating)
+    for (const source of this.#sources.filter((one) => one.anonymousVolume !== undefined))
+      if ((await this.#core.records.fetch(ctx, source.name))?.populating)
         await this.#catchUpIfPossible(ctx, source);
-    if (override) await this.#deps.disk.write(ctx, override.file);
-    await this.#recordConversions(ctx);
+    if (override) await this.#core.userDisk.write(ctx, override.file);
     await this.#operation.containers.unpin(ctx, pinnedNames(this.#operation.parameters));
     for (const source of this.#sources) await this.#replaceLocal(ctx, source);
     const directory = this.#sources.find(({ local }) => local !== undefined)?.local?.directory;
@@ -234,7 +236,7 @@ class Import {
       if (!isBack) orphans.push(source.name);
       // Deletes the copies before the containers start, because they cannot start on a full disk.
       const ending = isBack
-        ? this.#deps.populator.abandon(ctx, this.#populationOf(source))
+        ? this.#core.populator.abandon(ctx, this.#populationOf(source))
         : this.#keepCopy(ctx, source);
       await ending.catch((reason: unknown) => notFreed.push(reason));
     }
@@ -257,8 +259,8 @@ class Import {
     const { file } = this.#operation.parameters.override ?? {};
     if (file === undefined) return;
     const test = { ...file, path: `${file.path}.test`, realPath: `${file.realPath}.test` };
-    await this.#deps.disk.write(ctx, test);
-    await this.#deps.disk.write(ctx, { ...test, copy: null });
+    await this.#core.userDisk.write(ctx, test);
+    await this.#core.userDisk.write(ctx, { ...test, copy: null });
   }
 
   /** Copies each file again whose content differs, and returns the time from which a change counts as new. */
@@ -274,26 +276,9 @@ class Import {
     return changedSince;
   }
 
-  async #recordConversions(ctx: Ctx): Promise<void> {
-    const { override, project } = this.#operation.parameters;
-    const added = this.#sources.flatMap(({ conversion }) => conversion ?? []);
-    if (project === undefined || added.length === 0) return;
-    await this.#deps.tracker.change(ctx, project, ({ protection, ...state }) => {
-      if (protection === undefined) return state;
-      const others = protection.conversions.filter(
-        ({ volume }) => !added.some((one) => one.volume === volume),
-      );
-      const conversions = [...others, ...added];
-      return {
-        ...state,
-        protection: { ...protection, conversions, override: override?.file.path ?? protection.override },
-      };
-    });
-  }
-
   /** Returns true if a container ran. */
   async #suspendUsers(ctx: Ctx, danger?: string): Promise<boolean> {
-    const users = await findUsers(ctx, this.#deps, this.#operation.parameters);
+    const users = await findUsers(ctx, this.#core.engine, this.#operation.parameters);
     await this.#users.suspend(ctx, users, danger);
     return users.some(({ wasRunning }) => wasRunning);
   }
@@ -303,14 +288,14 @@ class Import {
    * renamed, because a restart policy or `compose up` would otherwise start the application on it.
    */
   async #keepCopy(ctx: Ctx, source: Source): Promise<void> {
-    const { populator, records, renameVolume } = this.#deps;
+    const { populator, records } = this.#core;
     const { containers, id, volumes } = this.#operation;
     await containers.suspend(ctx, [], { danger: UNVERIFIED });
     await populator.complete(ctx, this.#populationOf(source));
     const copy = volumes.find(({ name }) => name === source.name);
     if (copy === undefined || (await records.fetch(ctx, copy.name))?.id !== copy.id) return;
     await records.unreserve(ctx, copy.name, id);
-    await renameVolume(ctx, copy, this.#unverifiedNameOf(copy.name));
+    await this.#core.volumes.rename(ctx, copy, this.#unverifiedNameOf(copy.name));
   }
 
   #unverifiedNameOf(name: string): string {
@@ -349,7 +334,7 @@ class Import {
   }
 
   async #describeOriginal(ctx: Ctx, source: Source): Promise<string> {
-    const anonymous = anonymousVolumeOf(source);
+    const anonymous = source.anonymousVolume;
     if (anonymous !== undefined) return `stays in the local volume ${anonymous} until a prune`;
     if (source.keptAs === undefined) return `is kept in ${keptDirectoryOf(source)}`;
     const isKept = await this.#originals.isKept(ctx, source);
@@ -382,7 +367,7 @@ class Import {
     directory: string,
     work: (pair: CopyPair) => Promise<Result>,
   ): Promise<Result> {
-    return this.#deps.populator.write(ctx, this.#populationOf(source), (to) =>
+    return this.#core.populator.write(ctx, this.#populationOf(source), (to) =>
       this.#originals.read(ctx, this.#originalOf(source), directory, (from) => work({ from, to })),
     );
   }
@@ -415,7 +400,7 @@ class Import {
     await this.#originals.removeLocal(ctx, name);
     // Registers the volume without options, because Compose 1 rejects a volume whose options differ from the
     // Compose file.
-    await this.#deps.engine.registerVolume(ctx, name, { labels: local.labels, options: {} });
+    await this.#core.engine.registerVolume(ctx, name, { labels: local.labels, options: {} });
   }
 
   /**

@@ -1,13 +1,16 @@
 /** Begins imports on this host. It finds most reasons for a failure before it records an operation. */
+import type { Parent } from '../../cluster/state/operation-record.js';
+import type { OperationRecord } from '../../cluster/state/records.js';
 import type { Ctx } from '../../context.js';
-
 import type { Volume } from '../../docker/shapes.js';
 import { AppError } from '../../errors.js';
-
-import type { OperationKind } from '../../operations/operation.js';
-
+import { nameByTime } from '../../lib/snapshot-names.js';
+import type { OperationKind, RunningOperation } from '../../operations/operation.js';
+import type { OperationWith } from '../../operations/operations.js';
 import { parseVolumeName } from '../../volumes/records/volume.js';
-import type { ImportDeps } from './deps.js';
+import type { Core } from '../core.js';
+import type { DirectoriesOf } from './directories.js';
+import { Export, type ExportPlan } from './export.js';
 import { importKind } from './import-kind.js';
 import { directorySource, type ImportPlan, localSource, rejectUnfitOptions, type Source } from './plan.js';
 import { findUsers } from './users.js';
@@ -34,11 +37,13 @@ export interface BegunImport {
 export class Imports {
   /** For the runner. */
   readonly kind: OperationKind<ImportPlan>;
-  readonly #deps: ImportDeps;
+  readonly #core: Core;
+  readonly #directoriesOf: DirectoriesOf;
 
-  constructor(deps: ImportDeps) {
-    this.#deps = deps;
-    this.kind = importKind(deps);
+  constructor(core: Core, directoriesOf: DirectoriesOf) {
+    this.#core = core;
+    this.#directoriesOf = directoriesOf;
+    this.kind = importKind(core, directoriesOf);
   }
 
   /**
@@ -47,23 +52,16 @@ export class Imports {
    */
   async importVolume(ctx: Ctx, request: VolumeImportRequest): Promise<BegunImport> {
     const { volume: name, from, options, recreate } = request;
-    const running = await this.#findRunning(ctx, ({ sources }) =>
-      sources.some((one) => one.name === name && (from === undefined || one.directory === from)),
-    );
-    if (running !== undefined) return begunOf(running);
-    const all = await this.#deps.engine.list(ctx, 'volumes');
+    const running = await this.#findRunning(ctx, request);
+    if (running !== undefined) return begunOf(running, running.parameters);
+    const all = await this.#core.engine.list(ctx, 'volumes');
     const source =
       from === undefined
         ? localSource(this.#findLocal(parseVolumeName(name), all), all)
         : directorySource(name, from, all);
     const plan = { sources: [source], options, recreate, copiedPaths: {} };
     await this.check(ctx, plan);
-    return this.begin(ctx, name, plan);
-  }
-
-  /** Returns the ID of the import that converts a project now. */
-  async runningFor(ctx: Ctx, project: string): Promise<string | null> {
-    return (await this.#findRunning(ctx, (plan) => plan.project === project))?.id ?? null;
+    return begunOf(await this.begin(ctx, name, plan), plan);
   }
 
   /**
@@ -74,16 +72,27 @@ export class Imports {
     rejectUnfitOptions(plan.options);
     for (const source of plan.sources) {
       await this.#rejectNameConflict(ctx, source);
-      await this.#deps.populator.check(ctx, source.name, plan.options);
+      await this.#core.populator.check(ctx, source.name, plan.options);
     }
-    await findUsers(ctx, this.#deps, plan);
+    await findUsers(ctx, this.#core.engine, plan);
   }
 
   /** Begins an import that has passed `check`. */
-  async begin(ctx: Ctx, subject: string, plan: ImportPlan): Promise<BegunImport> {
-    const { node, operations } = this.#deps;
-    const { id } = await operations.begin(ctx, this.kind, { subject, volumes: [], node, parameters: plan });
-    return begunOf({ id, plan });
+  begin(ctx: Ctx, subject: string, plan: ImportPlan, parent?: Parent): Promise<OperationRecord> {
+    const { node, operations } = this.#core;
+    return operations.begin(ctx, this.kind, { subject, volumes: [], node, parameters: plan, parent });
+  }
+
+  /** Returns a free path for the `renamedTo` of a directory. */
+  async pathForOriginal(ctx: Ctx, subject: string, directory: string): Promise<string> {
+    const usual = `${directory}.before-openebs`;
+    const isFree = (await this.#directoriesOf(subject).inspect(ctx, usual)) === null;
+    return isFree ? usual : nameByTime(new Date(), new Set(), `${usual}-`);
+  }
+
+  /** Returns the way back from an import, for the steps of an operation that has reserved the volumes. */
+  exportOf(operation: RunningOperation<ExportPlan>): Export {
+    return new Export(this.#core, this.#directoriesOf(operation.id), operation);
   }
 
   #findLocal(name: string, all: readonly Volume[]): Volume {
@@ -100,7 +109,7 @@ export class Imports {
    * either would lose data.
    */
   async #rejectNameConflict(ctx: Ctx, { name, directory, local }: Source): Promise<void> {
-    if (local === undefined || (await this.#deps.records.fetchRecord(ctx, name)) === null) return;
+    if (local === undefined || (await this.#core.records.fetchRecord(ctx, name)) === null) return;
     throw new AppError(
       'conflict',
       `the plugin has a volume ${name} already, and the local volume ${name} of host ${this.#host()} is another one. To keep both, ` +
@@ -108,24 +117,22 @@ export class Imports {
     );
   }
 
-  async #findRunning(ctx: Ctx, matches: (plan: ImportPlan) => boolean): Promise<RunningImport | undefined> {
-    const { node, operations } = this.#deps;
-    return (await operations.runningOf(ctx, this.kind))
-      .filter((one) => one.node === node)
-      .map(({ id, parameters }) => ({ id, plan: parameters }))
-      .find(({ plan }) => matches(plan));
+  async #findRunning(
+    ctx: Ctx,
+    { from, volume }: VolumeImportRequest,
+  ): Promise<OperationWith<ImportPlan> | undefined> {
+    const { node, operations } = this.#core;
+    const isRequested = ({ directory, name }: Source) =>
+      name === volume && (from === undefined || directory === from);
+    const all = await operations.runningOf(ctx, this.kind);
+    return all.find((one) => one.node === node && one.parameters.sources.some(isRequested));
   }
 
   #host(): string {
-    return this.#deps.records.nodeName(this.#deps.node);
+    return this.#core.records.nodeName(this.#core.node);
   }
 }
 
-interface RunningImport {
-  readonly id: string;
-  readonly plan: ImportPlan;
-}
-
-function begunOf({ id, plan }: RunningImport): BegunImport {
+function begunOf({ id }: OperationRecord, plan: ImportPlan): BegunImport {
   return { operation: id, originals: plan.sources.flatMap(({ keptAs }) => keptAs ?? []) };
 }

@@ -6,12 +6,12 @@
  */
 import path from 'node:path';
 import type { Ctx } from '../../context.js';
+import type { DockerClient } from '../../docker/client.js';
 import type { Volume } from '../../docker/shapes.js';
 import { AppError, hasCode } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
-import type { ImportDeps } from './deps.js';
 import type { Directories, CopySource } from './directories.js';
-import { anonymousVolumeOf, freeName, rejectUnknownLayout, type Source } from './plan.js';
+import { freeName, rejectUnknownLayout, type Source } from './plan.js';
 
 /** A volume that keeps an original has the ID of its import in this label. */
 const KEPT_LABEL = 'openebs.import';
@@ -42,14 +42,14 @@ function directoryOfVolume(name: string, directoryOfAnother: string): string {
 
 /** The originals of one import. Each method can be repeated. */
 export class Originals {
-  readonly #deps: Pick<ImportDeps, 'engine'>;
+  readonly #engine: DockerClient;
   readonly #directories: Directories;
   readonly #operation: string;
 
   /** @param operation the ID of the import */
-  constructor(deps: ImportDeps, operation: string) {
-    this.#deps = deps;
-    this.#directories = deps.directoriesOf(operation);
+  constructor(engine: DockerClient, directories: Directories, operation: string) {
+    this.#engine = engine;
+    this.#directories = directories;
     this.#operation = operation;
   }
 
@@ -65,10 +65,9 @@ export class Originals {
   ): Promise<Result> {
     const { identity, keptAs, name } = original;
     const volume =
-      anonymousVolumeOf(original) ??
-      (keptAs === undefined || directory !== original.directory ? keptAs : name);
+      original.anonymousVolume ?? (keptAs === undefined || directory !== original.directory ? keptAs : name);
     // For a job, Docker would create a volume that is missing.
-    if (volume !== undefined && (await this.#deps.engine.inspect(ctx, 'volumes', volume))?.Driver !== 'local')
+    if (volume !== undefined && (await this.#engine.inspect(ctx, 'volumes', volume))?.Driver !== 'local')
       throw goneError(original);
     return work({ directory, identity, volume }).catch((reason: unknown) => {
       throw hasCode(reason, 'not_found') ? goneError(original) : reason;
@@ -80,7 +79,7 @@ export class Originals {
    * that has begun.
    */
   async isKept(ctx: Ctx, { keptAs }: Source): Promise<boolean> {
-    const kept = keptAs === undefined ? null : await this.#deps.engine.inspect(ctx, 'volumes', keptAs);
+    const kept = keptAs === undefined ? null : await this.#engine.inspect(ctx, 'volumes', keptAs);
     return kept?.Driver === 'local' && kept.Labels[KEPT_LABEL] === this.#operation;
   }
 
@@ -130,7 +129,7 @@ export class Originals {
     }
     if (!(await this.#directories.putBack(ctx, { from, to: keptDirectoryOf(original) }))) return false;
     await failPoint('after import has put the original back');
-    await this.#deps.engine.remove(ctx, 'volumes', keptAs);
+    await this.#engine.remove(ctx, 'volumes', keptAs);
     return true;
   }
 
@@ -151,13 +150,13 @@ export class Originals {
       rejectUnknownLayout(volume);
       await this.#moveInto(ctx, from, await this.#volumeForLateFiles(ctx, name));
     }
-    await this.#deps.engine.remove(ctx, 'volumes', name);
+    await this.#engine.remove(ctx, 'volumes', name);
     await failPoint('after import has removed the local volume');
   }
 
   /** Lists the volumes in which `removeLocal` has kept files. */
   async volumesWithLateFiles(ctx: Ctx): Promise<Volume[]> {
-    const all = await this.#deps.engine.list(ctx, 'volumes');
+    const all = await this.#engine.list(ctx, 'volumes');
     return all.filter(({ Labels }) => Labels[LATE_LABEL] === this.#operation);
   }
 
@@ -176,14 +175,14 @@ export class Originals {
   async #volumeForLateFiles(ctx: Ctx, name: string): Promise<string> {
     for (const left of await this.volumesWithLateFiles(ctx))
       if (!(await this.#hasFiles(ctx, left.Mountpoint))) return left.Name;
-    const fresh = freeName(name, 'meanwhile', await this.#deps.engine.list(ctx, 'volumes'));
+    const fresh = freeName(name, 'meanwhile', await this.#engine.list(ctx, 'volumes'));
     await this.#create(ctx, fresh, LATE_LABEL);
     return fresh;
   }
 
   #create(ctx: Ctx, name: string, label: string): Promise<void> {
     const Labels = { [label]: this.#operation };
-    return this.#deps.engine.create(ctx, 'volumes', name, {
+    return this.#engine.create(ctx, 'volumes', name, {
       Driver: 'local',
       DriverOpts: NEVER_PRUNED,
       Labels,
@@ -199,7 +198,7 @@ export class Originals {
   }
 
   async #find(ctx: Ctx, name: string): Promise<Volume | undefined> {
-    return (await this.#deps.engine.list(ctx, 'volumes')).find((one) => one.Name === name);
+    return (await this.#engine.list(ctx, 'volumes')).find((one) => one.Name === name);
   }
 }
 

@@ -9,7 +9,6 @@ import { quote } from '../../lib/text.js';
 import { HASH_LABEL } from '../../docker/saved-container.js';
 import { directoryOptions } from '../../config/volume-options/options.js';
 import type { Volume } from '../../docker/shapes.js';
-import { conversionShape } from '../projects/places/shapes.js';
 import type { DirectoryUsage } from './directories.js';
 
 const texts = z.record(z.string(), z.string());
@@ -29,16 +28,19 @@ const sourceShape = z.object({
    * in place.
    */
   keptAs: z.string().optional(),
-  /** The path that a directory of a project gets, so that nothing goes on with its stale data. */
+  /**
+   * For a directory whose containers get the new volume in its place: its new path, so that nothing goes on
+   * with its stale data.
+   */
   renamedTo: z.string().optional(),
-  /** Only for a place of a project. Its containers get the new volume in place of it. */
-  conversion: conversionShape.optional(),
+  /** The anonymous volume that has the directory. Its containers get the new volume in its place. */
+  anonymousVolume: z.string().optional(),
 });
 
 /** Where the files of one new volume come from. */
 export type Source = z.infer<typeof sourceShape>;
 
-export const planShape = z.object({
+export const importPlanShape = z.object({
   sources: z.array(sourceShape),
   /** The texts of `-o`, for each new volume. */
   options: texts,
@@ -48,11 +50,11 @@ export const planShape = z.object({
   copiedPaths: z.record(z.string(), z.array(z.string()).readonly()),
   /** Any container may be created again. */
   recreate: z.boolean(),
-  /** The Compose file to write for the conversions, and whether Compose will read it. It has no secret. */
+  /** The Compose file that names the new volumes, and whether Compose will read it. It has no secret. */
   override: z.object({ file: savedFileShape, isRead: z.boolean() }).optional(),
 });
 
-export type ImportPlan = z.infer<typeof planShape>;
+export type ImportPlan = z.infer<typeof importPlanShape>;
 
 /**
  * With the first label, Compose would offer to delete the volume after its file is edited. With the second,
@@ -65,11 +67,6 @@ const BYTES_PER_FILE = 16_384;
 /** rsync writes a changed file beside its first copy, and the file system needs room for itself. */
 const ROOM_FACTOR = 2.5;
 const MAX_NAME_LENGTH = 240;
-
-/** Returns the anonymous volume that has the files of a source. */
-export function anonymousVolumeOf({ conversion }: Source): string | undefined {
-  return conversion?.from === 'anonymous volume' ? conversion.source : undefined;
-}
 
 /**
  * Checks that the options fit an import.

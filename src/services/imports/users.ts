@@ -4,6 +4,7 @@
  */
 import { posix } from 'node:path';
 import type { Ctx } from '../../context.js';
+import type { DockerClient } from '../../docker/client.js';
 import { usedContainersOf } from '../../docker/container-spec.js';
 import { obstacleOf } from '../../docker/container-state.js';
 import { nameOf } from '../../docker/containers.js';
@@ -21,11 +22,8 @@ import {
 import { readCopiedFiles } from '../../docker/copied-files.js';
 import type { OperationContainers } from '../../operations/suspension/operation-containers.js';
 import { rejectUnlessRestartable } from '../../operations/suspension/suspensions.js';
-import type { ImportDeps } from './deps.js';
-import { anonymousVolumeOf, boundDirectoryOf, type ImportPlan, type Source } from './plan.js';
+import { boundDirectoryOf, type ImportPlan, type Source } from './plan.js';
 import { withOverride, withRemounts } from './mounts.js';
-
-type Deps = Pick<ImportDeps, 'engine'>;
 
 /** The inspected containers of this host. */
 interface HostContainers {
@@ -40,17 +38,17 @@ interface HostContainers {
  * @throws `in_use` if it may not or cannot do that, or if a running container can write to a directory that
  * it imports
  */
-export async function findUsers(ctx: Ctx, deps: Deps, plan: ImportPlan): Promise<SavedContainer[]> {
-  const { users, others } = await inspectUsers(ctx, deps, (one) => hasSource(one, plan));
-  await rejectWriters(ctx, deps, others, plan);
+export async function findUsers(ctx: Ctx, engine: DockerClient, plan: ImportPlan): Promise<SavedContainer[]> {
+  const { users, others } = await inspectUsers(ctx, engine, (one) => hasSource(one, plan));
+  await rejectWriters(ctx, engine, others, plan);
   const saved = saveAll(users);
-  if (!plan.recreate) await rejectForeignContainers(ctx, deps, users, plan);
+  if (!plan.recreate) await rejectForeignContainers(ctx, engine, users, plan);
   return saved;
 }
 
 export async function inspectUsers(
   ctx: Ctx,
-  { engine }: Deps,
+  engine: DockerClient,
   isUser: (container: Container) => boolean,
 ): Promise<HostContainers> {
   const all: Container[] = [];
@@ -75,7 +73,7 @@ function localNames({ sources }: ImportPlan): string[] {
 
 /** Returns the local volumes that have the originals. */
 export function pinnedNames(plan: ImportPlan): string[] {
-  return [...localNames(plan), ...plan.sources.flatMap((source) => anonymousVolumeOf(source) ?? [])];
+  return [...localNames(plan), ...plan.sources.flatMap(({ anonymousVolume }) => anonymousVolume ?? [])];
 }
 
 function hasSource(container: Container, plan: ImportPlan): boolean {
@@ -104,7 +102,7 @@ function withDependants(users: readonly Container[], all: readonly Container[]):
  */
 async function rejectWriters(
   ctx: Ctx,
-  { engine }: Deps,
+  engine: DockerClient,
   containers: readonly Container[],
   { sources }: ImportPlan,
 ): Promise<void> {
@@ -128,18 +126,19 @@ async function rejectWriters(
 
 /**
  * True if a mount of this path gives access to the files. It ignores mounts of `/` or of Docker's directory,
- * which host tools such as monitors use without writing there. For a place of a project, it ignores all above
+ * which host tools such as monitors use without writing there. For a renamed directory, it ignores all above
  * it, because a manager such as Dockge mounts the directory of all projects.
  */
-function reaches(mounted: string, { conversion, directory, keptAs }: Source): boolean {
+function reaches(mounted: string, { anonymousVolume, directory, keptAs, renamedTo }: Source): boolean {
   const isInside = (inner: string, outer: string) => `${inner}/`.startsWith(`${outer}/`);
   if (isInside(mounted, directory)) return true;
-  return (keptAs ?? conversion) === undefined && !['', '/'].includes(mounted) && isInside(directory, mounted);
+  const staysInUse = (keptAs ?? renamedTo ?? anonymousVolume) === undefined;
+  return staysInUse && !['', '/'].includes(mounted) && isInside(directory, mounted);
 }
 
 async function rejectForeignContainers(
   ctx: Ctx,
-  { engine }: Deps,
+  engine: DockerClient,
   users: readonly Container[],
   plan: ImportPlan,
 ): Promise<void> {
@@ -165,12 +164,12 @@ async function rejectForeignContainers(
  * The containers that an operation stops, and creates again with other mounts. Each method can be repeated.
  */
 export class RecreatedUsers {
-  readonly #deps: Deps;
+  readonly #engine: DockerClient;
   readonly #containers: OperationContainers;
   readonly #copiedPaths: ImportPlan['copiedPaths'];
 
-  constructor(deps: Deps, containers: OperationContainers, copiedPaths: ImportPlan['copiedPaths']) {
-    this.#deps = deps;
+  constructor(engine: DockerClient, containers: OperationContainers, copiedPaths: ImportPlan['copiedPaths']) {
+    this.#engine = engine;
     this.#containers = containers;
     this.#copiedPaths = copiedPaths;
   }
@@ -201,29 +200,30 @@ export class RecreatedUsers {
       all.map((one) => ({ ...one, spec: change(one.spec) })),
     );
     for (const { id } of all.toReversed()) {
-      await this.#deps.engine.remove(ctx, 'containers', id);
+      await this.#engine.remove(ctx, 'containers', id);
       await failPoint('after import has removed a container');
     }
   }
 
   async #withCopiedFiles(ctx: Ctx, container: SavedContainer): Promise<SavedContainer> {
     const paths = new Map(Object.entries(this.#copiedPaths)).get(container.service) ?? [];
-    return { ...container, copiedFiles: await readCopiedFiles(ctx, this.#deps.engine, container, paths) };
+    return { ...container, copiedFiles: await readCopiedFiles(ctx, this.#engine, container, paths) };
   }
 }
 
 /** Removes the users of an import, including those created since their stop, because it must continue. */
 export async function removeUsers(
   ctx: Ctx,
-  deps: Deps,
+  engine: DockerClient,
   recreated: RecreatedUsers,
   plan: ImportPlan,
 ): Promise<void> {
-  const { users } = await inspectUsers(ctx, deps, (one) => hasSource(one, plan));
+  const { users } = await inspectUsers(ctx, engine, (one) => hasSource(one, plan));
   const { override, sources } = plan;
-  const remounts = sources.flatMap(({ conversion, local, name }) =>
-    conversion && !local ? { from: conversion.source, to: name } : [],
-  );
+  const remounts = sources.flatMap(({ anonymousVolume, directory, name, renamedTo }) => {
+    const from = renamedTo === undefined ? anonymousVolume : directory;
+    return from === undefined ? [] : { from, to: name };
+  });
   await recreated.remove(ctx, saveAll(users), (spec) => {
     const changed = withRemounts(withoutLocalDriver(spec, localNames(plan)), remounts);
     return override ? withOverride(changed, override.file.path, override.isRead) : changed;

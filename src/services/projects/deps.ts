@@ -12,7 +12,7 @@ import type { OwnEvents } from '../../docker/own-events.js';
 
 export interface ProjectDeps extends ProjectHostDeps {
   readonly definitions: Pick<Definitions, 'capture' | 'readHere' | 'withPresentFiles'>;
-  readonly tracker: Pick<ProjectTracker, 'adopt' | 'lookAgain' | 'placesOf'>;
+  readonly tracker: ProjectTracker;
   readonly liveness: Pick<Liveness, 'unavailableMs'>;
   readonly operations: Operations;
   readonly events: Pick<OwnEvents, 'note'>;

@@ -5,6 +5,7 @@ import type { Ctx } from '../../context.js';
 import { hasCode } from '../../errors.js';
 import { isUnavailable } from '../../volumes/records/liveness.js';
 import type { Core } from '../core.js';
+import { importsPlugin } from '../imports/front.js';
 import { plugin as movesPlugin } from '../moves/plugin.js';
 import type { ServicePlugin } from '../service.js';
 import { plugin as snapshotsPlugin } from '../snapshots/plugin.js';
@@ -21,6 +22,8 @@ import { configurationShape } from './manifest.js';
 import { projectMetrics } from './metrics.js';
 import { findDefinedMounts } from './definition/writable.js';
 import { createScanner } from './places/scan.js';
+import { protectionRoutes } from './protection/admin-routes.js';
+import { Protections } from './protection/protections.js';
 import { ProjectReports } from './reports.js';
 import { ProjectSnapshotSchedules } from './snapshot-schedules.js';
 import { ProjectTracker } from './tracker.js';
@@ -111,6 +114,7 @@ export const plugin: ServicePlugin<ProjectsApi> = {
     const projects = new ProjectService(deps);
     const projectMoves = new ProjectMoves(deps, projects.locks);
     projectMoves.serve(ctx, link);
+    const protections = new Protections(core, projects, reports, apiOf(importsPlugin), deps.moves);
     const inspection = {
       engine,
       files,
@@ -132,9 +136,10 @@ export const plugin: ServicePlugin<ProjectsApi> = {
       });
     return {
       api: { projects, sending: deps, definitions, disk, tracker, reports, forwarding },
-      kinds: [...projects.kinds, ...projectMoves.kinds],
+      kinds: [...projects.kinds, ...projectMoves.kinds, ...protections.kinds],
       routes: [
         ...forwarding.share(projectRoutes({ ctx, projects, projectMoves, definitions, disk, inspection })),
+        ...forwarding.share(protectionRoutes(ctx, protections)),
         ...projectHostRoutes({ ctx, forwarding, inspection }),
       ],
       schedules: [new ProjectSnapshotSchedules({ projects, tracker, checkRoutineSpace })],

@@ -39,7 +39,7 @@ export class ProjectLocks {
     this.#deps = deps;
   }
 
-  /** Counts the operations of a later service as changes of the project that their parameters name. */
+  /** Counts the operations of another kind as changes of the project that their parameters name. */
   include(kind: string): void {
     this.#kinds.push(kind);
   }
@@ -49,9 +49,9 @@ export class ProjectLocks {
     return this.#awaited.has(operation);
   }
 
-  /** Returns the operation that changes a project of this host now. */
+  /** Returns the operation that changes a project of this host now: of a parent and its child, the parent. */
   async running(ctx: Ctx, project: string): Promise<OperationRecord | undefined> {
-    return (await this.#deps.operations.running(ctx)).findLast((one) => this.#changes(one, project));
+    return (await this.#deps.operations.running(ctx)).find((one) => this.#changes(one, project));
   }
 
   /** Like `running`, but also finds one that has ended. */

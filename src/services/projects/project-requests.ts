@@ -2,6 +2,7 @@
  * The contract of project snapshots for commands. A project lives on one host, so each method is about this
  * host only.
  */
+import type { Parent } from '../../cluster/state/operation-record.js';
 import type { Ctx } from '../../context.js';
 import type { SnapshotCost } from '../../dataplane/pools/snapshots.js';
 import type { SavedFile } from '../../dataplane/user-files/shapes.js';
@@ -136,6 +137,8 @@ export interface ProjectSnapshotRequest {
   readonly configuration?: Configuration | undefined;
   /** Only for a schedule. */
   readonly periods?: readonly string[] | undefined;
+  /** An operation that has the lock of the project, and takes the snapshot as its child. */
+  readonly parent?: Parent | undefined;
   readonly maxHoldMs?: number | undefined;
 }
 

@@ -2,6 +2,7 @@
  * Carries out the commands about the snapshots of Compose projects: checks a request, writes its draft, and
  * begins its operation.
  */
+import type { Parent } from '../../cluster/state/operation-record.js';
 import type { Ctx } from '../../context.js';
 import type { SnapshotCost } from '../../dataplane/pools/snapshots.js';
 import type { SavedFile } from '../../dataplane/user-files/shapes.js';
@@ -62,7 +63,7 @@ import type {
 } from './project-requests.js';
 import { problemsOf } from './problems.js';
 import { ProjectLocks } from './project-locks.js';
-import { removeSnapshot } from './removal.js';
+import { removeSnapshot, settleUnfinished } from './removal.js';
 import type { RollbackStates } from './replacement.js';
 import { prepareRollback } from './rollback-checks.js';
 import {
@@ -173,8 +174,8 @@ export class ProjectService implements ProjectRequests {
 
   snapshot(ctx: Ctx, request: ProjectSnapshotRequest): Promise<BegunSnapshot> {
     const deps = this.#deps;
-    const { project, name, configuration, periods, maxHoldMs } = request;
-    return this.#locks.run(ctx, project, async () => {
+    const { project, name, configuration, periods, maxHoldMs, parent } = request;
+    const begin = async () => {
       if (name !== undefined) parseSnapshotName(name);
       const deployment = await this.#findDeployment(ctx, project, configuration);
       const objects = await observeProject(ctx, deps, project, { declared: deployment?.volumes ?? [] });
@@ -186,8 +187,11 @@ export class ProjectService implements ProjectRequests {
       // The user has changed the project since the interrupted rollback, so it is no longer reported.
       if (kind === 'manual' && (await findInterruption(ctx, deps, project))?.lacksOnlyFiles === false)
         await deps.files.deleteInterruptedRollback(project);
-      return this.#beginSnapshot(ctx, draft, { stop: [], keep: null, maxHoldMs });
-    });
+      return this.#beginSnapshot(ctx, draft, { stop: [], keep: null, maxHoldMs }, parent);
+    };
+    if (parent === undefined) return this.#locks.run(ctx, project, begin);
+    // An earlier attempt of the parent may have left a draft.
+    return settleUnfinished(ctx, deps, project).then(begin);
   }
 
   prepareUpdate(ctx: Ctx, request: ProjectUpdateRequest): Promise<PreparedUpdate> {
@@ -427,15 +431,20 @@ export class ProjectService implements ProjectRequests {
     ctx: Ctx,
     draft: Manifest,
     how: Omit<ProjectSnapshotParameters, 'project' | 'snapshot'>,
+    parent?: Parent,
   ): Promise<BegunSnapshot> {
     const parameters = { ...how, project: draft.project, snapshot: draft.name };
-    return { operation: await this.#begin(ctx, this.#snapshotKind, parameters), snapshot: viewOf(draft) };
+    return {
+      operation: await this.#begin(ctx, this.#snapshotKind, parameters, parent),
+      snapshot: viewOf(draft),
+    };
   }
 
   async #begin<Parameters extends Pick<Manifest, 'project'>>(
     ctx: Ctx,
     kind: OperationKind<Parameters>,
     parameters: Parameters,
+    parent?: Parent,
   ): Promise<string> {
     const { node, operations } = this.#deps;
     await failPoint('before project operation');
@@ -444,6 +453,7 @@ export class ProjectService implements ProjectRequests {
       volumes: [],
       node,
       parameters,
+      parent,
     });
     return id;
   }

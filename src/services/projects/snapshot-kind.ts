@@ -17,7 +17,7 @@ import { snapshotVolumes } from './volume-operations.js';
 
 export const PROJECT_SNAPSHOT = 'project snapshot';
 
-const parametersShape = z.object({
+export const snapshotParameters = z.object({
   project: z.string(),
   snapshot: z.string(),
   /** IDs of containers that Compose is about to replace. They stop before the snapshot, and not after it. */
@@ -28,7 +28,7 @@ const parametersShape = z.object({
   maxHoldMs: z.number().optional(),
 });
 /** What a project snapshot needs besides its draft. */
-export type ProjectSnapshotParameters = z.infer<typeof parametersShape>;
+export type ProjectSnapshotParameters = z.infer<typeof snapshotParameters>;
 type Running = RunningOperation<ProjectSnapshotParameters>;
 
 /**
@@ -59,7 +59,7 @@ export function projectSnapshotKind(
   const saving = step('saving the snapshot', (ctx, draft, operation) => save(ctx, deps, draft, operation));
   return {
     name: PROJECT_SNAPSHOT,
-    parameters: parametersShape,
+    parameters: snapshotParameters,
     steps: [
       step('keeping the images', async (ctx, draft, operation) => {
         // First, because Compose may have stopped some of them already.

@@ -1,30 +1,20 @@
-/**
- * The commands `project protect` and `project unprotect`. Both continue in the plugin if they are
- * interrupted.
- */
+/** The commands `project protect` and `project unprotect`. Each asks, follows one operation, and prints. */
 import path from 'node:path';
 import type { InputOf } from '../../../admin/contract.js';
-import {
-  type CommandContext,
-  exitCodes,
-  Failure,
-  type Output,
-  printLines,
-  type Run,
-} from '../../../cli/command.js';
+import { exitCodes, Failure, type Output, printLines, type Run } from '../../../cli/command.js';
 import { requireConsent } from '../../../cli/consent.js';
 import { followMove, followOperation } from '../../../cli/operations.js';
 import { facts, size, table } from '../../../cli/output/table.js';
 import { parseOptArguments } from '../../../cli/volume-options.js';
 import { few, forShell, plain } from '../../../lib/text.js';
+import type { ExportPlan } from '../../imports/front.js';
+import type { PlannedPlace, ProtectionPlan } from '../protection/planner.js';
 import { readModel, findErrorWith, toComposeProject } from './configuration.js';
 import { describeProject, notesOnProject, usersOf } from './inspect.js';
 import { type OpenProject, openProject } from './open-project.js';
 import { CHANGE_TIMEOUT_MS, OPERATION_TIMEOUT_MS } from './snapshots.js';
 import { describePlace, gapOf, isBackedUpInPlace } from '../places/place.js';
-import { UNASKED_HOLD_MS, type YesOption } from '../../snapshots/cli/cost.js';
-import type { ExportPlan } from '../../imports/export.js';
-import type { PlannedPlace, ProtectionPlan } from '../protection/protections.js';
+import type { YesOption } from '../../snapshots/cli/cost.js';
 
 interface ProtectOptions extends YesOption {
   readonly pool: string | undefined;
@@ -52,41 +42,29 @@ export const protectProject: Run<ProtectOptions> = async ({ names: [project = ''
     pool,
   };
   const plan = await admin.post('/v1/projects/protection-plans', request, CHANGE_TIMEOUT_MS);
-  await rejectUnfitOverride(open, plan);
-  const text =
-    plan.running === null
-      ? describePlan(open, plan, pool)
-      : `operation ${plan.running} converts the project\n`;
-  if (options.dryRun) return { document: plan, text };
-  let operation = plan.running;
-  if (plan.isNew) {
-    printLines(context, text);
-    await requireConsent(context, options, { question: `Protect ${project}?`, outcome: UNCHANGED });
-    const agreed = plan.places.filter(({ volume }) => volume !== null).map(({ place }) => place.key);
-    ({ operation } = await admin.post('/v1/projects/protections', { ...request, agreed }, CHANGE_TIMEOUT_MS));
+  if ('running' in plan) {
+    if (options.dryRun) return { document: plan, text: `operation ${plan.running} protects the project\n` };
+    const { remarks } = await followMove(context, plan.running);
+    return report(open, [
+      ...remarks,
+      'an earlier command had begun this: if this one has other options, repeat it',
+    ]);
   }
-  const notes = operation === null ? [] : await followConversion(context, operation);
-  for (const volume of plan.moved) await moveVolume(context, volume, pool);
-  if (plan.running !== null && pool !== undefined)
-    notes.push(
-      `an earlier command had begun this: repeat this one to move its other volumes to pool ${pool}`,
-    );
-  if (plan.isNew || plan.running !== null) notes.push(...(await takeFirstSnapshot(context, open)));
-  else notes.push(`project ${project} is protected already, and has nothing new`);
-  return report(open, notes);
+  await rejectUnfitOverride(open, plan);
+  const text = describePlan(open, plan, pool);
+  if (options.dryRun) return { document: plan, text };
+  const nothingNew = [`project ${project} is protected already, and has nothing new`];
+  if (!plan.isNew) return report(open, nothingNew);
+  printLines(context, text);
+  await requireConsent(context, options, { question: `Protect ${project}?`, outcome: UNCHANGED });
+  const agreed = plan.places.filter(({ volume }) => volume !== null).map(({ place }) => place.key);
+  const { operation } = await admin.post(
+    '/v1/projects/protections',
+    { ...request, agreed },
+    CHANGE_TIMEOUT_MS,
+  );
+  return report(open, operation === null ? nothingNew : (await followMove(context, operation)).remarks);
 };
-
-async function followConversion(context: CommandContext, operation: string): Promise<string[]> {
-  const { remarks } = await followOperation(context, operation, OPERATION_TIMEOUT_MS);
-  return [...remarks, 'when everything works, remove the originals to free their space'];
-}
-
-/** If this command is interrupted, its repetition moves the rest. */
-async function moveVolume(context: CommandContext, volume: string, pool: string | undefined): Promise<void> {
-  context.printError(`moving volume ${volume} to pool ${pool ?? ''}\n`);
-  const { id } = await context.admin.post('/v1/moves', { volume, pool, restart: true }, CHANGE_TIMEOUT_MS);
-  if (id !== null) await followMove(context, id);
-}
 
 async function report({ admin, view }: OpenProject, notes: readonly string[]): Promise<Output> {
   const inspection = await admin.post('/v1/projects/inspections', { project: view.name }, CHANGE_TIMEOUT_MS);
@@ -117,30 +95,6 @@ async function rejectUnfitOverride(open: OpenProject, { override }: ProtectionPl
     `It says: ${error}`,
     'Upgrade Compose, or name the places that stay as they are with --keep',
   ]);
-}
-
-/** So that the next update can be undone at once. */
-async function takeFirstSnapshot(
-  context: CommandContext,
-  { admin, view: { name: project } }: OpenProject,
-): Promise<string[]> {
-  const { places } = await admin.post('/v1/projects/inspections', { project }, CHANGE_TIMEOUT_MS);
-  if (!places.some(({ kind }) => kind === 'volume')) return [];
-  const byHand = `before each update, run "docker openebs snapshot create -p ${project}"`;
-  const cost = await admin.get('/v1/projects/:name/cost', { name: project });
-  if (cost.holdMs > UNASKED_HOLD_MS)
-    return [`no snapshot was taken, because writers would wait for its copy: ${byHand}`];
-  try {
-    const request = { project, maxHoldMs: UNASKED_HOLD_MS };
-    const { operation, snapshot } = await admin.post('/v1/projects/snapshots', request, CHANGE_TIMEOUT_MS);
-    await followOperation(context, operation, OPERATION_TIMEOUT_MS);
-    return [
-      `took snapshot ${snapshot.name}; to undo the next update: docker openebs snapshot rollback -p ${project}`,
-    ];
-  } catch (reason) {
-    if (!(reason instanceof Failure)) throw reason;
-    return [`no snapshot was taken: ${reason.message}`];
-  }
 }
 
 function describePlan({ view }: OpenProject, plan: ProtectionPlan, pool = ''): string {
@@ -228,7 +182,7 @@ export const unprotectProject: Run<YesOption> = async ({ names: [project = ''], 
   };
 };
 
-function describeExport({ conversions, override }: Pick<ExportPlan, 'conversions' | 'override'>): string {
+function describeExport({ conversions, override }: ExportPlan): string {
   const rows = conversions.map(({ from, source, volume }) => [
     volume,
     { directory: source, 'local volume': 'a local volume', 'anonymous volume': 'an anonymous volume' }[from],

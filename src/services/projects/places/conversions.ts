@@ -8,6 +8,11 @@ export function isSameMount(one: PlaceMount, other: PlaceMount): boolean {
   return one.service === other.service && one.target === other.target;
 }
 
+/** Adds conversions, each in place of an earlier one whose volume had the same name. */
+export function withConversions(existing: readonly Conversion[], added: readonly Conversion[]): Conversion[] {
+  return [...existing.filter(({ volume }) => !added.some((one) => one.volume === volume)), ...added];
+}
+
 /** Notes which of its mounts the Compose files have with its source. */
 export function withDeclarations(
   conversion: Conversion,

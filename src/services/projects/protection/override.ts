@@ -75,15 +75,35 @@ export function locateOverride(
   return { path: defaultOverrideOf(source), blocker: null };
 }
 
+export interface PlannedOverride {
+  readonly path: string;
+  readonly text: string;
+  readonly isReadByItself: boolean;
+}
+
+/** Returns null if the conversions need no file, or if the file is as it should be. */
+export function planOverride(
+  definition: Definition,
+  location: OverrideLocation,
+  conversions: readonly Conversion[],
+): PlannedOverride | null {
+  const { contents, files } = definition.deployment;
+  const isReadByItself = location.blocker === null;
+  const isNeeded = conversions.some(
+    ({ composeKey, from }) => from !== 'local volume' || (composeKey !== undefined && isReadByItself),
+  );
+  if (location.path === null || !isNeeded) return null;
+  const text = textOfOverride(definition, conversions);
+  const onDisk = files.find((one) => one.path === location.path && !contents?.deleted.includes(one.path));
+  return textOf(onDisk) === text ? null : { path: location.path, text, isReadByItself };
+}
+
 export function isOverrideOfPlugin(file: SavedFile): boolean {
   return textOf(file).startsWith(FIRST_LINE);
 }
 
 /** Leaves out the services that the user has removed: Compose would reject a service without an image. */
-export function textOfOverride(
-  { deployment, project }: Definition,
-  conversions: readonly Conversion[],
-): string {
+function textOfOverride({ deployment, project }: Definition, conversions: readonly Conversion[]): string {
   const { contents, files } = deployment;
   const ours = files.filter(isOverrideOfPlugin).map((file) => file.path);
   const services = (contents?.servicesByFile ?? [])

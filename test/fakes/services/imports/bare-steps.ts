@@ -3,18 +3,27 @@
  * A test can change the host between two steps, after a job, or before a change of the engine.
  */
 import type { Ctx } from '../../../../src/context.js';
+import type { DockerClient } from '../../../../src/docker/client.js';
 import type { SavedContainer } from '../../../../src/docker/saved-container.js';
 import { mountsOf } from '../../../../src/docker/container-spec.js';
 import { OwnEvents } from '../../../../src/docker/own-events.js';
 import type { VolumeRecord } from '../../../../src/cluster/state/records.js';
-import type { OperationKind, RunningOperation } from '../../../../src/operations/operation.js';
+import {
+  checkpointOf,
+  hasReached,
+  type OperationKind,
+  type RunningOperation,
+} from '../../../../src/operations/operation.js';
 import type { Populator } from '../../../../src/operations/populating/populator.js';
 import type { OperationContainers } from '../../../../src/operations/suspension/operation-containers.js';
-import type { ProtectionDeps } from '../../../../src/services/imports/deps.js';
+import type { Core } from '../../../../src/services/core.js';
 import type { Directories } from '../../../../src/services/imports/directories.js';
+import type { ExportPlan } from '../../../../src/services/imports/export.js';
+import { Imports } from '../../../../src/services/imports/imports.js';
 import type { ProjectDeps } from '../../../../src/services/projects/deps.js';
 import type { Manifest } from '../../../../src/services/projects/manifest.js';
 import type { ProjectState } from '../../../../src/services/projects/places/shapes.js';
+import { unprotectKind } from '../../../../src/services/projects/protection/unprotect-kind.js';
 import { stub } from '../../../support/stub.js';
 import { ctx } from '../../volume-host.js';
 import { readyVolume } from '../../volume.js';
@@ -46,7 +55,9 @@ export class BareSteps {
   remarks: readonly string[] = [];
   /** Called after each job. It can throw, as a job that fails. */
   afterJob: (job: keyof Directories) => void = () => undefined;
-  readonly deps: ProtectionDeps;
+  readonly core: Core;
+  readonly imports: Imports;
+  readonly unprotectKind: OperationKind<ExportPlan>;
   /** The containers that the operation starts at its end. */
   suspended: readonly SavedContainer[] = [];
   /** Why those containers must not start if the operation is lost. */
@@ -60,21 +71,20 @@ export class BareSteps {
     engine.pluginVolumes = () => [...volumes.keys()];
     engine.removePluginVolume = (name) => Promise.resolve(void volumes.delete(name));
     const fetch = (_ctx: Ctx, name: string) => Promise.resolve(volumes.get(name) ?? null);
-    this.deps = stub<ProtectionDeps>({
-      engine,
-      disk: this.disk,
-      defaults: stub<ProtectionDeps['defaults']>({ sizeBytes: 2 ** 30 }),
-      pools: stub<ProtectionDeps['pools']>({ of: () => stub({}) }),
-      records: stub<ProtectionDeps['records']>({ fetch, unreserve: () => Promise.resolve() }),
+    this.core = stub<Core>({
+      engine: stub<Core['engine']>(stub<DockerClient>(engine)),
+      userDisk: stub<Core['userDisk']>(this.disk),
+      defaults: stub<Core['defaults']>({ sizeBytes: 2 ** 30 }),
+      pools: stub<Core['pools']>({ of: () => stub({}) }),
+      records: stub<Core['records']>({ fetch, unreserve: () => Promise.resolve() }),
       populator: this.#populator(),
-      projects: this.#projects(),
-      tracker: stub<ProtectionDeps['tracker']>({
-        change: (_ctx, _project, change) => Promise.resolve(void (this.state = change(this.state))),
+      volumes: stub<Core['volumes']>({
+        rename: (_ctx, { name }, newName) =>
+          Promise.resolve(void volumes.set(newName, volumes.get(name)!).delete(name)),
       }),
-      renameVolume: (_ctx, { name }, newName) =>
-        Promise.resolve(void volumes.set(newName, volumes.get(name)!).delete(name)),
-      directoriesOf: () => this.#directories(),
     });
+    this.imports = new Imports(this.core, () => this.#directories());
+    this.unprotectKind = unprotectKind(this.#projects(), this.disk, this.imports);
   }
 
   /** Creates a volume of the plugin, in place of one with that name, and returns its ID. */
@@ -131,13 +141,15 @@ export class BareSteps {
   }
 
   begin<Parameters, Checkpoint>(kind: OperationKind<Parameters, Checkpoint>, parameters: Parameters): Steps {
-    let checkpoint = kind.checkpoint!.parse({});
+    let checkpoint = checkpointOf(kind, stub({}));
+    let current = '';
     const reserved: VolumeRecord[] = [];
     const operation = stub<RunningOperation<Parameters, Checkpoint>>({
       id: 'op',
       parameters,
       volumes: reserved,
       containers: this.#containers(),
+      hasReached: (step) => hasReached(kind, current, step),
       checkpoint: () => checkpoint,
       saveCheckpoint: (_ctx, changes) => Promise.resolve(void (checkpoint = { ...checkpoint, ...changes })),
       release: () => Promise.resolve(void this.calls.push('release')),
@@ -148,6 +160,7 @@ export class BareSteps {
     return {
       run: async (last) => {
         for (const step of [...left]) {
+          current = step.name;
           await step.run(ctx, operation);
           left.shift();
           if (reserved.length === 0) reserved.push(...this.volumes.values());
@@ -186,11 +199,14 @@ export class BareSteps {
     });
   }
 
-  /** Only what the removal of a snapshot needs whose volumes are gone. */
+  /** Only what the end of a protection needs. */
   #projects(): ProjectDeps {
     return stub<ProjectDeps>({
       engine: this.engine,
       events: new OwnEvents(),
+      tracker: stub<ProjectDeps['tracker']>({
+        change: (_ctx, _project, change) => Promise.resolve(void (this.state = change(this.state))),
+      }),
       records: stub<ProjectDeps['records']>({ fetch: () => Promise.resolve(null), volumes: () => [] }),
       files: stub<ProjectDeps['files']>({
         list: () => Promise.resolve({ manifests: this.manifests, damaged: [] }),

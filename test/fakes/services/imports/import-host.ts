@@ -1,14 +1,15 @@
 /** A host in memory with local volumes of Docker, their containers, and the operation that imports them. */
+import { z } from 'zod';
 import type { Ctx } from '../../../../src/context.js';
-import type { VolumeMetadata } from '../../../../src/docker/client.js';
+import type { DockerClient, VolumeMetadata } from '../../../../src/docker/client.js';
 import { mountsOf } from '../../../../src/docker/container-spec.js';
 import { type Collection, type Inspection, parseInspection } from '../../../../src/docker/shapes.js';
-import type { ProtectionDeps } from '../../../../src/services/imports/deps.js';
+import type { Core } from '../../../../src/services/core.js';
+import { ProjectService } from '../../../../src/services/projects/project-service.js';
 import { Protections } from '../../../../src/services/projects/protection/protections.js';
 import type { ProjectDeps } from '../../../../src/services/projects/deps.js';
 import { clusterExtension } from '../../../../src/services/projects/hosts/records.js';
 import type { Scan } from '../../../../src/services/projects/places/scan.js';
-import { ProjectLocks } from '../../../../src/services/projects/project-locks.js';
 import { stub } from '../../../support/stub.js';
 import type { Extensions } from '../../volume-host.js';
 import { FakeDisk } from '../../user-disk.js';
@@ -17,7 +18,7 @@ import { AppError } from '../../../../src/errors.js';
 import type { Directories } from '../../../../src/services/imports/directories.js';
 import { Imports } from '../../../../src/services/imports/imports.js';
 import { asText, type JsonObject } from '../../../../src/lib/json.js';
-import type { OperationKind } from '../../../../src/operations/operation.js';
+import type { OperationKind, RunningOperation } from '../../../../src/operations/operation.js';
 import type { BuiltSnapshots } from '../../../../src/services/snapshots/build.js';
 import { createFakeDirectories, type DirectoryWorld } from './directories.js';
 import { type FakeContainer, MemoryEngine } from '../../memory-engine.js';
@@ -147,6 +148,9 @@ export class ImportHost extends UndoCluster {
   readonly scans = new Map<string, Partial<Scan>>();
   removeVolume: (name: string) => Promise<void> = () => Promise.resolve();
   tracking = stub<Tracking>({});
+  /** All that the move of a volume does here. Its parameter is the pool. */
+  duringMove: (move: RunningOperation<string>) => Promise<void> = () => Promise.resolve();
+  projects = stub<ProjectService>({});
   protections = stub<Protections>({});
   readonly #imports = new Map<string, Imports>();
 
@@ -186,34 +190,40 @@ export class ImportHost extends UndoCluster {
       directory: this.hosts.one.directory,
     });
     const { definitions, files, reports, tracker } = this.tracking;
-    const projects = stub<ProjectDeps>({
-      ...parts,
-      engine,
-      files,
-      definitions,
-      tracker,
-      snapshots: built.service,
-    });
-    const deps: ProtectionDeps = {
-      ...parts,
-      engine,
-      disk,
-      definitions,
-      files,
-      reports,
-      tracker,
-      projects,
-      locks: new ProjectLocks(projects),
-      snapshots: built.service,
+    this.projects = new ProjectService(
+      stub<ProjectDeps>({ ...parts, engine, files, definitions, tracker, snapshots: built.service }),
+    );
+    const core = stub<Core>({
+      node,
+      records,
+      defaults: parts.defaults,
+      operations: parts.operations,
+      pools: parts.pools,
+      trash: parts.trash,
+      volumes: parts.service,
+      engine: stub<Core['engine']>(stub<DockerClient>(engine)),
+      userDisk: stub<Core['userDisk']>(disk),
       populator: this.undo('one').populator,
-      renameVolume: (ctx, volume, newName) => parts.service.rename(ctx, volume, newName),
-      directoriesOf: () => this.#directories(idOf),
+    });
+    const imports = new Imports(core, () => this.#directories(idOf));
+    const moveKind: OperationKind<string> = {
+      name: 'move',
+      parameters: z.string(),
+      steps: [{ name: 'copying', run: (_ctx, move) => this.duringMove(move) }],
     };
-    const imports = new Imports(deps);
-    this.protections = new Protections(deps, imports);
+    this.protections = new Protections(core, this.projects, reports, imports, {
+      begin: (ctx, { parent, pool = '', volume }) =>
+        parts.operations.begin(ctx, moveKind, {
+          subject: volume,
+          volumes: [volume],
+          node,
+          parameters: pool,
+          parent,
+        }),
+    });
     this.#imports.set(node, imports);
     this.removeVolume = (name) => parts.service.remove(life, name);
-    return [...kinds, imports.kind, this.protections.exportKind];
+    return [...kinds, imports.kind, moveKind, ...this.projects.kinds, ...this.protections.kinds];
   }
 
   /** Lets the engine remove the volumes of the plugin. An import must never do that. */

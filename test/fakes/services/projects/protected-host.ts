@@ -2,7 +2,7 @@
 import { parse } from 'yaml';
 import { mountsOf } from '../../../../src/docker/container-spec.js';
 import type { JsonObject } from '../../../../src/lib/json.js';
-import type { ProtectRequest } from '../../../../src/services/projects/protection/protections.js';
+import type { ProtectRequest } from '../../../../src/services/projects/protection/planner.js';
 import { ctx } from '../../volume-host.js';
 import { directoryOf, ImportHost } from '../imports/import-host.js';
 
@@ -67,8 +67,10 @@ function requestOf(changes: Partial<ProtectRequest>): ProtectRequest {
   };
 }
 
-export function planOf(host: ImportHost, changes: Partial<ProtectRequest> = {}) {
-  return host.on('one', () => host.protections.plan(ctx, requestOf(changes)));
+export async function planOf(host: ImportHost, changes: Partial<ProtectRequest> = {}) {
+  const plan = await host.on('one', () => host.protections.plan(ctx, requestOf(changes)));
+  if ('running' in plan) throw new Error(`operation ${plan.running} is still running`);
+  return plan;
 }
 
 /** Does what `project protect --yes` does, and returns its operation. */
@@ -76,9 +78,16 @@ export async function beginProtection(
   host: ImportHost,
   changes: Partial<ProtectRequest> = {},
 ): Promise<string | null> {
-  const { places, running } = await planOf(host, changes);
-  const agreed = places.map(({ place }) => place.key);
-  return running ?? host.on('one', () => host.protections.protect(ctx, requestOf(changes), agreed));
+  const plan = await host.on('one', () => host.protections.plan(ctx, requestOf(changes)));
+  if ('running' in plan) return plan.running;
+  const agreed = plan.places.map(({ place }) => place.key);
+  return host.on('one', () => host.protections.protect(ctx, requestOf(changes), agreed));
+}
+
+/** Also waits for its end. */
+export async function protect(host: ImportHost, changes: Partial<ProtectRequest> = {}) {
+  const id = await beginProtection(host, changes);
+  return id === null ? null : host.ended({ id });
 }
 
 /** Returns for each target of a container the source, and what it would find there. */

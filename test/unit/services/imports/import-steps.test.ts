@@ -5,14 +5,11 @@
 import { beforeEach, describe, expect, it } from 'vitest';
 import { mountsOf } from '../../../../src/docker/container-spec.js';
 import { AppError } from '../../../../src/errors.js';
-import { importKind } from '../../../../src/services/imports/import-kind.js';
 import { type ImportPlan, localSource, type Source } from '../../../../src/services/imports/plan.js';
 import { findUsers } from '../../../../src/services/imports/users.js';
-import type { Conversion, Protection } from '../../../../src/services/projects/places/shapes.js';
 import { BareSteps, type Steps } from '../../../fakes/services/imports/bare-steps.js';
 import { directoryOf } from '../../../fakes/services/imports/import-host.js';
 import { ctx } from '../../../fakes/volume-host.js';
-import { stub } from '../../../support/stub.js';
 
 const MEASURE = 'measuring the files';
 const COPY = 'copying the files';
@@ -35,17 +32,10 @@ let host: BareSteps;
 let plan: ImportPlan;
 let steps: Steps;
 
-const conversionOf = (volume: string, from: Conversion['from'], source: string): Conversion => ({
-  volume,
-  from,
-  source,
-  mounts: [],
-});
-
 function directorySource(name: 'db' | 'mail'): Source {
   const [directory, renamedTo] = ORIGINALS[name];
   host.engine.directories.set(directory, name);
-  return { name, directory, renamedTo, conversion: conversionOf(name, 'directory', directory) };
+  return { name, directory, renamedTo };
 }
 
 async function volumeSource(name: string, spec: object = {}): Promise<Source> {
@@ -68,7 +58,7 @@ beforeEach(async () => {
     {
       name: 'index',
       directory: directoryOf(ANONYMOUS),
-      conversion: conversionOf('index', 'anonymous volume', ANONYMOUS),
+      anonymousVolume: ANONYMOUS,
     },
   ];
   const rights = { mode: 0o644, uid: 0, gid: 0 };
@@ -86,7 +76,7 @@ beforeEach(async () => {
     'logs:/logs',
     `${ANONYMOUS}:/index`,
   ]);
-  steps = host.begin(importKind(host.deps), plan);
+  steps = host.begin(host.imports.kind, plan);
 });
 
 const failure = new AppError('internal', 'the disk has failed');
@@ -101,16 +91,6 @@ it('gives each place its own volume, keeps each original, and keeps a mount read
   const mounts = mountsOf(host.engine.containers.get('app')!.spec);
   expect(mounts.filter(({ isReadOnly }) => isReadOnly)).toMatchObject([{ source: 'mail' }]);
   expect(Object.fromEntries(host.disk.files)).toEqual({ [OVERRIDE]: 'new' });
-});
-
-it('adds its conversions to the earlier ones, once', async () => {
-  const conversions = [conversionOf('earlier', 'directory', '/srv/shop/earlier')];
-  host.state = { ...host.state, protection: stub<Protection>({ conversions }) };
-  await steps.run(REPLACE);
-  await steps.repeat(REPLACE);
-  const { protection } = host.state;
-  expect(protection?.conversions.map(({ volume }) => volume)).toEqual(['earlier', 'db', 'mail', 'index']);
-  expect(protection?.override).toBe(OVERRIDE);
 });
 
 describe.each(Object.entries(ORIGINALS))('a write to %s', (name, [directory, kept]) => {
@@ -162,7 +142,7 @@ it('has what is written to the anonymous volume until its container is removed',
 it('has what is written to a bound directory until its volume is removed', async () => {
   host.engine.directories.set('/srv/bound', 'early');
   const source = await volumeSource('bound', { Options: { o: 'bind', device: '/srv/bound' } });
-  const bound = host.begin(importKind(host.deps), { ...plan, sources: [source] });
+  const bound = host.begin(host.imports.kind, { ...plan, sources: [source] });
   await bound.run(SET_ASIDE);
   host.engine.directories.set('/srv/bound', 'last words');
   await bound.run();
@@ -297,7 +277,7 @@ describe('the undo', () => {
 
 describe('another container', () => {
   const outcomeOf = (changes: Partial<ImportPlan> = {}) =>
-    findUsers(ctx, host.deps, { ...plan, ...changes }).then(
+    findUsers(ctx, host.engine, { ...plan, ...changes }).then(
       (users) => users.map(({ name }) => name).join(' '),
       (reason: unknown) => AppError.from(reason).code,
     );
@@ -348,9 +328,7 @@ it('gives each container the secrets that Compose has copied into it, and only t
     });
   }
   Object.assign(engine, { readFile: () => Promise.resolve(Buffer.from('secret')) });
-  await host
-    .begin(importKind(host.deps), { ...plan, copiedPaths: { web: ['/run/secrets/key'] } })
-    .run(REPLACE);
+  await host.begin(host.imports.kind, { ...plan, copiedPaths: { web: ['/run/secrets/key'] } }).run(REPLACE);
   expect(Object.fromEntries(host.suspended.map(({ name, copiedFiles }) => [name, copiedFiles]))).toEqual({
     app: [],
     web: [{ path: '/run/secrets/key', base64: btoa('secret') }],
@@ -368,12 +346,12 @@ it('stops asking for the local driver only for the volumes that it has replaced'
   }));
   const HostConfig = { Mounts, VolumeDriver: 'local' };
   await host.engine.create(ctx, 'containers', 'web', { Image: 'app', HostConfig });
-  await host.begin(importKind(host.deps), { ...plan, recreate: true }).run();
+  await host.begin(host.imports.kind, { ...plan, recreate: true }).run();
   const changed = host.engine.containers.get('web')!.spec.HostConfig;
   expect(changed?.VolumeDriver).toBe('');
   expect(changed?.Mounts?.map((mount) => mount.VolumeOptions)).toEqual([{}, VolumeOptions]);
 });
 
 it('cannot be canceled once it removes containers', () => {
-  expect(importKind(host.deps).steps.find(({ isPointOfNoReturn }) => isPointOfNoReturn)?.name).toBe(REPLACE);
+  expect(host.imports.kind.steps.find(({ isPointOfNoReturn }) => isPointOfNoReturn)?.name).toBe(REPLACE);
 });

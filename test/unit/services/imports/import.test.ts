@@ -47,7 +47,7 @@ const importShop = (host: ImportHost) =>
       .map((one) => localSource(one, all));
     const plan = { sources, project: 'shop', options: {}, recreate: false, copiedPaths: {} };
     await imports.check(ctx, plan);
-    return imports.begin(ctx, 'shop', plan);
+    return { operation: (await imports.begin(ctx, 'shop', plan)).id, originals: [] };
   });
 
 const importVolume = (host: ImportHost, request: Partial<VolumeImportRequest>) =>

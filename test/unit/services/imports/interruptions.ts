@@ -1,42 +1,9 @@
 /** The row of this service in unit/operations/interruptions.test.ts. */
 import { directoryOf, ImportHost } from '../../../fakes/services/imports/import-host.js';
-import { beginProtection, dataOf, startWiki } from '../../../fakes/services/projects/protected-host.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { hostsOf, prunableSpec, type Row } from '../../../support/interruptions.js';
 
-/** The application must find the newest data at each of its three targets. */
-async function findDamageOfWiki(host: ImportHost, expected: string): Promise<string | null> {
-  const data = await dataOf(host);
-  const found = ['/data', '/cache', '/index'].map((target) => data[target]?.[1]).join();
-  return found === expected ? null : `"${found}" instead of "${expected}"`;
-}
-
 export const rows: Row[] = [
-  {
-    kind: 'import',
-    async prepare() {
-      const host = await startWiki();
-      return {
-        hosts: hostsOf(host),
-        begin: () => beginProtection(host),
-        findDamage: () => findDamageOfWiki(host, 'data,cache,index'),
-      };
-    },
-  },
-  {
-    kind: 'export',
-    async prepare() {
-      const host = await startWiki();
-      await host.ended({ id: (await beginProtection(host))! });
-      host.world.contents.set((await host.read('wiki_data'))!.id, 'newer');
-      host.allowRemovals();
-      return {
-        hosts: hostsOf(host),
-        begin: () => host.on('one', () => host.protections.unprotect(ctx, 'wiki')),
-        findDamage: () => findDamageOfWiki(host, 'newer,cache,index'),
-      };
-    },
-  },
   {
     kind: 'import',
     async prepare() {

@@ -8,6 +8,7 @@ import {
 } from '../../../fakes/services/projects/project-host.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import type { Row, Scene, SceneHost } from '../../../support/interruptions.js';
+import { protectionRows } from './protection/interruptions.js';
 
 const web = { image: 'web:1', dependsOn: 'db' };
 const first: ComposeFile = { db: { image: 'db:1', binds: ['data:/data'] }, web };
@@ -54,6 +55,7 @@ function skipWaits(): void {
 }
 
 export const rows: Row[] = [
+  ...protectionRows,
   {
     kind: 'project snapshot',
     async prepare() {

@@ -4,7 +4,7 @@ import { gapOf, isBackedUpInPlace } from '../../../../../src/services/projects/p
 import type { ImportHost } from '../../../../fakes/services/imports/import-host.js';
 import {
   addService,
-  beginProtection,
+  protect,
   DIRECTORY,
   startWiki,
 } from '../../../../fakes/services/projects/protected-host.js';
@@ -54,11 +54,11 @@ it.each([
   const before = await pathsOf(host);
   expect(before.taken).not.toContain(SECRET);
   expect(before.gaps).toEqual([SECRET]);
-  await beginProtection(host, { keep: [...OWN_PLACES, SECRET] });
+  await protect(host, { keep: [...OWN_PLACES, SECRET] });
   const after = await pathsOf(host);
   expect(after.taken).toContain(SECRET);
   expect(after.gaps).toEqual([]);
-  await beginProtection(host, { keep: [SECRET] });
+  await protect(host, { keep: [SECRET] });
 });
 
 it('takes no path from a variable of a writable env file', async () => {

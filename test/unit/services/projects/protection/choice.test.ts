@@ -18,7 +18,7 @@ import {
   volumeNameOf,
 } from '../../../../../src/services/projects/protection/choice.js';
 import { withOverride, withRemounts } from '../../../../../src/services/imports/mounts.js';
-import { overrideFile, placeOverride } from '../../../../../src/services/projects/protection/override.js';
+import { overrideFile, locateOverride } from '../../../../../src/services/projects/protection/override.js';
 import type { Definition, Deployment } from '../../../../../src/services/projects/manifest.js';
 import type { Scan } from '../../../../../src/services/projects/places/scan.js';
 import type { Conversion, Place, Protection } from '../../../../../src/services/projects/places/shapes.js';
@@ -280,12 +280,12 @@ describe('the override file', () => {
     ],
     ['without the Compose file', definitionOf({ '.env': '' }), null, false],
   ])('has its place %s', (_when, definition, name, isRead) => {
-    const { blocker, path } = placeOverride(definition, { isAtHome: true, neighbour: undefined });
+    const { blocker, path } = locateOverride(definition, { isAtHome: true, neighbour: undefined });
     expect([path, blocker === null]).toEqual([name && `${TOP}/${name}`, isRead]);
   });
 
   it('has no place if the files are on another host', () => {
-    expect(placeOverride(definitionOf(COMPOSE), { isAtHome: false, neighbour: undefined }).path).toBeNull();
+    expect(locateOverride(definitionOf(COMPOSE), { isAtHome: false, neighbour: undefined }).path).toBeNull();
   });
 
   it('gets the owner of the Compose file', () => {

@@ -2,18 +2,18 @@
 import { expect, it } from 'vitest';
 import { AppError } from '../../../../../src/errors.js';
 import { asList, asObject } from '../../../../../src/lib/json.js';
-import type { ProtectRequest } from '../../../../../src/services/projects/protection/protections.js';
 import type { Scan } from '../../../../../src/services/projects/places/scan.js';
+import type { ProtectRequest } from '../../../../../src/services/projects/protection/planner.js';
 import type { ImportHost } from '../../../../fakes/services/imports/import-host.js';
 import {
   addService,
   ANONYMOUS,
-  beginProtection,
   dataOf,
   DIRECTORY,
   OVERRIDE,
   overrideOf,
   planOf,
+  protect,
   startWiki,
 } from '../../../../fakes/services/projects/protected-host.js';
 import { ctx } from '../../../../fakes/volume-host.js';
@@ -30,11 +30,6 @@ const converted = {
   '/cache': ['wiki_cache', 'cache'],
   '/index': ['wiki_app_index', 'index'],
 };
-
-async function protect(host: ImportHost, changes: Partial<ProtectRequest> = {}) {
-  const id = await beginProtection(host, changes);
-  return id === null ? null : host.ended({ id });
-}
 
 async function unprotect(host: ImportHost) {
   host.allowRemovals();
@@ -93,7 +88,7 @@ it('converts only the new service when it runs again, and drops a removed one fr
   expect(await dataOf(host, 'db')).toEqual({ '/var/lib/db': ['wiki_db_data', 'rows'] });
   expect(host.engine.changes.filter((change) => change.endsWith(' app'))).toEqual([]);
   host.disk.files.set(`${DIRECTORY}/compose.yaml`, 'services: { db: {} }');
-  expect(await protect(host)).toBeNull();
+  expect(await protect(host)).toMatchObject({ state: 'succeeded' });
   expect(Object.keys(overrideOf(host)?.['services'] ?? {})).toEqual(['db']);
 });
 

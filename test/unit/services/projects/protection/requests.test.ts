@@ -3,8 +3,10 @@ import { beforeEach, expect, it } from 'vitest';
 import type { OperationRecord } from '../../../../../src/cluster/state/records.js';
 import type { KindShapes } from '../../../../../src/operations/operation.js';
 import type { OperationWith } from '../../../../../src/operations/operations.js';
-import type { ProtectionDeps } from '../../../../../src/services/imports/deps.js';
+import type { Core } from '../../../../../src/services/core.js';
 import { Imports } from '../../../../../src/services/imports/imports.js';
+import type { ProjectDeps } from '../../../../../src/services/projects/deps.js';
+import type { ProjectService } from '../../../../../src/services/projects/project-service.js';
 import { Protections } from '../../../../../src/services/projects/protection/protections.js';
 import type { Conversion, Protection } from '../../../../../src/services/projects/places/shapes.js';
 import { BareSteps } from '../../../../fakes/services/imports/bare-steps.js';
@@ -22,10 +24,10 @@ beforeEach(() => {
   running = [];
   const { engine, volumes } = host;
   engine.statusOf = (name) => (engine.volumes.has(name) ? {} : { id: volumes.get(name)?.id ?? '' });
-  const deps = stub<ProtectionDeps>({
-    ...host.deps,
+  const core = stub<Core>({
+    ...host.core,
     node: 'one',
-    operations: stub<ProtectionDeps['operations']>({
+    operations: stub<Core['operations']>({
       runningOf: <Parameters>(_ctx: unknown, _kind: Pick<KindShapes<Parameters>, 'parameters'>) =>
         Promise.resolve(
           running.map((one) =>
@@ -34,13 +36,21 @@ beforeEach(() => {
         ),
       begin: () => Promise.resolve(stub<OperationRecord>({ id: 'new' })),
     }),
-    populator: stub<ProtectionDeps['populator']>({ check: () => Promise.resolve() }),
-    locks: stub<ProtectionDeps['locks']>({ include: () => undefined, run: (_ctx, _project, work) => work() }),
-    files: stub<ProtectionDeps['files']>({ findState: () => Promise.resolve(host.state) }),
-    definitions: stub<ProtectionDeps['definitions']>({ capture: () => Promise.resolve(null) }),
+    populator: stub<Core['populator']>({ check: () => Promise.resolve() }),
   });
-  imports = new Imports(deps);
-  protections = new Protections(deps, imports);
+  const projects = stub<ProjectService>({
+    locks: stub<ProjectService['locks']>({ include: () => undefined, run: (_ctx, _project, work) => work() }),
+    deps: stub<ProjectDeps>({
+      engine,
+      node: core.node,
+      operations: core.operations,
+      records: core.records,
+      files: stub<ProjectDeps['files']>({ findState: () => Promise.resolve(host.state) }),
+      definitions: stub<ProjectDeps['definitions']>({ capture: () => Promise.resolve(null) }),
+    }),
+  });
+  imports = new Imports(core, () => stub({}));
+  protections = new Protections(core, projects, stub({}), imports, stub({}));
 });
 
 function protect(...conversions: [volume: string, from: Conversion['from']][]): void {
@@ -69,7 +79,6 @@ it.each([
 ])('an operation on host %s for project %s is followed: %s', async (node, project, isFollowed) => {
   running = [{ id: 'earlier', node, parameters: { project } }];
   protect();
-  expect(await imports.runningFor(ctx, 'shop')).toBe(isFollowed ? 'earlier' : null);
   expect(await protections.unprotect(ctx, 'shop')).toBe(isFollowed ? 'earlier' : 'new');
 });
 

@@ -4,7 +4,7 @@
  */
 import { beforeEach, describe, expect, it } from 'vitest';
 import { AppError } from '../../../../../src/errors.js';
-import { destinationOf, exportKind, type ExportPlan } from '../../../../../src/services/imports/export.js';
+import { destinationOf, type ExportPlan } from '../../../../../src/services/imports/export.js';
 import type { Manifest, SavedVolume } from '../../../../../src/services/projects/manifest.js';
 import { BareSteps, type Steps } from '../../../../fakes/services/imports/bare-steps.js';
 import { directoryOf } from '../../../../fakes/services/imports/import-host.js';
@@ -29,7 +29,6 @@ beforeEach(async () => {
     from,
     source,
     id: host.addVolume(volume, volume),
-    mounts: [],
     labels: { of: volume },
   });
   const conversions = [
@@ -43,7 +42,7 @@ beforeEach(async () => {
     'app',
     VOLUMES.map((name) => `${name}:/${name}`),
   );
-  steps = host.begin(exportKind(host.deps), plan);
+  steps = host.begin(host.unprotectKind, plan);
 });
 
 const anonymousVolume = () => destinationOf(plan.conversions[3]!);
@@ -228,5 +227,7 @@ it('ends the protection, and removes only the snapshots with one of its volumes'
 });
 
 it('cannot be canceled once it removes containers', () => {
-  expect(exportKind(host.deps).steps.find(({ isPointOfNoReturn }) => isPointOfNoReturn)?.name).toBe(REPLACE);
+  expect(host.unprotectKind.steps.find(({ isPointOfNoReturn }) => isPointOfNoReturn)?.name).toBe(
+    'removing the containers',
+  );
 });

@@ -1,0 +1,5 @@
+/** All that other services may use of imports. */
+export { type ExportPlan, exportPlanShape } from './export.js';
+export type { Imports } from './imports.js';
+export { type ImportPlan, importPlanShape, localSource, type Source } from './plan.js';
+export { plugin as importsPlugin } from './plugin.js';

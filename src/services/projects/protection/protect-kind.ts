@@ -1,0 +1,188 @@
+/**
+ * The operation of `project protect`. It saves the protection, and leaves the data to its children: one
+ * import, a move for each volume in another pool, and the first snapshot. What a child has finished stays if
+ * a later one fails.
+ */
+import { z } from 'zod';
+import type { OperationRecord } from '../../../cluster/state/records.js';
+import type { Ctx } from '../../../context.js';
+import type { UserDisk } from '../../../dataplane/user-files/disk.js';
+import { AppError, isTemporary } from '../../../errors.js';
+import { describeStall, rejectIfFailed } from '../../../operations/children.js';
+import type { OperationKind, RunningOperation } from '../../../operations/operation.js';
+import { importPlanShape, type Imports } from '../../imports/front.js';
+import type { Moves } from '../../moves/moves.js';
+import { withConversions } from '../places/conversions.js';
+import { conversionShape, protectionShape } from '../places/shapes.js';
+import type { ProjectService } from '../project-service.js';
+import { snapshotParameters } from '../snapshot-kind.js';
+
+const parametersShape = z.object({
+  project: z.string(),
+  /** All that root has agreed to, without the conversions that are still to come. */
+  protection: protectionShape,
+  /** What the import adds to the protection. */
+  conversions: z.array(conversionShape),
+  importPlan: importPlanShape,
+  moves: z.array(z.object({ volume: z.string(), pool: z.string() })),
+});
+export type ProtectParameters = z.infer<typeof parametersShape>;
+type Running = RunningOperation<ProtectParameters>;
+
+/** The names of the children. */
+const IMPORT = 'import';
+const SNAPSHOT = 'snapshot';
+const moveOf = (volume: string) => `move ${volume}`;
+
+/** Nobody has agreed that writers wait any longer for the first snapshot. */
+const MAX_HOLD_MS = 5000;
+/** Outlasts the start of a host. A full pool or a lost host must not keep the project locked. */
+const RETRY_MS = 60_000;
+
+export function protectKind(
+  projects: ProjectService,
+  disk: UserDisk,
+  imports: Imports,
+  moves: Moves,
+): OperationKind<ProtectParameters> {
+  return {
+    name: 'project protect',
+    parameters: parametersShape,
+    steps: [
+      {
+        name: 'saving the protection',
+        run: (ctx, operation) => saveProtection(ctx, projects, disk, operation),
+      },
+      { name: 'converting the places', run: (ctx, operation) => convert(ctx, projects, imports, operation) },
+      {
+        name: 'moving the volumes',
+        retry: { forMs: RETRY_MS },
+        run: (ctx, operation) => moveVolumes(ctx, moves, operation),
+      },
+      {
+        name: 'taking the first snapshot',
+        retry: {
+          forMs: RETRY_MS,
+          describeGivingUp: ({ message }) =>
+            `the project is protected, but no snapshot was taken: ${message}`,
+        },
+        async run(ctx, operation) {
+          const ofSnapshot = await takeFirstSnapshot(ctx, projects, operation).catch((reason: unknown) => {
+            if (ctx.signal.aborted || isTemporary(reason)) throw reason;
+            return [`no snapshot was taken: ${AppError.from(reason).message}`];
+          });
+          await operation.remark(ctx, ...(await remarksOfChildren(ctx, operation)), ...ofSnapshot);
+        },
+      },
+    ],
+    async undo(ctx, operation) {
+      // Past its point of no return, an import replaces the places however it ends.
+      const imported = await operation.children.find(ctx, IMPORT);
+      if (imported?.canCancel === false) await saveConversions(ctx, projects, operation);
+      await operation.remark(ctx, ...(await remarksOfChildren(ctx, operation)));
+    },
+  };
+}
+
+async function saveProtection(
+  ctx: Ctx,
+  projects: ProjectService,
+  disk: UserDisk,
+  { parameters }: Running,
+): Promise<void> {
+  const { files, tracker } = projects.deps;
+  const { conversions, importPlan, project } = parameters;
+  const { override } = importPlan;
+  const protection = { ...parameters.protection, since: new Date().toISOString() };
+  // With conversions, the import writes the file when their volumes are ready.
+  if (override && conversions.length === 0) {
+    await disk.write(ctx, override.file);
+    protection.override = override.file.path;
+  }
+  // The provider's copies of the files lack the new override file.
+  if (override) await files.deleteDeployments(project);
+  await tracker.change(ctx, project, (now) => ({ ...now, protection, snapshotSkip: undefined }));
+}
+
+async function convert(
+  ctx: Ctx,
+  projects: ProjectService,
+  imports: Imports,
+  operation: Running,
+): Promise<void> {
+  const { conversions, importPlan, project } = operation.parameters;
+  if (conversions.length === 0) return;
+  const child = await operation.children.begin(ctx, IMPORT, (parent) =>
+    imports.begin(ctx, project, importPlan, parent),
+  );
+  await follow(ctx, operation, child);
+  await saveConversions(ctx, projects, operation);
+}
+
+function saveConversions(ctx: Ctx, projects: ProjectService, { parameters }: Running): Promise<void> {
+  const { conversions, importPlan, project } = parameters;
+  return projects.deps.tracker.change(ctx, project, ({ protection, ...state }) => ({
+    ...state,
+    protection: protection && {
+      ...protection,
+      conversions: withConversions(protection.conversions, conversions),
+      override: importPlan.override?.file.path ?? protection.override,
+    },
+  }));
+}
+
+/** One at a time, because each move stops and starts the containers of its volume. */
+async function moveVolumes(ctx: Ctx, moves: Moves, operation: Running): Promise<void> {
+  for (const { pool, volume } of operation.parameters.moves) {
+    const child = await operation.children.begin(ctx, moveOf(volume), (parent) =>
+      moves.begin(ctx, { volume, pool, restart: true, parent }),
+    );
+    await follow(ctx, operation, child);
+  }
+}
+
+/** So that the next update can be undone at once. Returns what to tell the user. */
+async function takeFirstSnapshot(ctx: Ctx, projects: ProjectService, operation: Running): Promise<string[]> {
+  const { operations, tracker } = projects.deps;
+  const { project } = operation.parameters;
+  const child = await operation.children.begin(ctx, SNAPSHOT, async (parent) => {
+    const { places = [] } = (await tracker.inspect(ctx, project)) ?? {};
+    if (!places.some(({ kind }) => kind === 'volume')) return null;
+    if ((await projects.estimate(ctx, project)).holdMs > MAX_HOLD_MS)
+      throw new AppError(
+        'conflict',
+        `writers would wait for its copy. Before each update, run "docker openebs snapshot create -p ${project}"`,
+      );
+    const begun = await projects.snapshot(ctx, { project, maxHoldMs: MAX_HOLD_MS, parent });
+    return operations.get(ctx, begun.operation);
+  });
+  if (child === null) return [];
+  await follow(ctx, operation, child);
+  const { snapshot } = snapshotParameters.parse(child.parameters);
+  return [
+    `took snapshot ${snapshot}; to undo the next update: docker openebs snapshot rollback -p ${project}`,
+  ];
+}
+
+/** Waits for the success of a child, and shows its steps meanwhile. */
+async function follow(ctx: Ctx, operation: Running, child: OperationRecord | null): Promise<void> {
+  if (child === null) return;
+  const ended = await operation.awaitOther(ctx, child.id, (now) => {
+    const { activity = now.step || 'starting', doneBytes = 0, totalBytes = 0 } = now.progress ?? {};
+    operation.reportProgress(doneBytes, totalBytes, describeStall(now) ?? `${now.subject}: ${activity}`);
+  });
+  rejectIfFailed(ended);
+}
+
+/** They say where the data and the containers are now. */
+async function remarksOfChildren(ctx: Ctx, { children, parameters }: Running): Promise<string[]> {
+  const imported = await children.find(ctx, IMPORT);
+  const remarks = [...(imported?.remarks ?? [])];
+  if (imported?.state === 'succeeded')
+    remarks.push('when everything works, remove the originals to free their space');
+  for (const { volume } of parameters.moves) {
+    const move = await children.find(ctx, moveOf(volume));
+    if (move && move.state !== 'succeeded') remarks.push(...move.remarks);
+  }
+  return remarks;
+}

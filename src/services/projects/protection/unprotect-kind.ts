@@ -1,0 +1,72 @@
+/**
+ * The operation of `project unprotect`. It exports each volume that `project protect` has made, and then ends
+ * the protection.
+ */
+import type { Ctx } from '../../../context.js';
+import type { UserDisk } from '../../../dataplane/user-files/disk.js';
+import { AppError } from '../../../errors.js';
+import { type OperationKind, RETRY_ALWAYS, type RunningOperation } from '../../../operations/operation.js';
+import { type ExportPlan, exportPlanShape, type Imports } from '../../imports/front.js';
+import type { ProjectDeps } from '../deps.js';
+import { forgetDeployments } from '../kept-images.js';
+import { removeSnapshot } from '../removal.js';
+import { isOverrideOfPlugin } from './override.js';
+
+const REMOVING = 'removing the containers';
+
+export function unprotectKind(
+  deps: ProjectDeps,
+  disk: UserDisk,
+  imports: Imports,
+): OperationKind<ExportPlan> {
+  return {
+    name: 'project unprotect',
+    parameters: exportPlanShape,
+    steps: [
+      { name: 'copying the files', run: (ctx, operation) => imports.exportOf(operation).copy(ctx) },
+      { name: 'comparing the files', run: (ctx, operation) => imports.exportOf(operation).compare(ctx) },
+      {
+        name: REMOVING,
+        isPointOfNoReturn: true,
+        // Removed containers come back only if the operation goes on.
+        retry: RETRY_ALWAYS,
+        run: (ctx, operation) => imports.exportOf(operation).removeContainers(ctx),
+      },
+      {
+        name: 'replacing the volumes',
+        retry: RETRY_ALWAYS,
+        async run(ctx, operation) {
+          await imports.exportOf(operation).replaceVolumes(ctx);
+          await removeOverride(ctx, disk, operation.parameters);
+        },
+      },
+      { name: 'ending the protection', run: (ctx, operation) => endProtection(ctx, deps, operation) },
+    ],
+    async undo(ctx, operation) {
+      if (!operation.hasReached(REMOVING)) await imports.exportOf(operation).undo(ctx);
+    },
+  };
+}
+
+async function removeOverride(ctx: Ctx, disk: UserDisk, { override }: ExportPlan): Promise<void> {
+  const file = override === undefined ? null : await disk.readFile(ctx, override, 2 ** 20);
+  if (file && isOverrideOfPlugin(file)) await disk.write(ctx, { ...file, copy: null });
+}
+
+async function endProtection(
+  ctx: Ctx,
+  deps: ProjectDeps,
+  operation: RunningOperation<ExportPlan>,
+): Promise<void> {
+  const { files, tracker } = deps;
+  const { conversions, project } = operation.parameters;
+  await tracker.change(ctx, project, (now) => ({ ...now, protection: undefined, snapshotSkip: undefined }));
+  const problems = await operation.containers.resume(ctx);
+  // The volumes have taken their parts of these snapshots into the trash.
+  for (const manifest of (await files.list(project)).manifests)
+    if (manifest.volumes.some(({ id }) => conversions.some((one) => one.id === id)))
+      await removeSnapshot(ctx, deps, manifest);
+  await forgetDeployments(ctx, deps, project);
+  if (problems.length > 0)
+    throw new AppError('conflict', `the data is back. But ${problems.join('. Also, ')}`);
+}

@@ -1,0 +1,129 @@
+/** The operation of `project protect` finishes without its command, and tells the truth if it cannot. */
+import { expect, it, vi } from 'vitest';
+import { AppError } from '../../../../../src/errors.js';
+import type { FailPoint } from '../../../../../src/lib/fail-points.js';
+import type { ImportHost } from '../../../../fakes/services/imports/import-host.js';
+import {
+  addService,
+  beginProtection,
+  OVERRIDE,
+  protect,
+  startWiki,
+} from '../../../../fakes/services/projects/protected-host.js';
+import { ctx } from '../../../../fakes/volume-host.js';
+
+const ONLY_DATA = { keep: ['cache', 'app:/index'] };
+const WITH_POOL = { ...ONLY_DATA, pool: 'fast' };
+const failure = new AppError('conflict', 'the disk has failed');
+
+/** The project also has two volumes in the default pool. */
+async function startWithVolumes(): Promise<ImportHost> {
+  const host = await startWiki();
+  for (const name of ['db', 'mail']) await host.create('one', name, name);
+  await addService(host, 'store', ['db:/db', 'mail:/mail']);
+  return host;
+}
+
+async function outcomeOf({ tracking: { files } }: ImportHost) {
+  const { conversions = [], override } = (await files.findState('wiki'))?.protection ?? {};
+  const { manifests } = await files.list('wiki');
+  return {
+    converted: conversions.map(({ volume }) => volume),
+    override,
+    snapshots: manifests.map(({ state }) => state),
+  };
+}
+
+const converted = { converted: ['wiki_data'], override: OVERRIDE, snapshots: [] };
+const unconverted = { converted: [], override: undefined, snapshots: [] };
+
+it.each<FailPoint>([
+  'after project protect: converting the places',
+  'after move: copying',
+  'before project operation',
+  'after project protect: taking the first snapshot',
+])('converts, moves and takes the snapshot, each once, after a crash %s', async (point) => {
+  const host = await startWithVolumes();
+  host.hosts.one.atPoint = (reached) => reached === point;
+  const id = (await beginProtection(host, WITH_POOL))!;
+  await host.restart('one');
+  expect(await host.ended({ id })).toMatchObject({
+    state: 'succeeded',
+    remarks: [/data.before-openebs/, /remove the originals/, /^took snapshot/].map((text): unknown =>
+      expect.stringMatching(text),
+    ),
+  });
+  expect((await host.operations()).filter(({ parent }) => parent?.id === id)).toMatchObject([
+    { kind: 'import', parameters: { options: { pool: 'fast' } } },
+    { kind: 'move', subject: 'db', parameters: 'fast' },
+    { kind: 'move', subject: 'mail', parameters: 'fast' },
+    { kind: 'project snapshot' },
+  ]);
+  expect(await outcomeOf(host)).toEqual({ ...converted, snapshots: ['complete'] });
+});
+
+it('has the lock of the project during each child, and a repeated command follows it', async () => {
+  const host = await startWithVolumes();
+  const points = ['after import: finishing', 'after move: copying', 'after project snapshot: finishing'];
+  const seen: unknown[] = [];
+  host.hosts.one.duringPoint = async (point) => {
+    if (points.includes(point))
+      seen.push([await beginProtection(host), (await host.projects.locks.running(ctx, 'wiki'))?.id]);
+  };
+  const { id } = (await protect(host, WITH_POOL))!;
+  expect(seen).toEqual(Array(4).fill([id, id]));
+});
+
+it.each([
+  ['after import: comparing the files', unconverted],
+  ['after import has removed a container', converted],
+])('knows where the data is after a cancellation %s', async (point, outcome) => {
+  const host = await startWiki();
+  const { operations } = host.plugin('one');
+  host.hosts.one.duringPoint = async (reached) => {
+    if (reached !== point) return;
+    const { id } = await operations.cancel(ctx, (await beginProtection(host))!);
+    await operations.cancelChildren(ctx, id);
+  };
+  expect(await protect(host, ONLY_DATA)).toMatchObject({ state: 'canceled' });
+  expect(await outcomeOf(host)).toEqual(outcome);
+});
+
+it('knows its conversions, and names the original, if a container does not come back', async () => {
+  const host = await startWiki();
+  host.engine.failing = 'create app';
+  expect(await protect(host, ONLY_DATA)).toMatchObject({
+    state: 'failed',
+    remarks: [expect.stringContaining('data.before-openebs')],
+  });
+  expect(await outcomeOf(host)).toEqual(converted);
+});
+
+it('ends with the error and the remarks of a move that fails', async () => {
+  const host = await startWithVolumes();
+  host.duringMove = async (move) => {
+    await move.remark(ctx, move.volumes[0]!.name);
+    throw failure;
+  };
+  const { error, remarks } = (await protect(host, WITH_POOL))!;
+  expect([error, remarks.at(-1)]).toEqual([failure.message, 'db']);
+  expect(await outcomeOf(host)).toEqual(converted);
+});
+
+it('succeeds without a snapshot for which writers would wait, and says so', async () => {
+  const host = await startWiki();
+  vi.spyOn(host.projects, 'estimate').mockResolvedValue({ isInstant: false, copyBytes: 1, holdMs: 5001 });
+  const { remarks, state } = (await protect(host, ONLY_DATA))!;
+  expect([state, remarks.at(-1)]).toEqual(['succeeded', expect.stringContaining('no snapshot was taken')]);
+  expect(await outcomeOf(host)).toEqual(converted);
+});
+
+it('takes no snapshot without a volume, and adds later conversions to the earlier ones', async () => {
+  const host = await startWiki();
+  expect(await protect(host, { keep: [...ONLY_DATA.keep, 'data'] })).toMatchObject({ state: 'succeeded' });
+  expect(await outcomeOf(host)).toEqual(unconverted);
+  await protect(host, { convert: ['data'] });
+  await protect(host, { convert: ['cache'] });
+  expect((await outcomeOf(host)).converted).toEqual(['wiki_data', 'wiki_cache']);
+  expect(await protect(host)).toBeNull();
+});
