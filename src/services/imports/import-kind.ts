@@ -1,50 +1,34 @@
 /**
- * The operation that turns local volumes or a directory into volumes of the plugin. It runs on the host that
- * has the files.
+ * The operation that turns local volumes or directories into volumes of the plugin. It runs on the host that
+ * has the files. README.md has its invariants.
  *
  * Docker has one name space for all drivers, and cannot rename a volume. So the new volume gets its final
  * name at once, and the local one hides it. In the end the directory of the local volume moves into another
- * one, and Docker removes the empty volume. A directory of a project gets another name, and a link that leads
- * nowhere takes its place, so that Docker cannot create it again.
+ * one, and Docker removes the empty volume.
  *
- * INVARIANTS
- * - No file of the original is ever changed or deleted. Its directory is renamed, in one atomic step.
- * - The name is never free, so Docker never creates an empty volume for it.
- * - Without its directory, no container can start with the local volume. The last comparison comes after
- *   that, so no write is lost.
- * - Containers are removed only after the point of no return. Before it, a failure leaves everything as it
- *   was.
- * - Only the original is ever copied: never an empty mountpoint, or what a prune has left. It is pinned until
- *   it is replaced.
- * - If somebody has removed the original anyway, a failure keeps the copy under another name. It may lack the
- *   last writes, so no container starts on it.
+ * Only its step says how far an import has come. The checkpoint has what the steps have found out.
  */
 import { z } from 'zod';
 import type { Ctx } from '../../context.js';
-import { AppError, hasCode } from '../../errors.js';
+import { AppError } from '../../errors.js';
 import { forEachConcurrently } from '../../lib/concurrently.js';
 import { formatSize, parseSize } from '../../lib/size.js';
-import { sleep } from '../../lib/sleep.js';
-import { few, quote } from '../../lib/text.js';
 import { type OperationKind, RETRY_ALWAYS, type RunningOperation } from '../../operations/operation.js';
-import { mayAbandonLater, type Population } from '../../operations/populating/populator.js';
-import { rejectUnlessRoom } from '../../operations/populating/space.js';
+import { mayAbandonLater } from '../../operations/populating/populator.js';
 import type { Core } from '../core.js';
-import { checkScheduleOfNewVolume } from '../snapshots/schedule-limits.js';
-import { poolOf } from '../../volumes/records/volume.js';
-import type { Comparison, CopyPair, Directories, DirectoriesOf, Equality } from './directories.js';
-import { keptDirectoryOf, type Original, Originals } from './originals.js';
+import { Copies, IMPORT, type Measured } from './copies.js';
+import type { Directories, DirectoriesOf } from './directories.js';
+import { Originals } from './originals.js';
 import { chooseSize, type ImportPlan, importPlanShape, type Source } from './plan.js';
 import { finalErrorOf, findUsers, pinnedNames, RecreatedUsers, removeUsers } from './users.js';
 
-const IMPORT = 'import';
+/** The steps that matter to the undo. */
+const COMPARING = 'comparing the files';
+const SETTING_ASIDE = 'setting the originals aside';
+const REPLACING = 'replacing the volumes';
 
 const HALFWAY =
   'its import has not finished, so its files may be in a volume NAME-original, or in a directory NAME.before-openebs';
-const UNVERIFIED = 'the original of its data was removed during an import, and the copy may lack changes';
-/** Leaves room for a suffix in the name of a volume. */
-const MAX_PREFIX_LENGTH = 200;
-const CLOCK_LAG_MS = 100;
 /**
  * While the containers are stopped, this many sources are handled at once. Each needs several jobs, which
  * mostly wait for Docker.
@@ -55,12 +39,7 @@ const checkpointShape = z.object({
   /** For each source, the `identity` of its directory. */
   identities: z.array(z.string()).default([]),
   /** For each source, what its files take, and the option `size`. */
-  sizes: z.array(z.object({ bytes: z.number(), option: z.string() })).default([]),
-  /**
-   * copied: each new volume has a first full copy. renaming: originals may have been renamed. replacing:
-   * containers and local volumes may have been removed.
-   */
-  phase: z.enum(['copying', 'copied', 'renaming', 'replacing']).default('copying'),
+  sizes: z.array(z.object({ bytes: z.number(), size: z.string() })).default([]),
   /** What the user must check after the import. */
   warnings: z.array(z.string()).default([]),
 });
@@ -75,18 +54,21 @@ export function importKind(core: Core, directoriesOf: DirectoriesOf): OperationK
     parameters: importPlanShape,
     checkpoint: checkpointShape,
     steps: [
+      { name: 'finding the originals', run: (ctx, operation) => of(operation).identify(ctx) },
       { name: 'measuring the files', run: (ctx, operation) => of(operation).measure(ctx) },
       { name: 'creating the volumes', run: (ctx, operation) => of(operation).create(ctx) },
       { name: 'copying the files', run: (ctx, operation) => of(operation).copy(ctx) },
-      { name: 'comparing the files', run: (ctx, operation) => of(operation).compare(ctx) },
-      { name: 'setting the originals aside', run: (ctx, operation) => of(operation).setAside(ctx) },
+      { name: COMPARING, run: (ctx, operation) => of(operation).compare(ctx) },
+      { name: 'preparing the switch', run: (ctx, operation) => of(operation).prepare(ctx) },
+      { name: SETTING_ASIDE, run: (ctx, operation) => of(operation).setAside(ctx) },
       {
-        name: 'replacing the volumes',
+        name: REPLACING,
         isPointOfNoReturn: true,
         // Stopped or removed containers come back only if the import goes on.
         retry: RETRY_ALWAYS,
         run: (ctx, operation) => of(operation).replace(ctx),
       },
+      { name: 'opening the volumes', retry: RETRY_ALWAYS, run: (ctx, operation) => of(operation).open(ctx) },
       { name: 'finishing', run: (ctx, operation) => of(operation).finish(ctx) },
     ],
     undo: (ctx, operation) => of(operation).undo(ctx),
@@ -95,55 +77,48 @@ export function importKind(core: Core, directoriesOf: DirectoriesOf): OperationK
   };
 }
 
-/** The steps of one import. */
+/** The steps of one import, in their order. */
 class Import {
   readonly #core: Core;
   readonly #operation: RunningOperation<ImportPlan, Checkpoint>;
-  readonly #sources: readonly Source[];
+  readonly #plan: ImportPlan;
   readonly #directories: Directories;
   readonly #originals: Originals;
+  readonly #copies: Copies;
   readonly #users: RecreatedUsers;
 
   constructor(core: Core, directories: Directories, operation: RunningOperation<ImportPlan, Checkpoint>) {
     this.#core = core;
     this.#operation = operation;
-    this.#sources = operation.parameters.sources;
+    this.#plan = operation.parameters;
     this.#directories = directories;
     this.#originals = new Originals(core.engine, directories, operation.id);
-    this.#users = new RecreatedUsers(core.engine, operation.containers, operation.parameters.copiedPaths);
+    this.#copies = new Copies(core, directories, this.#originals, operation);
+    this.#users = new RecreatedUsers(core.engine, operation.containers, this.#plan.copiedPaths);
+  }
+
+  /** A short step of its own, because a restart during a long one can leave a bare mountpoint. */
+  async identify(ctx: Ctx): Promise<void> {
+    await this.#operation.containers.pin(ctx, { images: [], volumes: pinnedNames(this.#plan) });
+    const identities: string[] = [];
+    for (const source of this.#plan.sources) identities.push(await this.#originals.identify(ctx, source));
+    await this.#operation.saveCheckpoint(ctx, { identities });
   }
 
   async measure(ctx: Ctx): Promise<void> {
-    await this.#operation.containers.pin(ctx, {
-      images: [],
-      volumes: pinnedNames(this.#operation.parameters),
-    });
-    // This comes first, because the host may restart during the long measurement.
-    if (this.#operation.checkpoint().identities.length === 0) await this.#identify(ctx);
+    const { options, sources } = this.#plan;
     await this.#testOverrideDirectory(ctx);
-    const given = this.#operation.parameters.options['size'];
     const sizes: Checkpoint['sizes'] = [];
-    for (const { name, directory } of this.#sources) {
+    for (const { name, directory } of sources) {
       const usage = await this.#directories.measure(ctx, directory);
-      sizes.push({
-        bytes: usage.bytes,
-        option: chooseSize(name, usage, given, this.#core.defaults.sizeBytes),
-      });
+      const size = chooseSize(name, usage, options['size'], this.#core.defaults.sizeBytes);
+      sizes.push({ bytes: usage.bytes, size });
     }
     await this.#operation.saveCheckpoint(ctx, { sizes });
   }
 
-  async create(ctx: Ctx): Promise<void> {
-    for (const source of this.#sources) {
-      const options = { ...this.#operation.parameters.options, size: this.#sizeOf(source).option };
-      await this.#core.populator.create(ctx, this.#populationOf(source), { options });
-    }
-    const needs = this.#sources.map((source) => ({ name: source.name, bytes: this.#sizeOf(source).bytes }));
-    await rejectUnlessRoom(ctx, this.#core, needs, 'choose another pool with -o pool');
-    for (const { name, bytes } of needs) {
-      const volume = await this.#core.records.fetch(ctx, name);
-      if (volume !== null) await checkScheduleOfNewVolume(poolOf(this.#core.pools, volume), volume, bytes);
-    }
+  create(ctx: Ctx): Promise<void> {
+    return this.#copies.create(ctx, this.#sources());
   }
 
   /**
@@ -151,8 +126,7 @@ class Import {
    * if the files do not fit.
    */
   async copy(ctx: Ctx): Promise<void> {
-    for (const source of this.#sources) await this.#copy(ctx, source, source.directory, 'times');
-    await this.#operation.saveCheckpoint(ctx, { phase: 'copied' });
+    for (const source of this.#sources()) await this.#copies.update(ctx, source);
   }
 
   /**
@@ -160,256 +134,146 @@ class Import {
    * A repeated step starts over, because a power failure may have damaged the copy.
    */
   async compare(ctx: Ctx): Promise<void> {
-    const users = await findUsers(ctx, this.#core.engine, this.#operation.parameters);
-    const changedSince = users.some(({ wasRunning }) => wasRunning)
-      ? await this.#compareWhileRunning(ctx)
-      : undefined;
-    const hasWriters = await this.#suspendUsers(ctx);
-    await forEachConcurrently(this.#sources, AT_ONCE, async (source) => {
-      const { directory } = source;
-      if (hasWriters || changedSince !== undefined) await this.#copy(ctx, source, directory, 'times');
-      const isEqual =
-        changedSince !== undefined &&
-        (await this.#findDifference(ctx, source, directory, { changedSince })) === null;
-      if (!isEqual) await this.#compareAndRecopy(ctx, source, directory);
+    const sources = this.#sources();
+    const users = await findUsers(ctx, this.#core.engine, this.#plan);
+    const wasInUse = users.some(({ wasRunning }) => wasRunning);
+    const changedSince = wasInUse ? await this.#copies.verifyWhileInUse(ctx, sources) : undefined;
+    const hasStoppedAny = await this.#suspendUsers(ctx);
+    await forEachConcurrently(sources, AT_ONCE, async (source) => {
+      if (wasInUse || hasStoppedAny) await this.#copies.update(ctx, source);
+      await this.#copies.verify(ctx, source, changedSince);
     });
   }
 
-  async setAside(ctx: Ctx): Promise<void> {
-    const locals = this.#sources.filter(
-      (one) => (one.local ?? one.renamedTo ?? one.anonymousVolume) !== undefined,
-    );
-    const originals = locals.map((source) => this.#originalOf(source));
+  /** A step of its own: if it fails, for example on a full disk, the undo knows that nothing has moved. */
+  async prepare(ctx: Ctx): Promise<void> {
     await this.#suspendUsers(ctx, HALFWAY);
-    await forEachConcurrently(originals, AT_ONCE, (original) => this.#originals.prepare(ctx, original));
-    await this.#operation.saveCheckpoint(ctx, { phase: 'renaming' });
-    await forEachConcurrently(originals, AT_ONCE, (original) => this.#originals.setAside(ctx, original));
-    // A container that has started just before the rename still has the directory.
-    await this.#suspendUsers(ctx);
-    await forEachConcurrently(locals, AT_ONCE, (source) => this.#catchUp(ctx, source));
+    await forEachConcurrently(this.#sources(), AT_ONCE, (source) => this.#originals.prepare(ctx, source));
   }
 
+  async setAside(ctx: Ctx): Promise<void> {
+    const replaced = this.#sources().filter(isReplaced);
+    await forEachConcurrently(replaced, AT_ONCE, (source) => this.#originals.setAside(ctx, source));
+    // A container that has started just before the rename still has the directory.
+    await this.#suspendUsers(ctx);
+    await forEachConcurrently(replaced, AT_ONCE, (source) => this.#copies.catchUp(ctx, source));
+  }
+
+  /** One step, because a container can appear with a local volume as long as that exists. */
   async replace(ctx: Ctx): Promise<void> {
-    const { populator } = this.#core;
-    await this.#operation.saveCheckpoint(ctx, { phase: 'replacing' });
-    const { override } = this.#operation.parameters;
-    await removeUsers(ctx, this.#core.engine, this.#users, this.#operation.parameters);
-    // No rename keeps a container from an anonymous volume, so one may have run until now.
-    for (const source of this.#sources.filter((one) => one.anonymousVolume !== undefined))
-      if ((await this.#core.records.fetch(ctx, source.name))?.populating)
-        await this.#catchUpIfPossible(ctx, source);
-    if (override) await this.#core.userDisk.write(ctx, override.file);
-    await this.#operation.containers.unpin(ctx, pinnedNames(this.#operation.parameters));
-    for (const source of this.#sources) await this.#replaceLocal(ctx, source);
-    const directory = this.#sources.find(({ local }) => local !== undefined)?.local?.directory;
+    const { engine, userDisk } = this.#core;
+    const { override } = this.#plan;
+    const sources = this.#sources();
+    await removeUsers(ctx, engine, this.#users, this.#plan);
+    for (const source of sources)
+      if (await this.#isStillWritable(ctx, source)) await this.#catchUpOrWarn(ctx, source);
+    if (override) await userDisk.write(ctx, override.file);
+    await this.#operation.containers.unpin(ctx, pinnedNames(this.#plan));
+    for (const { local, name } of sources) {
+      if (local === undefined) continue;
+      await this.#originals.removeLocal(ctx, name);
+      // Without options, because Compose 1 rejects a volume whose options differ from the Compose file.
+      await engine.registerVolume(ctx, name, { labels: local.labels, options: {} });
+    }
+    const directory = sources.find(({ local }) => local !== undefined)?.local?.directory;
     // Otherwise a power failure could bring the local volume back, and it would hide the new one.
     if (directory !== undefined) await this.#directories.syncVolumes(ctx, directory);
-    for (const source of this.#sources) await populator.complete(ctx, this.#populationOf(source));
+  }
+
+  /** Containers can write from here on, so neither this step nor a later one copies. */
+  async open(ctx: Ctx): Promise<void> {
+    for (const source of this.#plan.sources) await this.#copies.open(ctx, source);
   }
 
   async finish(ctx: Ctx): Promise<void> {
-    const results: string[] = [];
-    for (const source of this.#sources) {
-      const size = formatSize(parseSize(this.#sizeOf(source).option) ?? 0);
-      const original = await this.#describeOriginal(ctx, source);
-      results.push(`volume ${source.name} has a size of ${size}, and its original ${original}`);
+    const remarks: string[] = [];
+    for (const source of this.#sources()) {
+      const size = formatSize(parseSize(source.size) ?? 0);
+      const original = await this.#originals.describe(ctx, source);
+      remarks.push(`volume ${source.name} has a size of ${size}, and its original ${original}`);
     }
-    const late = (await this.#originals.volumesWithLateFiles(ctx)).map(
-      ({ Name }) => `the local volume ${Name} has what containers wrote while the plugin was down`,
-    );
-    await this.#operation.remark(ctx, ...results, ...late, ...this.#operation.checkpoint().warnings);
+    for (const { Name } of await this.#originals.volumesWithLateFiles(ctx))
+      remarks.push(`the local volume ${Name} has what containers wrote while the plugin was down`);
+    await this.#operation.remark(ctx, ...remarks, ...this.#operation.checkpoint().warnings);
     const problems = await this.#operation.containers.resume(ctx);
     if (problems.length > 0)
       throw new AppError('conflict', `the data is imported. But ${problems.join('. Also, ')}`);
   }
 
   async undo(ctx: Ctx): Promise<void> {
-    const { containers, parameters } = this.#operation;
-    const { phase } = this.#operation.checkpoint();
-    if (phase === 'replacing') return;
-    const orphans: string[] = [];
-    const notBack: unknown[] = [];
-    const notFreed: unknown[] = [];
-    for (const source of this.#sources) {
-      const isBack = await this.#putBack(ctx, source).catch((reason: unknown) => void notBack.push(reason));
-      if (isBack === undefined) continue;
-      if (!isBack) orphans.push(source.name);
-      // Deletes the copies before the containers start, because they cannot start on a full disk.
-      const ending = isBack
-        ? this.#core.populator.abandon(ctx, this.#populationOf(source))
-        : this.#keepCopy(ctx, source);
-      await ending.catch((reason: unknown) => notFreed.push(reason));
-    }
-    // Throws so that the undo is retried. The containers need their originals, and nothing else would restart
-    // them.
-    if (notBack.length > 0) throw AppError.from(notBack[0]);
-    await containers.unpin(ctx, pinnedNames(parameters));
-    const problems = await (orphans.length === 0 ? containers.resume(ctx) : containers.settle(ctx));
-    const busy = notFreed.find(mayAbandonLater);
+    const { containers } = this.#operation;
+    if (this.#operation.hasReached(REPLACING)) return;
+    const { back, lost, failures } = await this.#putOriginalsBack(ctx);
+
+    // The copies go before the containers start, which cannot start on a full disk.
+    const cleanupErrors: unknown[] = [];
+    const noteError = (reason: unknown) => cleanupErrors.push(reason);
+    for (const source of back) await this.#copies.delete(ctx, source).catch(noteError);
+    for (const source of lost) await this.#copies.keepUnverified(ctx, source).catch(noteError);
+
+    // The containers need all of their originals. Each throw makes the runner repeat the undo.
+    if (failures.length > 0) throw AppError.from(failures[0]);
+    await containers.unpin(ctx, pinnedNames(this.#plan));
+    const problems = await (lost.length === 0 ? containers.resume(ctx) : containers.settle(ctx));
+
+    const busy = cleanupErrors.find(mayAbandonLater);
     if (busy !== undefined) throw AppError.from(busy);
-    const remarks = notFreed.map((reason) => `cannot clean up: ${finalErrorOf(ctx, reason).message}`);
-    const kept = orphans.map((name) => this.#describeUnverified(name));
-    await this.#operation.remark(ctx, ...kept, ...problems, ...remarks);
+    await this.#operation.remark(
+      ctx,
+      ...lost.map((source) => this.#copies.describeUnverified(source)),
+      ...problems,
+      ...cleanupErrors.map((reason) => `cannot clean up: ${finalErrorOf(ctx, reason).message}`),
+    );
+  }
+
+  /** A source with a failure is neither back nor lost, so its copy stays as it is. */
+  async #putOriginalsBack(ctx: Ctx): Promise<{ back: Source[]; lost: Source[]; failures: unknown[] }> {
+    // Until then no original has moved, and no copy is complete enough to keep.
+    if (!this.#operation.hasReached(COMPARING)) return { back: this.#plan.sources, lost: [], failures: [] };
+    const mayHaveMoved = this.#operation.hasReached(SETTING_ASIDE);
+    const back: Source[] = [];
+    const lost: Source[] = [];
+    const failures: unknown[] = [];
+    for (const source of this.#sources()) {
+      try {
+        if (await this.#originals.putBack(ctx, source, mayHaveMoved)) back.push(source);
+        else lost.push(source);
+      } catch (reason) {
+        failures.push(reason);
+      }
+    }
+    return { back, lost, failures };
   }
 
   /**
    * The override file is written after the point of no return, where a failure would keep the project down.
    */
   async #testOverrideDirectory(ctx: Ctx): Promise<void> {
-    const { file } = this.#operation.parameters.override ?? {};
+    const { file } = this.#plan.override ?? {};
     if (file === undefined) return;
     const test = { ...file, path: `${file.path}.test`, realPath: `${file.realPath}.test` };
     await this.#core.userDisk.write(ctx, test);
     await this.#core.userDisk.write(ctx, { ...test, copy: null });
   }
 
-  /** Copies each file again whose content differs, and returns the time from which a change counts as new. */
-  async #compareWhileRunning(ctx: Ctx): Promise<number> {
-    // The kernel stamps files with a clock that lags a little. And the first copy must not count as a change.
-    await sleep(CLOCK_LAG_MS, ctx.signal);
-    const changedSince = Date.now() - CLOCK_LAG_MS / 2;
-    for (const source of this.#sources) {
-      // After a flush, the next write through a mapping changes the time of its file again.
-      await this.#directories.flush(ctx, source.directory);
-      await this.#copy(ctx, source, source.directory, 'contents');
-    }
-    return changedSince;
-  }
-
   /** Returns true if a container ran. */
   async #suspendUsers(ctx: Ctx, danger?: string): Promise<boolean> {
-    const users = await findUsers(ctx, this.#core.engine, this.#operation.parameters);
+    const users = await findUsers(ctx, this.#core.engine, this.#plan);
     await this.#users.suspend(ctx, users, danger);
     return users.some(({ wasRunning }) => wasRunning);
   }
 
-  /**
-   * Keeps the copy of an original that was removed. Without the last comparison it may be inconsistent. It is
-   * renamed, because a restart policy or `compose up` would otherwise start the application on it.
-   */
-  async #keepCopy(ctx: Ctx, source: Source): Promise<void> {
-    const { populator, records } = this.#core;
-    const { containers, id, volumes } = this.#operation;
-    await containers.suspend(ctx, [], { danger: UNVERIFIED });
-    await populator.complete(ctx, this.#populationOf(source));
-    const copy = volumes.find(({ name }) => name === source.name);
-    if (copy === undefined || (await records.fetch(ctx, copy.name))?.id !== copy.id) return;
-    await records.unreserve(ctx, copy.name, id);
-    await this.#core.volumes.rename(ctx, copy, this.#unverifiedNameOf(copy.name));
+  /** No rename keeps containers from an anonymous volume, or from one that is bound to a directory. */
+  async #isStillWritable(ctx: Ctx, { anonymousVolume, keptAs, local, name }: Source): Promise<boolean> {
+    if (anonymousVolume !== undefined) return true;
+    const isBound = local !== undefined && keptAs === undefined;
+    return isBound && (await this.#originals.isLocal(ctx, name));
   }
 
-  #unverifiedNameOf(name: string): string {
-    return `${name.slice(0, MAX_PREFIX_LENGTH)}-unverified-${this.#operation.id}`;
-  }
-
-  #describeUnverified(name: string): string {
-    return (
-      `the original of ${name} was removed during the import. The copy may lack changes or be torn, ` +
-      `so it is now the volume ${this.#unverifiedNameOf(name)}: check its files, or restore a backup`
-    );
-  }
-
-  /** Returns false if the original is gone. */
-  async #putBack(ctx: Ctx, source: Source): Promise<boolean> {
-    const { phase } = this.#operation.checkpoint();
-    if (phase === 'copying') return true;
-    return this.#originals.putBack(ctx, this.#originalOf(source), phase === 'renaming');
-  }
-
-  async #identify(ctx: Ctx): Promise<void> {
-    const identities: string[] = [];
-    for (const { directory, local, name } of this.#sources) {
-      const found = await this.#directories.inspect(ctx, directory);
-      if (found === null) throw new AppError('not_found', `the directory ${directory} does not exist`);
-      // Rejects nested mounts: removing the original would delete their files, and a non-recursive bind hides
-      // them from containers.
-      if (local !== undefined && found.mounts.length > 0) {
-        const mounts = few(found.mounts.map((one) => quote(`${directory}/${one}`, 200)));
-        const text = `the local volume ${name} has other file systems in it: unmount ${mounts}, or import the directory under a new name with --from`;
-        throw new AppError('conflict', text);
-      }
-      identities.push(found.identity);
-    }
-    await this.#operation.saveCheckpoint(ctx, { identities });
-  }
-
-  async #describeOriginal(ctx: Ctx, source: Source): Promise<string> {
-    const anonymous = source.anonymousVolume;
-    if (anonymous !== undefined) return `stays in the local volume ${anonymous} until a prune`;
-    if (source.keptAs === undefined) return `is kept in ${keptDirectoryOf(source)}`;
-    const isKept = await this.#originals.isKept(ctx, source);
-    return isKept ? `is kept in the local volume ${source.keptAs}` : 'was removed meanwhile';
-  }
-
-  async #copy(ctx: Ctx, source: Source, from: string, equality: Equality): Promise<void> {
-    const { bytes, option } = this.#sizeOf(source);
-    const progress = (share: number) => {
-      this.#operation.reportProgress(Math.round(share * bytes), bytes);
-    };
-    const copy = (pair: CopyPair) => this.#directories.copy(ctx, pair, equality, progress);
-    await this.#withBoth(ctx, source, from, copy).catch((cause: unknown) => {
-      if (!hasCode(cause, 'no_space')) throw cause;
-      const text =
-        `${cause.message} into volume ${source.name} (${formatSize(parseSize(option) ?? 0)}): choose a larger -o size, ` +
-        'or free space in its pool ("docker openebs pool ls")';
-      throw new AppError('no_space', text, { cause });
-    });
-  }
-
-  #findDifference(ctx: Ctx, source: Source, from: string, equality: Comparison): Promise<string | null> {
-    return this.#withBoth(ctx, source, from, (pair) => this.#directories.compare(ctx, pair, equality));
-  }
-
-  /** Gives `work` the original, which is in `directory` now, and the mounted copy. */
-  #withBoth<Result>(
-    ctx: Ctx,
-    source: Source,
-    directory: string,
-    work: (pair: CopyPair) => Promise<Result>,
-  ): Promise<Result> {
-    return this.#core.populator.write(ctx, this.#populationOf(source), (to) =>
-      this.#originals.read(ctx, this.#originalOf(source), directory, (from) => work({ from, to })),
-    );
-  }
-
-  /**
-   * A file can differ although its size and time are right: after a power failure, or if a program has
-   * written through a mapping.
-   */
-  async #compareAndRecopy(ctx: Ctx, source: Source, from: string): Promise<void> {
-    if ((await this.#findDifference(ctx, source, from, 'contents')) === null) return;
-    await this.#copy(ctx, source, from, 'contents');
-    const file = await this.#findDifference(ctx, source, from, 'contents');
-    if (file === null) return;
-    const text = `${quote(file, 200)} in ${source.directory} still differs from its copy: stop the programs that write there, and repeat the command`;
-    throw new AppError('conflict', text);
-  }
-
-  /** Copies what was written since the comparison. */
-  async #catchUp(ctx: Ctx, source: Source): Promise<void> {
-    const from = keptDirectoryOf(source);
-    if ((await this.#findDifference(ctx, source, from, 'times')) === null) return;
-    await this.#compareAndRecopy(ctx, source, from);
-  }
-
-  async #replaceLocal(ctx: Ctx, source: Source): Promise<void> {
-    const { name, local, keptAs } = source;
-    if (local === undefined) return;
-    if (keptAs === undefined && (await this.#originals.isLocal(ctx, name)))
-      await this.#catchUpIfPossible(ctx, source);
-    await this.#originals.removeLocal(ctx, name);
-    // Registers the volume without options, because Compose 1 rejects a volume whose options differ from the
-    // Compose file.
-    await this.#core.engine.registerVolume(ctx, name, { labels: local.labels, options: {} });
-  }
-
-  /**
-   * Programs could write to a bound directory until now. The containers are already removed, so a failure
-   * must not block the import.
-   */
-  async #catchUpIfPossible(ctx: Ctx, source: Source): Promise<void> {
+  /** The containers are already removed, so a failure must not block the import. */
+  async #catchUpOrWarn(ctx: Ctx, source: Measured): Promise<void> {
     try {
-      await this.#catchUp(ctx, source);
+      await this.#copies.catchUp(ctx, source);
     } catch (reason) {
       ctx.log.warn({ volume: source.name, err: finalErrorOf(ctx, reason) }, 'cannot copy the last changes');
       const warning = `volume ${source.name} may lack the last changes in ${source.directory}: compare their files`;
@@ -419,20 +283,20 @@ class Import {
     }
   }
 
-  #originalOf(source: Source): Original {
-    return {
-      ...source,
-      identity: this.#operation.checkpoint().identities[this.#sources.indexOf(source)] ?? '',
-    };
+  /** Returns the sources with what `identify` and `measure` have found. */
+  #sources(): Measured[] {
+    const { identities, sizes } = this.#operation.checkpoint();
+    return this.#plan.sources.map((source, index) => {
+      const identity = identities[index];
+      const measured = sizes[index];
+      if (identity === undefined || measured === undefined)
+        throw new AppError('internal', `the import has not measured ${source.directory}`);
+      return { ...source, identity, bytes: measured.bytes, size: measured.size };
+    });
   }
+}
 
-  #populationOf({ name }: Source): Population {
-    return { operation: this.#operation.id, kind: IMPORT, volume: name };
-  }
-
-  #sizeOf(source: Source): Checkpoint['sizes'][number] {
-    const size = this.#operation.checkpoint().sizes[this.#sources.indexOf(source)];
-    if (size === undefined) throw new AppError('internal', `the import has not measured ${source.directory}`);
-    return size;
-  }
+/** False for a directory that is only copied: no container gets the new volume in its place. */
+function isReplaced({ anonymousVolume, local, renamedTo }: Source): boolean {
+  return (local ?? renamedTo ?? anonymousVolume) !== undefined;
 }

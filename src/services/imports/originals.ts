@@ -10,6 +10,7 @@ import type { DockerClient } from '../../docker/client.js';
 import type { Volume } from '../../docker/shapes.js';
 import { AppError, hasCode } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
+import { few, quote } from '../../lib/text.js';
 import type { Directories, CopySource } from './directories.js';
 import { freeName, rejectUnknownLayout, type Source } from './plan.js';
 
@@ -53,6 +54,20 @@ export class Originals {
     this.#operation = operation;
   }
 
+  /** Returns the identity of the directory, by which each later job recognizes it. */
+  async identify(ctx: Ctx, { directory, local, name }: Source): Promise<string> {
+    const found = await this.#directories.inspect(ctx, directory);
+    if (found === null) throw new AppError('not_found', `the directory ${directory} does not exist`);
+    // Rejects nested mounts: removing the original would delete their files, and a non-recursive bind hides
+    // them from containers.
+    if (local !== undefined && found.mounts.length > 0) {
+      const mounts = few(found.mounts.map((one) => quote(`${directory}/${one}`, 200)));
+      const text = `the local volume ${name} has other file systems in it: unmount ${mounts}, or import the directory under a new name with --from`;
+      throw new AppError('conflict', text);
+    }
+    return found.identity;
+  }
+
   /**
    * Lets `work` copy or compare the original, which is in `directory` now.
    * @throws `not_found` if it is gone
@@ -93,7 +108,7 @@ export class Originals {
   }
 
   /**
-   * Moves the directory into that volume. A directory of a project gets its new name, and a link takes its
+   * Moves the directory into that volume. With `renamedTo`, it gets that path instead, and a link takes its
    * place.
    */
   async setAside(ctx: Ctx, original: Original): Promise<void> {
@@ -104,7 +119,10 @@ export class Originals {
     }
     if (keptAs === undefined) return;
     if (!(await this.isKept(ctx, original)))
-      throw new AppError('conflict', `the original needs the name ${keptAs}, but another volume has it now`);
+      throw new AppError(
+        'conflict',
+        `the original needs the name ${keptAs}, but its volume was removed, or another volume has it now`,
+      );
     await this.#moveInto(ctx, from, keptAs);
     await failPoint('after import has set the original aside');
   }
@@ -152,6 +170,16 @@ export class Originals {
     }
     await this.#engine.remove(ctx, 'volumes', name);
     await failPoint('after import has removed the local volume');
+  }
+
+  /** Says where the original is after the import. */
+  async describe(ctx: Ctx, source: Source): Promise<string> {
+    const { anonymousVolume, keptAs } = source;
+    if (anonymousVolume !== undefined) return `stays in the local volume ${anonymousVolume} until a prune`;
+    if (keptAs === undefined) return `is kept in ${keptDirectoryOf(source)}`;
+    return (await this.isKept(ctx, source))
+      ? `is kept in the local volume ${keptAs}`
+      : 'was removed meanwhile';
   }
 
   /** Lists the volumes in which `removeLocal` has kept files. */

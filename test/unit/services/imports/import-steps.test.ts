@@ -16,6 +16,7 @@ const COPY = 'copying the files';
 const COMPARE = 'comparing the files';
 const SET_ASIDE = 'setting the originals aside';
 const REPLACE = 'replacing the volumes';
+const OPEN = 'opening the volumes';
 const ANONYMOUS = 'a'.repeat(64);
 const OVERRIDE = '/srv/shop/compose.override.yaml';
 const DATA = { '/db': 'db', '/mail': 'mail', '/cache': 'cache', '/logs': 'logs', '/index': 'index' };
@@ -154,8 +155,11 @@ it('has what is written to a bound directory until its volume is removed', async
 
 it('copies nothing over a finished volume when the last steps are repeated', async () => {
   await steps.run(REPLACE);
+  expect([...host.volumes.values()].filter(({ populating }) => !populating)).toEqual([]);
+  await steps.run(OPEN);
   for (const name of Object.keys(ORIGINALS)) host.write(name, 'newer');
-  await steps.repeat(REPLACE);
+  await steps.repeat(OPEN);
+  await steps.run();
   expect(Object.keys(ORIGINALS).map((name) => host.contentOf(name))).toEqual(Array(5).fill('newer'));
 });
 
@@ -197,7 +201,7 @@ it('marks its containers as unsafe to start before it renames an original', asyn
   expect(host.danger).toBeDefined();
 });
 
-it('does not take another directory for the original when its first step is repeated', async () => {
+it('does not take another directory for the original when the measurement is repeated', async () => {
   await steps.run(MEASURE);
   host.engine.putAnother('/srv/shop/mail', '');
   await steps.repeat(MEASURE);
@@ -205,14 +209,17 @@ it('does not take another directory for the original when its first step is repe
 });
 
 describe('the undo', () => {
-  it.each([COPY, COMPARE, SET_ASIDE])('leaves everything as it was after %s', async (step) => {
-    await steps.run(step);
-    await steps.undo();
-    expect(host.seenBy('app')).toEqual(DATA);
-    expect(host.running()).toEqual(['app']);
-    expect([...host.volumes.keys(), ...host.engine.links, ...host.disk.files.keys()]).toEqual([]);
-    expect([...host.engine.volumes.keys()]).toEqual([ANONYMOUS, 'cache', 'logs']);
-  });
+  it.each(['finding the originals', COPY, COMPARE, 'preparing the switch', SET_ASIDE])(
+    'leaves everything as it was after %s',
+    async (step) => {
+      await steps.run(step);
+      await steps.undo();
+      expect(host.seenBy('app')).toEqual(DATA);
+      expect(host.running()).toEqual(['app']);
+      expect([...host.volumes.keys(), ...host.engine.links, ...host.disk.files.keys()]).toEqual([]);
+      expect([...host.engine.volumes.keys()]).toEqual([ANONYMOUS, 'cache', 'logs']);
+    },
+  );
 
   it('deletes no copy after the point of no return', async () => {
     await steps.run(REPLACE);

@@ -1,0 +1,181 @@
+/** The new volumes of an import: creates them, fills them from the originals, and opens or deletes them. */
+import type { Ctx } from '../../context.js';
+import { AppError, hasCode } from '../../errors.js';
+import { formatSize, parseSize } from '../../lib/size.js';
+import { sleep } from '../../lib/sleep.js';
+import { quote } from '../../lib/text.js';
+import type { RunningOperation } from '../../operations/operation.js';
+import type { Population } from '../../operations/populating/populator.js';
+import { rejectUnlessRoom } from '../../operations/populating/space.js';
+import type { Core } from '../core.js';
+import { checkScheduleOfNewVolume } from '../snapshots/schedule-limits.js';
+import { poolOf } from '../../volumes/records/volume.js';
+import type { Comparison, CopyPair, Directories, Equality } from './directories.js';
+import { keptDirectoryOf, type Original, Originals } from './originals.js';
+import type { ImportPlan, Source } from './plan.js';
+
+export const IMPORT = 'import';
+
+/** Leaves room for a suffix in the name of a volume. */
+const MAX_PREFIX_LENGTH = 200;
+const CLOCK_LAG_MS = 100;
+
+/** An original, with what its files take, and the option `size` of its copy. */
+export interface Measured extends Original {
+  readonly bytes: number;
+  readonly size: string;
+}
+
+/** The copies of one import. Each method can be repeated. */
+export class Copies {
+  readonly #core: Core;
+  readonly #directories: Directories;
+  readonly #originals: Originals;
+  readonly #operation: RunningOperation<ImportPlan>;
+
+  constructor(
+    core: Core,
+    directories: Directories,
+    originals: Originals,
+    operation: RunningOperation<ImportPlan>,
+  ) {
+    this.#core = core;
+    this.#directories = directories;
+    this.#originals = originals;
+    this.#operation = operation;
+  }
+
+  /** No container can mount them until `open`. */
+  async create(ctx: Ctx, sources: readonly Measured[]): Promise<void> {
+    const { pools, populator, records } = this.#core;
+    for (const source of sources) {
+      const options = { ...this.#operation.parameters.options, size: source.size };
+      await populator.create(ctx, this.#populationOf(source), { options });
+    }
+    await rejectUnlessRoom(ctx, this.#core, sources, 'choose another pool with -o pool');
+    for (const { name, bytes } of sources) {
+      const volume = await records.fetch(ctx, name);
+      if (volume !== null) await checkScheduleOfNewVolume(poolOf(pools, volume), volume, bytes);
+    }
+  }
+
+  /** Copies the files whose size or time differs. */
+  update(ctx: Ctx, source: Measured): Promise<void> {
+    return this.#copy(ctx, source, source.directory, 'times');
+  }
+
+  /** Copies each file again whose content differs, and returns the time from which a change counts as new. */
+  async verifyWhileInUse(ctx: Ctx, sources: readonly Measured[]): Promise<number> {
+    // The kernel stamps files with a clock that lags a little. And the first copy must not count as a change.
+    await sleep(CLOCK_LAG_MS, ctx.signal);
+    const changedSince = Date.now() - CLOCK_LAG_MS / 2;
+    for (const source of sources) {
+      // After a flush, the next write through a mapping changes the time of its file again.
+      await this.#directories.flush(ctx, source.directory);
+      await this.#copy(ctx, source, source.directory, 'contents');
+    }
+    return changedSince;
+  }
+
+  /**
+   * Makes sure that the copy has each byte of an original that no container uses.
+   * @param changedSince from `verifyWhileInUse`. Older files are not read again unless something differs
+   */
+  async verify(ctx: Ctx, source: Measured, changedSince: number | undefined): Promise<void> {
+    const { directory } = source;
+    const isEqual =
+      changedSince !== undefined &&
+      (await this.#findDifference(ctx, source, directory, { changedSince })) === null;
+    if (!isEqual) await this.#makeEqual(ctx, source, directory);
+  }
+
+  /** Copies what was written since `verify`, from the original that is set aside. */
+  async catchUp(ctx: Ctx, source: Measured): Promise<void> {
+    const from = keptDirectoryOf(source);
+    if ((await this.#findDifference(ctx, source, from, 'times')) === null) return;
+    await this.#makeEqual(ctx, source, from);
+  }
+
+  /** Lets containers mount the copy. */
+  open(ctx: Ctx, source: Source): Promise<void> {
+    return this.#core.populator.complete(ctx, this.#populationOf(source));
+  }
+
+  delete(ctx: Ctx, source: Source): Promise<void> {
+    return this.#core.populator.abandon(ctx, this.#populationOf(source));
+  }
+
+  /**
+   * Keeps the copy of an original that was removed. Without the last comparison it may be inconsistent. It is
+   * renamed, because a restart policy or `compose up` would otherwise start the application on it.
+   */
+  async keepUnverified(ctx: Ctx, source: Source): Promise<void> {
+    const { records, volumes } = this.#core;
+    const danger = 'the original of its data was removed during an import, and the copy may lack changes';
+    await this.#operation.containers.suspend(ctx, [], { danger });
+    await this.open(ctx, source);
+    const copy = this.#operation.volumes.find(({ name }) => name === source.name);
+    if (copy === undefined || (await records.fetch(ctx, copy.name))?.id !== copy.id) return;
+    await records.unreserve(ctx, copy.name, this.#operation.id);
+    await volumes.rename(ctx, copy, this.#unverifiedNameOf(copy.name));
+  }
+
+  describeUnverified({ name }: Source): string {
+    return (
+      `the original of ${name} was removed during the import. The copy may lack changes or be torn, ` +
+      `so it is now the volume ${this.#unverifiedNameOf(name)}: check its files, or restore a backup`
+    );
+  }
+
+  #unverifiedNameOf(name: string): string {
+    return `${name.slice(0, MAX_PREFIX_LENGTH)}-unverified-${this.#operation.id}`;
+  }
+
+  async #copy(ctx: Ctx, source: Measured, from: string, equality: Equality): Promise<void> {
+    const { bytes, size } = source;
+    const progress = (share: number) => {
+      this.#operation.reportProgress(Math.round(share * bytes), bytes);
+    };
+    const copy = (pair: CopyPair) => this.#directories.copy(ctx, pair, equality, progress);
+    await this.#withBoth(ctx, source, from, copy).catch((cause: unknown) => {
+      if (!hasCode(cause, 'no_space')) throw cause;
+      const text =
+        `${cause.message} into volume ${source.name} (${formatSize(parseSize(size) ?? 0)}): choose a larger -o size, ` +
+        'or free space in its pool ("docker openebs pool ls")';
+      throw new AppError('no_space', text, { cause });
+    });
+  }
+
+  #findDifference(ctx: Ctx, source: Measured, from: string, equality: Comparison): Promise<string | null> {
+    return this.#withBoth(ctx, source, from, (pair) => this.#directories.compare(ctx, pair, equality));
+  }
+
+  /** Gives `work` the original, which is in `directory` now, and the mounted copy. */
+  #withBoth<Result>(
+    ctx: Ctx,
+    source: Measured,
+    directory: string,
+    work: (pair: CopyPair) => Promise<Result>,
+  ): Promise<Result> {
+    return this.#core.populator.write(ctx, this.#populationOf(source), (to) =>
+      this.#originals.read(ctx, source, directory, (from) => work({ from, to })),
+    );
+  }
+
+  /**
+   * A file can differ although its size and time are right: after a power failure, or if a program has
+   * written through a mapping.
+   */
+  async #makeEqual(ctx: Ctx, source: Measured, from: string): Promise<void> {
+    if ((await this.#findDifference(ctx, source, from, 'contents')) === null) return;
+    await this.#copy(ctx, source, from, 'contents');
+    const file = await this.#findDifference(ctx, source, from, 'contents');
+    if (file === null) return;
+    const text = `${quote(file, 200)} in ${source.directory} still differs from its copy: stop the programs that write there, and repeat the command`;
+    throw new AppError('conflict', text);
+  }
+
+  #populationOf({ name }: Source): Population {
+    return { operation: this.#operation.id, kind: IMPORT, volume: name };
+  }
+}
