@@ -1,21 +1,15 @@
 /**
- * Implements `Populator`.
- *
- * INVARIANTS
- * - The field `populating` of the volume's record keeps containers away. Unlike a reservation, it outlasts
- *   the operation.
- * - A note on this host exists from before that field is set until the files are complete. A restore of older
- *   records can bring back the field and the operation long after containers have written to the volume. So
- *   an operation without its note neither writes nor deletes.
+ * Implements `Populator`. It keeps no progress, which is the step of the operation, but two guards:
+ * - The field `populating` of the record keeps containers from incomplete files. Unlike a reservation, it
+ *   outlasts the operation.
+ * - The write permit keeps the operation from complete files. It is granted before the field is set, and
+ *   revoked before containers get the new files.
  */
-import { createHash } from 'node:crypto';
-import { mkdir, rm, stat } from 'node:fs/promises';
 import path from 'node:path';
 import type { Ctx } from '../../context.js';
 import { DATA_DIRECTORY } from '../../dataplane/mounts/mountpoints.js';
 import { AppError, hasCode } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
-import { syncPath, unlessMissing, writeFileAtomic } from '../../lib/files.js';
 import { nameByTime } from '../../lib/snapshot-names.js';
 import type { Operations } from '../operations.js';
 import type { Reservation, VolumeRecord } from '../../cluster/state/records.js';
@@ -35,6 +29,7 @@ import { takenNameError } from '../../volumes/volume-errors.js';
 import type { RollbackReplicas } from '../rollback-replicas.js';
 import type { HoldEntry, Population, Populator, VolumeToCreate } from './populator.js';
 import type { SnapshotChanges } from '../../volumes/snapshot-changes.js';
+import { WritePermits } from './write-permits.js';
 
 export interface PopulatorDeps
   extends
@@ -53,9 +48,11 @@ const ignoreProgress = () => undefined;
 /** Populates volumes for the operations of this host. */
 export class HostPopulator implements Populator {
   readonly #deps: PopulatorDeps;
+  readonly #permits: WritePermits;
 
   constructor(deps: PopulatorDeps) {
     this.#deps = deps;
+    this.#permits = new WritePermits(deps.paths);
   }
 
   async check(ctx: Ctx, name: string, options: Readonly<Record<string, string>>): Promise<void> {
@@ -72,7 +69,8 @@ export class HostPopulator implements Populator {
     const { node, operations, service } = this.#deps;
     const { operation, kind, volume: name } = population;
     const request = this.#readOptions(ctx, name, options);
-    if ((await this.#find(ctx, population)) === null) await this.#addNote(population);
+    // If the volume exists, it has its permit, or is complete and must not get another.
+    if ((await this.#find(ctx, population)) === null) await this.#permits.grant(population);
     await service.createFrom(ctx, { ...request, populating: { mark: { operation, kind, node }, adapt } });
     await failPoint('after populating has created its volume');
     const volume = await this.#require(ctx, population);
@@ -81,7 +79,7 @@ export class HostPopulator implements Populator {
       const others = now.volumes.filter((one) => one.name !== name);
       return { ...now, volumes: [...others, { name, id: volume.id }] };
     });
-    await this.#reserve(ctx, population, volume, 'none');
+    await this.#hold(ctx, population, volume, 'none');
   }
 
   async reuse(ctx: Ctx, population: Population): Promise<string> {
@@ -91,7 +89,7 @@ export class HostPopulator implements Populator {
     if (volume === null || !hasExclusively(population, volume)) throw lostError(population);
     const earlier = volume.populating;
     if (earlier?.operation === operation && earlier.snapshot !== undefined) return earlier.snapshot;
-    await this.#addNote(population);
+    await this.#permits.grant(population);
     // An earlier operation may have left incomplete files. Then its snapshot has the original data.
     const snapshot = earlier?.snapshot ?? (await this.#takeSnapshot(ctx, population, volume));
     await failPoint('after populating has taken its snapshot');
@@ -104,54 +102,45 @@ export class HostPopulator implements Populator {
     population: Population,
     work: (directory: string, hold: HoldEntry) => Promise<Result>,
   ): Promise<Result> {
-    const { fileSystems, hostPathOf, paths } = this.#deps;
+    const { fileSystems, paths } = this.#deps;
     const volume = await this.#require(ctx, population);
-    if (!(await this.#hasNote(population))) throw lostError(population);
-    await this.#reserve(ctx, population, volume, 'mounted');
+    if (!(await this.#permits.has(population))) throw lostError(population);
+    await this.#hold(ctx, population, volume, 'mounted');
     await this.#deps.work.lockAndConverge(ctx, volume.name);
     const mountpoint = paths.mountpoint(volume.id);
-    const onHost = hostPathOf(mountpoint);
-    if (onHost === '') throw new AppError('unavailable', 'the Docker engine does not answer yet');
-    // Holds the data directory open. The engine resolves the path again for each job, and another host could
-    // replace the file system in between.
-    const held = [await fileSystems.holdData(mountpoint)];
-    const hold: HoldEntry = async (name) => {
-      held.push(await fileSystems.holdData(mountpoint, name));
-    };
-    const result = await work(path.join(onHost, DATA_DIRECTORY), hold).finally(async () => {
-      for (const one of held) await one[Symbol.asyncDispose]();
-    });
+    const result = await this.#withDataDirectory(mountpoint, work);
     await fileSystems.flush(ctx, mountpoint);
     if ((await fileSystems.observe(mountpoint))?.readOnly !== false) {
       const text = `the file system of volume ${volume.name} has failed during the ${population.kind}: check whether its pool is full`;
       throw new AppError('conflict', text);
     }
     // A later call then reads the files from the disk, and not from the page cache.
-    await this.#release(ctx, population, volume);
+    await this.#unmount(ctx, population, volume);
     return result;
   }
 
   async complete(ctx: Ctx, population: Population): Promise<void> {
     const { records } = this.#deps;
     const volume = await records.fetch(ctx, population.volume);
-    await this.#removeNote(population);
+    await this.#permits.revoke(population);
     await failPoint('before populating opens its volume');
     if (volume?.populating?.operation === population.operation)
       await records.change(ctx, volume, (now) => ({ ...now, populating: undefined }));
-    if (volume?.reservation?.operation === population.operation) await this.#release(ctx, population, volume);
+    if (volume?.reservation?.operation === population.operation) await this.#unmount(ctx, population, volume);
   }
 
   async abandon(ctx: Ctx, population: Population): Promise<void> {
-    if (!(await this.#hasNote(population))) return this.complete(ctx, population);
+    // Without a permit, the files are complete, or were never touched.
+    if (!(await this.#permits.has(population))) return this.complete(ctx, population);
     const volume = await this.#find(ctx, population);
-    const snapshot = volume?.populating?.snapshot;
-    if (volume !== null)
-      await (snapshot === undefined
-        ? this.#delete(ctx, population, volume)
-        : this.#rollBack(ctx, population, volume, snapshot));
+    if (volume !== null) {
+      const formerData = volume.populating?.snapshot;
+      if (formerData === undefined) await this.#delete(ctx, population, volume);
+      else await this.#rollBack(ctx, population, volume, formerData);
+    }
     await failPoint('after populating was undone');
     await this.#deleteSnapshots(ctx, population);
-    await this.#removeNote(population);
+    await this.#permits.revoke(population);
   }
 
   #readOptions(ctx: Ctx, name: string, options: Readonly<Record<string, string>>): NewVolume {
@@ -160,6 +149,27 @@ export class HostPopulator implements Populator {
     throw new AppError('invalid_argument', `volume ${name} gets other data: leave the option from out`);
   }
 
+  /**
+   * Holds the directory open while `work` runs. The engine resolves the path again for each job, and another
+   * host could replace the file system in between.
+   */
+  async #withDataDirectory<Result>(
+    mountpoint: string,
+    work: (directory: string, hold: HoldEntry) => Promise<Result>,
+  ): Promise<Result> {
+    const { fileSystems, hostPathOf } = this.#deps;
+    const onHost = hostPathOf(mountpoint);
+    if (onHost === '') throw new AppError('unavailable', 'the Docker engine does not answer yet');
+    const held = [await fileSystems.holdData(mountpoint)];
+    const hold: HoldEntry = async (name) => {
+      held.push(await fileSystems.holdData(mountpoint, name));
+    };
+    return work(path.join(onHost, DATA_DIRECTORY), hold).finally(async () => {
+      for (const one of held) await one[Symbol.asyncDispose]();
+    });
+  }
+
+  /** Keeps the former data of a reused volume. Returns the name of the snapshot. */
   async #takeSnapshot(ctx: Ctx, population: Population, volume: VolumeRecord): Promise<string> {
     const { pools, snapshotSpace, snapshotChanges, targets } = this.#deps;
     const replica = replicaOf(volume);
@@ -205,8 +215,8 @@ export class HostPopulator implements Populator {
     const { replicas } = this.#deps;
     const { operation } = population;
     const rollback = { operation, volume: volume.name, snapshot, keepAs: `incomplete-${operation}` };
-    if (!isHeldExclusively(volume)) await this.#release(ctx, population, volume);
-    await this.#reserve(ctx, population, volume, 'exclusive');
+    if (!isHeldExclusively(volume)) await this.#unmount(ctx, population, volume);
+    await this.#hold(ctx, population, volume, 'exclusive');
     await replicas.prepare(ctx, rollback, ignoreProgress).catch(async (reason: unknown) => {
       if (!hasCode(reason, 'no_space')) throw reason;
       // The incomplete files may be what has filled the pool.
@@ -230,17 +240,19 @@ export class HostPopulator implements Populator {
         await snapshots.delete(ctx, replica, name);
     snapshotSpace.released(replica.pool);
     await snapshotChanges.note(ctx, volume);
-    await this.#release(ctx, population, volume);
+    await this.#unmount(ctx, population, volume);
   }
 
-  async #release(ctx: Ctx, population: Population, volume: VolumeRecord): Promise<void> {
-    await this.#reserve(ctx, population, volume, 'none');
+  /** The volume stays reserved. */
+  async #unmount(ctx: Ctx, population: Population, volume: VolumeRecord): Promise<void> {
+    await this.#hold(ctx, population, volume, 'none');
     await this.#deps.work.lockAndConverge(ctx, volume.name).catch((err: unknown) => {
       ctx.log.info({ volume: volume.name, err }, 'cannot unmount the populated volume yet: retrying');
     });
   }
 
-  #reserve(
+  /** Reserves the volume, or changes how its reservation holds it. */
+  #hold(
     ctx: Ctx,
     { operation, kind }: Population,
     volume: VolumeRecord,
@@ -260,30 +272,6 @@ export class HostPopulator implements Populator {
     const volume = await this.#find(ctx, population);
     if (volume === null) throw lostError(population);
     return volume;
-  }
-
-  /** Hashes the volume's name, which can be too long for a file name. */
-  #noteOf({ operation, volume }: Population): string {
-    const { paths } = this.#deps;
-    const digest = createHash('sha256').update(volume).digest('hex').slice(0, 16);
-    return paths.view(path.join(paths.populating, `${operation}-${digest}`));
-  }
-
-  async #addNote(population: Population): Promise<void> {
-    const directory = path.dirname(this.#noteOf(population));
-    await mkdir(directory, { recursive: true, mode: 0o700 });
-    await syncPath(path.dirname(directory));
-    await writeFileAtomic(this.#noteOf(population), '');
-  }
-
-  async #hasNote(population: Population): Promise<boolean> {
-    return (await unlessMissing(stat(this.#noteOf(population)))) !== null;
-  }
-
-  async #removeNote(population: Population): Promise<void> {
-    if (!(await this.#hasNote(population))) return;
-    await rm(this.#noteOf(population));
-    await syncPath(path.dirname(this.#noteOf(population)));
   }
 }
 
