@@ -23,7 +23,7 @@ import { lineageOf } from '../backup-plan.js';
 import type { ProjectDescription, SavedPlace } from '../format.js';
 import { backupNameOf, withSecrets } from '../making/projects.js';
 import type { Repository, Restic } from '../restic/restic.js';
-import { chooseBackups, type ChosenBackups, withoutNamesakes } from '../restore/choice.js';
+import { chooseBackups, type ChosenBackups, withoutForeignProjects } from '../restore/choice.js';
 import { readProjectDescription } from '../restore/descriptions.js';
 import { confinedSpec, networkOwnerOf } from './confinement.js';
 import { type Copies, definedCopiesOf, type RestoredCopy } from './copies.js';
@@ -101,7 +101,7 @@ async function chooseLastBackups(
     return volume === null ? undefined : { lineage: lineageOf(volume), source: volume.id };
   };
   // Another host can have a project with the same name, whose backups prove nothing about this one.
-  const backups = withoutNamesakes(await restic.list(ctx, repository), project, state?.lineage).filter(
+  const backups = withoutForeignProjects(await restic.list(ctx, repository), project, state?.lineage).filter(
     ({ lineage, type }) => state === null || type !== 'directory' || lineage === state.lineage,
   );
   return chooseBackups(

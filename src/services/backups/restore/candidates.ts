@@ -17,7 +17,7 @@ export interface Candidates {
 
 /**
  * The ID of a project's files implies the IDs of the backups that were made with them, and rules out all
- * others that claim their run. With `--project`, it also rules out the volumes that the project did not
+ * others that name their run. With `--project`, it also rules out the volumes that the project did not
  * back up.
  * @throws RepositoryError; `invalid_argument` for an unknown ID; `conflict` for a damaged description
  */

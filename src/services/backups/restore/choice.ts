@@ -93,7 +93,7 @@ export function chooseBackups(inventory: BackupInventory, selection: Selection):
       ...tooNew.notes,
       ...incomplete.notes,
       ...(hasOnlyIds ? describeUnnamed([...volumes, ...directories].filter((one) => !isNamed(one))) : []),
-      ...describeNamesakes(directories),
+      ...describeNameConflicts(directories),
       ...describeMixedRuns(volumes),
       ...describeFailedRuns(volumes, eligible),
       ...describeFuture(volumes, inventory),
@@ -150,7 +150,7 @@ function backupsOf(all: readonly Backup[], { volume, project }: Selection): read
  * side. A project that has ended before this one began may be the lost original, so the user must choose.
  * @param lineage of the project on this host
  */
-export function withoutNamesakes(
+export function withoutForeignProjects(
   all: readonly Backup[],
   project: string | undefined,
   lineage: string | undefined,
@@ -166,7 +166,7 @@ export function withoutNamesakes(
 }
 
 /** A restore brings back one project with each name. */
-function describeNamesakes(directories: readonly Backup[]): string[] {
+function describeNameConflicts(directories: readonly Backup[]): string[] {
   return [...Map.groupBy(directories, ({ project = '' }) => project)]
     .filter(([, backups]) => new Set(backups.map(({ lineage }) => lineage)).size > 1)
     .map(
@@ -220,7 +220,7 @@ function rivalsError(rivals: readonly Backup[]): AppError {
   const lines = rivals
     .slice(0, MAX_SHOWN_RIVALS)
     .map((one) => `  --at ${one.id}   ${backupSubjectOf(one)}, ${timeOf(one.time)}`);
-  const cause = `${String(rivals.length)} backups claim the same place in one run, so some are forged`;
+  const cause = `${String(rivals.length)} backups of one run have the same name, so some are forged`;
   const remedy = "Use the ID of the project's files, or add the real one:";
   return new AppError('conflict', [`${cause}. ${remedy}`, ...lines]);
 }

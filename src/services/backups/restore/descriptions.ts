@@ -171,11 +171,11 @@ export function recreationOf(
   const options: Texts = {};
   const notes: string[] = [];
   for (const [name, text] of Object.entries(description.options)) {
-    const obstacle = needsUnknownFileSystem(description, name)
+    const reason = needsUnknownFileSystem(description, name)
       ? 'this version lacks its file system, so it has the default one'
-      : obstacleOf(name, text, to);
-    if (obstacle === null) options[name] = text;
-    else notes.push(`volume ${to.name} does not get the option ${quote(`${name}=${text}`)}: ${obstacle}`);
+      : reasonToDrop(name, text, to);
+    if (reason === null) options[name] = text;
+    else notes.push(`volume ${to.name} does not get the option ${quote(`${name}=${text}`)}: ${reason}`);
   }
   const repositoryOption = backupOptions.backupRepository.name;
   if (repositoryOption in description.options) options[repositoryOption] ??= to.repository;
@@ -196,7 +196,7 @@ export function recreationOf(
   };
 }
 
-function obstacleOf(name: string, text: string, to: RestoreDestination): string | null {
+function reasonToDrop(name: string, text: string, to: RestoreDestination): string | null {
   if (!to.knownOptions.includes(name)) return 'this version does not restore it';
   if (name === volumeOptions.pool.name && to.pool === undefined && !to.hasPool(text))
     return 'its host has no such pool, so it is in the default one';

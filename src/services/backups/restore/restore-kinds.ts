@@ -143,8 +143,8 @@ function checkRoom(
 ): Promise<void> {
   const { source, target, volume } = parameters;
   const otherwise = target.isNew
-    ? 'choose another place with --pool or --host'
-    : 'choose another place with --as and --pool or --host, or a directory with --to';
+    ? 'choose another pool with --pool or --host'
+    : 'choose another pool with --as and --pool or --host, or a directory with --to';
   return rejectUnlessRoom(ctx, deps, [{ name: volume, bytes: source.neededBytes ?? 0 }], otherwise);
 }
 

@@ -30,7 +30,7 @@ import type { Repositories } from '../repositories/repositories.js';
 import type { Repository, Restic } from '../restic/restic.js';
 import type { Notifications } from '../../../cluster/notifications/notifications.js';
 import { findCandidates } from './candidates.js';
-import { chooseBackups, newerBackups, backupSubjectOf, wantsAll, withoutNamesakes } from './choice.js';
+import { chooseBackups, newerBackups, backupSubjectOf, wantsAll, withoutForeignProjects } from './choice.js';
 import {
   type OpenBackup,
   readProjectBackup,
@@ -109,7 +109,7 @@ export class Restores implements RestoreRequests {
 
   async plan(ctx: Ctx, request: RestoreRequest): Promise<RestorePlan> {
     const { operations, records, repositories, restic } = this.#deps;
-    await this.#rejectUnknownPlace(ctx, request);
+    await this.#rejectUnknownHostOrPool(ctx, request);
     const repository = await repositories.get(ctx, request.repository ?? this.#repositoryOf(request));
     const presentOf = (name: string) => {
       const volume = records.readableVolume(name);
@@ -118,7 +118,7 @@ export class Restores implements RestoreRequests {
     const { project } = request;
     const { backups: candidates, ids } = await findCandidates(ctx, restic, repository, request);
     const state = project === undefined || ids.length > 0 ? null : await this.#deps.files.findState(project);
-    const backups = withoutNamesakes(candidates, project, state?.lineage);
+    const backups = withoutForeignProjects(candidates, project, state?.lineage);
     const complete = backups.filter(({ incomplete }) => incomplete === undefined);
     const elsewhere = await this.#searchOtherRepositories(ctx, request, repository, complete);
     if (elsewhere.problems.length > 0 && (!wantsAll(request) || backups.length === 0))
@@ -439,12 +439,12 @@ export class Restores implements RestoreRequests {
     if (state !== 'lost' && state !== 'unavailable') return;
     const node = storingNode(volume) ?? this.#deps.node;
     const host = records.nodeName(node);
-    const place = isShared(volume) ? `in pool ${replicaOf(volume).pool}` : `on host ${host}`;
+    const location = isShared(volume) ? `in pool ${replicaOf(volume).pool}` : `on host ${host}`;
     const remove = `remove its containers, run "docker volume rm ${name}"`;
     const remedy =
       state === 'unavailable'
         ? `host ${host} is unavailable. If it is lost for good, run "docker openebs host rm --force ${host}", which gives up all its volumes`
-        : `its data ${place} is lost. First ${records.isOfCluster(node) ? `run "docker openebs volume forget ${name}"` : remove}`;
+        : `its data ${location} is lost. First ${records.isOfCluster(node) ? `run "docker openebs volume forget ${name}"` : remove}`;
     throw new AppError(
       'conflict',
       `cannot restore into volume ${name}: ${remedy}, and repeat the command. ` +
@@ -479,7 +479,7 @@ export class Restores implements RestoreRequests {
    * Checks early. Creating the volume would fail too, but only after other volumes of the project were
    * replaced.
    */
-  async #rejectUnknownPlace(ctx: Ctx, { node, pool }: RestoreRequest): Promise<void> {
+  async #rejectUnknownHostOrPool(ctx: Ctx, { node, pool }: RestoreRequest): Promise<void> {
     const { records } = this.#deps;
     if (node !== undefined && !records.nodeRecords().some((one) => hasName(one, node)))
       throw new AppError('not_found', `there is no host ${quote(node)}: "docker openebs host ls" lists all`);

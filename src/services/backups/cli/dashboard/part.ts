@@ -138,7 +138,7 @@ async function readOverview(admin: AdminClient, documents: Documents): Promise<O
       if (!plans) return { disabled };
       const plan = plans.projects.find((one) => kind === 'project' && one.name === name && one.host === host);
       // The plugin would back up the project of this host.
-      const namesake = host !== self && isOnThisHost(name) && `host ${self} has a project with the same name`;
+      const nameConflict = host !== self && isOnThisHost(name) && `host ${self} has a project with the same name`;
       return {
         protections: {
           [BACKUPS]: backupsOf(plan, volumes, plans.volumes),
@@ -147,7 +147,7 @@ async function readOverview(admin: AdminClient, documents: Documents): Promise<O
         commands: plan?.last
           ? [{ purpose: 'Rehearse its restore', words: ['backup', 'verify', '--project', name] }]
           : [],
-        disabled: { ...(namesake && { 'project-backup': namesake }), ...disabled },
+        disabled: { ...(nameConflict && { 'project-backup': nameConflict }), ...disabled },
       };
     },
   };

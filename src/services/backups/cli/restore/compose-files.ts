@@ -138,7 +138,7 @@ export async function withOwnWritablePaths(
   project: ProjectBackup,
   choices: FileChoices,
 ): Promise<ProjectBackup> {
-  const { directory } = await findPlace(project, choices);
+  const { directory } = await findProjectDirectory(project, choices);
   const writablePaths = [...(project.writablePaths ?? [])];
   for (const { source } of project.places.filter(({ kind }) => kind === 'directory'))
     writablePaths.push(
@@ -158,7 +158,7 @@ function isOwnPath({ source }: RestoredProject, former: string): boolean {
   return isWithin(path.resolve('/', former), path.resolve('/', source.directory));
 }
 
-async function findPlace(project: RestoredProject, { filesIn }: FileChoices): Promise<Place> {
+async function findProjectDirectory(project: RestoredProject, { filesIn }: FileChoices): Promise<ProjectDirectory> {
   if (filesIn === undefined)
     return {
       named: '/',
@@ -173,7 +173,7 @@ async function findPlace(project: RestoredProject, { filesIn }: FileChoices): Pr
 export interface Destination {
   /** Absolute, and without links, except one that leads nowhere or that a container can have made. */
   readonly target: string;
-  /** It may not go to its place, so it goes to a subdirectory of the project. */
+  /** It may not go to its former path, so it goes to a subdirectory of the project. */
   readonly isElsewhere: boolean;
 }
 
@@ -183,7 +183,7 @@ export async function destinationOf(
   former: string,
   choices: FileChoices,
 ): Promise<Destination> {
-  const { directory, named } = await findPlace(project, choices);
+  const { directory, named } = await findProjectDirectory(project, choices);
   const isOwn = isOwnPath(project, former);
   // Root's own link, such as `data -> /mnt/disk/data`, is usual. The question shows where it leads.
   const target = await trustedPathOf(project, wantedPathOf(project, directory, former));
@@ -208,10 +208,10 @@ export async function destinationOf(
 }
 
 /**
- * Returns the former place of a file outside of the project's directory; null if a backup may not write
+ * Returns the former path of a file outside of the project's directory; null if a backup may not write
  * there.
  */
-async function outsidePlaceOf(
+async function outsideTargetOf(
   project: RestoredProject,
   former: string,
   { filesIn }: FileChoices,
@@ -223,7 +223,7 @@ async function outsidePlaceOf(
 }
 
 async function makePlan(project: RestoredProject, choices: FileChoices): Promise<FilesPlan> {
-  const { directory, named } = await findPlace(project, choices);
+  const { directory, named } = await findProjectDirectory(project, choices);
   const gaps: string[] = [];
   const outside = new Map<string, string>();
   const found: PlannedFile[] = [];
@@ -241,14 +241,14 @@ async function makePlan(project: RestoredProject, choices: FileChoices): Promise
       outside.set(former, former);
       continue;
     }
-    const own = await outsidePlaceOf(project, former, choices);
+    const own = await outsideTargetOf(project, former, choices);
     if (own !== null) outside.set(former, former);
-    const target = own ?? path.join(directory, placeOf(project, directory, former));
+    const target = own ?? path.join(directory, relativeTargetOf(project, directory, former));
     const state = await compare(target, content);
     found.push({ target, content, state, rights: limited(copy), directoryRights: limited(copy.directory) });
     if (isOutside && own === null)
       (choices.filesIn === undefined ? gaps : notes).push(
-        `${quote(former, 200)} is outside of the project's directory, or in a place that other programs trust: if you trust the path, copy the file there from ${target}`,
+        `${quote(former, 200)} is outside of the project's directory, or in one that other programs trust: if you trust the path, copy the file there from ${target}`,
       );
   }
   const isKept = choices.files === 'keep';
@@ -257,7 +257,7 @@ async function makePlan(project: RestoredProject, choices: FileChoices): Promise
   const different = found.filter(({ state }) => state === 'different').map(({ target }) => target);
   if (different.length > 0 && choices.files === undefined) throw differenceError(project, different);
   if (isKept) notes.push(...different.map((file) => `kept ${file}, which differs from the backup`));
-  const nameOf = (file: string) => outside.get(file) ?? placeOf(project, directory, file);
+  const nameOf = (file: string) => outside.get(file) ?? relativeTargetOf(project, directory, file);
   return { directory, files, notes, gaps, start: startCommand(project, directory, nameOf) };
 }
 
@@ -274,7 +274,7 @@ function rejectInvisibleCharacters({ files, name, source }: RestoredProject): vo
 }
 
 /** Where the files of a project go. */
-interface Place {
+interface ProjectDirectory {
   readonly directory: string;
   /** The part of `directory` that the user has typed, or `/`. This part is trusted. */
   readonly named: string;
@@ -283,7 +283,7 @@ interface Place {
 async function rejectUnsafeTarget(
   project: RestoredProject,
   target: string,
-  { directory, named }: Place,
+  { directory, named }: ProjectDirectory,
 ): Promise<void> {
   const parent = path.dirname(target);
   if ((SYSTEM.test(target) && !SYSTEM.test(named)) || isHidden(path.relative(named, directory)))
@@ -300,7 +300,7 @@ async function rejectUnsafeTarget(
 function refusal({ name }: RestoredProject, why: string): Failure {
   return new Failure(
     exitCodes.failed,
-    `the files of project ${name} ${why}. Choose another place: "--files-in /srv" writes them to /srv/${name}`,
+    `the files of project ${name} ${why}. Choose another directory: "--files-in /srv" writes them to /srv/${name}`,
   );
 }
 
@@ -380,7 +380,7 @@ function isInside(project: RestoredProject, directory: string, file: string): bo
 }
 
 /** Returns the path of a file relative to the new directory of its project. */
-function placeOf(project: RestoredProject, directory: string, file: string): string {
+function relativeTargetOf(project: RestoredProject, directory: string, file: string): string {
   return isInside(project, directory, file)
     ? relativePath(project, file)
     : path.join(ELSEWHERE, path.resolve('/', file));

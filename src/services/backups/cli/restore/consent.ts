@@ -17,7 +17,7 @@ export interface ConsentOptions {
 
 /**
  * Shows the files, and resolves if they may be written. It does nothing if there are none, or if the user has
- * named their place.
+ * named their directory.
  * @throws Failure if the user declines, or cannot be asked
  */
 export async function confirmFiles(
@@ -41,7 +41,7 @@ export async function confirmFiles(
   const directories = [...own, ...targets.filter((target) => !own.some((one) => isWithin(target, one)))].join(
     ', ',
   );
-  const otherwise = 'choose the place yourself with "--files-in DIRECTORY"';
+  const otherwise = 'choose the directory yourself with "--files-in DIRECTORY"';
   if (!context.input.isTerminal)
     throw new Failure(
       exitCodes.usage,

@@ -63,7 +63,7 @@ export async function planDirectories(
   choices: DirectoryChoices,
 ): Promise<DirectoriesPlan> {
   const [directories, notes, gaps]: [PlannedDirectory[], string[], string[]] = [[], [], []];
-  const misplaced: string[] = [];
+  const diverted: string[] = [];
   const places = project.places.filter(({ backup }) => backup !== undefined);
   for (const place of places.toSorted((one, other) => one.source.length - other.source.length)) {
     const name = describePlace(place);
@@ -92,11 +92,11 @@ export async function planDirectories(
       });
       if (!found.isElsewhere) continue;
       // A directory moves together with the one that contains it.
-      const isInOther = misplaced.some((target) => isWithin(found.target, target));
-      misplaced.push(found.target);
+      const isInOther = diverted.some((target) => isWithin(found.target, target));
+      diverted.push(found.target);
       if (!isInOther)
         gaps.push(
-          `${name} is restored to ${found.target}, not to its place. If you trust the path, run this before you start the project: ` +
+          `${name} is restored to ${found.target}, not to its former path. If you trust the path, run this before you start the project: ` +
             `mkdir -p ${forShell(path.dirname(place.source))} && mv -T ${forShell(found.target)} ${forShell(place.source)}`,
         );
     }
@@ -129,7 +129,7 @@ async function findTarget(
   const { target, isElsewhere } = await destinationOf(project, place.source, choices);
   const found = await unlessMissing(lstat(target));
   if (found?.isSymbolicLink())
-    return `a link is in its place. If it is a volume now, first run "docker openebs project unprotect ${project.name}". Otherwise remove the link, which a container may have made`;
+    return `a link is at its path. If it is a volume now, first run "docker openebs project unprotect ${project.name}". Otherwise remove the link, which a container may have made`;
   if ((await realPathOf(target, localRules())) !== target)
     return `its path has a link that a container may have made. Remove that link`;
   const isFilled = (await hasFiles(target)) && !(await isResumed(target, backup));

@@ -4,7 +4,7 @@ import {
   chooseBackups,
   newerBackups,
   type Selection,
-  withoutNamesakes,
+  withoutForeignProjects,
 } from '../../../../../src/services/backups/restore/choice.js';
 
 const hour = (number: number) => Date.UTC(2026, 11, 24, number);
@@ -167,11 +167,11 @@ it('finds what another repository has of a later time, or has alone', () => {
 describe('two projects with one name', () => {
   const directory = (at: number, lineage: string) =>
     backup('shop_data', at, { type: 'directory', project: 'shop', lineage });
-  const restore = (all: Backup[]) => choose([...withoutNamesakes(all, 'shop', 'own')], { project: 'shop' });
+  const restore = (all: Backup[]) => choose([...withoutForeignProjects(all, 'shop', 'own')], { project: 'shop' });
 
   it('each get their own backups if they run side by side', () => {
     const all = [directory(1, 'other'), directory(2, 'own'), directory(3, 'other')];
-    expect(withoutNamesakes(all, 'shop', 'own')).toEqual([all[1]]);
+    expect(withoutForeignProjects(all, 'shop', 'own')).toEqual([all[1]]);
   });
 
   it('make the user choose if the present one may be an empty successor', () => {

@@ -533,7 +533,7 @@ describe('a project', () => {
     expect((await restoring).text).toBe('db\nuploads\n');
   });
 
-  it('does not take an empty namesake for a restored volume', async () => {
+  it('does not take an empty volume with the same name for a restored volume', async () => {
     const [cluster] = await startWithShop();
     await cluster.create('one', 'db', 'empty');
     const { text, notes, exitCode } = await cluster.restore('--all --yes');
