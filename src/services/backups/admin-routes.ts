@@ -13,7 +13,10 @@ import type { Catalog } from './repositories/catalog.js';
 import type { Integrity } from './repositories/integrity.js';
 import { chooseRepository, type Repositories } from './repositories/repositories.js';
 import type { RepositoryService } from './repositories/repository-service.js';
-import { beginRequestShape, type RestoreRequests, restoreRequestShape } from './restore/restore-requests.js';
+import type { RestoreDeps } from './restore/deps.js';
+import { planRestore } from './restore/plan.js';
+import type { Restores } from './restore/restores.js';
+import { beginRequestShape, restoreRequestShape } from './restore/restore-requests.js';
 import type { Verifications } from './watch/verification.js';
 
 declare module '../../admin/contract.js' {
@@ -205,16 +208,11 @@ export function projectBackupRoutes({ ctx, rehearsals, service }: ProjectBackupR
   ];
 }
 
-export interface RestoreRouteDeps {
-  readonly ctx: Ctx;
-  readonly restores: RestoreRequests;
-}
-
-export function restoreRoutes({ ctx, restores }: RestoreRouteDeps) {
+export function restoreRoutes(ctx: Ctx, deps: RestoreDeps, restores: Restores) {
   return [
     post('/v1/restores/plan', {
       input: restoreRequestShape,
-      handle: (request) => restores.plan(ctx, request),
+      handle: (request) => planRestore(ctx, deps, request),
     }),
     post('/v1/restores/project', {
       input: z.strictObject({ repository: z.string(), backup: backupShape }),

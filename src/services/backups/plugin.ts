@@ -127,7 +127,7 @@ export const plugin: ServicePlugin<BackupsHealth> = {
       dataDirectory: config.dataDirectory,
       maxHoldMs: settingOf(config, maxHoldSetting),
     });
-    const restores = new Restores({
+    const restoreDeps = {
       node,
       records,
       link,
@@ -148,7 +148,8 @@ export const plugin: ServicePlugin<BackupsHealth> = {
       tracker,
       files,
       disk,
-    });
+    };
+    const restores = new Restores(restoreDeps);
     const rehearsals = new Rehearsals({
       node,
       records,
@@ -183,7 +184,7 @@ export const plugin: ServicePlugin<BackupsHealth> = {
         ...repositoryRoutes({ ctx, service: repositoryService, repositories, catalog }),
         ...backupWatchRoutes({ ctx, integrity, verifications }),
         ...backupPlanRoutes({ records, summaries, projectReports }),
-        ...restoreRoutes({ ctx, restores }),
+        ...restoreRoutes(ctx, restoreDeps, restores),
         ...forwarding.share(projectBackupRoutes({ ctx, service: making.service, rehearsals })),
       ],
       schedules: [watch.schedules, making.schedules, making.projectSchedules, rehearsalSchedules],

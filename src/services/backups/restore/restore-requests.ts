@@ -1,6 +1,5 @@
-/** The contract of restores, for the command `backup restore`. restores.ts implements it. */
+/** What the command `backup restore` and the plugin tell each other. */
 import { z } from 'zod';
-import type { Ctx } from '../../../context.js';
 import type { Configuration } from '../../projects/manifest.js';
 import type { SavedNetwork } from '../../../docker/saved-container.js';
 import type { OverrideContent } from '../../projects/definition/override-text.js';
@@ -102,31 +101,4 @@ export interface ProjectBackup extends RestoredProject {
 export interface ProjectFilesRequest {
   readonly repository: string;
   readonly backup: Backup;
-}
-
-/** Restores backups, from any host. */
-export interface RestoreRequests {
-  /**
-   * Chooses the backups, and finds most reasons for a failure. Changes nothing.
-   * @throws `not_found`; `invalid_argument`; `conflict` and `in_use` with the remedy; RepositoryError
-   */
-  plan(ctx: Ctx, request: RestoreRequest): Promise<RestorePlan>;
-  /**
-   * Begins the operation for one backup of a plan. It never replaces a volume that did not exist at the time
-   * of the plan.
-   */
-  begin(ctx: Ctx, request: BeginRequest): Promise<BegunRestore>;
-  /** Reads the backup of a project's files. */
-  readProject(ctx: Ctx, repository: string, backup: Backup): Promise<ProjectBackup>;
-  /**
-   * Creates a local volume of a project unless it exists, and returns the path of its files on this host.
-   * @throws `conflict` if another kind of volume has the name
-   */
-  provideLocalVolume(ctx: Ctx, request: ProjectFilesRequest & { readonly name: string }): Promise<string>;
-  /**
-   * Gives a restored project its schedules and the answers of its user back, unless this host has a
-   * protection for it. Returns true if it is protected then.
-   * @param request `directory` is where its files are now
-   */
-  adoptProject(ctx: Ctx, request: ProjectFilesRequest & { readonly directory: string }): Promise<boolean>;
 }

@@ -9,7 +9,9 @@ import {
   beginRequestShape,
   restoreRequestShape,
 } from '../../../../src/services/backups/restore/restore-requests.js';
-import { type RestoreDeps, Restores } from '../../../../src/services/backups/restore/restores.js';
+import type { RestoreDeps } from '../../../../src/services/backups/restore/deps.js';
+import { planRestore } from '../../../../src/services/backups/restore/plan.js';
+import { Restores } from '../../../../src/services/backups/restore/restores.js';
 import { Notifications } from '../../../../src/cluster/notifications/notifications.js';
 import { Reports } from '../../../../src/services/backups/watch/reports.js';
 import { adminClientOf } from '../../../../src/admin/client.js';
@@ -65,7 +67,7 @@ export class RestoreCluster extends UndoCluster {
   /** As the command sees the repository. */
   readonly listed = { name: 'main', kind: 'directory', url: '/mnt/nas', isDefault: true, isAllowed: true };
   #onFollow: () => Promise<void> | undefined = () => undefined;
-  readonly #restores = new Map<string, Restores>();
+  readonly #restores = new Map<string, [RestoreDeps, Restores]>();
 
   static override start(): Promise<RestoreCluster> {
     const cluster = new RestoreCluster();
@@ -153,7 +155,7 @@ export class RestoreCluster extends UndoCluster {
       this.registered.set(name, metadata);
       return Promise.resolve();
     };
-    const restores = new Restores({
+    const deps: RestoreDeps = {
       ...parts,
       populator,
       users,
@@ -169,16 +171,17 @@ export class RestoreCluster extends UndoCluster {
         ...parts,
         notifications: { send: () => Promise.resolve() },
       }),
-    });
-    this.#restores.set(parts.node, restores);
+    };
+    const restores = new Restores(deps);
+    this.#restores.set(parts.node, [deps, restores]);
     return [...others, ...restores.kinds];
   }
 
   #answer(path: string, body: object): Promise<object> {
-    const restores = this.#restores.get('one')!;
+    const [deps, restores] = this.#restores.get('one')!;
     if (path === '/v1/repositories/update') this.listed.isAllowed = true;
     if (path.startsWith('/v1/repositories')) return Promise.resolve({ repositories: [this.listed] });
-    if (path === '/v1/restores/plan') return restores.plan(ctx, restoreRequestShape.parse(body));
+    if (path === '/v1/restores/plan') return planRestore(ctx, deps, restoreRequestShape.parse(body));
     if (path === '/v1/restores') return restores.begin(ctx, beginRequestShape.parse(body));
     const { repository, backup } = body as { repository: string; backup: Backup };
     return restores.readProject(ctx, repository, backup);

@@ -31,7 +31,7 @@ const accessOptions = {
 export const repositoryCommands: readonly Command[] = [
   withOptions({
     name: 'backup repo add',
-    summary: 'Add a place for backups: a directory, S3, SFTP or a REST server',
+    summary: 'Add a backup repository: a directory, S3, SFTP or a REST server',
     examples: [
       'backup repo add nas /mnt/nas/backups',
       'backup repo add cloud s3:https://s3.example.com/backups --user KEY --secret-file -',

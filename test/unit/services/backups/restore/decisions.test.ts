@@ -18,7 +18,9 @@ import {
   isRestoringFrom,
 } from '../../../../../src/services/backups/restore/restore-kinds.js';
 import type { RestoreRequest } from '../../../../../src/services/backups/restore/restore-requests.js';
-import { type RestoreDeps, Restores } from '../../../../../src/services/backups/restore/restores.js';
+import type { RestoreDeps } from '../../../../../src/services/backups/restore/deps.js';
+import { planRestore } from '../../../../../src/services/backups/restore/plan.js';
+import { Restores } from '../../../../../src/services/backups/restore/restores.js';
 import type { RunningOperation } from '../../../../../src/operations/operation.js';
 import type { Place, ProjectState, Protection } from '../../../../../src/services/projects/places/shapes.js';
 import type { VolumeView } from '../../../../../src/volumes/requests/volume-service.js';
@@ -38,6 +40,7 @@ let hosts: string[];
 /** The volumes whose data is lost. */
 let lost: string[];
 let state: ProjectState;
+let deps: RestoreDeps;
 let restores: Restores;
 
 beforeEach(() => {
@@ -53,38 +56,37 @@ beforeEach(() => {
     stub<VolumeView>({
       status: stub<VolumeView['status']>({ state: lost.includes(name) ? 'lost' : 'ready' }),
     });
-  restores = new Restores(
-    stub<RestoreDeps>({
-      node: 'one',
-      restic,
-      engine,
-      repositories: fakeRepositories([fakeRepository('main'), fakeRepository('other', { rank: 1 })]),
-      records: stub<RestoreDeps['records']>({
-        readableVolume: volumeOf,
-        fetchRecord: (_ctx, name) => Promise.resolve(volumeOf(name)),
-        isOfCluster: (node) => hosts.includes(node),
-        nodeName: (node) => node,
-        nodeRecords: () => [],
-        cache: stub<RestoreDeps['records']['cache']>({ get: () => null }),
-      }),
-      extensions: stub<RestoreDeps['extensions']>({ options: {} }),
-      operations: stub<RestoreDeps['operations']>({
-        running: () => Promise.resolve(running),
-        begin: () => Promise.resolve(stub<OperationRecord>({ id: 'new' })),
-      }),
-      populator: stub<RestoreDeps['populator']>({
-        check: () => Promise.resolve(),
-        chooseHost: () => Promise.resolve('one'),
-      }),
-      service: {
-        get: (_ctx, name) => Promise.resolve(viewOf(name)),
-        remove: (_ctx, name) => Promise.resolve(void volumes.delete(name)),
-      },
-      users: stub<RestoreDeps['users']>({ check: () => Promise.resolve() }),
-      files: { findState: () => Promise.resolve(state) },
-      tracker: { change: (_ctx, _project, change) => Promise.resolve(void (state = change(state))) },
+  deps = stub<RestoreDeps>({
+    node: 'one',
+    restic,
+    engine,
+    repositories: fakeRepositories([fakeRepository('main'), fakeRepository('other', { rank: 1 })]),
+    records: stub<RestoreDeps['records']>({
+      readableVolume: volumeOf,
+      fetchRecord: (_ctx, name) => Promise.resolve(volumeOf(name)),
+      isOfCluster: (node) => hosts.includes(node),
+      nodeName: (node) => node,
+      nodeRecords: () => [],
+      cache: stub<RestoreDeps['records']['cache']>({ get: () => null }),
     }),
-  );
+    extensions: stub<RestoreDeps['extensions']>({ options: {} }),
+    operations: stub<RestoreDeps['operations']>({
+      running: () => Promise.resolve(running),
+      begin: () => Promise.resolve(stub<OperationRecord>({ id: 'new' })),
+    }),
+    populator: stub<RestoreDeps['populator']>({
+      check: () => Promise.resolve(),
+      chooseHost: () => Promise.resolve('one'),
+    }),
+    service: {
+      get: (_ctx, name) => Promise.resolve(viewOf(name)),
+      remove: (_ctx, name) => Promise.resolve(void volumes.delete(name)),
+    },
+    users: stub<RestoreDeps['users']>({ check: () => Promise.resolve() }),
+    files: { findState: () => Promise.resolve(state) },
+    tracker: { change: (_ctx, _project, change) => Promise.resolve(void (state = change(state))) },
+  });
+  restores = new Restores(deps);
 });
 
 /** Each backup is a day newer than the one before. */
@@ -110,7 +112,7 @@ function addVolume(name: string, fields: Partial<VolumeRecord> = {}): void {
 }
 
 const requestOf = (changes: Partial<RestoreRequest>) => ({ ids: [], paths: [], restart: false, ...changes });
-const plan = (changes: Partial<RestoreRequest> = {}) => restores.plan(ctx, requestOf(changes));
+const plan = (changes: Partial<RestoreRequest> = {}) => planRestore(ctx, deps, requestOf(changes));
 const CONFLICT = { code: 'conflict' };
 
 /** Returns for example `create db`, and `problem` for each volume that the plan leaves out. */
@@ -278,7 +280,7 @@ describe('with the volumes db and mail in the repository', () => {
 
     async function begin(meanwhile: () => unknown): Promise<unknown> {
       const request = requestOf({ volume: 'db' });
-      const [planned] = (await restores.plan(ctx, request)).restores;
+      const [planned] = (await planRestore(ctx, deps, request)).restores;
       meanwhile();
       return restores.begin(ctx, { request, planned: planned!, queue: '' });
     }

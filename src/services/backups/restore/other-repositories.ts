@@ -1,0 +1,61 @@
+/** Keeps a restore from taking a stale backup while another repository has a newer one. */
+import { type Ctx, withDeadline } from '../../../context.js';
+import { AppError } from '../../../errors.js';
+import { few } from '../../../lib/text.js';
+import { lineageOf } from '../backup-plan.js';
+import type { Backup } from '../format.js';
+import type { Repository } from '../restic/restic.js';
+import { newerBackups, backupSubjectOf, wantsAll } from './choice.js';
+import type { RestoreRequest } from './restore-requests.js';
+import type { RestoreDeps } from './deps.js';
+
+/** The result of searching the other repositories for newer backups. */
+export interface NewerBackups {
+  /** The `backupSubjectOf` each backup that is newer in another repository. */
+  readonly newer: string[];
+  readonly notes: string[];
+  readonly problems: string[];
+}
+
+/** A repository that was lost with the hosts must not hold up the restore from another. */
+const OTHER_REPOSITORY_MS = 60_000;
+
+/**
+ * Looks for newer backups elsewhere: after a change of `backup-repo`, the former repository has only stale
+ * ones.
+ */
+export async function searchOtherRepositories(
+  ctx: Ctx,
+  deps: RestoreDeps,
+  request: RestoreRequest,
+  used: Repository,
+  backups: readonly Backup[],
+): Promise<NewerBackups> {
+  const { records, repositories, restic } = deps;
+  const found: NewerBackups = { newer: [], notes: [], problems: [] };
+  if (request.repository !== undefined || (request.ids.length > 0 && !wantsAll(request))) return found;
+  const isLeftAlone = ({ lineage, name }: Backup) => {
+    const volume = records.readableVolume(name);
+    return wantsAll(request) && volume !== null && lineageOf(volume) === lineage;
+  };
+  for (const other of (await repositories.list(ctx)).filter(({ name }) => name !== used.name)) {
+    const listed = await restic
+      .list(withDeadline(ctx, OTHER_REPOSITORY_MS), other)
+      .catch((reason: unknown) => {
+        ctx.signal.throwIfAborted();
+        found.notes.push(
+          `cannot check repository ${other.name} for newer backups: ${AppError.from(reason).message}`,
+        );
+        return [];
+      });
+    const newer = newerBackups(backups, listed, request);
+    found.newer.push(...newer.map(backupSubjectOf));
+    const needed = newer.filter((one) => one.type !== 'project' && !isLeftAlone(one));
+    const text =
+      `repository ${other.name} has a newer or the only backup of ${few((needed.length > 0 ? needed : newer).map(backupSubjectOf))}: ` +
+      `repeat the command with --repo ${other.name}, or with --repo ${used.name} for what that one has`;
+    if (needed.length > 0) found.problems.push(text);
+    else if (newer.length > 0) found.notes.push(text);
+  }
+  return found;
+}
