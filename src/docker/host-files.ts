@@ -1,6 +1,6 @@
 /**
  * Reaches the files of any host through its engine. That follows each link, so nothing that a container can
- * change is copied this way: services/projects/definition/disk.ts does that.
+ * change is copied this way: dataplane/user-files/disk.ts does that.
  *
  * The engine mounts a path into a helper container that never starts, and copies it from there as a tar
  * archive. So symbolic links resolve as on the host, a mount that hangs blocks no thread of the plugin, a

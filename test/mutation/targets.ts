@@ -30,7 +30,10 @@ export const TARGETS: readonly Target[] = [
   { folders: ['services/moves'], tests: ['unit/services/moves'] },
   { folders: ['services/projects'], tests: ['unit/services/projects'] },
   { folders: ['services/projects/protection'], tests: ['unit/services/projects/protection'] },
-  { folders: ['services/imports'], tests: ['unit/services/imports', 'contract/services/imports'] },
+  {
+    folders: ['services/imports'],
+    tests: ['unit/services/imports', 'contract/services/imports', 'unit/services/projects/protection'],
+  },
   { folders: ['services/backups'], tests: ['unit/services/backups', 'integration/services/backups'] },
   {
     folders: ['services/backups/making'],

@@ -11,7 +11,7 @@ import type { Core } from '../core.js';
 import { checkScheduleOfNewVolume } from '../snapshots/schedule-limits.js';
 import { poolOf } from '../../volumes/records/volume.js';
 import type { Comparison, CopyPair, Directories, Equality } from './directories.js';
-import { keptDirectoryOf, type Original, Originals } from './originals.js';
+import { keptDirectoryOf, type Original, type Originals } from './originals.js';
 import type { ImportPlan, Source } from './plan.js';
 
 export const IMPORT = 'import';

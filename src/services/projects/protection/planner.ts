@@ -194,7 +194,7 @@ export class ProtectionPlanner {
     return { ...inspected, definition };
   }
 
-  /** Applies the user's answers, and gathers the facts from which choice.ts decides about the other places. */
+  /** Applies the user's answers, and gathers the facts from which choice.ts decides the rest. */
   async #choose(ctx: Ctx, inspected: Project, request: ProtectRequest) {
     const { node, tracker } = this.#deps;
     const { hasExtraFile, project } = request;
