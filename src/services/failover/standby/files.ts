@@ -12,7 +12,7 @@ import type { Deployment } from '../../projects/manifest.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';
 import { observeContainers } from '../../projects/observation.js';
 import { UntrustedLinkError } from '../../../dataplane/user-files/open-path.js';
-import { OF_EACH_HOST } from '../../projects/sending/paths.js';
+import { OF_EACH_HOST } from '../../projects/move/paths.js';
 import type { PathKind } from '../../../docker/host-files.js';
 import type { DockerClient } from '../../../docker/client.js';
 import { digestOf, namesIn } from '../archives.js';

@@ -19,7 +19,7 @@ import { ownVolumeNames, type SavedVolume } from '../../projects/manifest.js';
 import type { SavedImage, SavedNetwork } from '../../../docker/saved-container.js';
 import { ownLabelsOf } from '../../projects/observation.js';
 import { isOwnNetwork } from '../../projects/replacement.js';
-import { isOnEveryHost } from '../../projects/sending/preflight.js';
+import { isOnEveryHost } from '../../projects/move/checks.js';
 import { sharedPoolsOf, storingNode } from '../../../volumes/records/volume.js';
 import { titleOf } from '../records.js';
 import type { StandbyDeps } from './deps.js';

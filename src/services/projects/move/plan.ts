@@ -11,9 +11,9 @@ import type { Moves } from '../../moves/moves.js';
 import type { Liveness } from '../../../volumes/records/liveness.js';
 import { unhealthyContainers } from '../../../docker/lifecycle.js';
 import type { SendingDeps } from '../sending/deps.js';
-import type { PreflightFinding } from '../sending/findings.js';
+import type { PreflightFinding } from './findings.js';
 import { type Bundle, bundleShape } from '../sending/bundle.js';
-import { checkHost, checkOwnHost } from '../sending/preflight.js';
+import { checkHost, checkOwnHost } from './checks.js';
 import type { ProjectDeps } from '../deps.js';
 import type { ProjectExtension } from '../reports.js';
 

@@ -17,7 +17,7 @@ import { deploymentShape, type Manifest, manifestShape, parseProjectName } from 
 import type { ProjectExtension } from '../reports.js';
 import type { ProjectTracker } from '../tracker.js';
 import type { SendingDeps } from './deps.js';
-import { problemOfPort } from './ports.js';
+import { problemOfPort } from '../preflight/ports.js';
 import { relabelRoute, relabelVolume } from './volume-labels.js';
 
 /** Asks a host about blockers to a project. */

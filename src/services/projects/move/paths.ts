@@ -7,9 +7,9 @@ import { isDeepStrictEqual } from 'node:util';
 import type { Ctx } from '../../../context.js';
 import { GRAPHICS_CARD, pathsOf, writablePathsOf } from '../../../docker/container-spec.js';
 import { few } from '../../../lib/text.js';
-import type { SendingDeps } from './deps.js';
+import type { SendingDeps } from '../sending/deps.js';
 import { type PreflightFinding, loss, note, blocker } from './findings.js';
-import type { Bundle } from './bundle.js';
+import type { Bundle } from '../sending/bundle.js';
 
 /**
  * Paths that describe or reach the host itself, such as Docker's socket. On another host, a container wants

@@ -12,12 +12,12 @@ import type { SavedVolume } from '../manifest.js';
 import type { SavedImage, SavedNetwork } from '../../../docker/saved-container.js';
 import { observeContainers } from '../observation.js';
 import { isOwnNetwork } from '../replacement.js';
-import type { SendingDeps } from './deps.js';
+import type { SendingDeps } from '../sending/deps.js';
 import { type PreflightFinding, loss, note, blocker } from './findings.js';
-import { keepsTag } from './images.js';
-import type { Bundle } from './bundle.js';
+import { keepsTag } from '../sending/images.js';
+import type { Bundle } from '../sending/bundle.js';
 import { type PathPreflight, checkPaths } from './paths.js';
-import { preflightRoute } from './routes.js';
+import { preflightRoute } from '../sending/routes.js';
 
 /** What a project would find on another host. */
 export interface Preflight extends PathPreflight {
