@@ -24,6 +24,9 @@ export interface EngineInfo {
   readonly runtimes: readonly string[];
   /** The built-in log drivers. */
   readonly logDrivers: readonly string[];
+  /** These two can lack managed plugins, and other plugins that the engine has not called yet. */
+  readonly networkDrivers: readonly string[];
+  readonly volumeDrivers: readonly string[];
   /** The time on the engine's host, in milliseconds since 1970; NaN if the engine does not tell it. */
   readonly nowMs: number;
   /** Missing if the engine is in no Swarm. `managers` has their node IDs. */
@@ -61,6 +64,8 @@ export function readInfo(ctx: Ctx, docker: Docker): Promise<EngineInfo> {
       processors: info.NCPU,
       runtimes: Object.keys(info.Runtimes),
       logDrivers: info.Plugins.Log,
+      networkDrivers: info.Plugins.Network,
+      volumeDrivers: info.Plugins.Volume,
       nowMs: Date.parse(info.SystemTime),
       ...(managers.length > 0 && { swarm: { isManager: info.Swarm.ControlAvailable, managers } }),
       ...(remappedRoot && { remappedRoot }),

@@ -39,6 +39,7 @@ export type RestartPolicy = z.infer<typeof restartPolicy>;
 const hostConfigFields = {
   AutoRemove: optionalFlag,
   Binds: optionalTexts,
+  CpusetCpus: optionalText,
   DeviceRequests: optional(z.array(z.unknown())),
   Devices: optional(z.array(objectOf({ PathOnHost: optionalText }))),
   IpcMode: optionalText,
@@ -253,7 +254,12 @@ export const infoShape = objectOf({
   SecurityOptions: listOf(text),
   Runtimes: mapOf(z.unknown()),
   Swarm: objectOf({ ControlAvailable: flag, RemoteManagers: listOf(objectOf({ NodeID: text })) }),
-  Plugins: objectOf({ Authorization: listOf(text), Log: listOf(text) }),
+  Plugins: objectOf({
+    Authorization: listOf(text),
+    Log: listOf(text),
+    Network: listOf(text),
+    Volume: listOf(text),
+  }),
 });
 
 /** What an engine shows of one object, by the first part of its path in the API. */

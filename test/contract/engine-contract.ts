@@ -136,10 +136,12 @@ export function describeEngine(title: string, ctx: Ctx, start: () => EngineUnder
     });
 
     it('describes itself', async () => {
-      const { processors, runtimes, logDrivers } = await engine.info(ctx);
+      const { processors, runtimes, logDrivers, networkDrivers, volumeDrivers } = await engine.info(ctx);
       expect(processors).toBeGreaterThan(0);
       expect(runtimes).toContain('runc');
       expect(logDrivers).toContain('local');
+      expect(networkDrivers).toEqual(expect.arrayContaining(['bridge', 'macvlan', 'overlay']));
+      expect(volumeDrivers).toContain('local');
       expect(await engine.architecture(ctx)).toMatch(/^(amd|arm)64$/);
       expect(await engine.list(ctx, 'plugins')).toEqual([]);
     });

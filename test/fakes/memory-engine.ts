@@ -77,6 +77,8 @@ export class MemoryEngine extends DockerClient {
     processors: 4,
     runtimes: ['runc'],
     logDrivers: ['local'],
+    networkDrivers: ['bridge', 'macvlan', 'overlay'],
+    volumeDrivers: ['local', 'openebs'],
     nowMs: 0,
   };
   /** Called before each change. */

@@ -35,6 +35,7 @@ import type { SendingDeps } from './sending/deps.js';
 import type { ProjectHosts } from './sending/project-hosts.js';
 import { TunneledProjectHosts } from './sending/tunneled-hosts.js';
 import { status } from './status.js';
+import { Preflight } from './preflight/preflight.js';
 
 /** Most programs that lack something on their host exit within this time. */
 const SETTLE_MS = 5000;
@@ -42,6 +43,7 @@ const SETTLE_MS = 5000;
 export interface ProjectsApi {
   readonly projects: ProjectService;
   readonly sending: SendingDeps;
+  readonly preflight: Preflight;
   readonly definitions: Definitions;
   readonly disk: UserDisk;
   readonly tracker: ProjectTracker;
@@ -88,6 +90,8 @@ export const plugin: ServicePlugin<ProjectsApi> = {
       scan: createScanner(core.jobs, disk),
       sharesEngine,
     });
+    const hosts = connectHosts(ctx, core, disk);
+    const preflight = new Preflight(core, hosts);
     const deps: ProjectMoveDeps = {
       node,
       engine,
@@ -102,7 +106,8 @@ export const plugin: ServicePlugin<ProjectsApi> = {
       beginRollback: (caller, request) => rollbacks.begin(caller, request),
       restoreVolume: (_caller, id, name) => core.restoreVolume(id, name),
       renameVolume: (caller, volume, newName) => core.volumes.rename(caller, volume, newName),
-      hosts: connectHosts(ctx, core, disk),
+      hosts,
+      preflight,
       link,
       denyVolumeOnce: core.denyVolumeOnce,
       sharesEngine,
@@ -135,7 +140,7 @@ export const plugin: ServicePlugin<ProjectsApi> = {
         tracker.check();
       });
     return {
-      api: { projects, sending: deps, definitions, disk, tracker, reports, forwarding },
+      api: { projects, sending: deps, preflight, definitions, disk, tracker, reports, forwarding },
       kinds: [...projects.kinds, ...projectMoves.kinds, ...protections.kinds],
       routes: [
         ...forwarding.share(projectRoutes({ ctx, projects, projectMoves, definitions, disk, inspection })),

@@ -112,9 +112,11 @@ withCompose('a taken port is refused while the project runs', async () => {
   await two.ok('run', '-d', '--name', 'taker', '-p', '8080:80', 'lab', 'sleep', '1000');
   const { code, stderr } = await move(one, two);
   expect(code).toBe(1);
-  expect(stderr).toEqual(expect.stringContaining('port 8080/tcp is in use on host two'));
+  expect(stderr).toEqual(
+    expect.stringContaining('host two cannot publish its ports: port 8080/tcp is in use'),
+  );
   expect((await openebs(two, 'project move shop two')).stderr).toContain(
-    'port 8080/tcp is in use on host two',
+    'host two cannot publish its ports: port 8080/tcp is in use',
   );
   expect(await containersOn(one)).toBe(before);
   await two.ok('rm', '-f', 'taker');

@@ -6,7 +6,7 @@ import type { FailoverRecord } from '../failover-record.js';
 import { isUnavailable } from '../../../volumes/records/liveness.js';
 import { type Delivered, deliver } from './delivery.js';
 import type { StandbyDeps } from './deps.js';
-import type { Assessment } from './needs.js';
+import { type Assessment, requestOf } from './needs.js';
 import type { StandbyAssignment } from './record-changes.js';
 import { type Partner, separationsOf } from './partners.js';
 import { checkRoute, type Neighbour } from './routes.js';
@@ -192,8 +192,8 @@ async function checkAndDeliver(
   node: string,
 ): Promise<Acceptance | Refusal> {
   const { assessment, failedCopies, last } = search;
-  const memoryBytes = assessment.needs.memoryBytes + search.promisedBytes(node);
-  const verdict = await deps.link.request(ctx, node, checkRoute, { ...assessment.needs, memoryBytes });
+  const request = await requestOf(assessment, search.promisedBytes(node));
+  const verdict = await deps.link.request(ctx, node, checkRoute, request);
   const reasons = verdict.blockers.map((text) => `host ${deps.records.nodeName(node)} ${text}`);
   if (reasons.length > 0) return { reasons, isInconclusive: verdict.isInconclusive };
   const delivered = await deliver(ctx, deps, assessment, { node, verdict, last }).catch((reason: unknown) => {

@@ -1,35 +1,20 @@
-/**
- * Collects the files of this host that go to the standby: small ones that a project mounts read-only, and
- * those of Compose.
- */
+/** Collects the files of Compose that go to the standby. */
 import { posix } from 'node:path';
 import type { Ctx } from '../../../context.js';
 import { textOf } from '../../../dataplane/user-files/shapes.js';
-import { GRAPHICS_CARD, pathsOf, writablePathsOf } from '../../../docker/container-spec.js';
 import { readCopiedFiles } from '../../../docker/copied-files.js';
 import { copiedPathsIn } from '../../projects/definition/definitions.js';
 import type { Deployment } from '../../projects/manifest.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';
 import { observeContainers } from '../../projects/observation.js';
-import { UntrustedLinkError } from '../../../dataplane/user-files/open-path.js';
-import { OF_EACH_HOST } from '../../projects/move/paths.js';
-import type { PathKind } from '../../../docker/host-files.js';
+import { OF_EACH_HOST } from '../../projects/preflight/paths.js';
 import type { DockerClient } from '../../../docker/client.js';
-import { digestOf, namesIn } from '../archives.js';
+import { digestOf, namesIn } from '../../projects/sending/archives.js';
 import type { FailoverDeps } from '../deps.js';
 import type { Observed } from './observation.js';
-import type { PathNeed } from './routes.js';
 
 /** Path -> its tar archive. */
 export type Archives = ReadonlyMap<string, Buffer>;
-
-/** What a project mounts of its host. */
-export interface MountedFiles {
-  readonly archives: Archives;
-  readonly needs: readonly PathNeed[];
-  /** What keeps it from running on any other host. */
-  readonly problems: readonly string[];
-}
 
 /** What Compose has used to create the containers. */
 export interface ComposeFiles {
@@ -39,72 +24,8 @@ export interface ComposeFiles {
   readonly copied: ReadonlyMap<string, SavedContainer['copiedFiles']>;
 }
 
-/** Each host has its own version of these files. They are neither copied nor compared. */
-const SYSTEM_FILES = /^\/etc\/(passwd|group|shadow|hosts|resolv\.conf|nsswitch\.conf)$/;
-/** Disks, and local volumes. Another host can have the same path, with the data of something else. */
-const HOST_DATA =
-  /^\/(dev\/([shv]d[a-z]|xvd|nvme|mmcblk|md|dm-|zd|zvol\/|rbd|loop\d|mapper\/|disk\/)|var\/lib\/docker\/volumes\/.)/;
-/** A host that can serve `--gpus` has it. */
-const NVIDIA_DEVICE = '/dev/nvidiactl';
 /** Where Compose puts secrets, unless they have a target. */
 const SECRETS = '/run/secrets';
-
-/** Reads what the containers mount. */
-export async function readMountedFiles(
-  ctx: Ctx,
-  deps: FailoverDeps,
-  { containers }: Observed,
-): Promise<MountedFiles> {
-  const specs = containers.map(({ spec }) => spec);
-  const written = specs.flatMap(writablePathsOf);
-  const archives = new Map<string, Buffer>();
-  const needs: PathNeed[] = [];
-  const problems: string[] = [];
-  for (const mounted of new Set(specs.flatMap(pathsOf))) {
-    const path = mounted === GRAPHICS_CARD ? NVIDIA_DEVICE : mounted;
-    const kind = await deps.hosts.kindOf(ctx, deps.node, path);
-    const problem = problemOfPath(path, kind, written.includes(path));
-    if (problem !== null) problems.push(problem);
-    else if (!isOfEachHost(path)) {
-      const archive = await deps.hosts.pack(ctx, path).catch((reason: unknown) => {
-        if (!(reason instanceof UntrustedLinkError)) throw reason;
-        problems.push(`it mounts ${path}, but ${reason.message}`);
-        return null;
-      });
-      const need = await needOf(path, kind, archive);
-      if (archive) archives.set(path, archive);
-      needs.push(need);
-      if (isSpecialFile(need))
-        problems.push(
-          `it mounts ${path}, which is a socket or a pipe of its host: put it below /run on each host`,
-        );
-    } else if (kind !== 'missing') needs.push({ path, kind, digest: null, isLarge: false, names: [] });
-  }
-  return { archives, needs, problems };
-}
-
-/** @param archive null if the path is too large */
-export async function needOf(path: string, kind: PathKind, archive: Buffer | null): Promise<PathNeed> {
-  if (archive === null) return { path, kind, digest: null, isLarge: true, names: [] };
-  return { path, kind, digest: await digestOf(archive), isLarge: false, names: await namesIn(archive) };
-}
-
-function isSpecialFile({ kind, isLarge, names }: PathNeed): boolean {
-  return kind === 'file' && !isLarge && names.length === 0;
-}
-
-function isOfEachHost(path: string): boolean {
-  return OF_EACH_HOST.test(path) || SYSTEM_FILES.test(path);
-}
-
-function problemOfPath(path: string, kind: PathKind, isWritable: boolean): string | null {
-  if (HOST_DATA.test(path))
-    return `it uses ${path}, which has other data on another host: put its data into an openebs volume`;
-  if (isOfEachHost(path)) return null;
-  if (isWritable)
-    return `it can write to ${path}, which only its host has: mount it read-only, or put its data into an openebs volume`;
-  return kind === 'missing' ? `it mounts ${path}, which no longer exists: put it back` : null;
-}
 
 /**
  * Reads the files that the labels of the containers name, and those that these name. A single container has

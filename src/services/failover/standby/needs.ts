@@ -1,31 +1,23 @@
-/**
- * Determines what a local project requires of a standby, and what prevents it from running on any other host.
- */
+/** What a failover adds to the needs of a project: memory, constraints, and data that outlives its host. */
 import type { Ctx } from '../../../context.js';
-import {
-  usedContainersOf,
-  endpointsOf,
-  placementOf,
-  portsOf,
-  resourcesOf,
-} from '../../../docker/container-spec.js';
+import { placementOf } from '../../../docker/container-spec.js';
 import { nameOf } from '../../../docker/containers.js';
-import type { NetworkSpec, DockerVolumeSpec } from '../../../docker/shapes.js';
 import { AppError } from '../../../errors.js';
 import { isAnonymousVolume } from '../../../lib/anonymous-volumes.js';
 import { labelsOf } from '../../../docker/container-labels.js';
 import type { Placement } from '../../../lib/placement.js';
 import { ownVolumeNames, type SavedVolume } from '../../projects/manifest.js';
-import type { SavedImage, SavedNetwork } from '../../../docker/saved-container.js';
+import type { SavedImage } from '../../../docker/saved-container.js';
 import { ownLabelsOf } from '../../projects/observation.js';
-import { isOwnNetwork } from '../../projects/replacement.js';
-import { isOnEveryHost } from '../../projects/move/checks.js';
-import { sharedPoolsOf, storingNode } from '../../../volumes/records/volume.js';
+import { isOnEveryHost, type Needs } from '../../projects/preflight/needs.js';
+import { storingNode } from '../../../volumes/records/volume.js';
+import { composeFileNeed, type PathNeed } from '../../projects/preflight/paths.js';
+import { namesIn } from '../../projects/sending/archives.js';
 import { titleOf } from '../records.js';
 import type { StandbyDeps } from './deps.js';
-import { type Archives, type ComposeFiles, needOf, readMountedFiles } from './files.js';
+import type { Archives, ComposeFiles } from './files.js';
 import type { Observed } from './observation.js';
-import type { Needs, NetworkNeed } from './routes.js';
+import type { StandbyRequest } from './routes.js';
 
 /** The repository of the tags that keep images on a standby. */
 export const STANDBY_IMAGES = 'openebs-standby';
@@ -36,8 +28,8 @@ export interface Assessment {
   readonly observed: Observed;
   readonly compose: ComposeFiles;
   readonly archives: Archives;
-  /** With the memory of this project alone. */
   readonly needs: Needs;
+  readonly memoryBytes: number;
   /** The conditions in the labels of its containers. */
   readonly constraints: Placement['constraints'];
   /** The hosts that store its volumes. */
@@ -58,73 +50,62 @@ export async function assess(
   observed: Observed,
   compose: ComposeFiles,
 ): Promise<Assessment> {
-  const { name, containers, networks } = observed;
-  const mounted = await readMountedFiles(ctx, deps, observed);
-  const archives = new Map([...compose.archives, ...mounted.archives]);
-  const problems = [...ownProblemsOf(deps, observed), ...mounted.problems];
+  const read = await deps.preflight.readNeeds(ctx, observed.name, observed);
+  const problems = [
+    ...ownProblemsOf(deps, observed),
+    ...read.problems,
+    ...read.needs.paths.flatMap((need) => pathProblemOf(need) ?? []),
+  ];
+  const paths = [...read.needs.paths];
+  for (const [path, archive] of compose.archives)
+    if (!read.archives.has(path)) paths.push(await composeFileNeed(path, archive));
   const records = ownVolumeNames(observed).flatMap((one) => deps.records.volume(one) ?? []);
-  const needs = {
-    name,
-    containers: containers.map((one) => one.name),
-    images: await imagesOf(ctx, deps, observed, problems),
-    ports: containers.filter(({ wasRunning }) => wasRunning).flatMap(({ spec }) => portsOf(spec)),
-    networks: networks.map((network) => networkNeedOf(observed, network)),
-    swarmManagers: networks.some(({ spec }) => spec.Driver === 'overlay')
-      ? ((await deps.engine.info(ctx)).swarm?.managers ?? [])
-      : [],
-    volumes: observed.volumes.map(({ name: volume, id, spec }) => ({
-      name: volume,
-      origin: id === null ? originOf(spec.DriverOpts) : null,
-    })),
-    ...engineNeedsOf(observed),
-    cephPools: sharedPoolsOf(records),
-    paths: mounted.needs,
-    composeFiles: await Promise.all(
-      Array.from(compose.archives, ([path, archive]) => needOf(path, 'file', archive)),
-    ),
-    copies: [...archives.keys()],
+  return {
+    observed,
+    compose,
+    archives: new Map([...compose.archives, ...read.archives]),
+    needs: { ...read.needs, paths },
     memoryBytes: await memoryOf(ctx, deps, observed),
+    constraints: await constraintsOf(ctx, deps, observed, problems),
+    storingNodes: records.flatMap((one) => storingNode(one) ?? []),
+    problems,
   };
-  const constraints = await constraintsOf(ctx, deps, observed, problems);
-  const storingNodes = records.flatMap((one) => storingNode(one) ?? []);
-  return { observed, compose, archives, needs, constraints, storingNodes, problems };
 }
 
-/** @param problems gets one for each image that this host has lost */
-async function imagesOf(
-  ctx: Ctx,
-  deps: StandbyDeps,
-  { containers }: Observed,
-  problems: string[],
-): Promise<Needs['images']> {
-  const images: Needs['images'][number][] = [];
-  for (const { image } of new Map(containers.map((one) => [one.image.id, one])).values()) {
-    const { id, reference } = image;
-    const found = await deps.engine.inspect(ctx, 'images', id);
-    if (found) images.push({ reference, architecture: found.Architecture, tag: standbyTagOf(image) });
-    else problems.push(`its image ${reference} was removed or replaced: create its containers again`);
-  }
-  return images;
+/** @param promisedBytes the memory of the other projects that would fail over to the same host */
+export async function requestOf(
+  { archives, memoryBytes, needs, observed }: Assessment,
+  promisedBytes: number,
+): Promise<StandbyRequest> {
+  const copies = Array.from(archives, async ([path, archive]) => ({ path, names: await namesIn(archive) }));
+  return {
+    needs,
+    tags: observed.containers.map(({ image }) => standbyTagOf(image)),
+    copies: await Promise.all(copies),
+    memoryBytes: memoryBytes + promisedBytes,
+  };
+}
+
+/** Unlike a move, a failover can ask nobody whether the other host's version of a path will do. */
+function pathProblemOf({ path, type }: PathNeed): string | null {
+  if (type === 'disk')
+    return `it uses ${path}, which has other data on another host: put its data into an openebs volume`;
+  if (type === 'writable')
+    return `it can write to ${path}, which only its host has: mount it read-only, or put its data into an openebs volume`;
+  if (type === 'socket')
+    return `it mounts ${path}, which is a socket or a pipe of its host: put it below /run on each host`;
+  return type === 'deleted' ? `it mounts ${path}, which no longer exists: put it back` : null;
 }
 
 /** Returns the problems that can be found from memory. */
 function ownProblemsOf(deps: StandbyDeps, observed: Observed): string[] {
-  const { containers, labelProblems, volumes } = observed;
-  const isMember = (key: string) => containers.some(({ id, name }) => [id, name, `/${name}`].includes(key));
+  const { labelProblems, volumes } = observed;
   const host = deps.records.nodeName(deps.node);
   const off = `the setting CLUSTER_API of host ${host} is off: run "sudo docker openebs set CLUSTER_API=on" there`;
   return [
     ...labelProblems,
     ...(deps.sharesEngine ? [] : [off]),
     ...volumes.flatMap((volume) => volumeProblemOf(deps, observed, volume) ?? []),
-    ...containers.flatMap(({ name, spec }) =>
-      usedContainersOf(spec)
-        .filter((key) => !isMember(key))
-        .map(
-          (key) =>
-            `${name} uses the container ${key}, which would stay behind: put both into one Compose project`,
-        ),
-    ),
   ];
 }
 
@@ -155,15 +136,6 @@ function shareProblemOf({ members }: Observed, { name, spec }: SavedVolume): str
     : null;
 }
 
-/**
- * Identifies the source of a volume of Docker's `local` driver. It omits the option `o`, which can contain a
- * password.
- */
-export function originOf(options: DockerVolumeSpec['DriverOpts']): string {
-  const { device = '', type = '' } = options ?? {};
-  return `${type} ${device}`;
-}
-
 function foreignVolumeProblemOf({ members }: Observed, { name, spec }: SavedVolume): string {
   const driver = spec.Driver ?? '';
   if (driver !== 'local')
@@ -174,32 +146,6 @@ function foreignVolumeProblemOf({ members }: Observed, { name, spec }: SavedVolu
     member.Mounts.filter(({ Name }) => Name === name).map((one) => `${one.Destination} of ${nameOf(member)}`),
   );
   return `${mount} is an anonymous local volume: mount an openebs volume there, or a tmpfs if its data may be lost`;
-}
-
-/** An engine refuses a container that asks for more than it has. */
-function engineNeedsOf({ containers }: Observed): Pick<Needs, 'runtimes' | 'logDrivers' | 'processors'> {
-  const settings = containers.map(({ spec }) => spec.HostConfig ?? {});
-  const distinct = (values: readonly string[]) => [...new Set(values)].filter((one) => one !== '');
-  return {
-    runtimes: distinct(settings.map(({ Runtime }) => Runtime ?? '')),
-    logDrivers: distinct(settings.map(({ LogConfig }) => LogConfig?.Type ?? '')),
-    processors: Math.max(0, ...containers.map(({ spec }) => resourcesOf(spec).processors ?? 0)),
-  };
-}
-
-function networkNeedOf({ name: project, containers }: Observed, network: SavedNetwork): NetworkNeed {
-  const { name, spec } = network;
-  const addresses = containers.flatMap((one) => {
-    const { IPv4Address, IPv6Address } = endpointsOf(one.spec)[name]?.IPAMConfig ?? {};
-    return [IPv4Address ?? '', IPv6Address ?? ''].filter((address) => address !== '');
-  });
-  const driver = spec.Driver ?? '';
-  return { name, isOwn: isOwnNetwork(project, network), driver, addresses, subnets: subnetsOf(spec) };
-}
-
-/** Returns the subnets of a network as the engine shows it, such as `172.18.0.0/16`. */
-export function subnetsOf({ IPAM }: NetworkSpec): string[] {
-  return (IPAM?.Config ?? []).map(({ Subnet }) => Subnet ?? '');
 }
 
 /** Counts the used or reserved memory. A container's limit says little about what it needs. */

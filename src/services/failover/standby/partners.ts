@@ -4,10 +4,11 @@
  */
 import type { Ctx } from '../../../context.js';
 import { few } from '../../../lib/text.js';
+import type { NetworkNeed } from '../../projects/preflight/networks.js';
 import { titleOf } from '../records.js';
 import type { StandbyDeps } from './deps.js';
 import type { Observed } from './observation.js';
-import type { Neighbour, NetworkNeed } from './routes.js';
+import type { Neighbour } from './routes.js';
 
 export interface Partner {
   readonly name: string;

@@ -20,10 +20,10 @@ import { PROJECT_LABEL, SINGLE_CONTAINER } from '../../../docker/container-label
 import { asText } from '../../../lib/json.js';
 import { msToNextTick } from '../../../lib/sleep.js';
 import { WorkQueue, type WorkQueueOptions } from '../../../lib/work-queue.js';
+import { digestOf } from '../../projects/sending/archives.js';
 import { failoverName, type FailoverRecord } from '../failover-record.js';
 import { isUnavailable } from '../../../volumes/records/liveness.js';
 import { storingNode } from '../../../volumes/records/volume.js';
-import { digestOf } from '../archives.js';
 import { titleOf } from '../records.js';
 import { type FailoverView, listFailovers } from '../view.js';
 import { adoptIfStartedByHand } from './adoption.js';
@@ -242,7 +242,7 @@ export class Preparation {
     }
     const failedCopies = (project.failedCopies ??= new Map<string, FailedCopy>());
     const assessment = await assess(ctx, deps, observed, project.compose.files);
-    project.memoryBytes = assessment.needs.memoryBytes;
+    project.memoryBytes = assessment.memoryBytes;
     const promisedBytes = (standby: string) =>
       [...this.#projects]
         .filter(([name]) => name !== record.name && deps.failovers.get(name)?.standby === standby)

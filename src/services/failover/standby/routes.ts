@@ -1,66 +1,22 @@
 /** The calls from the host of a project to its standby. */
 import { z } from 'zod';
 import type { RequestRoute, Route } from '../../../cluster/link/link.js';
+import { needsShape } from '../../projects/preflight/needs.js';
 import { failoverName } from '../failover-record.js';
 
 const texts = z.array(z.string()).readonly();
 
-const pathNeed = z.object({
-  path: z.string(),
-  /** What it is on the host of the project. */
-  kind: z.enum(['directory', 'file', 'missing', 'unknown']),
-  /** Of its content. Null: the bundle has no copy, so the standby needs its own. */
-  digest: z.string().nullable(),
-  /** True if the bundle has no copy because the path is too large. */
-  isLarge: z.boolean(),
-  /** The files in its copy. */
-  names: texts,
-});
-/** A path that a project mounts. */
-export type PathNeed = z.infer<typeof pathNeed>;
-
-const networkNeed = z.object({
-  name: z.string(),
-  /** True if Compose has created it for this project. */
-  isOwn: z.boolean(),
-  driver: z.string(),
-  /** The fixed IP addresses of the containers. */
-  addresses: texts,
-  subnets: texts,
-});
-/** A network that a project joins. */
-export type NetworkNeed = z.infer<typeof networkNeed>;
-
-const needsShape = z.object({
-  name: failoverName,
-  containers: texts,
-  /** `tag` keeps the image on the standby. */
-  images: z.array(z.object({ reference: z.string(), architecture: z.string(), tag: z.string() })).readonly(),
-  ports: z
-    .array(z.object({ address: z.string(), port: z.int().min(1).max(65_535), protocol: z.string() }))
-    .readonly(),
-  networks: z.array(networkNeed).readonly(),
-  /** The node IDs of the managers of its host's Swarm, if it has an overlay network. */
-  swarmManagers: texts.default([]),
-  /** `origin` is null for an openebs volume. */
-  volumes: z.array(z.object({ name: z.string(), origin: z.string().nullable() })).readonly(),
-  runtimes: texts,
-  logDrivers: texts,
-  /** The highest limit of one container. */
-  processors: z.number(),
-  cephPools: texts,
-  paths: z.array(pathNeed).readonly(),
-  /** The files that only Compose reads. */
-  composeFiles: z.array(pathNeed).readonly().default([]),
-  /** The paths of all files in the bundle. */
-  copies: texts,
+const requestShape = z.object({
+  needs: needsShape.extend({ project: failoverName }),
+  /** The tags that keep its images on the standby. */
+  tags: texts,
+  /** The archives in the bundle, each with the names of its files. */
+  copies: z.array(z.object({ path: z.string(), names: texts })),
   /** Of all projects that would fail over together with this one. */
   memoryBytes: z.number(),
 });
-/**
- * What a project requires of a host. Every candidate receives it, so it contains no container configuration.
- */
-export type Needs = z.infer<typeof needsShape>;
+/** Every candidate receives it, so it contains no container configuration. */
+export type StandbyRequest = z.infer<typeof requestShape>;
 
 const neighbourShape = z.object({ network: z.string(), container: z.string() });
 /** A running container that shares a network of one host with a project. */
@@ -84,10 +40,10 @@ const verdictShape = z.object({
 export type Verdict = z.infer<typeof verdictShape>;
 
 /** Asks a host whether it can be the standby. */
-export const checkRoute: RequestRoute<Needs, Verdict> = {
+export const checkRoute: RequestRoute<StandbyRequest, Verdict> = {
   name: 'standby-check',
   action: 'check',
-  input: needsShape,
+  input: requestShape,
   output: verdictShape,
   timeoutMs: 30_000,
 };

@@ -14,11 +14,10 @@ import { requireSharedEngine } from '../../projects/sending/routes.js';
 import type { FailoverRecord } from '../failover-record.js';
 import { type BundleKey, standbyBundleShape } from '../bundles.js';
 import type { StandbyDeps } from './deps.js';
-import { differentFilesOf, missingParents, findBlockers } from './eligibility.js';
-import { neighboursIn } from './partners.js';
+import { judge } from './eligibility.js';
 import { STANDBY_IMAGES } from './needs.js';
 import { QUEUE_PACE } from './pace.js';
-import { checkRoute, type Needs, bundleRoute, type Verdict } from './routes.js';
+import { checkRoute, bundleRoute, type Verdict, type StandbyRequest } from './routes.js';
 
 /** How long a new bundle is kept before a record must name it. */
 const UNNAMED_BUNDLE_MS = 120_000;
@@ -36,7 +35,6 @@ interface Expected {
 export class Standby {
   readonly #deps: StandbyDeps;
   #tidying: WorkQueue | null = null;
-  /** Checks run one at a time, because two would conflict when they test the same port. */
   readonly #locks = new KeyedMutex();
   /** Version -> until when its bundle stays, although no record has named it yet. */
   readonly #unnamed = new Map<string, number>();
@@ -76,38 +74,19 @@ export class Standby {
       this.#tidying?.add('');
   }
 
-  async #check(ctx: Ctx, needs: Needs): Promise<Verdict> {
-    const { name, images, copies } = needs;
-    const blockers = await this.#locks.run('checks', ctx.signal, () => findBlockers(ctx, this.#deps, needs));
-    const isInconclusive = blockers.length === 0;
-    for (const pool of isInconclusive ? needs.cephPools : [])
-      if (!(await this.#deps.reachesPool(ctx, pool)))
-        blockers.push(`cannot use pool ${pool}: run "docker openebs status" there`);
-    if (blockers.length > 0)
-      return {
-        blockers,
-        isInconclusive,
-        missingDirectories: [],
-        differentFiles: [],
-        neighbours: [],
-        versions: [],
-      };
+  async #check(ctx: Ctx, request: StandbyRequest): Promise<Verdict> {
+    const name = request.needs.project;
+    const verdict = await judge(ctx, this.#deps, request);
+    if (verdict.blockers.length > 0) return verdict;
     if (!this.#expected.has(name)) this.#tidying?.add('');
     this.#expected.set(name, {
-      tags: images.map(({ tag }) => tag),
+      tags: request.tags,
       untilMs: performance.now() + UNNAMED_IMAGES_MS,
     });
     const versions: string[] = [];
     for (const key of await this.#deps.bundles.list())
       if (key.name === name && (await this.#deps.bundles.find(key))) versions.push(key.version);
-    return {
-      blockers,
-      isInconclusive: false,
-      versions,
-      missingDirectories: await missingParents(ctx, this.#deps, copies),
-      neighbours: await neighboursIn(ctx, this.#deps, needs.networks),
-      differentFiles: await differentFilesOf(ctx, this.#deps, needs),
-    };
+    return { ...verdict, versions };
   }
 
   async #receive(ctx: Ctx, json: string): Promise<void> {

@@ -1,26 +1,25 @@
-/** Finds out whether a project can run on another host, and what it would lack there. Changes nothing. */
+/**
+ * What a move adds to the preflight check: the data that would stay behind, the other users of its volumes,
+ * the snapshots on the new host, and what users should know. Changes nothing.
+ */
 import type { Ctx } from '../../../context.js';
-import { isInSwarmOf } from '../../../docker/about-engine.js';
-import type { Network } from '../../../docker/shapes.js';
 import type { DockerClient } from '../../../docker/client.js';
-import { usedContainersOf, portsOf } from '../../../docker/container-spec.js';
-import { isSameImage, runsOn } from '../../../docker/images.js';
+import { isSameImage } from '../../../docker/images.js';
 import { isAnonymousVolume } from '../../../lib/anonymous-volumes.js';
-import { labelsOf, PROJECT_LABEL } from '../../../docker/container-labels.js';
 import { few, forShell } from '../../../lib/text.js';
 import type { SavedVolume } from '../manifest.js';
 import type { SavedImage, SavedNetwork } from '../../../docker/saved-container.js';
-import { observeContainers } from '../observation.js';
-import { isOwnNetwork } from '../replacement.js';
 import type { SendingDeps } from '../sending/deps.js';
+import { isOnEveryHost } from '../preflight/needs.js';
+import { composeFileNeed } from '../preflight/paths.js';
 import { type PreflightFinding, loss, note, blocker } from './findings.js';
 import { keepsTag } from '../sending/images.js';
 import type { Bundle } from '../sending/bundle.js';
-import { type PathPreflight, checkPaths } from './paths.js';
-import { preflightRoute } from '../sending/routes.js';
+import { type PathPlan, composeFilesOf, planPaths } from './paths.js';
+import { preflightRoute, type Answer } from '../sending/routes.js';
 
 /** What a project would find on another host. */
-export interface Preflight extends PathPreflight {
+export interface MoveCheck extends PathPlan {
   /** The volumes of other drivers that its containers would create there. */
   readonly newVolumes: string[];
 }
@@ -45,8 +44,8 @@ export async function checkHost(
   deps: SendingDeps,
   bundle: Bundle,
   node: string,
-): Promise<Preflight> {
-  const findings = await askPlugin(ctx, deps, bundle, node);
+): Promise<MoveCheck> {
+  const { findings, ...copies } = await askHost(ctx, deps, bundle, node);
   const subject = {
     deps,
     bundle,
@@ -54,34 +53,31 @@ export async function checkHost(
     engine: deps.hosts.engineOf(node),
     host: deps.records.nodeName(node),
   };
-  findings.push(
-    ...(await checkContainers(ctx, subject)),
-    ...checkReferences(subject),
-    ...checkUntrustedFiles(bundle),
-  );
-  const architecture = await deps.hosts.engineOf(node).architecture(ctx);
+  findings.push(...checkPinning(subject), ...checkUntrustedFiles(bundle));
   for (const { image } of new Map(bundle.containers.map((one) => [one.image.id, one])).values())
-    findings.push(...(await checkImage(ctx, subject, image, architecture)));
-  for (const network of bundle.networks) findings.push(...(await checkNetwork(ctx, subject, network)));
+    findings.push(...(await checkTag(ctx, subject, image)));
+  for (const network of bundle.networks) findings.push(...(await checkNeighbours(ctx, subject, network)));
   const newVolumes: string[] = [];
   for (const volume of bundle.volumes) {
     if (volume.id !== null || (await isOurs(ctx, deps, volume))) {
-      findings.push(
-        ...(await checkUsers(ctx, subject, volume)),
-        ...(await checkBorrowed(ctx, subject, volume)),
-      );
+      findings.push(...(await checkUsers(ctx, subject, volume)));
+      if (volume.id === null)
+        findings.push(
+          note(
+            `volume ${volume.name} is not its own, and does not move: host ${subject.host} uses it where it is`,
+          ),
+        );
       continue;
     }
     const isThere = (await subject.engine.inspect(ctx, 'volumes', volume.name)) !== null;
     if (!isThere) newVolumes.push(volume.name);
     findings.push(...checkForeignVolume(subject, volume, isThere));
   }
-  const paths = await checkPaths(ctx, deps, bundle, node);
-  return { ...paths, newVolumes, findings: [...findings, ...paths.findings] };
+  return { ...copies, newVolumes, findings };
 }
 
 /** Finds what would keep the volumes of a project from moving to this host, on which it stays. */
-export async function checkOwnHost(ctx: Ctx, deps: SendingDeps, bundle: Bundle): Promise<Preflight> {
+export async function checkOwnHost(ctx: Ctx, deps: SendingDeps, bundle: Bundle): Promise<MoveCheck> {
   const findings: PreflightFinding[] = [];
   for (const volume of bundle.volumes.filter(({ id }) => id !== null))
     findings.push(...(await checkUsers(ctx, { deps, bundle }, volume)));
@@ -98,24 +94,42 @@ function checkUntrustedFiles({ deployment, project }: Bundle): PreflightFinding[
   );
 }
 
-async function askPlugin(
-  ctx: Ctx,
-  deps: SendingDeps,
-  bundle: Bundle,
-  node: string,
-): Promise<PreflightFinding[]> {
-  const { project, containers } = bundle;
+/** Lets the new host run the preflight check. */
+async function askHost(ctx: Ctx, deps: SendingDeps, bundle: Bundle, node: string): Promise<PathPlan> {
+  const { project } = bundle;
   const host = deps.records.nodeName(node);
-  const ports = containers.filter(({ wasRunning }) => wasRunning).flatMap(({ spec }) => portsOf(spec));
+  const { needs, problems } = await deps.preflight.readNeeds(ctx, project, bundle);
+  const composeFiles = await composeFilesOf(ctx, deps, bundle);
+  const paths = [...needs.paths];
+  for (const file of composeFiles.filter((one) => !needs.paths.some(({ path }) => path === one)))
+    paths.push(await composeFileNeed(file, await deps.hosts.pack(ctx, file)));
   const { manifests } = await deps.files.list(project);
-  const { nameConflicts, portProblems, snapshots } = await deps.link.request(ctx, node, preflightRoute, {
-    project,
-    ports,
+  const answer = await deps.link.request(ctx, node, preflightRoute, {
+    needs: { ...needs, paths },
     volumeIds: bundle.volumes.flatMap(({ id }) => id ?? []),
     lineage: (await deps.files.findState(project))?.lineage,
     snapshots: manifests.map(({ name, createdAt }) => ({ name, createdAt })),
   });
-  const findings = portProblems.map((problem) => blocker(`${problem} on host ${host}`));
+  const pathPlan = planPaths(paths, answer, host);
+  const findings = [
+    ...problems.map(blocker),
+    ...answer.blockers.map(({ text }) => blocker(`host ${host} ${text}`)),
+    ...checkSnapshots(project, host, answer),
+    ...pathPlan.findings,
+  ];
+  if (composeFiles.length === 0)
+    findings.push(
+      note(`its Compose files are not on host ${deps.records.nodeName(deps.node)}, so they are not copied`),
+    );
+  return { ...pathPlan, findings };
+}
+
+function checkSnapshots(
+  project: string,
+  host: string,
+  { nameConflicts, snapshots }: Answer,
+): PreflightFinding[] {
+  const findings: PreflightFinding[] = [];
   const removal = (names: readonly string[]) =>
     `"docker openebs snapshot rm -p ${project} ${names.join(' ')}"`;
   if (snapshots.length > 0)
@@ -133,75 +147,35 @@ async function askPlugin(
   return findings;
 }
 
-async function checkContainers(
-  ctx: Ctx,
-  { deps, bundle, engine, host }: Subject,
-): Promise<PreflightFinding[]> {
-  const { containers: present } = await observeContainers(
-    ctx,
-    { engine, records: deps.records },
-    bundle.project,
-  );
-  if (present.length > 0)
-    return [
-      blocker(
-        `host ${host} has a project ${bundle.project} too, and a host can have only one of that name: choose another host, or remove that project's containers there, which deletes their logs and their files outside of volumes`,
-      ),
-    ];
-  const findings: PreflightFinding[] = [];
-  for (const { name } of bundle.containers)
-    if (await engine.inspect(ctx, 'containers', name))
-      findings.push(blocker(`host ${host} has a container with the name ${name}: rename or remove it`));
-  return findings;
-}
-
-/** Checks what the containers say about other containers and about hosts. */
-function checkReferences({ bundle: { containers }, node, host }: Subject): PreflightFinding[] {
-  const isMember = (key: string) => containers.some(({ id, name }) => [id, name, `/${name}`].includes(key));
-  return containers.flatMap(({ name, spec }) => {
-    const findings = usedContainersOf(spec)
-      .filter((key) => !isMember(key))
-      .map((key) => blocker(`${name} uses the container ${key}, which is not a part of the project`));
+function checkPinning({ bundle, node, host }: Subject): PreflightFinding[] {
+  return bundle.containers.flatMap(({ name, spec }) => {
     const pinned = spec.Labels?.['openebs.node'] ?? '';
-    if (['', node, host].includes(pinned)) return findings;
-    return [
-      ...findings,
-      note(`${name} has the label openebs.node=${pinned}: change it before the next update`),
-    ];
+    if (['', node, host].includes(pinned)) return [];
+    return note(`${name} has the label openebs.node=${pinned}: change it before the next update`);
   });
 }
 
-async function checkImage(
+async function checkTag(
   ctx: Ctx,
   { deps, engine, host }: Subject,
   { id, reference }: SavedImage,
-  architecture: string,
 ): Promise<PreflightFinding[]> {
   const own = await deps.engine.inspect(ctx, 'images', id);
-  if (own === null) return [blocker(`its image ${reference} was removed: run "docker compose up -d" first`)];
-  if (!runsOn(own, architecture))
-    return [
-      blocker(`its image ${reference} is for ${own.Architecture}, but host ${host} needs ${architecture}`),
-    ];
   const tagged = await engine.inspect(ctx, 'images', reference);
-  if (tagged === null || isSameImage(tagged, own)) return [];
+  if (own === null || tagged === null || isSameImage(tagged, own)) return [];
   const text = keepsTag(tagged, own)
     ? `the tag ${reference} means another image on host ${host}: "docker compose up" there will change to that one`
     : `the tag ${reference} means an older image on host ${host}, and will mean that of the project`;
   return [note(text)];
 }
 
-async function checkNetwork(ctx: Ctx, subject: Subject, network: SavedNetwork): Promise<PreflightFinding[]> {
-  const { deps, bundle, engine, host } = subject;
-  const { name } = network;
-  const there = await engine.inspect(ctx, 'networks', name);
-  if (network.spec.Driver === 'overlay') return checkOverlay(ctx, subject, name, there);
-  const isOwn = isOwnNetwork(bundle.project, network);
-  if (!isOwn && !there) return [blocker(`host ${host} lacks the external network ${name}: create it there`)];
-  // A network such as macvlan is that of the hosts.
-  if (!isOwn && network.spec.Driver !== 'bridge') return [];
-  if (isOwn && there && labelsOf(there)[PROJECT_LABEL] !== bundle.project)
-    return [blocker(`host ${host} has another network with the name ${name}: remove it`)];
+async function checkNeighbours(
+  ctx: Ctx,
+  { deps, bundle }: Subject,
+  { name, spec }: SavedNetwork,
+): Promise<PreflightFinding[]> {
+  // A network such as overlay or macvlan reaches the other hosts.
+  if ((spec.Driver ?? 'bridge') !== 'bridge') return [];
   const joined = Object.entries((await deps.engine.inspect(ctx, 'networks', name))?.Containers ?? {});
   const others = joined
     .filter(([id]) => !bundle.containers.some((one) => one.id === id))
@@ -210,23 +184,6 @@ async function checkNetwork(ctx: Ctx, subject: Subject, network: SavedNetwork): 
   return others.length === 0
     ? []
     : [note(`${few(others)} in its network ${name} will stay behind, and no longer reach it; ${remedy}`)];
-}
-
-async function checkOverlay(
-  ctx: Ctx,
-  { deps, engine, host }: Subject,
-  name: string,
-  there: Network | null,
-): Promise<PreflightFinding[]> {
-  if (there && there.Driver !== 'overlay')
-    return [blocker(`host ${host} has another network with the name ${name}: remove it`)];
-  if (isInSwarmOf(await engine.info(ctx), (await deps.engine.info(ctx)).swarm?.managers)) return [];
-  return [blocker(`host ${host} ${notInSwarmText(name)}`)];
-}
-
-/** Follows "host NAME ". */
-export function notInSwarmText(network: string): string {
-  return `is not in the Swarm of network ${network}: see "docker openebs network ls", or let it join your own Swarm`;
 }
 
 /** True also for an openebs volume that belongs to another project. */
@@ -252,25 +209,6 @@ async function checkUsers(
       blocker(`host ${records.nodeName(user)} uses its volume ${name}: stop the containers there first`),
     ];
   return [];
-}
-
-/** Checks an openebs volume of another project. `introduceVolumes` checks the others. */
-async function checkBorrowed(
-  ctx: Ctx,
-  { engine, host }: Subject,
-  { name, id }: SavedVolume,
-): Promise<PreflightFinding[]> {
-  if (id !== null) return [];
-  if ((await engine.inspect(ctx, 'volumes', name))?.Driver === 'local')
-    return [blocker(`host ${host} has a local volume with the name ${name}: remove that one`)];
-  return [note(`volume ${name} is not its own, and does not move: host ${host} uses it where it is`)];
-}
-
-/** True for a volume of Docker's own driver that keeps no data on its host. */
-export function isOnEveryHost({ spec: { Driver, DriverOpts } }: SavedVolume): boolean {
-  const { device = '', type } = DriverOpts ?? {};
-  // The device of NFS or CIFS names a server: `:/path`, `//server/share`.
-  return Driver === 'local' && (type === 'tmpfs' || /^(\/\/|[^/]*:)/.test(device));
 }
 
 function checkForeignVolume(

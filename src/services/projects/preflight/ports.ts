@@ -3,12 +3,22 @@ import { createSocket } from 'node:dgram';
 import type { EventEmitter } from 'node:events';
 import { createServer, isIPv6 } from 'node:net';
 import type { PublishedPort } from '../../../docker/container-spec.js';
+import { type Blocker, blocker } from './result.js';
+
+export async function checkPorts(ports: readonly PublishedPort[]): Promise<Blocker[]> {
+  const blockers: Blocker[] = [];
+  for (const port of ports) {
+    const problem = await problemOfPort(port);
+    if (problem !== null) blockers.push(blocker('port', `cannot publish its ports: ${problem}`));
+  }
+  return blockers;
+}
 
 /**
  * Returns why a container could not publish the port here, or null. Binding it also finds programs outside of
  * Docker.
  */
-export async function problemOfPort({ address, port, protocol }: PublishedPort): Promise<string | null> {
+async function problemOfPort({ address, port, protocol }: PublishedPort): Promise<string | null> {
   const code = await tryToBind({ address: address || '0.0.0.0', port, protocol });
   if (code === 'EADDRINUSE') return `port ${String(port)}/${protocol} is in use`;
   if (code === 'EADDRNOTAVAIL')

@@ -5,7 +5,6 @@
 import type { PathKind } from '../../../docker/host-files.js';
 import type { Ctx } from '../../../context.js';
 import type { DockerClient } from '../../../docker/client.js';
-import type { TarFile } from '../../../docker/tar.js';
 import type { UserArchives } from '../../../dataplane/user-files/disk.js';
 
 /** Reaches any host by its node ID. A call throws `unavailable` if that host does not answer. */
@@ -16,10 +15,8 @@ export interface ProjectHosts extends UserArchives {
   /** Copies an image of this host without its tags, and returns its ID on the other host. */
   copyImage(ctx: Ctx, copy: ImageCopy): Promise<string>;
   kindOf(ctx: Ctx, node: string, path: string): Promise<PathKind>;
-  /** Returns a file, or the files below a directory. Null if they have more than 1 MiB. */
-  read(ctx: Ctx, node: string, path: string): Promise<readonly TarFile[] | null>;
   /**
-   * Copies what `read` can return from this host to the same path of another one, with owners, modes and
+   * Copies what `pack` can return from this host to the same path of another one, with owners, modes and
    * missing parents. Resolves when its disk has them.
    */
   copyPath(ctx: Ctx, node: string, path: string): Promise<void>;

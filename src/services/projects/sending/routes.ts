@@ -5,7 +5,6 @@ import { Readable } from 'node:stream';
 import { buffer, text } from 'node:stream/consumers';
 import { z } from 'zod';
 import type { Ctx } from '../../../context.js';
-import type { PublishedPort } from '../../../docker/container-spec.js';
 import { AppError } from '../../../errors.js';
 import { parseJson } from '../../../lib/json.js';
 import { sleep } from '../../../lib/sleep.js';
@@ -16,14 +15,14 @@ import { keepImages, recordDeployment } from '../kept-images.js';
 import { deploymentShape, type Manifest, manifestShape, parseProjectName } from '../manifest.js';
 import type { ProjectExtension } from '../reports.js';
 import type { ProjectTracker } from '../tracker.js';
+import { type Needs, needsShape } from '../preflight/needs.js';
+import { type PreflightResult, preflightResultShape } from '../preflight/result.js';
 import type { SendingDeps } from './deps.js';
-import { problemOfPort } from '../preflight/ports.js';
 import { relabelRoute, relabelVolume } from './volume-labels.js';
 
 /** Asks a host about blockers to a project. */
 interface Question {
-  readonly project: string;
-  readonly ports: readonly PublishedPort[];
+  readonly needs: Needs;
   /** Those of its openebs volumes. */
   readonly volumeIds: readonly string[];
   readonly lineage?: string | undefined;
@@ -31,31 +30,28 @@ interface Question {
 }
 
 /** The blockers that a host has found. */
-interface Answer {
+export interface Answer extends PreflightResult {
   /** The names of its snapshots of another project with this name. */
   readonly snapshots: readonly string[];
   /** The names of its snapshots of this project that the sent ones would replace, although they differ. */
   readonly nameConflicts: readonly string[];
-  readonly portProblems: readonly string[];
 }
 
-/** Asks a host for what its engine cannot tell. */
+/** Asks a host whether it can take a project with its snapshots. */
 export const preflightRoute: RequestRoute<Question, Answer> = {
   name: 'project-check',
   action: 'send a project to',
   input: z.object({
-    project: z.string(),
-    ports: z.array(z.object({ address: z.string(), port: z.int().min(1).max(65_535), protocol: z.string() })),
+    needs: needsShape,
     volumeIds: z.array(z.string()),
     lineage: z.string().optional(),
     snapshots: z.array(z.object({ name: z.string(), createdAt: z.string() })),
   }),
-  output: z.object({
+  output: preflightResultShape.extend({
     snapshots: z.array(z.string()),
     nameConflicts: z.array(z.string()),
-    portProblems: z.array(z.string()),
   }),
-  timeoutMs: 20_000,
+  timeoutMs: 60_000,
 };
 
 /** Takes the names of volumes, and answers when the host can mount them. */
@@ -100,15 +96,10 @@ interface ReceivingDeps extends SendingDeps {
 
 /** Lets other hosts send projects to this one. */
 export function serveReceiving(ctx: Ctx, link: LinkRoutes, deps: ReceivingDeps): void {
-  link.serveRequest(ctx, preflightRoute, async (_caller, { input }) => {
+  link.serveRequest(ctx, preflightRoute, async (caller, { input }) => {
     requireSharedEngine(deps);
-    const present = await deps.files.list(parseProjectName(input.project));
-    const portProblems: string[] = [];
-    for (const port of input.ports) portProblems.push((await problemOfPort(port)) ?? '');
-    return {
-      ...snapshotsInTheWay(present, input),
-      portProblems: portProblems.filter((problem) => problem !== ''),
-    };
+    const present = await deps.files.list(parseProjectName(input.needs.project));
+    return { ...(await deps.preflight.check(caller, input.needs)), ...snapshotsInTheWay(present, input) };
   });
   link.serveRequest(ctx, volumesRoute, (caller, { input }) =>
     untilMountable(caller, deps, input).then(() => null),

@@ -9,6 +9,7 @@ import type { SavedNetwork } from '../../../docker/saved-container.js';
 import { isOwnNetwork } from '../replacement.js';
 import type { SendingDeps } from './deps.js';
 import type { Bundle } from './bundle.js';
+import { textIn } from './archives.js';
 
 type Deps = Pick<SendingDeps, 'hosts' | 'node'>;
 
@@ -51,7 +52,8 @@ export async function readComposeTexts(
   const texts: (string | undefined)[] = [];
   for (const path of bundle.deployment.source.files) {
     const isFile = (await hosts.kindOf(ctx, node, path)) === 'file';
-    texts.push(isFile ? (await hosts.read(ctx, node, path))?.[0]?.content : undefined);
+    const archive = isFile ? await hosts.pack(ctx, path) : null;
+    texts.push(await textIn(archive ?? undefined));
   }
   return texts;
 }

@@ -5,7 +5,7 @@ import { text } from 'node:stream/consumers';
 import type { Link } from '../../../cluster/link/link.js';
 import type { EngineHost } from '../../../cluster/engines/engines.js';
 import type { Ctx } from '../../../context.js';
-import { AppError, hasCode } from '../../../errors.js';
+import { AppError } from '../../../errors.js';
 import type { PathKind } from '../../../docker/host-files.js';
 import type { ImageCopy, ProjectHosts, ProjectSearch } from './project-hosts.js';
 import type { ApiProxy } from '../../../cluster/docker-api/api-proxy.js';
@@ -13,13 +13,12 @@ import { HostFiles } from '../../../docker/host-files.js';
 import { copyImage } from '../../../cluster/docker-api/image-copy.js';
 import { findMembers } from '../../../cluster/docker-api/project-members.js';
 import type { DockerClient } from '../../../docker/client.js';
-import type { TarFile } from '../../../docker/tar.js';
-import type { UserArchives, UserDisk } from '../../../dataplane/user-files/disk.js';
+import type { UserArchives } from '../../../dataplane/user-files/disk.js';
 import { fileRoute } from './routes.js';
 
 export interface TunnelDeps {
   readonly proxy: ApiProxy;
-  readonly disk: UserArchives & Pick<UserDisk, 'realPathOf'>;
+  readonly disk: UserArchives;
   readonly link: Pick<Link, 'stream'>;
   readonly node: string;
 }
@@ -55,12 +54,6 @@ export class TunneledProjectHosts implements ProjectHosts {
 
   kindOf(ctx: Ctx, node: string, path: string): Promise<PathKind> {
     return this.#filesOf(this.#hostOf(node)).kindOf(ctx, path);
-  }
-
-  async read(ctx: Ctx, node: string, path: string): Promise<readonly TarFile[] | null> {
-    // The result is only compared. But a link that would fail the copy must fail the preflight check.
-    if (node === this.#deps.node) await this.#deps.disk.realPathOf(ctx, path);
-    return this.#filesOf(this.#hostOf(node)).read(ctx, path).catch(nullIfTooLarge);
   }
 
   async copyPath(ctx: Ctx, node: string, path: string): Promise<void> {
@@ -101,9 +94,4 @@ export class TunneledProjectHosts implements ProjectHosts {
       'the other host has not reported its address: check "docker openebs host ls"',
     );
   }
-}
-
-function nullIfTooLarge(reason: unknown): null {
-  if (hasCode(reason, 'invalid_argument')) return null;
-  throw reason;
 }

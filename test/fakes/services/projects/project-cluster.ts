@@ -24,12 +24,10 @@ import { activeReplica, storingNode } from '../../../../src/volumes/records/volu
 import { createMemoryState } from '../../memory-state.js';
 import { ProjectHost } from './project-host.js';
 import { ctx } from '../../volume-host.js';
+import { archiveOf, preflightOf } from './preflight.js';
 
 const NODES = ['one', 'two'] as const;
 export type Node = (typeof NODES)[number];
-
-/** Stands for the content of a directory that is too large to copy. */
-export const LARGE = 'more than 1 MiB';
 
 const moveShape = z.object({ node: z.string() });
 
@@ -138,6 +136,7 @@ export class ProjectCluster {
     };
     const given = {
       hosts: this.#hostsOf(node),
+      preflight: preflightOf({ node, engine: deps.engine, files: this.files[node], records: known }),
       link: this.#linkOf(node),
       denyVolumeOnce: (name: string, call: () => Promise<void>) => this[node].engine.forgetting(name, call),
       sharesEngine: !this.unshared.has(node),
@@ -234,11 +233,7 @@ export class ProjectCluster {
         return copy;
       },
       kindOf: (_ctx, node, path) => Promise.resolve(filesOf(node).has(path) ? 'file' : 'missing'),
-      read: (_ctx, node, path) => {
-        const content = filesOf(node).get(path)!;
-        return Promise.resolve(content === LARGE ? null : [{ name: '', content }]);
-      },
-      pack: () => Promise.reject(new Error('a move packs nothing')),
+      pack: (_ctx, path) => Promise.resolve(archiveOf(filesOf(own).get(path)!)),
       packEmpty: () => Promise.reject(new Error('a move packs nothing')),
       unpack: () => Promise.reject(new Error('a move unpacks nothing')),
       copyPath: (_ctx, node, path) => Promise.resolve(void filesOf(node).set(path, filesOf(own).get(path)!)),

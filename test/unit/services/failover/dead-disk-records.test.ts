@@ -16,6 +16,7 @@ import { ctx } from '../../../fakes/volume-host.js';
 import { eventually } from '../../../support/eventually.js';
 import { stub } from '../../../support/stub.js';
 import { failoverKeys } from '../../../../src/services/failover/keys.js';
+import { preflightOf } from '../../../fakes/services/projects/preflight.js';
 
 const NAME = 'container.web';
 const COVER = { standby: 'two', version: '0123456789abcdef' };
@@ -53,6 +54,7 @@ async function openHost() {
     disks: stub<StandbyDeps['disks']>({ require: testDisks }),
     events: new OwnEvents(),
     isSettled: () => true,
+    preflight: preflightOf({ node: 'one', engine, files: new Map() }),
     isAskedByProtection: () => false,
     etcdHosts: () => [],
     bundles: new ReceivedBundles(join(directory, 'standby')),

@@ -6,11 +6,11 @@ import { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { beforeEach, describe, expect, it } from 'vitest';
 import { AppError } from '../../../../src/errors.js';
-import { digestOf, isReplaceable } from '../../../../src/services/failover/archives.js';
+import { isReplaceable } from '../../../../src/services/failover/archives.js';
 import { chooseStandby, type FailedCopy } from '../../../../src/services/failover/standby/choice.js';
 import type { StandbyDeps } from '../../../../src/services/failover/standby/deps.js';
 import { readComposeFiles } from '../../../../src/services/failover/standby/files.js';
-import { findBlockers } from '../../../../src/services/failover/standby/eligibility.js';
+import { judge } from '../../../../src/services/failover/standby/eligibility.js';
 import { assess } from '../../../../src/services/failover/standby/needs.js';
 import {
   isInterrupted,
@@ -24,15 +24,15 @@ import type { JsonObject } from '../../../../src/lib/json.js';
 import type { FailoverRecord } from '../../../../src/services/failover/failover-record.js';
 import type { OperationRecord } from '../../../../src/cluster/state/records.js';
 import { writeTar } from '../../../../src/docker/tar.js';
+import { digestOf } from '../../../../src/services/projects/sending/archives.js';
 import { MemoryEngine } from '../../../fakes/memory-engine.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { stub } from '../../../support/stub.js';
+import { archiveOf, LARGE, preflightOf, SOCKET } from '../../../fakes/services/projects/preflight.js';
 
 const NODES = ['one', 'two', 'three'] as const;
 const NAME = 'container.web';
 const VERSION = '0123456789abcdef';
-/** These stand for the content of a path. */
-const [LARGE, SOCKET] = ['more than 1 MiB', 'a socket'];
 
 class Host {
   readonly engine = new MemoryEngine();
@@ -59,11 +59,7 @@ function filesOf(own: string): StandbyDeps['hosts'] {
   return stub<StandbyDeps['hosts']>({
     engineOf: (node) => hosts[node]!.engine,
     kindOf: (_ctx, node, path) => Promise.resolve(hosts[node]!.files.has(path) ? 'file' : 'missing'),
-    pack: (_ctx, path) => {
-      const content = hosts[own]!.files.get(path)!;
-      const entries = content === SOCKET ? [] : [{ name: 'file', content }];
-      return Promise.resolve(content === LARGE ? null : writeTar(entries));
-    },
+    pack: (_ctx, path) => Promise.resolve(archiveOf(hosts[own]!.files.get(path)!)),
     copyImage: (_ctx, { id, node }) => {
       const host = hosts[node]!;
       host.copies += 1;
@@ -76,8 +72,8 @@ function filesOf(own: string): StandbyDeps['hosts'] {
 
 const link = stub<StandbyDeps['link']>({
   request: async (caller, node, route, input) => {
-    const blockers = await findBlockers(caller, depsOf(node), checkRoute.input.parse(input));
-    return route.output.parse({ blockers, isInconclusive: false, missingDirectories: [], versions: [] });
+    const verdict = await judge(caller, depsOf(node), checkRoute.input.parse(input));
+    return route.output.parse({ ...verdict, missingDirectories: [] });
   },
   stream: async (_ctx, node, _route, { body }) => {
     hosts[node]!.bundles.push(await text(body));
@@ -91,6 +87,7 @@ function depsOf(node: string): StandbyDeps {
     link,
     engine: hosts[node]!.engine,
     hosts: filesOf(node),
+    preflight: preflightOf({ node, engine: hosts[node]!.engine, files: hosts[node]!.files }),
     definitions: stub<StandbyDeps['definitions']>({
       readHere: (_ctx, { source }) => Promise.resolve({ source, files: [] }),
     }),

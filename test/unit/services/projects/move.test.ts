@@ -16,10 +16,11 @@ import type { BegunMove, ProjectMoveRequest } from '../../../../src/services/pro
 import { keys } from '../../../../src/cluster/state/keys.js';
 import type { OperationRecord } from '../../../../src/cluster/state/records.js';
 import { containerShape } from '../../../../src/docker/shapes.js';
-import { LARGE, type Node, ProjectCluster } from '../../../fakes/services/projects/project-cluster.js';
+import { type Node, ProjectCluster } from '../../../fakes/services/projects/project-cluster.js';
 import { type ComposeFile, configurationOf } from '../../../fakes/services/projects/project-host.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { stub } from '../../../support/stub.js';
+import { LARGE } from '../../../fakes/services/projects/preflight.js';
 
 const COMPOSE_FILE = '/srv/shop/compose.yaml';
 const db = { image: 'db:1', binds: ['data:/data'], password: 'top-secret' };
@@ -323,29 +324,29 @@ describe('before anything stops, a move', () => {
     cluster[node].engine.create(ctx, 'containers', name, { Image: cluster[node].pull('other', ''), ...spec });
 
   const blockers: Record<string, () => unknown> = {
-    'it can write to /srv/uploads, which host two lacks': () => {
+    'host two lacks /srv/uploads, to which the project can write': () => {
       mount('/srv/uploads:/uploads');
     },
-    'it mounts /srv/site, which has more than 1 MiB': () => {
+    'host two lacks /srv/site, which has more than 1 MiB': () => {
       mount('/srv/site:/site:ro');
       cluster.files.one.set('/srv/site', LARGE);
     },
-    'it uses /dev/ttyUSB0, which host two lacks': () => {
+    'host two lacks /dev/ttyUSB0': () => {
       changeHostConfig('shop-db', { Devices: [{ PathOnHost: '/dev/ttyUSB0' }] });
     },
-    '/tcp is in use on host two': async () => {
+    '/tcp is in use': async () => {
       const server = createServer().listen(0, '127.0.0.1');
       onTestFinished(() => void server.close());
       await once(server, 'listening');
       publish((server.address() as AddressInfo).port, 'tcp');
     },
-    '/udp is in use on host two': async () => {
+    '/udp is in use': async () => {
       const socket = createSocket('udp4').bind(0, '127.0.0.1');
       onTestFinished(() => void socket.close());
       await once(socket, 'listening');
       publish(socket.address().port, 'udp');
     },
-    'needs the address 192.0.2.77, which does not exist on host two': () => {
+    'needs the address 192.0.2.77, which does not exist': () => {
       publish(8080, 'tcp', '192.0.2.77');
     },
     'host two has a container with the name shop-db': () => outsider('two', 'shop-db', {}),
@@ -371,7 +372,7 @@ describe('before anything stops, a move', () => {
     'shop-web uses the container vpn': () => {
       changeHostConfig('shop-web', { NetworkMode: 'container:vpn' });
     },
-    'its image db:1 is for arm64, but host two needs amd64': () =>
+    'host two cannot run the image db:1, which is for arm64': () =>
       cluster.one.engine.imageFacts.set(cluster.one.engine.tags.get('db:1')!, { Architecture: 'arm64' }),
     'its image db:1 was removed': () =>
       cluster.one.engine.images.delete(cluster.one.engine.tags.get('db:1')!),
@@ -411,6 +412,10 @@ describe('before anything stops, a move', () => {
     'it can write to /srv/uploads, which is not copied': () => {
       mount('/srv/uploads:/uploads');
       for (const files of Object.values(cluster.files)) files.set('/srv/uploads', '');
+    },
+    'the data of /dev/sdb is not copied': () => {
+      changeHostConfig('shop-db', { Devices: [{ PathOnHost: '/dev/sdb' }] });
+      for (const files of Object.values(cluster.files)) files.set('/dev/sdb', '');
     },
     [`${COMPOSE_FILE} is different on host two, and is not overwritten`]: () =>
       cluster.files.two.set(COMPOSE_FILE, 'older'),
@@ -538,6 +543,7 @@ describe('a project runs on its old host again', () => {
     changeHostConfig('shop-db', { Binds: [...db.binds, 'logs:/logs', 'cloud:/cloud'] });
     await cluster.one.engine.create(ctx, 'volumes', 'logs', { Driver: 'local' });
     await cluster.one.engine.create(ctx, 'volumes', 'cloud', { Driver: 'other' });
+    cluster.two.engine.about = { ...cluster.two.engine.about, volumeDrivers: ['local', 'other'] };
     cluster.two.engine.troubles.set('shop-web', EXITED);
     await ended(begin({ force: true }));
     expect([...cluster.two.engine.volumes.keys()]).toEqual(['data', 'files', 'cloud']);

@@ -76,7 +76,7 @@ it("reads through no container's link, and says so in the preflight check", asyn
   fs.writeFileSync(at('one', '/etc/private/key'), 'secret');
   fs.rmSync(at('one', '/srv/shop'), { recursive: true });
   fs.symlinkSync('../etc', at('one', '/srv/shop'));
-  await expect(hosts.read(ctx, 'one', FILE)).rejects.toThrow(UntrustedLinkError);
+  await expect(hosts.pack(ctx, FILE)).rejects.toThrow(UntrustedLinkError);
   await expect(hosts.copyPath(ctx, 'two', FILE)).rejects.toThrow(UntrustedLinkError);
   expect(fs.readdirSync(at('two', '/srv'))).toEqual([]);
 });

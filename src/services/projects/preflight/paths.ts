@@ -1,0 +1,110 @@
+/** The files, directories and devices of its host that a project uses, and what another host has there. */
+import { z } from 'zod';
+import type { Ctx } from '../../../context.js';
+import { GRAPHICS_CARD, pathsOf, writablePathsOf } from '../../../docker/container-spec.js';
+import type { ContainerSpec } from '../../../docker/shapes.js';
+import { digestOf, namesIn } from '../sending/archives.js';
+import type { ProjectHosts } from '../sending/project-hosts.js';
+import { blocker, type PreflightResult } from './result.js';
+
+/**
+ * Paths that describe or reach the host itself, such as Docker's socket. On another host, a container wants
+ * those of that host.
+ */
+export const OF_EACH_HOST =
+  /^\/($|(dev|run|var\/run|var\/log|var\/lib\/docker|lib\/modules|etc\/(hostname|machine-id|os-release))(\/|$))/;
+
+/** Each host has its own version of these files. They are neither copied nor compared. */
+const SYSTEM_FILES = /^\/etc\/(passwd|group|shadow|hosts|resolv\.conf|nsswitch\.conf)$/;
+/** Disks, and local volumes. Another host can have the same path, with the data of something else. */
+const HOST_DATA =
+  /^\/(dev\/([shv]d[a-z]|xvd|nvme|mmcblk|md|dm-|zd|zvol\/|rbd|loop\d|mapper\/|disk\/)|var\/lib\/docker\/volumes\/.)/;
+/** A host that can serve `--gpus` has it. */
+export const NVIDIA_DEVICE = '/dev/nvidiactl';
+
+export const pathNeedShape = z.object({
+  path: z.string(),
+  /**
+   * The project brings a copy of these:
+   * - `small`: it is mounted read-only, and has at most 1 MiB.
+   * - `compose`: only Compose reads it.
+   *
+   * The other host needs its own of these:
+   * - `system`: it belongs to the host, such as a device or Docker's socket.
+   * - `disk`: a disk, or the directory of a local volume.
+   * - `writable`: a container can write to it.
+   * - `large`, `socket`, `deleted`: it is mounted read-only, but cannot be copied.
+   */
+  type: z.enum(['small', 'compose', 'system', 'disk', 'writable', 'large', 'socket', 'deleted']),
+  isFile: z.boolean(),
+  /** Of the copy. */
+  digest: z.string().optional(),
+});
+export type PathNeed = z.infer<typeof pathNeedShape>;
+
+/** Returns what the containers use. Each read-only mount counts as `small`, until `withContent` corrects that. */
+export function pathNeedsOf(specs: readonly ContainerSpec[]): PathNeed[] {
+  const writable = specs.flatMap(writablePathsOf);
+  const typeOf = (path: string): PathNeed['type'] => {
+    if (HOST_DATA.test(path)) return 'disk';
+    if (OF_EACH_HOST.test(path) || SYSTEM_FILES.test(path)) return 'system';
+    return writable.includes(path) ? 'writable' : 'small';
+  };
+  const paths = specs.flatMap(pathsOf).map((path) => (path === GRAPHICS_CARD ? NVIDIA_DEVICE : path));
+  return Array.from(new Set(paths), (path) => ({ path, type: typeOf(path), isFile: false }));
+}
+
+/** @param archive the content of the path; null if it is too large */
+export async function withContent(need: PathNeed, archive: Buffer | null): Promise<PathNeed> {
+  if (archive === null) return { ...need, type: 'large' };
+  if (need.isFile && (await namesIn(archive)).length === 0) return { ...need, type: 'socket' };
+  return { ...need, digest: await digestOf(archive) };
+}
+
+/** @param archive null if the file is too large */
+export function composeFileNeed(path: string, archive: Buffer | null): Promise<PathNeed> {
+  return withContent({ path, type: 'compose', isFile: true }, archive);
+}
+
+/** Compares the paths of this host with what a project needs there. */
+export async function checkPaths(
+  ctx: Ctx,
+  hosts: ProjectHosts,
+  node: string,
+  needs: readonly PathNeed[],
+): Promise<PreflightResult> {
+  const result: PreflightResult = { blockers: [], absentPaths: [], differentPaths: [] };
+  for (const need of needs) {
+    const { path, type, isFile, digest } = need;
+    const kind = await hosts.kindOf(ctx, node, path);
+    if (kind === 'missing') {
+      result.absentPaths.push(path);
+      if (digest === undefined) result.blockers.push(blocker('path', describeMissing(need)));
+    } else if (kind === 'directory' && isFile && type !== 'compose') {
+      // The engine creates a directory when it mounts a missing file.
+      result.blockers.push(blocker('path', `has a directory instead of the file ${path}: remove it`));
+    } else if (await isDifferent(ctx, hosts, need)) result.differentPaths.push(path);
+  }
+  return result;
+}
+
+async function isDifferent(
+  ctx: Ctx,
+  hosts: ProjectHosts,
+  { path, type, digest }: PathNeed,
+): Promise<boolean> {
+  // Large paths are not compared. It is enough that the path is large on both hosts.
+  if (type === 'large') return (await hosts.pack(ctx, path)) !== null;
+  if (digest === undefined) return false;
+  const archive = await hosts.pack(ctx, path);
+  return archive === null || (await digestOf(archive)) !== digest;
+}
+
+function describeMissing({ path, type }: PathNeed): string {
+  if (path === NVIDIA_DEVICE) return `lacks ${path}: it needs a graphics card and its driver`;
+  if (type === 'large') return `lacks ${path}, which has more than 1 MiB: copy it there`;
+  if (type === 'deleted') return `lacks ${path}, which no longer exists on the project's host: put it back`;
+  if (type === 'writable')
+    return `lacks ${path}, to which the project can write: mount it read-only, or turn it into a volume ("docker openebs project protect")`;
+  return `lacks ${path}`;
+}
