@@ -10,7 +10,7 @@
 import { z } from 'zod';
 import { poolPattern } from '../../config/values.js';
 import { type Ctx, withDeadline } from '../../context.js';
-import { AppError, hasCode } from '../../errors.js';
+import { AppError, isTemporary } from '../../errors.js';
 import type { OperationKind, Retry, RunningOperation } from '../../operations/operation.js';
 import { isUnavailable } from '../../volumes/records/liveness.js';
 import {
@@ -22,7 +22,8 @@ import {
 } from '../../volumes/records/moving.js';
 import type { VolumeKey } from '../../volumes/records/volume-records.js';
 import { activeReplica, isHeldExclusively, withController } from '../../volumes/records/volume.js';
-import { type OutgoingMove, type MoveSender, PassError } from './sender.js';
+import { LostDataError } from '../../dataplane/pools/pool.js';
+import { type OutgoingMove, type MoveSender, PassError, LostHostError } from './sender.js';
 import type { MoveDeps } from './deps.js';
 import { COPIED, MOVE } from './moves.js';
 import { settleRoute } from './leftovers.js';
@@ -103,6 +104,8 @@ function firstPassTimeoutMs({ failoverAfterMs }: MoveDeps): number {
  */
 function retryPass(forMs: number): Retry<MoveParameters> {
   return {
+    // This host cannot recover lost data, and stopped containers do not wait for a lost host.
+    on: (error) => isTemporary(error) && !(error instanceof LostDataError || error instanceof LostHostError),
     forMs,
     mayGiveUp: (error) => error instanceof PassError,
     describeGivingUp: ({ message }, move) =>
@@ -115,6 +118,7 @@ function retryPass(forMs: number): Retry<MoveParameters> {
  */
 function retryCutover(deps: MoveDeps): Retry<MoveParameters> {
   return {
+    on: (error) => error instanceof CutoverError || isTemporary(error),
     forMs: deps.failoverAfterMs,
     mayGiveUp: (error, { parameters }) =>
       error instanceof CutoverError && !isUnavailable(deps.liveness, parameters.from.node),
@@ -184,7 +188,7 @@ async function finish(ctx: Ctx, deps: MoveDeps, move: Move): Promise<void> {
 
 /**
  * Lets the storing plan accept the data (volumes/storing/cutover.ts).
- * @throws `conflict` if the data is missing; CutoverError after any other failure of that plan
+ * @throws `not_found` if the data is missing; CutoverError after any other failure of that plan
  */
 async function awaitCutover(ctx: Ctx, deps: MoveDeps, move: Move): Promise<void> {
   const { records, snapshotChanges, work } = deps;
@@ -200,9 +204,9 @@ async function awaitCutover(ctx: Ctx, deps: MoveDeps, move: Move): Promise<void>
     throw new AppError('conflict', `volume ${name} was moved or removed meanwhile: repeat the command`);
   if (!isInCutover(volume)) return snapshotChanges.note(ctx, volume);
   const text = `cannot put the data of volume ${name} in its place: ${failure?.message ?? 'try again'}`;
-  if (hasCode(failure, 'not_found'))
-    throw new AppError('conflict', describeReturn(deps, move, text), { cause: failure });
-  throw new CutoverError('unavailable', text, { cause: failure });
+  if (failure?.code === 'not_found')
+    throw new AppError('not_found', describeReturn(deps, move, text), { cause: failure });
+  throw new CutoverError(failure?.code ?? 'unavailable', text, { cause: failure });
 }
 
 async function undo(ctx: Ctx, deps: MoveDeps, sender: MoveSender, move: Move): Promise<void> {

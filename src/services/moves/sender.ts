@@ -38,6 +38,9 @@ export interface OutgoingMove {
 /** A pass has failed. The old data is not marked then, so the move can still give up. */
 export class PassError extends AppError {}
 
+/** The new host has been unavailable for too long. */
+export class LostHostError extends PassError {}
+
 /** Starting and stopping a target takes seconds. */
 const TARGET_MS = 60_000;
 
@@ -131,32 +134,29 @@ export class MoveSender {
       return await link.request(ctx, to.node, passRoute, request, outgoing.progress);
     } catch (cause) {
       ctx.signal.throwIfAborted();
+      if (cause instanceof LostDataError) throw cause;
       this.#rejectIfLost(outgoing, cause);
       const { code, message } = AppError.from(cause);
       throw new PassError(code, message, { cause });
     }
   }
 
-  /** The volume and its stopped containers do not wait for a new host that is lost. */
   #rejectIfLost({ volume, to, timeoutMs }: OutgoingMove, cause: unknown): void {
     const { liveness, node, records } = this.#deps;
     if (to.node === node || !isUnavailable(liveness, to.node, timeoutMs)) return;
     const text =
       `host ${records.nodeName(to.node)} is unavailable, so volume ${volume.name} stays where it is: repeat the command when ` +
       'that host is back';
-    throw new AppError('conflict', text, { cause });
+    throw new LostHostError('unavailable', text, { cause });
   }
 
-  /**
-   * @throws `conflict` if the data is lost. A retry would never succeed, because this host cannot recover it
-   */
+  /** @throws LostDataError also if the data is missing */
   async #requireData(volume: VolumeRecord): Promise<void> {
     const replica = replicaOf(volume);
     const pool = this.#deps.pools.of(replica.pool);
     await pool.verify(replica).catch(async (cause: unknown) => {
       if (!(cause instanceof LostDataError) && (await pool.sizeOf(replica)) !== null) throw cause;
-      const text = `cannot move volume ${volume.name}: ${AppError.from(cause).message}`;
-      throw new AppError('conflict', text, { cause });
+      throw new LostDataError(`cannot move volume ${volume.name}: ${AppError.from(cause).message}`);
     });
   }
 
