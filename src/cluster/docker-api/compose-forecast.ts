@@ -1,10 +1,9 @@
-/** Parses Compose files for compose-files.ts, which runs this module in a worker process. */
+/** Finds what decides the host of a project, for compose-files.ts, which runs this module in a worker process. */
 import path from 'node:path';
-import { parseDocument } from 'yaml';
 import { pathsOf } from '../../docker/container-spec.js';
 import type { ContainerSpec } from '../../docker/shapes.js';
-import { asObject, asText, type JsonObject } from '../../lib/json.js';
-import { splitPair } from '../../lib/text.js';
+import { asObject, asText, type JsonObject, asList } from '../../lib/json.js';
+import { entriesOf, isAmbiguousMount, mergeComposeFiles, parseMount } from '../../docker/compose-model.js';
 
 /** The containers that Compose will create after the first one. */
 export interface Forecast {
@@ -28,56 +27,15 @@ interface Project {
  * override earlier ones.
  */
 export function forecastFromComposeFiles(project: Project, texts: readonly string[]): Forecast {
-  const documents = texts.map((text) => parseDocument(text, { merge: true }));
-  // Compose's own tags, `!reset` and `!override`, also cause a warning.
-  if (documents.some(({ errors, warnings }) => errors.length + warnings.length > 0))
-    return { specs: [], isUncertain: true };
-  const file = asObject(documents.map((one) => withMaps(one.toJS())).reduce(merge, {}));
-  const services = Object.entries(asObject(file['services'])).map(([name, service]) =>
-    forecastOf({ ...project, file }, name, asObject(service)),
+  const { model: file, isExact } = mergeComposeFiles(texts);
+  if (!isExact) return { specs: [], isUncertain: true };
+  const services = entriesOf(file, 'services').map(([name, service]) =>
+    forecastOf({ ...project, file }, name, service),
   );
   return {
     specs: services.flatMap(({ specs }) => specs),
     isUncertain: 'include' in file || services.some(({ isUncertain }) => isUncertain),
   };
-}
-
-const isMap = (value: unknown) => asObject(value) === value;
-const listOf = (value: unknown): readonly unknown[] => (Array.isArray(value) ? value : []);
-
-function merge(base: unknown, over: unknown): unknown {
-  if (Array.isArray(base) && Array.isArray(over)) return [...listOf(base), ...listOf(over)];
-  if (!isMap(base) || !isMap(over)) return over ?? base;
-  const merged = Object.entries(asObject(over)).map(([key, one]) => [key, merge(asObject(base)[key], one)]);
-  return { ...asObject(base), ...Object.fromEntries(merged) };
-}
-
-/**
- * Turns the lists of each service into maps, so that files merge as in Compose: labels by name, and volumes
- * by target.
- */
-function withMaps(file: unknown): JsonObject {
-  const asMap = (value: unknown, entryOf: (item: unknown) => readonly [string, unknown]) =>
-    Array.isArray(value) ? Object.fromEntries(value.map(entryOf)) : value;
-  const services = Object.entries(asObject(asObject(file)['services'])).map(([name, value]) => {
-    const service = asObject(value);
-    const labels = asMap(service['labels'], (item) => splitPair(asText(item)));
-    const networks = asMap(service['networks'], (item) => [asText(item), {}]);
-    return [name, { ...service, labels, networks, volumes: asMap(service['volumes'], targetAndSource) }];
-  });
-  return { ...asObject(file), services: Object.fromEntries(services) };
-}
-
-/** The source is empty for an anonymous volume and for tmpfs. */
-function targetAndSource(volume: unknown): readonly [string, string] {
-  if (typeof volume === 'string') {
-    const [first = '', second] = volume.split(':');
-    if (first.includes('$')) return [volume, first];
-    return second === undefined ? [first, ''] : [second, first];
-  }
-  const { source, target, type } = asObject(volume);
-  const isRelative = type === 'bind' && !/^[/~]/.test(asText(source));
-  return [asText(target), `${isRelative ? './' : ''}${asText(source)}`];
 }
 
 interface ReadProject extends Project {
@@ -94,7 +52,7 @@ function forecastOf(project: ReadProject, name: string, service: JsonObject): Fo
   const sources = sourcesOf(project, service);
   const networks = externalNetworksOf(project, service);
   const labels = Object.entries(asObject(service['labels']))
-    .filter(([label]) => FORECAST_LABELS.includes(label))
+    .filter(([label, value]) => FORECAST_LABELS.includes(label) && value !== null)
     .map(([label, value]) => [label, String(value)] as const);
   const { devices: reserved } = asObject(asObject(asObject(service['deploy'])['resources'])['reservations']);
   const spec: ContainerSpec = {
@@ -105,10 +63,10 @@ function forecastOf(project: ReadProject, name: string, service: JsonObject): Fo
     },
     HostConfig: {
       Binds: sources.filter(isLiteral).map((source) => `${source}:/`),
-      Devices: listOf(service['devices']).map((device) => ({
+      Devices: asList(service['devices']).map((device) => ({
         PathOnHost: asText(asObject(device)['source'] ?? device).split(':')[0],
       })),
-      DeviceRequests: 'gpus' in service ? [{}] : [...listOf(reserved)],
+      DeviceRequests: 'gpus' in service ? [{}] : [...asList(reserved)],
     },
     NetworkingConfig: { EndpointsConfig: Object.fromEntries(networks.map((network) => [network, {}])) },
   };
@@ -116,10 +74,11 @@ function forecastOf(project: ReadProject, name: string, service: JsonObject): Fo
     service['network_mode'],
     service['pid'],
     service['ipc'],
-    ...listOf(service['volumes_from']),
+    ...asList(service['volumes_from']),
   ];
   const isUncertain =
     ![...sources, ...networks, ...labels.map(([, value]) => value)].every(isLiteral) ||
+    asList(service['volumes']).some(isAmbiguousMount) ||
     'file' in asObject(service['extends']) ||
     others.some((other) => asText(other).startsWith('container:'));
   // Such a service may never run, so it must not cause an error.
@@ -130,17 +89,17 @@ function forecastOf(project: ReadProject, name: string, service: JsonObject): Fo
 /** Returns what a service mounts: absolute paths, and volumes by their names in Docker. */
 function sourcesOf({ directory, file, name: project }: ReadProject, service: JsonObject): string[] {
   const absolute = (source: string) => (isLiteral(source) ? path.resolve(directory, source) : source);
-  const volumes = Object.values(asObject(service['volumes']))
-    .map(asText)
-    .filter((source) => source !== '')
-    .map((source) => {
-      if (/^[./]/.test(source) || !isLiteral(source)) return absolute(source);
+  const volumes = asList(service['volumes'])
+    .map((written) => parseMount(written))
+    .filter(({ source }) => source !== '')
+    .map(({ isPath, source }) => {
+      if (isPath || !isLiteral(source)) return absolute(source);
       const volume = asObject(asObject(file['volumes'])[source]);
       return externalName(source, volume) ?? (asText(volume['name']) || `${project}_${source}`);
     });
   // Compose bind-mounts the configs and secrets that come from a file.
   const files = ['configs', 'secrets'].flatMap((kind) =>
-    listOf(service[kind]).map((item) => {
+    asList(service[kind]).map((item) => {
       const key = asText(asObject(item)['source'] ?? item);
       return asText(asObject(asObject(file[kind])[key])['file']);
     }),

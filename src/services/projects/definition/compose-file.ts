@@ -3,10 +3,14 @@
  * `extends` and `env_file`, but not their paths. And the plugin has no Compose to ask.
  */
 import path from 'node:path';
-import { parseDocument } from 'yaml';
-import { AppError } from '../../../errors.js';
 import { asList, asObject, asText, type JsonObject } from '../../../lib/json.js';
-import { splitPair } from '../../../lib/text.js';
+import {
+  type ComposeMount,
+  entriesOf,
+  mergeComposeFiles,
+  parseComposeFile,
+  parseMount,
+} from '../../../docker/compose-model.js';
 import type { DeclaredMount } from '../manifest.js';
 import { KEY_PREFIX } from './override-text.js';
 import { interpolate, type Variables } from './variables.js';
@@ -70,7 +74,7 @@ const GRANT_DIRECTORIES = { secrets: '/run/secrets', configs: '/' };
  * @throws `invalid_argument` if its aliases, variables or nesting exceed a limit
  */
 export function referencesOf(text: string, directory: string, variables: Variables): References {
-  const model = parseModel(text);
+  const { model } = parseComposeFile(text);
   const unknownPaths: string[] = [];
   const resolve = (values: unknown, base = directory): string[] =>
     [values]
@@ -99,7 +103,7 @@ export function referencesOf(text: string, directory: string, variables: Variabl
       base === undefined
         ? null
         : { file: resolve(asObject(base)['file'])[0], service: asText(asObject(base)['service'] ?? base) },
-    mounts: asList(volumes).flatMap((mount) => parseMount(mount, directory, variables) ?? []),
+    mounts: asList(volumes).flatMap((mount) => resolveMount(mount, directory, variables) ?? []),
   });
   return {
     declarations: new Map(services.map(([name, service]) => [name, declare(service)])),
@@ -146,25 +150,21 @@ function grantsOf(name: string, service: JsonObject): Grant[] {
 }
 
 /** Returns null if a variable of the user's shell decides, and for the mounts that the plugin has added. */
-function parseMount(
+function resolveMount(
   written: unknown,
   directory: string,
   variables: Variables,
 ): Declaration['mounts'][number] | null {
   const unset: string[] = [];
-  const filled = (value: unknown) =>
-    interpolate(asText(value).replace(/^~(?=\/)/, '$$HOME'), variables, (name) => unset.push(name));
-  const long = asObject(written);
-  const short = typeof written === 'string' ? filled(written).split(':') : null;
-  if (short?.length === 1) short.unshift('');
-  const [source = '', target = '', options = ''] = short ?? [filled(long['source']), filled(long['target'])];
+  const fill = (text: string) =>
+    interpolate(text.replace(/^~(?=\/)/, '$$HOME'), variables, (name) => unset.push(name));
+  const { isPath, isReadOnly, source, target } = parseMount(written, fill);
   if (unset.length > 0 || target === '' || source.startsWith(KEY_PREFIX)) return null;
-  const isPath = long['type'] === 'bind' || (short !== null && /^[./]/.test(source));
   return {
     source: isPath ? path.resolve(directory, source) : source,
     target: path.resolve('/', target),
-    ...(short === null && { writtenTarget: target }),
-    isReadOnly: long['read_only'] === true || options.split(',').includes('ro'),
+    ...(typeof written !== 'string' && { writtenTarget: target }),
+    isReadOnly,
   };
 }
 
@@ -174,25 +174,6 @@ function unsetVariablesOf(value: unknown, variables: Variables): string[] {
   const unset: string[] = [];
   interpolate(asText(value), variables, (name) => unset.push(name));
   return unset;
-}
-
-function entriesOf(model: JsonObject, key: string): [string, JsonObject][] {
-  return Object.entries(asObject(model[key])).map(([name, value]) => [name, asObject(value)]);
-}
-
-function parseModel(text: string): JsonObject {
-  // The search for duplicate keys takes quadratic time.
-  const document = parseDocument(text, { merge: true, logLevel: 'silent', uniqueKeys: false });
-  if (document.errors.some(({ code }) => code === 'RESOURCE_EXHAUSTION'))
-    throw new AppError('invalid_argument', 'it is nested too deeply');
-  try {
-    // Large files use one anchor for each of many services.
-    const model: unknown = document.toJS({ maxAliasCount: 10_000 });
-    // An alias can refer to a node that contains it.
-    return asObject(JSON.parse(JSON.stringify(model)));
-  } catch {
-    throw new AppError('invalid_argument', 'its aliases are invalid, or expand too far');
-  }
 }
 
 /** The texts of a service that its containers show again, before Compose has replaced their variables. */
@@ -209,34 +190,21 @@ export interface WrittenService {
 
 /** Returns them by service. A later text overrides an earlier one. */
 export function writtenServicesOf(texts: readonly string[]): Map<string, WrittenService> {
-  const parts = new Map<string, JsonObject[]>();
-  for (const text of texts)
-    for (const [name, service] of entriesOf(parseModel(text), 'services')) {
-      // These tags drop a part of the earlier texts, and the model does not show which.
-      const earlier = /\s!(reset|override)\b/.test(text) ? [] : (parts.get(name) ?? []);
-      parts.set(name, [...earlier, service]);
-    }
-  return new Map(Array.from(parts, ([name, ofService]) => [name, mergeService(ofService)]));
+  const services = entriesOf(mergeComposeFiles(texts).model, 'services');
+  return new Map(services.map(([name, service]) => [name, writtenServiceOf(service)]));
 }
 
-function mergeService(parts: readonly JsonObject[]): WrittenService {
-  const pairsAt = (key: string) => [...new Map(parts.flatMap((part) => pairsOf(part[key])))];
-  const withValues = (key: string) =>
-    new Map(pairsAt(key).flatMap(([name, value]) => (value === null ? [] : [[name, value] as const])));
-  const shortMount = (mount: unknown) =>
-    asText(mount) || `${asText(asObject(mount)['source'])}:${asText(asObject(mount)['target'])}`;
-  return {
-    image: asText(parts.findLast((part) => 'image' in part)?.['image']),
-    environment: withValues('environment'),
-    passedOn: pairsAt('environment').flatMap(([name, value]) => (value === null ? name : [])),
-    labels: withValues('labels'),
-    mounts: parts.flatMap(({ volumes }) => asList(volumes).map(shortMount)),
+function writtenServiceOf({ environment, image, labels, volumes }: JsonObject): WrittenService {
+  const withValues = (mapping: unknown) => {
+    const pairs = Object.entries(asObject(mapping)).filter(([, value]) => value !== null);
+    return new Map(pairs.map(([name, value]) => [name, asText(value)]));
   };
-}
-
-/** Reads a list of `NAME=value`, or a mapping. Null: the name has no value. */
-function pairsOf(written: unknown): (readonly [string, string | null])[] {
-  return Array.isArray(written)
-    ? written.map(asText).map((entry) => (entry.includes('=') ? splitPair(entry) : [entry, null]))
-    : Object.entries(asObject(written)).map(([key, value]) => [key, value === null ? null : asText(value)]);
+  const inShortSyntax = ({ source, target }: ComposeMount) => `${source}:${target}`;
+  return {
+    image: asText(image),
+    environment: withValues(environment),
+    passedOn: Object.entries(asObject(environment)).flatMap(([name, value]) => (value === null ? name : [])),
+    labels: withValues(labels),
+    mounts: asList(volumes).map((mount) => asText(mount) || inShortSyntax(parseMount(mount))),
+  };
 }
