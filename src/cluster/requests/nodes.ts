@@ -59,28 +59,36 @@ export function createNodeRequests(
       // A host that is alive registers again, and continues its operations.
       if (!alive) await operations.endAllOf(ctx, node);
     },
-    async setNode(node: string, options: NodeChange): Promise<NodeSettingsRecord> {
-      const key = keys.nodeSettings(node);
-      const [entry, known] = await Promise.all([state.get(ctx, key), state.get(ctx, keys.node(node))]);
-      if (known === null) throw unknownNode(node);
-      const before = entry
-        ? records.nodeSettings.decode(key, entry.value)
-        : { schema: 1 as const, labels: {}, drained: false };
-      const merged = Object.entries({ ...before.labels, ...options.labels });
-      const labels = Object.fromEntries(merged.filter((pair): pair is [string, string] => pair[1] !== null));
-      const after = { ...before, labels, drained: options.drained ?? before.drained };
-      const { ok } = await state.transact(ctx, {
-        if: [unchanged(key, entry)],
-        then: [{ put: key, value: records.nodeSettings.encode(after) }],
-      });
-      if (!ok)
-        throw new AppError(
-          'conflict',
-          `another request has just changed the settings of host ${await nameOf(ctx, state, node)}: check them, and try again`,
-        );
-      return after;
-    },
+    setNode: (node, options) => changeNodeSettings(ctx, state, node, options),
   };
+}
+
+/** @throws `not_found`; `conflict` if another request changes them at the same time */
+export async function changeNodeSettings(
+  ctx: Ctx,
+  state: State,
+  node: string,
+  options: NodeChange,
+): Promise<NodeSettingsRecord> {
+  const key = keys.nodeSettings(node);
+  const [entry, known] = await Promise.all([state.get(ctx, key), state.get(ctx, keys.node(node))]);
+  if (known === null) throw unknownNode(node);
+  const before = entry
+    ? records.nodeSettings.decode(key, entry.value)
+    : { schema: 1 as const, labels: {}, drained: false };
+  const merged = Object.entries({ ...before.labels, ...options.labels });
+  const labels = Object.fromEntries(merged.filter((pair): pair is [string, string] => pair[1] !== null));
+  const after = { ...before, labels, drained: options.drained ?? before.drained };
+  const { ok } = await state.transact(ctx, {
+    if: [unchanged(key, entry)],
+    then: [{ put: key, value: records.nodeSettings.encode(after) }],
+  });
+  if (!ok)
+    throw new AppError(
+      'conflict',
+      `another request has just changed the settings of host ${await nameOf(ctx, state, node)}: check them, and try again`,
+    );
+  return after;
 }
 
 /**

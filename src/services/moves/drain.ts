@@ -44,6 +44,7 @@ export interface DrainRequest {
   readonly node: string;
   /** As for a move. */
   readonly restart: boolean;
+  readonly parent?: Parent;
 }
 
 export interface Drains {
@@ -93,7 +94,7 @@ function drainKind(deps: DrainDeps): OperationKind<Parameters> {
 
 async function beginDrain(ctx: Ctx, deps: DrainDeps, request: DrainRequest): Promise<OperationRecord> {
   const { operations, records } = deps;
-  const { node, restart } = request;
+  const { node, parent, restart } = request;
   const host = records.nodeName(node);
   await rejectUnlessDrained(ctx, deps, node);
   const kind = drainKind(deps);
@@ -106,6 +107,7 @@ async function beginDrain(ctx: Ctx, deps: DrainDeps, request: DrainRequest): Pro
       volumes: [],
       node,
       parameters: { restart },
+      parent,
     });
   if (running.parameters.restart === restart) return running;
   throw new AppError(

@@ -1,11 +1,15 @@
 import type { ServicePlugin } from '../service.js';
 import { moveRoutes } from './admin-routes.js';
 import { startMoves } from './build.js';
-import { createDrains } from './drain.js';
+import { createDrains, type Drains } from './drain.js';
 import type { Moves } from './moves.js';
 import { status } from './status.js';
 
-export const plugin: ServicePlugin<Moves> = {
+export interface MovesApi extends Moves {
+  readonly drains: Drains;
+}
+
+export const plugin: ServicePlugin<MovesApi> = {
   status,
   start(ctx, core) {
     const moves = startMoves(ctx, core);
@@ -22,7 +26,7 @@ export const plugin: ServicePlugin<Moves> = {
     });
     void core.cache.synced.then(() => moves.leftovers.tidy(ctx)).catch(() => undefined);
     return {
-      api: moves,
+      api: { ...moves, drains },
       kinds: [moves.kind, drains.kind],
       routes: moveRoutes({ ctx, moves, drains }),
       tasks: [{ name: 'moves', pace: 'searches', run: (limited) => moves.leftovers.tidy(limited) }],

@@ -9,10 +9,12 @@ import { type Forwarding, routeNameShape } from './hosts/forwarding.js';
 import { type InspectionDeps, inspectProject, locateProject } from './inspection.js';
 import { configurationShape as configuration } from './manifest.js';
 import type { ProjectMoveRequests, ProjectRequests } from './project-requests.js';
+import { type Retirement, retirementShape } from './move/retirement.js';
 
 declare module '../../admin/contract.js' {
   interface RouteGroups {
     readonly projects: typeof projectRoutes;
+    readonly retirement: typeof retirementRoutes;
     readonly projectHosts: typeof projectHostRoutes;
   }
 }
@@ -154,6 +156,20 @@ export function projectRoutes({
     post('/v1/projects/remove', {
       input: z.strictObject({ project, snapshot: z.string() }),
       handle: (request) => projects.remove(ctx, request.project, request.snapshot),
+    }),
+  ];
+}
+
+/** The routes of `cluster leave --to`. No other host can call them. */
+export function retirementRoutes(ctx: Ctx, retirement: Retirement) {
+  return [
+    get('/v1/retirement', {
+      input: z.strictObject({ to: z.string() }),
+      handle: async ({ to }) => ({ id: await retirement.findRunning(ctx, to) }),
+    }),
+    post('/v1/retirement', {
+      input: retirementShape,
+      handle: async (request) => ({ id: await retirement.begin(ctx, request) }),
     }),
   ];
 }

@@ -11,7 +11,7 @@ import type { ServicePlugin } from '../service.js';
 import { plugin as snapshotsPlugin } from '../snapshots/plugin.js';
 import { keyOf, requireVolume, runningController } from '../snapshots/hosts.js';
 import { checkRoutineSpaceRoute } from '../snapshots/routes.js';
-import { projectHostRoutes, projectRoutes } from './admin-routes.js';
+import { projectHostRoutes, projectRoutes, retirementRoutes } from './admin-routes.js';
 import { Definitions } from './definition/definitions.js';
 import type { HostDisk, UserDisk } from '../../dataplane/user-files/disk.js';
 import { createParser } from './definition/parser.js';
@@ -36,6 +36,7 @@ import type { ProjectHosts } from './sending/project-hosts.js';
 import { TunneledProjectHosts } from './sending/tunneled-hosts.js';
 import { status } from './status.js';
 import { Preflight } from './preflight/preflight.js';
+import { Retirement } from './move/retirement.js';
 
 /** Most programs that lack something on their host exit within this time. */
 const SETTLE_MS = 5000;
@@ -44,6 +45,7 @@ export interface ProjectsApi {
   readonly projects: ProjectService;
   readonly sending: SendingDeps;
   readonly preflight: Preflight;
+  readonly retirement: Retirement;
   readonly definitions: Definitions;
   readonly disk: UserDisk;
   readonly tracker: ProjectTracker;
@@ -120,6 +122,7 @@ export const plugin: ServicePlugin<ProjectsApi> = {
     const projectMoves = new ProjectMoves(deps, projects.locks);
     projectMoves.serve(ctx, link);
     const protections = new Protections(core, projects, reports, apiOf(importsPlugin), deps.moves);
+    const retirement = new Retirement(core, projectMoves, apiOf(movesPlugin).drains, reports);
     const inspection = {
       engine,
       files,
@@ -140,11 +143,22 @@ export const plugin: ServicePlugin<ProjectsApi> = {
         tracker.check();
       });
     return {
-      api: { projects, sending: deps, preflight, definitions, disk, tracker, reports, forwarding },
-      kinds: [...projects.kinds, ...projectMoves.kinds, ...protections.kinds],
+      api: {
+        projects,
+        sending: deps,
+        preflight,
+        retirement,
+        definitions,
+        disk,
+        tracker,
+        reports,
+        forwarding,
+      },
+      kinds: [...projects.kinds, ...projectMoves.kinds, ...protections.kinds, retirement.kind],
       routes: [
         ...forwarding.share(projectRoutes({ ctx, projects, projectMoves, definitions, disk, inspection })),
         ...forwarding.share(protectionRoutes(ctx, protections)),
+        ...retirementRoutes(ctx, retirement),
         ...projectHostRoutes({ ctx, forwarding, inspection }),
       ],
       schedules: [new ProjectSnapshotSchedules({ projects, tracker, checkRoutineSpace })],
@@ -186,5 +200,5 @@ function connectHosts(
   const hostname = records.nodeName(node);
   const unavailableMs = (other: string) => liveness.unavailableMs(other);
   const engines = new Engines({ cache, link, node, hostname, engineSocket, unavailableMs });
-  return new TunneledProjectHosts(ctx, { proxy: new ApiProxy({ engines, unavailableMs }), disk, link, node });
+  return new TunneledProjectHosts(ctx, { proxy: new ApiProxy({ engines, unavailableMs }), disk, link });
 }

@@ -249,7 +249,7 @@ export interface ProjectMoveRequest {
   readonly force: boolean;
   /** Only checks the move, and returns its notes. */
   readonly isPreview?: boolean | undefined;
-  /** The files as they are now. Without it, the move takes those of the stored definition. */
+  /** The files as they are now. Without it, the plugin reads them, and cannot ask Compose. */
   readonly configuration?: Configuration | undefined;
 }
 

@@ -2,6 +2,7 @@ import path from 'node:path';
 import { clockRoute } from '../../cluster/link/clock.js';
 import type { CephPool } from '../../dataplane/pools/ceph/client/ceph.js';
 import type { ServicePlugin } from '../service.js';
+import { plugin as projectsPlugin } from '../projects/plugin.js';
 import { replicationRoutes } from './admin-routes.js';
 import { HostCephAdmin, HostCephTools } from './ceph/admin.js';
 import { clusterExtension } from './cluster-extension.js';
@@ -14,6 +15,7 @@ import { ReplicatedPool } from './pool.js';
 import { PoolRequests, type RequestDeps } from './requests.js';
 import { PoolWatch, type WatchDeps } from './watch.js';
 import { status } from './status.js';
+import { isOfNode } from './record.js';
 
 const POLL_MS = 1000;
 
@@ -22,7 +24,7 @@ export const plugin: ServicePlugin<Pick<PoolWatch, 'lastView'>> = {
   files: [MEMBER_DIRECTORY],
   cluster: clusterExtension,
   metrics: [replicationMetrics],
-  start(ctx, core) {
+  start(ctx, core, apiOf) {
     const { cache, ceph, link, node, ownState, paths, records } = core;
     const tools = new HostCephTools(ceph);
     const member = new LocalMember(core, tools);
@@ -50,6 +52,15 @@ export const plugin: ServicePlugin<Pick<PoolWatch, 'lastView'>> = {
     };
     const requests = new PoolRequests(deps);
     const watch = new PoolWatch(ctx, deps);
+    apiOf(projectsPlugin).retirement.extensions.set(
+      'the copy of the replicated pool',
+      async (caller, parent) => {
+        const record = await pool.fetch(caller);
+        return record?.members.some((one) => isOfNode(one, node))
+          ? requests.leave(caller, record.name, parent)
+          : null;
+      },
+    );
     return {
       api: watch,
       kinds: requests.kinds,

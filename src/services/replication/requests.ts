@@ -9,6 +9,7 @@ import { AppError } from '../../errors.js';
 import { formatSize, parseSize, sizeSyntax } from '../../lib/size.js';
 import { quote } from '../../lib/text.js';
 import type { OperationKind } from '../../operations/operation.js';
+import type { Parent } from '../../cluster/state/operation-record.js';
 import type { Core } from '../core.js';
 import { osdOf } from './ceph/state.js';
 import type { ChangeDeps, OfPool } from './changes/change.js';
@@ -113,9 +114,9 @@ export class PoolRequests {
   }
 
   /** Moves the copy of this host to the others. */
-  async leave(ctx: Ctx, name: string): Promise<string> {
+  async leave(ctx: Ctx, name: string, parent?: Parent): Promise<string> {
     const { fsid } = await this.#require(ctx, name);
-    return this.#begin(ctx, this.#kinds.departure, { name, fsid, node: this.#deps.node });
+    return this.#begin(ctx, this.#kinds.departure, { name, fsid, node: this.#deps.node }, parent);
   }
 
   async resize(ctx: Ctx, name: string, size: string | undefined): Promise<string> {
@@ -212,13 +213,19 @@ export class PoolRequests {
     throw new AppError('not_found', `the cluster has no replicated pool ${quote(name)}${known}`);
   }
 
-  async #begin<Parameters extends OfPool>(ctx: Ctx, kind: OperationKind<Parameters>, parameters: Parameters) {
+  async #begin<Parameters extends OfPool>(
+    ctx: Ctx,
+    kind: OperationKind<Parameters>,
+    parameters: Parameters,
+    parent?: Parent,
+  ) {
     const { node, operations } = this.#deps;
     const same = (await operations.runningOf(ctx, kind)).find((one) =>
       isDeepStrictEqual(one.parameters, parameters),
     );
     return (
-      same ?? (await operations.begin(ctx, kind, { subject: parameters.name, volumes: [], node, parameters }))
+      same ??
+      (await operations.begin(ctx, kind, { subject: parameters.name, volumes: [], node, parameters, parent }))
     ).id;
   }
 

@@ -1,5 +1,4 @@
 /** The command `host drain`, which can also move the volumes of the host away. */
-import type { OperationMessage } from '../../../admin/messages.js';
 import { type CommandContext, exitCodes, Failure, type Output, type Run } from '../../../cli/command.js';
 import {
   changeSettings,
@@ -39,21 +38,12 @@ async function drainAndMove(context: CommandContext, found: FoundNode, restart: 
     );
   if (!node.drained)
     for (const warning of await warnOfFewerVoters(context, found)) context.printError(`${warning}\n`);
-  const drain = await moveVolumesAway(context, found, restart);
+  if (!node.drained) await changeSettings(context, found, { drained: true });
+  const { id } = await context.admin.post('/v1/drains', { node: node.id, restart });
+  const drain = await followMove(context, id);
   return {
     document: drain,
     text: `host ${shown} is drained, and stores no volumes\n`,
     notes: drain.remarks,
   };
-}
-
-/** Drains a host, and follows the moves of its volumes. The remarks of the result list what it still has. */
-export async function moveVolumesAway(
-  context: CommandContext,
-  found: FoundNode,
-  restart: boolean,
-): Promise<OperationMessage> {
-  if (!found.node.drained) await changeSettings(context, found, { drained: true });
-  const { id } = await context.admin.post('/v1/drains', { node: found.node.id, restart });
-  return followMove(context, id);
 }

@@ -1,16 +1,12 @@
 /** `cluster leave --to HOST`: retires this host with one command. */
 import { askToLeave, type LeaveOptions } from '../../../cli/cluster/membership.js';
-import { type CommandContext, exitCodes, Failure, type Run } from '../../../cli/command.js';
+import { type CommandContext, exitCodes, Failure, type Run, printLines } from '../../../cli/command.js';
 import { type FoundNode, resolveNode } from '../../../cli/node-settings.js';
-import { followMove } from '../../../cli/operations.js';
-import { waitFor } from '../../../cli/wait.js';
+import { followMove, explainInterrupt } from '../../../cli/operations.js';
 import { few } from '../../../lib/text.js';
-import { moveVolumesAway } from '../../moves/cli/drain.js';
 import type { ProjectReport } from '../reports.js';
-import { requestMove } from './move.js';
+import { CHANGE_TIMEOUT_MS } from './snapshots.js';
 
-/** A host takes over the protection of a project within seconds after its containers have come. */
-const ADOPTION_MS = 60_000;
 const NOT_LEFT = 'this host has not left';
 
 interface RetiringOptions extends LeaveOptions {
@@ -27,7 +23,7 @@ interface Belongings {
   readonly staying: Readonly<Record<string, readonly string[]>>;
 }
 
-/** Each move is complete by itself, so after a failure the command can be repeated. */
+/** The plugin empties the host (move/retirement.ts), also if this command is killed. A repetition follows that. */
 export function afterMovingAway(leave: Run): Run<RetiringOptions> {
   return async (call, context) => {
     const { force, to } = call.options;
@@ -40,24 +36,34 @@ export function afterMovingAway(leave: Run): Run<RetiringOptions> {
     const { formation, node } = await context.admin.get('/v1/cluster');
     // With the user's own etcd, the plugin refuses, and says what to do instead.
     if (formation === undefined) return leave(call, context);
-    const own = await resolveNode(context, node);
     const other = await resolveNode(context, to);
     if (other.node.id === node) throw new Failure(exitCodes.usage, `${to} is this host: name another one`);
 
-    const belongings = await findBelongings(context, node);
-    const plan = describePlan(belongings, other.shown);
-    for (const service of context.services)
-      plan.push(...((await service.notesOnLeaving?.(context.admin, node)) ?? []));
-    for (const { name } of belongings.projects) plan.push(...(await previewMove(context, name, other)));
-    await askToLeave(context, call.options, plan);
-
-    for (const { name } of belongings.projects) await moveAway(context, name, other);
-    await awaitAdoptions(context);
-    const { volumes } = await context.admin.get('/v1/volumes');
-    if (volumes.some(({ status }) => status.node === node)) await moveVolumesAway(context, own, true);
+    const running = await context.admin.get('/v1/retirement', { to: other.node.id });
+    const id = running.id ?? (await askAndBegin(context, call.options, node, other));
+    explainInterrupt(context, 'moves', id);
+    const { remarks } = await followMove(context, id);
+    printLines(context, remarks);
     const agreed = { ...call, options: { ...call.options, yes: true } };
     return leave(agreed, context);
   };
+}
+
+/** Checks all projects before the first one moves. Returns the ID of the operation. */
+async function askAndBegin(
+  context: CommandContext,
+  options: LeaveOptions,
+  node: string,
+  to: FoundNode,
+): Promise<string> {
+  const belongings = await findBelongings(context, node);
+  const projects = namesOf(belongings.projects);
+  const plan = describePlan(belongings, to.shown);
+  for (const service of context.services)
+    plan.push(...((await service.notesOnLeaving?.(context.admin, node)) ?? []));
+  for (const project of projects) plan.push(...(await previewMove(context, project, to)));
+  await askToLeave(context, options, plan);
+  return (await context.admin.post('/v1/retirement', { to: to.node.id, projects })).id;
 }
 
 /** @throws Failure if this host has a stray copy, or a container that uses a volume and cannot move */
@@ -121,42 +127,11 @@ function describePlan({ projects, staying, volumes }: Belongings, host: string):
 /** Returns the notes on a move, and changes nothing. */
 async function previewMove(context: CommandContext, project: string, to: FoundNode): Promise<string[]> {
   try {
-    const { notes } = await requestMove(context, {
-      project,
-      node: to.node.id,
-      force: false,
-      isPreview: true,
-    });
+    const request = { project, node: to.node.id, force: false, isPreview: true };
+    const { notes } = await context.admin.post('/v1/projects/moves', request, CHANGE_TIMEOUT_MS);
     return notes.map((note) => `project ${project}: ${note}`);
   } catch (reason) {
     if (!(reason instanceof Failure)) throw reason;
     throw new Failure(reason.exitCode, `${NOT_LEFT}: ${reason.message}`, { cause: reason });
   }
-}
-
-async function moveAway(context: CommandContext, project: string, to: FoundNode): Promise<void> {
-  const { operation } = await requestMove(context, { project, node: to.node.id, force: false });
-  context.printError(`moving ${project} to host ${to.shown}\n`);
-  if (operation !== null) await followMove(context, operation);
-  context.printError(`from now on, run Compose for ${project} on host ${to.shown}\n`);
-}
-
-/** A new host reads the protection from the records of this one, which the cluster forgets when it leaves. */
-async function awaitAdoptions(context: CommandContext): Promise<void> {
-  await waitFor(context, {
-    timeoutMs: ADOPTION_MS,
-    isUndone: true,
-    poll: (pollMs) => context.admin.get('/v1/project-reports', {}, pollMs),
-    missing({ host, projects }) {
-      const given = projects.filter((one) => one.host === host && !one.hasContainers && one.isProtected);
-      const waiting = projects.find(
-        (one) =>
-          one.host !== host &&
-          !one.isProtected &&
-          given.some((own) => own.name === one.name && (own.realHost === one.host || one.realHost === host)),
-      );
-      return waiting ? `waiting for host ${waiting.host} to protect project ${waiting.name}` : null;
-    },
-    reason: () => `${NOT_LEFT}. Start the project there, and run "docker openebs project protect"`,
-  });
 }

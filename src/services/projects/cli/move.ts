@@ -14,7 +14,7 @@ export interface ProjectMoveOptions {
 }
 
 /** Asks the plugin for a move, with the files of the project as they are now. */
-export async function requestMove(
+async function requestMove(
   context: CommandContext,
   request: Omit<ProjectMoveRequest, 'configuration'>,
 ): Promise<BegunMove> {

@@ -7,7 +7,8 @@ import { KeyedMutex } from '../../../lib/keyed-mutex.js';
 import { few } from '../../../lib/text.js';
 import type { LinkRoutes, RequestRoute } from '../../../cluster/link/link.js';
 import type { OperationKind } from '../../../operations/operation.js';
-import { parseProjectName } from '../manifest.js';
+import type { Parent } from '../../../cluster/state/operation-record.js';
+import { parseProjectName, type Configuration } from '../manifest.js';
 import { observeContainers, observeProject } from '../observation.js';
 import type { BegunMove, ProjectMoveRequest, ProjectMoveRequests } from '../project-requests.js';
 import { type ProjectLocks, projectOf } from '../project-locks.js';
@@ -63,7 +64,7 @@ export class ProjectMoves implements ProjectMoveRequests {
 
   /** Lets other hosts move the projects of this host, and send theirs. */
   serve(ctx: Ctx, link: LinkRoutes): void {
-    link.serveRequest(ctx, beginRoute, (caller, { input }) => this.#beginHere(caller, input));
+    link.serveRequest(ctx, beginRoute, (caller, { input }) => this.beginHere(caller, input));
     serveReceiving(ctx, link, this.#deps);
   }
 
@@ -72,7 +73,7 @@ export class ProjectMoves implements ProjectMoveRequests {
     const running = await this.#findRunning(ctx, { project: parseProjectName(project), node });
     if (running) return running;
     const source = await this.#findHost(ctx, project);
-    if (source === this.#deps.node) return this.#beginHere(ctx, request);
+    if (source === this.#deps.node) return this.beginHere(ctx, request);
     return this.#deps.link.request(ctx, source, beginRoute, { project, node, force, isPreview });
   }
 
@@ -106,7 +107,8 @@ export class ProjectMoves implements ProjectMoveRequests {
     throw new AppError('not_found', [text, ...failures].join('. Not asked: '));
   }
 
-  #beginHere(ctx: Ctx, request: ProjectMoveRequest): Promise<BegunMove> {
+  /** Like `begin`, but it does not look for the project on other hosts. */
+  beginHere(ctx: Ctx, request: ProjectMoveRequest, parent?: Parent): Promise<BegunMove> {
     const deps = this.#deps;
     const { project, node } = request;
     requireSharedEngine(deps);
@@ -132,6 +134,7 @@ export class ProjectMoves implements ProjectMoveRequests {
           volumes: [],
           node: deps.node,
           parameters,
+          parent,
         });
         return { operation: id, notes };
       });
@@ -162,6 +165,12 @@ export class ProjectMoves implements ProjectMoveRequests {
     return (await volumesNotOn(ctx, deps, await observeProject(ctx, deps, project), node)).length === 0;
   }
 
+  async #readConfiguration(ctx: Ctx, project: string): Promise<Configuration | null> {
+    const { definitions } = this.#deps;
+    const definition = await definitions.capture(ctx, project);
+    return definition && (await definitions.withPresentFiles(ctx, definition)).deployment;
+  }
+
   async #plan(ctx: Ctx, request: ProjectMoveRequest): Promise<Plan> {
     const deps = this.#deps;
     const { project, node } = request;
@@ -170,9 +179,9 @@ export class ProjectMoves implements ProjectMoveRequests {
         'invalid_argument',
         `the cluster has no host ${node}: "docker openebs host ls" lists all`,
       );
-    const configuration = request.configuration ?? (await deps.definitions.capture(ctx, project))?.deployment;
+    const configuration = request.configuration ?? (await this.#readConfiguration(ctx, project));
     const bundle = configuration && (await packProject(ctx, deps, project, configuration));
-    if (bundle === undefined || bundle.containers.length === 0)
+    if (bundle === null || bundle.containers.length === 0)
       throw new AppError(
         'not_found',
         `project ${project} no longer has containers on this host: repeat the command`,

@@ -20,20 +20,16 @@ export interface TunnelDeps {
   readonly proxy: ApiProxy;
   readonly disk: UserArchives;
   readonly link: Pick<Link, 'stream'>;
-  readonly node: string;
 }
 
 /** Implements `ProjectHosts` with the tunnels to the engines. Each plugin packs and writes its own files. */
 export class TunneledProjectHosts implements ProjectHosts {
   readonly #ctx: Ctx;
   readonly #deps: TunnelDeps;
-  readonly #helper: string;
 
   constructor(ctx: Ctx, deps: TunnelDeps) {
     this.#ctx = ctx;
     this.#deps = deps;
-    // Several hosts can use the files of one host at the same time.
-    this.#helper = `openebs-files-${deps.node.replaceAll(/[^\w.-]/g, '-')}`;
   }
 
   async search(ctx: Ctx, project: string): Promise<ProjectSearch> {
@@ -83,7 +79,7 @@ export class TunneledProjectHosts implements ProjectHosts {
   }
 
   #filesOf(host: EngineHost): HostFiles {
-    return new HostFiles(this.#deps.proxy.engineOf(this.#ctx, host), this.#helper);
+    return new HostFiles(this.#deps.proxy.engineOf(this.#ctx, host), 'openebs-files');
   }
 
   #hostOf(node: string): EngineHost {

@@ -21,6 +21,10 @@ import { records, type VolumeRecord } from '../../../../src/cluster/state/record
 import type { DockerClient } from '../../../../src/docker/client.js';
 import type { VolumeDeps } from '../../../../src/volumes/deps.js';
 import { activeReplica, storingNode } from '../../../../src/volumes/records/volume.js';
+import type { Core } from '../../../../src/services/core.js';
+import { createDrains } from '../../../../src/services/moves/drain.js';
+import { Retirement } from '../../../../src/services/projects/move/retirement.js';
+import { stub } from '../../../support/stub.js';
 import { createMemoryState } from '../../memory-state.js';
 import { ProjectHost } from './project-host.js';
 import { ctx } from '../../volume-host.js';
@@ -54,6 +58,7 @@ export class ProjectCluster {
   /** Runs in the passes of the move of a volume. */
   inPass: (pass: 'first' | 'last', volume: string, signal: AbortSignal) => unknown = () => undefined;
   readonly #moves = new Map<string, ProjectMoves>();
+  readonly #retirements = new Map<string, Retirement>();
   readonly #routes = new Map<string, Routes>();
 
   /** Starts both hosts, until the end of the test. */
@@ -76,6 +81,10 @@ export class ProjectCluster {
 
   moves(node: Node): ProjectMoves {
     return this.#moves.get(node)!;
+  }
+
+  retirement(node: Node): Retirement {
+    return this.#retirements.get(node)!;
   }
 
   /** Returns the host that stores a volume. */
@@ -125,10 +134,11 @@ export class ProjectCluster {
     return host;
   }
 
-  #kindsOf(node: Node, deps: ProjectDeps, { records: known, liveness }: VolumeDeps): OperationKind[] {
+  #kindsOf(node: Node, deps: ProjectDeps, volumes: VolumeDeps): OperationKind[] {
+    const { records: known, liveness } = volumes;
     const kind = this.#moveKind();
     const moves: Moves = {
-      begin: async (caller, { volume, node: to = '', parent }) => {
+      begin: async (caller, { volume, node: to = 'two', parent }) => {
         if (this.refusal !== null) throw new AppError('unavailable', this.refusal);
         const request = { subject: volume, volumes: [volume], node, parameters: { node: to }, parent };
         return await deps.operations.begin(caller, kind, request);
@@ -158,7 +168,12 @@ export class ProjectCluster {
     service.serve(ctx, routes);
     this.#routes.set(node, routes);
     this.#moves.set(node, service);
-    return [kind, ...service.kinds];
+    const { operations } = deps;
+    const drains = createDrains({ ...volumes, state: this.memory, operations, moves });
+    const core = stub<Core>({ node, operations, records: known, ownState: this.memory });
+    const retirement = new Retirement(core, service, drains, this[node].tracking.reports);
+    this.#retirements.set(node, retirement);
+    return [kind, ...service.kinds, drains.kind, retirement.kind];
   }
 
   #moveKind(): OperationKind<z.infer<typeof moveShape>> {

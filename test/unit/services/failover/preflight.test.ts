@@ -53,6 +53,11 @@ async function askMove() {
   );
 }
 
+async function askRetirement() {
+  const id = await cluster.retirement('one').begin(ctx, { to: 'two', projects: ['shop'] });
+  return listedIn((await cluster.one.process.operations.awaitEnd(ctx, id)).error);
+}
+
 async function askStandby() {
   const observed = (await observe(ctx, depsOf('one'), 'shop'))!;
   const assessment = await assess(ctx, depsOf('one'), observed, stub<ComposeFiles>({ archives: new Map() }));
@@ -125,6 +130,7 @@ it.each(Object.entries(cases))('all callers name the blocker: %s', async (text, 
   expect(blockers).toEqual([expect.stringContaining(text)]);
   expect(await askStandby()).toEqual(blockers);
   expect(await askRestore()).toEqual(blockers);
+  expect(await askRetirement()).toEqual(blockers);
   expect(cluster.history).toEqual([]);
 });
 

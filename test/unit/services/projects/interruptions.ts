@@ -111,6 +111,14 @@ export const rows: Row[] = [
     },
   },
   {
+    kind: 'retirement',
+    async prepare() {
+      const cluster = await start();
+      await cluster.one.process.service.create(ctx, 'spare', {});
+      return sceneOf(cluster, () => cluster.retirement('one').begin(ctx, { to: 'two', projects: ['shop'] }));
+    },
+  },
+  {
     kind: 'volume gathering',
     async prepare() {
       const cluster = await start();

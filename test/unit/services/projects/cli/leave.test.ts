@@ -16,24 +16,23 @@ const shop = {
 interface Situation {
   readonly options?: object;
   readonly isSingleRunning?: boolean;
+  readonly isRunning?: boolean;
+  readonly error?: string;
   readonly refusal?: string;
   readonly realHost?: string;
 }
 
 /** web2 has the projects `shop`, `old` and `plain`, and the container `single` with the volume `db`. */
-function retire({ isSingleRunning = false, options, realHost, refusal }: Situation = {}) {
-  const seen = { changes: [] as string[], printed: '' };
-  /** The new host protects the project only some requests after the move. */
-  let readsSinceMove = -1;
-  const reports = () => {
-    if (readsSinceMove >= 0 && ++readsSinceMove === 2) seen.changes.push('protected');
-    const old = { name: 'old', host: 'web2', hasContainers: false, volumes: [] };
-    const moved = [
-      { ...shop, hasContainers: false, realHost: 'web3' },
-      { ...shop, host: 'web3', isProtected: readsSinceMove >= 2 },
-    ];
-    return { host: 'web2', projects: [old, ...(readsSinceMove < 0 ? [{ ...shop, realHost }] : moved)] };
-  };
+function retire({
+  error = '',
+  isRunning = false,
+  isSingleRunning = false,
+  options,
+  realHost,
+  refusal,
+}: Situation = {}) {
+  const seen = { changes: [] as unknown[], printed: '' };
+  const old = { name: 'old', host: 'web2', hasContainers: false, volumes: [] };
   const answers: Record<string, unknown> = {
     '/v1/cluster': { node: 'B', formation: { voters: 1 } },
     '/v1/inventory': { hosts: [{ node: 'B', localVolumes: [{ name: 'cache' }] }] },
@@ -57,21 +56,20 @@ function retire({ isSingleRunning = false, options, realHost, refusal }: Situati
         { name: 'db', status: { node: 'B', attachedTo: isSingleRunning ? 'B' : '' } },
       ],
     },
-    '/v1/project-hosts/:name': { node: 'B', self: 'B', host: 'web2' },
-    '/v1/projects/:name': { home: 'B', containers: [], mounted: [] },
-    '/v1/projects/moves': { operation: 'op', notes: [] },
-    '/v1/nodes/:node/settings': {},
-    '/v1/drains': { id: 'op' },
-    '/v1/operations': { operations: [{ id: 'op', state: 'succeeded', remarks: [], progress: null }] },
+    '/v1/project-reports': { host: 'web2', projects: [old, { ...shop, realHost }] },
+    '/v1/retirement': { id: isRunning ? 'op' : null },
+    '/v1/operations': {
+      operations: [{ id: 'op', state: error ? 'failed' : 'succeeded', error, remarks: [], progress: null }],
+    },
   };
   const admin = adminClientOf(({ input, method, path }) => {
     if (path === '/v1/projects/moves') {
       if (refusal) return Promise.reject(new Failure(exitCodes.failed, refusal));
       if ('isPreview' in input) return Promise.resolve({ operation: null, notes: ['a note'] });
-      readsSinceMove = 0;
     }
-    if (method === 'POST') seen.changes.push(path);
-    return Promise.resolve(path === '/v1/project-reports' ? reports() : answers[path]);
+    if (method !== 'POST') return Promise.resolve(answers[path]);
+    seen.changes.push(input);
+    return Promise.resolve({ id: 'op' });
   });
   const context = stub<CommandContext>({
     admin,
@@ -91,16 +89,16 @@ function retire({ isSingleRunning = false, options, realHost, refusal }: Situati
   };
 }
 
-it('moves the projects, waits for their protection, moves the volumes, and leaves', async () => {
+it('follows a running retirement without a question, although its move looks like a stray copy', async () => {
+  const { seen, done } = retire({ isRunning: true, realHost: 'web3', options: { yes: false } });
+  await done;
+  expect(seen.changes).toEqual(['left']);
+});
+
+it('shows the plan, begins the retirement, and leaves', async () => {
   const { seen, done } = retire();
   await done;
-  expect(seen.changes).toEqual([
-    '/v1/projects/moves',
-    'protected',
-    '/v1/nodes/:node/settings',
-    '/v1/drains',
-    'left',
-  ]);
+  expect(seen.changes).toEqual([{ to: 'C', projects: ['shop'] }, 'left']);
   expect(
     seen.printed
       .split('\n')
@@ -111,6 +109,7 @@ it('moves the projects, waits for their protection, moves the volumes, and leave
 
 it.each<[string, Situation, RegExp]>([
   ['without consent', { options: { yes: false } }, /add --yes/],
+  ['if the retirement fails', { isRunning: true, error: 'no space' }, /no space/],
   ['with --force', { options: { force: true } }, /--force gives up/],
   ['if it names itself', { options: { to: 'web2' } }, /web2 is this host/],
   ['while a single container uses a volume', { isSingleRunning: true }, /has not left.*single/],

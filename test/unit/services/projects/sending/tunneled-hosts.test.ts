@@ -42,7 +42,6 @@ beforeEach(() => {
     Promise.resolve(fs.existsSync(at('two', file)) ? 'directory' : 'missing'),
   );
   hosts = new TunneledProjectHosts(ctx, {
-    node: 'one',
     disk: diskOf('one'),
     proxy: stub<ApiProxy>({
       hosts: () => [stub<EngineHost>({ node: 'one' }), stub<EngineHost>({ node: 'two' })],
