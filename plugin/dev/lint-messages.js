@@ -17,7 +17,7 @@ const SENTENCES_OR_CODES = [
   'error',
   'err',
   'failure',
-  'obstacle',
+  'blocker',
   'refusal',
   'what',
   'note',

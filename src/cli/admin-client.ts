@@ -20,7 +20,7 @@ const TIMEOUT_MS = 30_000;
  * for it until it has run this long.
  */
 const START_WAIT_MS = 60_000;
-/** A start that has reported the same obstacle for this long is not waited for. */
+/** A start that has reported the same cause for this long is not waited for. */
 const BLOCKED_MS = 10_000;
 const POLL_MS = 200;
 const PROBE_MS = 3000;

@@ -9,7 +9,7 @@ export interface ClusterExtension {
   /** Returns the keys that are deleted with the record of a host that leaves, or is removed. */
   keysOfHost?(node: string): readonly string[];
   /** Returns why this host may leave its cluster only by force, with the remedy. Null if it may leave. */
-  obstacleToLeave?(ctx: Ctx, state: State, node: string): Promise<string | null>;
+  leaveBlocker?(ctx: Ctx, state: State, node: string): Promise<string | null>;
   /** Deletes its data on this host for `cluster down --purge`, when no role runs any more. Idempotent. */
   purge?(ctx: Ctx, state: State, paths: HostPaths): Promise<void>;
   /** Changes to shared state that this host makes before it leaves its cluster. They must be idempotent. */

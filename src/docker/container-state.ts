@@ -90,7 +90,7 @@ export function containerStateOf(inspected: Container): ContainerState {
 }
 
 /** Why a container would not be the same after a stop and a start. */
-export const restartObstacles = ['autoRemove', 'paused', 'swarm'] as const;
+export const restartBlockers = ['autoRemove', 'paused', 'swarm'] as const;
 
 /** A container that runs, is paused, or is about to be restarted by the engine. */
 export interface RunningContainer {
@@ -98,17 +98,17 @@ export interface RunningContainer {
   readonly name: string;
   /** When it last began to run. Milliseconds since 1970, by its host's clock. */
   readonly startedAtMs: number;
-  readonly obstacle: (typeof restartObstacles)[number] | null;
+  readonly blocker: (typeof restartBlockers)[number] | null;
 }
 
 /** Reads from the inspection of a container whether it can be stopped and started again. */
 export function runningContainerOf(inspected: Container): RunningContainer {
   const { id, name, startedAtMs } = containerStateOf(inspected);
-  return { id, name, startedAtMs, obstacle: obstacleOf(inspected) };
+  return { id, name, startedAtMs, blocker: restartBlockerOf(inspected) };
 }
 
 /** Returns why an inspected container cannot be stopped and started again, or null. */
-export function obstacleOf({ Config, HostConfig, State }: Container): RunningContainer['obstacle'] {
+export function restartBlockerOf({ Config, HostConfig, State }: Container): RunningContainer['blocker'] {
   if (HostConfig.AutoRemove === true) return 'autoRemove';
   // An image may have set this label, but a refusal does no harm.
   if (Config.Labels?.['com.docker.swarm.task.id'] !== undefined) return 'swarm';

@@ -1,7 +1,7 @@
 /** Gives an operation exclusive use of its volumes: finds their containers on any host, and suspends them. */
 import { z } from 'zod';
 import type { Ctx } from '../context.js';
-import { restartObstacles, type RunningContainer } from '../docker/container-state.js';
+import { restartBlockers, type RunningContainer } from '../docker/container-state.js';
 import type { Engine } from '../docker/engine.js';
 import { AppError, hasCode } from '../errors.js';
 import { sleep } from '../lib/sleep.js';
@@ -22,7 +22,7 @@ const usersRoute: RequestRoute<readonly string[], RunningContainer[]> = {
       id: z.string(),
       name: z.string(),
       startedAtMs: z.number(),
-      obstacle: z.enum(restartObstacles).nullable(),
+      blocker: z.enum(restartBlockers).nullable(),
     }),
   ),
   timeoutMs: 10_000,

@@ -130,8 +130,8 @@ const seed = process.env['FUZZ_SEED'] ?? FIXED_SEED;
 const times = Number(process.env['FUZZ_TIMES'] ?? '1');
 const timeoutMs = 80_000 + times * 3000;
 const scratch = mkdtempSync(join(tmpdir(), 'fuzz-'));
-const obstacle = whyNoSanitizers();
-if (obstacle !== null) console.warn(`skipping the fuzz tests: ${obstacle}`);
+const skipReason = whyNoSanitizers();
+if (skipReason !== null) console.warn(`skipping the fuzz tests: ${skipReason}`);
 
 afterAll(() => {
   rmSync(scratch, { recursive: true });
@@ -158,7 +158,7 @@ function plant({ file, right, wrong }: PlantedBug): string {
   return sources;
 }
 
-describe.skipIf(obstacle !== null).each(fuzzers)('the fuzzer $name', { timeout: timeoutMs }, (fuzzer) => {
+describe.skipIf(skipReason !== null).each(fuzzers)('the fuzzer $name', { timeout: timeoutMs }, (fuzzer) => {
   it(`finds no defect with FUZZ_SEED=${seed} FUZZ_TIMES=${String(times)}`, async () => {
     const program = await build(fuzzer, rolesFolder);
     const { code, stdout, stderr } = await run(program, seed, fuzzer.cases * times);

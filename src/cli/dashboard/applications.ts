@@ -7,7 +7,7 @@ import type { Application } from '../../cluster/inventory/applications.js';
 import { few } from '../../lib/text.js';
 import { shownState } from '../nodes.js';
 import type { ApplicationRow, Cell } from './messages.js';
-import { obstacleOf, type Sources } from './sources.js';
+import { blockerOf, type Sources } from './sources.js';
 
 /** The title of the protection that the pools give. */
 export const COPIES = 'Copies';
@@ -29,12 +29,12 @@ export function applicationRowsOf(sources: Sources, problems: readonly Problem[]
     const stopped = lasting.filter((name) => !listed.some((one) => one.name === name && one.isRunning));
     const notes = overviewParts.flatMap((part) => part.notesOnApplication?.(known, volumes) ?? []);
     const isDown = problems.some((problem) => problem.down.includes(known.name) && isAbout(problem, known));
-    const hostObstacle = obstacleOfHost(host, known.host);
+    const hostBlocker = blockerOfHost(host, known.host);
     return {
       ...known,
-      state: isDown ? 'down' : hostObstacle === null ? stateOf(lasting, stopped) : 'unknown',
+      state: isDown ? 'down' : hostBlocker === null ? stateOf(lasting, stopped) : 'unknown',
       stopped,
-      obstacle: hostObstacle ?? volumes.map(obstacleOf).find(Boolean) ?? null,
+      blocker: hostBlocker ?? volumes.map(blockerOf).find(Boolean) ?? null,
       disabled: Object.fromEntries(notes.flatMap(({ disabled = {} }) => Object.entries(disabled))),
       protections: {
         ...Object.fromEntries(notes.flatMap(({ protections = {} }) => Object.entries(protections))),
@@ -69,7 +69,7 @@ function withStoppedProjects(sources: Sources): Application[] {
   return [...current, ...stopped];
 }
 
-function obstacleOfHost(node: NodeMessage | undefined, name: string): string | null {
+function blockerOfHost(node: NodeMessage | undefined, name: string): string | null {
   if (node?.isStopped === true) return `the plugin of host ${name} is stopped`;
   return node && shownState(node) === 'alive' ? null : `host ${name} is unavailable`;
 }

@@ -56,7 +56,7 @@ export interface Subject {
 /** What decides whether the buttons and commands of a volume or an application can work. */
 export interface SubjectState {
   /** Why its data cannot be reached, such as `host b is unavailable`. No button works then. */
-  readonly obstacle: string | null;
+  readonly blocker: string | null;
   /** The `request` of an action -> another reason why it cannot work. */
   readonly disabled: Readonly<Record<string, string>>;
 }

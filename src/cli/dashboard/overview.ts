@@ -22,7 +22,7 @@ import type {
 } from './messages.js';
 import type { DashboardPart, OverviewPart } from './part.js';
 import { cardOf } from './problem-cards.js';
-import { obstacleOf, type Sources } from './sources.js';
+import { blockerOf, type Sources } from './sources.js';
 
 const RESIZE: Action = { label: 'Resize', kind: 'volume', request: 'resize', command: 'volume resize' };
 
@@ -117,7 +117,7 @@ function volumesOf(sources: Sources, applications: readonly ApplicationRow[]): V
       createdAt,
       status,
       ...notesOn(volume, sources.overviewParts),
-      obstacle: obstacleOf(volume),
+      blocker: blockerOf(volume),
       containers: [...new Set(containersOf.get(volume.name)?.map(({ name }) => name))],
       applications: (applicationsOf.get(volume.name) ?? []).map(({ host, kind, name }) => ({
         host,

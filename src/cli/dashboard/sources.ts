@@ -12,7 +12,7 @@ export interface Sources extends Status {
 }
 
 /** Says why the data of a volume cannot be reached. Null if it can. */
-export function obstacleOf({ name, status: { state = 'unknown' } }: VolumeMessage): string | null {
+export function blockerOf({ name, status: { state = 'unknown' } }: VolumeMessage): string | null {
   if (state === 'ready' || state === 'full' || state === 'unhealthy') return null;
   if (state === 'unknown') return 'etcd does not answer';
   const texts = { creating: 'being created', removing: 'being removed' };

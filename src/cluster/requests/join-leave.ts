@@ -135,8 +135,8 @@ async function rejectDuringOperations(ctx: Ctx, { node, state }: RequestDeps): P
 
 async function rejectIfServiceNeedsHost(ctx: Ctx, { extensions, node, state }: RequestDeps): Promise<void> {
   for (const extension of extensions) {
-    const obstacle = await extension.obstacleToLeave?.(ctx, state, node);
-    if (obstacle) throw new AppError('in_use', `this host is still needed: ${obstacle}`);
+    const blocker = await extension.leaveBlocker?.(ctx, state, node);
+    if (blocker) throw new AppError('in_use', `this host is still needed: ${blocker}`);
   }
 }
 

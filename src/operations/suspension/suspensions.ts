@@ -45,7 +45,7 @@ export interface UsersRequest {
 
 const CHECK_MS = 5000;
 
-const OBSTACLES: Readonly<Record<NonNullable<RunningContainer['obstacle']>, string>> = {
+const BLOCKERS: Readonly<Record<NonNullable<RunningContainer['blocker']>, string>> = {
   autoRemove: 'was started with --rm, so Docker would delete it when it stops: stop it yourself',
   paused: 'is paused: unpause it, or stop it yourself',
   swarm: 'belongs to a Swarm service, which would replace it: scale the service to 0',
@@ -57,11 +57,11 @@ const OBSTACLES: Readonly<Record<NonNullable<RunningContainer['obstacle']>, stri
  * @throws `in_use`
  */
 export function rejectUnlessRestartable(
-  containers: readonly Pick<RunningContainer, 'name' | 'obstacle'>[],
+  containers: readonly Pick<RunningContainer, 'name' | 'blocker'>[],
   place = '',
 ): void {
-  for (const { name, obstacle } of containers)
-    if (obstacle !== null) throw new AppError('in_use', `container ${name}${place} ${OBSTACLES[obstacle]}`);
+  for (const { name, blocker } of containers)
+    if (blocker !== null) throw new AppError('in_use', `container ${name}${place} ${BLOCKERS[blocker]}`);
 }
 
 export class Suspensions {

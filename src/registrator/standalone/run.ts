@@ -220,7 +220,7 @@ export async function serveHttp(
 }
 
 /** Why the registrator is not ready. Undefined: it is. */
-function obstacleOf(stats: RegistratorStats | undefined): string | undefined {
+function whyNotReady(stats: RegistratorStats | undefined): string | undefined {
   if (stats?.ready !== true) return 'not everything is registered yet';
   const notRunning = stats.policies.find(({ running }) => !running);
   if (notRunning) return `${notRunning.name}: ${notRunning.problem ?? ''}`;
@@ -236,11 +236,11 @@ function router(current: Current) {
     response.type('text').send('ok\n');
   });
   app.get('/readyz', (_request, response) => {
-    const obstacle = obstacleOf(current()?.registrator.stats());
+    const reason = whyNotReady(current()?.registrator.stats());
     response
-      .status(obstacle === undefined ? 200 : 503)
+      .status(reason === undefined ? 200 : 503)
       .type('text')
-      .send(`${obstacle ?? 'ready'}\n`);
+      .send(`${reason ?? 'ready'}\n`);
   });
   app.get('/v1/registry', (_request, response) => {
     response.json(current()?.registrator.stats() ?? { ready: false });

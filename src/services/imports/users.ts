@@ -6,7 +6,7 @@ import { posix } from 'node:path';
 import type { Ctx } from '../../context.js';
 import type { DockerClient } from '../../docker/client.js';
 import { usedContainersOf } from '../../docker/container-spec.js';
-import { obstacleOf } from '../../docker/container-state.js';
+import { restartBlockerOf } from '../../docker/container-state.js';
 import { nameOf } from '../../docker/containers.js';
 import type { Container, ContainerSpec, Mount } from '../../docker/shapes.js';
 import { AppError, isTemporary } from '../../errors.js';
@@ -63,7 +63,7 @@ export async function inspectUsers(
 
 /** @throws `in_use` if one of them could not be started again */
 export function saveAll(users: readonly Container[]): SavedContainer[] {
-  rejectUnlessRestartable(users.map((one) => ({ name: nameOf(one), obstacle: obstacleOf(one) })));
+  rejectUnlessRestartable(users.map((one) => ({ name: nameOf(one), blocker: restartBlockerOf(one) })));
   return inDependencyOrder(users.map(saveContainer));
 }
 

@@ -49,12 +49,12 @@ export async function describeNetwork(ctx: Ctx, deps: Deps, name: string): Promi
     isInternal: network?.['Internal'] === true,
     containers: users.map(nameOf),
     project: network?.Labels[PROJECT_LABEL] ?? '',
-    obstacles: network ? obstaclesOf(network, users) : [],
+    blockers: network ? blockersOf(network, users) : [],
     isPinned: await isPinned(ctx, deps, name),
   };
 }
 
-function obstaclesOf(network: Network, users: readonly Container[]): string[] {
+function blockersOf(network: Network, users: readonly Container[]): string[] {
   const { Attachable, Driver, Id, Name } = network;
   if (isOverlay(network))
     return Attachable === true

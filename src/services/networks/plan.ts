@@ -27,7 +27,7 @@ export interface Conversion {
 
 export interface CreationPlan {
   /** Each begins with its host, and has its remedy. */
-  readonly obstacles: readonly string[];
+  readonly blockers: readonly string[];
   /** `new`: the plugin makes one. `own`: it has made one. `user`: the hosts are in one of the user. */
   readonly swarm: 'new' | 'own' | 'user';
   /** The names of the hosts that get the network now. */
@@ -61,7 +61,7 @@ export function planCreation(
   const swarm = isInUse ? (record.swarm ? 'own' : 'user') : hasUserSwarm ? 'user' : 'new';
   const { isInternal } = existing ?? request;
   const localOf = ({ report }: Answering) => report.networks.find(({ name }) => name === request.name);
-  const obstaclesOf = (host: Answering): string[] => {
+  const blockersOf = (host: Answering): string[] => {
     const { hasLiveRestore, interface: own } = host.report;
     const local = localOf(host);
     return [
@@ -71,7 +71,7 @@ export function planCreation(
       ...(own === null && swarm !== 'user'
         ? ['it has no address that other hosts reach: run "docker openebs cluster init --advertise ADDRESS"']
         : []),
-      ...(local?.obstacles ?? []),
+      ...(local?.blockers ?? []),
       ...(local?.driver === 'bridge' && local.isInternal !== isInternal
         ? [
             `its network ${request.name} is ${isInternal ? 'not internal: leave out' : 'internal: add'} --internal`,
@@ -83,10 +83,10 @@ export function planCreation(
     existing &&
     ((request.isInternal && !existing.isInternal) || (request.isEncrypted && !existing.isEncrypted));
   return {
-    obstacles: [
+    blockers: [
       ...(isChanged ? [`network ${request.name} exists with other options: remove it first`] : []),
-      ...taking.flatMap((host) => obstaclesOf(host).map((text) => `host ${host.name}: ${text}`)),
-      ...(swarm === 'user' ? obstaclesInUserSwarm(taking) : []),
+      ...taking.flatMap((host) => blockersOf(host).map((text) => `host ${host.name}: ${text}`)),
+      ...(swarm === 'user' ? blockersInUserSwarm(taking) : []),
     ],
     swarm,
     hosts: taking.map(({ name }) => name),
@@ -105,7 +105,7 @@ export function planCreation(
   };
 }
 
-function obstaclesInUserSwarm(hosts: readonly Answering[]): string[] {
+function blockersInUserSwarm(hosts: readonly Answering[]): string[] {
   const manager = hosts.find(({ report }) => report.swarm?.isManager);
   if (manager === undefined)
     return ['some hosts are in a Swarm, but none is a manager: promote one with "docker node promote"'];

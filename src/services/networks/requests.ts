@@ -80,7 +80,7 @@ export class NetworkRequests {
 
   /**
    * Changes nothing.
-   * @throws `invalid_argument`; `conflict` with a line for each obstacle
+   * @throws `invalid_argument`; `conflict` with a line for each blocker
    */
   async plan(ctx: Ctx, request: NetworkRequest): Promise<CreationPlan> {
     return (await this.#plan(ctx, request)).plan;
@@ -200,8 +200,8 @@ export class NetworkRequests {
       );
     const [record, all] = await Promise.all([this.#deps.networks.fetch(ctx), this.#survey(ctx, [name])]);
     const plan = planCreation(record, all, request);
-    if (plan.obstacles.length === 0) return { plan, hosts: participantsOf(all) };
-    throw new AppError('conflict', ['nothing was changed:', ...plan.obstacles.map((text) => `  ${text}`)]);
+    if (plan.blockers.length === 0) return { plan, hosts: participantsOf(all) };
+    throw new AppError('conflict', ['nothing was changed:', ...plan.blockers.map((text) => `  ${text}`)]);
   }
 
   /** Takes back a network that no host has got. */

@@ -15,7 +15,7 @@ const localNetworkShape = z.object({
   /** The Compose project that has created it; empty if none has. */
   project: z.string(),
   /** Why it cannot become, or serve as, a network of all hosts. */
-  obstacles: texts,
+  blockers: texts,
   /** Its pin runs. */
   isPinned: z.boolean(),
 });

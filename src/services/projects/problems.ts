@@ -36,16 +36,16 @@ export async function problemsOf(
 
 async function snapshotProblems(check: UsabilityCheck, manifest: Manifest): Promise<ProjectProblem[]> {
   const { kind, name, project } = manifest;
-  const { intactParts, obstacles, usable, warnings } = await check.of(manifest);
+  const { intactParts, blockers, usable, warnings } = await check.of(manifest);
   // Other findings report a host or a pool that does not answer.
-  if (usable === 'unknown' || obstacles.length + warnings.length === 0) return [];
+  if (usable === 'unknown' || blockers.length + warnings.length === 0) return [];
   const which =
     kind === 'rollback'
       ? `snapshot ${name}, which has the state before the last rollback,`
       : `its newest snapshot ${name}`;
   const what =
     usable === 'no'
-      ? `${which} cannot be used: ${[...obstacles, ...warnings].join('; ')}`
+      ? `${which} cannot be used: ${[...blockers, ...warnings].join('; ')}`
       : `${which} is at risk: ${warnings.join('; ')}`;
   const removal = `If you no longer need its data, delete it: docker openebs snapshot rm -p ${project} ${name}`;
   const todo = usable === 'no' ? [describeDataRecovery(intactParts), removal].filter(Boolean).join('. ') : '';

@@ -108,7 +108,7 @@ export interface Usability {
   /** `unknown`: the host or the pool of a volume does not answer. */
   readonly usable: 'yes' | 'no' | 'unknown';
   /** What is missing, each with its remedy if there is one. */
-  readonly obstacles: readonly string[];
+  readonly blockers: readonly string[];
   /** What will be missing soon, would be skipped, or could not be checked. */
   readonly warnings: readonly string[];
   /** The snapshots that still exist, as `VOLUME@NAME`, of the volumes that still have their names. */
@@ -235,7 +235,7 @@ export interface ProjectMoveRequests {
   /**
    * Begins the move of a project, or returns the one to that host that runs already. It has stopped nothing
    * if it throws.
-   * @throws `not_found`; `conflict` with all obstacles; `invalid_argument` if CLUSTER_API is off on one of
+   * @throws `not_found`; `conflict` with all blockers; `invalid_argument` if CLUSTER_API is off on one of
    *   the two hosts
    */
   begin(ctx: Ctx, request: ProjectMoveRequest): Promise<BegunMove>;

@@ -52,12 +52,12 @@ export async function prepareRollback(
 }
 
 async function rejectUnusable(ctx: Ctx, deps: ProjectDeps, target: Manifest): Promise<void> {
-  const { intactParts, obstacles, usable, warnings } = await new UsabilityCheck(ctx, deps).of(target);
+  const { intactParts, blockers, usable, warnings } = await new UsabilityCheck(ctx, deps).of(target);
   if (usable === 'unknown') throw new AppError('unavailable', refusal(target, warnings.join('; ')).message);
   if (usable === 'no')
     throw refusal(
       target,
-      [[...obstacles, ...warnings].join('; '), describeDataRecovery(intactParts)].filter(Boolean).join('. '),
+      [[...blockers, ...warnings].join('; '), describeDataRecovery(intactParts)].filter(Boolean).join('. '),
     );
 }
 

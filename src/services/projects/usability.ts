@@ -21,7 +21,7 @@ import { belongsToManifest, knownVolume } from './volume-operations.js';
 type PartState =
   /** `reference` names its snapshot for `snapshot rollback`. */
   | { readonly is: 'ready'; readonly reference: string }
-  | { readonly is: 'obstacle' | 'warning' | 'unknown' | 'detail'; readonly text: string };
+  | { readonly is: 'blocker' | 'warning' | 'unknown' | 'detail'; readonly text: string };
 
 /** Checks the snapshots of one request. It asks about each image, network and volume once. */
 export class UsabilityCheck {
@@ -52,13 +52,13 @@ export class UsabilityCheck {
       [...volumes, ...networks.flat()].flatMap((state) =>
         state.is === is && 'text' in state ? state.text : [],
       );
-    const obstacles = [...textsOf('obstacle'), ...missing, ...(await this.#convertedSince(manifest))];
+    const blockers = [...textsOf('blocker'), ...missing, ...(await this.#convertedSince(manifest))];
     const unknown = textsOf('unknown');
     // They say where the data is, which matters only if no rollback is possible.
-    const details = obstacles.length > 0 ? textsOf('detail') : [];
+    const details = blockers.length > 0 ? textsOf('detail') : [];
     return {
-      usable: obstacles.length > 0 ? 'no' : unknown.length > 0 ? 'unknown' : 'yes',
-      obstacles,
+      usable: blockers.length > 0 ? 'no' : unknown.length > 0 ? 'unknown' : 'yes',
+      blockers,
       warnings: [...textsOf('warning'), ...details, ...unknown],
       intactParts: volumes.flatMap((state) => (state.is === 'ready' ? state.reference : [])),
     };
@@ -101,7 +101,7 @@ export class UsabilityCheck {
         (found): PartState[] =>
           found.length > 0
             ? []
-            : [{ is: 'obstacle', text: `the external network ${name} no longer exists: create it again` }],
+            : [{ is: 'blocker', text: `the external network ${name} no longer exists: create it again` }],
         (reason: unknown): PartState[] => [{ is: 'unknown', text: AppError.from(reason).message }],
       );
     this.#networks.set(id, answer);
@@ -130,7 +130,7 @@ export class UsabilityCheck {
       const cause = isUsedUp
         ? 'is used up: a rollback without room for a copy has made it the live data'
         : 'was removed';
-      return { is: 'obstacle', text: `the snapshot ${reference} ${cause}` };
+      return { is: 'blocker', text: `the snapshot ${reference} ${cause}` };
     } catch (reason) {
       return { is: 'unknown', text: `cannot check ${reference}: ${AppError.from(reason).message}` };
     }
@@ -165,7 +165,7 @@ function stateOfRemoved(deps: ProjectDeps, manifest: Manifest, volume: SavedVolu
   const text = `its volume ${name} was removed, and is no longer in the trash${namesake}`;
   // Such as the volume of a service that the project had dropped before the snapshot.
   const isSpare = !isMounted && manifest.containers.length > 0;
-  return isSpare ? { is: 'warning', text: `${text}: a rollback skips it` } : { is: 'obstacle', text };
+  return isSpare ? { is: 'warning', text: `${text}: a rollback skips it` } : { is: 'blocker', text };
 }
 
 /** Without containers, the next `compose up` would run the newer image on the older data. */

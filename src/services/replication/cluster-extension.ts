@@ -7,7 +7,7 @@ import { isOfNode, POOL_KEY, type PoolRecord, poolRecord } from './record.js';
 
 export const clusterExtension: ClusterExtension = {
   cachedPrefixes: [POOL_KEY],
-  async obstacleToLeave(ctx, state, node) {
+  async leaveBlocker(ctx, state, node) {
     const record = await readRecord(ctx, state);
     if (!record?.members.some((member) => isOfNode(member, node))) return null;
     return `it has a copy of pool ${record.name}. "docker openebs cluster leave" moves that to the other hosts first`;

@@ -12,7 +12,7 @@ import {
   survivesOneMore,
   worksWithout,
 } from './ceph/state.js';
-import { MIN_FREE_BYTES } from './member/obstacles.js';
+import { MIN_FREE_BYTES } from './member/blockers.js';
 import { COPIES, COPIES_FOR_WRITE, portsOf } from './record.js';
 import {
   hasWorkingCopy,

@@ -19,7 +19,7 @@ import { removalKind } from './changes/removal.js';
 import { planRepair, type RepairPlan } from './changes/repair-plan.js';
 import { findRecord, isUsable, repairKind } from './changes/repair.js';
 import { resizeKind, upgradeKind } from './changes/restarts.js';
-import { MIN_COPY_BYTES } from './member/obstacles.js';
+import { MIN_COPY_BYTES } from './member/blockers.js';
 import type { Medium } from './member/routes.js';
 import { recordOfFile } from './pool.js';
 import { COPIES, isOfNode, MAX_MEMBERS, type PoolRecord, settingsShape } from './record.js';
@@ -133,12 +133,12 @@ export class PoolRequests {
   }
 
   /** Changes nothing. */
-  async planRepair(ctx: Ctx, name: string): Promise<Pick<RepairPlan, 'actions' | 'obstacle' | 'warning'>> {
+  async planRepair(ctx: Ctx, name: string): Promise<Pick<RepairPlan, 'actions' | 'blocker' | 'warning'>> {
     const deps = this.#deps;
     const record = await findRecord(ctx, deps, name);
     const [survey, usable] = await Promise.all([deps.pool.survey(ctx, record), isUsable(deps, name)]);
-    const { actions, obstacle, warning } = planRepair(survey, usable);
-    return { actions, obstacle, warning };
+    const { actions, blocker, warning } = planRepair(survey, usable);
+    return { actions, blocker, warning };
   }
 
   async repair(ctx: Ctx, name: string, agreed: string | null): Promise<string> {

@@ -60,16 +60,16 @@ export async function acquireAttachment(
   const volume = deps.records.volume(name);
   const holder = volume && deps.records.usedBy(volume);
   /** Why this call is waiting. After a timeout, that explains more than the aborted request. */
-  let obstacle = holder && holder !== deps.node ? heldError(deps, name, holder) : null;
+  let refusal = holder && holder !== deps.node ? heldError(deps, name, holder) : null;
   for (;;) {
     try {
-      obstacle = await tryToAttach(ctx, deps, name, { last, releasedBy });
+      refusal = await tryToAttach(ctx, deps, name, { last, releasedBy });
     } catch (reason) {
-      throw ctx.signal.aborted && obstacle ? obstacle : reason;
+      throw ctx.signal.aborted && refusal ? refusal : reason;
     }
-    if (!obstacle) return;
+    if (!refusal) return;
     await sleep(POLL_MS, ctx.signal);
-    if (ctx.signal.aborted) throw obstacle;
+    if (ctx.signal.aborted) throw refusal;
   }
 }
 

@@ -342,7 +342,7 @@ function volumesOf(container: ContainerState, { volumes }: Evidence): VolumeReco
 function problemOf(container: ContainerState, { kind, cause }: ContainerVerdict): ContainerProblem {
   const { name, failure } = container;
   if (kind !== 'ready') return { name, kind, cause };
-  // Without a known obstacle, only the last error says what is wrong.
+  // Without a known cause, only the last error says what is wrong.
   const error =
     failure === 'mount' || failure === 'network'
       ? `. Its last start failed: ${driverErrorOf(container)}`

@@ -102,7 +102,7 @@ step(
 );
 
 step(
-  'network create names an obstacle, asks, and converts the bridges of the hosts with their containers',
+  'network create names a blocker, asks, and converts the bridges of the hosts with their containers',
   async () => {
     const create = blockOf('networks', 'network create').trim();
     await Promise.all([

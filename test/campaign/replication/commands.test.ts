@@ -68,7 +68,7 @@ async function expectNoCopy(host: LabHost): Promise<void> {
 
 const step = createSequence();
 
-step('pool create names each obstacle of each host, and changes nothing', async () => {
+step('pool create names each blocker of each host, and changes nothing', async () => {
   const [one, two, three] = [lab.host(1), lab.host(2), lab.host(3)];
   expect(await refusal(one, 'pool create safe --replicas 2 --size 4G')).toContain('use --replicas 3');
   expect(await refusal(one, `${CREATE} --host web1,web2`)).toContain('needs three hosts, and has 2');

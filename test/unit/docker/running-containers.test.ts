@@ -37,7 +37,7 @@ async function usersAmong(containers: Readonly<Record<string, Container>>) {
   answer('/containers/json', inspected);
   for (const container of inspected) answer(`/containers/${container.Id}/json`, container);
   const users = await createEngine(fake.socketPath, packedImage).runningUsers(ctx, ['db']);
-  return Object.fromEntries(users.map(({ name, obstacle }) => [name, obstacle]));
+  return Object.fromEntries(users.map(({ name, blocker }) => [name, blocker]));
 }
 
 it('finds only containers that run with this very volume', async () => {

@@ -6,7 +6,7 @@ import { call, pathOf, usePolled } from './client.js';
 import { type OverviewProps, Problem } from './parts.js';
 
 /** Returns why an action cannot work now, or undefined if it can. */
-function obstacleTo(
+function blockerTo(
   { request }: Action,
   { host, kind, name }: Subject,
   overview: Overview,
@@ -15,13 +15,13 @@ function obstacleTo(
     kind === 'volume'
       ? overview.volumes.find((one) => one.name === name)
       : overview.applications?.find((one) => one.kind === kind && one.name === name && one.host === host);
-  return found?.obstacle ?? found?.disabled[request];
+  return found?.blocker ?? found?.disabled[request];
 }
 
 /** Shows all buttons of a volume or a project, and why some are disabled. */
 export function Buttons({ subject, overview }: OverviewProps & { subject: Subject }): VNode {
   const actions = overview.layout.actions.filter(({ kind }) => kind === subject.kind);
-  const reasons = new Set(actions.flatMap((action) => obstacleTo(action, subject, overview) ?? []));
+  const reasons = new Set(actions.flatMap((action) => blockerTo(action, subject, overview) ?? []));
   return (
     <div class="buttons">
       {Array.from(reasons, (reason) => (
@@ -50,7 +50,7 @@ export function ActionButton({ action, subject, overview, isNamed }: ActionButto
       label={label}
       name={name}
       caption={isNamed ? `${label} ${name}` : label}
-      obstacle={obstacleTo(action, subject, overview)}
+      blocker={blockerTo(action, subject, overview)}
       request={request}
       query={query}
     >
@@ -110,7 +110,7 @@ interface DialogProps {
   /** The text of the button that opens the dialog. Default: the label. */
   readonly caption?: string;
   /** Why that button is disabled. */
-  readonly obstacle?: string | undefined;
+  readonly blocker?: string | undefined;
   readonly request: string;
   readonly query: Readonly<Record<string, string>>;
   /** The content of the dialog. Its inputs become parameters of the request. */
@@ -124,7 +124,7 @@ function DialogButton(props: DialogProps): VNode {
   };
   return (
     <>
-      <button onClick={toggle} disabled={props.obstacle !== undefined} title={props.obstacle}>
+      <button onClick={toggle} disabled={props.blocker !== undefined} title={props.blocker}>
         {props.caption ?? props.label}
       </button>
       {isOpen && <Dialog {...props} onClose={toggle} />}

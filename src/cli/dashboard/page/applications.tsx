@@ -114,7 +114,7 @@ export function ApplicationDetails({ subject, overview }: OverviewProps & { subj
         overview={overview}
         volumes={application.volumes}
         project={application.kind === 'project' ? application : undefined}
-        obstacle={application.obstacle}
+        blocker={application.blocker}
       />
       {volumes.length > 0 && (
         <Section title="Volumes">
@@ -122,7 +122,7 @@ export function ApplicationDetails({ subject, overview }: OverviewProps & { subj
         </Section>
       )}
       <LastOperation overview={overview} subject={name} />
-      {application.obstacle === null && <Commands commands={commands} />}
+      {application.blocker === null && <Commands commands={commands} />}
     </>
   );
 }

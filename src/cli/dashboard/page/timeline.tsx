@@ -5,12 +5,12 @@ import { pathOf, type Polled, usePolled, versionOf } from './client.js';
 import { Age, Command, Few, type OverviewProps, Section } from './parts.js';
 import { WithCommands } from './problems.js';
 
-interface TimelineProps extends OverviewProps, Pick<SubjectState, 'obstacle'> {
+interface TimelineProps extends OverviewProps, Pick<SubjectState, 'blocker'> {
   readonly volumes: readonly string[];
   readonly project?: Subject | undefined;
 }
 
-export function Timeline({ obstacle, overview, project, volumes }: TimelineProps): VNode | null {
+export function Timeline({ blocker, overview, project, volumes }: TimelineProps): VNode | null {
   const query = {
     volumes: volumes.join(),
     ...(project && { project: project.name, host: project.host ?? '' }),
@@ -22,7 +22,7 @@ export function Timeline({ obstacle, overview, project, volumes }: TimelineProps
   const operations = (overview.operations ?? []).filter(({ subject }) => subjects.includes(subject));
   // Hooks in a loop are safe here: the sources do not change while the dashboard runs.
   const histories = overview.layout.histories.map((source) => {
-    const path = source.needsData && obstacle !== null ? null : pathOf(source.things, query);
+    const path = source.needsData && blocker !== null ? null : pathOf(source.things, query);
     return { source, polled: usePolled<History>(path, source.everyMs, versionOf(source, operations)) };
   });
   if (histories.length === 0) return null;
@@ -38,12 +38,12 @@ export function Timeline({ obstacle, overview, project, volumes }: TimelineProps
             <Point
               key={JSON.stringify([point.time, point.name, point.wayBack.commands])}
               point={point}
-              hasData={obstacle === null}
+              hasData={blocker === null}
             />
           ))}
         />
         {histories.map(({ source, polled }) => (
-          <Missing source={source} obstacle={obstacle} {...polled} />
+          <Missing source={source} blocker={blocker} {...polled} />
         ))}
       </div>
     </Section>
@@ -52,18 +52,18 @@ export function Timeline({ obstacle, overview, project, volumes }: TimelineProps
 
 /** Says why the timeline lacks the entries of a source. */
 function Missing(
-  props: Polled<History> & Pick<SubjectState, 'obstacle'> & { source: HistorySource },
+  props: Polled<History> & Pick<SubjectState, 'blocker'> & { source: HistorySource },
 ): VNode | null {
   const {
     error,
-    obstacle,
+    blocker,
     source: { needsData, things },
     value,
   } = props;
-  if (needsData && obstacle !== null)
+  if (needsData && blocker !== null)
     return (
       <p class="muted">
-        The {things} cannot be listed while {obstacle}.
+        The {things} cannot be listed while {blocker}.
       </p>
     );
   const problem = error ?? value?.problems.join('; ') ?? '';

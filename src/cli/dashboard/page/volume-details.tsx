@@ -19,7 +19,7 @@ export function VolumeDetails({ name, overview }: OverviewProps & { name: string
         There is no such volume. It may be in the <a href="#/volumes">trash</a>.
       </p>
     );
-  const { obstacle, problems, status } = volume;
+  const { blocker, problems, status } = volume;
   const { clone, error, populating, resize } = status;
   const subject: Subject = { kind: 'volume', name };
   const commands = [...overview.layout.commands, REMOVE].map(({ purpose, words }) => ({
@@ -27,7 +27,7 @@ export function VolumeDetails({ name, overview }: OverviewProps & { name: string
     words: words.map((word) => (word === VOLUME ? name : word)),
   }));
   // While its data is unavailable, its other problems follow from that.
-  const errors = obstacle === null ? [error, ...problems] : [error];
+  const errors = blocker === null ? [error, ...problems] : [error];
   return (
     <>
       <div class="title">
@@ -42,13 +42,13 @@ export function VolumeDetails({ name, overview }: OverviewProps & { name: string
       {[clone, populating, resize].map((text) => text !== undefined && <p class="notice busy">{text}</p>)}
       <Facts facts={factsOf(volume, overview.layout.times)} />
       <LastOperation overview={overview} subject={name} />
-      {obstacle === null && (
+      {blocker === null && (
         <Section title="Reads and writes">
           <LiveIo volume={name} />
         </Section>
       )}
-      <Timeline overview={overview} volumes={[name]} obstacle={obstacle} />
-      {obstacle === null && <Commands commands={commands} />}
+      <Timeline overview={overview} volumes={[name]} blocker={blocker} />
+      {blocker === null && <Commands commands={commands} />}
     </>
   );
 }

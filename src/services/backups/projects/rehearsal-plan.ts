@@ -27,7 +27,7 @@ import { chooseBackups, type ChosenBackups, withoutForeignProjects } from '../re
 import { readProjectDescription } from '../restore/descriptions.js';
 import { confinedSpec, networkOwnerOf } from './confinement.js';
 import { type Copies, definedCopiesOf, type RestoredCopy } from './copies.js';
-import { hasOwnProfile, obstacleOf } from './restrictions.js';
+import { hasOwnProfile, blockerOf } from './restrictions.js';
 
 export interface PlanDeps {
   readonly engine: DockerClient;
@@ -44,7 +44,7 @@ export interface RehearsalPlan extends Copies {
   /** Those that start, in their order. This host has the image with the ID that each names. */
   readonly containers: readonly SavedContainer[];
   /** Each other service, and why it does not start. */
-  readonly obstacles: readonly (readonly [service: string, why: string])[];
+  readonly blockers: readonly (readonly [service: string, why: string])[];
 }
 
 export interface PlanRequest {
@@ -79,14 +79,14 @@ export async function planRehearsal(ctx: Ctx, deps: PlanDeps, request: PlanReque
   const saved = description.places ?? [];
   const places = own ? own.places.map((place) => asInBackup(project, place, saved)) : saved;
   const all = own ? await ownContainersOf(ctx, deps, own, description) : description.objects.containers;
-  const { containers, obstacles } = await chooseContainers(ctx, deps, all, { isOwn: own !== null });
+  const { containers, blockers } = await chooseContainers(ctx, deps, all, { isOwn: own !== null });
   const restored = restoredCopiesOf(request, places, chosen);
   const otherPaths = containers
     .flatMap(({ spec }) => mountsOf(spec))
     .filter(({ source, type }) => type === 'bind' && !restored.some((one) => one.sources.includes(source)))
     .map(({ source }) => source);
   const { files } = own ? own.definition.deployment : description.configuration;
-  return { time: backup.time, containers, obstacles, restored, defined: definedCopiesOf(otherPaths, files) };
+  return { time: backup.time, containers, blockers, restored, defined: definedCopiesOf(otherPaths, files) };
 }
 
 /** Chooses as `backup restore --project` does. */
@@ -162,19 +162,19 @@ async function chooseContainers(
   { engine }: PlanDeps,
   unordered: readonly SavedContainer[],
   { isOwn }: { readonly isOwn: boolean },
-): Promise<Pick<RehearsalPlan, 'containers' | 'obstacles'>> {
+): Promise<Pick<RehearsalPlan, 'containers' | 'blockers'>> {
   const all = inDependencyOrder(unordered);
   // A job that has ended, such as a migration, has done its work in the data.
   const wanted = all.some(({ wasRunning }) => wasRunning) ? all.filter(({ wasRunning }) => wasRunning) : all;
   const containers: SavedContainer[] = [];
-  const obstacles = new Map<string, string>();
-  const skip = ({ service }: SavedContainer, why: string) => obstacles.set(plain(service), plain(why));
+  const blockers = new Map<string, string>();
+  const skip = ({ service }: SavedContainer, why: string) => blockers.set(plain(service), plain(why));
   for (const container of wanted) {
     const { digest, id, reference } = container.image;
     const image =
       (await engine.inspect(ctx, 'images', id)) ?? (await engine.inspect(ctx, 'images', digest ?? reference));
-    const obstacle = obstacleOf(container.spec);
-    if (obstacle !== null) skip(container, obstacle);
+    const blocker = blockerOf(container.spec);
+    if (blocker !== null) skip(container, blocker);
     else if (!isOwn && hasOwnProfile(container.spec))
       skip(container, 'only the backup has its security profile, which may allow more than that of Docker');
     else if (networkOwnerOf(container, containers) === undefined)
@@ -182,7 +182,7 @@ async function chooseContainers(
     else if (image === null) skip(container, `this host lacks its image: docker pull ${digest ?? reference}`);
     else containers.push({ ...container, image: { reference, id: image.Id } });
   }
-  return { containers, obstacles: [...obstacles] };
+  return { containers, blockers: [...blockers] };
 }
 
 /** One container of a `RehearsalPreview`. */

@@ -237,10 +237,10 @@ export class Rehearsals {
   /** Returns what users should know about the services. */
   async #start(ctx: Ctx, operation: Running, plan: RehearsalPlan, top: string): Promise<string[]> {
     const { engine } = this.#deps;
-    const { containers, defined, obstacles, restored } = plan;
-    const skipped = obstacles.map(([service, why]) => `not started: ${service}, because ${why}`);
+    const { containers, defined, blockers, restored } = plan;
+    const skipped = blockers.map(([service, why]) => `not started: ${service}, because ${why}`);
     await operation.saveCheckpoint(ctx, {
-      skipped: obstacles.map(([service]) => service).slice(0, MAX_SKIPPED),
+      skipped: blockers.map(([service]) => service).slice(0, MAX_SKIPPED),
     });
     if (containers.length === 0)
       throw new AppError(

@@ -71,7 +71,7 @@ const DEFAULT_PATHS = {
 };
 
 /** Returns why a container cannot run confined, such as `it is privileged`; null if it can. */
-export function obstacleOf(spec: ContainerSpec): string | null {
+export function blockerOf(spec: ContainerSpec): string | null {
   const host = spec.HostConfig ?? {};
   const capability = textsOf(host['CapAdd']).find(
     (name) => !HARMLESS_CAPABILITY.test(name) && !NETWORK_CAPABILITY.test(name),

@@ -153,11 +153,11 @@ function describe(
 }
 
 function wayBackTo(
-  { leftBehind, name, obstacles, usable }: ListedSnapshot,
+  { leftBehind, name, blockers, usable }: ListedSnapshot,
   project: string,
   host: string,
 ): WayBack {
-  if (usable === 'no') return { text: `This snapshot cannot be used: ${obstacles.join('; ')}`, commands: [] };
+  if (usable === 'no') return { text: `This snapshot cannot be used: ${blockers.join('; ')}`, commands: [] };
   const exception = leftBehind.length === 0 ? '' : ` It does not restore ${few(leftBehind)}.`;
   return {
     text: `This restores the data, the images and the Compose files, and keeps the newer state as a snapshot.${exception} Run it on ${host}:`,

@@ -72,11 +72,11 @@ export const snapshotProject: Run<YesOption> = async ({ names: [project = '', na
 export const rollBackProject: Run<YesOption> = async ({ names: [project = '', name], options }, context) => {
   const open = await openProject(context, project);
   const snapshot = chooseSnapshot(open.view, name);
-  const [obstacle] = open.isHere ? missingPaths(snapshot) : [];
-  if (obstacle !== undefined)
+  const [blocker] = open.isHere ? missingPaths(snapshot) : [];
+  if (blocker !== undefined)
     throw new Failure(
       exitCodes.failed,
-      `cannot roll project ${project} back to ${snapshot.name}: ${obstacle}`,
+      `cannot roll project ${project} back to ${snapshot.name}: ${blocker}`,
     );
   await confirmLeftBehind(context, project, snapshot, options);
   const { configuration } = await readConfiguration(
@@ -250,8 +250,8 @@ function missingPaths({ boundPaths, files }: ProjectSnapshotView): string[] {
 }
 
 function withMissingPaths(snapshot: ListedSnapshot): ListedSnapshot {
-  const obstacles = [...snapshot.obstacles, ...missingPaths(snapshot)];
-  return obstacles.length === 0 ? snapshot : { ...snapshot, usable: 'no', obstacles };
+  const blockers = [...snapshot.blockers, ...missingPaths(snapshot)];
+  return blockers.length === 0 ? snapshot : { ...snapshot, usable: 'no', blockers };
 }
 
 /**
@@ -394,9 +394,9 @@ function listSnapshots({ name, snapshots, damaged }: ListedProject, options: Lis
 }
 
 function notesOnUsability(snapshot: ListedSnapshot): string[] {
-  const { name, obstacles, usable, warnings } = snapshot;
+  const { name, blockers, usable, warnings } = snapshot;
   const onData = usable === 'no' ? describeDataRecovery(snapshot.intactParts) : '';
-  return [...obstacles, onData, ...warnings].filter(Boolean).map((text) => `${name}: ${text}`);
+  return [...blockers, onData, ...warnings].filter(Boolean).map((text) => `${name}: ${text}`);
 }
 
 function countSnapshots({ snapshots, damaged }: ListedProject): string {

@@ -1,4 +1,4 @@
-/** Checks the hosts that are to get a copy. Changes nothing, and reports all obstacles at once. */
+/** Checks the hosts that are to get a copy. Changes nothing, and reports all blockers at once. */
 import { isIP } from 'node:net';
 import { AppError } from '../../../errors.js';
 import { formatDuration } from '../../../lib/duration.js';
@@ -25,7 +25,7 @@ export interface CheckedHost extends Member {
 
 /**
  * Returns the members that the hosts become.
- * @throws `conflict` with a line for each obstacle
+ * @throws `conflict` with a line for each blocker
  */
 export async function checkHosts(change: Change, candidates: Candidates): Promise<CheckedHost[]> {
   const { deps, operation } = change;
@@ -35,8 +35,8 @@ export async function checkHosts(change: Change, candidates: Candidates): Promis
   await change.onEach(candidates.nodes, async (node) => {
     const name = deps.records.nodeName(node);
     try {
-      const { address, hasCopy, obstacles } = await checkHost(change, node, candidates);
-      found.push(...obstacles.map((obstacle) => `host ${name}: ${obstacle}`));
+      const { address, hasCopy, blockers } = await checkHost(change, node, candidates);
+      found.push(...blockers.map((blocker) => `host ${name}: ${blocker}`));
       if (address === null) return;
       const host = { node, name: memberNameOf(node, name), address };
       hosts.push(host);
@@ -61,17 +61,17 @@ export async function checkHosts(change: Change, candidates: Candidates): Promis
 
 async function checkHost({ ctx, deps, fsid }: Change, node: string, { medium }: Candidates) {
   const { address, copy } = await deps.call(ctx, node, 'report', null);
-  const obstacles = await deps.call(ctx, node, 'findObstacles', { fsid, medium });
+  const blockers = await deps.call(ctx, node, 'findBlockers', { fsid, medium });
   if (address === null)
-    obstacles.push('it has no address that other hosts reach: name one in its setting TARGET_ADDRESS');
+    blockers.push('it has no address that other hosts reach: name one in its setting TARGET_ADDRESS');
   const beforeMs = Date.now();
   const clockMs = await deps.readClock(ctx, node);
   const differenceMs = Math.max(beforeMs - clockMs, clockMs - Date.now());
   if (differenceMs > MAX_CLOCK_DIFFERENCE_MS)
-    obstacles.push(
+    blockers.push(
       `its clock differs from that of this host by ${formatDuration(1000 * Math.round(differenceMs / 1000))}: turn on NTP on all hosts (timedatectl set-ntp true)`,
     );
-  return { address, hasCopy: copy !== null, obstacles };
+  return { address, hasCopy: copy !== null, blockers };
 }
 
 /** The new hosts listen on all ports of the pool. Of the others, only the port of the monitor is known. */

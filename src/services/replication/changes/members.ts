@@ -70,7 +70,7 @@ export async function register(change: Change, isDefault: boolean): Promise<stri
 }
 
 /** Returns why the other hosts cannot take the data of this one; null if they can. */
-export function obstacleToEvacuate(name: string, ceph: CephState, member: SurveyedMember): string | null {
+export function evacuationBlocker(name: string, ceph: CephState, member: SurveyedMember): string | null {
   const own = osdOf(ceph, member);
   const others = ceph.osds.filter((one) => one !== own && one.isUp && one.isIn);
   if (others.length < COPIES)
@@ -103,9 +103,8 @@ export async function dropMember(change: Change, member: SurveyedMember, leastCo
   const { ctx, deps, fsid } = change;
   const admin = await change.admin();
   const { ceph } = await change.surveyCopies();
-  const obstacle = obstacleToDrop(ceph, member, leastCopies);
-  if (obstacle !== null)
-    throw new AppError('conflict', `pool ${change.operation.parameters.name} ${obstacle}`);
+  const blocker = dropBlocker(ceph, member, leastCopies);
+  if (blocker !== null) throw new AppError('conflict', `pool ${change.operation.parameters.name} ${blocker}`);
   const osd = osdOf(ceph, member);
   if (osd) await admin.removeOsd(ctx, osd);
   await failPoint('after osd removal');
@@ -119,7 +118,7 @@ export async function dropMember(change: Change, member: SurveyedMember, leastCo
 }
 
 /** Returns a clause about the pool; null if it can do without the member. */
-export function obstacleToDrop(ceph: CephState, member: SurveyedMember, leastCopies: number): string | null {
+export function dropBlocker(ceph: CephState, member: SurveyedMember, leastCopies: number): string | null {
   const osd = osdOf(ceph, member);
   const copies = osd === undefined ? COPIES : (copiesOf(ceph, [osd.id]) ?? 0);
   if (copies === 0)

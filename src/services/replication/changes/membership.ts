@@ -12,8 +12,8 @@ import { type CheckedHost, checkHosts } from './host-checks.js';
 import {
   dropMember,
   evacuate,
-  obstacleToDrop,
-  obstacleToEvacuate,
+  dropBlocker,
+  evacuationBlocker,
   startDisks,
   startMonitors,
 } from './members.js';
@@ -81,9 +81,9 @@ async function checkAddition(change: Addition): Promise<void> {
     );
   const lost = lostMembers(survey, node);
   for (const member of lost) {
-    const obstacle = obstacleToDrop(ceph, member, leastCopiesFor(member, operation.parameters));
-    if (obstacle !== null)
-      throw new AppError('conflict', `nothing was changed, because pool ${name} ${obstacle}`);
+    const blocker = dropBlocker(ceph, member, leastCopiesFor(member, operation.parameters));
+    if (blocker !== null)
+      throw new AppError('conflict', `nothing was changed, because pool ${name} ${blocker}`);
   }
   if (members.length - lost.length >= MAX_MEMBERS)
     throw new AppError(
@@ -185,9 +185,8 @@ export function departureKind(deps: ChangeDeps): OperationKind<DepartureParamete
         await rejectIfNotFirst(change);
         const { ceph, members } = await change.surveyCopies();
         const member = members.find((one) => isOfNode(one, node));
-        const obstacle = member && obstacleToEvacuate(name, ceph, member);
-        if (obstacle)
-          throw new AppError('in_use', `host ${member.host} is still needed, because ${obstacle}`);
+        const blocker = member && evacuationBlocker(name, ceph, member);
+        if (blocker) throw new AppError('in_use', `host ${member.host} is still needed, because ${blocker}`);
       }),
       step('moving its data to the other hosts', async (change) => {
         const member = await find(change);

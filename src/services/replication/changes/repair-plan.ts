@@ -13,11 +13,11 @@ import {
   type Survey,
   type SurveyedMember,
 } from '../survey.js';
-import { obstacleToEvacuate } from './members.js';
+import { evacuationBlocker } from './members.js';
 
 export interface RepairPlan {
   /** Why it cannot do anything now, with the remedy. */
-  readonly obstacle: string | null;
+  readonly blocker: string | null;
   /** The list that each monitor gets while it is stopped; null if theirs is right. */
   readonly monitors: readonly Member[] | null;
   /** The hosts whose monitors do not start. They get new ones. */
@@ -31,7 +31,7 @@ export interface RepairPlan {
 }
 
 const NOTHING: RepairPlan = {
-  obstacle: null,
+  blocker: null,
   monitors: null,
   brokenMonitors: [],
   removed: [],
@@ -52,13 +52,13 @@ export function planRepair(survey: Survey, isUsable: boolean): RepairPlan {
   const kept = members.filter((member) => !abandoned.includes(member));
   const needsList = moved.length > 0 || abandoned.length > 0;
   const running = removed.filter((member) => ceph !== null && isStillRunning(ceph, member));
-  const obstacle = findObstacle(survey, { removed, running, kept, needsList });
-  if (obstacle !== null) return { ...NOTHING, obstacle };
+  const blocker = findBlocker(survey, { removed, running, kept, needsList });
+  if (blocker !== null) return { ...NOTHING, blocker };
   // An earlier repair was interrupted.
   const isAlone = ceph?.monitors.length === 1 && ceph.copiesForWrite > 1;
   const survivors = kept.filter((member) => ceph === null || hasMonitor(ceph, member));
   return {
-    obstacle,
+    blocker,
     monitors: needsList
       ? kept.map((one) => ({ name: one.name, address: newAddressOf(one) ?? one.address }))
       : null,
@@ -101,14 +101,14 @@ interface Situation {
   readonly needsList: boolean;
 }
 
-function findObstacle(
+function findBlocker(
   { ceph, record }: Survey,
   { kept, needsList, removed, running }: Situation,
 ): string | null {
   if (running.length > 1)
     return `${hostsOf(running)} run pool ${record.name}, but are not in this cluster: let them join it first, or run the command in their cluster`;
   const [leaving] = running;
-  const evacuation = ceph && leaving && obstacleToEvacuate(record.name, ceph, leaving);
+  const evacuation = ceph && leaving && evacuationBlocker(record.name, ceph, leaving);
   if (evacuation)
     return `host ${leaving.host} is not in the cluster, but its copy is still needed. Let it join again. Otherwise, ${evacuation}`;
   if (ceph === null && removed.length >= COPIES)

@@ -68,8 +68,8 @@ async function check(change: Repair): Promise<void> {
   await rejectIfNotFirst(change);
   const record = await findRecord(ctx, deps, name);
   const survey = await deps.pool.survey(ctx, record);
-  const { brokenMonitors, monitors, obstacle, warning } = planRepair(survey, true);
-  if (obstacle !== null) throw new AppError('conflict', `nothing was changed, because ${obstacle}`);
+  const { brokenMonitors, monitors, blocker, warning } = planRepair(survey, true);
+  if (blocker !== null) throw new AppError('conflict', `nothing was changed, because ${blocker}`);
   if (warning !== null && warning !== agreed)
     throw new AppError(
       'conflict',

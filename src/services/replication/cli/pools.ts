@@ -203,8 +203,8 @@ export const upgradePool: Run = async ({ names: [name = ''] }, context) => {
 export const repairPool: Run<{ readonly dryRun: boolean; readonly yes: boolean }> = async (call, context) => {
   const [name = ''] = call.names;
   const plan = await context.admin.post('/v1/replicated-pool/repair-plan', { name }, REQUEST_MS);
-  const { actions, obstacle, warning } = plan;
-  if (obstacle !== null) throw new Failure(exitCodes.failed, `nothing was changed, because ${obstacle}`);
+  const { actions, blocker, warning } = plan;
+  if (blocker !== null) throw new Failure(exitCodes.failed, `nothing was changed, because ${blocker}`);
   if (actions.length === 0 && warning === null)
     return report(context, name, ['it has nothing that this command repairs']);
   const text = lines([

@@ -25,7 +25,7 @@ import { containerNameOf } from './containers.js';
 import { type DaemonDeps, Daemons } from './daemons.js';
 import { eraseCopy, growDisk, IMAGE_FILE, prepareDisk } from './disk.js';
 import { type MemberFile, memberPath, readMemberFile, writeMemberFile } from './member-file.js';
-import { findObstacles, maxImageBytes } from './obstacles.js';
+import { findBlockers, maxImageBytes } from './blockers.js';
 import { findUnreachable, PortListener } from './ports.js';
 import type { Copy, HostReport, MemberHost } from './routes.js';
 
@@ -92,15 +92,14 @@ export class LocalMember implements MemberHost {
     return (this.#version = await this.#tools.version(ctx));
   };
 
-  readonly findObstacles: MemberHost['findObstacles'] = async (ctx, { fsid, medium }) => {
+  readonly findBlockers: MemberHost['findBlockers'] = async (ctx, { fsid, medium }) => {
     const { engine, paths } = this.#deps;
     const member = await this.file();
     if (member && member.pool.fsid !== fsid) return [describeOtherCopy(member)];
-    const obstacles = await findObstacles(ctx, paths, medium, member);
-    if (member === null && (await this.#hasUnknownData())) obstacles.push(describeUnknownData(paths));
-    if (!(await engine.cephImage.isOffered()))
-      obstacles.push(`it has no Ceph client: ${INSTALL_CEPH_CLIENT}`);
-    return obstacles;
+    const blockers = await findBlockers(ctx, paths, medium, member);
+    if (member === null && (await this.#hasUnknownData())) blockers.push(describeUnknownData(paths));
+    if (!(await engine.cephImage.isOffered())) blockers.push(`it has no Ceph client: ${INSTALL_CEPH_CLIENT}`);
+    return blockers;
   };
 
   readonly listen: MemberHost['listen'] = async (_ctx, { port }) => {

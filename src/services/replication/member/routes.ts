@@ -72,7 +72,7 @@ const routes = {
   /** Gets the Ceph image, which can take minutes. Returns the version of its Ceph. */
   loadImage: route('replicated-image', 'get the Ceph image on', { input: nothing, output: versionShape }),
   /** Returns why the host cannot become a member. It ignores its copy of the pool `fsid`. */
-  findObstacles: route('replicated-obstacles', 'check', {
+  findBlockers: route('replicated-blockers', 'check', {
     input: ofPool.extend({ medium: mediumShape }),
     output: z.array(z.string()),
   }),

@@ -22,7 +22,7 @@ export interface ModelHost {
   version: CephVersion;
   copy: Copy | null;
   clockAheadMs?: number;
-  obstacles?: string[];
+  blockers?: string[];
   takenPorts?: number[];
   /** The addresses that it does not reach. */
   unreachable?: string[];
@@ -156,7 +156,7 @@ export class ModelCeph {
         copy: host.copy,
       })),
       loadImage: does(() => host.version),
-      findObstacles: does(() => host.obstacles ?? []),
+      findBlockers: does(() => host.blockers ?? []),
       listen: does(() => host.takenPorts ?? []),
       connect: does(({ addresses }) => addresses.filter((one) => host.unreachable?.includes(one))),
       maxSize: does(() => 100 * GIB),

@@ -23,7 +23,7 @@ import { ModelCeph, SECRET } from './ceph.js';
 
 export const THREE = ['one', 'two', 'three'];
 export const FOUR = [...THREE, 'four'];
-const QUESTIONS = ['report', 'loadImage', 'findObstacles', 'listen', 'connect', 'maxSize'];
+const QUESTIONS = ['report', 'loadImage', 'findBlockers', 'listen', 'connect', 'maxSize'];
 
 export class ModelPool {
   /** The hosts that are in the cluster. */

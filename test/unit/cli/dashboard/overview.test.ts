@@ -94,8 +94,8 @@ it.each<[string, Cluster, readonly string[]]>([
 it('says why no button of an unavailable volume and its application works, and links the problem to both', async () => {
   const cluster = { containers: { a: running }, b: LOST, db: { node: 'b', state: 'unavailable' } };
   const { applications, problems, volumes } = await readerOf(cluster)();
-  const obstacle = 'volume db is unavailable';
-  expect([...applications!, ...volumes]).toMatchObject([{ obstacle }, { obstacle }]);
+  const blocker = 'volume db is unavailable';
+  expect([...applications!, ...volumes]).toMatchObject([{ blocker }, { blocker }]);
   expect(problems[0]).toMatchObject({
     lead: 'shop is down',
     subjects: [

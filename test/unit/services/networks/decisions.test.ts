@@ -81,14 +81,14 @@ describe('the plan of a network', () => {
     swarm: { isJoinedByPlugin: false, isManager, managers },
   });
 
-  it('names each obstacle, and leaves out hosts that are down or do not share their engine', () => {
+  it('names each blocker, and leaves out hosts that are down or do not share their engine', () => {
     const bridge = {
       name: 'proxy',
       driver: 'bridge',
       isInternal: true,
       containers: [],
       project: '',
-      obstacles: [],
+      blockers: [],
       isPinned: false,
     };
     const hosts = [
@@ -97,8 +97,8 @@ describe('the plan of a network', () => {
       host('c', { sharesEngine: false, hasLiveRestore: true }),
       { node: 'd', name: 'd', report: null },
     ];
-    const { notes, obstacles } = planCreation(null, hosts, request);
-    expect(obstacles.join('\n')).toMatch(
+    const { notes, blockers } = planCreation(null, hosts, request);
+    expect(blockers.join('\n')).toMatch(
       /^host a: .*live-restore.*\nhost b: it has no address.*\nhost b: .* add --internal$/,
     );
     expect(notes.join('\n')).toMatch(/^host c .*CLUSTER_API=on\nhost d does not answer/);
@@ -106,15 +106,15 @@ describe('the plan of a network', () => {
 
   it('keeps a Swarm of which the cluster has lost the record', () => {
     const manager = host('a', { swarm: { isJoinedByPlugin: true, isManager: true, managers: ['m'] } });
-    expect(planCreation(null, [manager], request)).toMatchObject({ swarm: 'user', obstacles: [] });
+    expect(planCreation(null, [manager], request)).toMatchObject({ swarm: 'user', blockers: [] });
   });
 
   it("uses the user's Swarm only if all hosts are in it", () => {
     const [manager, worker] = [host('a', inSwarm(true, 'm')), host('b', inSwarm(false, 'm'))];
-    expect(planCreation(null, [manager, worker], request)).toMatchObject({ swarm: 'user', obstacles: [] });
-    expect(
-      planCreation(null, [manager, host('c'), host('d', inSwarm(true, 'n'))], request).obstacles,
-    ).toEqual([expect.stringContaining('has a Swarm without c')]);
+    expect(planCreation(null, [manager, worker], request)).toMatchObject({ swarm: 'user', blockers: [] });
+    expect(planCreation(null, [manager, host('c'), host('d', inSwarm(true, 'n'))], request).blockers).toEqual(
+      [expect.stringContaining('has a Swarm without c')],
+    );
   });
 });
 

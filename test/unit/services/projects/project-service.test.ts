@@ -694,8 +694,8 @@ describe('a snapshot that cannot be used', () => {
     shop.snapshots.delete('files');
     await succeeded(beginSnapshot('two'));
     expect(await listed()).toMatchObject([
-      { usable: 'no', obstacles: ['the snapshot files@one was removed'], intactParts: ['data@one'] },
-      { usable: 'yes', obstacles: [] },
+      { usable: 'no', blockers: ['the snapshot files@one was removed'], intactParts: ['data@one'] },
+      { usable: 'yes', blockers: [] },
     ]);
     expect(await problems()).toEqual([]);
   });

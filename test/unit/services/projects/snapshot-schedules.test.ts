@@ -1,4 +1,4 @@
-/** Which obstacles to a scheduled snapshot of a project are problems. */
+/** Which blockers of a scheduled snapshot of a project are problems. */
 import { expect, it } from 'vitest';
 import { AppError } from '../../../../src/errors.js';
 import type { ScheduledAttempt } from '../../../../src/operations/schedules.js';

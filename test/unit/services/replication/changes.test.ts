@@ -98,14 +98,14 @@ it('keeps the hosts that a restored record does not know, when the pool is down'
 it('asks before it gives up the working copy of a host that is not in the cluster, and never gives up two', async () => {
   const cluster = await PoolCluster.startWithPool();
   cluster.nodes.delete('three');
-  expect((await plan(cluster)).obstacle).toContain('its copy is still needed');
+  expect((await plan(cluster)).blocker).toContain('its copy is still needed');
   cluster.nodes.add('three');
   await cluster.succeeds(addHost('four'));
   cluster.nodes.delete('three');
   expect((await plan(cluster)).warning).toContain('To keep that copy, let the host join first');
   expect((await cluster.command((requests) => requests.repair(ctx, 'safe', null))).state).toBe('failed');
   cluster.nodes.delete('four');
-  expect((await plan(cluster)).obstacle).toContain('let them join it first');
+  expect((await plan(cluster)).blocker).toContain('let them join it first');
 });
 
 it('removes no pool that has data of unknown volumes', async () => {

@@ -14,7 +14,7 @@ import { stub } from '../../../support/stub.js';
 const HOSTS = ['one', 'two', 'three', 'four'];
 
 interface Plan {
-  readonly obstacle?: string;
+  readonly blocker?: string;
   readonly warning?: string;
 }
 
@@ -48,7 +48,7 @@ async function run<Options>(
     '/v1/operations': { operations: [{ id: 'op', state: 'succeeded', remarks: [], progress: null }] },
     '/v1/replicated-pool': { pool: { name: 'safe', copies, members } },
     '/v1/replicated-pool/name': { name: 'safe' },
-    '/v1/replicated-pool/repair-plan': { actions: ['something'], obstacle: null, warning: null, ...plan },
+    '/v1/replicated-pool/repair-plan': { actions: ['something'], blocker: null, warning: null, ...plan },
   };
   const admin = adminClientOf(({ input, path }) => {
     if (!(path in answers)) seen.push({ [path.split('/').at(-1)!]: input });
@@ -101,7 +101,7 @@ it('pool add asks before it replaces a copy', async () => {
 
 it('pool repair asks before it can lose writes', async () => {
   const repair = (options: object, plan: Plan) => run(() => repairPool, ['safe'], options, { plan });
-  expect(await repair({ yes: true }, { obstacle: 'no' })).toEqual([failed]);
+  expect(await repair({ yes: true }, { blocker: 'no' })).toEqual([failed]);
   expect(await repair({}, { warning: 'lost' })).toEqual([usage]);
   expect(await repair({ yes: true, dryRun: true }, { warning: 'lost' })).toEqual([ok]);
   expect(await repair({ yes: true }, { warning: 'lost' })).toEqual([

@@ -196,11 +196,11 @@ async function problemOf(daemon: Daemon): Promise<string | undefined> {
   return (await member.report(ctx, null)).copy?.daemons[daemon]?.problem?.code;
 }
 
-/** Leaves out the obstacles that depend on the memory and the disk of this machine. */
-async function obstaclesOf(device: string, id = fsid): Promise<string[]> {
+/** Leaves out the blockers that depend on the memory and the disk of this machine. */
+async function blockersOf(device: string, id = fsid): Promise<string[]> {
   vi.mocked(blockDevices.sizeOfDisk).mockResolvedValueOnce(4 * GIB);
-  const all = await member.findObstacles(ctx, { fsid: id, medium: { device } });
-  return all.filter((obstacle) => !/free memory|free space/.test(obstacle));
+  const all = await member.findBlockers(ctx, { fsid: id, medium: { device } });
+  return all.filter((blocker) => !/free memory|free space/.test(blocker));
 }
 
 describe('a device', () => {
@@ -217,7 +217,7 @@ describe('a device', () => {
   ])('that %s is neither offered, nor taken, nor erased', async (_name, code, arrange) => {
     arrange();
     const before = contentOf(host.second);
-    expect(await obstaclesOf(host.second)).toHaveLength(1);
+    expect(await blockersOf(host.second)).toHaveLength(1);
     await expect(prepare()).rejects.toMatchObject({ code });
     await expect(prepare(), 'a repetition').rejects.toMatchObject({ code });
     await expect(start('osd')).rejects.toMatchObject({ code: 'not_found' });
@@ -226,7 +226,7 @@ describe('a device', () => {
   });
 
   it('that is blank gets the label of its OSD, once', async () => {
-    expect(await obstaclesOf(host.second)).toEqual([]);
+    expect(await blockersOf(host.second)).toEqual([]);
     const uuid = await prepare();
     expect([contentOf(host.first), contentOf(host.second)]).toEqual(['', `${LABEL}${uuid}\n`]);
     writeFileSync(host.second, Buffer.alloc(DISK_BYTES));
@@ -261,8 +261,8 @@ describe('a device', () => {
   it('may replace the copy that it has, but no other data', async () => {
     writeTo(host.first, 'orders');
     await join();
-    expect(await obstaclesOf(host.second)).toEqual([]);
-    expect(await obstaclesOf(host.first)).toHaveLength(1);
+    expect(await blockersOf(host.second)).toEqual([]);
+    expect(await blockersOf(host.first)).toHaveLength(1);
   });
 
   it('is used and erased under its new name, and the disk of another Ceph under its old name is not', async () => {
@@ -418,7 +418,7 @@ describe('the copy', () => {
   it('is changed by no call for another pool', async () => {
     await join();
     const [before, other] = [await member.file(), { fsid: OTHER_FSID }];
-    expect(await obstaclesOf(host.first, OTHER_FSID)).toHaveLength(1);
+    expect(await blockersOf(host.first, OTHER_FSID)).toHaveLength(1);
     await expect(prepare({ device: host.first }, OTHER_FSID)).rejects.toMatchObject({ code: 'conflict' });
     for (const call of [
       () => member.eraseMonitor(ctx, { ...other, members: [own] }),
@@ -432,7 +432,7 @@ describe('the copy', () => {
 
   it.each(['mon', 'osd', 'disk.img'])('stays if it has %s, but no file that names its pool', async (name) => {
     mkdirSync(host.file(name), { recursive: true });
-    expect(await obstaclesOf(host.second)).toHaveLength(1);
+    expect(await blockersOf(host.second)).toHaveLength(1);
     await expect(prepare()).rejects.toMatchObject({ code: 'conflict' });
     await expect(member.erase(ctx, { fsid })).rejects.toMatchObject({ code: 'conflict' });
     expect(existsSync(host.file(name))).toBe(true);

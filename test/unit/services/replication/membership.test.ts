@@ -112,7 +112,7 @@ describe('the creation', () => {
   });
 
   it.each<Case>([
-    ['one host has an obstacle', ({ ceph }) => (ceph.host('two').obstacles = ['its device is not empty'])],
+    ['one host has a blocker', ({ ceph }) => (ceph.host('two').blockers = ['its device is not empty'])],
     ['one host does not answer', (model) => switchOff(model, 'two')],
     [
       'one host has another Ceph',
@@ -229,7 +229,7 @@ describe('adding a host', () => {
   it.each<Case>([
     ['no other copy is up', (model) => ['one', 'three'].map((node) => model.stop(node, 'osd'))],
     ['the monitors would lose their majority', (model) => model.stop('three', 'mon')],
-    ['the host has an obstacle', ({ ceph }) => (ceph.host('two').obstacles = ['its device is not empty'])],
+    ['the host has a blocker', ({ ceph }) => (ceph.host('two').blockers = ['its device is not empty'])],
     [
       'it has an older Ceph',
       ({ ceph }) => (ceph.host('two').version = { number: '20.2.3', release: 'tentacle' }),
@@ -357,8 +357,8 @@ describe('a host that leaves', () => {
 
   it('cannot leave the cluster with its copy', async () => {
     const { state } = await ModelPool.on(THREE);
-    expect(await clusterExtension.obstacleToLeave!(ctx, state, 'two')).not.toBeNull();
-    expect(await clusterExtension.obstacleToLeave!(ctx, state, 'four')).toBeNull();
+    expect(await clusterExtension.leaveBlocker!(ctx, state, 'two')).not.toBeNull();
+    expect(await clusterExtension.leaveBlocker!(ctx, state, 'four')).toBeNull();
   });
 });
 

@@ -6,9 +6,9 @@ import { ctx } from '../../../fakes/volume-host.js';
 const plan = ({ requests }: ModelPool) => requests.planRepair(ctx, 'safe');
 const both = (...members: string[]) => ({ monitors: members, recorded: members });
 
-async function expectObstacle(model: ModelPool): Promise<void> {
+async function expectBlocker(model: ModelPool): Promise<void> {
   const before = await model.members();
-  expect((await plan(model)).obstacle).not.toBeNull();
+  expect((await plan(model)).blocker).not.toBeNull();
   await expect(model.repair()).rejects.toMatchObject({ code: 'conflict' });
   expect([model.changes, await model.members()]).toEqual([[], before]);
 }
@@ -18,7 +18,7 @@ it('changes nothing in a pool that works', async () => {
   const commands = (['markDown', 'removeOsd', 'repairGroup', 'setCopiesForWrite', 'createPool'] as const).map(
     (name) => vi.spyOn(model.admin, name),
   );
-  expect(await plan(model)).toEqual({ actions: [], obstacle: null, warning: null });
+  expect(await plan(model)).toEqual({ actions: [], blocker: null, warning: null });
   await model.requests.repair(ctx, 'safe', 'an earlier warning');
   expect([model.changes, commands.flatMap(({ mock }) => mock.calls)]).toEqual([[], []]);
 });
@@ -57,7 +57,7 @@ it('leaves a monitor that works again after the check', async () => {
 it('without a majority, replaces no monitor that only crashes: it may have the newest maps', async () => {
   const model = await ModelPool.on(THREE);
   for (const node of ['two', 'three']) model.stop(node, 'mon', 'not_running');
-  await expectObstacle(model);
+  await expectBlocker(model);
 });
 
 it('without a majority, replaces the monitors whose data is lost, after a warning', async () => {
@@ -94,13 +94,13 @@ it.each<[string, (model: ModelPool) => unknown]>([
 ])('changes nothing if %s', async (_name, arrange) => {
   const model = await ModelPool.on(THREE);
   arrange(model);
-  await expectObstacle(model);
+  await expectBlocker(model);
 });
 
 it('changes nothing if three removed hosts may have had all copies of some data', async () => {
   const model = await ModelPool.on([...FOUR, 'five']);
   model.lose('two', 'three', 'four');
-  await expectObstacle(model);
+  await expectBlocker(model);
 });
 
 it('takes a removed host out, and keeps two copies for each write', async () => {

@@ -152,19 +152,19 @@ it.each([
   [null, 'succeeded', 'old'],
   ['autoRemove', 'failed', 'new'],
 ] as const)(
-  'handles a container that starts in the middle, with the obstacle %s',
-  async (obstacle, state, content) => {
+  'handles a container that starts in the middle, with the blocker %s',
+  async (blocker, state, content) => {
     const cluster = await start();
     await cluster.run('two', 'app', 'db');
     const stopping = holdStop(cluster);
     const operation = await begin(cluster);
     const endStop = await stopping;
-    await cluster.run('two', 'late', 'db', { HostConfig: { AutoRemove: obstacle === 'autoRemove' } });
+    await cluster.run('two', 'late', 'db', { HostConfig: { AutoRemove: blocker === 'autoRemove' } });
     endStop();
     expect(await cluster.ended(operation)).toMatchObject({ state });
     expect(cluster.running()).toEqual(['app', 'late']);
     expect(await cluster.contentOf('db')).toEqual(content);
-    expect(cluster.actions.includes('stop late')).toBe(obstacle === null);
+    expect(cluster.actions.includes('stop late')).toBe(blocker === null);
   },
 );
 

@@ -4,7 +4,7 @@ import type { ContainerSpec, HostConfig } from '../../../../../src/docker/shapes
 import { asObject } from '../../../../../src/lib/json.js';
 import { confinedSpec } from '../../../../../src/services/backups/projects/confinement.js';
 import { createNetwork } from '../../../../../src/services/backups/projects/rehearsal-network.js';
-import { obstacleOf } from '../../../../../src/services/backups/projects/restrictions.js';
+import { blockerOf } from '../../../../../src/services/backups/projects/restrictions.js';
 import { MemoryEngine } from '../../../../fakes/memory-engine.js';
 import { ctx } from '../../../../fakes/volume-host.js';
 
@@ -92,7 +92,7 @@ it.each<HostConfig>([
   { DeviceCgroupRules: ['b *:* rwm'], VolumesFrom: ['app'], Binds: ['/:/host'] },
   { PortBindings: { '80/tcp': [{ HostPort: '80' }] }, NetworkMode: 'shop_default' },
 ])('drops %j', (HostConfig) => {
-  expect(obstacleOf({ HostConfig })).toBeNull();
+  expect(blockerOf({ HostConfig })).toBeNull();
   expect(copyOf({ HostConfig })).toEqual(copyOf({}));
 });
 
@@ -116,7 +116,7 @@ it.each<[string, HostConfig]>([
   ['it mounts a subpath of a volume', { Mounts: [{ Source: 'db', VolumeOptions: { Subpath: 'a' } }] }],
   ['it uses /var/run/docker.sock', { Binds: ['/var/run/docker.sock:/var/run/docker.sock:ro'] }],
 ])('does not start a container if %s', (reason, HostConfig) => {
-  expect(obstacleOf({ HostConfig })).toBe(reason);
+  expect(blockerOf({ HostConfig })).toBe(reason);
 });
 
 it.each([

@@ -7,14 +7,14 @@ import { dashboard } from '../../../../../src/services/projects/cli/dashboard.js
 import { aliveNode } from '../../../../support/messages.js';
 import { stub } from '../../../../support/stub.js';
 
-const snapshotOf = (name: string, kind: string, version: string, obstacles: string[] = []) => ({
+const snapshotOf = (name: string, kind: string, version: string, blockers: string[] = []) => ({
   name,
   kind,
   version,
-  obstacles,
+  blockers,
   images: [`shop:${version}`],
   leftBehind: [],
-  usable: obstacles.length === 0 ? 'yes' : 'no',
+  usable: blockers.length === 0 ? 'yes' : 'no',
 });
 const snapshots = [
   snapshotOf('old', 'schedule', '1', ['its image is gone']),

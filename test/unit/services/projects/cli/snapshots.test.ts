@@ -31,7 +31,7 @@ const good: ListedSnapshot = {
   boundPaths: [],
   files: [],
   usable: 'yes',
-  obstacles: [],
+  blockers: [],
   warnings: [],
   intactParts: ['data@good'],
 };
@@ -182,7 +182,7 @@ it('does not claim to have rolled back volumes if it has restored only the files
 });
 
 it('marks a snapshot that cannot be used in both lists, and names the way to its data', async () => {
-  const context = contextWith({ usable: 'no', obstacles: ['its image was removed'] });
+  const context = contextWith({ usable: 'no', blockers: ['its image was removed'] });
   expect((await list(context)).text).toContain('1 (1 unusable)');
   const { text, notes } = await list(context, 'shop');
   expect(text).toMatch(/^good .* manual +no /m);

@@ -28,7 +28,7 @@ const shown = (bytes: number) => roundSize(bytes).text;
  * Returns clauses about this host, each with its remedy.
  * @param replaced the copy that will be deleted first
  */
-export async function findObstacles(
+export async function findBlockers(
   ctx: Ctx,
   paths: HostPaths,
   medium: Medium,
@@ -38,20 +38,20 @@ export async function findObstacles(
     Number(/^MemAvailable: +(\d+)/m.exec(await readFile('/proc/meminfo', 'utf8'))?.[1]) * 1024;
   const neededBytes = 'sizeBytes' in medium ? medium.sizeBytes : 0;
   const maxBytes = await maxImageBytes(paths);
-  const obstacles = await findMemoryProblems(paths, []);
+  const blockers = await findMemoryProblems(paths, []);
   if (memoryBytes < MIN_MEMORY_BYTES && replaced === null)
-    obstacles.push(`it has ${shown(memoryBytes)} of free memory, and needs ${shown(MIN_MEMORY_BYTES)}`);
+    blockers.push(`it has ${shown(memoryBytes)} of free memory, and needs ${shown(MIN_MEMORY_BYTES)}`);
   if (neededBytes > maxBytes)
-    obstacles.push(
+    blockers.push(
       maxBytes >= MIN_COPY_BYTES
         ? `the disk of ${paths.state} has room for ${shown(maxBytes)}: choose a smaller size, or a device`
         : `the disk of ${paths.state} needs ${shown(neededBytes - maxBytes)} more of free space`,
     );
   if ('device' in medium)
     await checkDevice(ctx, paths, medium.device, replaced).catch((reason: unknown) => {
-      obstacles.push(AppError.from(reason).message);
+      blockers.push(AppError.from(reason).message);
     });
-  return obstacles;
+  return blockers;
 }
 
 /** Returns the largest size of the file. Negative if not even the monitor has room. */
