@@ -12,7 +12,7 @@ my $CHUNK_BYTES = 2**20;
 my $MAX_BLOCK_BYTES = 4096;
 
 # Lists the sparse files below $directory in the file $list, and starts restic with a tag that says how many files it must save.
-sub survey {
+sub scan {
     my ($directory, $list, $other_files, @restic) = @_;
     my ($files, $lines) = walk($directory);
     $files += $other_files;
@@ -23,7 +23,7 @@ sub survey {
         $files++;
     }
     local $| = 1;
-    print qq({"message_type":"survey","files":$files}\n);
+    print qq({"message_type":"scan","files":$files}\n);
     exec { $restic[0] } @restic, "--tag=files=$files" or die "cannot run restic: $!\n";
 }
 

@@ -33,13 +33,13 @@ export function namesOfHosts(hosts: readonly NamedHost[], removed: readonly Name
 function nameAmong(hosts: readonly NamedHost[], { id, hostname }: NamedHost): string {
   if (hostname === '' || hostname === id) return id;
   // Placement ignores the case of names, and commands prefer an ID to a name.
-  const namesakes = hosts.filter(
+  const withSameName = hosts.filter(
     (other) =>
       other.id !== id && (other.hostname.toLowerCase() === hostname.toLowerCase() || other.id === hostname),
   );
-  if (namesakes.length === 0) return hostname;
+  if (withSameName.length === 0) return hostname;
   let length = SHORTEST_SUFFIX;
-  const isShared = () => namesakes.some((other) => other.id.startsWith(id.slice(0, length)));
+  const isShared = () => withSameName.some((other) => other.id.startsWith(id.slice(0, length)));
   while (length < id.length && isShared()) length += 1;
   return `${hostname}-${id.slice(0, length)}`;
 }

@@ -184,8 +184,10 @@ export async function rankFor(
   const nameOf = namesOfHosts(all);
   // Schedulers know host names and IDs, but not the display names that distinguish two hosts with the same
   // name.
-  const namesake = all.find(({ id, hostname }) => nameOf(id) === workload.node && hostname !== workload.node);
-  const node = namesake?.id ?? workload.node;
+  const qualified = all.find(
+    ({ id, hostname }) => nameOf(id) === workload.node && hostname !== workload.node,
+  );
+  const node = qualified?.id ?? workload.node;
   const hosts = node === null ? all : all.filter((host) => hasName(host, node));
   if (hosts.length === 0) {
     const names = all.map(({ id }) => nameOf(id)).join(', ');

@@ -14,10 +14,10 @@ export function cardOf(
   const { application, atRisk, consequences, down, host, level, meanwhile, object, todo, what } = problem;
   const named = [...down, ...atRisk, application];
   const candidates = applications.filter(({ name }) => named.includes(name));
-  const hasNamesake = (one: ApplicationRow) =>
+  const isNameAmbiguous = (one: ApplicationRow) =>
     candidates.some((other) => other !== one && other.name === one.name);
   const affected = candidates
-    .filter((one) => !hasNamesake(one) || isAbout(problem, one))
+    .filter((one) => !isNameAmbiguous(one) || isAbout(problem, one))
     .map((one): Subject => ({ kind: one.kind, name: one.name, host: one.host }));
   const volumes = (problem.volumes ?? [])
     .slice(0, MAX_VOLUMES)

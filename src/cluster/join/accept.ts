@@ -84,12 +84,12 @@ async function rejectDuplicates(ctx: Ctx, { state }: JoinDeps, newHost: JoinRequ
   const { peerUrl } = urlsOf(newHost.advertise, newHost.port);
   const { entries } = await state.range(ctx, keys.peers);
   const peers = records.peer.decodeAll(entries);
-  const namesake = peers.find(({ node }) => node === newHost.node);
+  const duplicate = peers.find(({ node }) => node === newHost.node);
   const isAlive = async (node: string) => (await state.get(ctx, keys.alive(node))) !== null;
-  if (namesake && namesake.peerUrl !== peerUrl && (await isAlive(newHost.node)))
+  if (duplicate && duplicate.peerUrl !== peerUrl && (await isAlive(newHost.node)))
     throw new AppError(
       'conflict',
-      `host ${namesake.hostname} of the cluster is alive and has the same node ID ${newHost.node} as the new host. Cloned machines have the same ` +
+      `host ${duplicate.hostname} of the cluster is alive and has the same node ID ${newHost.node} as the new host. Cloned machines have the same ` +
         'engine ID, from which the node ID comes. On the new host, run: docker plugin disable -f openebs; rm /var/lib/openebs/node.json; ' +
         'docker plugin set openebs NODE_ID=NAME; docker plugin enable openebs. Then join again',
     );

@@ -3,7 +3,7 @@ import { few } from '../../lib/text.js';
 import type { NetworksRecord } from './record.js';
 import type { HostReport } from './routes.js';
 
-export interface SurveyedHost {
+export interface ObservedHost {
   readonly node: string;
   readonly name: string;
   /** Null if it does not answer. */
@@ -37,16 +37,16 @@ export interface CreationPlan {
   readonly conversions: readonly Conversion[];
 }
 
-type Answering = SurveyedHost & { readonly report: HostReport };
+type Answering = ObservedHost & { readonly report: HostReport };
 
 /** Returns the hosts that answer, and that let others use their engine. */
-export function participantsOf(hosts: readonly SurveyedHost[]): Answering[] {
+export function participantsOf(hosts: readonly ObservedHost[]): Answering[] {
   return hosts.filter((host): host is Answering => host.report?.sharesEngine === true);
 }
 
 export function planCreation(
   record: NetworksRecord | null,
-  hosts: readonly SurveyedHost[],
+  hosts: readonly ObservedHost[],
   request: NetworkRequest,
 ): CreationPlan {
   const taking = participantsOf(hosts);

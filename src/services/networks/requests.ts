@@ -16,7 +16,7 @@ import {
   type NetworkRequest,
   participantsOf,
   planCreation,
-  type SurveyedHost,
+  type ObservedHost,
 } from './plan.js';
 import { networkName, type NetworksRecord } from './record.js';
 import { applyRoute, type HostChange, reportRoute } from './routes.js';
@@ -56,12 +56,12 @@ export class NetworkRequests {
     const hosts =
       networks.length === 0
         ? []
-        : await this.#survey(
+        : await this.#observe(
             ctx,
             networks.map(({ name }) => name),
           );
     const views = networks.map(({ isEncrypted, isInternal, name }) => {
-      const localOf = ({ report }: SurveyedHost) => report?.networks.find((one) => one.name === name);
+      const localOf = ({ report }: ObservedHost) => report?.networks.find((one) => one.name === name);
       const connected = hosts.filter((host) => localOf(host)?.isPinned);
       return {
         name,
@@ -148,7 +148,7 @@ export class NetworkRequests {
         'not_found',
         `no network of all hosts has the name ${quote(name)}: see "docker openebs network ls"`,
       );
-    const all = await this.#survey(ctx, [name]);
+    const all = await this.#observe(ctx, [name]);
     rejectIfUsed(name, all, force);
     const hosts = participantsOf(all);
     const isShared = await this.#isSwarmShared(ctx, record, force);
@@ -198,7 +198,7 @@ export class NetworkRequests {
         'conflict',
         'a manager of a Swarm can run anything on its nodes, so the network needs the setting CLUSTER_API: run "docker openebs set CLUSTER_API=on" on each host',
       );
-    const [record, all] = await Promise.all([this.#deps.networks.fetch(ctx), this.#survey(ctx, [name])]);
+    const [record, all] = await Promise.all([this.#deps.networks.fetch(ctx), this.#observe(ctx, [name])]);
     const plan = planCreation(record, all, request);
     if (plan.blockers.length === 0) return { plan, hosts: participantsOf(all) };
     throw new AppError('conflict', ['nothing was changed:', ...plan.blockers.map((text) => `  ${text}`)]);
@@ -217,7 +217,7 @@ export class NetworkRequests {
   /** With one manager, the network would not survive the loss of its host. */
   #awaitManagers(ctx: Ctx, nodes: readonly string[]): Promise<void> {
     return this.#repeat(ctx, async () => {
-      const members = participantsOf(await this.#survey(ctx, [])).filter(
+      const members = participantsOf(await this.#observe(ctx, [])).filter(
         ({ report }) => report.swarm !== null,
       );
       const managers = members.filter(({ report }) => report.swarm?.isManager);
@@ -247,7 +247,7 @@ export class NetworkRequests {
     return this.#deps.link.request(ctx, node, applyRoute, change);
   }
 
-  #survey(ctx: Ctx, names: readonly string[]): Promise<SurveyedHost[]> {
+  #observe(ctx: Ctx, names: readonly string[]): Promise<ObservedHost[]> {
     const { link, liveness, records } = this.#deps;
     const hosts = records.nodeRecords().map(async ({ id: node }) => {
       const isUp = liveness.unavailableMs(node) === 0;
@@ -258,12 +258,12 @@ export class NetworkRequests {
   }
 }
 
-function describeAbsence({ name, report }: SurveyedHost): string {
+function describeAbsence({ name, report }: ObservedHost): string {
   if (report === null) return `host ${name} does not answer`;
   return `host ${name}: ${report.sharesEngine ? (report.problem ?? 'it connects within a minute') : 'its setting CLUSTER_API is off'}`;
 }
 
-function rejectIfUsed(name: string, hosts: readonly SurveyedHost[], force: boolean): void {
+function rejectIfUsed(name: string, hosts: readonly ObservedHost[], force: boolean): void {
   const users = hosts.flatMap(({ name: host, report }) =>
     (report?.networks ?? [])
       .filter(({ driver }) => driver === 'overlay')

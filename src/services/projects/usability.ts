@@ -161,8 +161,8 @@ function stateOfRemoved(deps: ProjectDeps, manifest: Manifest, volume: SavedVolu
   }
   if (!records.complete || records.volumes().some((one) => one.id === id))
     return { is: 'unknown', text: `cannot check volume ${name} yet: try again in a moment` };
-  const namesake = records.readableVolume(name) ? ` (the present volume ${name} is another one)` : '';
-  const text = `its volume ${name} was removed, and is no longer in the trash${namesake}`;
+  const nameConflict = records.readableVolume(name) ? ` (the present volume ${name} is another one)` : '';
+  const text = `its volume ${name} was removed, and is no longer in the trash${nameConflict}`;
   // Such as the volume of a service that the project had dropped before the snapshot.
   const isSpare = !isMounted && manifest.containers.length > 0;
   return isSpare ? { is: 'warning', text: `${text}: a rollback skips it` } : { is: 'blocker', text };

@@ -20,9 +20,9 @@ import {
   isInQuorum,
   isServing,
   newAddressOf,
-  type Survey,
-  type SurveyedMember,
-} from './survey.js';
+  type PoolObservation,
+  type ObservedMember,
+} from './observation.js';
 
 /** A full pool stops all its writers, so the warning must come early. */
 export const NEARLY_FULL = 0.75;
@@ -55,7 +55,7 @@ export interface MemberView {
   readonly mayStop: boolean;
 }
 
-/** What the cluster knows besides the survey. */
+/** What the cluster knows besides the observation. */
 export interface ClusterFacts {
   /** Volumes can be created in the pool. */
   readonly isRegistered: boolean;
@@ -73,8 +73,8 @@ interface Fault {
   readonly todo: string;
 }
 
-export function viewOf(survey: Survey, facts: ClusterFacts): PoolView {
-  const { ceph, members, record } = survey;
+export function viewOf(observation: PoolObservation, facts: ClusterFacts): PoolView {
+  const { ceph, members, record } = observation;
   const isCreating = facts.change === 'pool creation';
   return {
     name: record.name,
@@ -88,12 +88,12 @@ export function viewOf(survey: Survey, facts: ClusterFacts): PoolView {
     bytesToCopy: ceph ? bytesToCopy(ceph) : 0,
     survivesOneMore: ceph !== null && survivesOneMore(ceph),
     ...(ceph ? spaceOf(ceph) : { sizeBytes: 0, usedShare: 0 }),
-    summary: isCreating ? 'is being created' : summaryOf(survey, facts),
-    findings: isCreating || facts.change === 'pool removal' ? [] : [...findingsOf(survey, facts)],
+    summary: isCreating ? 'is being created' : summaryOf(observation, facts),
+    findings: isCreating || facts.change === 'pool removal' ? [] : [...findingsOf(observation, facts)],
   };
 }
 
-function summaryOf({ ceph, members }: Survey, { soleEtcdHost }: ClusterFacts): string {
+function summaryOf({ ceph, members }: PoolObservation, { soleEtcdHost }: ClusterFacts): string {
   if (ceph === null) return 'is down';
   const serving = members.filter((member) => isServing(ceph, member)).map(({ host }) => host);
   const healing = describeHealing(ceph);
@@ -124,11 +124,11 @@ function describeHealing(ceph: CephState): string | null {
   return `${roundSize(bytes).text} are being copied${speed > 0 ? `, for about ${span(Math.ceil(bytes / speed))} more` : ''}`;
 }
 
-function* findingsOf(survey: Survey, facts: ClusterFacts): Generator<Finding> {
-  const { ceph, members, record } = survey;
+function* findingsOf(observation: PoolObservation, facts: ClusterFacts): Generator<Finding> {
+  const { ceph, members, record } = observation;
   const object = `pool ${record.name}`;
-  const faults = members.flatMap((member) => faultOf(survey, member) ?? []);
-  yield* ceph === null ? [outageOf(survey, faults)] : findingsOnCopies(survey, ceph, faults);
+  const faults = members.flatMap((member) => faultOf(observation, member) ?? []);
+  yield* ceph === null ? [outageOf(observation, faults)] : findingsOnCopies(observation, ceph, faults);
   if (!facts.isRegistered)
     yield wrong(
       object,
@@ -145,10 +145,10 @@ function* findingsOf(survey: Survey, facts: ClusterFacts): Generator<Finding> {
       );
   if (ceph !== null) yield* findingsOnSpace(record.name, ceph, facts.promisedBytes);
   if (ceph !== null) yield* findingsOfCeph(record.name, ceph);
-  yield* findingsOnVersions(survey);
+  yield* findingsOnVersions(observation);
 }
 
-function outageOf({ record }: Survey, faults: readonly Fault[]): Finding {
+function outageOf({ record }: PoolObservation, faults: readonly Fault[]): Finding {
   const unexplained = {
     what: 'its hosts do not reach each other, or this host does not reach them',
     todo: `check ${portsOf(record)} between the hosts`,
@@ -158,8 +158,12 @@ function outageOf({ record }: Survey, faults: readonly Fault[]): Finding {
   return about({ isOutage: true }, wrong(`pool ${record.name}`, `is down: ${what}`, todo, meanwhile));
 }
 
-function* findingsOnCopies(survey: Survey, ceph: CephState, faults: readonly Fault[]): Generator<Finding> {
-  const { members, record } = survey;
+function* findingsOnCopies(
+  observation: PoolObservation,
+  ceph: CephState,
+  faults: readonly Fault[],
+): Generator<Finding> {
+  const { members, record } = observation;
   const copies = copiesOf(ceph);
   if (copies === COPIES && faults.length === 0) return;
   const healing = describeHealing(ceph);
@@ -173,7 +177,7 @@ function* findingsOnCopies(survey: Survey, ceph: CephState, faults: readonly Fau
   };
   const causes = [...faults, ...(members.length < COPIES ? [tooFew] : [])];
   const { todo, what } = joined(causes.length > 0 ? causes : [inProgress]);
-  const causedBy = members.filter((member) => faultOf(survey, member)).map(({ host }) => host);
+  const causedBy = members.filter((member) => faultOf(observation, member)).map(({ host }) => host);
   const finding = wrong(
     `pool ${record.name}`,
     `has ${describeCopies(ceph)}: ${what}`,
@@ -206,8 +210,8 @@ function joined(faults: readonly Fault[]): Fault {
   };
 }
 
-function faultOf(survey: Survey, member: SurveyedMember): Fault | null {
-  const { ceph, record } = survey;
+function faultOf(observation: PoolObservation, member: ObservedMember): Fault | null {
+  const { ceph, record } = observation;
   const { copy, host, node, report } = member;
   const [repair, add] = [
     `docker openebs pool repair ${record.name}`,
@@ -317,7 +321,7 @@ function* findingsOfCeph(name: string, { checks }: CephState): Generator<Finding
     );
 }
 
-function* findingsOnVersions({ members, record }: Survey): Generator<Finding> {
+function* findingsOnVersions({ members, record }: PoolObservation): Generator<Finding> {
   for (const { copy, report } of members) {
     const offered = report?.version ?? null;
     const older = Object.values(copy?.daemons ?? {}).find(

@@ -11,7 +11,7 @@ import type { CephState } from './ceph/state.js';
 import type { MemberFile } from './member/member-file.js';
 import type { CallHost } from './member/routes.js';
 import { isOfNode, type Member, POOL_KEY, type PoolRecord, poolRecord } from './record.js';
-import { membersOf, type Survey, type SurveyedMember } from './survey.js';
+import { membersOf, type PoolObservation, type ObservedMember } from './observation.js';
 
 export interface PoolDeps extends Pick<Core, 'cache' | 'ownState'> {
   readonly records: Pick<Core['records'], 'nodeName' | 'nodeRecords'>;
@@ -79,7 +79,7 @@ export class ReplicatedPool {
   }
 
   /** Asks Ceph and the hosts at the same time. What does not answer is null. */
-  async survey(ctx: Ctx, record: PoolRecord): Promise<Survey> {
+  async observe(ctx: Ctx, record: PoolRecord): Promise<PoolObservation> {
     const asked = new Map(record.members.map((member) => [member.name, this.#ask(ctx, record, member)]));
     const ceph = await (await this.admin(record)).observe(ctx).catch(() => null);
     ctx.signal.throwIfAborted();
@@ -106,7 +106,7 @@ export class ReplicatedPool {
     return (await Promise.all(found)).flat();
   }
 
-  async #ask(ctx: Ctx, { fsid }: PoolRecord, member: Member): Promise<SurveyedMember> {
+  async #ask(ctx: Ctx, { fsid }: PoolRecord, member: Member): Promise<ObservedMember> {
     const { call, records } = this.#deps;
     const node = this.nodeOf(member);
     const report = node === null ? null : await call(ctx, node, 'report', null).catch(() => null);

@@ -23,7 +23,7 @@ import { MIN_COPY_BYTES } from './member/blockers.js';
 import type { Medium } from './member/routes.js';
 import { recordOfFile } from './pool.js';
 import { COPIES, isOfNode, MAX_MEMBERS, type PoolRecord, settingsShape } from './record.js';
-import { hasMonitor } from './survey.js';
+import { hasMonitor } from './observation.js';
 
 export interface RequestDeps extends ChangeDeps {
   readonly operations: Pick<Core['operations'], 'begin' | 'running' | 'runningOf'>;
@@ -136,8 +136,8 @@ export class PoolRequests {
   async planRepair(ctx: Ctx, name: string): Promise<Pick<RepairPlan, 'actions' | 'blocker' | 'warning'>> {
     const deps = this.#deps;
     const record = await findRecord(ctx, deps, name);
-    const [survey, usable] = await Promise.all([deps.pool.survey(ctx, record), isUsable(deps, name)]);
-    const { actions, blocker, warning } = planRepair(survey, usable);
+    const [observation, usable] = await Promise.all([deps.pool.observe(ctx, record), isUsable(deps, name)]);
+    const { actions, blocker, warning } = planRepair(observation, usable);
     return { actions, blocker, warning };
   }
 
@@ -245,7 +245,7 @@ export class PoolRequests {
   }
 
   async #usualMedium(ctx: Ctx, record: PoolRecord): Promise<Medium> {
-    const copies = (await this.#deps.pool.survey(ctx, record)).members.flatMap(({ copy }) => copy ?? []);
+    const copies = (await this.#deps.pool.observe(ctx, record)).members.flatMap(({ copy }) => copy ?? []);
     if (copies.length > 0 && !copies.some(({ isOnDevice }) => isOnDevice))
       return { sizeBytes: Math.max(...copies.map(({ sizeBytes }) => sizeBytes)) };
     throw new AppError(

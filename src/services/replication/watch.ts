@@ -8,7 +8,7 @@ import type { ChangeDeps } from './changes/change.js';
 import { NEARLY_FULL, type PoolView, viewOf } from './health.js';
 import type { MemberFile } from './member/member-file.js';
 import { COPIES, COPIES_FOR_WRITE, isOfNode, type PoolRecord } from './record.js';
-import type { Survey } from './survey.js';
+import type { PoolObservation } from './observation.js';
 
 export type WatchDeps = ChangeDeps & Pick<Core, 'etcdHosts' | 'isBeingTakenDown' | 'liveness'>;
 
@@ -29,9 +29,9 @@ export class PoolWatch {
   readonly #life: Ctx;
   readonly #deps: WatchDeps;
   #last: { readonly view: PoolView; readonly atMs: number } | null = null;
-  /** Callers share a survey that is in progress. */
+  /** Callers share an observation that is in progress. */
   #asking: Promise<{
-    readonly survey: Survey;
+    readonly observation: PoolObservation;
     readonly view: PoolView;
     readonly isChanging: boolean;
   }> | null = null;
@@ -63,7 +63,7 @@ export class PoolWatch {
     const [own, asked] = await Promise.all([this.#deps.ownFile(), record && this.#ask(record)]);
     return {
       pool: asked?.view ?? null,
-      findings: own ? findingsOnCopy(own, this.#deps.node, asked?.survey ?? null) : [],
+      findings: own ? findingsOnCopy(own, this.#deps.node, asked?.observation ?? null) : [],
     };
   }
 
@@ -78,8 +78,8 @@ export class PoolWatch {
 
   #ask(record: PoolRecord) {
     const ask = async () => {
-      const [survey, change] = await Promise.all([
-        this.#deps.pool.survey(this.#life, record),
+      const [observation, change] = await Promise.all([
+        this.#deps.pool.observe(this.#life, record),
         this.#runningChange(),
       ]);
       const { cephPools, records } = this.#deps;
@@ -91,9 +91,9 @@ export class PoolWatch {
       const soleEtcdHost =
         etcdHost !== undefined && others.length === 0 ? records.nodeName(etcdHost) : undefined;
       const isRegistered = cephPools.has(record.name);
-      const view = viewOf(survey, { isRegistered, change, promisedBytes, soleEtcdHost });
+      const view = viewOf(observation, { isRegistered, change, promisedBytes, soleEtcdHost });
       this.#last = { view, atMs: performance.now() };
-      return { survey, view, isChanging: change !== null };
+      return { observation, view, isChanging: change !== null };
     };
     return (this.#asking ??= ask().finally(() => (this.#asking = null)));
   }
@@ -113,8 +113,8 @@ export class PoolWatch {
       node !== null && deps.liveness.unavailableMs(node) === 0 && !deps.liveness.isStopped(node);
     const first = record?.members.map((member) => deps.pool.nodeOf(member)).find(isUp);
     if (record === null || first !== deps.node || deps.isBeingTakenDown()) return;
-    const { isChanging, survey } = await this.#ask(record);
-    const { ceph } = survey;
+    const { isChanging, observation } = await this.#ask(record);
+    const { ceph } = observation;
     if (ceph === null) return;
     await deps.pool.noteMembers(ctx, record.fsid, ceph);
     const admin = await deps.pool.admin(record);
@@ -125,13 +125,13 @@ export class PoolWatch {
   }
 }
 
-/** @param survey of the cluster's pool */
-function findingsOnCopy(own: MemberFile, node: string, survey: Survey | null): Finding[] {
+/** @param observation of the cluster's pool */
+function findingsOnCopy(own: MemberFile, node: string, observation: PoolObservation | null): Finding[] {
   const { name } = own.pool;
   const remove = `docker openebs pool rm --old-copy ${name}`;
   if (!isOfNode(own, node))
     return [wrong(`pool ${name}`, 'this host has the copy of the host from which it was cloned', remove)];
-  if (survey === null)
+  if (observation === null)
     return [
       wrong(
         `pool ${name}`,
@@ -139,7 +139,7 @@ function findingsOnCopy(own: MemberFile, node: string, survey: Survey | null): F
         `if the records were lost, let all hosts of the pool join one cluster, and run "docker openebs pool repair ${name}". If the pool no longer needs this host: ${remove}`,
       ),
     ];
-  const { ceph, record } = survey;
+  const { ceph, record } = observation;
   const isJoining = own.daemons.osd === undefined;
   const isOld =
     record.fsid !== own.pool.fsid || (ceph !== null && !isJoining && osdOf(ceph, own)?.uuid !== own.osdUuid);

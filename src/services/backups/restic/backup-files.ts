@@ -30,8 +30,8 @@ function perlCalling(name: string): string[] {
 }
 
 /** Returns the program that starts `restic backup` of `/data` and of this many other files. */
-export function surveyWrapper(otherFiles: number): string[] {
-  return [...perlCalling('survey'), DATA_PATH, SPARSE_LIST_FILE, String(otherFiles)];
+export function scanWrapper(otherFiles: number): string[] {
+  return [...perlCalling('scan'), DATA_PATH, SPARSE_LIST_FILE, String(otherFiles)];
 }
 
 /**

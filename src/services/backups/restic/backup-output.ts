@@ -1,7 +1,7 @@
 /** Follows what one `restic backup` prints, and says whether its snapshot is complete. */
 import { parseJson } from '../../../lib/json.js';
 import { incompleteError, isHealed, type UnreadFile, unreadFileOf } from './failures.js';
-import { backupStatus, type ResticSummary, backupSummary, surveyMessage } from './messages.js';
+import { backupStatus, type ResticSummary, backupSummary, scanMessage } from './messages.js';
 import type { BackupRequest, RepositoryError } from './restic.js';
 
 export class BackupOutput {
@@ -21,7 +21,7 @@ export class BackupOutput {
     const status = backupStatus.safeParse(message).data;
     if (status)
       this.#request.onProgress?.(status.bytes_done, Math.max(status.bytes_done, status.total_bytes));
-    this.#expectedFiles = surveyMessage.safeParse(message).data?.files ?? this.#expectedFiles;
+    this.#expectedFiles = scanMessage.safeParse(message).data?.files ?? this.#expectedFiles;
     this.summary ??= backupSummary.safeParse(message).data;
   };
 

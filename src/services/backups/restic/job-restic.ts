@@ -18,7 +18,7 @@ import {
   parseSparseFiles,
   type SparseFile,
   sparseFilesCommand,
-  surveyWrapper,
+  scanWrapper,
   withMostHoles,
 } from './backup-files.js';
 import { BackupOutput } from './backup-output.js';
@@ -327,7 +327,7 @@ function backupCommand({ dataDirectory, files, identity, image, live }: BackupRe
     ...(image && imageAccessOf(image)),
     ...(tops.includes(DATA_PATH) && {
       keepsAttributes: true,
-      wrapper: live ? [] : surveyWrapper(files.length),
+      wrapper: live ? [] : scanWrapper(files.length),
     }),
     capabilities: READING.concat(hasOwners ? 'CHOWN' : [], image ? 'MKNOD' : []),
   };

@@ -18,7 +18,7 @@ const totals = z.object({
 export const configMessage = z.object({ id });
 
 /** The first line of the backup of a volume: how many files it must save (backup-files.ts). */
-export const surveyMessage = z.object({ message_type: z.literal('survey'), files: z.int() });
+export const scanMessage = z.object({ message_type: z.literal('scan'), files: z.int() });
 
 /** The progress of `backup`. */
 export const backupStatus = z.object({

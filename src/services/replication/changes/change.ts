@@ -11,7 +11,7 @@ import type { MemberFile } from '../member/member-file.js';
 import type { CallHost } from '../member/routes.js';
 import type { ReplicatedPool } from '../pool.js';
 import type { PoolRecord } from '../record.js';
-import type { Survey, SurveyedMember } from '../survey.js';
+import type { PoolObservation, ObservedMember } from '../observation.js';
 
 export interface ChangeDeps extends Pick<Core, 'node'> {
   readonly pool: ReplicatedPool;
@@ -68,22 +68,22 @@ export class Change<Parameters extends OfPool = OfPool, Checkpoint = unknown> {
     return this.deps.pool.admin(await this.record());
   }
 
-  async survey(): Promise<Survey> {
-    return this.deps.pool.survey(this.ctx, await this.record());
+  async observe(): Promise<PoolObservation> {
+    return this.deps.pool.observe(this.ctx, await this.record());
   }
 
   /**
-   * Like `survey`, but waits until Ceph knows its copies.
+   * Like `observe`, but waits until Ceph knows its copies.
    * @throws `unavailable`
    */
-  async surveyCopies(): Promise<Survey & { readonly ceph: CephState }> {
+  async observeCopies(): Promise<PoolObservation & { readonly ceph: CephState }> {
     const ceph = await this.until(({ groups }) =>
       groups?.every(({ holders }) => holders !== null)
         ? null
         : 'the hosts of the pool still compare their copies',
     );
     await this.deps.pool.noteMembers(this.ctx, this.fsid, ceph);
-    return { ...(await this.survey()), ceph };
+    return { ...(await this.observe()), ceph };
   }
 
   /**
@@ -154,7 +154,7 @@ export async function rejectIfNotFirst({ ctx, deps, operation }: Change): Promis
 }
 
 /** @throws `conflict` if the member's host is not in the cluster */
-export function nodeOf({ host, node }: SurveyedMember, { name }: OfPool): string {
+export function nodeOf({ host, node }: ObservedMember, { name }: OfPool): string {
   if (node !== null) return node;
   throw new AppError(
     'conflict',

@@ -5,7 +5,7 @@ import { CLIENT_USER, RBD_POOL } from '../ceph/admin.js';
 import { FULL_SHARE } from '../ceph/configuration.js';
 import { type CephState, copiesOf, keepsQuorumWithout, osdOf } from '../ceph/state.js';
 import { COPIES, drainPortOf, type Member, monitorAddress, portsOf } from '../record.js';
-import { isInQuorum, isServing, type SurveyedMember } from '../survey.js';
+import { isInQuorum, isServing, type ObservedMember } from '../observation.js';
 import type { Change } from './change.js';
 import type { CheckedHost } from './host-checks.js';
 
@@ -70,7 +70,7 @@ export async function register(change: Change, isDefault: boolean): Promise<stri
 }
 
 /** Returns why the other hosts cannot take the data of this one; null if they can. */
-export function evacuationBlocker(name: string, ceph: CephState, member: SurveyedMember): string | null {
+export function evacuationBlocker(name: string, ceph: CephState, member: ObservedMember): string | null {
   const own = osdOf(ceph, member);
   const others = ceph.osds.filter((one) => one !== own && one.isUp && one.isIn);
   if (others.length < COPIES)
@@ -82,7 +82,7 @@ export function evacuationBlocker(name: string, ceph: CephState, member: Surveye
 }
 
 /** Waits until the other hosts have three copies of everything. */
-export async function evacuate(change: Change, member: SurveyedMember): Promise<void> {
+export async function evacuate(change: Change, member: ObservedMember): Promise<void> {
   const admin = await change.admin();
   const osd = osdOf(await admin.observe(change.ctx), member);
   if (osd === undefined) return;
@@ -99,10 +99,10 @@ export async function evacuate(change: Change, member: SurveyedMember): Promise<
  * @param leastCopies how many complete copies the other hosts must have
  * @throws `conflict`, and changes nothing, if the pool needs the host
  */
-export async function dropMember(change: Change, member: SurveyedMember, leastCopies: number): Promise<void> {
+export async function dropMember(change: Change, member: ObservedMember, leastCopies: number): Promise<void> {
   const { ctx, deps, fsid } = change;
   const admin = await change.admin();
-  const { ceph } = await change.surveyCopies();
+  const { ceph } = await change.observeCopies();
   const blocker = dropBlocker(ceph, member, leastCopies);
   if (blocker !== null) throw new AppError('conflict', `pool ${change.operation.parameters.name} ${blocker}`);
   const osd = osdOf(ceph, member);
@@ -118,7 +118,7 @@ export async function dropMember(change: Change, member: SurveyedMember, leastCo
 }
 
 /** Returns a clause about the pool; null if it can do without the member. */
-export function dropBlocker(ceph: CephState, member: SurveyedMember, leastCopies: number): string | null {
+export function dropBlocker(ceph: CephState, member: ObservedMember, leastCopies: number): string | null {
   const osd = osdOf(ceph, member);
   const copies = osd === undefined ? COPIES : (copiesOf(ceph, [osd.id]) ?? 0);
   if (copies === 0)

@@ -6,7 +6,7 @@ import { compareVersions } from '../ceph/admin.js';
 import { osdOf } from '../ceph/state.js';
 import { mediumShape } from '../member/routes.js';
 import { COPIES, COPIES_FOR_WRITE, isOfNode, MAX_MEMBERS, memberShape, settingsShape } from '../record.js';
-import { hasWorkingCopy, isInQuorum, type Survey, type SurveyedMember } from '../survey.js';
+import { hasWorkingCopy, isInQuorum, type PoolObservation, type ObservedMember } from '../observation.js';
 import { Change, type ChangeDeps, ofPool, rejectIfNotFirst, stepsWith } from './change.js';
 import { type CheckedHost, checkHosts } from './host-checks.js';
 import {
@@ -55,13 +55,13 @@ export function additionKind(deps: ChangeDeps): OperationKind<AdditionParameters
 }
 
 /** Those whose hosts were removed from the cluster, and the broken copy of the host that is added again. */
-function lostMembers({ ceph, members }: Survey, node: string): SurveyedMember[] {
+function lostMembers({ ceph, members }: PoolObservation, node: string): ObservedMember[] {
   return members.filter(
     (member) => (member.node === null || member.node === node) && !hasWorkingCopy(ceph, member),
   );
 }
 
-function leastCopiesFor(member: SurveyedMember, { force }: AdditionParameters): number {
+function leastCopiesFor(member: ObservedMember, { force }: AdditionParameters): number {
   return force || member.node === null ? 1 : COPIES_FOR_WRITE;
 }
 
@@ -69,8 +69,8 @@ async function checkAddition(change: Addition): Promise<void> {
   const { ctx, operation } = change;
   const { force, medium, name, node } = operation.parameters;
   await rejectIfNotFirst(change);
-  const survey = await change.surveyCopies();
-  const { ceph, members, record } = survey;
+  const observation = await change.observeCopies();
+  const { ceph, members, record } = observation;
   const own = members.find((member) => member.node === node);
   if (own && hasWorkingCopy(ceph, own))
     throw new AppError('conflict', `host ${own.host} has a working copy of pool ${name}`);
@@ -79,7 +79,7 @@ async function checkAddition(change: Addition): Promise<void> {
       'conflict',
       `the disk of host ${own.host} shows no fault: it is starting, or the other hosts do not reach it. To replace its copy anyway, add --force`,
     );
-  const lost = lostMembers(survey, node);
+  const lost = lostMembers(observation, node);
   for (const member of lost) {
     const blocker = dropBlocker(ceph, member, leastCopiesFor(member, operation.parameters));
     if (blocker !== null)
@@ -104,7 +104,7 @@ async function loadImage(change: Addition): Promise<void> {
   const { ctx, deps, operation } = change;
   const { name, node } = operation.parameters;
   const version = await deps.call(ctx, node, 'loadImage', null);
-  const running = (await change.survey()).members.flatMap(({ copy }) => copy?.daemons.mon?.version ?? []);
+  const running = (await change.observe()).members.flatMap(({ copy }) => copy?.daemons.mon?.version ?? []);
   const other = running.find((one) => one.release !== version.release || compareVersions(version, one) < 0);
   if (other === undefined) return;
   const remedy =
@@ -120,7 +120,7 @@ async function loadImage(change: Addition): Promise<void> {
 async function dropLostCopies(change: Addition): Promise<void> {
   const { ctx, deps, fsid, operation } = change;
   const { node } = operation.parameters;
-  for (const member of lostMembers(await change.surveyCopies(), node))
+  for (const member of lostMembers(await change.observeCopies(), node))
     await dropMember(change, member, leastCopiesFor(member, operation.parameters));
   if (await isMember(change))
     throw new AppError(
@@ -169,7 +169,7 @@ export type DepartureParameters = z.infer<typeof departureParameters>;
 export function departureKind(deps: ChangeDeps): OperationKind<DepartureParameters> {
   const step = stepsWith<DepartureParameters>(deps);
   const find = async (change: Change<DepartureParameters>) =>
-    (await change.survey()).members.find((member) => isOfNode(member, change.operation.parameters.node));
+    (await change.observe()).members.find((member) => isOfNode(member, change.operation.parameters.node));
   const takeOut = step('taking the host out of the pool', async (change) => {
     const member = await find(change);
     if (member) await dropMember(change, member, COPIES);
@@ -183,7 +183,7 @@ export function departureKind(deps: ChangeDeps): OperationKind<DepartureParamete
       step('checking the other hosts', async (change) => {
         const { name, node } = change.operation.parameters;
         await rejectIfNotFirst(change);
-        const { ceph, members } = await change.surveyCopies();
+        const { ceph, members } = await change.observeCopies();
         const member = members.find((one) => isOfNode(one, node));
         const blocker = member && evacuationBlocker(name, ceph, member);
         if (blocker) throw new AppError('in_use', `host ${member.host} is still needed, because ${blocker}`);

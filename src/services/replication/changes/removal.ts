@@ -3,7 +3,7 @@ import { z } from 'zod';
 import { AppError } from '../../../errors.js';
 import type { OperationKind } from '../../../operations/operation.js';
 import { rejectIfUsed } from '../../../volumes/pools/pool-usage.js';
-import { hostsOf } from '../survey.js';
+import { hostsOf } from '../observation.js';
 import { type Change, type ChangeDeps, ofPool, rejectIfNotFirst, stepsWith } from './change.js';
 
 const parameters = ofPool.extend({
@@ -38,7 +38,7 @@ async function check(change: Removal): Promise<void> {
   const { ctx, deps, operation } = change;
   const { force, name } = operation.parameters;
   await rejectIfNotFirst(change);
-  const { ceph, members } = await change.survey();
+  const { ceph, members } = await change.observe();
   const hint = `. If the pool is lost for good: docker openebs pool rm --force ${name}`;
   const volumes = [...deps.records.volumes(), ...deps.records.trash.all().map(({ volume }) => volume)];
   const own = volumes.filter(({ replicas }) =>

@@ -10,9 +10,9 @@ import {
   isInQuorum,
   isServing,
   newAddressOf,
-  type Survey,
-  type SurveyedMember,
-} from '../survey.js';
+  type PoolObservation,
+  type ObservedMember,
+} from '../observation.js';
 import { evacuationBlocker } from './members.js';
 
 export interface RepairPlan {
@@ -21,9 +21,9 @@ export interface RepairPlan {
   /** The list that each monitor gets while it is stopped; null if theirs is right. */
   readonly monitors: readonly Member[] | null;
   /** The hosts whose monitors do not start. They get new ones. */
-  readonly brokenMonitors: readonly SurveyedMember[];
+  readonly brokenMonitors: readonly ObservedMember[];
   /** The members whose hosts are no longer in the cluster. */
-  readonly removed: readonly SurveyedMember[];
+  readonly removed: readonly ObservedMember[];
   /** What it does, for users. */
   readonly actions: readonly string[];
   /** What the user must agree to; null if nothing can be lost. */
@@ -40,19 +40,19 @@ const NOTHING: RepairPlan = {
 };
 
 /** @param isUsable the cluster's hosts have the pool's key, and it is marked as theirs */
-export function planRepair(survey: Survey, isUsable: boolean): RepairPlan {
-  const { ceph, members, record } = survey;
+export function planRepair(observation: PoolObservation, isUsable: boolean): RepairPlan {
+  const { ceph, members, record } = observation;
   const removed = members.filter(({ node }) => node === null);
   const moved = members.filter((member) => newAddressOf(member) !== null);
   const brokenMonitors = members.filter(
-    (member) => !moved.includes(member) && hasBrokenMonitor(survey, member),
+    (member) => !moved.includes(member) && hasBrokenMonitor(observation, member),
   );
   // Without a majority, only a list without them lets the other monitors go on.
   const abandoned = ceph === null ? [...removed, ...members.filter(hasLostMonitor)] : [];
   const kept = members.filter((member) => !abandoned.includes(member));
   const needsList = moved.length > 0 || abandoned.length > 0;
   const running = removed.filter((member) => ceph !== null && isStillRunning(ceph, member));
-  const blocker = findBlocker(survey, { removed, running, kept, needsList });
+  const blocker = findBlocker(observation, { removed, running, kept, needsList });
   if (blocker !== null) return { ...NOTHING, blocker };
   // An earlier repair was interrupted.
   const isAlone = ceph?.monitors.length === 1 && ceph.copiesForWrite > 1;
@@ -81,28 +81,28 @@ export function isStillRunning(ceph: CephState, member: Member): boolean {
   return isServing(ceph, member) && hasMonitor(ceph, member);
 }
 
-function hasBrokenMonitor({ ceph }: Survey, member: SurveyedMember): boolean {
+function hasBrokenMonitor({ ceph }: PoolObservation, member: ObservedMember): boolean {
   if (member.copy === null || isInQuorum(ceph, member)) return false;
   if (ceph === null) return hasLostMonitor(member);
   return member.copy.daemons.mon?.problem !== null || !hasMonitor(ceph, member);
 }
 
 /** A monitor that only crashes may have the newest maps, so without a majority nothing replaces it. */
-function hasLostMonitor({ copy, report }: SurveyedMember): boolean {
+function hasLostMonitor({ copy, report }: ObservedMember): boolean {
   return report !== null && (copy === null || copy.daemons.mon?.problem?.code === 'file_missing');
 }
 
 interface Situation {
-  readonly removed: readonly SurveyedMember[];
+  readonly removed: readonly ObservedMember[];
   /** Those of the removed ones that still work. */
-  readonly running: readonly SurveyedMember[];
+  readonly running: readonly ObservedMember[];
   /** Those that have a monitor afterwards. */
-  readonly kept: readonly SurveyedMember[];
+  readonly kept: readonly ObservedMember[];
   readonly needsList: boolean;
 }
 
 function findBlocker(
-  { ceph, record }: Survey,
+  { ceph, record }: PoolObservation,
   { kept, needsList, removed, running }: Situation,
 ): string | null {
   if (running.length > 1)
@@ -124,12 +124,12 @@ function findBlocker(
   return `pool ${record.name} needs ${hostsOf(silent)}. If a host is lost for good, run "docker openebs host rm --force HOST", and then this command again`;
 }
 
-function warningForRunning([member]: readonly SurveyedMember[]): string | null {
+function warningForRunning([member]: readonly ObservedMember[]): string | null {
   if (member === undefined) return null;
   return `Host ${member.host} is not in this cluster, but its copy works. To keep that copy, let the host join first.`;
 }
 
-function warningFor(kept: readonly SurveyedMember[], removed: readonly SurveyedMember[]): string {
+function warningFor(kept: readonly ObservedMember[], removed: readonly ObservedMember[]): string {
   return [
     `The pool continues with what it has on ${hostsOf(kept)}. Writes that only other hosts have received are lost.`,
     ...(removed.length > 0 ? [`Never start ${hostsOf(removed)} again with the old disks.`] : []),

@@ -7,7 +7,7 @@ import type { OperationKind } from '../../../operations/operation.js';
 import { osdOf } from '../ceph/state.js';
 import { recordOfFile } from '../pool.js';
 import { COPIES, COPIES_FOR_WRITE, membersShape, monitorAddress, type PoolRecord } from '../record.js';
-import { hasMonitor, newAddressOf, type SurveyedMember } from '../survey.js';
+import { hasMonitor, newAddressOf, type ObservedMember } from '../observation.js';
 import { type Change, type ChangeDeps, nodeOf, ofPool, rejectIfNotFirst, stepsWith } from './change.js';
 import { dropMember, evacuate, register, startMonitors } from './members.js';
 import { isStillRunning, planRepair } from './repair-plan.js';
@@ -67,8 +67,8 @@ async function check(change: Repair): Promise<void> {
   const { agreed, name } = operation.parameters;
   await rejectIfNotFirst(change);
   const record = await findRecord(ctx, deps, name);
-  const survey = await deps.pool.survey(ctx, record);
-  const { brokenMonitors, monitors, blocker, warning } = planRepair(survey, true);
+  const observation = await deps.pool.observe(ctx, record);
+  const { brokenMonitors, monitors, blocker, warning } = planRepair(observation, true);
   if (blocker !== null) throw new AppError('conflict', `nothing was changed, because ${blocker}`);
   if (warning !== null && warning !== agreed)
     throw new AppError(
@@ -87,9 +87,9 @@ async function setMonitors(change: Repair): Promise<void> {
   const { ctx, deps, fsid, operation } = change;
   const { monitors } = operation.checkpoint();
   if (monitors === null) return;
-  const listed = ({ name }: Pick<SurveyedMember, 'name'>) => monitors.find((one) => one.name === name);
+  const listed = ({ name }: Pick<ObservedMember, 'name'>) => monitors.find((one) => one.name === name);
   const record = await change.record();
-  const { members } = await deps.pool.survey(ctx, record);
+  const { members } = await deps.pool.observe(ctx, record);
   const monitorMap = { id: operation.id, members: monitors };
   await change.onEach(
     members.filter((member) => member.copy !== null && listed(member)),
@@ -124,7 +124,7 @@ async function replaceMonitors(change: Repair): Promise<void> {
   const { ctx, deps, fsid, operation } = change;
   for (const name of operation.checkpoint().brokenMonitors) {
     const ceph = await change.until(() => null);
-    const member = (await change.survey()).members.find((one) => one.name === name);
+    const member = (await change.observe()).members.find((one) => one.name === name);
     if (member === undefined || ceph.monitors.some((one) => one.name === name && one.isInQuorum)) continue;
     const node = nodeOf(member, operation.parameters);
     const own = { name, address: newAddressOf(member) ?? member.address };
@@ -140,9 +140,9 @@ async function dropRemoved(change: Repair): Promise<void> {
   const { ctx } = change;
   const admin = await change.admin();
   const before = await change.until(() => null);
-  const { members } = await change.survey();
+  const { members } = await change.observe();
   const removed = members.filter(({ node }) => node === null);
-  const isAbandoned = (member: SurveyedMember) =>
+  const isAbandoned = (member: ObservedMember) =>
     (member.node === null || member.copy === null) && !hasMonitor(before, member);
   for (const osd of members.filter(isAbandoned).flatMap((member) => osdOf(before, member) ?? []))
     await admin.markDown(ctx, osd);
@@ -157,7 +157,7 @@ async function finish(change: Repair): Promise<void> {
   const { ctx, deps, operation } = change;
   const { agreed, name } = operation.parameters;
   const admin = await change.admin();
-  const { ceph } = await change.surveyCopies();
+  const { ceph } = await change.observeCopies();
   // watch.ts ends this when a second copy is complete.
   if (agreed !== null && ceph.monitors.length < COPIES_FOR_WRITE) await admin.setCopiesForWrite(ctx, 1);
   for (const { id } of (ceph.groups ?? []).filter(({ states }) => states.includes('inconsistent')))

@@ -7,7 +7,7 @@ import { compareVersions, versionShape } from '../ceph/admin.js';
 import type { Daemon } from '../ceph/configuration.js';
 import { type CephState, copiesOf, osdOf } from '../ceph/state.js';
 import { COPIES_FOR_WRITE } from '../record.js';
-import { hostsOf, isInQuorum, isServing, type SurveyedMember } from '../survey.js';
+import { hostsOf, isInQuorum, isServing, type ObservedMember } from '../observation.js';
 import {
   type Change,
   type ChangeDeps,
@@ -22,12 +22,12 @@ import {
 async function oneAtATime(
   change: Change,
   daemon: Daemon,
-  members: readonly SurveyedMember[],
-  restart: (member: SurveyedMember) => Promise<void>,
+  members: readonly ObservedMember[],
+  restart: (member: ObservedMember) => Promise<void>,
 ): Promise<void> {
   const waiting = new Set(members);
   while (waiting.size > 0) {
-    const free: SurveyedMember[] = [];
+    const free: ObservedMember[] = [];
     await change.until(async (ceph) => {
       for (const member of waiting)
         if (free.length === 0 && (await mayStop(change, ceph, daemon, member))) free.push(member);
@@ -42,7 +42,7 @@ async function oneAtATime(
   }
 }
 
-function isStopped({ copy }: SurveyedMember, daemon: Daemon): boolean {
+function isStopped({ copy }: ObservedMember, daemon: Daemon): boolean {
   return copy?.daemons[daemon]?.problem !== null;
 }
 
@@ -52,7 +52,7 @@ async function mayStop(
   change: Change,
   ceph: CephState,
   daemon: Daemon,
-  member: SurveyedMember,
+  member: ObservedMember,
 ): Promise<boolean> {
   if (daemon === 'mgr') return true;
   const admin = await change.admin();
@@ -84,7 +84,7 @@ async function checkResize(change: Change<ResizeParameters>): Promise<void> {
   const { name, sizeBytes } = operation.parameters;
   await rejectIfNotFirst(change);
   const reject = (why: string) => new AppError('conflict', `nothing was changed, because ${why}`);
-  const members = (await change.survey()).members.filter(({ copy }) => copy !== null);
+  const members = (await change.observe()).members.filter(({ copy }) => copy !== null);
   const files = members.flatMap(({ copy }) => (copy?.isOnDevice === false ? copy.sizeBytes : []));
   if (sizeBytes === null && files.length === members.length)
     throw reject(`pool ${name} is in files: give their new size`);
@@ -106,11 +106,11 @@ async function checkResize(change: Change<ResizeParameters>): Promise<void> {
 async function grow(change: Change<ResizeParameters>): Promise<void> {
   const { ctx, deps, fsid, operation } = change;
   const { sizeBytes } = operation.parameters;
-  const { members } = await change.survey();
-  const growCopy = (member: SurveyedMember) =>
+  const { members } = await change.observe();
+  const growCopy = (member: ObservedMember) =>
     deps.call(ctx, nodeOf(member, operation.parameters), 'grow', { fsid, sizeBytes });
   const stopped = members.filter((member) => isStopped(member, 'osd'));
-  const missed: SurveyedMember[] = [];
+  const missed: ObservedMember[] = [];
   // One that has stopped for lack of space starts again. A broken one must not keep the others from growing.
   for (const member of stopped)
     if (member.copy === null || !(await growCopy(member).catch(() => 0))) missed.push(member);
@@ -129,7 +129,7 @@ async function grow(change: Change<ResizeParameters>): Promise<void> {
     },
   );
   const admin = await change.admin();
-  const { osds } = await change.surveyCopies().then(({ ceph }) => ceph);
+  const { osds } = await change.observeCopies().then(({ ceph }) => ceph);
   for (const osd of osds.filter((one) => one.sizeBytes > 0)) await admin.weigh(ctx, osd);
   change.note('resize', sizeBytes === null ? {} : { size: roundSize(sizeBytes).text });
   if (missed.length > 0)
@@ -174,7 +174,7 @@ async function checkUpgrade(change: Upgrade): Promise<void> {
   const { ctx, deps, operation } = change;
   await rejectIfNotFirst(change);
   const reject = (why: string) => new AppError('conflict', `nothing was changed, because ${why}`);
-  const { members } = await change.survey();
+  const { members } = await change.observe();
   const absent = members.filter(({ copy }) => copy === null);
   if (absent.length > 0)
     throw reject(`an upgrade needs ${hostsOf(absent)}: "docker openebs status" says what to do`);
@@ -201,10 +201,10 @@ async function checkUpgrade(change: Upgrade): Promise<void> {
 
 async function upgradeAll(change: Upgrade, daemon: Daemon): Promise<void> {
   const { ctx, deps, fsid, operation } = change;
-  const { ceph: before, members } = await change.survey();
+  const { ceph: before, members } = await change.observe();
   const older = members.filter(({ copy }) => copy?.daemons[daemon]?.isCurrent !== true);
   const works = { mon: isInQuorum, mgr: (ceph: CephState) => ceph.hasManager, osd: isServing }[daemon];
-  const untilBack = (member: SurveyedMember) =>
+  const untilBack = (member: ObservedMember) =>
     change.until((ceph) =>
       works(ceph, member)
         ? null
@@ -213,9 +213,9 @@ async function upgradeAll(change: Upgrade, daemon: Daemon): Promise<void> {
   // A daemon that fails with the new version must keep the others on the old one, also in a repeated step.
   if (before !== null && daemon !== 'mgr' && older.length > 0)
     for (const member of members.filter((one) => !older.includes(one))) await untilBack(member);
-  const upgrade = async (member: SurveyedMember) => {
+  const upgrade = async (member: ObservedMember) => {
     await deps.call(ctx, nodeOf(member, operation.parameters), 'upgrade', { fsid, daemon });
-    if (daemon !== 'mon' || (await change.survey()).ceph !== null) await untilBack(member);
+    if (daemon !== 'mon' || (await change.observe()).ceph !== null) await untilBack(member);
   };
   // If their image was removed, Ceph answers only after this.
   const stopped = older.filter((member) => isStopped(member, daemon));

@@ -15,7 +15,7 @@ import type { CallHost, Copy, DaemonProblem } from '../../../../src/services/rep
 import { type PoolDeps, ReplicatedPool } from '../../../../src/services/replication/pool.js';
 import { type PoolRecord, settingsShape } from '../../../../src/services/replication/record.js';
 import { PoolRequests, type RequestDeps } from '../../../../src/services/replication/requests.js';
-import type { Survey } from '../../../../src/services/replication/survey.js';
+import type { PoolObservation } from '../../../../src/services/replication/observation.js';
 import { stub } from '../../../support/stub.js';
 import { createMemoryState } from '../../memory-state.js';
 import { ctx } from '../../volume-host.js';
@@ -158,8 +158,8 @@ export class ModelPool {
     return (await this.pool.fetch(ctx))!;
   }
 
-  async survey(): Promise<Survey> {
-    return this.pool.survey(ctx, await this.record());
+  async observe(): Promise<PoolObservation> {
+    return this.pool.observe(ctx, await this.record());
   }
 
   copyOf(node: string): Copy {

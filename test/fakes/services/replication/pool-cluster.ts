@@ -73,7 +73,7 @@ export class PoolCluster extends UndoCluster {
       const { pool } = this.#ofOne!;
       const record = await pool.fetch(ctx);
       const facts = { isRegistered: this.registered !== null, change: null, promisedBytes: 0 };
-      return record && viewOf(await pool.survey(ctx, record), facts);
+      return record && viewOf(await pool.observe(ctx, record), facts);
     });
   }
 

@@ -30,7 +30,7 @@ function call(name: string, ...words: string[]): string {
   return execFileSync('perl', [...perl, ...words], { encoding: 'utf8', stdio: 'pipe' });
 }
 
-const survey = () => call('survey', at('data'), at('list'), '1', 'echo', 'backup');
+const scan = () => call('scan', at('data'), at('list'), '1', 'echo', 'backup');
 const writeSparse = (...dump: string[]) =>
   call('write_sparse', at('target'), at('list'), at('data'), ...dump);
 
@@ -39,7 +39,7 @@ it('counts regular files as restic does, and lists the first link of each sparse
   fs.symlinkSync('disks', at('data/soft'));
   fs.writeFileSync(at('data/zeros'), Buffer.alloc(MIB));
   // The description and the list count too.
-  expect(survey()).toBe('{"message_type":"survey","files":5}\nbackup --tag=files=5\n');
+  expect(scan()).toBe('{"message_type":"scan","files":5}\nbackup --tag=files=5\n');
   expect(parseSparseFiles(fs.readFileSync(at('list'), 'utf8'))).toMatchObject([
     { sizeBytes: 4 * MIB + 1, hexPath: hexOf('/disks/vm') },
   ]);
@@ -49,12 +49,12 @@ it('counts what it cannot read as a file, and writes no empty list', () => {
   const script =
     'rm disks/vm; for level in $(seq 22); do mkdir above; mv disks above/$0; mv above disks; done';
   execFileSync('sh', ['-c', script, 'd'.repeat(200)], { cwd: at('data') });
-  expect(survey()).toContain('--tag=files=2');
+  expect(scan()).toContain('--tag=files=2');
   expect(fs.existsSync(at('list'))).toBe(false);
 });
 
 it('writes the content with its short holes, also over the file of an earlier attempt', () => {
-  survey();
+  scan();
   fs.mkdirSync(at('target/disks'));
   fs.writeFileSync(at('target/disks/vm'), Buffer.alloc(MIB, 1));
   writeSparse('cat');
@@ -63,7 +63,7 @@ it('writes the content with its short holes, also over the file of an earlier at
 });
 
 it('leaves no part of a file whose download fails', () => {
-  survey();
+  scan();
   writeSparse('sh', '-c', 'echo part; exit 1');
   expect(fs.readdirSync(at('target/disks'))).toEqual([]);
 });

@@ -61,7 +61,10 @@ describe('a repair', () => {
     ['the intact backup is older', [backup('good'), backup('bad')]],
     ['the later backup is damaged too', [backup('bad1'), backup('bad2')]],
     ['the later backup is of another volume', [backup('bad'), backup('good', { name: 'web' })]],
-    ['the later backup is of a namesake', [backup('bad'), backup('good', { lineage: 'other' })]],
+    [
+      'the later backup is of another volume with its name',
+      [backup('bad'), backup('good', { lineage: 'other' })],
+    ],
     ['the later backup is of a project with that name', [backup('bad'), files('good', 5)]],
     ['the later backup of a project has no files', [files('bad', 5), files('good', 1)]],
     ['only some are replaced', [backup('bad1'), backup('good'), backup('bad2')]],

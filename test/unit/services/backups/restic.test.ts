@@ -331,9 +331,9 @@ it('removes backups in batches, and asks an append-only repository only for the 
 });
 
 it('fails if restic saves fewer files than the job has counted, although it reports no error', async () => {
-  scripts['backup'] = () => ({ code: 0, output: `{"message_type":"survey","files":1}\n${SUMMARY}` });
+  scripts['backup'] = () => ({ code: 0, output: `{"message_type":"scan","files":1}\n${SUMMARY}` });
   await expect(restic.backup(ctx, repository, request)).rejects.toMatchObject({ problem: 'incomplete' });
-  expect(jobsOf('backup')[0]?.command.join(' ')).toMatch(/confine perl .*BackupFiles::survey.* restic /);
+  expect(jobsOf('backup')[0]?.command.join(' ')).toMatch(/confine perl .*BackupFiles::scan.* restic /);
 });
 
 it('names a path that is too long, without JSON', async () => {

@@ -2,7 +2,7 @@
 import { describe, expect, it } from 'vitest';
 import type { ManagedNode } from '../../../../src/docker/swarm-control.js';
 import { chooseAddressPool } from '../../../../src/services/networks/interfaces.js';
-import { planCreation, type SurveyedHost } from '../../../../src/services/networks/plan.js';
+import { planCreation, type ObservedHost } from '../../../../src/services/networks/plan.js';
 import { HOST_LABEL, nextRoleStep } from '../../../../src/services/networks/roles.js';
 import type { HostReport } from '../../../../src/services/networks/routes.js';
 
@@ -65,7 +65,7 @@ describe('the roles in the Swarm', () => {
 
 describe('the plan of a network', () => {
   const request = { name: 'proxy', isInternal: false, isEncrypted: false };
-  const host = (name: string, more: Partial<HostReport> = {}): SurveyedHost => {
+  const host = (name: string, more: Partial<HostReport> = {}): ObservedHost => {
     const own = { address: '10.0.0.1', mtu: 1500, subnets: [] };
     const report = {
       sharesEngine: true,

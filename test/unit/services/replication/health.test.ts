@@ -22,7 +22,7 @@ const withGroup = (holders: number[] | null, ...states: string[]) =>
 async function viewAfter(arrange: Arrange, nodes = THREE): Promise<PoolView> {
   const model = await ModelPool.on(nodes);
   arrange(model);
-  return viewOf(await model.survey(), {
+  return viewOf(await model.observe(), {
     isRegistered: model.registered !== null,
     change: null,
     promisedBytes: 0,

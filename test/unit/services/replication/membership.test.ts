@@ -272,10 +272,10 @@ describe('adding a host', () => {
     const observe = vi.spyOn(model.admin, 'observe');
     const { osds, ...joined } = await model.admin.observe(ctx);
     model.ceph.monitors = model.ceph.monitors.filter((one) => one.name !== name);
-    const survey = model.pool.survey.bind(model.pool);
+    const observePool = model.pool.observe.bind(model.pool);
     at(model, 'giving up lost copies', () =>
-      vi.spyOn(model.pool, 'survey').mockImplementationOnce(async (...call) => {
-        const found = await survey(...call);
+      vi.spyOn(model.pool, 'observe').mockImplementationOnce(async (...call) => {
+        const found = await observePool(...call);
         observe.mockResolvedValue({ ...joined, osds });
         return found;
       }),

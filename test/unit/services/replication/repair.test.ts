@@ -244,7 +244,7 @@ it('also asks the monitors that this host knows, if they are of the same pool', 
   const counts: number[] = [];
   for (const fsid of [own.pool.fsid, 'another']) {
     model.ownFile = { ...own, pool: { ...own.pool, fsid } };
-    await model.survey();
+    await model.observe();
     counts.push(model.monitorsTried.length);
   }
   expect(counts).toEqual([4, 3]);

@@ -59,12 +59,15 @@ function holdUploads({ restic }: BackupCluster) {
   return { reached: reached.promise, goOn: held.abort.bind(held) };
 }
 
-it.each(['local', 'rclone'])('takes no options from a namesake of the driver %s', async (Driver) => {
-  const cluster = await start();
-  cluster.volumeFields = { Driver, Status: undefined, Options: { o: 'password=hidden' } };
-  await cluster.backUp('db');
-  expect(cluster.restic.stored[0]!.files['/openebs/volume.json']).not.toContain('hidden');
-});
+it.each(['local', 'rclone'])(
+  'takes no options from a volume with the same name and the driver %s',
+  async (Driver) => {
+    const cluster = await start();
+    cluster.volumeFields = { Driver, Status: undefined, Options: { o: 'password=hidden' } };
+    await cluster.backUp('db');
+    expect(cluster.restic.stored[0]!.files['/openebs/volume.json']).not.toContain('hidden');
+  },
+);
 
 it('backs up a volume in use with its options and labels, and stops nothing', async () => {
   const cluster = await start();

@@ -140,8 +140,8 @@ describe('the backups of two directories of a project', () => {
     ['a directory of another series', { lineage: 'old' }],
     ['a volume', { type: 'volume' }],
   ])('do not replace %s with the same name', (_what, fields) => {
-    const namesakes = [directory('mail', 1, fields), directory('mail', 2)];
-    expect(staying(namesakes, scheduledDirectory('mail', 'daily:1'))).toBe('mail1 mail2');
+    const withSameName = [directory('mail', 1, fields), directory('mail', 2)];
+    expect(staying(withSameName, scheduledDirectory('mail', 'daily:1'))).toBe('mail1 mail2');
   });
 });
 

@@ -424,9 +424,9 @@ function runRepair(cluster: BackupCluster, removeDamaged: boolean, force = false
   );
 }
 
-it('removes the damaged last backup of a volume only by force, also if a namesake has a later one', async () => {
+it('removes the damaged last backup of a volume only by force, also if another volume with its name has a later one', async () => {
   const cluster = await start('none');
-  for (const text of ['lost', 'namesake']) {
+  for (const text of ['lost', 'other']) {
     await cluster.write('db', text);
     await cluster.backUp('db');
   }
@@ -435,10 +435,10 @@ it('removes the damaged last backup of a volume only by force, also if a namesak
   cluster.restic.damaged.add(first.backup.id);
   const { exitCode, notes } = await runRepair(cluster, true);
   expect(exitCode).toBe(1);
-  expect(daysOf(cluster)).toEqual(['lost', 'namesake']);
+  expect(daysOf(cluster)).toEqual(['lost', 'other']);
   expect(notes?.join()).not.toContain('--remove-damaged');
   await runRepair(cluster, true, true);
-  expect(daysOf(cluster)).toEqual(['namesake']);
+  expect(daysOf(cluster)).toEqual(['other']);
 });
 
 it('reports a damaged repository, and removes nothing until the advice of the repair is followed', async () => {

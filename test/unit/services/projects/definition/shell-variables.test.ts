@@ -69,7 +69,7 @@ it.each<[string, Record<string, string>]>([
   ['a comment', { 'compose.yaml': 'services: { app: { command: $X } } # or ${X:?}' }],
   ['the default tag', { 'compose.yaml': 'services: { app: { image: "${X:-shop}" } }' }],
   [
-    'a namesake in an extended file',
+    'the same name in an extended file',
     {
       'compose.yaml': 'services: { app: { extends: { file: base.yaml, service: other } } }',
       'base.yaml': 'services: { app: { environment: ["A=${X:-b}"] }, other: { environment: [A=a] } }',

@@ -3,7 +3,7 @@ import { type CephState, osdOf } from './ceph/state.js';
 import type { Copy, HostReport } from './member/routes.js';
 import type { Member, PoolRecord } from './record.js';
 
-export interface SurveyedMember extends Member {
+export interface ObservedMember extends Member {
   /** Null if its host is not in this cluster. */
   readonly node: string | null;
   /** The name of its host, for users. */
@@ -14,11 +14,11 @@ export interface SurveyedMember extends Member {
   readonly copy: Copy | null;
 }
 
-export interface Survey {
+export interface PoolObservation {
   readonly record: PoolRecord;
   /** Null if the monitors do not answer. */
   readonly ceph: CephState | null;
-  readonly members: readonly SurveyedMember[];
+  readonly members: readonly ObservedMember[];
 }
 
 /** Returns the hosts with a monitor, and those of `known` that have only an OSD. */
@@ -39,7 +39,7 @@ export function isServing(ceph: CephState | null, member: Member): boolean {
 }
 
 /** Like `isServing`, but false if the host has lost the files with which it would start again. */
-export function hasWorkingCopy(ceph: CephState | null, member: SurveyedMember): boolean {
+export function hasWorkingCopy(ceph: CephState | null, member: ObservedMember): boolean {
   return isServing(ceph, member) && (member.report === null || member.copy !== null);
 }
 
@@ -48,13 +48,13 @@ export function hasMonitor({ monitors }: CephState, { name }: Member): boolean {
 }
 
 /** Returns the address that the host has now, if the pool still uses another one. */
-export function newAddressOf({ address, copy, report }: SurveyedMember): string | null {
+export function newAddressOf({ address, copy, report }: ObservedMember): string | null {
   const now = report?.address ?? null;
   return copy !== null && (now !== address || now !== copy.address) ? now : null;
 }
 
 /** Returns "host a" or "hosts a and b". */
-export function hostsOf(members: readonly Pick<SurveyedMember, 'host'>[]): string {
+export function hostsOf(members: readonly Pick<ObservedMember, 'host'>[]): string {
   const names = members.map(({ host }) => host);
   if (names.length === 1) return `host ${names.join('')}`;
   return `hosts ${names.slice(0, -1).join(', ')} and ${names.at(-1) ?? ''}`;
