@@ -75,11 +75,11 @@ export const routineActions = [
  * lost. stalled: this process read too late. overflow: a line was too long.
  * renewed: a silent connection was replaced; most likely nothing is missing.
  */
-export type GapReason = 'connected' | 'reconnected' | 'stalled' | 'overflow' | 'renewed';
+export type DropoutReason = 'connected' | 'reconnected' | 'stalled' | 'overflow' | 'renewed';
 
 /** A period in which events may have been missed. */
-export interface Gap {
-  readonly reason: GapReason;
+export interface Dropout {
+  readonly reason: DropoutReason;
   readonly detail: string;
   /** Start of the period in which events may be missing, in nanoseconds since 1970. */
   readonly sinceNano: string;
@@ -90,7 +90,8 @@ export interface Gap {
 
 /** What a listener of the event stream receives. */
 export type StreamItem =
-  { readonly kind: 'event'; readonly event: DockerEvent } | { readonly kind: 'gap'; readonly gap: Gap };
+  | { readonly kind: 'event'; readonly event: DockerEvent }
+  | { readonly kind: 'dropout'; readonly dropout: Dropout };
 
 /** Called for each item in order. Must return quickly, because the stream waits for it. */
 export type EventListener = (item: StreamItem) => void;

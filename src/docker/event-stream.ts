@@ -4,7 +4,7 @@
  * Events are only hints, because some can be missing. dockerd keeps only the last 256 events, drops events
  * for slow readers without notice (and slows down for everybody while it waits for such a reader), forgets
  * all events when it restarts, and reports nothing that happened while it was down. So this reader reports a
- * `gap` whenever events may be missing: after each connect, and after a stall of this process. A listener
+ * `dropout` whenever events may be missing: after each connect, and after a stall of this process. A listener
  * that needs the real state then lists the objects again.
  *
  * After a reconnect, this reader requests the events since the last one, and those shortly before it: times
@@ -24,7 +24,7 @@ import type { Log } from '../log.js';
 import {
   eventIdentity,
   type EventListener,
-  type GapReason,
+  type DropoutReason,
   parseDockerEvent,
   type StreamItem,
 } from './docker-event.js';
@@ -47,7 +47,7 @@ const defaults = {
    * waits 100 ms, then drops them.
    */
   stallMs: 1_000,
-  /** Pause before a stall is reported. Several stalls in this time cause one gap. */
+  /** Pause before a stall is reported. Several stalls in this time cause one dropout. */
   stallSettleMs: 5_000,
 };
 
@@ -72,7 +72,7 @@ export interface EventStreamStats {
   readonly malformed: number;
 }
 
-/** Delivers events and gaps to its listeners. It connects when it is created. */
+/** Delivers events and dropouts to its listeners. It connects when it is created. */
 export class EventStream {
   readonly #log: Log;
   readonly #socketPath: string;
@@ -106,7 +106,7 @@ export class EventStream {
     this.#listeners.add(listener);
     if (this.#connected) {
       const detail = 'Docker may have sent events before the plugin began to record them: these are missing';
-      this.#deliver(listener, gap('connected', detail, this.#startedNano));
+      this.#deliver(listener, dropout('connected', detail, this.#startedNano));
     }
     return { close: () => void this.#listeners.delete(listener) };
   }
@@ -126,7 +126,7 @@ export class EventStream {
   /** Opens one connection after the other. Never throws. */
   async #follow(): Promise<void> {
     const { signal } = this.#closing;
-    let reason: GapReason = 'connected';
+    let reason: DropoutReason = 'connected';
     while (!signal.aborted) {
       try {
         await this.#readUntilSilent(reason);
@@ -150,7 +150,7 @@ export class EventStream {
    * Returns when a connection was silent for too long.
    * @throws if it fails
    */
-  async #readUntilSilent(reason: GapReason): Promise<void> {
+  async #readUntilSilent(reason: DropoutReason): Promise<void> {
     const { goodAfterMs, maxLineChars, silentMs } = this.#limits;
     const response = await this.#open();
     const openedAt = performance.now();
@@ -189,13 +189,13 @@ export class EventStream {
     }
   }
 
-  #onOpen(reason: GapReason): void {
+  #onOpen(reason: DropoutReason): void {
     this.#connected = true;
     this.#counts.connects += 1;
     if (this.#warned || reason === 'connected') this.#log.info('following Docker events');
     this.#warned = false;
     const detail = 'the plugin connected to the event stream of Docker: earlier events are possibly missing';
-    this.#publish(gap(reason, detail, this.#lastSeenNano));
+    this.#publish(dropout(reason, detail, this.#lastSeenNano));
   }
 
   #watchForStalls(): NodeJS.Timeout {
@@ -212,17 +212,17 @@ export class EventStream {
       this.#stalled ??= setTimeout(() => {
         this.#stalled = undefined;
         // dockerd drops events only when its queue is full, so some events would have arrived. On an
-        // overloaded host, handling a needless gap would cause the next stall.
+        // overloaded host, handling a needless dropout would cause the next stall.
         if (this.#counts.events === eventsBefore) return;
         const detail = `the plugin read Docker's events ${String(Math.round(lateMs))} ms late: some events are possibly missing`;
-        if (this.#connected) this.#publish(gap('stalled', detail, nowNano() - 60_000_000_000n));
+        if (this.#connected) this.#publish(dropout('stalled', detail, nowNano() - 60_000_000_000n));
       }, stallSettleMs).unref();
     }, checkMs).unref();
   }
 
   #onOverlong(): void {
     this.#counts.malformed += 1;
-    this.#publish(gap('overflow', 'skipped an event that was too long', this.#lastSeenNano));
+    this.#publish(dropout('overflow', 'skipped an event that was too long', this.#lastSeenNano));
   }
 
   #onLine(line: string): void {
@@ -272,7 +272,7 @@ function nowNano(): bigint {
   return BigInt(Date.now()) * 1_000_000n;
 }
 
-function gap(reason: GapReason, detail: string, sinceNano: bigint): StreamItem {
+function dropout(reason: DropoutReason, detail: string, sinceNano: bigint): StreamItem {
   const period = { sinceNano: String(sinceNano), untilNano: String(nowNano()) };
-  return { kind: 'gap', gap: { reason, detail, ...period } };
+  return { kind: 'dropout', dropout: { reason, detail, ...period } };
 }

@@ -13,7 +13,7 @@ import {
   actionName,
   type DockerEvent,
   eventIdentity,
-  type Gap,
+  type Dropout,
   routineActions,
 } from '../docker/docker-event.js';
 import { AppError } from '../errors.js';
@@ -98,12 +98,16 @@ function withoutArguments(action: string): string {
 }
 
 /**
- * An event of type `journal` that reports missing events between `since` and `until`. Action `gap`: events
- * may have been missed, for example before the plugin started. Action `lost`: `count` events were received
- * but could not be saved.
+ * An event of type `journal` that reports missing events between `since` and `until`. Action `dropout`:
+ * events may have been missed, for example before the plugin started. Action `lost`: `count` events were
+ * received but could not be saved.
  */
-export function noteOf(node: string, action: 'gap' | 'lost', gap: Omit<Gap, 'reason'> & { reason: string }) {
-  const { reason, detail, sinceNano: since, untilNano: until, count } = gap;
+export function noteOf(
+  node: string,
+  action: 'dropout' | 'lost',
+  dropout: Omit<Dropout, 'reason'> & { reason: string },
+) {
+  const { reason, detail, sinceNano: since, untilNano: until, count } = dropout;
   const attributes = {
     reason,
     detail,

@@ -116,8 +116,9 @@ export class Journal {
 
   /** Queues an item. The journal does that itself for those of its stream. */
   accept(item: StreamItem): void {
-    if (item.kind === 'gap') {
-      if (item.gap.reason !== 'renewed') this.#enqueue(noteOf(this.#options.node, 'gap', item.gap));
+    if (item.kind === 'dropout') {
+      if (item.dropout.reason !== 'renewed')
+        this.#enqueue(noteOf(this.#options.node, 'dropout', item.dropout));
     } else if (!this.#limits.includeRoutine && isRoutineEvent(item.event)) this.#counts.filtered += 1;
     else this.#enqueue(item.event);
   }

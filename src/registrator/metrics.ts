@@ -70,8 +70,8 @@ function createEventMetrics(registry: Registry) {
     labelNames: ['type', 'action'],
     registers,
   });
-  const gaps = new Counter({
-    name: 'openebs_event_gaps_total',
+  const dropouts = new Counter({
+    name: 'openebs_event_dropouts_total',
     help: 'How often events may have been missed, by reason. The plugin then lists all objects again.',
     labelNames: ['reason'],
     registers,
@@ -83,8 +83,8 @@ function createEventMetrics(registry: Registry) {
     registers,
   });
   return (item: StreamItem, now: number): void => {
-    if (item.kind === 'gap') {
-      gaps.inc({ reason: item.gap.reason });
+    if (item.kind === 'dropout') {
+      dropouts.inc({ reason: item.dropout.reason });
       return;
     }
     const { event } = item;

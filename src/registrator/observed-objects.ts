@@ -4,7 +4,7 @@
  * An event is only a hint that an object may have changed. An inspection then shows whether it has. Hints
  * that follow each other closely cause one inspection. Inspections of one object never overlap, so its
  * changes are reported in order. All objects are listed and inspected every few minutes, and when events may
- * be missing (docker/event-stream.ts reports a gap).
+ * be missing (docker/event-stream.ts reports a dropout).
  *
  * An event that takes a container out of service is reported at once, on the basis of the last inspection
  * (container-life.ts).
@@ -177,7 +177,7 @@ export class ObservedObjects {
     this.#subscription = this.#options.stream.subscribe((item) => {
       if (item.kind === 'event') this.#onEvent(item.event);
       // After a silent connection was replaced, the engine replays the events, so no list is needed.
-      else if (item.gap.reason !== 'renewed') this.#requestLists();
+      else if (item.dropout.reason !== 'renewed') this.#requestLists();
       if (item.kind === 'event')
         for (const affected of affectedBy(item.event)) this.request(affected, canWait(item.event, affected));
     });
@@ -408,8 +408,8 @@ export class ObservedObjects {
       ? null
       : await this.#answerTo(query, this.#options.objects.inspect(ctx, query.kind, id));
     const isDormant = query.kind === 'volume' || asText(inspected?.['Name']).endsWith(ASLEEP);
-    // If a gap was reported meanwhile, this answer may be outdated, and the list that follows must not skip
-    // the object.
+    // If a dropout was reported meanwhile, this answer may be outdated, and the list that follows must not
+    // skip the object.
     query.isDormant = isDormant && listedAt === this.#dormantListedAt;
     await this.#report(query, id, () => afterEvents(inspected, eventsMeanwhile));
   }

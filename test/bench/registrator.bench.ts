@@ -331,7 +331,7 @@ async function measureLatencies(
   const seen = new Map<string, number>();
   const stream = new EventStream({ socketPath, log });
   stream.subscribe((item) => {
-    if (item.kind === 'gap' || item.event.type !== 'volume') return;
+    if (item.kind === 'dropout' || item.event.type !== 'volume') return;
     stamped.set(`${item.event.action} ${item.event.actorId}`, Number(item.event.timeNano) / 1e6);
   });
   const prefix = `${keys.objects}${node}/volume/`;

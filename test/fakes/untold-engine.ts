@@ -1,8 +1,8 @@
 /**
  * An engine that is unreliable: events are lost, arrive twice or in another order, and calls fail or answer
- * late. After it has lost events it reports a gap sooner or later, like the real event stream.
+ * late. After it has lost events it reports a dropout sooner or later, like the real event stream.
  */
-import type { DockerEvent, EventListener, Gap } from '../../src/docker/docker-event.js';
+import type { DockerEvent, EventListener, Dropout } from '../../src/docker/docker-event.js';
 import type { EventStream } from '../../src/docker/event-stream.js';
 import type { EngineObjects, Inspected, ObjectKind } from '../../src/docker/objects.js';
 import { AppError } from '../../src/errors.js';
@@ -65,24 +65,24 @@ export class UnreliableEngine implements EngineObjects {
     if (this.#random() < 0.3) {
       delivered.reverse();
       // The registrator believes the removal of a volume (affected-objects.ts). If a later event overtakes
-      // it, only the next of the regular lists finds the new volume with that name. The gap stands for that
-      // list.
+      // it, only the next of the regular lists finds the new volume with that name. The dropout stands for
+      // that list.
       this.#isMissing ||= delivered.some(({ type, action }) => type === 'volume' && action === 'destroy');
     }
     for (const event of delivered) this.#listener({ kind: 'event', event });
-    if (this.#random() < 0.5) this.#reportGap();
+    if (this.#random() < 0.5) this.#reportDropout();
   }
 
   deliverAll(): void {
     while (this.#events.length > 0) this.deliver();
-    this.#reportGap();
+    this.#reportDropout();
   }
 
-  #reportGap(): void {
+  #reportDropout(): void {
     if (!this.#isMissing) return;
     this.#isMissing = false;
-    const gap: Gap = { reason: 'overflow', detail: '', sinceNano: '1', untilNano: '2' };
-    this.#listener({ kind: 'gap', gap });
+    const dropout: Dropout = { reason: 'overflow', detail: '', sinceNano: '1', untilNano: '2' };
+    this.#listener({ kind: 'dropout', dropout });
   }
 
   list(_ctx: unknown, kind: ObjectKind): Promise<string[]> {

@@ -52,6 +52,6 @@ test('20,000 events with a slow store need limited memory, and the journal recor
     .map((value) => JSON.parse(value) as Partial<EventRecord>)
     .filter(({ type, action }) => type === 'journal' && action === 'lost');
   expect(losses.map(({ attributes }) => Number(attributes?.['count'])).reduce((a, b) => a + b)).toBe(lost);
-  // Each event, and the gap at the start, is either written or counted as lost.
+  // Each event, and the dropout at the start, is either written or counted as lost.
   expect(written - losses.length + lost).toBe(20_001);
 });

@@ -41,7 +41,7 @@ test('the journal keeps the newest events in etcd, and loses none in an outage o
   try {
     await waitFor('the stream is open', () => engine.streams === 1);
     await emit(engine, 0, 500);
-    await untilSaved(journal, 501); // with the gap at the start
+    await untilSaved(journal, 501); // with the dropout at the start
     await etcd.stop();
     await emit(engine, 500, 250);
     await waitFor('a write has failed', () => journal.stats().failures > 0);

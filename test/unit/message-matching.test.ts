@@ -41,7 +41,7 @@ describe('the lint rule', () => {
   ];
   const allowed = [
     "error.code === 'not_found'",
-    "gap.reason === 'renewed'",
+    "dropout.reason === 'renewed'",
     "switch (failure) { case 'mount': }",
     "error.message === ''",
     'error.message !== lastMessage',

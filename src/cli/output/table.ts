@@ -10,13 +10,13 @@ export function plainLines(text: string): string {
   return text.split('\n').map(plain).join('\n');
 }
 
-const GAP = '   ';
+const SEPARATOR = '   ';
 
 /** Formats a table with column headings. Lines have no trailing spaces. */
 export function table(heads: readonly string[], rows: readonly (readonly string[])[]): string {
   const shown = [heads, ...rows.map((row) => row.map(plain))];
   const widths = heads.map((_, column) => Math.max(...shown.map((row) => widthOf(row[column] ?? ''))));
-  return lines(shown.map((row) => row.map((cell, column) => pad(cell, widths[column] ?? 0)).join(GAP)));
+  return lines(shown.map((row) => row.map((cell, column) => pad(cell, widths[column] ?? 0)).join(SEPARATOR)));
 }
 
 export type Fact = readonly [name: string, value: string | undefined];
@@ -25,7 +25,7 @@ export type Fact = readonly [name: string, value: string | undefined];
 export function facts(rows: readonly Fact[]): string {
   const given = rows.filter(([, value = '']) => value !== '');
   const width = Math.max(...given.map(([name]) => widthOf(name)));
-  return lines(given.map(([name, value = '']) => `${pad(name, width)}${GAP}${plain(value)}`));
+  return lines(given.map(([name, value = '']) => `${pad(name, width)}${SEPARATOR}${plain(value)}`));
 }
 
 /** Formats one line for each text, whatever characters it contains. */

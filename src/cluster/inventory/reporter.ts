@@ -204,14 +204,14 @@ function isSame(one: InventoryRecord, other: InventoryRecord): boolean {
  * and an unavailable host cannot be asked.
  */
 function mayChangeList(item: StreamItem): boolean {
-  if (item.kind === 'gap') return item.gap.reason !== 'renewed';
+  if (item.kind === 'dropout') return item.dropout.reason !== 'renewed';
   const { type, action, attributes } = item.event;
   if (roleInEvent(attributes) !== '') return false;
   return ['container', 'volume'].includes(type) && ['create', 'destroy', 'rename'].includes(action);
 }
 
 function isStartOrEnd(item: StreamItem): boolean {
-  if (item.kind === 'gap') return false;
+  if (item.kind === 'dropout') return false;
   const { type, action, attributes } = item.event;
   return type === 'container' && ['start', 'die'].includes(action) && roleInEvent(attributes) === '';
 }

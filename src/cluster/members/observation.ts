@@ -85,15 +85,15 @@ const DEFAULT_VOTERS = 3;
 /** How long the manager waits after a new member has failed on a host, before it adds another one there. */
 const PAUSE_MS = 60_000;
 /**
- * While a member has a problem, observations are at most this far apart. A longer gap means that etcd had no
- * majority, or that this host was cut off or paused.
+ * While a member has a problem, observations are at most this far apart. A longer pause means that etcd had
+ * no majority, or that this host was cut off or paused.
  */
 const LONGEST_ROUND_MS = 15_000;
 /**
- * A longer gap is counted as this much time. It is not 0, so that a very slow host still replaces a dead
+ * A longer pause is counted as this much time. It is not 0, so that a very slow host still replaces a dead
  * member.
  */
-const GAP_MS = 2000;
+const COUNTED_PAUSE_MS = 2000;
 
 /** Observes members and hosts, and remembers between two observations when each state began. */
 export class Observation {
@@ -147,14 +147,15 @@ export class Observation {
   }
 
   /**
-   * Returns the total time for which this host has observed the members. It excludes most of a long gap: a
-   * gap says nothing about a member, and the first check after an outage often fails even for a healthy one.
+   * Returns the total time for which this host has observed the members. It excludes most of a long pause: a
+   * pause says nothing about a member, and the first check after an outage often fails even for a healthy
+   * one.
    */
   #advanceClock(): number {
     const now = this.#deps.now();
     const passedMs = now - this.#observedAt;
     this.#observedAt = now;
-    this.#observedMs += passedMs > LONGEST_ROUND_MS ? GAP_MS : passedMs;
+    this.#observedMs += passedMs > LONGEST_ROUND_MS ? COUNTED_PAUSE_MS : passedMs;
     return this.#observedMs;
   }
 

@@ -36,7 +36,7 @@ export interface State {
   transact(ctx: Ctx, transaction: Transaction): Promise<TransactResult>;
   /**
    * Follows a prefix for ever, through reconnects and compactions. The listener first gets a `snapshot`, then
-   * `changes` in the order of their revisions, one event per revision. After any gap it gets a new
+   * `changes` in the order of their revisions, one event per revision. After any dropout it gets a new
    * `snapshot`, which replaces everything before. `watch` never calls the listener before it returns. The
    * listener must not throw.
    */

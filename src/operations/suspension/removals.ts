@@ -16,8 +16,8 @@ import { labelsOf } from '../../docker/container-labels.js';
 export type Remover = 'prune' | 'user' | 'forgotten' | 'undecided';
 
 /** A prune needs less time than this for one container. */
-const GAP_MS = 10_000;
-/** Limits the wait for a gap. On a busy host, unrelated removals may never pause for that long. */
+const PAUSE_MS = 10_000;
+/** Limits the wait for a pause. On a busy host, unrelated removals may never pause for that long. */
 const MAX_PRUNE_MS = 60_000;
 
 const NUMBER_LABEL = 'com.docker.compose.container-number';
@@ -38,13 +38,14 @@ export function removerOf(container: SavedContainer, events: readonly DockerEven
   const removal = events.find((event) => is(event, 'container destroy') && event.actorId === container.id);
   if (removal === undefined) return 'forgotten';
   const networks = networksOf(container.spec);
-  let endMs = msOf(removal) + GAP_MS;
+  let endMs = msOf(removal) + PAUSE_MS;
   for (const event of events.slice(events.indexOf(removal) + 1)) {
     if (msOf(event) > endMs) return 'user';
     if (is(event, 'container prune')) return 'prune';
     // That is `compose down`: `system prune` has finished with the containers before it removes a network.
     if (is(event, 'network destroy') && networks.includes(event.attributes['name'] ?? '')) return 'user';
-    if (is(event, 'container destroy')) endMs = Math.min(msOf(event) + GAP_MS, msOf(removal) + MAX_PRUNE_MS);
+    if (is(event, 'container destroy'))
+      endMs = Math.min(msOf(event) + PAUSE_MS, msOf(removal) + MAX_PRUNE_MS);
   }
   return nowMs > endMs ? 'user' : 'undecided';
 }

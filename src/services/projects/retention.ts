@@ -20,7 +20,7 @@ import { findSnapshot, belongsToManifest, knownVolume } from './volume-operation
  * Updates that follow each other within this time are a series, such as a bad update and the attempts to
  * repair it.
  */
-const SERIES_GAP_MS = 6 * 3_600_000;
+const SERIES_PAUSE_MS = 6 * 3_600_000;
 
 /** The automatic snapshots of a project, each list with the oldest first. */
 interface Automatic {
@@ -223,6 +223,6 @@ async function irreplaceableFor(
 function firstOfLastSeries(automatic: readonly Manifest[]): Manifest | undefined {
   return automatic.findLast(({ createdAt }, index) => {
     const previous = automatic[index - 1];
-    return previous === undefined || Date.parse(createdAt) - Date.parse(previous.createdAt) > SERIES_GAP_MS;
+    return previous === undefined || Date.parse(createdAt) - Date.parse(previous.createdAt) > SERIES_PAUSE_MS;
   });
 }

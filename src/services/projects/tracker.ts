@@ -92,7 +92,7 @@ export class ProjectTracker {
   }
 
   onEvent(item: StreamItem): void {
-    if (item.kind === 'gap' && item.gap.reason !== 'renewed') this.#queue.add(ALL);
+    if (item.kind === 'dropout' && item.dropout.reason !== 'renewed') this.#queue.add(ALL);
     if (item.kind !== 'event' || item.event.type !== 'container') return;
     const { action, attributes } = item.event;
     const project = attributes[PROJECT_LABEL] ?? '';

@@ -151,8 +151,8 @@ export class Upkeep {
     this.#deps.stopping.onEvent(item);
     this.#checkSoon(urgentAfter(item, this.#deps));
     const { changes } = this.#deps.work;
-    if (item.kind === 'gap') {
-      if (item.gap.reason !== 'renewed') changes.noteAll();
+    if (item.kind === 'dropout') {
+      if (item.dropout.reason !== 'renewed') changes.noteAll();
       return;
     }
     const { type, actorId, attributes } = item.event;

@@ -16,8 +16,8 @@ export function urgentAfter(item: StreamItem, deps: Deps): string[] {
       .volumes()
       .filter(isUrgent)
       .map(({ name }) => name);
-  if (item.kind === 'gap')
-    return item.gap.reason === 'renewed' ? [] : among((one) => mayLackUnmount(one, deps));
+  if (item.kind === 'dropout')
+    return item.dropout.reason === 'renewed' ? [] : among((one) => mayLackUnmount(one, deps));
   const { type, action, actorId, attributes } = item.event;
   if (type === 'volume' && action === 'unmount')
     return among((one) => one.name === actorId && mayLackUnmount(one, deps));

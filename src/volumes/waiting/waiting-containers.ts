@@ -125,8 +125,8 @@ export class WaitingContainers {
   /** Notes whether a Docker event is a reason to inspect the containers again. */
   onEvent(item: StreamItem): void {
     this.#hasEngineStarted = true;
-    if (item.kind === 'gap') {
-      if (item.gap.reason !== 'renewed') this.#watch();
+    if (item.kind === 'dropout') {
+      if (item.dropout.reason !== 'renewed') this.#watch();
       return;
     }
     if (item.event.type === 'volume') this.#onVolumeEvent(item.event);

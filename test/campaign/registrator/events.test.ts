@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import type { DockerEvent, Gap } from '../../../src/docker/docker-event.js';
+import type { DockerEvent, Dropout } from '../../../src/docker/docker-event.js';
 import { EventStream } from '../../../src/docker/event-stream.js';
 import { Journal } from '../../../src/registrator/journal.js';
 import { keys } from '../../../src/cluster/state/keys.js';
@@ -15,14 +15,14 @@ let journal: Journal;
 const state = createMemoryState();
 const { log } = createLogLines();
 const events: DockerEvent[] = [];
-const gaps: Gap[] = [];
+const dropouts: Dropout[] = [];
 
 beforeAll(async () => {
   host = await startLabHost({ name: 'events' });
   stream = new EventStream({ socketPath: host.socket, log });
   stream.subscribe((item) => {
     if (item.kind === 'event') events.push(item.event);
-    else gaps.push(item.gap);
+    else dropouts.push(item.dropout);
   });
   journal = new Journal({ state, stream, node: 'lab', log });
   await waitFor('the stream is open', () => stream.stats().connected);
@@ -92,10 +92,10 @@ test('the event stream delivers the reload event of the Docker daemon and stays 
   expect(events.find(({ type }) => type === 'daemon')?.attributes['labels']).toContain('zone=eu');
 });
 
-test('after a restart of the engine, the event stream reconnects, reports a gap and repeats no event', async () => {
+test('after a restart of the engine, the event stream reconnects, reports a dropout and repeats no event', async () => {
   await host.stopEngine();
   await host.startEngine();
-  await waitFor('the gap is reported', () => gaps.some(({ reason }) => reason === 'reconnected'));
+  await waitFor('the dropout is reported', () => dropouts.some(({ reason }) => reason === 'reconnected'));
   await host.ok('volume', 'create', 'after-restart');
   await waitFor('the next event has arrived', () =>
     events.some(({ actorId }) => actorId === 'after-restart'),
@@ -115,7 +115,7 @@ test('the event stream reconnects after the engine was killed', async () => {
   await waitFor('the next event has arrived', () => events.some(({ actorId }) => actorId === 'after-kill'));
 });
 
-test('the journal contains events of all six types and each gap, but no exec events', async () => {
+test('the journal contains events of all six types and each dropout, but no exec events', async () => {
   await waitFor('the journal has written all events', () => journal.stats().queued === 0);
   const ctx = { log, signal: AbortSignal.timeout(10_000), requestId: 'test' };
   await waitFor('the journal contains the last event', async () => {
@@ -128,5 +128,5 @@ test('the journal contains events of all six types and each gap, but no exec eve
     ...['container', 'daemon', 'image', 'journal', 'network', 'plugin', 'volume'],
   ]);
   expect(journaled.filter(({ action }) => action.startsWith('exec_'))).toEqual([]);
-  expect(journaled.filter(({ type }) => type === 'journal')).toHaveLength(gaps.length);
+  expect(journaled.filter(({ type }) => type === 'journal')).toHaveLength(dropouts.length);
 });

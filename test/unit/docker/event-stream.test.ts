@@ -1,6 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { afterEach, expect, test } from 'vitest';
-import type { DockerEvent, Gap } from '../../../src/docker/docker-event.js';
+import type { DockerEvent, Dropout } from '../../../src/docker/docker-event.js';
 import { EventStream, type EventStreamLimits } from '../../../src/docker/event-stream.js';
 import {
   containerEvent,
@@ -43,16 +43,16 @@ function follow(fake: { socketPath: string }, limits: Partial<EventStreamLimits>
 
 function collect(stream: EventStream) {
   const events: DockerEvent[] = [];
-  const gaps: Gap[] = [];
+  const dropouts: Dropout[] = [];
   const order: string[] = [];
   const subscription = stream.subscribe((item) => {
     if (item.kind === 'event') events.push(item.event);
-    else gaps.push(item.gap);
-    order.push(item.kind === 'event' ? item.event.action : item.gap.reason);
+    else dropouts.push(item.dropout);
+    order.push(item.kind === 'event' ? item.event.action : item.dropout.reason);
   });
   const ids = () => events.map(({ actorId }) => actorId);
-  const reasons = () => gaps.map(({ reason }) => reason);
-  return { events, gaps, order, ids, reasons, subscription };
+  const reasons = () => dropouts.map(({ reason }) => reason);
+  return { events, dropouts, order, ids, reasons, subscription };
 }
 
 async function connected(fake: FakeEngine): Promise<void> {
@@ -61,7 +61,7 @@ async function connected(fake: FakeEngine): Promise<void> {
 
 const soon = { everyMs: 5 };
 
-test('a listener first gets a gap with the reason connected, then the events in order', async () => {
+test('a listener first gets a dropout with the reason connected, then the events in order', async () => {
   const fake = await engine();
   const { order, lines } = follow(fake);
   await connected(fake);
@@ -108,9 +108,9 @@ test('the stream skips invalid lines and loses no event', async () => {
   expect(reasons()).toEqual(['connected', 'overflow']);
 });
 
-test('after a lost connection, a listener gets a gap and each missed event once', async () => {
+test('after a lost connection, a listener gets a dropout and each missed event once', async () => {
   const fake = await engine();
-  const { ids, order, stream, lines, gaps } = follow(fake);
+  const { ids, order, stream, lines, dropouts } = follow(fake);
   await connected(fake);
   fake.emit(containerEvent('start', 'a'), containerEvent('start', 'b'));
   await waitFor('two events have arrived', () => ids().length === 2, soon);
@@ -121,7 +121,7 @@ test('after a lost connection, a listener gets a gap and each missed event once'
   expect(ids()).toEqual(['a', 'b', 'c']);
   expect(order).toEqual(['connected', 'start', 'start', 'reconnected', 'start']);
   expect(stream.stats()).toMatchObject({ connects: 2, duplicates: 2, malformed: 0 });
-  expect(BigInt(gaps[1]!.sinceNano)).toBeLessThanOrEqual(BigInt(gaps[1]!.untilNano));
+  expect(BigInt(dropouts[1]!.sinceNano)).toBeLessThanOrEqual(BigInt(dropouts[1]!.untilNano));
   expect(lines.filter(({ level }) => level === 'warn')).toHaveLength(1);
 });
 
@@ -206,7 +206,7 @@ test('a connection without events is renewed, and no event is lost', async () =>
   expect(lines.filter(({ level }) => level === 'warn')).toEqual([]);
 });
 
-test('a later listener also first gets a gap with the reason connected', async () => {
+test('a later listener also first gets a dropout with the reason connected', async () => {
   const fake = await engine();
   const { stream, ids } = follow(fake);
   await connected(fake);
@@ -239,7 +239,7 @@ test('a listener that throws or unsubscribes does not affect the others', async 
   expect(lines.some(({ level }) => level === 'error')).toBe(true);
 });
 
-test('a listener gets a gap if this process was stalled, unless no event was waiting', async () => {
+test('a listener gets a dropout if this process was stalled, unless no event was waiting', async () => {
   const fake = await engine();
   const { reasons } = follow(fake, { stallSettleMs: 50 });
   await connected(fake);
@@ -253,7 +253,7 @@ test('a listener gets a gap if this process was stalled, unless no event was wai
   expect(reasons()).toEqual(['connected']);
   fake.emit(containerEvent('start', 'a'));
   stall();
-  await waitFor('the listener has got the gap', () => reasons().includes('stalled'), soon);
+  await waitFor('the listener has got the dropout', () => reasons().includes('stalled'), soon);
   await delay(200);
   expect(reasons()).toEqual(['connected', 'stalled']);
 });

@@ -93,7 +93,10 @@ function createHost(number: number, policies: Record<string, string> = {}, hasCo
         stream: {
           subscribe(listener) {
             hear = listener;
-            hear({ kind: 'gap', gap: { reason: 'connected', detail: '', sinceNano: '1', untilNano: '2' } });
+            hear({
+              kind: 'dropout',
+              dropout: { reason: 'connected', detail: '', sinceNano: '1', untilNano: '2' },
+            });
             return { close: () => undefined };
           },
         },

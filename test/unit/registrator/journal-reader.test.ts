@@ -93,7 +93,7 @@ describe('readJournal', () => {
   it.each<[string, JournalQuery, string[]]>([
     ['types', { types: ['container'] }, ['c1', 'exec', '4f'.repeat(32)]],
     ['several types', { types: ['volume', 'journal'] }, ['data', 'a']],
-    ['actions', { actions: ['create', 'gap'] }, ['data', 'a']],
+    ['actions', { actions: ['create', 'dropout'] }, ['data', 'a']],
     ["an action's name", { actions: ['exec_create'] }, ['exec']],
     ['a whole action', { actions: ['exec_create: ls'] }, ['exec']],
     ['a part of an action', { actions: ['exec'] }, []],
@@ -107,7 +107,7 @@ describe('readJournal', () => {
     await write('a', now - 8n, { actorId: 'exec', action: 'exec_create: ls -l' });
     await write('b', now - 7n, { actorId: '4f'.repeat(32), attributes: {} });
     await write('a', now - 6n, { type: 'volume', action: 'create', actorId: 'data', attributes: {} });
-    await write('a', now - 5n, { type: 'journal', action: 'gap', actorId: 'a', attributes: {} });
+    await write('a', now - 5n, { type: 'journal', action: 'dropout', actorId: 'a', attributes: {} });
     expect((await read(query)).ids).toEqual(ids);
   });
 

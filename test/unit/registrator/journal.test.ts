@@ -1,5 +1,5 @@
 import { afterEach, expect, test } from 'vitest';
-import type { DockerEvent, EventListener, Gap, StreamItem } from '../../../src/docker/docker-event.js';
+import type { DockerEvent, EventListener, Dropout, StreamItem } from '../../../src/docker/docker-event.js';
 import { Journal, type JournalLimits } from '../../../src/registrator/journal.js';
 import { keys } from '../../../src/cluster/state/keys.js';
 import { type EventRecord, records } from '../../../src/cluster/state/records.js';
@@ -28,14 +28,14 @@ function start(limits: Partial<JournalLimits> = {}, state: FaultyState = createF
   const { log, lines } = createLogLines();
   const journal = new Journal({ state, stream, node, log, limits: { ...quick, ...limits } });
   open.push(journal);
-  const send = (...items: (DockerEvent | Gap)[]) => {
+  const send = (...items: (DockerEvent | Dropout)[]) => {
     for (const item of items) if (subscribed) listener(toItem(item));
   };
   return { state, journal, send, lines };
 }
 
-function toItem(item: DockerEvent | Gap): StreamItem {
-  return 'reason' in item ? { kind: 'gap', gap: item } : { kind: 'event', event: item };
+function toItem(item: DockerEvent | Dropout): StreamItem {
+  return 'reason' in item ? { kind: 'dropout', dropout: item } : { kind: 'event', event: item };
 }
 
 function event(action = 'start', more: Partial<DockerEvent> = {}): DockerEvent {
@@ -284,7 +284,7 @@ test('counts events that the store rejects permanently as lost, and saves the ne
   expect(found.map(({ action }) => action)).not.toContain('bad');
 });
 
-test('records a gap in the stream, but not a renewed stream', async () => {
+test('records a dropout in the stream, but not a renewed stream', async () => {
   const { state, journal, send } = start();
   const times = { sinceNano: '1763697600000000000', untilNano: uniqueNano() };
   send({ reason: 'reconnected', detail: 'the stream was opened', ...times });
@@ -293,7 +293,7 @@ test('records a gap in the stream, but not a renewed stream', async () => {
   const notes = (await stored(state)).filter(({ type }) => type === 'journal');
   expect(notes).toHaveLength(1);
   expect(notes[0]).toMatchObject({
-    action: 'gap',
+    action: 'dropout',
     attributes: { reason: 'reconnected', since: times.sinceNano, until: times.untilNano },
   });
   expect(await stored(state)).toHaveLength(2);

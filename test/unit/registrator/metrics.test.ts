@@ -184,10 +184,10 @@ describe('a metric that is updated immediately', () => {
     expect(found.get('openebs_event_lag_seconds_bucket{le="0.5"}')).toBe(2);
   });
 
-  it('counts gaps by reason', async () => {
-    const gap = { reason: 'overflow', detail: '', sinceNano: '1', untilNano: '2' } as const;
-    metrics.event({ kind: 'gap', gap }, eventMs);
-    expect((await scraped()).get('openebs_event_gaps_total{reason="overflow"}')).toBe(1);
+  it('counts dropouts by reason', async () => {
+    const dropout = { reason: 'overflow', detail: '', sinceNano: '1', untilNano: '2' } as const;
+    metrics.event({ kind: 'dropout', dropout }, eventMs);
+    expect((await scraped()).get('openebs_event_dropouts_total{reason="overflow"}')).toBe(1);
   });
 
   it('measures the duration of policy calls and counts failures by kind of object', async () => {

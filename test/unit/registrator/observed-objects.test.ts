@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import type { DockerEvent, EventListener, Gap } from '../../../src/docker/docker-event.js';
+import type { DockerEvent, EventListener, Dropout } from '../../../src/docker/docker-event.js';
 import type { EngineObjects, ObjectKind } from '../../../src/docker/objects.js';
 import { AppError } from '../../../src/errors.js';
 import { ObservedObjects } from '../../../src/registrator/observed-objects.js';
@@ -35,7 +35,7 @@ const objects: EngineObjects = {
   },
 };
 
-const gap: Gap = { reason: 'connected', detail: '', sinceNano: '1', untilNano: '2' };
+const dropout: Dropout = { reason: 'connected', detail: '', sinceNano: '1', untilNano: '2' };
 
 function event(type: string, action: string, actorId: string, attributes = {}): DockerEvent {
   return { type, action, actorId, attributes, scope: 'local', timeNano: '1' };
@@ -86,13 +86,13 @@ afterEach(async () => {
 });
 
 async function begin(): Promise<void> {
-  listener({ kind: 'gap', gap });
+  listener({ kind: 'dropout', dropout });
   await observed.complete;
   reports = [];
   inspections = [];
 }
 
-it('a volume is inspected again after a gap, also if its inspection ends between the gap and the list', async () => {
+it('a volume is inspected again after a dropout, also if its inspection ends between the dropout and the list', async () => {
   await begin();
   const inspection = Promise.withResolvers<undefined>();
   hanging.set('volume v', inspection);
@@ -102,7 +102,7 @@ it('a volume is inspected again after a gap, also if its inspection ends between
     expect(inspections).toContain('volume v');
   });
   engine.set('volume v', { Name: 'new' });
-  listener({ kind: 'gap', gap });
+  listener({ kind: 'dropout', dropout });
   inspection.resolve(undefined);
   await settled();
   expect(reports.at(-1)).toBe('volume v {"Name":"new"}');
@@ -114,7 +114,7 @@ describe('the observed objects of an engine', () => {
       .set('container a', { Id: 'a' })
       .set('volume v', { Name: 'v' })
       .set('daemon d', { ID: 'd', NFd: 7 });
-    listener({ kind: 'gap', gap });
+    listener({ kind: 'dropout', dropout });
     await observed.complete;
     expect(reports.toSorted()).toEqual([
       'container a {"Id":"a"}',
@@ -193,7 +193,7 @@ describe('the observed objects of an engine', () => {
     expect(inspections).toEqual([]);
   });
 
-  it('are listed again if an event names no object, and after a gap in the events', async () => {
+  it('are listed again if an event names no object, and after a dropout in the events', async () => {
     engine.set('image sha256:1', { Id: 1 }).set('container a', { Id: 'a' });
     await begin();
     engine.delete('image sha256:1');
@@ -204,7 +204,7 @@ describe('the observed objects of an engine', () => {
     });
     expect(inspections).not.toContain('container a');
     engine.delete('container a');
-    listener({ kind: 'gap', gap: { ...gap, reason: 'reconnected' } });
+    listener({ kind: 'dropout', dropout: { ...dropout, reason: 'reconnected' } });
     await eventually(() => {
       expect(reports).toContain('container a gone');
     });
@@ -254,7 +254,7 @@ describe('the observed objects of an engine', () => {
     broken.add('volume');
     await observed.close();
     start();
-    listener({ kind: 'gap', gap });
+    listener({ kind: 'dropout', dropout });
     await observed.complete;
     expect(reports).toEqual(['container a {"Id":"a"}']);
     expect(observed.isUnknown('volume', 'v')).toBe(true);
@@ -266,7 +266,7 @@ describe('the observed objects of an engine', () => {
   it('are reported when a failed list succeeds', async () => {
     engine.set('container a', { Id: 'a' });
     broken.add('container');
-    listener({ kind: 'gap', gap });
+    listener({ kind: 'dropout', dropout });
     await new Promise((resolve) => setTimeout(resolve, 30));
     expect(reports).toEqual([]);
     broken.clear();
@@ -459,7 +459,7 @@ describe('the observed objects of an engine', () => {
   });
 });
 
-it.each(['event', 'gap'])(
+it.each(['event', 'dropout'])(
   'reports removals after their %s, in a flood of events that is faster than the listener',
   async (hint) => {
     const names = (kind: string) => Array.from({ length: 40 }, (_, index) => `${kind}${String(index)}`);
@@ -474,7 +474,7 @@ it.each(['event', 'gap'])(
       return new Promise((resolve) => setTimeout(resolve, 10));
     };
     for (const name of removed) engine.delete(`container ${name}`);
-    if (hint === 'gap') listener({ kind: 'gap', gap });
+    if (hint === 'dropout') listener({ kind: 'dropout', dropout });
     else emit(...removed.map((name) => event('container', 'destroy', name)));
     await eventually(() => {
       expect(observed.stats().known.container).toBe(busy.length);

@@ -78,7 +78,10 @@ async function start({
     state: policies,
     stream: {
       subscribe(hear) {
-        hear({ kind: 'gap', gap: { reason: 'connected', detail: '', sinceNano: '1', untilNano: '2' } });
+        hear({
+          kind: 'dropout',
+          dropout: { reason: 'connected', detail: '', sinceNano: '1', untilNano: '2' },
+        });
         return { close: () => undefined };
       },
     },

@@ -109,8 +109,8 @@ it('of the volumes to which nothing happens, each regular check looks at one', a
     expect(new Set(checked.mock.calls.map(([, { volumeId }]) => volumeId)).size).toBe(round);
   }
   checked.mockClear();
-  const gap = { reason: 'reconnected', detail: '', sinceNano: '1', untilNano: '2' } as const;
-  plugin.upkeep.onEvent({ kind: 'gap', gap });
+  const dropout = { reason: 'reconnected', detail: '', sinceNano: '1', untilNano: '2' } as const;
+  plugin.upkeep.onEvent({ kind: 'dropout', dropout });
   await checkAfter(15_000);
   expect(checked).toHaveBeenCalledTimes(4);
 });

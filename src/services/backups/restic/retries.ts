@@ -1,9 +1,10 @@
 /** Follows the retries that restic reports. By itself, it would retry each request for 15 minutes. */
 
 /**
- * Longer than restic's longest pause plus its connection timeout. A retry after this gap starts a new series.
+ * Longer than restic's longest pause plus its connection timeout. A retry after this pause starts a new
+ * series.
  */
-const SERIES_GAP_MS = 150_000;
+const SERIES_PAUSE_MS = 150_000;
 
 /**
  * Decides when a command should give up. It decides only when a request fails, never during one: on a slow
@@ -30,7 +31,7 @@ export class ResticRetries {
     if (!line.includes('returned error, retrying')) return false;
     this.lastError = line.replace(/ returned error, retrying after \S+/, ':');
     const now = performance.now();
-    if (now - this.#lastAt > SERIES_GAP_MS) this.#firstAt = now;
+    if (now - this.#lastAt > SERIES_PAUSE_MS) this.#firstAt = now;
     this.#lastAt = now;
     return now - this.#firstAt >= this.#limitMs || line.includes('bucket does not exist');
   }

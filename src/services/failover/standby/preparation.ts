@@ -119,7 +119,7 @@ export class Preparation {
   onEvent(item: StreamItem): void {
     this.#standby.onEvent(item);
     if (item.kind === 'event') this.#onDockerEvent(item.event);
-    else if (item.gap.reason !== 'renewed') this.#searches.add('');
+    else if (item.dropout.reason !== 'renewed') this.#searches.add('');
   }
 
   #onDockerEvent({ type, action, attributes }: DockerEvent): void {

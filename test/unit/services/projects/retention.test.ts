@@ -29,7 +29,7 @@ const at = (hour: number, fields: Partial<Manifest> = {}) =>
 
 it.each<[string, number, Manifest[], string[]]>([
   ['only those beyond the number', 2, [at(0), at(10), at(20), at(30)], ['0', '10']],
-  ['not the first of a series with gaps of six hours', 1, [at(0), at(7), at(13), at(19)], ['0', '13']],
+  ['not the first of a series with pauses of six hours', 1, [at(0), at(7), at(13), at(19)], ['0', '13']],
   ['none that a rollback has kept', 1, [at(0, { kind: 'rollback' }), at(10), at(20)], ['10']],
   ['none for a manual one', 1, [at(0), at(10, { kind: 'manual' })], []],
   ['none for one that is being removed', 1, [at(0), at(10, { state: 'removing' })], []],

@@ -88,8 +88,8 @@ describe('a mount', () => {
 
 describe('a mount without a container', () => {
   const reconnected: StreamItem = {
-    kind: 'gap',
-    gap: { reason: 'reconnected', detail: '', sinceNano: '0', untilNano: '0' },
+    kind: 'dropout',
+    dropout: { reason: 'reconnected', detail: '', sinceNano: '0', untilNano: '0' },
   };
 
   beforeEach(async () => {

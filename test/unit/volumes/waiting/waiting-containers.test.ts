@@ -30,8 +30,8 @@ const reported = () => plugin.waiting.problems().map(({ name, kind, cause }) => 
 async function startPlugin({ hasEngineStarted = true } = {}): Promise<void> {
   engine.plugin?.die();
   plugin = engine.plugin = await host.start();
-  const gap = { reason: 'connected', detail: '', sinceNano: '0', untilNano: '0' } as const;
-  if (hasEngineStarted) plugin.waiting.onEvent({ kind: 'gap', gap });
+  const dropout = { reason: 'connected', detail: '', sinceNano: '0', untilNano: '0' } as const;
+  if (hasEngineStarted) plugin.waiting.onEvent({ kind: 'dropout', dropout });
 }
 
 function announce(action: string, name: string): void {
