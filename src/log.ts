@@ -12,7 +12,7 @@ export type LogLevel = (typeof logLevels)[number];
 /**
  * Writes JSON lines to stdout, because dockerd logs a plugin's stdout with level info and its stderr with
  * level error. Fields have fixed names: requestId volume node target container err durationMs. Secrets must
- * not be logged. As a second protection, known secret fields are redacted.
+ * not be logged. As a second defence, known secret fields are redacted.
  */
 export function createLog(level: LogLevel, destination?: DestinationStream): Log {
   const options = {

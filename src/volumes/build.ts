@@ -22,7 +22,7 @@ import type { PoolMounts } from '../dataplane/pools/file/disks/pool-mounts.js';
 import type { RoleContainers } from '../dataplane/roles/role-container.js';
 import { createSensors } from '../dataplane/sensors.js';
 import { createPools, type SharedPoolKind } from '../dataplane/pools/pools.js';
-import { createFileProtection } from '../dataplane/pools/file/file-protection.js';
+import { createFileGuard } from '../dataplane/pools/file/file-guard.js';
 import { createFilePools } from '../dataplane/pools/file/file-pool.js';
 import { HiddenFiles } from '../dataplane/pools/file/hidden-files.js';
 import type { PoolPaths } from '../dataplane/pools/file/pool-probe.js';
@@ -137,7 +137,7 @@ export interface Volumes extends ConnectedVolumes {
 type DataPlane = Pick<
   VolumeDeps,
   | 'pools'
-  | 'protection'
+  | 'fileGuard'
   | 'hiddenFiles'
   | 'targets'
   | 'access'
@@ -261,7 +261,7 @@ function buildDataPlane(ctx: Ctx, parts: VolumesParts, bootId: string): DataPlan
     pools: createPools(createFilePools({ paths: poolPaths, mounter }), [cephKind]),
     access: addSharedAccess(ownAccess, cephKind, createRbdAccess({ ...initiators, ceph })),
     ceph,
-    protection: createFileProtection(poolPaths, mounter),
+    fileGuard: createFileGuard(poolPaths, mounter),
     hiddenFiles,
     targets: createTargets({
       roles,
@@ -398,7 +398,7 @@ function collectDeps(ctx: Ctx, parts: VolumesParts, plane: DataPlane, helpers: H
     engine,
     isImportingImage: () => engine.imageState() === 'importing',
     pools: plane.pools,
-    protection: plane.protection,
+    fileGuard: plane.fileGuard,
     hiddenFiles: plane.hiddenFiles,
     targets: plane.targets,
     access: plane.access,
@@ -482,7 +482,7 @@ function withParts(deps: VolumeDeps, parts: Omit<ConnectedDeps, keyof VolumeDeps
     engine: deps.engine,
     isImportingImage: deps.isImportingImage,
     pools: deps.pools,
-    protection: deps.protection,
+    fileGuard: deps.fileGuard,
     hiddenFiles: deps.hiddenFiles,
     targets: deps.targets,
     access: deps.access,

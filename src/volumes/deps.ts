@@ -10,7 +10,7 @@ import type { Grower } from '../dataplane/file-systems/grower.js';
 import type { HostPaths } from '../dataplane/host-paths.js';
 import type { HostPathOf } from '../dataplane/mounts/host-mounts.js';
 import type { Sensors } from '../dataplane/sensors.js';
-import type { FileProtection } from '../dataplane/pools/file/file-protection.js';
+import type { FileGuard } from '../dataplane/pools/file/file-guard.js';
 import type { HiddenFiles } from '../dataplane/pools/file/hidden-files.js';
 import type { Pools } from '../dataplane/pools/pools.js';
 import type { Targets } from '../dataplane/vsm/targets.js';
@@ -54,7 +54,7 @@ export interface VolumeDeps extends Pick<Config, Settings> {
   readonly counts: MountCounts;
   readonly pools: Pools;
   readonly trash: Trash;
-  readonly protection: FileProtection;
+  readonly fileGuard: FileGuard;
   readonly hiddenFiles: Pick<HiddenFiles, 'find' | 'watch' | 'checkImages'>;
   readonly targets: Targets;
   readonly access: Access;

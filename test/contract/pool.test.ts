@@ -7,7 +7,7 @@ import { expect, it, onTestFinished } from 'vitest';
 import type { Ctx } from '../../src/context.js';
 import { createHostPaths, type HostPaths } from '../../src/dataplane/host-paths.js';
 import { createFilePools } from '../../src/dataplane/pools/file/file-pool.js';
-import { createFileProtection } from '../../src/dataplane/pools/file/file-protection.js';
+import { createFileGuard } from '../../src/dataplane/pools/file/file-guard.js';
 import { holdFile } from '../../src/dataplane/pools/file/identity.js';
 import { backingDirectory, backingFile, trashDirectory } from '../../src/dataplane/pools/file/layout.js';
 import type { Pool } from '../../src/dataplane/pools/pool.js';
@@ -18,11 +18,11 @@ import { FakeSharedPool, SHARED_POOL } from '../fakes/shared-pool.js';
 import type { PoolWorld } from '../fakes/pool.js';
 import { describeMoveMarks } from './move-marks-contract.js';
 import { describePool, type PoolUnderTest } from './pool-contract.js';
-import { describeProtection, type ProtectionUnderTest } from './protection-contract.js';
+import { describeFileGuard, type FileGuardUnderTest } from './file-guard-contract.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 
-function startFilePool(beforeMount?: (paths: HostPaths) => void): ProtectionUnderTest {
+function startFilePool(beforeMount?: (paths: HostPaths) => void): FileGuardUnderTest {
   const root = mkdtempSync(join(tmpdir(), 'pool-'));
   const paths = createHostPaths(root, '/mnt');
   const directory = paths.view(paths.pool('default'));
@@ -33,7 +33,7 @@ function startFilePool(beforeMount?: (paths: HostPaths) => void): ProtectionUnde
   const unmount = () => execFileSync('sh', ['-c', '! mountpoint -q "$0" || umount -l "$0"', directory]);
   return {
     pool: createFilePools({ paths, mounter: poolMounter }).of('default'),
-    protection: createFileProtection(paths, {
+    fileGuard: createFileGuard(paths, {
       ...poolMounter,
       guard: () => Promise.reject(new Error('unused')),
     }),
@@ -67,7 +67,7 @@ const replica = {
 
 describePool('of files', ctx, startFilePool);
 describeMoveMarks('of files', ctx, startFilePool);
-describeProtection('on a disk', ctx, startFilePool);
+describeFileGuard('on a disk', ctx, startFilePool);
 
 it('a file pool neither restores nor purges an old copy below the mountpoint of a missing disk', async () => {
   const world = startFilePool((paths) => {
@@ -112,18 +112,18 @@ function startFakePool(pool: Pool, world: PoolWorld): PoolUnderTest {
   };
 }
 
-function startMemoryPool(): ProtectionUnderTest {
-  const { pool, protection, world } = createFakeDataPlane();
+function startMemoryPool(): FileGuardUnderTest {
+  const { pool, fileGuard, world } = createFakeDataPlane();
   return {
     ...startFakePool(pool, world),
-    protection,
+    fileGuard,
     replaceInUse: ({ volumeId }) => world.replaced.add(volumeId),
   };
 }
 
 describePool('in memory', ctx, startMemoryPool);
 describeMoveMarks('in memory', ctx, startMemoryPool);
-describeProtection('in memory', ctx, startMemoryPool);
+describeFileGuard('in memory', ctx, startMemoryPool);
 
 function startSharedPool(): PoolUnderTest {
   const shared = new FakeSharedPool();

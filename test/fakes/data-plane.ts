@@ -9,7 +9,7 @@ import type { Grower } from '../../src/dataplane/file-systems/grower.js';
 import type { Access, Device, DeviceSpec } from '../../src/dataplane/access/access.js';
 import { PortTakenError } from '../../src/dataplane/roles/role-client.js';
 import type { RoleObservation } from '../../src/dataplane/roles/role-directory.js';
-import type { FileProtection } from '../../src/dataplane/pools/file/file-protection.js';
+import type { FileGuard } from '../../src/dataplane/pools/file/file-guard.js';
 import type { Pool } from '../../src/dataplane/pools/pool.js';
 import type { PoolKind } from '../../src/dataplane/pools/pools.js';
 import type { Targets, TargetObservation, TargetSpec } from '../../src/dataplane/vsm/targets.js';
@@ -24,7 +24,7 @@ export interface FakeDataPlane {
   readonly pools: PoolKind;
   /** The pool `default`. */
   readonly pool: Pool;
-  readonly protection: FileProtection;
+  readonly fileGuard: FileGuard;
   readonly targets: Targets;
   readonly access: Access;
   readonly fileSystems: FileSystems;
@@ -168,7 +168,7 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
   });
 
   const pools = createFakePools(world, effect);
-  const protection: FileProtection = {
+  const fileGuard: FileGuard = {
     identify: ({ volumeId }) => Promise.resolve(world.backing.has(volumeId) ? FILE_IDENTITY : null),
     rejectOtherDevice: () => Promise.resolve(),
     rejectReplaced: ({ volumeId }) =>
@@ -177,7 +177,7 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
       if (openFile !== FILE_IDENTITY) world.replaced.add(volumeId);
       return Promise.resolve();
     },
-    guard: () => Promise.resolve(),
+    preventMounts: () => Promise.resolve(),
     isUsedBy: () => Promise.resolve(false),
     markOverwritten: ({ volumeId }) => Promise.resolve(void world.replaced.add(volumeId)),
     removeSecondName: () => Promise.resolve(),
@@ -395,7 +395,7 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
   return {
     pools,
     pool: pools.of('default'),
-    protection,
+    fileGuard,
     targets,
     access,
     fileSystems,

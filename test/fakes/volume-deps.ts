@@ -39,7 +39,7 @@ type Given = 'records' | 'counts' | 'paths' | 'background';
 export function volumeDeps(
   plane: Pick<
     FakeDataPlane,
-    'pools' | 'protection' | 'targets' | 'access' | 'fileSystems' | 'grower' | 'freezer'
+    'pools' | 'fileGuard' | 'targets' | 'access' | 'fileSystems' | 'grower' | 'freezer'
   >,
   given: Pick<VolumeDeps, Given> & Partial<VolumeDeps>,
 ): VolumeDeps {
@@ -50,7 +50,7 @@ export function volumeDeps(
     isCutOff: () => false,
     isImportingImage: () => false,
     pools: createPools(plane.pools),
-    protection: plane.protection,
+    fileGuard: plane.fileGuard,
     hiddenFiles: {
       find: () => Promise.resolve(null),
       watch: () => undefined,

@@ -331,7 +331,7 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
       const volumeRecords = new VolumeRecords(state, cache);
       const adapters = {
         pools: { names: () => plane.pools.names(), of: (name: string) => guarded(plane.pools.of(name)) },
-        protection: guarded(plane.protection),
+        fileGuard: guarded(plane.fileGuard),
         targets: guarded(plane.targets),
         access: guarded(plane.access),
         fileSystems: guarded(plane.fileSystems),

@@ -13,7 +13,7 @@ import type { Documents, Finding, Status } from './finding.js';
 export interface Problem extends Finding {
   /** The names of the applications that do not work because of it. */
   readonly down: readonly string[];
-  /** Those that work, but have lost some protection, or may soon stop. */
+  /** Those that work, but have lost a safeguard, or may soon stop. */
   readonly atRisk: readonly string[];
   /** The findings that it explains. */
   readonly consequences: readonly Finding[];

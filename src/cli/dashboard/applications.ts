@@ -1,4 +1,4 @@
-/** Says for each application whether it runs, and collects what the services say about its protection. */
+/** Says for each application whether it runs, and collects what the services say about its safeguards. */
 import { namesOfNodes } from '../../admin/host-names.js';
 import type { NodeMessage, VolumeMessage } from '../../admin/messages.js';
 import { poolStatesOf } from '../../admin/status/finding.js';
@@ -9,7 +9,7 @@ import { shownState } from '../nodes.js';
 import type { ApplicationRow, Cell } from './messages.js';
 import { blockerOf, type Sources } from './sources.js';
 
-/** The title of the protection that the pools give. */
+/** The title of the safeguard that the pools give. */
 export const COPIES = 'Copies';
 
 /** Returns null while etcd does not answer. */
@@ -36,8 +36,8 @@ export function applicationRowsOf(sources: Sources, problems: readonly Problem[]
       stopped,
       blocker: hostBlocker ?? volumes.map(blockerOf).find(Boolean) ?? null,
       disabled: Object.fromEntries(notes.flatMap(({ disabled = {} }) => Object.entries(disabled))),
-      protections: {
-        ...Object.fromEntries(notes.flatMap(({ protections = {} }) => Object.entries(protections))),
+      safeguards: {
+        ...Object.fromEntries(notes.flatMap(({ safeguards = {} }) => Object.entries(safeguards))),
         [COPIES]: copiesOf(volumes, poolStatesOf(sources)),
       },
       gaps: notes.flatMap(({ gaps = [] }) => gaps),
@@ -79,7 +79,7 @@ function stateOf(containers: readonly string[], stopped: readonly string[]): App
   return stopped.length === 0 ? 'running' : 'partly running';
 }
 
-/** An application has only as many copies as its least protected volume. */
+/** An application has only as many copies as the volume with the fewest. */
 function copiesOf(volumes: readonly VolumeMessage[], poolStates: ReadonlyMap<string, string>): Cell {
   const hosts = [...new Set(volumes.map(({ status }) => status.host ?? '').filter(Boolean))];
   if (hosts.length > 0) return { text: '1 copy', detail: `on ${few(hosts, 3)}` };

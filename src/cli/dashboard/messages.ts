@@ -27,8 +27,8 @@ export interface Overview {
 /** What the services add to the page. It does not change while the dashboard runs. */
 export interface Layout {
   readonly times: readonly ShownTime[];
-  /** The titles of the ways in which an application can be protected. */
-  readonly protections: readonly string[];
+  /** The titles of what can bring an application back, such as undo and backups. */
+  readonly safeguards: readonly string[];
   readonly actions: readonly Action[];
   readonly histories: readonly HistorySource[];
   /** For the view of a volume. */
@@ -221,8 +221,8 @@ export interface ApplicationRow extends Subject, SubjectState {
   /** Those of its containers that do not run, except those that are meant to end. */
   readonly stopped: readonly string[];
   readonly volumes: readonly string[];
-  /** By the title in `Layout.protections`. */
-  readonly protections: Readonly<Record<string, Cell>>;
+  /** By the title in `Layout.safeguards`. */
+  readonly safeguards: Readonly<Record<string, Cell>>;
   readonly gaps: readonly Gap[];
   readonly commands: readonly ShownCommand[];
 }

@@ -52,7 +52,7 @@ function layoutOf(dashboards: readonly DashboardPart[]): Layout {
   const layouts = dashboards.flatMap(({ layout }) => layout ?? []);
   return {
     times: layouts.flatMap(({ times = [] }) => times),
-    protections: [...layouts.flatMap(({ protections = [] }) => protections), COPIES],
+    safeguards: [...layouts.flatMap(({ safeguards = [] }) => safeguards), COPIES],
     actions: [...layouts.flatMap(({ actions = [] }) => actions), RESIZE],
     histories: layouts.flatMap(({ histories = [] }) => histories),
     commands: layouts.flatMap(({ commands = [] }) => commands),

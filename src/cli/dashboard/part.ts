@@ -37,8 +37,8 @@ export interface OverviewPart {
 export type KnownApplication = Pick<ApplicationRow, 'host' | 'kind' | 'name'>;
 
 export interface ApplicationNotes {
-  /** By the title in `Layout.protections`. */
-  readonly protections?: Readonly<Record<string, Cell>>;
+  /** By the title in `Layout.safeguards`. */
+  readonly safeguards?: Readonly<Record<string, Cell>>;
   readonly gaps?: readonly Gap[];
   readonly commands?: readonly ShownCommand[];
   /** See `SubjectState`. */

@@ -93,7 +93,7 @@ function conflictOf(member: VariantMember, rival: VariantMember | undefined, nam
   if (definition.kind === 'stores') return wrong(`${differs}, so both are left out: make the labels equal`);
   if (names.isContested(member))
     return wrong(
-      `${describe(definition)} has another type, or other protection, in another container, so the routers of third containers that use it serve nothing: give it different names`,
+      `${describe(definition)} has another type, or other access control, in another container, so the routers of third containers that use it serve nothing: give it different names`,
     );
   if (definition.kind === 'routers' && rival)
     return wrong(

@@ -1,7 +1,7 @@
 /**
  * Stand-ins for a middleware or service that is missing, ambiguous or invalid. Without one, Traefik would
  * drop the routers that need it. A router with a wider rule would then get their requests, and serve a
- * protected path without the protection.
+ * protected path without its access control.
  */
 import type { JsonObject } from '../../lib/json.js';
 import type { Definition } from './container-routes.js';

@@ -64,11 +64,11 @@ export class BackingFileWatch {
 
   /** Keeps people from mounting the backing file while another host uses the volume. Never rejects. */
   async guard(ctx: Ctx, name: string): Promise<void> {
-    const { node, records, protection } = this.#deps;
+    const { node, records, fileGuard } = this.#deps;
     const volume = attempt(() => records.volume(name)) ?? null;
     const isServed = volume && isStoredOn(volume, node) && records.isAttachedElsewhere(volume.id, node);
     const file = isServed === true ? replicaOf(volume) : null;
-    await protection.guard(ctx, name, file).catch((err: unknown) => {
+    await fileGuard.preventMounts(ctx, name, file).catch((err: unknown) => {
       ctx.log.debug({ volume: name, err }, 'cannot protect the backing file from being mounted');
     });
   }
@@ -107,7 +107,7 @@ export class BackingFileWatch {
 
   async #hasOtherFile(volume: VolumeRecord): Promise<boolean> {
     const { id } = volume;
-    const now = await this.#deps.protection.identify(replicaOf(volume)).catch(() => null);
+    const now = await this.#deps.fileGuard.identify(replicaOf(volume)).catch(() => null);
     const before = this.#files.get(id);
     if (now !== null) this.#files.set(id, now);
     return now !== null && before !== undefined && now !== before;
@@ -115,9 +115,9 @@ export class BackingFileWatch {
 
   /** Whether somebody has mounted the backing file here while another host uses the volume. */
   async #isMountedTwice(volume: VolumeRecord): Promise<boolean> {
-    const { node, records, protection } = this.#deps;
+    const { node, records, fileGuard } = this.#deps;
     if (records.holder(volume.id) === node) return false;
-    return protection.rejectOtherDevice(replicaOf(volume)).then(
+    return fileGuard.rejectOtherDevice(replicaOf(volume)).then(
       () => false,
       (reason: unknown) => hasCode(reason, 'conflict'),
     );
@@ -135,13 +135,13 @@ export class BackingFileWatch {
    * device, or if there is no device. Never rejects.
    */
   async #markWritten(id: string): Promise<void> {
-    const { background, protection } = this.#deps;
+    const { background, fileGuard } = this.#deps;
     const written = this.#written.get(id);
     if (!written) return;
     const file = replicaOf(written.volume);
     try {
-      written.isConfirmed ||= await protection.isUsedBy(file, await this.#findOpenFile(file));
-      if (written.isConfirmed) await protection.markOverwritten(file);
+      written.isConfirmed ||= await fileGuard.isUsedBy(file, await this.#findOpenFile(file));
+      if (written.isConfirmed) await fileGuard.markOverwritten(file);
       this.#written.delete(id);
     } catch (err) {
       background.log.debug({ volume: written.volume.name, err }, 'cannot record a write to the backing file');

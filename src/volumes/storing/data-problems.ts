@@ -25,7 +25,7 @@ export interface DataProblem {
   readonly hasDeadDevice?: boolean;
 }
 
-type Deps = Pick<VolumeDeps, 'node' | 'records' | 'pools' | 'protection' | 'targets' | 'access'>;
+type Deps = Pick<VolumeDeps, 'node' | 'records' | 'pools' | 'fileGuard' | 'targets' | 'access'>;
 
 /**
  * Checks that a volume can be removed. Removing the record while the pool's disk is not mounted would leave
@@ -56,7 +56,7 @@ export async function findDataProblem(
   if (replaced !== null) {
     // A full or read-only pool cannot store the marker. The user must get the warning anyway.
     if (openFile !== undefined)
-      await deps.protection.markOutdated(replica, openFile).catch((err: unknown) => {
+      await deps.fileGuard.markOutdated(replica, openFile).catch((err: unknown) => {
         ctx.log.warn({ volume: volume.name, err }, 'cannot mark the backing file of the volume as outdated');
       });
     return { text: replaced };
@@ -108,7 +108,7 @@ export async function findReplacedFile(
  */
 export async function rejectReplacedFile(deps: Deps, volume: VolumeRecord, openFile?: string): Promise<void> {
   if (volume.status === 'ready' && isStoredOn(volume, deps.node))
-    await deps.protection.rejectReplaced(replicaOf(volume), openFile);
+    await deps.fileGuard.rejectReplaced(replicaOf(volume), openFile);
 }
 
 /** Replaces the error of another program if it failed because the volume's data is missing. */

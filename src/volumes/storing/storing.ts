@@ -244,12 +244,12 @@ export class Storing {
   }
 
   async #updateTarget(ctx: Ctx, situation: ConvergeSituation): Promise<void> {
-    const { records, protection, targets, targetAddress: address } = this.#deps;
+    const { records, fileGuard, targets, targetAddress: address } = this.#deps;
     const { wanted, observed, options } = situation;
     await this.#requireDataForNewTarget(situation);
     const spec = targetSpec(wanted, wanted.attachment);
     const admits = spec.admit !== null && !spec.isDirect;
-    if (admits) await protection.rejectOtherDevice(spec, true);
+    if (admits) await fileGuard.rejectOtherDevice(spec, true);
     const needNotRun = observed.target.sleep !== undefined || (spec.isDirect && !options.inBackground);
     if (admits || !needNotRun) return this.#ensureTarget(ctx, situation);
     if (!hasOutdatedAddress(this.#deps, wanted.volume)) return targets.release(ctx, spec);

@@ -20,7 +20,7 @@ const FLUSH_MS = 300;
  * Never rejects: the next check tries again.
  */
 export async function stopHiddenWrites(ctx: Ctx, deps: ConnectedDeps, volume: VolumeRecord): Promise<void> {
-  const { hiddenFiles, node, protection, records } = deps;
+  const { hiddenFiles, node, fileGuard, records } = deps;
   if (!isStoredOn(volume, node) || records.holder(volume.id) === undefined) return;
   try {
     const hidden = await hiddenFiles.find(replicaOf(volume));
@@ -29,7 +29,7 @@ export async function stopHiddenWrites(ctx: Ctx, deps: ConnectedDeps, volume: Vo
       { volume: volume.name, mountpoint: hidden.mountpoint },
       `${hidden.mountpoint === null ? 'the image of the pool was moved' : 'a mount hides the backing file of the volume'}: its containers get I/O errors from now on`,
     );
-    if (hidden.mountpoint !== null) await protection.markOutdated(hidden, hidden.identity);
+    if (hidden.mountpoint !== null) await fileGuard.markOutdated(hidden, hidden.identity);
   } catch (err) {
     ctx.log.warn(
       { volume: volume.name, err },

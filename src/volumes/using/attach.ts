@@ -309,7 +309,7 @@ export function attachDevice(ctx: Ctx, deps: VolumeDeps, wanted: WantedVolume): 
 /** Retries while the target holds the lock: it may have started with its previous spec. */
 async function attachHere(
   ctx: Ctx,
-  { access, pools, protection, targets }: VolumeDeps,
+  { access, pools, fileGuard, targets }: VolumeDeps,
   wanted: WantedVolume,
 ): Promise<void> {
   // Reports a missing or damaged file clearly, unlike the kernel's error.
@@ -322,7 +322,7 @@ async function attachHere(
     } catch (reason) {
       if (!hasCode(reason, 'in_use')) throw reason;
       if (performance.now() > deadline) {
-        await protection.rejectOtherDevice(deviceSpec(wanted));
+        await fileGuard.rejectOtherDevice(deviceSpec(wanted));
         throw reason;
       }
       await sleep(LOCK_POLL_MS, ctx.signal);

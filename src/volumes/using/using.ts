@@ -215,9 +215,9 @@ export class Using {
   }
 
   async #releaseAttachment(ctx: Ctx, { wanted: { volume }, observed }: ConvergeSituation): Promise<void> {
-    const { records, protection, node } = this.#deps;
+    const { records, fileGuard, node } = this.#deps;
     if (observed.target.sleep !== undefined && !observed.device.present)
-      await protection.removeSecondName(replicaOf(volume)).catch((err: unknown) => {
+      await fileGuard.removeSecondName(replicaOf(volume)).catch((err: unknown) => {
         ctx.log.debug({ volume: volume.name, err }, 'cannot remove the second name of the backing file');
       });
     await records.release(observed.target.released ? withDeadline(ctx, RELEASE_MS) : ctx, volume.id, node);

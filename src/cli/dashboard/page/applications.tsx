@@ -50,10 +50,10 @@ interface TableProps extends OverviewProps {
 }
 
 export function ApplicationTable({ applications, overview }: TableProps): VNode {
-  const columns = overview.layout.protections.map((title): Column<ApplicationRow> => ({
+  const columns = overview.layout.safeguards.map((title): Column<ApplicationRow> => ({
     title,
-    value: ({ protections }) => protections[title]?.text ?? '',
-    show: ({ protections }) => <CellText cell={protections[title]} />,
+    value: ({ safeguards }) => safeguards[title]?.text ?? '',
+    show: ({ safeguards }) => <CellText cell={safeguards[title]} />,
   }));
   return (
     <Table
@@ -82,10 +82,10 @@ export function ApplicationDetails({ subject, overview }: OverviewProps & { subj
         {named ? 'No host has a container of this application.' : 'Unknown while etcd does not answer.'}
       </p>
     );
-  const { commands, gaps, host, name, protections } = application;
+  const { commands, gaps, host, name, safeguards } = application;
   const volumes = overview.volumes.filter((volume) => application.volumes.includes(volume.name));
-  const facts = overview.layout.protections.map(
-    (title) => [title, <CellText cell={protections[title]} />] as const,
+  const facts = overview.layout.safeguards.map(
+    (title) => [title, <CellText cell={safeguards[title]} />] as const,
   );
   // Most gaps are problems too.
   const shown = problemsFor({ overview, about: application }).map(({ what }) => what);

@@ -7,7 +7,7 @@ import type { FailoverView } from '../view.js';
 const STANDBY = 'Standby';
 
 export const dashboard: DashboardPart = {
-  layout: { protections: [STANDBY] },
+  layout: { safeguards: [STANDBY] },
   async readOverview(admin) {
     const answer = await getIfAnswered(admin, '/v1/failovers');
     return {
@@ -16,7 +16,7 @@ export const dashboard: DashboardPart = {
           (one) => one.host === host && one.kind === kind && one.name === name,
         );
         const absent: Cell = { text: answer ? 'none' : 'unknown', tone: 'absent' };
-        return { protections: { [STANDBY]: view ? standbyOf(view) : absent } };
+        return { safeguards: { [STANDBY]: view ? standbyOf(view) : absent } };
       },
     };
   },

@@ -75,7 +75,7 @@ function notesOn(
   const undo = undoOf(volumes, snapshotSchedule);
   const partial: Cell = { ...undo, tone: 'warn', text: `${undo.text}, without ${few(placesWithoutUndo, 1)}` };
   return {
-    protections: { [UNDO]: undo.tone === 'good' && placesWithoutUndo.length > 0 ? partial : undo },
+    safeguards: { [UNDO]: undo.tone === 'good' && placesWithoutUndo.length > 0 ? partial : undo },
     gaps,
     commands: [
       ...(isProtected ? [] : [{ purpose: 'Protect it', words: ['project', 'protect', name] }]),

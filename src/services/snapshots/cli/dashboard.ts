@@ -22,13 +22,13 @@ import type { SnapshotMessage } from '../admin-routes.js';
 import { describeCost, UNASKED_HOLD_MS } from './cost.js';
 
 const LAST_SNAPSHOT = { title: 'Last snapshot', isColumn: true, isFact: false };
-/** The title of the protection that snapshots give. */
+/** The title of the safeguard that snapshots give. */
 export const UNDO = 'Undo';
 
 export const dashboard: DashboardPart = {
   layout: {
     times: [LAST_SNAPSHOT],
-    protections: [UNDO],
+    safeguards: [UNDO],
     actions: [
       { label: 'Snapshot', kind: 'volume', request: 'snapshot', command: 'snapshot create', cost: 'cost' },
     ],
@@ -44,7 +44,7 @@ export const dashboard: DashboardPart = {
   readOverview: () =>
     Promise.resolve({
       notesOn,
-      notesOnApplication: (_application, volumes) => ({ protections: { [UNDO]: undoOf(volumes) } }),
+      notesOnApplication: (_application, volumes) => ({ safeguards: { [UNDO]: undoOf(volumes) } }),
     }),
 };
 

@@ -134,14 +134,14 @@ it('joins what the services say, and reuses their slow answers', async () => {
   const serviceOf = (title: string) =>
     serviceWith(
       {
-        layout: { times: [{ title, isColumn: true, isFact: false }], protections: [title] },
+        layout: { times: [{ title, isColumn: true, isFact: false }], safeguards: [title] },
         readOverview: () =>
           Promise.resolve({
             notesOn: ({ name }) => ({
               times: { [title]: { time: 'noon' } },
               problems: [`${title} of ${name}`],
             }),
-            notesOnApplication: () => ({ protections: { [title]: { text: 'yes' } } }),
+            notesOnApplication: () => ({ safeguards: { [title]: { text: 'yes' } } }),
             stoppedProjects: title === 'One' ? [{ name: 'wiki', host: 'web2', volumes: [] }] : [],
           }),
       },
@@ -152,7 +152,7 @@ it('joins what the services say, and reuses their slow answers', async () => {
   await read();
   expect(await read()).toMatchObject({
     problems: [{ object: 'One' }, { object: 'Two' }],
-    layout: { times: [{ title: 'One' }, { title: 'Two' }], protections: ['One', 'Two', 'Copies'] },
+    layout: { times: [{ title: 'One' }, { title: 'Two' }], safeguards: ['One', 'Two', 'Copies'] },
     volumes: [
       {
         times: { One: { time: 'noon' }, Two: { time: 'noon' } },
@@ -161,7 +161,7 @@ it('joins what the services say, and reuses their slow answers', async () => {
       },
     ],
     applications: [
-      { name: 'shop', volumes: ['db'], protections: { One: { text: 'yes' }, Two: { text: 'yes' } } },
+      { name: 'shop', volumes: ['db'], safeguards: { One: { text: 'yes' }, Two: { text: 'yes' } } },
       { name: 'wiki', state: 'stopped' },
     ],
   });

@@ -106,8 +106,8 @@ it('a volume is forgotten only if its host reports that its data may be lost', a
 });
 
 it('on another host, "docker volume rm" fails at once with the reason and the remedy', async () => {
-  const { access, pools, protection, targets } = createFakeDataPlane();
-  const deps = { node: 'h1', records: known, access, pools: createPools(pools), protection, targets };
+  const { access, pools, fileGuard, targets } = createFakeDataPlane();
+  const deps = { node: 'h1', records: known, access, pools: createPools(pools), fileGuard, targets };
   await checkRemovable(ctx, deps, known.volume('db')!);
   await report(await emptyPool());
   await expect(checkRemovable(ctx, deps, known.volume('db')!)).rejects.toThrow(

@@ -26,9 +26,9 @@ it.each(['one', 'two'] as const)(
     await cluster.on('one', ({ service }) => service.create(ctx, 'db', {}));
     cluster.hosts[node].users = () => ['app'];
     await cluster.on(node, ({ service }) => service.mount(ctx, 'db', 'app'));
-    const { access, hiddenFiles, protection, targets } = cluster.plugin('one').deps;
+    const { access, hiddenFiles, fileGuard, targets } = cluster.plugin('one').deps;
     const cutOff = node === 'one' ? vi.spyOn(access, 'detach') : vi.spyOn(targets, 'cutOff');
-    const markOutdated = vi.spyOn(protection, 'markOutdated');
+    const markOutdated = vi.spyOn(fileGuard, 'markOutdated');
     const check = () => cluster.on('one', ({ upkeep }) => upkeep.reconcile(ctx));
     await check();
     expect(cutOff).not.toHaveBeenCalled();

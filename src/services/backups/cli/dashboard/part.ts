@@ -42,7 +42,7 @@ const losses: Record<Exclude<FallbackKind, 'none'>, Omit<Fallback, 'time'>> = {
 export const dashboard: DashboardPart = {
   layout: {
     times: [LAST_BACKUP, LAST_VERIFICATION],
-    protections: [BACKUPS, REHEARSAL],
+    safeguards: [BACKUPS, REHEARSAL],
     actions: [
       {
         label: 'Back up',
@@ -140,7 +140,7 @@ async function readOverview(admin: AdminClient, documents: Documents): Promise<O
       // The plugin would back up the project of this host.
       const nameConflict = host !== self && isOnThisHost(name) && `host ${self} has a project with the same name`;
       return {
-        protections: {
+        safeguards: {
           [BACKUPS]: backupsOf(plan, volumes, plans.volumes),
           [REHEARSAL]: rehearsalOf(plan, volumes),
         },

@@ -76,5 +76,5 @@ it('says which data of a project has no undo', async () => {
   const notes = part.notesOnApplication!({ ...report, kind: 'project' }, [
     stub<VolumeMessage>({ status: {} }),
   ]);
-  expect(notes.protections).toMatchObject({ Undo: { text: 'daily, without /srv/photos', tone: 'warn' } });
+  expect(notes.safeguards).toMatchObject({ Undo: { text: 'daily, without /srv/photos', tone: 'warn' } });
 });

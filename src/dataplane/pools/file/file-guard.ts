@@ -1,6 +1,6 @@
 /**
- * Protects backing files from other programs of the host. Unlike the data in other kinds of pools, a file can
- * be mounted, overwritten or replaced by anybody who is root, while containers use it.
+ * Guards backing files against other programs of the host. Unlike the data in other kinds of pools, a file
+ * can be mounted, overwritten or replaced by anybody who is root, while containers use it.
  */
 import type { Ctx } from '../../../context.js';
 import type { Mounter } from '../../mounts/mounter.js';
@@ -21,7 +21,7 @@ import type { PoolPaths } from './pool-probe.js';
  * Notices and prevents what other programs do to backing files. `openFile` identifies the file that the
  * containers of the volume use (`Device.file`); an empty one stands for a deleted file.
  */
-export interface FileProtection {
+export interface FileGuard {
   /** Identifies the backing file until the next boot. Null: there is none. */
   identify(replica: ReplicaKey): Promise<string | null>;
   /**
@@ -36,7 +36,7 @@ export interface FileProtection {
    */
   rejectOtherDevice(replica: ReplicaKey, isFresh?: boolean): Promise<void>;
   /** Keeps mount(8) from mounting the backing file of the volume with this name. Null allows that again. */
-  guard(ctx: Ctx, volume: string, replica: ReplicaKey | null): Promise<void>;
+  preventMounts(ctx: Ctx, volume: string, replica: ReplicaKey | null): Promise<void>;
   /**
    * True if the device with `openFile` uses the backing file through its second name, so that writes to the
    * first are foreign.
@@ -56,10 +56,7 @@ export interface FileProtection {
   removeSecondName(replica: ReplicaKey): Promise<void>;
 }
 
-export function createFileProtection(
-  paths: PoolPaths,
-  mounter: Pick<Mounter, 'fileOf' | 'guard'>,
-): FileProtection {
+export function createFileGuard(paths: PoolPaths, mounter: Pick<Mounter, 'fileOf' | 'guard'>): FileGuard {
   const setGuard = createGuards(mounter);
   return {
     identify: (replica) => identifyBacking(paths, replica),
@@ -68,7 +65,7 @@ export function createFileProtection(
       await rejectReplaced(paths, replica, openFile);
     },
     rejectOtherDevice: (replica, isFresh) => rejectOtherDevice({ paths, mounter }, replica, isFresh),
-    guard: (ctx, volume, replica) =>
+    preventMounts: (ctx, volume, replica) =>
       setGuard(ctx, volume, async () => {
         // A guard would keep the disk busy that the user has to unmount.
         if (replica === null || (await isCovered(paths, replica.pool))) return null;
