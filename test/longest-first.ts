@@ -12,7 +12,7 @@ const PROJECTS = ['integration', 'contract', 'quick', 'unit'];
  * and starts the largest files first, so a short file with long tests would run alone at the end.
  */
 const LONGEST = [
-  'integration/claims.test.ts',
+  'integration/proposals.test.ts',
   'integration/hanging-disk.test.ts',
   'contract/registry-backend.test.ts',
   'contract/etcd-faults.test.ts',

@@ -2,15 +2,15 @@
  * Preloaded into qemu-storage-daemon so that an RBD image has one writer, whatever any host believes.
  *
  * By default, clients of Ceph hand the exclusive lock to each other, and a client whose lock was broken may write again after an hour.
- * Both lose data. So each QEMU takes the lock when it opens the image, and never hands it over. Before that, it writes a CLAIM into an
+ * Both lose data. So each QEMU takes the lock when it opens the image, and never hands it over. Before that, it writes a MARK into an
  * extended attribute of the image's header: the epoch of its attachment (OPENEBS_EPOCH), and its own address.
  *
  * INVARIANTS
- * - A claim replaces the previous one with an atomic comparison, and never one of a later epoch.
- * - The previous claimant has closed the image, or is on the blocklist for ten years. Who has the lock meanwhile does not matter.
- * - A claimant of the same epoch is cut off only if it does not answer: it is a killed QEMU, or this host before it lost power.
- * - Each step names a client that was read before the claim. So a host that is suspended between two steps cannot hit its successor.
- * - A process that opens the image again (reopen.c) goes on only if its former client still has the claim and the lock.
+ * - A mark replaces the previous one with an atomic comparison, and never one of a later epoch.
+ * - The previous writer has closed the image, or is on the blocklist for ten years. Who has the lock meanwhile does not matter.
+ * - A writer of the same epoch is cut off only if it does not answer: it is a killed QEMU, or this host before it lost power.
+ * - Each step names a client that was read before the mark. So a host that is suspended between two steps cannot hit its successor.
+ * - A process that opens the image again (reopen.c) goes on only if its former client still has the mark and the lock.
  * - QEMU never changes the size of the image. It would shrink it without a question.
  */
 #define _GNU_SOURCE
@@ -31,7 +31,7 @@ enum { BLOCKLIST_SECONDS = 315360000, PING_MS = 3000, WATCH_SECONDS = 5, SILENCE
 /* From librados.h and librbd.h. */
 enum { CMPXATTR_OP_EQ = 1, LOCK_MODE_EXCLUSIVE = 0, EBLOCKLISTED = ESHUTDOWN };
 #define LOCK_NAME "rbd_lock"
-#define CLAIM_ATTRIBUTE "openebs.claim"
+#define MARK_ATTRIBUTE "openebs.writer"
 
 /* The functions of Ceph's C interface. All its handles are pointers. */
 #define RADOS_FUNCTIONS(F) \
@@ -68,8 +68,8 @@ struct client {
     char address[TEXT_BYTES / 2];
 };
 
-/* As text: "VOLUME EPOCH ID ADDRESS", or only "VOLUME EPOCH" after the claimant has closed the image. */
-struct claim {
+/* As text: "VOLUME EPOCH ID ADDRESS", or only "VOLUME EPOCH" after the writer has closed the image. */
+struct mark {
     char volume[TEXT_BYTES / 4];
     uint64_t epoch;
     struct client client;
@@ -79,16 +79,16 @@ struct claim {
 /* Each client has its own, because that of a client which reopen.c has replaced may wait for ever. */
 struct watch {
     void *pool;
-    struct claim claim;
-    /* Keeps `watch_claim` from a pool that QEMU has closed. */
+    struct mark mark;
+    /* Keeps `watch_mark` from a pool that QEMU has closed. */
     pthread_mutex_t closing;
     _Atomic int has_ended;
 };
 
 static void *pool, *cluster, *opening;
 static char header[TEXT_BYTES];
-static struct claim own;
-static int has_claim;
+static struct mark own;
+static int has_mark;
 /* Of the client that has opened the image last; NULL until the first one has. */
 static struct watch *watch;
 
@@ -101,32 +101,32 @@ static void find_real_functions(void)
     RBD_FUNCTIONS(FIND)
 }
 
-static int replace_claim(const char *before, const char *after)
+static int replace_mark(const char *before, const char *after)
 {
     void *operation = ceph.rados_create_write_op();
     ceph.rados_write_op_assert_exists(operation);
-    ceph.rados_write_op_cmpxattr(operation, CLAIM_ATTRIBUTE, CMPXATTR_OP_EQ, before, strlen(before));
-    ceph.rados_write_op_setxattr(operation, CLAIM_ATTRIBUTE, after, strlen(after));
+    ceph.rados_write_op_cmpxattr(operation, MARK_ATTRIBUTE, CMPXATTR_OP_EQ, before, strlen(before));
+    ceph.rados_write_op_setxattr(operation, MARK_ATTRIBUTE, after, strlen(after));
     const int result = ceph.rados_write_op_operate(operation, pool, header, NULL, 0);
     ceph.rados_release_write_op(operation);
     return result;
 }
 
 /* Spares this client the blocklist, whose entries all daemons of Ceph keep. Call it only when no write is in progress. */
-static void release_claim(void)
+static void release_mark(void)
 {
     char text[TEXT_BYTES];
     snprintf(text, sizeof text, "%s %" PRIu64, own.volume, own.epoch);
-    if (has_claim)
-        replace_claim(own.text, text);
-    has_claim = 0;
+    if (has_mark)
+        replace_mark(own.text, text);
+    has_mark = 0;
 }
 
 /* For 30 s, each snapshot and removal would wait for a client that has ended without closing the image. */
 static void give_up(int code)
 {
     if (opening && ceph.rbd_close(opening) == 0)
-        release_claim();
+        release_mark();
     _exit(code);
 }
 
@@ -139,11 +139,11 @@ static void require(int result, const char *action)
         END(FAILED, "cannot %s: %s", action, strerror(-result));
 }
 
-static int read_claim(void *io, struct claim *claim)
+static int read_mark(void *io, struct mark *mark)
 {
-    memset(claim, 0, sizeof *claim);
-    const int result = ceph.rados_getxattr(io, header, CLAIM_ATTRIBUTE, claim->text, sizeof claim->text - 1);
-    sscanf(claim->text, "%63s %" SCNu64 " %" SCNu64 " %127s", claim->volume, &claim->epoch, &claim->client.id, claim->client.address);
+    memset(mark, 0, sizeof *mark);
+    const int result = ceph.rados_getxattr(io, header, MARK_ATTRIBUTE, mark->text, sizeof mark->text - 1);
+    sscanf(mark->text, "%63s %" SCNu64 " %" SCNu64 " %127s", mark->volume, &mark->epoch, &mark->client.id, mark->client.address);
     return result == -ENODATA ? 0 : result;
 }
 
@@ -187,25 +187,25 @@ static void blocklist(struct client *client)
 #define TAKEN_OVER "another Ceph client has taken the image over, or has blocklisted this one"
 
 /* The kernel has cached what the former client has read. That is still true only if nobody else could write since. */
-static uint64_t take_former_claim(struct claim *former, uint64_t lock_owner)
+static uint64_t take_former_mark(struct mark *former, uint64_t lock_owner)
 {
     if (lock_owner != former->client.id)
         END(FENCED, TAKEN_OVER);
     blocklist(&former->client);
-    const int result = replace_claim(former->text, own.text);
+    const int result = replace_mark(former->text, own.text);
     if (result == -ECANCELED)
         END(FENCED, TAKEN_OVER);
     require(result, "write to the header of the image");
-    has_claim = 1;
+    has_mark = 1;
     return former->client.id;
 }
 
 /* Returns the client that this has cut off; 0: none. */
-static uint64_t take_claim(void)
+static uint64_t take_mark(void)
 {
     for (;;) {
-        struct claim last;
-        require(read_claim(pool, &last), "read the header of the image");
+        struct mark last;
+        require(read_mark(pool, &last), "read the header of the image");
         /* Epochs begin again when another volume imports the image. */
         const int is_imported = strcmp(last.volume, own.volume) != 0;
         if ((is_imported || last.epoch >= own.epoch) && last.client.id != 0 && answers(&last.client))
@@ -217,11 +217,11 @@ static uint64_t take_claim(void)
         }
         if (last.client.id != 0)
             blocklist(&last.client);
-        const int result = replace_claim(last.text, own.text);
+        const int result = replace_mark(last.text, own.text);
         if (result == -ECANCELED)
             continue;
         require(result, "write to the header of the image");
-        has_claim = 1;
+        has_mark = 1;
         return last.client.id;
     }
 }
@@ -264,16 +264,16 @@ static void break_dead_lock(struct lock *lock, uint64_t cut_off)
 }
 
 /* A blocklisted QEMU would keep its device, on which nothing works. After its end, the plugin replaces the device or removes it. */
-static void *watch_claim(void *argument)
+static void *watch_mark(void *argument)
 {
     struct watch *watched = argument;
     while (!watched->has_ended) {
-        struct claim now;
+        struct mark now;
         sleep(WATCH_SECONDS);
         pthread_mutex_lock(&watched->closing);
-        const int result = watched->has_ended ? -ENOENT : read_claim(watched->pool, &now);
-        /* The claim also tells it if somebody has cleared the blocklist. */
-        const int is_lost = result == -EBLOCKLISTED || (result > 0 && strcmp(now.text, watched->claim.text) != 0);
+        const int result = watched->has_ended ? -ENOENT : read_mark(watched->pool, &now);
+        /* The mark also tells it if somebody has cleared the blocklist. */
+        const int is_lost = result == -EBLOCKLISTED || (result > 0 && strcmp(now.text, watched->mark.text) != 0);
         if (is_lost && !watched->has_ended) {
             fprintf(stderr, "openebs: " TAKEN_OVER "\n");
             _exit(FENCED);
@@ -287,11 +287,11 @@ static void start_watch(void)
 {
     watch = malloc(sizeof *watch);
     require(watch ? 0 : -ENOMEM, "start a thread");
-    *watch = (struct watch){.pool = pool, .claim = own, .closing = PTHREAD_MUTEX_INITIALIZER};
-    require(-start_thread(watch_claim, watch), "start a thread");
+    *watch = (struct watch){.pool = pool, .mark = own, .closing = PTHREAD_MUTEX_INITIALIZER};
+    require(-start_thread(watch_mark, watch), "start a thread");
 }
 
-static void describe_own_claim(void *image)
+static void describe_own_mark(void *image)
 {
     const char *volume = getenv("OPENEBS_VOLUME"), *epoch = getenv("OPENEBS_EPOCH");
     char id[TEXT_BYTES / 2], *address;
@@ -327,7 +327,7 @@ int rbd_open(void *io, const char *name, void **image, const char *snapshot)
     else
         find_real_functions();
     opening = NULL;
-    has_claim = 0;
+    has_mark = 0;
     int result = ceph.rbd_open(io, name, image, snapshot);
     if (result == -ENOENT)
         END(MISSING, "the RBD image %s does not exist: restore it (see rbd trash ls), or remove the volume", name);
@@ -336,9 +336,9 @@ int rbd_open(void *io, const char *name, void **image, const char *snapshot)
     pool = io;
     cluster = ceph.rados_ioctx_get_cluster(io);
     reject_unfinished_rollback(*image);
-    describe_own_claim(*image);
+    describe_own_mark(*image);
     read_lock(&lock);
-    break_dead_lock(&lock, watch ? take_former_claim(&watch->claim, lock.owner.id) : take_claim());
+    break_dead_lock(&lock, watch ? take_former_mark(&watch->mark, lock.owner.id) : take_mark());
     result = ceph.rbd_lock_acquire(*image, LOCK_MODE_EXCLUSIVE);
     if (result == -EROFS)
         END(LOCKED, "the Ceph client at %s keeps the lock of the RBD image %s: stop that client", lock.owner.address, name);
@@ -355,7 +355,7 @@ int rbd_close(void *image)
     pthread_mutex_lock(&watch->closing);
     watch->has_ended = 1;
     if (result == 0)
-        release_claim();
+        release_mark();
     pthread_mutex_unlock(&watch->closing);
     return result;
 }

@@ -114,7 +114,7 @@ const oldCeph: Step = {
 /** Many runs of the random tests. The output names the seed that repeats a run. */
 const longRuns = {
   HISTORY_RUNS: '3000',
-  CLAIM_RUNS: '6000',
+  PROPOSAL_RUNS: '6000',
   STATE_KILLS: '50',
 };
 

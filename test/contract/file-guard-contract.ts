@@ -5,7 +5,7 @@ import type { FileGuard } from '../../src/dataplane/pools/file/file-guard.js';
 import type { Replica, ReplicaKey } from '../../src/dataplane/pools/pool.js';
 import type { PoolUnderTest } from './pool-contract.js';
 
-/** An empty pool with the fileGuard of its files. */
+/** An empty pool with the guard of its files. */
 export interface FileGuardUnderTest extends PoolUnderTest {
   readonly fileGuard: FileGuard;
   /** Puts a copy in the place of the backing file while containers use it. May return a promise. */

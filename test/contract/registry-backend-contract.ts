@@ -14,7 +14,7 @@ export interface BackendWorld {
   read(keys: readonly string[]): Promise<(string | undefined)[]>;
   /** Starts a process of the owner. */
   start: (owner: string, options: StoreBackendOptions) => BackendProcess;
-  /** Writes a key as another program, which has no claims. */
+  /** Writes a key as another program, which has no proposals. */
   putByOtherProgram(key: string, text: string): Promise<void>;
   removeByOtherProgram(key: string): Promise<void>;
   /** Kills the store. */

@@ -55,7 +55,7 @@ export const TARGETS: readonly Target[] = [
       'unit/dataplane/pools',
       'contract/pool',
       'contract/snapshot',
-      'integration/claims',
+      'integration/proposals',
       'integration/durability',
       'integration/pool-images',
       'integration/snapshot-files',

@@ -442,14 +442,14 @@ function serviceMetadata(
   );
 }
 
-/** Returns the key of an owner's claim in etcd. */
-export function claimOf(key: string, owner: string): string {
-  return `/openebs/registry/claims/${encodeURIComponent(key)}/${owner}`;
+/** Returns the key of an owner's proposal in etcd. */
+export function proposalOf(key: string, owner: string): string {
+  return `/openebs/registry/proposals/${encodeURIComponent(key)}/${owner}`;
 }
 
 /**
  * Compares all of etcd with the expected keys, and returns one line for each difference: a missing or
- * unexpected key, a wrong value, a key without a lease, a missing or wrong claim. `owner` must be the only
+ * unexpected key, a wrong value, a key without a lease, a missing or wrong proposal. `owner` must be the only
  * registrator that uses this etcd.
  */
 export function findDifferences(
@@ -461,15 +461,15 @@ export function findDifferences(
   const expected = new Set<string>();
   for (const [key, value] of truth) {
     const stored = found.get(key);
-    const held = found.get(claimOf(key, owner));
-    expected.add(key).add(claimOf(key, owner));
+    const held = found.get(proposalOf(key, owner));
+    expected.add(key).add(proposalOf(key, owner));
     if (!stored) faults.push(`missing: ${key}`);
     else if (sorted(JSON.parse(stored.value)) !== sorted(value))
       faults.push(`${key} is ${stored.value}, not ${JSON.stringify(value)}`);
     else if (stored.lease === undefined) faults.push(`has no lease: ${key}`);
-    if (!held) faults.push(`not claimed: ${key}`);
+    if (!held) faults.push(`not proposed: ${key}`);
     else if ((JSON.parse(held.value) as { value?: unknown }).value !== stored?.value)
-      faults.push(`claimed as ${held.value}: ${key}`);
+      faults.push(`proposed as ${held.value}: ${key}`);
   }
   for (const key of found.keys()) if (!expected.has(key)) faults.push(`unexpected: ${key}`);
   return faults;

@@ -28,7 +28,7 @@ testUntrustedFields({
     alive: 'node since boot addresses',
     pendingJoin: 'node hostname',
     attachment: 'volume node attachedAt',
-    claim: 'key owner value source',
+    proposal: 'key owner value source',
     cluster: 'id createdAt',
     containerName: 'node',
     duplicateNode: 'hostname address',

@@ -1,11 +1,11 @@
 /**
- * The formats of the records about containers, their events, and what the registrator claims for them. They
+ * The formats of the records about containers, their events, and what the registrator proposes for them. They
  * are a part of `records` (records.ts).
  */
 import { z } from 'zod';
 import { codec } from './codec.js';
 
-/** The rules for merging several claims into one value (registrator/backends/common.ts). */
+/** The rules for merging several proposals into one value (registrator/backends/common.ts). */
 export const mergeRules = ['min', 'first', 'union'] as const;
 
 const formerContainer = z.object({
@@ -70,15 +70,15 @@ export const containerRecords = {
     /** Nanoseconds since 1970, by the engine's clock: too long for a number. */
     timeNano: z.string(),
   }),
-  claim: codec('claim', {
+  proposal: codec('proposal', {
     key: z.string().min(1),
     owner: z.string().min(1),
     value: z.string(),
-    /** How to merge different values: the smallest, the one that was claimed first, or a list of all. */
+    /** How to merge different values: the smallest, the one that was proposed first, or a list of all. */
     merge: z.enum(mergeRules),
-    /** True: overwrite the key even if somebody else has written it without a claim. */
+    /** True: overwrite the key even if somebody else has written it without a proposal. */
     overwrite: z.boolean(),
-    /** Where the claim comes from: policy and object. */
+    /** Where the proposal comes from: policy and object. */
     source: z.string(),
   }),
   sharedKey: codec('shared key', { key: z.string().min(1) }),

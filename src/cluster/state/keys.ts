@@ -106,10 +106,10 @@ export const keys = {
   evictionsOf: (node: string) => `${root}/evictions/${node}/`,
   event: (node: string, time: string, sequence: string) => `${root}/events/${node}/${time}-${sequence}`,
   /** The value that one registrator (`owner`) wants for a key. That key can be anywhere in etcd. */
-  claim: (key: string, owner: string) => `${root}/registry/claims/${encodeURIComponent(key)}/${owner}`,
-  claimsOf: (key: string) => `${root}/registry/claims/${encodeURIComponent(key)}/`,
-  claims: `${root}/registry/claims/`,
-  /** Marks a key that more than one registrator has claimed. */
+  proposal: (key: string, owner: string) => `${root}/registry/proposals/${encodeURIComponent(key)}/${owner}`,
+  proposalsOf: (key: string) => `${root}/registry/proposals/${encodeURIComponent(key)}/`,
+  proposals: `${root}/registry/proposals/`,
+  /** Marks a key that more than one registrator has proposed. */
   sharedKey: (key: string) => `${root}/registry/shared/${encodeURIComponent(key)}`,
   sharedKeys: `${root}/registry/shared/`,
   registry: `${root}/registry/`,

@@ -512,4 +512,4 @@ export type NotificationRecord = Decoded<'notification'>;
 export type EventRecord = Decoded<'event'>;
 
 /** The value that one registrator wants for a key. */
-export type ClaimRecord = Decoded<'claim'>;
+export type ProposalRecord = Decoded<'proposal'>;

@@ -5,7 +5,7 @@
 import type { Log } from '../../log.js';
 import type { mergeRules } from '../../cluster/state/container-records.js';
 
-/** How the values of several claims become the value of their key. */
+/** How the values of several proposals become the value of their key. */
 export type MergeRule = (typeof mergeRules)[number];
 
 /** The value that this host wants for a key. */
@@ -15,56 +15,58 @@ export interface WantedValue {
   readonly overwrite: boolean;
   /** Policy and object that gave the value. */
   readonly source: string;
-  /** Set for a value that has a fallback key. It is called with whether another host has claimed this key. */
+  /**
+   * Set for a value that has a fallback key. It is called with whether another host has proposed this key.
+   */
   readonly onTaken?: (isTaken: boolean) => void;
 }
 
-/** The part of a claim that decides which value a key gets. It is the same on every host. */
+/** The part of a proposal that decides which value a key gets. It is the same on every host. */
 export interface Candidate {
   readonly owner: string;
   readonly value: string;
   readonly merge: MergeRule;
-  /** Revision at which the claim was created. The oldest claim has the lowest. */
+  /** Revision at which the proposal was created. The oldest proposal has the lowest. */
   readonly createRevision: number;
 }
 
 /**
- * The value of a key with these claims. It depends on nothing else, so all hosts get the same value and do
- * not overwrite each other. If the claims have different rules, `min` applies.
- * @param claims at least one
+ * The value of a key with these proposals. It depends on nothing else, so all hosts get the same value and do
+ * not overwrite each other. If the proposals have different rules, `min` applies.
+ * @param proposals at least one
  */
-export function mergedValue(claims: readonly Candidate[]): string {
-  const rules = new Set(claims.map(({ merge }) => merge));
+export function mergedValue(proposals: readonly Candidate[]): string {
+  const rules = new Set(proposals.map(({ merge }) => merge));
   const [rule] = rules;
-  if (rules.size > 1 || rule === undefined) return smallest(claims);
-  if (rule === 'first') return oldest(claims);
-  return rule === 'union' ? union(claims) : smallest(claims);
+  if (rules.size > 1 || rule === undefined) return smallest(proposals);
+  if (rule === 'first') return oldest(proposals);
+  return rule === 'union' ? union(proposals) : smallest(proposals);
 }
 
 /**
- * The few claims that decide the value: while they exist, it stays the same even if others are removed. These
- * are one claim per value for `union`, the claim with the smallest value for each other rule, and the oldest
- * of all claims if one has the rule `first`.
+ * The few proposals that decide the value: while they exist, it stays the same even if others are removed.
+ * These are one proposal per value for `union`, the proposal with the smallest value for each other rule, and
+ * the oldest of all proposals if one has the rule `first`.
  */
-export function decisive<C extends Candidate>(claims: readonly C[]): readonly C[] {
+export function decisive<C extends Candidate>(proposals: readonly C[]): readonly C[] {
   const found = new Map<string, C>();
-  for (const claim of claims) {
-    const group = claim.merge === 'union' ? `union ${claim.value}` : claim.merge;
+  for (const proposal of proposals) {
+    const group = proposal.merge === 'union' ? `union ${proposal.value}` : proposal.merge;
     const before = found.get(group);
-    if (!before || compareText(claim.value, before.value) < 0) found.set(group, claim);
+    if (!before || compareText(proposal.value, before.value) < 0) found.set(group, proposal);
   }
-  const [first] = found.has('first') ? claims.toSorted(byAge) : [];
+  const [first] = found.has('first') ? proposals.toSorted(byAge) : [];
   return [...new Set([...found.values(), ...(first ? [first] : [])])];
 }
 
-/** True if the claims want different values and the key can have only one of them. */
-export function isConflict(claims: readonly Candidate[]): boolean {
-  if (claims.every(({ merge }) => merge === 'union')) return false;
-  return new Set(claims.map(({ value }) => value)).size > 1;
+/** True if the proposals want different values and the key can have only one of them. */
+export function isConflict(proposals: readonly Candidate[]): boolean {
+  if (proposals.every(({ merge }) => merge === 'union')) return false;
+  return new Set(proposals.map(({ value }) => value)).size > 1;
 }
 
-function oldest(claims: readonly Candidate[]): string {
-  const [first] = claims.toSorted(byAge);
+function oldest(proposals: readonly Candidate[]): string {
+  const [first] = proposals.toSorted(byAge);
   return first?.value ?? '';
 }
 
@@ -77,13 +79,13 @@ function compareText(a: string, b: string): number {
   return Buffer.compare(Buffer.from(a), Buffer.from(b));
 }
 
-function smallest(claims: readonly Candidate[]): string {
-  return claims.map(({ value }) => value).toSorted(compareText)[0] ?? '';
+function smallest(proposals: readonly Candidate[]): string {
+  return proposals.map(({ value }) => value).toSorted(compareText)[0] ?? '';
 }
 
 /** A sorted JSON list of all different values. Lists are merged, and a value that is not JSON is a string. */
-function union(claims: readonly Candidate[]): string {
-  const items = claims.flatMap(({ value }) => {
+function union(proposals: readonly Candidate[]): string {
+  const items = proposals.flatMap(({ value }) => {
     const parsed = parse(value);
     return (Array.isArray(parsed) ? parsed : [parsed]).map((item) => JSON.stringify(item));
   });

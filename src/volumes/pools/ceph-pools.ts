@@ -176,7 +176,7 @@ export class CephPools {
       await listImages(ctx, ceph, pool);
       if (!force) await this.#rejectIfForeign(ctx, pool);
       await checkPermissions(ctx, ceph, pool, node);
-      await new Ownership(ceph, pool).claim(ctx, this.#cluster());
+      await new Ownership(ceph, pool).acquire(ctx, this.#cluster());
       const record = await this.#record(ctx, { ...given, fsid: pool.fsid, monitors: pool.monitors });
       if (isDefault) await this.setDefault(ctx, pool.name);
       return remarksOn(pool, await this.#view(ctx, record));

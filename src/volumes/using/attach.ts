@@ -251,7 +251,7 @@ function seconds(ms: number): string {
 }
 
 /** How long a mount waits for etcd before it continues without etcd. */
-const CLAIM_MS = 4000;
+const FREE_ATTACH_MS = 4000;
 const LOCK_MS = 5000;
 const LOCK_POLL_MS = 20;
 
@@ -276,7 +276,7 @@ export async function acquireDirectAttachment(
   const admitted = released ? await targets.readAdmission(volume.id) : null;
   // `onlyFrom` is set if hosts that left the cluster may know this account: then the volume gets a new one.
   const last = admitted?.onlyFrom === undefined ? (admitted ?? undefined) : undefined;
-  const limited = isFree ? withDeadline(ctx, CLAIM_MS) : ctx;
+  const limited = isFree ? withDeadline(ctx, FREE_ATTACH_MS) : ctx;
   await acquireAttachment(limited, deps, volume.name, last).catch(async (reason: unknown) => {
     const isEtcdUnavailable = isTemporary(reason) || hasCode(reason, 'canceled');
     if (!isFree || !isEtcdUnavailable || ctx.signal.aborted) throw reason;

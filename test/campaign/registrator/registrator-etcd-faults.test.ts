@@ -15,7 +15,7 @@ import { sleep, waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
 import { repository } from '../../support/lab-seed.js';
 import {
-  claimOf,
+  proposalOf,
   deleteKey,
   deletePrefix,
   keysIn,
@@ -175,15 +175,15 @@ describe('the registrator', () => {
     // must read the changes from its history.
     await sideBySide(600, 8, async (index) => {
       await putKey(etcd, '/openebs/objects/noise', `${String(index)}${'x'.repeat(50_000)}`);
-      await putKey(etcd, '/openebs/registry/claims/noise', `${String(index)}${'x'.repeat(50_000)}`);
+      await putKey(etcd, '/openebs/registry/proposals/noise', `${String(index)}${'x'.repeat(50_000)}`);
     });
     // Delete keys of objects that do not change, because no event makes the registrator check them.
     for (const key of taken.keys()) {
       await deleteKey(etcd, key);
-      await deleteKey(etcd, claimOf(key, ownerOf()));
+      await deleteKey(etcd, proposalOf(key, ownerOf()));
     }
     await deletePrefix(etcd, '/openebs/objects/noise');
-    await deletePrefix(etcd, '/openebs/registry/claims/noise');
+    await deletePrefix(etcd, '/openebs/registry/proposals/noise');
     await changeContainers();
     await etcd.admin('kv/compaction', { revision: String(await revisionOf(etcd)), physical: true });
     process.signal('SIGCONT');

@@ -12,7 +12,7 @@ import type { TestEtcd } from '../../support/etcd.js';
 import { sleep, waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
 import {
-  claimOf,
+  proposalOf,
   deleteKey,
   historyOf,
   keyIn,
@@ -341,8 +341,8 @@ describe.concurrent('while nothing changes in the engine', () => {
     return { etcd, one: one!, other: other! };
   }
 
-  const claims = async (etcd: TestEtcd, instance: string) =>
-    (await keyIn(etcd, claimOf(SHARED, ownerOf(instance)))) !== undefined;
+  const proposes = async (etcd: TestEtcd, instance: string) =>
+    (await keyIn(etcd, proposalOf(SHARED, ownerOf(instance)))) !== undefined;
 
   const deletions = async (etcd: TestEtcd, since: number) =>
     (await historyOf(etcd, SHARED, since)).filter(({ value }) => value === null);
@@ -388,7 +388,7 @@ describe.concurrent('while nothing changes in the engine', () => {
     await second.ready();
 
     const expectKeptWithout = async (instance: string) => {
-      await waitFor(`${instance} claims nothing`, async () => !(await claims(etcd, instance)));
+      await waitFor(`${instance} proposals nothing`, async () => !(await proposes(etcd, instance)));
       await sleep(1_000);
       expect((await keyIn(etcd, SHARED))?.value).toBe('same');
     };
@@ -411,7 +411,7 @@ describe.concurrent('while nothing changes in the engine', () => {
     one.policies.remove('shared.js');
     await expectKeptWithout('one');
     one.policies.write('shared.js', policyOf('same'));
-    await waitFor('the key is claimed again', () => claims(etcd, 'one'));
+    await waitFor('the key is proposed again', () => proposes(etcd, 'one'));
     await first.kill();
     await expectKeptWithout('one');
     expect(await deletions(etcd, since)).toEqual([]);
@@ -475,8 +475,8 @@ describe.concurrent('while nothing changes in the engine', () => {
     const [first, second] = await Promise.all([one.start(), other.start()]);
     await Promise.all([first.ready(), second.ready()]);
     await waitFor(
-      'both registrators claim the key',
-      async () => (await claims(etcd, 'one')) && (await claims(etcd, 'other')),
+      'both registrators propose the key',
+      async () => (await proposes(etcd, 'one')) && (await proposes(etcd, 'other')),
     ).catch((reason: unknown) => {
       throw new Error(`${String(reason)}\n${first.output()}\n${second.output()}`);
     });
@@ -484,7 +484,7 @@ describe.concurrent('while nothing changes in the engine', () => {
       expect((await process.stats()).backends['etcd']?.foreign).toEqual([SHARED]);
     await first.stop();
     await second.kill();
-    await waitFor('no registrator claims the key', async () => !(await claims(etcd, 'other')));
+    await waitFor('no registrator proposes the key', async () => !(await proposes(etcd, 'other')));
     expect(await keyIn(etcd, SHARED)).toEqual(before);
 
     const third = await one.start();

@@ -7,7 +7,7 @@ import { beforeAll, describe, expect, it, type TestContext } from 'vitest';
 import { createRandom } from '../../support/random.js';
 import type { TestEtcd } from '../../support/etcd.js';
 import { sleep, waitFor } from '../../support/exec.js';
-import { claimOf, historyOf, keysIn, type RegistratorProcess } from '../../support/registrator.js';
+import { proposalOf, historyOf, keysIn, type RegistratorProcess } from '../../support/registrator.js';
 import {
   waitForValue,
   waitUntilEmpty,
@@ -58,10 +58,12 @@ async function createdAt(etcd: TestEtcd): Promise<PermanentKeys> {
   return new Map([SAME, DIFFERENT].map((key) => [key, found.get(key)?.created ?? 0]));
 }
 
-async function claims(etcd: TestEtcd, name: Name, expected: 'all' | 'nothing'): Promise<void> {
-  await waitFor(`${name} claims ${expected}`, async () => {
+async function proposes(etcd: TestEtcd, name: Name, expected: 'all' | 'nothing'): Promise<void> {
+  await waitFor(`${name} proposals ${expected}`, async () => {
     const found = await keysIn(etcd);
-    return [SAME, DIFFERENT].every((key) => found.has(claimOf(key, ownerOf(name))) === (expected === 'all'));
+    return [SAME, DIFFERENT].every(
+      (key) => found.has(proposalOf(key, ownerOf(name))) === (expected === 'all'),
+    );
   });
 }
 
@@ -93,11 +95,11 @@ describe.concurrent('keys of two owners are correct', () => {
       await waitForValues(etcd, values[starts]);
       const staying = await createdAt(etcd);
       processes.set(otherThan(starts), await start(otherThan(starts)));
-      await claims(etcd, otherThan(starts), 'all');
+      await proposes(etcd, otherThan(starts), 'all');
       await waitForValues(etcd, SMALLER);
 
       await ends[first](processes.get(leaves)!);
-      await claims(etcd, leaves, 'nothing');
+      await proposes(etcd, leaves, 'nothing');
       const remains = otherThan(leaves);
       await waitForValues(etcd, values[remains]);
       // Long enough for a wrong deletion by the registrator that has ended.
@@ -125,7 +127,7 @@ describe.concurrent('keys of two owners are correct', () => {
       const next = await start(otherThan(running));
       await sleep(random.below(2_000));
       await process.kill();
-      await claims(etcd, running, 'nothing');
+      await proposes(etcd, running, 'nothing');
       running = otherThan(running);
       process = next;
       await waitForValues(etcd, values[running]);
@@ -147,7 +149,7 @@ describe.concurrent('keys of two owners are correct', () => {
       await sleep(random.below(2_000));
       await killed.kill();
     }
-    await claims(etcd, 'other', 'nothing');
+    await proposes(etcd, 'other', 'nothing');
     await waitForValues(etcd, values.one);
     await sleep(1_000);
     await expectNeverDeleted(etcd, staying);

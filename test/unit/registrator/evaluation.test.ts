@@ -162,7 +162,7 @@ describe('policies', () => {
     [{ '/one': 1 }, 'the key "/one" is not of the form'],
     [{ '/a/\nb': 1 }, 'control characters'],
     [{ '/openebs/volumes/db': 1 }, 'is reserved'],
-    [{ '/openebs/registry/claims/x/y': 1 }, 'is reserved'],
+    [{ '/openebs/registry/proposals/x/y': 1 }, 'is reserved'],
     [{ '/a/b': 'x'.repeat(70_000) }, 'has 70000 characters'],
   ])('with an invalid result have a problem, and the others continue: %j', async (result, text) => {
     evaluation.add(policy('bad', () => result));

@@ -235,10 +235,10 @@ class World {
       ...Object.fromEntries(may),
       ...Object.fromEntries(allowed),
     });
-    const claims = entries.filter(({ key }) => key.startsWith(keys.claims));
-    const owners = new Set(claims.map(({ key, value }) => records.claim.decode(key, value).owner));
+    const proposals = entries.filter(({ key }) => key.startsWith(keys.proposals));
+    const owners = new Set(proposals.map(({ key, value }) => records.proposal.decode(key, value).owner));
     for (const { name, registrator } of this.hosts) if (registrator) owners.delete(name);
-    expect([...owners], 'owners of claims that have ended').toEqual([]);
+    expect([...owners], 'owners of proposals that have ended').toEqual([]);
   }
 }
 

@@ -15,7 +15,7 @@ import type { KeyProblem } from '../../problems.js';
 import type { BackendStats, CloseMode } from '../backend.js';
 import { isConflict, mergedValue, ProblemKeys, type WantedValue } from '../common.js';
 import { StoreBackend, type StoreBackendOptions } from '../store-backend.js';
-import { isAbandoned, type KeyState, type KeyUpdate, planKeyUpdate } from './claims.js';
+import { isAbandoned, type KeyState, type KeyUpdate, planKeyUpdate } from './proposals.js';
 import { readKeyState, RegistryView } from './view.js';
 import { type KeyWrite, groupWrites } from './write-groups.js';
 
@@ -23,7 +23,7 @@ export interface EtcdBackendOptions extends StoreBackendOptions {
   readonly state: State;
   /** Identifies this registrator. Unique in the cluster, and the same after a restart. */
   readonly owner: string;
-  /** How long claims stay after the process was killed. */
+  /** How long proposals stay after the process was killed. */
   readonly leaseMs?: number;
 }
 
@@ -38,13 +38,13 @@ const ATTEMPTS = 5;
 const CONFLICT_BACKOFF = { minMs: 40, maxMs: Infinity };
 
 /**
- * The backend for etcd. claims.ts decides what to write for a key; this class groups the writes, and renews
- * the leases.
+ * The backend for etcd. proposals.ts decides what to write for a key; this class groups the writes, and
+ * renews the leases.
  */
 export class EtcdBackend extends StoreBackend {
   readonly #options: EtcdBackendOptions;
   readonly #view: RegistryView;
-  /** By ID: the leases of this owner's claims, and those of shared keys. */
+  /** By ID: the leases of this owner's proposals, and those of shared keys. */
   readonly #leases = new Map<string, Lease>();
   readonly #conflicts: ProblemKeys;
 
@@ -125,9 +125,10 @@ export class EtcdBackend extends StoreBackend {
   /** Decides what to write for a key, and records its conflicts and problems. */
   #plan(key: string, seen: KeyState): KeyUpdate {
     const { owner } = this.#options;
-    const own = seen.claims.find((claim) => claim.owner === owner);
-    const wanted = own && this.#keepsFormerClaim(key, own.source) ? own : (this.wanted.get(key) ?? null);
-    // A shared key without claims looks abandoned. But while this process starts, a policy may still want it.
+    const own = seen.proposals.find((proposal) => proposal.owner === owner);
+    const wanted = own && this.#keepsFormerProposal(key, own.source) ? own : (this.wanted.get(key) ?? null);
+    // A shared key without proposals looks abandoned. But while this process starts, a policy may still want
+    // it.
     if (!wanted && isAbandoned(seen) && !this.isComplete) return NOTHING_TO_DO;
     const update = planKeyUpdate(key, wanted, seen, owner);
     this.#updateProblems(key, seen, wanted, update);
@@ -135,8 +136,8 @@ export class EtcdBackend extends StoreBackend {
     return update;
   }
 
-  /** True if the claim of an earlier process must be kept. */
-  #keepsFormerClaim(key: string, source: string): boolean {
+  /** True if the proposal of an earlier process must be kept. */
+  #keepsFormerProposal(key: string, source: string): boolean {
     return this.wanted.has(key) ? this.isTooEarly(key, source) : this.keeps(source);
   }
 
@@ -144,13 +145,14 @@ export class EtcdBackend extends StoreBackend {
    * Records whether the owners want different values for the key, and tells a source with a fallback whether
    * another owner has the key.
    */
-  #updateConflict(key: string, { claims }: KeyState, wanted: WantedValue | null): void {
+  #updateConflict(key: string, { proposals }: KeyState, wanted: WantedValue | null): void {
     const { owner } = this.#options;
-    const others = claims.filter((claim) => claim.owner !== owner);
-    // A claim that is not written yet will be the newest one.
-    const { createRevision = Number.MAX_SAFE_INTEGER } = claims.find((claim) => claim.owner === owner) ?? {};
+    const others = proposals.filter((proposal) => proposal.owner !== owner);
+    // A proposal that is not written yet will be the newest one.
+    const { createRevision = Number.MAX_SAFE_INTEGER } =
+      proposals.find((proposal) => proposal.owner === owner) ?? {};
     const all = wanted ? [...others, { ...wanted, owner, createRevision }] : [];
-    const owners = others.map((claim) => claim.owner);
+    const owners = others.map((proposal) => proposal.owner);
     if (isConflict(all) && !wanted?.onTaken) this.#conflicts.add(key, { owners }, few(owners));
     else this.#conflicts.delete(key);
     wanted?.onTaken?.(mergedValue(all) !== wanted.value);

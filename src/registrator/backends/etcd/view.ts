@@ -1,9 +1,9 @@
 /**
- * Watches the registry in shared state: all claims, the markers of shared keys (claims.ts explains both), and
- * the keys.
+ * Watches the registry in shared state: all proposals, the markers of shared keys (proposals.ts explains
+ * both), and the keys.
  *
- * One watch delivers claims and markers, and one per prefix delivers the keys, so their revisions may differ.
- * That is safe: a transaction fails if the state on which it is based has changed.
+ * One watch delivers proposals and markers, and one per prefix delivers the keys, so their revisions may
+ * differ. That is safe: a transaction fails if the state on which it is based has changed.
  */
 import type { Ctx } from '../../../context.js';
 import { unlessAborted } from '../../../lib/sleep.js';
@@ -18,14 +18,14 @@ import {
   type Watch,
 } from '../../../cluster/state/state.js';
 import { operationKey } from '../../../cluster/state/transaction.js';
-import type { StoredClaim, KeyState } from './claims.js';
+import type { StoredProposal, KeyState } from './proposals.js';
 
 /** What the watches have delivered about a key. */
 interface Known {
   entry: Entry | null;
   marker: Entry | null;
   /** By their keys in shared state. */
-  readonly claims: Map<string, Entry>;
+  readonly proposals: Map<string, Entry>;
 }
 
 interface Watched {
@@ -48,20 +48,20 @@ export async function readKeyState(
   state: Pick<State, 'get' | 'range'>,
   key: string,
 ): Promise<KeyState> {
-  const { entries, revision } = await state.range(ctx, keys.claimsOf(key));
+  const { entries, revision } = await state.range(ctx, keys.proposalsOf(key));
   const [entry, marker] = await Promise.all([state.get(ctx, key), state.get(ctx, keys.sharedKey(key))]);
-  return { claims: parseClaims(entries, ctx.log), entry, marker, revision };
+  return { proposals: parseProposals(entries, ctx.log), entry, marker, revision };
 }
 
-/** Decodes the claims of one key and skips damaged ones. */
-function parseClaims(entries: Iterable<Entry>, log: Log): StoredClaim[] {
-  const held: StoredClaim[] = [];
+/** Decodes the proposals of one key and skips damaged ones. */
+function parseProposals(entries: Iterable<Entry>, log: Log): StoredProposal[] {
+  const held: StoredProposal[] = [];
   for (const { key: stateKey, value, leaseId, modRevision, createRevision } of entries) {
-    // A claim without a lease would never expire, so it is ignored.
+    // A proposal without a lease would never expire, so it is ignored.
     if (leaseId === undefined) continue;
     try {
-      const claim = records.claim.decode(stateKey, value);
-      held.push({ ...claim, stateKey, leaseId, modRevision, createRevision });
+      const proposal = records.proposal.decode(stateKey, value);
+      held.push({ ...proposal, stateKey, leaseId, modRevision, createRevision });
     } catch (err) {
       log.warn({ err }, 'ignoring a damaged record of a registration in etcd');
     }
@@ -90,7 +90,9 @@ export class RegistryView {
     this.#registry = this.#watch(keys.registry);
   }
 
-  /** Number of keys whose state was requested before it was loaded. All claims together count as one key. */
+  /**
+   * Number of keys whose state was requested before it was loaded. All proposals together count as one key.
+   */
   get loading(): number {
     return this.#unloaded.size + Number(this.#registry.revision === null);
   }
@@ -105,17 +107,17 @@ export class RegistryView {
       this.#unloaded.add(key);
       return null;
     }
-    const { entry = null, marker = null, claims } = this.#known.get(key) ?? {};
-    return { claims: parseClaims(claims?.values() ?? [], this.#log), entry, marker, revision };
+    const { entry = null, marker = null, proposals } = this.#known.get(key) ?? {};
+    return { proposals: parseProposals(proposals?.values() ?? [], this.#log), entry, marker, revision };
   }
 
   /**
-   * True if this owner has a claim for the key, or if the key is shared but has no claims left and so has to
-   * be removed.
+   * True if this owner has a proposal for the key, or if the key is shared but has no proposals left and so
+   * has to be removed.
    */
   concerns(key: string, owner: string): boolean {
-    const { marker, claims } = this.#known.get(key) ?? {};
-    return claims?.has(keys.claim(key, owner)) === true || (!!marker && claims?.size === 0);
+    const { marker, proposals } = this.#known.get(key) ?? {};
+    return proposals?.has(keys.proposal(key, owner)) === true || (!!marker && proposals?.size === 0);
   }
 
   keysOf(owner: string): string[] {
@@ -166,28 +168,28 @@ export class RegistryView {
   /** Stores an entry from a watch, and returns the key to which it belongs. */
   #applyEntry(name: string, entry: Entry | null): string {
     const key = keyOfEntry(name);
-    const known = this.#known.get(key) ?? { entry: null, marker: null, claims: new Map<string, Entry>() };
+    const known = this.#known.get(key) ?? { entry: null, marker: null, proposals: new Map<string, Entry>() };
     if (name === key) known.entry = entry;
     else if (name.startsWith(keys.sharedKeys)) known.marker = entry;
-    else if (entry) known.claims.set(name, entry);
-    else known.claims.delete(name);
-    if (known.entry ?? known.marker ?? known.claims.size > 0) this.#known.set(key, known);
+    else if (entry) known.proposals.set(name, entry);
+    else known.proposals.delete(name);
+    if (known.entry ?? known.marker ?? known.proposals.size > 0) this.#known.set(key, known);
     else this.#known.delete(key);
     return key;
   }
 
   /** Forgets the entries below a watched prefix, and returns the keys to which they belong. */
   #forget(prefix: string): string[] {
-    const names = [...this.#known].flatMap(([key, { marker, claims }]) =>
-      prefix === keys.registry ? [...claims.keys(), ...(marker ? [marker.key] : [])] : [key],
+    const names = [...this.#known].flatMap(([key, { marker, proposals }]) =>
+      prefix === keys.registry ? [...proposals.keys(), ...(marker ? [marker.key] : [])] : [key],
     );
     return names.filter((name) => name.startsWith(prefix)).map((name) => this.#applyEntry(name, null));
   }
 }
 
-/** The key to which a claim or a marker belongs. Any other entry is a key itself. */
+/** The key to which a proposal or a marker belongs. Any other entry is a key itself. */
 function keyOfEntry(name: string): string {
-  const prefix = [keys.claims, keys.sharedKeys].find((start) => name.startsWith(start));
+  const prefix = [keys.proposals, keys.sharedKeys].find((start) => name.startsWith(start));
   if (prefix === undefined) return name;
   const [encoded = ''] = name.slice(prefix.length).split('/');
   try {

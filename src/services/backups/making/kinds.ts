@@ -195,9 +195,9 @@ async function removeExpired(
     return false;
   }
   await forgetExpired(ctx, deps, repository, { ids: expired.map(({ id }) => id), backups: all.length });
-  if (!(await claimDailyPrune(ctx, deps, repository))) return true;
+  if (!(await acquireDailyPrune(ctx, deps, repository))) return true;
   await restic.prune(ctx, repository).catch(async (reason: unknown) => {
-    // Releases today's claim. Otherwise the next runs would skip the prune and report success.
+    // Releases today's prune. Otherwise the next runs would skip the prune and report success.
     if (!hasProblem(reason, 'append-only'))
       await deps.state.transact(ctx, { if: [], then: [{ delete: backupKeys.prune(repository.id) }] });
     throw reason;
@@ -290,7 +290,7 @@ async function scheduledVolumes(
 /**
  * A prune blocks all backups, so the cluster runs at most one a day. Returns true if this host may run it.
  */
-async function claimDailyPrune(ctx: Ctx, { state }: MakingDeps, repository: Repository): Promise<boolean> {
+async function acquireDailyPrune(ctx: Ctx, { state }: MakingDeps, repository: Repository): Promise<boolean> {
   const [key, now] = [backupKeys.prune(repository.id), new Date()];
   const entry = await state.get(ctx, key);
   const last = entry && new Date(pruneRecord.decode(key, entry.value).at);

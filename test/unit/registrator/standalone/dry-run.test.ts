@@ -6,15 +6,16 @@ import { createMemoryState } from '../../../fakes/memory-state.js';
 
 const log = createLog('silent');
 const ctx = { log, signal: new AbortController().signal, requestId: 'test' };
-const claim = (value: string, source: string) => ({ value, merge: 'min', overwrite: false, source }) as const;
+const proposal = (value: string, source: string) =>
+  ({ value, merge: 'min', overwrite: false, source }) as const;
 
 it('a dry run lists the keys that would be added, changed or removed, and no others', async () => {
   const state = createMemoryState();
   const earlier = new EtcdBackend({ state, owner: 'one', log });
-  earlier.want('/reg/gone', claim('a', 'good container a'));
-  earlier.want('/reg/unknown', claim('b', 'bad container a'));
-  earlier.want('/reg/changed', claim('c', 'good container a'));
-  earlier.want('/reg/same', claim('d', 'good container a'));
+  earlier.want('/reg/gone', proposal('a', 'good container a'));
+  earlier.want('/reg/unknown', proposal('b', 'bad container a'));
+  earlier.want('/reg/changed', proposal('c', 'good container a'));
+  earlier.want('/reg/same', proposal('d', 'good container a'));
   earlier.complete();
   await earlier.settled();
   await earlier.close('hand-over');
@@ -23,10 +24,10 @@ it('a dry run lists the keys that would be added, changed or removed, and no oth
   const before = (await state.range(ctx, '/')).revision;
   const changes = new Map<string, string | null>();
   const backend = new EtcdBackend({ state: recordingState(state, changes), owner: 'one', log });
-  backend.want('/reg/changed', claim('e', 'good container a'));
-  backend.want('/reg/same', claim('d', 'good container a'));
-  backend.want('/reg/new', claim('f', 'good container b'));
-  backend.want('/reg/foreign', claim('g', 'good container b'));
+  backend.want('/reg/changed', proposal('e', 'good container a'));
+  backend.want('/reg/same', proposal('d', 'good container a'));
+  backend.want('/reg/new', proposal('f', 'good container b'));
+  backend.want('/reg/foreign', proposal('g', 'good container b'));
   backend.complete((source) => source.startsWith('bad '));
   await backend.settled();
   const read = async (key: string) => (await state.get(ctx, key))?.value ?? null;

@@ -42,11 +42,11 @@ export class Ownership {
     throw new AppError('conflict', text);
   }
 
-  async claim(ctx: Ctx, cluster: string): Promise<void> {
+  async acquire(ctx: Ctx, cluster: string): Promise<void> {
     await this.#rados(ctx, ['put', OBJECT, '-'], { input: cluster });
   }
 
-  /** Needs the same rights as `claim`, but leaves the mark as it is. */
+  /** Needs the same rights as `acquire`, but leaves the mark as it is. */
   async tryWrite(ctx: Ctx): Promise<void> {
     await this.#rados(ctx, ['put', `${OBJECT}.trial`, '-'], { input: 'trial' });
     await this.#rados(ctx, ['rm', `${OBJECT}.trial`]);

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import { AppError } from '../../../../../src/errors.js';
 import { createLog } from '../../../../../src/log.js';
-import { sharedLeaseOf } from '../../../../../src/registrator/backends/etcd/claims.js';
+import { sharedLeaseOf } from '../../../../../src/registrator/backends/etcd/proposals.js';
 import { EtcdBackend } from '../../../../../src/registrator/backends/etcd/etcd-backend.js';
 import { keys } from '../../../../../src/cluster/state/keys.js';
 import { createMemoryState } from '../../../../fakes/memory-state.js';
@@ -36,15 +36,15 @@ it('removes a shared key without owners as soon as all wanted keys are known', a
 
 it('removes a key that is unwanted, even if its source is unknown at that moment', async () => {
   const state = createMemoryState();
-  const claim = { value: 'v', merge: 'min', overwrite: false, source: 'test' } as const;
+  const proposal = { value: 'v', merge: 'min', overwrite: false, source: 'test' } as const;
   const before = new EtcdBackend({ state, owner: 'one', log });
-  before.want('/reg/before', claim);
+  before.want('/reg/before', proposal);
   before.complete();
   await before.settled();
   await before.close('hand-over');
 
   const backend = new EtcdBackend({ state, owner: 'one', log });
-  backend.want('/reg/goes', claim);
+  backend.want('/reg/goes', proposal);
   backend.complete(() => true);
   await backend.settled();
   backend.want('/reg/goes', null);

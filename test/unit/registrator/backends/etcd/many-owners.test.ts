@@ -16,7 +16,7 @@ const ctx = { log: createLog('silent'), signal: new AbortController().signal, re
 const OWNERS = 130;
 const key = '/reg/all';
 
-const claims = fc.array(
+const proposals = fc.array(
   fc.record({
     merge: fc.constantFrom<MergeRule>('min', 'first', 'union'),
     value: fc.constantFrom('a', 'b', 'c', '["a","d"]'),
@@ -27,10 +27,10 @@ const claims = fc.array(
 );
 
 it.each([['mixed'], ['min'], ['first'], ['union']] as const)(
-  'the value of a key stays the same as long as the claims that decide it exist (rules: %s)',
+  'the value of a key stays the same as long as the proposals that decide it exist (rules: %s)',
   (rule) => {
     fc.assert(
-      fc.property(claims, (drawn) => {
+      fc.property(proposals, (drawn) => {
         const all = drawn.map((one, index): Candidate & { stays: boolean } => ({
           ...one,
           ...(rule === 'mixed' ? {} : { merge: rule }),
@@ -48,7 +48,7 @@ it.each(['min', 'first', 'union'] as const)(
   `a key with ${String(OWNERS)} owners changes with the value of each owner, and is removed with the last owner: %s`,
   async (merge) => {
     const state = createMemoryState();
-    const claim = (value: string) => ({ value, merge, overwrite: false, source: 'test' });
+    const proposal = (value: string) => ({ value, merge, overwrite: false, source: 'test' });
     let failures = 0;
     const open = (index: number) =>
       new EtcdBackend({
@@ -60,7 +60,7 @@ it.each(['min', 'first', 'union'] as const)(
       });
     const wanting = async (index: number, wanted: string) => {
       const backend = open(index);
-      backend.want(key, claim(wanted));
+      backend.want(key, proposal(wanted));
       backend.complete();
       await backend.settled();
       return backend;
@@ -69,7 +69,8 @@ it.each(['min', 'first', 'union'] as const)(
       failures += backend.stats().failures;
       await backend.close(how);
     };
-    // One backend at a time, and each leaves its claim. 130 backends at once would all react to each write.
+    // One backend at a time, and each leaves its proposal. 130 backends at once would all react to each
+    // write.
     for (let index = 0; index < OWNERS; index += 1) await end(await wanting(index, 'm'), 'hand-over');
     const value = async () => (await state.get(ctx, key))?.value ?? null;
     const [first, last] = [await wanting(0, 'b'), await wanting(OWNERS - 1, 'b')];

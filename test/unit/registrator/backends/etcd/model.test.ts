@@ -1,12 +1,12 @@
 /**
  * Runs random histories of one to three owners, and compares the result with a simple model.
  *
- * CLAIM_SEED=N repeats one history, CLAIM_RUNS=N sets the number of histories.
+ * PROPOSAL_SEED=N repeats one history, PROPOSAL_RUNS=N sets the number of histories.
  */
 import { describe, expect, it } from 'vitest';
 import { createLog } from '../../../../../src/log.js';
 import type { RegistryBackend } from '../../../../../src/registrator/backends/backend.js';
-import { sharedLeaseOf } from '../../../../../src/registrator/backends/etcd/claims.js';
+import { sharedLeaseOf } from '../../../../../src/registrator/backends/etcd/proposals.js';
 import { isConflict, mergedValue, type MergeRule } from '../../../../../src/registrator/backends/common.js';
 import { EtcdBackend } from '../../../../../src/registrator/backends/etcd/etcd-backend.js';
 import { keys } from '../../../../../src/cluster/state/keys.js';
@@ -18,8 +18,8 @@ import { createRandom, type Random } from '../../../../support/random.js';
 
 const log = createLog('silent');
 const ctx = { log, signal: new AbortController().signal, requestId: 'test' };
-const runs = Number(process.env['CLAIM_RUNS'] ?? '80');
-const onlySeed = process.env['CLAIM_SEED'];
+const runs = Number(process.env['PROPOSAL_RUNS'] ?? '80');
+const onlySeed = process.env['PROPOSAL_SEED'];
 
 const names = ['a', 'b', 'c'].map((name) => `/reg/${name}`);
 const rules: Record<string, MergeRule> = { '/reg/a': 'min', '/reg/b': 'first', '/reg/c': 'union' };
@@ -33,7 +33,7 @@ interface Process {
 
 /**
  * Several owners on one shared state that may fail or lose answers. Records a violation if a key vanishes
- * although an owner claims it.
+ * although an owner proposes it.
  */
 class World {
   readonly state: State = createMemoryState();
@@ -65,17 +65,17 @@ class World {
       }
       for (const key of gone.filter((name) => names.includes(name))) {
         if (this.foreignRevisions.has(event.revision)) continue;
-        if (this.claimsOf(key).length > 0)
+        if (this.proposalsOf(key).length > 0)
           this.violations.push(`${key} vanished at ${String(event.revision)}`);
       }
     });
   }
 
-  claimsOf(key: string) {
+  proposalsOf(key: string) {
     return [...this.store.values()]
-      .filter((entry) => entry.key.startsWith(keys.claimsOf(key)))
+      .filter((entry) => entry.key.startsWith(keys.proposalsOf(key)))
       .map((entry) => ({
-        ...records.claim.decode(entry.key, entry.value),
+        ...records.proposal.decode(entry.key, entry.value),
         createRevision: entry.createRevision,
       }));
   }
@@ -168,7 +168,7 @@ class World {
     this.trouble = 0;
     await process.backend.close('withdraw');
     this.processes.delete(owner);
-    // If the answer to a write was lost, the owner may not know of that claim yet. Then it ends with its
+    // If the answer to a write was lost, the owner may not know of that proposal yet. Then it ends with its
     // lease.
     if (this.hasLostAnswer) for (const id of process.leases) if (!shared.has(id)) await this.#expire(id);
     for (const id of process.leases) if (shared.has(id)) this.left.add(id);
@@ -198,21 +198,21 @@ class World {
     expect(this.violations, what).toEqual([]);
     for (const key of names) {
       const alive = [...this.processes.keys()].filter((owner) => this.wanted.get(owner)?.has(key));
-      const claims = this.claimsOf(key);
+      const proposals = this.proposalsOf(key);
       expect(
-        Object.fromEntries(claims.map(({ owner, value }) => [owner, value])),
-        `${what}: claims of ${key}`,
+        Object.fromEntries(proposals.map(({ owner, value }) => [owner, value])),
+        `${what}: proposals of ${key}`,
       ).toEqual(Object.fromEntries(alive.map((owner) => [owner, this.wanted.get(owner)?.get(key)])));
-      const merged = claims.length === 0 ? undefined : mergedValue(claims);
+      const merged = proposals.length === 0 ? undefined : mergedValue(proposals);
       expect(this.store.get(key)?.value, `${what}: ${key}`).toBe(this.foreign.get(key) ?? merged);
       for (const owner of alive) {
         const { conflicts, foreign } = this.processes.get(owner)!.backend.stats();
         expect(foreign.includes(key), `${what}: ${owner} tells of ${key}`).toBe(this.foreign.has(key));
-        expect(conflicts.includes(key), `${what}: ${owner} tells of ${key}`).toBe(isConflict(claims));
+        expect(conflicts.includes(key), `${what}: ${owner} tells of ${key}`).toBe(isConflict(proposals));
       }
       const marker = this.store.get(keys.sharedKey(key));
-      if (claims.length !== 1)
-        expect(marker !== undefined, `${what}: marker of ${key}`).toBe(claims.length > 1);
+      if (proposals.length !== 1)
+        expect(marker !== undefined, `${what}: marker of ${key}`).toBe(proposals.length > 1);
     }
   }
 }
@@ -277,7 +277,7 @@ async function history(seed: number): Promise<void> {
   for (const { backend } of world.processes.values()) await backend.close('hand-over');
 }
 
-describe('claims of one to three owners', () => {
+describe('proposals of one to three owners', () => {
   it(
     'lead to the expected keys and values, whatever happens to owners, keys and shared state',
     { timeout: 600_000 },

@@ -10,7 +10,7 @@ import { eventually } from '../../../../support/eventually.js';
 
 const log = createLog('silent');
 const ctx = { log, signal: new AbortController().signal, requestId: 'test' };
-const claim = (value: string) => ({ value, merge: 'min', overwrite: false, source: 'test' }) as const;
+const proposal = (value: string) => ({ value, merge: 'min', overwrite: false, source: 'test' }) as const;
 const full = new AppError('no_space', 'full for a test');
 
 let memory: State;
@@ -62,7 +62,7 @@ function start(owner: string, retryMinMs = 1): RegistryBackend {
 
 /** Sets all wanted values and waits until they are written. */
 async function wants(backend: RegistryBackend, values: Record<string, string>): Promise<void> {
-  for (const [key, value] of Object.entries(values)) backend.want(key, claim(value));
+  for (const [key, value] of Object.entries(values)) backend.want(key, proposal(value));
   backend.complete();
   await backend.settled();
 }
@@ -80,7 +80,7 @@ describe('a store without space', () => {
     expect(await valueOf('/reg/goes')).toBe('a');
 
     isFull = true;
-    backend.want('/reg/comes', claim('b'));
+    backend.want('/reg/comes', proposal('b'));
     backend.want('/reg/goes', null);
     await becomes('/reg/goes', undefined);
     expect(await valueOf('/reg/comes')).toBeUndefined();
@@ -100,7 +100,7 @@ describe('a store without space', () => {
 
       [isFull, hasLeases] = [true, has];
       const after = start('one');
-      for (const key of ['/reg/comes', '/reg/stays']) after.want(key, claim('b'));
+      for (const key of ['/reg/comes', '/reg/stays']) after.want(key, proposal('b'));
       after.complete();
       await becomes('/reg/goes', undefined);
       expect(await valueOf('/reg/stays')).toBe('b');
@@ -110,27 +110,27 @@ describe('a store without space', () => {
     },
   );
 
-  it('that grants no lease still removes the claim for a key that another owner wants too', async () => {
+  it('that grants no lease still removes the proposal for a key that another owner wants too', async () => {
     const other = start('other');
     await wants(other, { '/reg/both': 'a' });
     const before = start('one');
     await wants(before, { '/reg/both': 'a', '/reg/goes': 'a' });
     await before.close('hand-over');
-    expect(await valueOf(keys.claim('/reg/both', 'one'))).toBeDefined();
+    expect(await valueOf(keys.proposal('/reg/both', 'one'))).toBeDefined();
 
     [isFull, hasLeases] = [true, false];
     const after = start('one');
     after.complete();
-    await becomes(keys.claim('/reg/both', 'one'), undefined);
+    await becomes(keys.proposal('/reg/both', 'one'), undefined);
     await becomes('/reg/goes', undefined);
     expect(await valueOf('/reg/both')).toBe('a');
-    expect(await valueOf(keys.claim('/reg/both', 'other'))).toBeDefined();
+    expect(await valueOf(keys.proposal('/reg/both', 'other'))).toBeDefined();
   });
 
   it('gets few requests for leases, even if many keys need one', async () => {
     [isFull, hasLeases] = [true, false];
     const backend = start('one', 10_000);
-    for (let index = 0; index < 100; index += 1) backend.want(`/reg/${String(index)}`, claim('a'));
+    for (let index = 0; index < 100; index += 1) backend.want(`/reg/${String(index)}`, proposal('a'));
     backend.complete();
     await eventually(() => {
       expect(backend.stats().failures).toBeGreaterThan(0);

@@ -13,8 +13,8 @@ import { createLogLines } from '../../../../support/log-lines.js';
 
 const KEY = '/reg/a';
 const lease = { id: '7' };
-const claim = (value: string) =>
-  records.claim.encode({
+const proposal = (value: string) =>
+  records.proposal.encode({
     schema: 1,
     key: KEY,
     owner: 'one',
@@ -26,11 +26,11 @@ const claim = (value: string) =>
 const put = (value: string): Transaction => ({
   if: [],
   then: [
-    { put: keys.claim(KEY, 'one'), value: claim(value), lease },
+    { put: keys.proposal(KEY, 'one'), value: proposal(value), lease },
     { put: KEY, value, lease },
   ],
 });
-const remove: Transaction = { if: [], then: [{ delete: keys.claim(KEY, 'one') }, { delete: KEY }] };
+const remove: Transaction = { if: [], then: [{ delete: keys.proposal(KEY, 'one') }, { delete: KEY }] };
 
 function setUp() {
   const watches = new Map<string, WatchListener>();

@@ -29,7 +29,7 @@ describe('the mark of the cluster', () => {
     };
     const mark = new Ownership({ run }, CEPH_POOL);
     await mark.require(ctx, 'theirs');
-    await mark.claim(ctx, 'ours');
+    await mark.acquire(ctx, 'ours');
     await mark.tryWrite(ctx);
     await mark.release(ctx, 'theirs');
     await mark.require(ctx, 'ours');

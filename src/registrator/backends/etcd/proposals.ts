@@ -1,18 +1,18 @@
 /**
  * Decides what one owner has to write for one key. Pure functions.
  *
- * Several owners, usually the registrators of different hosts, may want the same key. Each writes a claim: a
- * record of the value that it wants, under a lease of its own. In the same transaction it sets the key to the
- * merged value of all claims (common.ts). So key and claims always match, except after a lease has expired:
- * then the remaining owners correct the key.
+ * Several owners, usually the registrators of different hosts, may want the same key. Each writes a proposal:
+ * a record of the value that it wants, under a lease of its own. In the same transaction it sets the key to
+ * the merged value of all proposals (common.ts). So key and proposals always match, except after a lease has
+ * expired: then the remaining owners correct the key.
  *
- * A key with one owner is under the lease of its claim, so both expire together. A key with more owners is
+ * A key with one owner is under the lease of its proposal, so both expire together. A key with more owners is
  * under a shared lease, which all of them renew, so that it stays when one of them stops. A marker under the
- * same lease says that the key is shared. When the last claim is gone, the first owner that notices removes
- * key and marker.
+ * same lease says that the key is shared. When the last proposal is gone, the first owner that notices
+ * removes key and marker.
  *
  * A key under any other lease, or under none, belongs to another program. It is neither changed nor removed,
- * unless a claim has `overwrite`. The claims stay, so that the key is written when it is free.
+ * unless a proposal has `overwrite`. The proposals stay, so that the key is written when it is free.
  */
 import { createHash } from 'node:crypto';
 import { keys } from '../../../cluster/state/keys.js';
@@ -21,19 +21,19 @@ import type { Comparison, Entry, Operation, Transaction } from '../../../cluster
 import { unchanged } from '../../../cluster/state/transaction.js';
 import { type Candidate, decisive, mergedValue, type WantedValue } from '../common.js';
 
-/** A claim as etcd has it. */
-export interface StoredClaim extends Candidate, WantedValue {
+/** A proposal as etcd has it. */
+export interface StoredProposal extends Candidate, WantedValue {
   readonly stateKey: string;
   readonly leaseId: string;
   readonly modRevision: number;
 }
 
-/** All that etcd has about one key: its claims, its value and its marker. */
+/** All that etcd has about one key: its proposals, its value and its marker. */
 export interface KeyState {
-  readonly claims: readonly StoredClaim[];
+  readonly proposals: readonly StoredProposal[];
   readonly entry: Entry | null;
   readonly marker: Entry | null;
-  /** `claims` has every claim that was written up to this revision. */
+  /** `proposals` has every proposal that was written up to this revision. */
   readonly revision: number;
 }
 
@@ -48,7 +48,7 @@ export interface KeyUpdate {
 }
 
 /**
- * Returns the transaction that brings this owner's claim, the key and its marker up to date.
+ * Returns the transaction that brings this owner's proposal, the key and its marker up to date.
  * @param wanted null: the owner does not want the key
  */
 export function planKeyUpdate(
@@ -57,15 +57,15 @@ export function planKeyUpdate(
   seen: KeyState,
   owner: string,
 ): KeyUpdate {
-  const own = seen.claims.find((claim) => claim.owner === owner);
+  const own = seen.proposals.find((proposal) => proposal.owner === owner);
   if (!wanted && !own && !isAbandoned(seen)) return { transaction: null, isForeign: false, leases: [] };
-  const others = seen.claims.filter((claim) => claim !== own);
-  const mine = wanted && nextClaim(key, wanted, owner, own);
+  const others = seen.proposals.filter((proposal) => proposal !== own);
+  const mine = wanted && nextProposal(key, wanted, owner, own);
   const after = mine ? [...others, mine] : others;
   const leaseId = leaseOf(key, seen, after);
   const isForeign = isForeignKey(key, seen, after);
   const then = [
-    ...claimOperations(key, own, mine),
+    ...proposalOperations(key, own, mine),
     ...(isForeign ? [] : keyOperations(key, seen, after, leaseId)),
     ...markerOperations(key, seen, after),
   ];
@@ -73,20 +73,20 @@ export function planKeyUpdate(
   return { transaction, isForeign, leases: mine ? [mine.leaseId, leaseId] : [] };
 }
 
-/** True for a shared key without claims. Its last owner ended without removing it. */
-export function isAbandoned({ claims, marker }: KeyState): boolean {
-  return claims.length === 0 && marker !== null;
+/** True for a shared key without proposals. Its last owner ended without removing it. */
+export function isAbandoned({ proposals, marker }: KeyState): boolean {
+  return proposals.length === 0 && marker !== null;
 }
 
-/** A claim as it will be after the update. */
-type NextClaim = Candidate & WantedValue & Pick<StoredClaim, 'leaseId'>;
+/** A proposal as it will be after the update. */
+type NextProposal = Candidate & WantedValue & Pick<StoredProposal, 'leaseId'>;
 
-function nextClaim(
+function nextProposal(
   key: string,
   wanted: WantedValue,
   owner: string,
-  { createRevision, leaseId }: Partial<StoredClaim> = {},
-): NextClaim {
+  { createRevision, leaseId }: Partial<StoredProposal> = {},
+): NextProposal {
   return {
     ...wanted,
     owner,
@@ -95,29 +95,35 @@ function nextClaim(
   };
 }
 
-/** A shared key stays shared even if only one claim is left, because changing it back would cost a write. */
-function isShared({ marker }: KeyState, after: readonly NextClaim[]): boolean {
+/**
+ * A shared key stays shared even if only one proposal is left, because changing it back would cost a write.
+ */
+function isShared({ marker }: KeyState, after: readonly NextProposal[]): boolean {
   return after.length > 1 || (after.length === 1 && marker !== null);
 }
 
-function leaseOf(key: string, seen: KeyState, after: readonly NextClaim[]): string {
+function leaseOf(key: string, seen: KeyState, after: readonly NextProposal[]): string {
   return isShared(seen, after) ? sharedLeaseOf(key) : (after[0]?.leaseId ?? '');
 }
 
-function claimOperations(key: string, own: StoredClaim | undefined, mine: NextClaim | null): Operation[] {
+function proposalOperations(
+  key: string,
+  own: StoredProposal | undefined,
+  mine: NextProposal | null,
+): Operation[] {
   if (!mine) return own ? [{ delete: own.stateKey }] : [];
   const { owner, value, merge, overwrite, source, leaseId } = mine;
   const isCurrent =
     own?.value === value && own.merge === merge && own.overwrite === overwrite && own.source === source;
   if (isCurrent) return [];
-  const record = records.claim.encode({ schema: 1, key, owner, value, merge, overwrite, source });
-  return [{ put: keys.claim(key, owner), value: record, lease: { id: leaseId } }];
+  const record = records.proposal.encode({ schema: 1, key, owner, value, merge, overwrite, source });
+  return [{ put: keys.proposal(key, owner), value: record, lease: { id: leaseId } }];
 }
 
 function keyOperations(
   key: string,
   { entry }: KeyState,
-  after: readonly NextClaim[],
+  after: readonly NextProposal[],
   leaseId: string,
 ): Operation[] {
   if (after.length === 0) return entry === null ? [] : [{ delete: key }];
@@ -126,7 +132,7 @@ function keyOperations(
   return [{ put: key, value, lease: { id: leaseId }, common: true }];
 }
 
-function markerOperations(key: string, seen: KeyState, after: readonly NextClaim[]): Operation[] {
+function markerOperations(key: string, seen: KeyState, after: readonly NextProposal[]): Operation[] {
   const name = keys.sharedKey(key);
   if (isShared(seen, after) === (seen.marker !== null)) return [];
   if (seen.marker) return [{ delete: name }];
@@ -134,18 +140,18 @@ function markerOperations(key: string, seen: KeyState, after: readonly NextClaim
   return [{ put: name, value, lease: { id: sharedLeaseOf(key) } }];
 }
 
-function isForeignKey(key: string, { entry, claims }: KeyState, after: readonly NextClaim[]): boolean {
+function isForeignKey(key: string, { entry, proposals }: KeyState, after: readonly NextProposal[]): boolean {
   if (entry === null || after.some(({ overwrite }) => overwrite)) return false;
-  return entry.leaseId !== sharedLeaseOf(key) && !claims.some(({ leaseId }) => leaseId === entry.leaseId);
+  return entry.leaseId !== sharedLeaseOf(key) && !proposals.some(({ leaseId }) => leaseId === entry.leaseId);
 }
 
 /**
  * With these comparisons, the transaction fails if the state that led to it has changed. They contain only
- * those claims of other owners that decide the value: each host may have a claim, but etcd accepts few
- * comparisons, and the removal of any other claim does not change the value.
+ * those proposals of other owners that decide the value: each host may have a proposal, but etcd accepts few
+ * comparisons, and the removal of any other proposal does not change the value.
  */
-function comparisons(key: string, seen: KeyState, own: StoredClaim | undefined): Comparison[] {
-  const others = seen.claims.filter((claim) => claim !== own);
+function comparisons(key: string, seen: KeyState, own: StoredProposal | undefined): Comparison[] {
+  const others = seen.proposals.filter((proposal) => proposal !== own);
   const compared = new Set([
     ...(own ? [own] : []),
     ...decisive(others),
@@ -154,8 +160,8 @@ function comparisons(key: string, seen: KeyState, own: StoredClaim | undefined):
   return [
     unchanged(key, seen.entry),
     unchanged(keys.sharedKey(key), seen.marker),
-    { prefix: keys.claimsOf(key), noPutAfter: seen.revision },
-    ...[...compared].map((claim) => unchanged(claim.stateKey, claim)),
+    { prefix: keys.proposalsOf(key), noPutAfter: seen.revision },
+    ...[...compared].map((proposal) => unchanged(proposal.stateKey, proposal)),
   ];
 }
 
@@ -168,7 +174,7 @@ const OWN_LEASES = 4;
 /** Enough for about 100,000 shared keys, each with its marker. Unused leases cost nothing. */
 const SHARED_LEASES = 256;
 
-/** The lease for a new claim. It depends only on the names, so a restarted process takes it over. */
+/** The lease for a new proposal. It depends only on the names, so a restarted process takes it over. */
 function ownLeaseOf(owner: string, key: string): string {
   return leaseNumber(`owner ${owner} ${String(bucketOf(key, OWN_LEASES))}`);
 }

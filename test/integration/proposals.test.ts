@@ -112,7 +112,7 @@ async function revision(): Promise<number> {
   return (await reader.range(ctx, '/none')).revision;
 }
 
-describe('claims in etcd', () => {
+describe('proposals in etcd', () => {
   it('register and remove a thousand keys, and write no existing key again', async () => {
     const first = start('one');
     const names = Array.from({ length: 1000 }, (_, index) => `${prefix}/${String(index)}`);
@@ -185,7 +185,7 @@ describe('claims in etcd', () => {
     for (const name of names.slice(500)) two.backend.want(name, wanted('v'));
     await Promise.all([one.backend.settled(), two.backend.settled()]);
     expect((await reader.range(ctx, `${prefix}/`)).entries).toHaveLength(3000);
-    expect((await reader.range(ctx, keys.claims)).entries).toHaveLength(5000);
+    expect((await reader.range(ctx, keys.proposals)).entries).toHaveLength(5000);
     await expectFewKeysPerLease();
   });
 
