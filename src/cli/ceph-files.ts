@@ -33,8 +33,8 @@ const USUAL_USERS = ['openebs', 'admin'];
 type Sections = ReadonlyMap<string, ReadonlyMap<string, string>>;
 
 /**
- * Reads the files that the options name, or else those in the usual places.
- * @param root is put before the usual places, by tests
+ * Reads the files that the options name, or else those in the usual locations.
+ * @param root is put before the usual locations, by tests
  * @throws Failure
  */
 export async function readCephFiles(options: CephFileOptions, root = ''): Promise<CephLogin> {
@@ -42,8 +42,8 @@ export async function readCephFiles(options: CephFileOptions, root = ''): Promis
   const conf = options.conf ?? (await firstOf(usual, 'ceph.conf', '--ceph-conf'));
   const sections = parse(await read(conf, '--ceph-conf'));
   const wanted = options.user?.replace(/^client\./, '');
-  const places = keyringsFor(conf, sections, wanted === undefined ? USUAL_USERS : [wanted]);
-  const keyring = options.keyring ?? (await firstOf(places, 'keyring', '--keyring'));
+  const locations = keyringsFor(conf, sections, wanted === undefined ? USUAL_USERS : [wanted]);
+  const keyring = options.keyring ?? (await firstOf(locations, 'keyring', '--keyring'));
   const keys = parse(await read(keyring, '--keyring'));
   const fsid = settingOf(sections, 'fsid')?.toLowerCase() ?? '';
   return {

@@ -82,11 +82,11 @@ function row(volume: Volume, columns: readonly VolumeColumn[]): readonly string[
   const { attachedHost = status.attachedTo ?? '' } = status;
   const sizes = [shownSize(sizeBytes), shownSize(usedBytes)];
   const texts = columns.map(({ textOf }) => textOf(volume));
-  return [name, state, ...sizes, fs, placeOf(status), attachedHost, ...texts, shorten(error)];
+  return [name, state, ...sizes, fs, locationOf(status), attachedHost, ...texts, shorten(error)];
 }
 
 /** No host stores a volume in a Ceph pool. */
-function placeOf({ node, host = node, pool }: Volume['status']): string {
+function locationOf({ node, host = node, pool }: Volume['status']): string {
   return host === '' && pool !== undefined ? `pool ${pool}` : (host ?? '');
 }
 

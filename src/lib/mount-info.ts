@@ -111,27 +111,27 @@ export function mountAt(mounts: readonly MountEntry[], directory: string): Mount
  * Names the directory that the path has in this mount, in the same way in all namespaces: `8:1
  * /var/lib/openebs`.
  */
-export function placeIn({ device, root, mountpoint }: MountEntry, target: string): string {
+export function locationIn({ device, root, mountpoint }: MountEntry, target: string): string {
   return `${device} ${path.join(root, path.relative(mountpoint, target))}`;
 }
 
 /**
- * Returns all directories that have this path, as in `placeIn`. The last one is visible, the others are below
- * a mount.
+ * Returns all directories that have this path, as in `locationIn`. The last one is visible, the others are
+ * below a mount.
  */
-export function placesOf(mounts: readonly MountEntry[], target: string): string[] {
-  return mountsAlongPath(mounts, target).map((mount) => placeIn(mount, target));
+export function locationsOf(mounts: readonly MountEntry[], target: string): string[] {
+  return mountsAlongPath(mounts, target).map((mount) => locationIn(mount, target));
 }
 
 /** A remount changes `isReadOnly` only in its own namespace, so it is a difference too. */
 function describe(mount: MountEntry, target: string): string {
-  return `${placeIn(mount, target)} ${mount.isReadOnly ? 'ro' : 'rw'}`;
+  return `${locationIn(mount, target)} ${mount.isReadOnly ? 'ro' : 'rw'}`;
 }
 
 /** Returns the paths at which `copy` shows something else than `original`, the shortest first. */
 export function compareTrees(original: MountTree, copy: MountTree): MountDifference[] {
-  const places = new Set(['', ...mountpointsIn(original), ...mountpointsIn(copy)]);
-  return [...places]
+  const locations = new Set(['', ...mountpointsIn(original), ...mountpointsIn(copy)]);
+  return [...locations]
     .toSorted((one, other) => one.length - other.length)
     .flatMap((at) => {
       const [there, here] = [path.join(original.directory, at), path.join(copy.directory, at)];

@@ -39,7 +39,7 @@ const PIECE_BYTES = 128;
 const REMEMBERED_ADMISSIONS = 8192;
 
 /** The queue in which a guest waits. A kind is the combination of an address and the length of a greeting. */
-interface Place {
+interface Ticket {
   readonly address: string;
   readonly kind: string;
   /** A random tie breaker, so that an unauthenticated caller cannot arrange to win a tie. */
@@ -55,7 +55,7 @@ class AdmissionOrder {
   readonly #lastAdmissions = new Map<string, number>();
   #count = 0;
 
-  note({ address, kind }: Place): void {
+  note({ address, kind }: Ticket): void {
     this.#count += 1;
     for (const key of [address, kind]) {
       this.#lastAdmissions.delete(key);
@@ -67,12 +67,12 @@ class AdmissionOrder {
     }
   }
 
-  forget({ address, kind }: Place): void {
+  forget({ address, kind }: Ticket): void {
     this.#lastAdmissions.delete(address);
     this.#lastAdmissions.delete(kind);
   }
 
-  comesBefore(one: Place, other: Place): boolean {
+  comesBefore(one: Ticket, other: Ticket): boolean {
     const last = (key: string) => this.#lastAdmissions.get(key) ?? 0;
     const byAddress = last(one.address) - last(other.address);
     return (byAddress || last(one.kind) - last(other.kind) || one.lot - other.lot) < 0;
@@ -114,7 +114,7 @@ export class WaitingRoom {
     const guest = this.#current.getStore();
     if (!guest) return;
     guest.endLimits();
-    this.#order.forget(guest.place);
+    this.#order.forget(guest.ticket);
     this.#admissionsLeft += 1;
     this.#admitNext();
   }
@@ -169,7 +169,7 @@ export class WaitingRoom {
         return;
       }
       this.#admissionsLeft -= 1;
-      this.#order.note(guest.place);
+      this.#order.note(guest.ticket);
       this.#guests.delete(guest);
       this.#current.run(guest, this.#serve, guest.limited());
     }
@@ -179,7 +179,7 @@ export class WaitingRoom {
     let next: Guest | undefined;
     for (const guest of this.#guests) {
       if (!guest.isWaiting || guest.socket.destroyed) continue;
-      if (!next || this.#order.comesBefore(guest.place, next.place)) next = guest;
+      if (!next || this.#order.comesBefore(guest.ticket, next.ticket)) next = guest;
     }
     return next;
   }
@@ -190,7 +190,7 @@ class Guest {
   readonly socket: Socket;
   /** True if the guest has sent its greeting, and waits for admission. */
   isWaiting = false;
-  place: Place = { address: '', kind: '', lot: 0 };
+  ticket: Ticket = { address: '', kind: '', lot: 0 };
   /** The bytes that the server has not read yet. */
   #received: Buffer = Buffer.alloc(0);
   #bytesLeft = GUEST_BYTES;
@@ -230,7 +230,7 @@ class Guest {
 
   wait(greeting: Buffer): void {
     const address = this.socket.remoteAddress ?? '';
-    this.place = { address, kind: `${address} ${String(greeting.length)}`, lot: Math.random() };
+    this.ticket = { address, kind: `${address} ${String(greeting.length)}`, lot: Math.random() };
     this.isWaiting = true;
   }
 

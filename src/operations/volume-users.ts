@@ -129,16 +129,16 @@ export class VolumeUsers {
     restart: boolean,
     offersRestart = true,
   ): void {
-    const place = ` on host ${this.#deps.records.nodeName(node)}`;
+    const where = ` on host ${this.#deps.records.nodeName(node)}`;
     if (restart) {
-      rejectUnlessRestartable(containers, place);
+      rejectUnlessRestartable(containers, where);
       return;
     }
     const what = volumes.length === 1 ? `volume ${few(volumes)} is` : `volumes ${few(volumes)} are`;
     const names = few(containers.map(({ name }) => name).toSorted(), 10);
     throw new AppError(
       'in_use',
-      `${what} in use by ${names}${place}: stop the containers first${offersRestart ? ', or use --restart' : ''}`,
+      `${what} in use by ${names}${where}: stop the containers first${offersRestart ? ', or use --restart' : ''}`,
     );
   }
 }

@@ -11,7 +11,7 @@ import { createFileSystems } from '../../src/dataplane/file-systems/file-systems
 import { createHostPaths } from '../../src/dataplane/host-paths.js';
 import { readMounts } from '../../src/lib/mount-info.js';
 import { createMounter, type Mounter } from '../../src/dataplane/mounts/mounter.js';
-import { mountPlacesOf } from '../../src/dataplane/mounts/mountpoints.js';
+import { mountPathsOf } from '../../src/dataplane/mounts/mountpoints.js';
 import { defaultOptions } from '../fakes/volume.js';
 import { ctx } from '../fakes/volume-host.js';
 import { provideKeeperPrograms } from '../support/keeper.js';
@@ -106,13 +106,13 @@ it('a link that appears on the device after the mount does not change where the 
   swapData(mountpoint);
   expect(readdirSync(data)).toEqual(['own']);
   // Only the pin prevents it.
-  run('umount', mountPlacesOf(mountpoint).pin);
+  run('umount', mountPathsOf(mountpoint).pin);
   run('mount', '-o', 'remount', mountpoint);
   expect(readdirSync(data)).toEqual(['secret']);
 });
 
 it.each(['staging', 'pin'] as const)('a mount that is left at its %s counts as unfinished', async (place) => {
-  const directory = mountPlacesOf(mountpoint)[place];
+  const directory = mountPathsOf(mountpoint)[place];
   mkdirSync(directory, { recursive: true });
   run('mount', device, directory);
   expect(await fileSystems.observe(mountpoint)).toEqual({ device, readOnly: false, prepared: false });

@@ -28,15 +28,15 @@ export function* volumeFindings(documents: Documents): Generator<Finding> {
     const { state = 'unknown', node = '', error = '' } = status;
     if (isExplainedByHost(status, documents)) continue;
     const here = node === documents.cluster.node ? ' (this host)' : '';
-    const place = node === '' ? '' : `, its data on ${nameOf(node)}${here}`;
+    const where = node === '' ? '' : `, its data on ${nameOf(node)}${here}`;
     const details = `for details: docker openebs volume inspect ${name}`;
     const scope = {
       volumes: [name],
       isOutage: state === 'lost',
       causedBy: node === '' ? [] : [nameOf(node)],
     };
-    if (error !== '') yield about(scope, wrong(`volume ${name}`, `${state}${place}: ${error}`, details));
-    else if (['creating', 'removing'].includes(state)) yield note(`volume ${name}`, state + place);
+    if (error !== '') yield about(scope, wrong(`volume ${name}`, `${state}${where}: ${error}`, details));
+    else if (['creating', 'removing'].includes(state)) yield note(`volume ${name}`, state + where);
   }
   yield* problemsOfOtherHosts(nodes, nameOf);
   yield* exposedPasswordFindings(documents);

@@ -22,7 +22,7 @@ interface Description {
 }
 
 /** Where the client comes from, and where it goes. */
-export interface CephClientPlaces {
+export interface CephClientSetup {
   /** The folder `plugin` of the unpacked release. */
   readonly folder: string;
   /** The file that the user has named. By default, the one beside the unpacked release. */
@@ -42,11 +42,11 @@ export interface CephClientPlaces {
  * @throws Failure, and changes nothing, if the file is not that of this release, or if the host would lose
  * its client
  */
-export async function installCephClient(places: CephClientPlaces): Promise<string | null> {
-  const { folder, named, root } = places;
+export async function installCephClient(setup: CephClientSetup): Promise<string | null> {
+  const { folder, named, root } = setup;
   const text = await readFile(path.join(folder, 'ceph-image.json'), 'utf8').catch(() => null);
   if (text === null) {
-    if (named === undefined && !(await hasClient(places))) return null;
+    if (named === undefined && !(await hasClient(setup))) return null;
     throw new Failure(
       exitCodes.failed,
       'this build of the plugin has no Ceph client: run `make ceph`, and build it again',
@@ -57,9 +57,9 @@ export async function installCephClient(places: CephClientPlaces): Promise<strin
   const source = named ?? path.join(folder, '../..', description.file);
   const isInstalled = await hasLayer(path.join(directory, 'image.tar.gz'), description);
   if (named === undefined && !isInstalled && !(await isFile(source)))
-    return rejectIfClientIsNeeded(places, source);
+    return rejectIfClientIsNeeded(setup, source);
   if (!isInstalled) await copyClient(source, directory, description);
-  await place(path.join(folder, 'ceph-image.json'), path.join(directory, 'image.json'));
+  await installFile(path.join(folder, 'ceph-image.json'), path.join(directory, 'image.json'));
   return directory;
 }
 
@@ -70,7 +70,7 @@ export async function removeOtherCephClients(directory: string): Promise<void> {
   for (const name of others) await rm(path.join(all, name), { recursive: true, force: true });
 }
 
-async function hasClient({ root, isRunning }: CephClientPlaces): Promise<boolean> {
+async function hasClient({ root, isRunning }: CephClientSetup): Promise<boolean> {
   if (isRunning === true) return true;
   const all = path.join(root, CEPH_CLIENTS);
   const names = await readdir(all).catch(() => []);
@@ -81,8 +81,8 @@ async function hasClient({ root, isRunning }: CephClientPlaces): Promise<boolean
  * Rejects an upgrade that would leave this host without a Ceph client, because the plugin could then not
  * mount its Ceph volumes.
  */
-async function rejectIfClientIsNeeded(places: CephClientPlaces, source: string): Promise<null> {
-  if (!(await hasClient(places))) return null;
+async function rejectIfClientIsNeeded(setup: CephClientSetup, source: string): Promise<null> {
+  if (!(await hasClient(setup))) return null;
   throw new Failure(
     exitCodes.failed,
     `this host has a Ceph client, but not the one of this release: download it to ${source}, or name it with --ceph-client FILE. ` +
@@ -100,7 +100,7 @@ async function copyClient(source: string, directory: string, description: Descri
   const created = await mkdir(directory, { recursive: true, mode: 0o700 });
   try {
     // Checks the copy, because others may be able to replace the source.
-    await place(source, path.join(directory, 'image.tar.gz'), async (copy) => {
+    await installFile(source, path.join(directory, 'image.tar.gz'), async (copy) => {
       if (!(await hasLayer(copy, description)))
         throw reject('is damaged, or is the Ceph client of another release');
     });
@@ -113,7 +113,11 @@ async function copyClient(source: string, directory: string, description: Descri
 }
 
 /** Copies a file so that the target is complete or absent, also after a power failure. */
-async function place(source: string, target: string, check?: (copy: string) => Promise<void>): Promise<void> {
+async function installFile(
+  source: string,
+  target: string,
+  check?: (copy: string) => Promise<void>,
+): Promise<void> {
   const copy = `${target}.new`;
   try {
     await writeFile(copy, createReadStream(source), { mode: 0o600 });

@@ -26,13 +26,13 @@ export const installPlugin: Run<InstallOptions> = async (call, context) => {
   await requireDataDirectory(settings);
   const before = await plugins.find();
   if (!call.options.skipChecks) await requireSuitableHost(context, settings, before);
-  const places = {
+  const setup = {
     folder: archive.folder,
     named: call.options.cephClient,
     root: '/',
     isRunning: (await context.engine.ask('/containers/openebs-ceph/json').catch(() => null)) !== null,
   };
-  const client = await installCephClient(places);
+  const client = await installCephClient(setup);
   if (client !== null) context.printError('the Ceph client is installed\n');
   await replacePlugin({ context, plugins, archive, settings }, before);
   await keepArchive(archive).catch(async (reason: unknown) => {
@@ -44,7 +44,7 @@ export const installPlugin: Run<InstallOptions> = async (call, context) => {
   });
   if (client !== null) {
     // The plugin may have mounted DATA_DIR over the first copy.
-    if (!(await exists(client))) await installCephClient(places);
+    if (!(await exists(client))) await installCephClient(setup);
     await removeOtherCephClients(client);
   }
   const { health } = await finishStart(call, context);

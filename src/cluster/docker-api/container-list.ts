@@ -112,8 +112,8 @@ async function periodOf(ctx: Ctx, deps: ContainerListDeps, filters: RequestFilte
   const timesOf = (references: readonly string[] = []) =>
     Promise.all(
       references.map(async (reference) => {
-        const place = await deps.lookup.find(ctx, { collection: 'containers', reference });
-        return creationTime(ctx, deps.proxy, place);
+        const location = await deps.lookup.find(ctx, { collection: 'containers', reference });
+        return creationTime(ctx, deps.proxy, location);
       }),
     );
   const since = Math.max(...(await timesOf(filters['since'])));
@@ -162,8 +162,8 @@ async function select(
 async function withTimes(ctx: Ctx, proxy: ApiProxy, group: readonly Listed[]) {
   const limited = withDeadline(ctx, ANSWER_TIMEOUT_MS);
   const timed = group.map(async (one) => {
-    const place = { host: one.host, name: asText(one.object['Id']) };
-    const exact = await creationTime(limited, proxy, place).catch(() => NaN);
+    const location = { host: one.host, name: asText(one.object['Id']) };
+    const exact = await creationTime(limited, proxy, location).catch(() => NaN);
     return { one, at: exact || Number(one.object['Created'] ?? 0) };
   });
   return (await Promise.all(timed)).toSorted((one, other) => other.at - one.at);

@@ -143,11 +143,11 @@ export async function renameContainer(
   const { proxy, formers, lookup } = deps;
   const { name: reference, version } = request;
   const name = newNameIn(request);
-  const place = await lookup.find(ctx, { collection: 'containers', reference });
-  const { host } = place;
-  const path = `/containers/${encodeURIComponent(place.name)}/rename?name=${encodeURIComponent(name)}`;
+  const location = await lookup.find(ctx, { collection: 'containers', reference });
+  const { host } = location;
+  const path = `/containers/${encodeURIComponent(location.name)}/rename?name=${encodeURIComponent(name)}`;
   return deps.reserveName(ctx, name, async () => {
-    const spec = await formers.note(ctx, place);
+    const spec = await formers.note(ctx, location);
     if (!spec || !(await formers.hadName(ctx, { host, name }, spec)))
       await rejectTaken(ctx, deps, name, host);
     return proxy.ask(ctx, host, { method: 'POST', path, version });

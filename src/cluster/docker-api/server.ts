@@ -119,10 +119,10 @@ async function findObject(
   request: ApiRequest,
 ): Promise<ObjectLocation> {
   const { collection, method, name: reference, version } = request;
-  const place = await lookup.find(ctx, { collection, reference, version, isRemoval: method === 'DELETE' });
-  if (request.action === '/exec') lookup.noteExec(place.host);
-  if (mayEndContainer(request) && !proxy.isUnavailable(place.host)) await formers.note(ctx, place);
-  return place;
+  const location = await lookup.find(ctx, { collection, reference, version, isRemoval: method === 'DELETE' });
+  if (request.action === '/exec') lookup.noteExec(location.host);
+  if (mayEndContainer(request) && !proxy.isUnavailable(location.host)) await formers.note(ctx, location);
+  return location;
 }
 
 /**

@@ -56,13 +56,13 @@ function candidateOf(workload: Workload, host: CandidateHost, random: () => numb
   const unmet = countUnmetPreferences(workload, host);
   const count = host.volumes.length + host.containers.length;
   const preferences = unmet === 0 ? '' : `, ${String(unmet)} preference(s) not met`;
-  const place = strategy === 'local' && host.id === from ? 'the requesting host, ' : '';
+  const where = strategy === 'local' && host.id === from ? 'the requesting host, ' : '';
   return {
     host,
     // Among equal hosts, the name of the workload decides: this spreads workloads, and all hosts come to the
     // same result.
     scores: [unmet, ...order[strategy], count, tieBreaker(name, host.id)],
-    reason: `${place}${String(Math.round(100 * used))} % of its capacity used or promised to volumes, ${String(host.volumes.length)} volumes${preferences}`,
+    reason: `${where}${String(Math.round(100 * used))} % of its capacity used or promised to volumes, ${String(host.volumes.length)} volumes${preferences}`,
   };
 }
 

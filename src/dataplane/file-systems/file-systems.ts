@@ -14,7 +14,7 @@ import type { VolumeSpec } from '../../config/volume-options/options.js';
 import { isDeviceInUse, sequenceOf } from '../access/access.js';
 import { reportsErrno } from '../command.js';
 import { type MountEntry, readMounts } from '../../lib/mount-info.js';
-import { DATA_DIRECTORY, makeMountpoint, mountPlacesOf } from '../mounts/mountpoints.js';
+import { DATA_DIRECTORY, makeMountpoint, mountPathsOf } from '../mounts/mountpoints.js';
 import type { Mounter as AnyMounter } from '../mounts/mounter.js';
 import { limitUnwritten, makeBalloon, type Measured, measureSpace, resizeBalloon } from './balloon.js';
 import {
@@ -262,7 +262,7 @@ async function flush(ctx: Ctx, mounter: Mounter, mountpoint: string): Promise<vo
 }
 
 async function unmount(ctx: Ctx, mounter: Mounter, mountpoint: string): Promise<void> {
-  const { pin, staging } = mountPlacesOf(mountpoint);
+  const { pin, staging } = mountPathsOf(mountpoint);
   for (let entry = await anyEntryOf(mountpoint); entry; entry = await anyEntryOf(mountpoint)) {
     const { mountpoint: directory, source } = entry;
     await mounter
@@ -333,8 +333,8 @@ async function mount(
   { device, mountpoint, volume }: MountRequest,
   onHost: OwnerOnHost,
 ): Promise<void> {
-  const places = mountPlacesOf(mountpoint);
-  const { pin, staging } = places;
+  const mountPaths = mountPathsOf(mountpoint);
+  const { pin, staging } = mountPaths;
   await makeMountpoint(mountpoint);
   for (const directory of [staging, pin]) await mkdir(directory, { recursive: true, mode: 0o700 });
   await failPoint('before mount');
@@ -346,7 +346,7 @@ async function mount(
     if (volume.importedImage !== undefined) await gatherImportedFiles(staging);
     // Later changes of the owner, by users of the volume, stay.
     if (!(await hasData(data))) await makeData(data, { ...volume, ...(await onHost(volume)) });
-    await mounter.publish(ctx, places);
+    await mounter.publish(ctx, mountPaths);
   } catch (reason) {
     await unmount(ctx, mounter, mountpoint).catch(() => undefined);
     throw reason;
@@ -368,7 +368,7 @@ async function entryOf(mountpoint: string): Promise<MountEntry | null> {
 
 /** Also finds the mounts that an interrupted mount or unmount has left. Returns the one to unmount first. */
 async function anyEntryOf(mountpoint: string): Promise<MountEntry | null> {
-  const { pin, staging } = mountPlacesOf(mountpoint);
+  const { pin, staging } = mountPathsOf(mountpoint);
   const entries = await readMounts();
   const at = (directory: string) => entries.findLast((entry) => entry.mountpoint === directory);
   return at(mountpoint) ?? at(staging) ?? at(pin) ?? null;

@@ -29,8 +29,8 @@ import {
   contains,
   type MountTree,
   compareTrees,
-  placesOf,
-  placeIn,
+  locationsOf,
+  locationIn,
 } from '../../lib/mount-info.js';
 
 export interface HostViewDeps {
@@ -83,8 +83,8 @@ export class HostView implements HostMounts {
   readonly #life: Ctx;
   readonly #deps: HostViewDeps;
   #directories: Directories | null = null;
-  /** Where this process has read its state from, as in `placeOfState`. */
-  #statePlace = '';
+  /** Where this process has read its state from, as in `locationOfState`. */
+  #stateLocation = '';
   #hasStateMoved = false;
   /** The host's mounts at the last comparison. */
   #compared = '';
@@ -109,7 +109,7 @@ export class HostView implements HostMounts {
     const directories = this.#directories ?? (await findDirectories(this.#deps.paths));
     if (directories === null) return;
     if (this.#directories === null) {
-      this.#statePlace = placeOfState(this.#deps.paths, await readHostTree(directories));
+      this.#stateLocation = locationOfState(this.#deps.paths, await readHostTree(directories));
       const former = mountpointsIn({ directory: directories.inPlugin, mounts: await readMounts() });
       await this.#copy(directories, '', former).catch((err: unknown) => {
         this.#life.log.warn({ err }, 'after you mount or unmount the disk of a pool, restart the plugin');
@@ -229,7 +229,7 @@ export class HostView implements HostMounts {
    */
   #restartIfStateMoved(host: MountTree): boolean {
     const { paths, restart } = this.#deps;
-    this.#hasStateMoved = placeOfState(paths, host) !== this.#statePlace;
+    this.#hasStateMoved = locationOfState(paths, host) !== this.#stateLocation;
     if (this.#hasStateMoved) restart(`a disk of ${paths.state} was mounted or unmounted`);
     return this.#hasStateMoved;
   }
@@ -244,8 +244,8 @@ export class HostView implements HostMounts {
   /** `at`, `former`: relative to the state directory. See plugin/roles/host-mount.c. */
   #copy({ parent, onHost, inPlugin }: Directories, at: string, former: readonly string[]): Promise<void> {
     const replaced = former.toReversed().map((one) => path.join(inPlugin, one));
-    const places = [path.join(onHost, at), path.join(inPlugin, at), ...replaced];
-    return this.#change('openebs-mounter', ['copy', path.join(parent, 'ns/mnt'), ...places]);
+    const locations = [path.join(onHost, at), path.join(inPlugin, at), ...replaced];
+    return this.#change('openebs-mounter', ['copy', path.join(parent, 'ns/mnt'), ...locations]);
   }
 
   async #change(program: string, args: readonly string[]): Promise<void> {
@@ -299,9 +299,9 @@ function stateDirectories(paths: HostPaths, directory: string): string[] {
 }
 
 /** A text that changes when one of these directories is on another disk. */
-function placeOfState(paths: HostPaths, { directory, mounts }: MountTree): string {
+function locationOfState(paths: HostPaths, { directory, mounts }: MountTree): string {
   return stateDirectories(paths, directory)
-    .map((one) => placesOf(mounts, one).at(-1))
+    .map((one) => locationsOf(mounts, one).at(-1))
     .join();
 }
 
@@ -316,12 +316,14 @@ const ROLE_MOUNTS = new Set(['/spec', '/data']);
  */
 async function rejectHiddenState(paths: HostPaths, { directory, mounts }: MountTree): Promise<void> {
   const covered = stateDirectories(paths, directory).flatMap((one) => {
-    const places = placesOf(mounts, one);
-    return places.filter((place) => place !== places.at(-1)).map((place) => ({ directory: one, place }));
+    const locations = locationsOf(mounts, one);
+    return locations
+      .filter((location) => location !== locations.at(-1))
+      .map((location) => ({ directory: one, location }));
   });
   // Usually a mount hides only an empty directory, but only the processes can tell.
-  const used = covered.length === 0 ? [] : await findPlacesOfRoles(paths);
-  const hidden = covered.find(({ place }) => used.some((one) => contains(place, one)));
+  const used = covered.length === 0 ? [] : await findLocationsOfRoles(paths);
+  const hidden = covered.find(({ location }) => used.some((one) => contains(location, one)));
   if (hidden === undefined) return;
   throw new AppError(
     'unavailable',
@@ -332,13 +334,14 @@ async function rejectHiddenState(paths: HostPaths, { directory, mounts }: MountT
 }
 
 /**
- * Returns the host directories that the plugin's running containers have mounted, in the format of `placeIn`.
+ * Returns the host directories that the plugin's running containers have mounted, in the format of
+ * `locationIn`.
  */
-async function findPlacesOfRoles(paths: HostPaths): Promise<string[]> {
+async function findLocationsOfRoles(paths: HostPaths): Promise<string[]> {
   const mounts = (await findRoleProcesses(paths)).flatMap((role) => role.mounts);
   return mounts
     .filter(({ mountpoint }) => ROLE_MOUNTS.has(mountpoint))
-    .map((mount) => placeIn(mount, mount.mountpoint));
+    .map((mount) => locationIn(mount, mount.mountpoint));
 }
 
 /** A process of one of the plugin's containers. */

@@ -19,7 +19,7 @@ import { runCommand } from '../command.js';
 import type { HostPaths } from '../host-paths.js';
 import { MissingDeviceError } from '../missing-device.js';
 import { readSocketLine, hold, silentDeviceError, growInitiator, isHolding } from '../roles/role-client.js';
-import type { MountPlaces } from './mountpoints.js';
+import type { MountPaths } from './mountpoints.js';
 import { initiatorName, KEEPER_NAME } from '../roles/role-container.js';
 
 /** A loop device that has just been made. */
@@ -150,7 +150,7 @@ export interface Mounter extends DeviceRequests, CopyRequests {
    * Pins the directory `data` of the file system at `staging`, and then moves that to `mountpoint`. Fails if
    * `data` is a link.
    */
-  readonly publish: (ctx: Ctx, places: MountPlaces) => Promise<void>;
+  readonly publish: (ctx: Ctx, mountPaths: MountPaths) => Promise<void>;
   /**
    * Waits until the disk has completed a new write and all earlier ones. The file system stays mounted.
    * Returns early if the signal aborts.

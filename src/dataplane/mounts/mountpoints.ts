@@ -21,7 +21,7 @@ export const DATA_DIRECTORY = 'data';
  * link, also on the device of a mounted file system. So a file system appears at its mountpoint only while
  * `data` is pinned.
  */
-export interface MountPlaces {
+export interface MountPaths {
   /** Docker gets `data` below it. */
   readonly mountpoint: string;
   /** Has the file system until it is checked. */
@@ -30,7 +30,7 @@ export interface MountPlaces {
   readonly pin: string;
 }
 
-export function mountPlacesOf(mountpoint: string): MountPlaces {
+export function mountPathsOf(mountpoint: string): MountPaths {
   const below = (folder: string) => path.join(path.dirname(mountpoint), folder, path.basename(mountpoint));
   return { mountpoint, staging: below('staging'), pin: below('pinned') };
 }
@@ -91,7 +91,7 @@ export async function removeLeftoverMountpoints(
   for (const directory of orphaned.filter((one) => !mounted.has(one))) {
     await unlink(path.join(directory, DATA_DIRECTORY)).catch(() => undefined);
     // A reboot leaves the pin and staging directories behind.
-    const { pin, staging } = mountPlacesOf(directory);
-    for (const place of [pin, staging, directory]) await rmdir(place).catch(() => undefined);
+    const { pin, staging } = mountPathsOf(directory);
+    for (const one of [pin, staging, directory]) await rmdir(one).catch(() => undefined);
   }
 }

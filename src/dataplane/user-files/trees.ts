@@ -83,10 +83,10 @@ class TreeReading {
  * @throws `invalid_argument` for an entry that belongs elsewhere; as `openDirectory`
  */
 export async function writeTree(realPath: string, items: readonly TarItem[], root: string): Promise<void> {
-  const placeOf = ({ name }: TarEntry) => path.join(path.dirname(realPath), path.normalize(name));
-  const stray = items.find(({ entry }) => !isWithin(placeOf(entry), realPath));
+  const destinationOf = ({ name }: TarEntry) => path.join(path.dirname(realPath), path.normalize(name));
+  const stray = items.find(({ entry }) => !isWithin(destinationOf(entry), realPath));
   if (stray) throw new AppError('invalid_argument', `${quote(stray.entry.name)} is no part of ${realPath}`);
-  for (const item of items) await writeItem(placeOf(item.entry), item, root);
+  for (const item of items) await writeItem(destinationOf(item.entry), item, root);
 }
 
 async function writeItem(realPath: string, { content, entry }: TarItem, root: string): Promise<void> {

@@ -53,15 +53,15 @@ const BLOCKERS: Readonly<Record<NonNullable<RunningContainer['blocker']>, string
 
 /**
  * Checks that these containers can be stopped and started again.
- * @param place follows the name of the container in the error, for example ` on host web2`
+ * @param where follows the name of the container in the error, for example ` on host web2`
  * @throws `in_use`
  */
 export function rejectUnlessRestartable(
   containers: readonly Pick<RunningContainer, 'name' | 'blocker'>[],
-  place = '',
+  where = '',
 ): void {
   for (const { name, blocker } of containers)
-    if (blocker !== null) throw new AppError('in_use', `container ${name}${place} ${BLOCKERS[blocker]}`);
+    if (blocker !== null) throw new AppError('in_use', `container ${name}${where} ${BLOCKERS[blocker]}`);
 }
 
 export class Suspensions {

@@ -285,8 +285,8 @@ function messageOf(context: QuickJSContext, thrown: QuickJSHandle): string {
       .consume((value) => (context.typeof(value) === 'string' ? shortText(value) : ''));
   const text = [part('name'), part('message')].filter((each) => each !== '').join(': ');
   const [where = ''] = part('stack').trim().split('\n');
-  const place = /\(([^()]*:\d+)/.exec(where)?.[1];
-  return place === undefined || place.startsWith(OWN_FILE) ? text : `${text} (${place})`;
+  const location = /\(([^()]*:\d+)/.exec(where)?.[1];
+  return location === undefined || location.startsWith(OWN_FILE) ? text : `${text} (${location})`;
 }
 
 function explained(error: string, limitMs: number): SandboxFailure {

@@ -113,32 +113,32 @@ async function readAll(directory: string, shown: string): Promise<PolicyFiles> {
     problems: new Map<string, string>(),
   };
   for (const name of await listFiles(directory)) {
-    const place = placeOf(name);
-    if (!place) continue;
+    const fileRole = fileRoleOf(name);
+    if (!fileRole) continue;
     const file = path.join(directory, name);
     const stats = await orIfAbsent(stat(file), null);
     if (!stats?.isFile()) continue;
     const from = path.join(shown, name);
-    const problem = problemOf(place, stats.size);
+    const problem = problemOf(fileRole, stats.size);
     if (problem !== null) {
       found.problems.set(from, problem);
       continue;
     }
     const text = await orIfAbsent(readFile(file, 'utf8'), null);
     if (text === null) continue;
-    if ('module' in place) found.modules.set(place.module, { text, from });
-    else found.instances.set(`${place.policy}/${place.instance}`, { text, from });
+    if ('module' in fileRole) found.modules.set(fileRole.module, { text, from });
+    else found.instances.set(`${fileRole.policy}/${fileRole.instance}`, { text, from });
   }
   return found;
 }
 
-type Place = { readonly module: string } | { readonly policy: string; readonly instance: string };
+type FileRole = { readonly module: string } | { readonly policy: string; readonly instance: string };
 
 /**
  * Returns null for a file that is neither a policy nor a configuration, for example a backup file of an
  * editor.
  */
-function placeOf(name: string): Place | null {
+function fileRoleOf(name: string): FileRole | null {
   const [first = '', second] = name.split('/');
   const base = second ?? first;
   const extension = path.extname(base);
@@ -147,8 +147,8 @@ function placeOf(name: string): Place | null {
   return extension === '.js' && second === undefined ? { module: stem } : null;
 }
 
-function problemOf(place: Place, size: number): string | null {
-  if (Object.values(place).some((name: string) => !policyName.test(name))) return noPolicyName;
+function problemOf(fileRole: FileRole, size: number): string | null {
+  if (Object.values(fileRole).some((name: string) => !policyName.test(name))) return noPolicyName;
   if (size > MAX_BYTES) return `the file has ${String(size)} bytes; the limit is ${String(MAX_BYTES)}`;
   return null;
 }

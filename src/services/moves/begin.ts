@@ -10,7 +10,7 @@ import { childId } from '../../cluster/state/operation-record.js';
 import type { OperationRecord, VolumeRecord } from '../../cluster/state/records.js';
 import { rankFor } from '../../volumes/placement.js';
 import { isUnavailable } from '../../volumes/records/liveness.js';
-import { isAt, type Place } from '../../volumes/records/moving.js';
+import { isAt, type ReplicaLocation } from '../../volumes/records/moving.js';
 import { activeReplica, isShared, replicaOf, storingNode } from '../../volumes/records/volume.js';
 import { queryHostPools } from '../../volumes/space/pool-query.js';
 import { reservedError } from '../../volumes/volume-errors.js';
@@ -29,8 +29,8 @@ interface RequestedPlace {
 
 /** The two sides of a move. */
 interface Endpoints {
-  readonly from: Place;
-  readonly to: Place;
+  readonly from: ReplicaLocation;
+  readonly to: ReplicaLocation;
 }
 
 export async function beginMove(
@@ -84,7 +84,10 @@ async function chooseEndpoints(
 }
 
 /** Leaves the host open only if the user has named neither a host nor a pool. */
-function completePlace({ node, pool }: RequestedPlace, from: Place): RequestedPlace & Pick<Place, 'pool'> {
+function completePlace(
+  { node, pool }: RequestedPlace,
+  from: ReplicaLocation,
+): RequestedPlace & Pick<ReplicaLocation, 'pool'> {
   return { node: node ?? (pool === undefined ? undefined : from.node), pool: pool ?? from.pool };
 }
 
@@ -177,7 +180,7 @@ async function rejectUnlessPoolExists(
   ctx: Ctx,
   deps: MoveDeps,
   name: string,
-  { node, pool }: Place,
+  { node, pool }: ReplicaLocation,
 ): Promise<void> {
   const { records } = deps;
   const record = records.nodeRecords().find(({ id }) => id === node);
@@ -194,7 +197,7 @@ async function chooseHost(
   ctx: Ctx,
   deps: MoveDeps,
   volume: VolumeRecord,
-  { node, pool }: RequestedPlace & Pick<Place, 'pool'>,
+  { node, pool }: RequestedPlace & Pick<ReplicaLocation, 'pool'>,
 ): Promise<string> {
   const { name, provision } = volume;
   const former = storingNode(volume);

@@ -33,7 +33,7 @@ import {
   replicaOf,
   replicaOn,
 } from '../../volumes/records/volume.js';
-import { ownPlace, ownTarget, reclaimVolume } from '../../volumes/storing/cutover.js';
+import { ownLocation, ownTarget, reclaimVolume } from '../../volumes/storing/cutover.js';
 import { isDuplicateNode, rejectIfDuplicateNode } from '../../volumes/volume-errors.js';
 import type { MoveDeps } from './deps.js';
 import { MOVE } from './moves.js';
@@ -280,7 +280,7 @@ export class MoveLeftovers {
       if (!this.#isAbandoned(now, moved)) return null;
       const reservation = records.isOfCluster(successor.node) ? now.reservation : undefined;
       return {
-        ...withCutoverReplica(now, ownPlace(this.#deps, pool), successor.generation + 1),
+        ...withCutoverReplica(now, ownLocation(this.#deps, pool), successor.generation + 1),
         reservation,
       };
     });

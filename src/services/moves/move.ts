@@ -16,7 +16,7 @@ import { isUnavailable } from '../../volumes/records/liveness.js';
 import {
   isInCutover,
   isAt,
-  type Place,
+  type ReplicaLocation,
   withDestination,
   withoutReplicas,
 } from '../../volumes/records/moving.js';
@@ -228,7 +228,7 @@ async function undo(ctx: Ctx, deps: MoveDeps, sender: MoveSender, move: Move): P
   await settleOn(ctx, deps, move.parameters.to, move);
 }
 
-function describePlace({ records }: MoveDeps, { node, pool, isShared }: Place): string {
+function describePlace({ records }: MoveDeps, { node, pool, isShared }: ReplicaLocation): string {
   return isShared === true ? `pool ${pool}` : `pool ${pool} of host ${records.nodeName(node)}`;
 }
 
@@ -238,7 +238,7 @@ function describePlace({ records }: MoveDeps, { node, pool, isShared }: Place): 
 async function settleOn(
   ctx: Ctx,
   deps: MoveDeps,
-  { node, pool, isShared }: Place,
+  { node, pool, isShared }: ReplicaLocation,
   move: Move,
 ): Promise<boolean> {
   if (node !== deps.node && isUnavailable(deps.liveness, node)) return false;

@@ -4,7 +4,7 @@
  */
 import { z } from 'zod';
 import { poolPattern } from '../../config/values.js';
-import { type Ctx } from '../../context.js';
+import type { Ctx } from '../../context.js';
 import type { Progress } from '../../dataplane/pools/snapshots.js';
 import type { Offer } from '../../dataplane/pools/transfers.js';
 import { AppError } from '../../errors.js';
@@ -12,7 +12,7 @@ import type { RequestRoute } from '../../cluster/link/link.js';
 import { checkScheduleOfMove } from '../snapshots/schedule-limits.js';
 import { isAt, withCutoverReplica } from '../../volumes/records/moving.js';
 import { replicaOf, storingNode } from '../../volumes/records/volume.js';
-import { ownPlace } from '../../volumes/storing/cutover.js';
+import { ownLocation } from '../../volumes/storing/cutover.js';
 import { pullReplica } from '../../volumes/storing/replica-transfers.js';
 import { rejectIfTooManyVolumes } from '../../volumes/storing/storing.js';
 import type { MoveDeps } from './deps.js';
@@ -54,7 +54,7 @@ async function receive(ctx: Ctx, deps: MoveDeps, request: PassRequest, progress:
   const isAwaited = volume?.replicas.some((one) => one.state === 'creating' && isAt(one, { node, pool }));
   if (volume?.reservation?.operation !== operation || isAwaited !== true)
     throw new AppError('conflict', `the move no longer has volume ${name}: repeat the command`);
-  rejectIfTooManyVolumes(deps, withCutoverReplica(volume, ownPlace(deps, pool), 1), 'moved');
+  rejectIfTooManyVolumes(deps, withCutoverReplica(volume, ownLocation(deps, pool), 1), 'moved');
   const destination = pools.of(pool);
   if (records.isPoolUsed(node, pool)) await destination.requireData();
   if ((await destination.moveMarks.find({ pool, volumeId: volume.id })) !== null)

@@ -14,7 +14,12 @@ import { AppError } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import { isUnavailable } from '../../volumes/records/liveness.js';
-import { isAt, type Place, withCutoverReplica, withSwitchedReplicas } from '../../volumes/records/moving.js';
+import {
+  isAt,
+  type ReplicaLocation,
+  withCutoverReplica,
+  withSwitchedReplicas,
+} from '../../volumes/records/moving.js';
 import type { VolumeKey } from '../../volumes/records/volume-records.js';
 import { activeReplica, isHeldExclusively, replicaOf } from '../../volumes/records/volume.js';
 import { planTargetRecord } from '../../volumes/requests/creation.js';
@@ -28,8 +33,8 @@ export interface OutgoingMove {
   /** The ID of the operation. */
   readonly operation: string;
   readonly volume: VolumeKey;
-  readonly from: Place;
-  readonly to: Place;
+  readonly from: ReplicaLocation;
+  readonly to: ReplicaLocation;
   readonly progress: Progress;
   /** A pass gives up when the new host has been unavailable for so long. */
   readonly timeoutMs: number;

@@ -347,9 +347,9 @@ export class CephPools {
 
   #rejectIfTaken(pool: CephPool): void {
     for (const other of this.#deps.records.cephPools.all()) {
-      const isSamePlace = other.fsid === pool.fsid && sourceOf(other) === sourceOf(pool);
-      if (isSamePlace === (other.name === pool.name)) continue;
-      const text = isSamePlace
+      const isSameLocation = other.fsid === pool.fsid && sourceOf(other) === sourceOf(pool);
+      if (isSameLocation === (other.name === pool.name)) continue;
+      const text = isSameLocation
         ? `RBD pool ${sourceOf(pool)} is already pool ${other.name} of this cluster: use that one, or another namespace`
         : `pool ${pool.name} exists, and is RBD pool ${sourceOf(other)} of the Ceph ${other.fsid}: choose another name, or remove that pool first`;
       throw new AppError('conflict', text);

@@ -9,7 +9,7 @@ import type { ReplicaRecord, VolumeRecord } from '../../cluster/state/records.js
 import { activeReplica, withActiveReplica } from './volume.js';
 
 /** A pool, and the host that works on it. */
-export interface Place {
+export interface ReplicaLocation {
   readonly node: string;
   readonly pool: string;
   /** All hosts reach the pool, so `node` is only the controller. */
@@ -39,12 +39,16 @@ export function dependsOn(volume: VolumeRecord, node: string): boolean {
 }
 
 /** Returns the volume with a second replica, which a move is about to fill. */
-export function withDestination(volume: VolumeRecord, place: Place): VolumeRecord {
+export function withDestination(volume: VolumeRecord, location: ReplicaLocation): VolumeRecord {
   const active = activeReplica(volume);
-  return { ...volume, replicas: [active, { ...active, ...recordOf(place), state: 'creating' }] };
+  return { ...volume, replicas: [active, { ...active, ...recordOf(location), state: 'creating' }] };
 }
 
-function recordOf({ node, pool, isShared }: Place): Pick<ReplicaRecord, 'node' | 'controller' | 'pool'> {
+function recordOf({
+  node,
+  pool,
+  isShared,
+}: ReplicaLocation): Pick<ReplicaRecord, 'node' | 'controller' | 'pool'> {
   return isShared === true ? { node: null, controller: node, pool } : { node, controller: undefined, pool };
 }
 
@@ -57,18 +61,30 @@ export function withoutReplicas(
   return { ...volume, replicas: [active, ...others.filter((replica) => !isGone(replica))] };
 }
 
-/** Returns the volume with one replica in this place, whose host has yet to accept it. */
-export function withCutoverReplica(volume: VolumeRecord, place: Place, generation: number): VolumeRecord {
+/** Returns the volume with one replica in this location, whose host has yet to accept it. */
+export function withCutoverReplica(
+  volume: VolumeRecord,
+  location: ReplicaLocation,
+  generation: number,
+): VolumeRecord {
   const before = activeReplica(volume);
   // Marks the option `pool` as updated, because a Compose file still names the original pool.
   const updated =
-    place.pool === before.pool ? volume.updated : [...new Set([...(volume.updated ?? []), 'pool'])];
-  return { ...volume, updated, replicas: [{ ...before, ...recordOf(place), generation, state: 'cutover' }] };
+    location.pool === before.pool ? volume.updated : [...new Set([...(volume.updated ?? []), 'pool'])];
+  return {
+    ...volume,
+    updated,
+    replicas: [{ ...before, ...recordOf(location), generation, state: 'cutover' }],
+  };
 }
 
 /** Returns the volume after the switch of its move. */
-export function withSwitchedReplicas(volume: VolumeRecord, place: Place, generation: number): VolumeRecord {
-  const switched = withCutoverReplica(volume, place, generation);
+export function withSwitchedReplicas(
+  volume: VolumeRecord,
+  location: ReplicaLocation,
+  generation: number,
+): VolumeRecord {
+  const switched = withCutoverReplica(volume, location, generation);
   return {
     ...switched,
     replicas: [activeReplica(switched), { ...activeReplica(volume), state: 'deleting' }],

@@ -203,26 +203,26 @@ function withPopulatingMark(volume: VolumeRecord, { populating }: NewVolume): Vo
     : { ...(populating.adapt?.(volume) ?? volume), populating: populating.mark };
 }
 
-type TargetPlaceDeps = Pick<VolumeDeps, 'node' | 'records' | 'targetAddress' | 'targetPorts'>;
+type TargetLocationDeps = Pick<VolumeDeps, 'node' | 'records' | 'targetAddress' | 'targetPorts'>;
 
 /**
  * Returns the record of the target that a new or restored volume gets; null in a shared pool. The caller
  * holds PLACEMENT_LOCK.
  */
 export async function planTargetRecord(
-  deps: TargetPlaceDeps,
+  deps: TargetLocationDeps,
   volume: VolumeRecord,
 ): Promise<TargetRecord | null> {
   const node = storingNode(volume);
-  return node === null ? null : newTargetRecord(volume, { node, ...(await placeOn(deps, node)) });
+  return node === null ? null : newTargetRecord(volume, { node, ...(await locationOn(deps, node)) });
 }
 
 /**
  * Chooses the address and port of a new target. For another host this is only a proposal: that host chooses
  * another port if this one is in use, or outside its own TARGET_PORTS.
  */
-async function placeOn(
-  { node: here, records, targetAddress, targetPorts: ports }: TargetPlaceDeps,
+async function locationOn(
+  { node: here, records, targetAddress, targetPorts: ports }: TargetLocationDeps,
   node: string,
 ): Promise<Pick<TargetRecord, 'address' | 'port'>> {
   const taken = records.portsOn(node);

@@ -72,7 +72,7 @@ export function viewVolume(
       ...growthOf(volume),
       ...cloningOf(volume),
       ...populatingOf(volume),
-      ...placeOf(volume, target, hosts),
+      ...locationOf(volume, target, hosts),
       ...(target && { vsm: vsmOf(deps, target, attachment) }),
       attachedTo,
       attachedHost: hosts.nameOf(attachedTo),
@@ -107,7 +107,7 @@ function populatingOf({ name, populating }: VolumeRecord): Pick<VolumeStatus, 'p
   return populating === undefined ? {} : { populating: describePopulating(name, populating) };
 }
 
-function placeOf(
+function locationOf(
   volume: VolumeRecord,
   target: TargetRecord | null,
   { nameOf }: KnownHosts,

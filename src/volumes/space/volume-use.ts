@@ -159,8 +159,8 @@ export class VolumeUse {
     const isStoredHere = isStoredOn(volume, this.#deps.node);
     const isPoolFull = balloon > FULL_BYTES && (!isStoredHere || this.#isPoolFull(pool));
     const space = { sizeBytes, free, balloon, used, data, files };
-    const place = { pool, isStoredHere, isShared: isShared(volume) };
-    return { volume: volume.name, ...place, ...space, stalledMs, isPoolFull, isBusy };
+    const location = { pool, isStoredHere, isShared: isShared(volume) };
+    return { volume: volume.name, ...location, ...space, stalledMs, isPoolFull, isBusy };
   }
 
   /**

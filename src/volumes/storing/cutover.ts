@@ -12,7 +12,13 @@ import { findFreePort } from '../../dataplane/vsm/ports.js';
 import { failPoint } from '../../lib/fail-points.js';
 import type { TargetRecord, VolumeRecord } from '../../cluster/state/records.js';
 import type { VolumeDeps } from '../deps.js';
-import { isInCutover, isAt, type Place, withAcceptedReplica, withCutoverReplica } from '../records/moving.js';
+import {
+  isInCutover,
+  isAt,
+  type ReplicaLocation,
+  withAcceptedReplica,
+  withCutoverReplica,
+} from '../records/moving.js';
 import { activeReplica, isControlledBy, replicaOf, targetIqn } from '../records/volume.js';
 
 export type CutoverDeps = Pick<
@@ -54,22 +60,22 @@ export async function reclaimVolume(
 ): Promise<boolean> {
   const { node, pools, records } = deps;
   for (const { pool, volumeId } of await pools.collect(scope, (one) => one.list())) {
-    const place = ownPlace(deps, pool);
-    if (volumeId !== volume.id || isAt(activeReplica(volume), place)) continue;
+    const location = ownLocation(deps, pool);
+    if (volumeId !== volume.id || isAt(activeReplica(volume), location)) continue;
     const cutover = await pools.of(pool).moveMarks.readCutover({ pool, volumeId });
-    if (cutover === null || (cutover.node !== node && place.isShared !== true)) continue;
+    if (cutover === null || (cutover.node !== node && location.isShared !== true)) continue;
     const { generation } = cutover;
     const isOutdated = (now: VolumeRecord) =>
       now.status === 'ready' && activeReplica(now).generation < generation;
     if (!isOutdated(volume)) continue;
     const target = await ownTarget(ctx, deps, volume, pool);
     const isRecorded = await records.relocate(ctx, volume, target, (now) =>
-      isOutdated(now) ? withAcceptedReplica(withCutoverReplica(now, place, generation)) : null,
+      isOutdated(now) ? withAcceptedReplica(withCutoverReplica(now, location, generation)) : null,
     );
     if (isRecorded)
       ctx.log.warn(
         { volume: volume.name, pool },
-        'corrected the place of the volume: the records were older than its move',
+        'corrected the location of the volume: the records were older than its move',
       );
     return isRecorded;
   }
@@ -77,7 +83,10 @@ export async function reclaimVolume(
 }
 
 /** Returns the pool with this name, as this host reaches it. */
-export function ownPlace({ node, pools }: Pick<CutoverDeps, 'pools' | 'node'>, pool: string): Place {
+export function ownLocation(
+  { node, pools }: Pick<CutoverDeps, 'pools' | 'node'>,
+  pool: string,
+): ReplicaLocation {
   return { node, pool, isShared: !pools.of(pool).hasHost };
 }
 

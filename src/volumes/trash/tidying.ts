@@ -53,14 +53,14 @@ export class Tidying {
     const recorded = records.trash.all();
     const own = recorded.filter((known) => this.#isOwn(known));
     await this.#attempt(ctx, () => expiry.track([...stored, ...own.map(stayOf)]));
-    const newest = new Map(stored.map((data) => [placeOf(data), data]));
+    const newest = new Map(stored.map((data) => [locationOf(data), data]));
     // Each lookup lists the whole pool, and a trash can have thousands of entries. So only entries that must
     // change are read again.
     for (const data of newest.values())
       if (this.#isDue(data) || this.#needsRecord(data))
         await this.#attempt(ctx, () => this.#tidyData(ctx, data));
     const listed = recorded.filter(({ volume }) => scope === 'all' || !isShared(volume));
-    for (const known of listed.filter(({ volume }) => !newest.has(placeOf(replicaOf(volume)))))
+    for (const known of listed.filter(({ volume }) => !newest.has(locationOf(replicaOf(volume)))))
       await this.#attempt(ctx, () => this.#tidyRecord(ctx, known));
   }
 
@@ -161,7 +161,7 @@ export class Tidying {
   }
 }
 
-function placeOf({ pool, volumeId }: ReplicaKey): string {
+function locationOf({ pool, volumeId }: ReplicaKey): string {
   return `${pool}/${volumeId}`;
 }
 

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { parseMountInfo, type MountTree, compareTrees, placesOf } from '../../../src/lib/mount-info.js';
+import { parseMountInfo, type MountTree, compareTrees, locationsOf } from '../../../src/lib/mount-info.js';
 
 /** Each line: ID, parent, device, root, mountpoint, options. */
 const mountsOf = (...lines: string[]) =>
@@ -41,5 +41,5 @@ it.each([
 
 it('names the directories that mounts hide, and the visible one last', () => {
   const { mounts } = host('2 1 8:2 / /state rw', '3 2 8:3 /copy /state rw');
-  expect(placesOf(mounts, '/state/etcd')).toEqual(['8:1 /state/etcd', '8:2 /etcd', '8:3 /copy/etcd']);
+  expect(locationsOf(mounts, '/state/etcd')).toEqual(['8:1 /state/etcd', '8:2 /etcd', '8:3 /copy/etcd']);
 });

@@ -6,7 +6,7 @@ import path from 'node:path';
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { createHostPaths } from '../../../src/dataplane/host-paths.js';
-import { mountPlacesOf } from '../../../src/dataplane/mounts/mountpoints.js';
+import { mountPathsOf } from '../../../src/dataplane/mounts/mountpoints.js';
 import { specText } from '../../../src/dataplane/roles/role-directory.js';
 import {
   backingFile,
@@ -437,7 +437,7 @@ describe('a record', () => {
 
   // A link in the file system that is mounted there would choose where the next volume is mounted.
   it.each(['staging', 'pin'] as const)('cannot name the directory with the %s of each volume', (place) => {
-    const id = path.basename(path.dirname(mountPlacesOf(paths.mountpoint(volume.id))[place]));
+    const id = path.basename(path.dirname(mountPathsOf(paths.mountpoint(volume.id))[place]));
     const eviction = { schema: 1, volume: 'db', epoch: 1 };
     const isRead = (kind: keyof typeof records, record: object) =>
       records[kind].decodeOrNull({ key: 'k', value: JSON.stringify(record) }) !== null;

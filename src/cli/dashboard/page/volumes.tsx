@@ -12,7 +12,7 @@ import { type Column, Table } from './table.js';
 type Status = VolumeRow['status'];
 
 /** Names the host that stores a volume, or its Ceph pool. */
-function placeOf({ host = '', pool = '' }: Status): string {
+function locationOf({ host = '', pool = '' }: Status): string {
   return host === '' && pool !== '' ? `pool ${pool}` : host;
 }
 
@@ -54,7 +54,7 @@ const volumeColumns: readonly Column<VolumeRow>[] = [
   { title: 'Volume', value: ({ name }) => name, show: ({ name }) => <Link kind="volume" name={name} /> },
   { title: 'State', value: ({ status }) => status.state ?? '', show: State },
   { title: 'Used', value: ({ status }) => shareOf(status), show: Used },
-  { title: 'Data on', value: ({ status }) => placeOf(status) },
+  { title: 'Data on', value: ({ status }) => locationOf(status) },
   { title: 'Attached to', value: ({ status }) => status.attachedHost ?? '' },
   {
     title: 'Belongs to',
@@ -74,7 +74,7 @@ function timeColumn({ title }: ShownTime): Column<VolumeRow> {
 const trashColumns: readonly Column<DeletedVolumeView>[] = [
   { title: 'Volume', value: ({ name }) => name },
   { title: 'On disk', value: (one) => one.allocatedBytes, show: (one) => size(one.allocatedBytes) },
-  { title: 'Data on', value: placeOf },
+  { title: 'Data on', value: locationOf },
   { title: 'Deleted', value: (one) => timeOf(one.deletedAt), show: (one) => <Age time={one.deletedAt} /> },
   {
     title: 'Kept for',

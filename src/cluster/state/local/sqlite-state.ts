@@ -56,7 +56,7 @@ const RETRY_MS = 1000;
 
 /** Implements `State` on the tables of tables.ts. */
 export class SqliteState implements State {
-  readonly #place: DatabaseLocation;
+  readonly #location: DatabaseLocation;
   #opened: Tables | null = null;
   #isClosed = false;
   #waiting: Call[] = [];
@@ -64,8 +64,8 @@ export class SqliteState implements State {
   /** Leases of this process. */
   readonly #held = new Map<string, AbortController>();
 
-  constructor(place: DatabaseLocation) {
-    this.#place = place;
+  constructor(location: DatabaseLocation) {
+    this.#location = location;
   }
 
   get(ctx: Ctx, key: string): Promise<Entry | null> {
@@ -159,7 +159,7 @@ export class SqliteState implements State {
         'the records of this host are unavailable, because the plugin is stopping or restarting: try again when it runs',
       );
     if (this.#opened) return this.#opened;
-    const tables = this.#place.open();
+    const tables = this.#location.open();
     this.#opened = tables;
     for (const { id, ttlMs } of tables.leases()) this.#endLater(id, ttlMs);
     return tables;
@@ -171,7 +171,7 @@ export class SqliteState implements State {
     try {
       return query(this.#tables());
     } catch (reason) {
-      throw this.#place.explain(reason);
+      throw this.#location.explain(reason);
     }
   }
 
@@ -204,9 +204,9 @@ export class SqliteState implements State {
     let finish: readonly (() => void)[];
     try {
       const tables = this.#tables();
-      finish = this.#place.save(tables, () => calls.map((call) => carryOut(call, tables)));
+      finish = this.#location.save(tables, () => calls.map((call) => carryOut(call, tables)));
     } catch (cause) {
-      const reason = this.#place.explain(cause);
+      const reason = this.#location.explain(cause);
       finish = calls.map(({ reject }) => () => {
         reject(reason);
       });

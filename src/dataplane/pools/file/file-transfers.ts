@@ -204,7 +204,7 @@ class IncomingPass {
     this.#previous = directory;
   }
 
-  async #receivePart(part: Part, { directory, dataBytes, isThick }: Place): Promise<void> {
+  async #receivePart(part: Part, { directory, dataBytes, isThick }: Destination): Promise<void> {
     const { paths } = this.#parts;
     const { pool } = this.#destination;
     const report = (bytes: number) => {
@@ -256,7 +256,7 @@ class IncomingPass {
 }
 
 /** The destination of a part. */
-interface Place {
+interface Destination {
   readonly directory: string;
   /** The part's share of the total progress. */
   readonly dataBytes: number;

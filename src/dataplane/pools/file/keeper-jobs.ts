@@ -126,13 +126,13 @@ export async function whileDiskAnswers<T>({ signal }: Ctx, job: KeeperJob, step:
   }
 }
 
-interface CopyPlace {
+interface CopyDestination {
   readonly pool: string;
   readonly reserveBytes: number;
 }
 
 /** Explains the errno with which a job of the keeper has failed. */
-export function copyError(errno: number, text: string, { pool, reserveBytes }: CopyPlace): AppError {
+export function copyError(errno: number, text: string, { pool, reserveBytes }: CopyDestination): AppError {
   if (errno === ENOSPC || errno === EDQUOT)
     return new AppError(
       'no_space',

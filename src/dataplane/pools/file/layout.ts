@@ -111,8 +111,8 @@ export function movedDirectory(
   paths: Pick<HostPaths, 'pool'>,
   { pool, volumeId, successor }: MovedReplica,
 ): string {
-  const place = `${successor.pool}@${encodeURIComponent(successor.node)}`;
-  return inPool(paths, { pool, volumeId }, `moved-${volumeId}-${String(successor.generation)}-${place}`);
+  const location = `${successor.pool}@${encodeURIComponent(successor.node)}`;
+  return inPool(paths, { pool, volumeId }, `moved-${volumeId}-${String(successor.generation)}-${location}`);
 }
 
 /** Reads the name of a directory in a pool. Null: it is no marked replica. */

@@ -131,14 +131,14 @@ export class ConsulAgent {
     } catch (cause) {
       if (ctx.signal.aborted)
         throw new AppError('canceled', 'the request to Consul was canceled or took too long', { cause });
-      const place = `Consul at ${this.#address}`;
+      const server = `Consul at ${this.#address}`;
       if (signal.aborted)
         throw new AppError(
           'deadline_exceeded',
-          `${place} does not answer within ${String(CALL_MS / 1000)} s`,
+          `${server} does not answer within ${String(CALL_MS / 1000)} s`,
           { cause },
         );
-      throw AppError.from(cause, 'unavailable', `${place} does not answer`);
+      throw AppError.from(cause, 'unavailable', `${server} does not answer`);
     }
   }
 }

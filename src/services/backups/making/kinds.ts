@@ -101,12 +101,12 @@ async function backUpDue(ctx: Ctx, deps: MakingDeps, running: RunningBackup): Pr
     const volumes = (await scheduledVolumes(ctx, deps, running, repository)).flatMap(
       (scheduled): RunVolume[] => {
         const { id, name } = scheduled.volume;
-        const place = dueBackup(earlier, scheduled, now, project !== undefined);
-        return place ? [{ key: { id, name }, place }] : [];
+        const position = dueBackup(earlier, scheduled, now, project !== undefined);
+        return position ? [{ key: { id, name }, position }] : [];
       },
     );
-    if (ofProject === null) return { volumes, isProjectDue: false, placeOf: () => null };
-    const placeOf = (name: string) => dueBackup(earlier, ofProject.scheduledOf(name), now, true);
+    if (ofProject === null) return { volumes, isProjectDue: false, positionOf: () => null };
+    const positionOf = (name: string) => dueBackup(earlier, ofProject.scheduledOf(name), now, true);
     const { directories, isProtected, schedule } = ofProject;
     const files = earlier.filter(
       ({ kind, name, type }) => type === 'project' && name === project && kind === 'schedule',
@@ -122,8 +122,8 @@ async function backUpDue(ctx: Ctx, deps: MakingDeps, running: RunningBackup): Pr
       ).length > 0;
     return {
       volumes,
-      isProjectDue: areFilesDue || directories.some((name) => placeOf(name) !== null),
-      placeOf,
+      isProjectDue: areFilesDue || directories.some((name) => positionOf(name) !== null),
+      positionOf,
     };
   });
   const scheduledBackup = { at: now.toISOString(), repositoryId: repository.id };

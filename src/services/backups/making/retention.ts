@@ -60,14 +60,14 @@ export interface FinishedRun {
  * The position of a new backup in its series. `project` comes from the previous backup, and is used if no
  * container names a project.
  */
-export type SeriesPlace = Pick<BackupIdentity, 'periods' | 'sequence' | 'due' | 'project'>;
+export type SeriesPosition = Pick<BackupIdentity, 'periods' | 'sequence' | 'due' | 'project'>;
 
 interface SeriesBackup extends Backup {
   readonly createdAt: string;
 }
 
 /**
- * Returns the place of the backup that is due now; null if none is.
+ * Returns the position of the backup that is due now; null if none is.
  * @param needsFiles true if a backup counts only with the files of its project
  */
 export function dueBackup(
@@ -75,7 +75,7 @@ export function dueBackup(
   scheduled: Scheduled,
   now: Date,
   needsFiles: boolean,
-): SeriesPlace | null {
+): SeriesPosition | null {
   const series = seriesOf(all, scheduled);
   const runsWithFiles = new Set(all.filter(({ type }) => type === 'project').map(({ run }) => run));
   const finished = series

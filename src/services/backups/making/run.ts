@@ -41,7 +41,7 @@ import {
 } from './labeled-containers.js';
 import { OpenUpload } from './open-uploads.js';
 import { type ReadProject, readProject } from './projects.js';
-import type { SeriesPlace } from './retention.js';
+import type { SeriesPosition } from './retention.js';
 import { filesOfProject, findDockerFacts, uploadCopy } from './upload.js';
 import { rejectVanishedFiles } from './vanished-files.js';
 
@@ -84,7 +84,7 @@ export type RunningBackup = RunningOperation<BackupParameters, BackupCheckpoint>
 export interface RunVolume {
   readonly key: VolumeKey;
   /** Only for a scheduled backup. */
-  readonly place?: SeriesPlace;
+  readonly position?: SeriesPosition;
 }
 
 /** What one run backs up. */
@@ -93,7 +93,7 @@ export interface RunChoice {
   /** The project needs a backup even if none of its volumes does. */
   readonly isProjectDue: boolean;
   /** For a schedule: returns null for a directory that needs no backup now. */
-  readonly placeOf?: (directory: string) => SeriesPlace | null;
+  readonly positionOf?: (directory: string) => SeriesPosition | null;
 }
 
 const MAX_NOTES = 20;
@@ -193,7 +193,7 @@ export class BackupRun {
     await this.#operation.remark(ctx, ...notes);
   }
 
-  async #run(life: Ctx, { volumes, placeOf }: RunChoice): Promise<void> {
+  async #run(life: Ctx, { volumes, positionOf }: RunChoice): Promise<void> {
     const { project, repository } = this.#operation.parameters;
     const read = project === undefined ? null : await this.#readProject(life, project);
     await this.note(life, read?.notes ?? []);
@@ -205,7 +205,7 @@ export class BackupRun {
     const [takenAt, uploaded] =
       volumes.length > 0 ? await this.#uploadVolumes(life, volumes) : [new Date().toISOString(), []];
     // A library that is newer than its database has only files too many, so the directories come second.
-    const directories = read ? await this.#uploadDirectories(life, read, placeOf) : [];
+    const directories = read ? await this.#uploadDirectories(life, read, positionOf) : [];
     const files = read && (await this.#uploadProject(life, read, uploaded, directories));
     const { failures } = this.#saved;
     const saved = volumes.length > 0 ? 'the files of the volumes are saved, but ' : 'it is incomplete: ';
@@ -267,9 +267,9 @@ export class BackupRun {
     await this.cleanUp(ctx);
     const uploaded: Backup[] = [];
     for (const [index, copy] of snapshot.copies.entries()) {
-      const [volume, place] = [records[index], volumes[index]?.place];
+      const [volume, position] = [records[index], volumes[index]?.position];
       if (volume)
-        uploaded.push(await this.#uploadVolume({ ...ctx, signal: snapshot.signal }, copy, volume, place));
+        uploaded.push(await this.#uploadVolume({ ...ctx, signal: snapshot.signal }, copy, volume, position));
       await failPoint('after volume upload');
     }
     return [snapshot.takenAt, uploaded];
@@ -309,13 +309,13 @@ export class BackupRun {
     ctx: Ctx,
     copy: PlacedCopy,
     volume: VolumeRecord,
-    place?: SeriesPlace,
+    position?: SeriesPosition,
   ): Promise<Backup> {
     const { name } = volume;
     const { parameters } = this.#operation;
     try {
       const docker = await findDockerFacts(ctx, this.#deps, volume);
-      const project = [parameters.project ?? docker.labels[PROJECT_LABEL] ?? place?.project ?? ''].find(
+      const project = [parameters.project ?? docker.labels[PROJECT_LABEL] ?? position?.project ?? ''].find(
         isProjectName,
       );
       const identity = {
@@ -326,7 +326,7 @@ export class BackupRun {
         run: this.id,
         upload: await this.#openUpload.begin(),
         kind: this.#kind,
-        ...place,
+        ...position,
         project,
         ...(this.#saved.failures.length > 0 && { isOfFailedRun: true as const }),
       } as const;
@@ -345,14 +345,18 @@ export class BackupRun {
   }
 
   /** A directory that fails does not keep the others from their backups. */
-  async #uploadDirectories(ctx: Ctx, read: ReadProject, placeOf: RunChoice['placeOf']): Promise<Backup[]> {
-    const due = directoriesOf(read).filter(({ backup }) => placeOf?.(backup) !== null);
+  async #uploadDirectories(
+    ctx: Ctx,
+    read: ReadProject,
+    positionOf: RunChoice['positionOf'],
+  ): Promise<Backup[]> {
+    const due = directoriesOf(read).filter(({ backup }) => positionOf?.(backup) !== null);
     if (due.length === 0) return [];
     const { labeled, places: held, stopped } = await findHold(ctx, this.#deps, read.description.name, due);
     const uploaded: Backup[] = [];
     const upload = async (places: readonly DirectoryPlace[]) => {
       for (const place of places)
-        uploaded.push(...(await this.#uploadDirectory(ctx, read, place, placeOf?.(place.backup))));
+        uploaded.push(...(await this.#uploadDirectory(ctx, read, place, positionOf?.(place.backup))));
     };
     if (held.length > 0) {
       await this.#save(ctx, { holdsDirectories: true });
@@ -369,7 +373,7 @@ export class BackupRun {
     ctx: Ctx,
     { description, inspected }: ReadProject,
     place: DirectoryPlace,
-    series?: SeriesPlace | null,
+    series?: SeriesPosition | null,
   ): Promise<Backup[]> {
     const { backup: name } = place;
     const { id: source, lineage = '' } = inspected?.state ?? {};

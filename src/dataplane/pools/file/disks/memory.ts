@@ -148,13 +148,13 @@ export async function rejectMediumInMemory(
   medium: { readonly device: string } | { readonly directory: string },
 ): Promise<void> {
   const storage = await HostStorage.read(paths);
-  const [place, memory] =
+  const [location, memory] =
     'device' in medium
       ? [medium.device, await storage.ofDevice(medium.device)]
       : [medium.directory, await storage.ofPath(medium.directory)];
   if (memory === null) return;
   throw new AppError(
     'invalid_argument',
-    `${place} is in memory (${memory}), so a reboot would delete pool ${pool}: name a disk with --device, or a directory on a disk with --directory`,
+    `${location} is in memory (${memory}), so a reboot would delete pool ${pool}: name a disk with --device, or a directory on a disk with --directory`,
   );
 }

@@ -269,8 +269,8 @@ export class PoolMounts {
   }
 
   /** Has no time limit, because XFS may replay its log for minutes. */
-  async #run(ctx: Ctx, command: string, ...places: string[]): Promise<void> {
-    const args = ['pool', command, await this.#hostView.namespaceFile(), ...places];
+  async #run(ctx: Ctx, command: string, ...locations: string[]): Promise<void> {
+    const args = ['pool', command, await this.#hostView.namespaceFile(), ...locations];
     const { code, stderr } = await runCommand(ctx, 'openebs-mounter', args, { timeoutMs: Infinity });
     if (code !== 0) throw new AppError('internal', stderr.trim());
   }
