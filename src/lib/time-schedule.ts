@@ -1,11 +1,6 @@
 /**
- * Schedules such as `hourly:24,daily:7`: says when the next copy of a volume is due, and which ones have
- * expired. Pure functions.
- *
- * INVARIANTS
- * - Copies expire by their number, never by their age. So even after a wrong clock or a long downtime, at
- *   most one copy expires for each new one.
- * - The order of the list decides which copy is newer, not the timestamps.
+ * Schedules such as `hourly:24,daily:7`: says when the next copy of a volume is due. retention.ts says which
+ * copies stay. Pure functions.
  */
 
 /** How often a schedule can take a copy. Each is a period of the calendar in UTC; weeks begin on Monday. */
@@ -87,26 +82,6 @@ export function duePeriods(schedule: Schedule, copies: readonly ScheduledCopy[],
     return (
       periodNumber(period, taken) !== periodNumber(period, now) && !(aheadMs > 0 && aheadMs < CORRECTION_MS)
     );
-  });
-}
-
-/**
- * Returns the copies that none of their periods keeps. A period that is not in the schedule keeps all its
- * copies, so that a user who omits a period by mistake loses nothing.
- * @param copies the oldest first
- */
-export function expiredCopies<Copy extends ScheduledCopy>(
-  schedule: Schedule,
-  copies: readonly Copy[],
-): Copy[] {
-  const surplus = new Map<string, ReadonlySet<Copy>>(
-    Array.from(schedule, ([period, count]) => {
-      return [period, new Set(copies.filter((copy) => countsFor(copy, period)).slice(0, -count))];
-    }),
-  );
-  return copies.filter((copy) => {
-    const { periods: own = [] } = copy;
-    return own.length > 0 && own.every((period) => surplus.get(period)?.has(copy) === true);
   });
 }
 

@@ -5,9 +5,18 @@
 import type { Ctx } from '../../context.js';
 import { dataBytesOf } from '../../dataplane/pools/snapshots.js';
 import { AppError } from '../../errors.js';
+import {
+  applyRules,
+  expiredOf,
+  keepBySchedule,
+  keepIf,
+  keepNewest,
+  type Retention,
+  type Rule,
+} from '../../lib/retention.js';
 import { copiesKeptForDrops } from '../../lib/sharp-drops.js';
 import { few } from '../../lib/text.js';
-import { expiredCopies, type Schedule } from '../../lib/time-schedule.js';
+import type { Schedule } from '../../lib/time-schedule.js';
 import { ShortageError } from '../../volumes/space/snapshot-space.js';
 import type { ProjectDeps } from './deps.js';
 import { type Manifest, type SavedVolume, volumesWithSnapshot } from './manifest.js';
@@ -22,17 +31,37 @@ import { findSnapshot, belongsToManifest, knownVolume } from './volume-operation
  */
 const SERIES_PAUSE_MS = 6 * 3_600_000;
 
+const UNCHECKED = 'it cannot be checked now';
+
 /** The automatic snapshots of a project, each list with the oldest first. */
 interface Automatic {
   readonly all: readonly Manifest[];
   readonly usable: readonly Manifest[];
-  /** Those with data that the later ones lack, and the reason for users. */
-  readonly irreplaceable: ReadonlyMap<Manifest, string>;
+  /** Those with data that the later ones lack, and the reasons for users. */
+  readonly irreplaceable: ReadonlyMap<Manifest, readonly string[]>;
+}
+
+function updateRetention(automatic: Automatic, keep: number): Retention<Manifest> {
+  const { all } = automatic;
+  const first = firstOfLastSeries(all);
+  return applyRules(all, [
+    keepNewest('update', keep, all),
+    keepIf('before the last series of updates', (one) => one === first),
+    ...safetyRules(automatic),
+  ]);
+}
+
+function scheduleRetention(automatic: Automatic, schedule: Schedule): Retention<Manifest> {
+  return applyRules(automatic.all, [keepBySchedule(schedule, automatic.all), ...safetyRules(automatic)]);
+}
+
+/** What stays whatever the numbers are. */
+function safetyRules({ irreplaceable, usable }: Automatic): Rule<Manifest>[] {
+  return [keepIf('newest usable', (one) => one === usable.at(-1)), (one) => irreplaceable.get(one) ?? []];
 }
 
 /**
- * Removes the oldest automatic snapshots. The newest `keep` stay, and so do the newest usable one, the first
- * of the last series, and those that are irreplaceable.
+ * Removes the snapshots of updates that have expired.
  * @returns one sentence for each that stays only because it is irreplaceable
  * @throws `unavailable` if the host of a volume is down. Nothing is removed then
  */
@@ -42,19 +71,19 @@ export async function removeOldUpdates(
   project: string,
   keep: number,
 ): Promise<string[]> {
-  const automatic = await classifyAutomatic(ctx, deps, project);
+  const automatic = await classifyAutomatic(deps, new UsabilityCheck(ctx, deps), project, 'update');
   const notes: string[] = [];
-  for (const manifest of beyondNumber(automatic, keep)) {
-    const reason = automatic.irreplaceable.get(manifest);
-    if (reason === undefined) await removeSnapshot(ctx, deps, manifest);
-    else notes.push(`snapshot ${manifest.name} stays until you remove it, because ${reason}`);
+  for (const [manifest, reasons] of updateRetention(automatic, keep)) {
+    if (reasons.length === 0) await removeSnapshot(ctx, deps, manifest);
+    const isOnlyIrreplaceable = reasons.length === automatic.irreplaceable.get(manifest)?.length;
+    if (isOnlyIrreplaceable)
+      notes.push(`snapshot ${manifest.name} stays until you remove it, because ${reasons.join(', ')}`);
   }
   return notes;
 }
 
 /**
- * Removes the scheduled snapshots beyond the numbers of their schedule. The newest usable one stays, and so
- * do those that are irreplaceable.
+ * Removes the scheduled snapshots that have expired.
  * @throws as `removeOldUpdates`
  */
 export async function removeExpired(
@@ -63,9 +92,9 @@ export async function removeExpired(
   project: string,
   schedule: Schedule,
 ): Promise<void> {
-  const { all, irreplaceable, usable } = await classifyAutomatic(ctx, deps, project, 'schedule');
-  for (const manifest of expiredCopies(schedule, all))
-    if (manifest !== usable.at(-1) && !irreplaceable.has(manifest)) await removeSnapshot(ctx, deps, manifest);
+  const automatic = await classifyAutomatic(deps, new UsabilityCheck(ctx, deps), project, 'schedule');
+  for (const manifest of expiredOf(scheduleRetention(automatic, schedule)))
+    await removeSnapshot(ctx, deps, manifest);
 }
 
 /**
@@ -104,7 +133,7 @@ async function findShortage(
 
 /**
  * Suggests the smallest loss that frees enough space: a lower `keep`, or else removing snapshots that
- * retention protects.
+ * retention keeps.
  */
 async function adviseOnRoom(
   ctx: Ctx,
@@ -112,15 +141,10 @@ async function adviseOnRoom(
   project: string,
   shortage: ShortageError,
 ): Promise<string> {
-  const automatic = await classifyAutomatic(ctx, deps, project);
+  const automatic = await classifyAutomatic(deps, new UsabilityCheck(ctx, deps), project, 'update');
   const { all, irreplaceable } = automatic;
   const isReplaceable = (one: Manifest) => !irreplaceable.has(one);
-  const expendable = await firstThatFree(
-    ctx,
-    deps,
-    shortage,
-    beyondNumber(automatic, 1).filter(isReplaceable),
-  );
+  const expendable = await firstThatFree(ctx, deps, shortage, expiredOf(updateRetention(automatic, 1)));
   const last = expendable.at(-1);
   if (last) {
     const keep = all.length - all.indexOf(last) - 1;
@@ -163,33 +187,26 @@ async function firstThatFree(
   return [];
 }
 
-/** Returns those before the newest `keep`, without the first of the last series and the newest usable one. */
-function beyondNumber({ all, usable }: Automatic, keep: number): Manifest[] {
-  const spared = [firstOfLastSeries(all), usable.at(-1)];
-  return all.slice(0, -keep).filter((one) => !spared.includes(one));
-}
-
 async function classifyAutomatic(
-  ctx: Ctx,
   deps: ProjectDeps,
+  check: UsabilityCheck,
   project: string,
-  wanted: Manifest['kind'] = 'update',
+  wanted: 'update' | 'schedule',
 ): Promise<Automatic> {
   const { manifests } = await deps.files.list(project);
   const all = manifests.filter(({ kind, state }) => kind === wanted && state === 'complete');
-  const check = new UsabilityCheck(ctx, deps);
   const usable: Manifest[] = [];
-  const irreplaceable = new Map<Manifest, string>();
+  const irreplaceable = new Map<Manifest, readonly string[]>();
   for (const manifest of all) {
     const found = await check.of(manifest);
     if (found.usable === 'yes') usable.push(manifest);
     // It may be the last usable one.
-    if (found.usable === 'unknown') irreplaceable.set(manifest, 'it cannot be checked now');
+    if (found.usable === 'unknown') irreplaceable.set(manifest, [UNCHECKED]);
   }
   const volumes = new Map(all.flatMap(volumesWithSnapshot).map((volume) => [volume.id, volume]));
   for (const volume of volumes.values())
     for (const [manifest, reason] of await irreplaceableFor(deps, check, all, volume))
-      irreplaceable.set(manifest, reason);
+      irreplaceable.set(manifest, [reason]);
   return { all, usable, irreplaceable };
 }
 

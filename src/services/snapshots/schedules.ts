@@ -1,6 +1,6 @@
 /**
  * Takes and deletes the snapshots of the option `snapshots`, on the controller of each volume.
- * lib/time-schedule.ts decides.
+ * retention.ts says which stay.
  *
  * INVARIANTS
  * - The pool says what is due, so nothing is saved here, and a host that was off takes one snapshot, not all
@@ -10,13 +10,12 @@
  * - Between two full hours, a check reads only from memory.
  */
 import type { Ctx } from '../../context.js';
-import { dataBytesOf, type Snapshot } from '../../dataplane/pools/snapshots.js';
+import type { Snapshot } from '../../dataplane/pools/snapshots.js';
 import type { OwnEvents } from '../../docker/own-events.js';
 import { AppError } from '../../errors.js';
-import { copiesKeptForDrops } from '../../lib/sharp-drops.js';
+import { expiredOf } from '../../lib/retention.js';
 import {
   duePeriods,
-  expiredCopies,
   parseSchedule,
   type Period,
   type Schedule as TimeSchedule,
@@ -26,7 +25,7 @@ import type { DueRun, Outcome, Schedule } from '../../operations/schedules.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import type { VolumeDeps } from '../../volumes/deps.js';
 import { isControlledBy, isRestoring } from '../../volumes/records/volume.js';
-import { isBeingCopied } from '../../volumes/requests/cloning.js';
+import { snapshotRetention } from './retention.js';
 import { describeLongHold, MAX_HOLD_MS, remedyForLongHold } from './schedule-limits.js';
 import type { SnapshotService } from './snapshot-service.js';
 import { snapshotFields, type SnapshotFields } from './volume-fields.js';
@@ -153,19 +152,9 @@ export class SnapshotSchedules implements Schedule {
   async #deleteExpired(ctx: Ctx, { id, name }: VolumeRecord): Promise<void> {
     const { records, snapshots } = this.#deps;
     const volume = await records.fetch(ctx, name);
-    const schedule = volume?.id === id ? parseSchedule(scheduleOf(volume)) : null;
-    if (schedule === null) return;
-    const origins = new Set(
-      records
-        .volumes()
-        .filter(isBeingCopied)
-        .map(({ from }) => from),
-    );
-    const scheduled = await this.#scheduled(ctx, name);
-    const kept = copiesKeptForDrops(scheduled, dataBytesOf);
-    for (const expired of expiredCopies(schedule, scheduled))
-      if (!kept.has(expired) && !origins.has(`${name}@${expired.name}`))
-        await snapshots.remove(ctx, name, expired.name);
+    if (volume?.id !== id) return;
+    const retention = snapshotRetention(records, volume, await snapshots.list(ctx, name));
+    for (const expired of expiredOf(retention)) await snapshots.remove(ctx, name, expired.name);
   }
 
   async #scheduled(ctx: Ctx, name: string): Promise<Snapshot[]> {

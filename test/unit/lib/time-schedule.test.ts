@@ -1,11 +1,16 @@
 import { expect, it } from 'vitest';
 import {
   duePeriods,
-  expiredCopies,
   formatSchedule,
   parseSchedule,
+  type Schedule,
   type ScheduledCopy,
 } from '../../../src/lib/time-schedule.js';
+import { applyRules, expiredOf, keepBySchedule } from '../../../src/lib/retention.js';
+
+function expiredCopies(schedule: Schedule, copies: readonly ScheduledCopy[]): ScheduledCopy[] {
+  return expiredOf(applyRules(copies, [keepBySchedule(schedule, copies)]));
+}
 
 const HOUR_MS = 3_600_000;
 

@@ -4,6 +4,7 @@
  */
 import type { Ctx } from '../../../context.js';
 import { AppError, hasCode } from '../../../errors.js';
+import { expiredOf } from '../../../lib/retention.js';
 import { roundSize } from '../../../lib/size.js';
 import { duePeriods, periodNumber, periods, type Schedule } from '../../../lib/time-schedule.js';
 import { isBackedUpInPlace } from '../../projects/places/place.js';
@@ -22,7 +23,8 @@ import type { MakingDeps } from './deps.js';
 import {
   dropsOf,
   dueBackup,
-  expiredBackups,
+  backupRetention,
+  hasFailedVerification,
   type ScheduledDirectory,
   type ScheduledVolume,
 } from './retention.js';
@@ -177,17 +179,13 @@ async function removeExpired(
   // In a damaged repository, an old backup may be the only one that can be restored.
   await deps.integrity.check(ctx, repository);
   const volumes = await scheduledVolumes(ctx, deps, running, repository);
-  // A failed verification may mean corrupt data, and newer backups may share that data. So old ones stay.
-  const unverified = volumes.filter(({ volume }) => summaryOf(volume).verifyFailure !== undefined);
+  const unverified = volumes.filter(hasFailedVerification);
   await run.note(
     ctx,
     unverified.map(({ volume }) => `old backups of ${volume.name} stay, because its verification has failed`),
   );
-  const trusted = volumes.filter((one) => !unverified.includes(one));
-  const expired = expiredBackups(all, [...trusted, ...directories], {
-    id: run.id,
-    project: ofProject?.key.id,
-  });
+  const finished = { id: run.id, project: ofProject?.key.id };
+  const expired = expiredOf(backupRetention(all, [...volumes, ...directories], [finished]));
   if (expired.length === 0) return true;
   // A restore takes no lock, and may be reading the oldest backup.
   if ((await operations.running(ctx)).some((one) => isRestoringFrom(one, repository.name))) {

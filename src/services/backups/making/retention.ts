@@ -1,5 +1,6 @@
 /**
- * Decides which scheduled backups are due and which have expired, from what a repository has. Pure functions.
+ * Decides which scheduled backups are due and why each backup stays, from what a repository has. Pure
+ * functions.
  *
  * INVARIANTS
  * - Retention removes only the scheduled backups of this very volume. The volume from which it was restored
@@ -7,19 +8,29 @@
  * - Each hour, day, week or month counts once, however often it was backed up. So the backup of an
  *   interrupted attempt expires once a later attempt has repeated it.
  * - The sequence numbers of a volume's backups say which are the oldest, never their times
- *   (lib/time-schedule.ts).
+ *   (lib/retention.ts).
  * - The newest backup of a volume never expires. A backup of a failed run never makes a complete one expire.
  * - The backups around a sharp drop in size stay until the user releases them (lib/sharp-drops.ts).
  * - The files of a project stay while their run has a backup of a volume, and until a later backup has
  *   replaced them.
  */
+import {
+  applyRules,
+  AROUND_DROP,
+  expiredOf,
+  keepBySchedule,
+  keepIf,
+  NEVER_EXPIRES,
+  type Retention,
+  type Rule,
+} from '../../../lib/retention.js';
 import { allSharpDrops, copiesKeptForDrops, type Decline } from '../../../lib/sharp-drops.js';
 import {
   duePeriods,
-  expiredCopies,
   periodNumber,
   periods,
   type Schedule,
+  type ScheduledCopy,
 } from '../../../lib/time-schedule.js';
 import type { VolumeRecord } from '../../../cluster/state/records.js';
 import { lineageOf } from '../backup-plan.js';
@@ -27,12 +38,12 @@ import { type Backup, type BackupIdentity, hasFiles } from '../format.js';
 import { type BackupSummary, summaryOf } from '../volume-fields.js';
 
 /** A volume with its schedule. */
-export interface ScheduledVolume extends Retention {
+export interface ScheduledVolume extends RetentionSettings {
   readonly volume: VolumeRecord;
 }
 
 /** A directory or a local volume of a project, with the schedule of the project. */
-export interface ScheduledDirectory extends Retention {
+export interface ScheduledDirectory extends RetentionSettings {
   /** The name of its backups, and the ID and the lineage of its project. */
   readonly directory: Required<Pick<BackupIdentity, 'name' | 'lineage' | 'source'>>;
   /** The last runs of its project. */
@@ -42,7 +53,7 @@ export interface ScheduledDirectory extends Retention {
 /** What has a series of backups. All that this file says of volumes holds for directories too. */
 export type Scheduled = ScheduledVolume | ScheduledDirectory;
 
-interface Retention {
+interface RetentionSettings {
   readonly schedule: Schedule;
   /** The user has released the sharp drops before the backup with this sequence number. */
   readonly releasedUpTo: number;
@@ -62,9 +73,7 @@ export interface FinishedRun {
  */
 export type SeriesPosition = Pick<BackupIdentity, 'periods' | 'sequence' | 'due' | 'project'>;
 
-interface SeriesBackup extends Backup {
-  readonly createdAt: string;
-}
+const NO_SCHEDULE = 'no schedule applies to it';
 
 /**
  * Returns the position of the backup that is due now; null if none is.
@@ -81,7 +90,7 @@ export function dueBackup(
   const finished = series
     .filter(({ project, run }) => !needsFiles || !project || runsWithFiles.has(run))
     .filter((backup) => !isAfterLastSuccess(backup, scheduled));
-  const due = duePeriods(scheduled.schedule, finished, now);
+  const due = duePeriods(scheduled.schedule, finished.map(asCopy), now);
   if (due.length === 0) return null;
   const last = series.at(-1);
   return {
@@ -103,18 +112,23 @@ function isAfterLastSuccess({ id, time }: Backup, scheduled: Scheduled): boolean
 }
 
 /**
- * Returns the backups to remove after a run of these volumes.
+ * Says why each backup stays after these runs.
  * @param all the complete backups in the repository, the oldest first
  */
-export function expiredBackups(
+export function backupRetention(
   all: readonly Backup[],
-  volumes: readonly Scheduled[],
-  run: FinishedRun,
-): Backup[] {
-  const ofVolumes = volumes.flatMap((scheduled) => expiredOfVolume(all, scheduled));
-  const ofProjects = expiredProjectFiles(all, volumes, ofVolumes, run);
-  const ids = new Set([...ofVolumes, ...ofProjects].map(({ id }) => id));
-  return all.filter(({ id }) => ids.has(id));
+  subjects: readonly Scheduled[],
+  runs: readonly FinishedRun[],
+): Retention<Backup> {
+  const ofData = new Map(subjects.flatMap((scheduled) => [...seriesRetention(all, scheduled)]));
+  const ofFiles = filesRetention(all, subjects, new Set(expiredOf(ofData)), runs);
+  const ofOthers = ({ kind }: Backup) => [kind === 'schedule' ? NO_SCHEDULE : NEVER_EXPIRES];
+  return new Map(all.map((one) => [one, ofData.get(one) ?? ofFiles.get(one) ?? ofOthers(one)]));
+}
+
+/** A failed verification may mean corrupt data, and newer backups may share that data. So old ones stay. */
+export function hasFailedVerification(scheduled: Scheduled): boolean {
+  return 'volume' in scheduled && summaryOf(scheduled.volume).verifyFailure !== undefined;
 }
 
 /** Returns the sharp drops for which backups of the volume stay, the oldest first. */
@@ -122,84 +136,101 @@ export function dropsOf(all: readonly Backup[], scheduled: Scheduled): Decline<B
   return allSharpDrops(unreleased(seriesOf(all, scheduled), scheduled), dataBytesOf);
 }
 
-function expiredOfVolume(all: readonly Backup[], scheduled: Scheduled): Backup[] {
+function seriesRetention(all: readonly Backup[], scheduled: Scheduled): Retention<Backup> {
   const series = seriesOf(all, scheduled);
   const complete = series.filter(({ isOfFailedRun }) => isOfFailedRun !== true);
-  const expired = [
-    ...surplusOf(scheduled.schedule, complete),
-    ...surplusOf(scheduled.schedule, series).filter(({ isOfFailedRun }) => isOfFailedRun === true),
-  ];
+  const amongAll = keepOnePerPeriod(scheduled.schedule, series);
+  const amongComplete = keepOnePerPeriod(scheduled.schedule, complete);
   // The last backup before a drop may be of a failed run. Then the last complete one stays too.
-  const kept = [series, complete].flatMap((one) => keptForDrops(unreleased(one, scheduled)));
-  const keptIds = new Set(kept.map(({ id }) => id));
-  return expired.filter(({ id }) => !keptIds.has(id) && id !== series.at(-1)?.id);
+  const aroundDrops = [series, complete].flatMap((one) => keptForDrops(unreleased(one, scheduled)));
+  return applyRules(series, [
+    keepIf('newest', (backup) => backup === series.at(-1)),
+    (backup) => (backup.isOfFailedRun ? amongAll(backup) : amongComplete(backup)),
+    keepIf(AROUND_DROP, (backup) => aroundDrops.includes(backup)),
+    keepIf('a verification has failed', () => hasFailedVerification(scheduled)),
+  ]);
 }
 
 function keptForDrops(series: readonly Backup[]): Backup[] {
   return [...copiesKeptForDrops(series, dataBytesOf, allSharpDrops(series, dataBytesOf))];
 }
 
-/**
- * Returns the backups that exceed the schedule's counts, and those that a later backup of the same period has
- * replaced.
- */
-function surplusOf(schedule: Schedule, series: readonly SeriesBackup[]): SeriesBackup[] {
-  const counted = withoutRepeatedPeriods(series);
-  return [...counted.filter((one) => one.periods?.length === 0), ...expiredCopies(schedule, counted)];
-}
+/** Like `keepBySchedule`, but of two backups of the same hour, day, week or month only the later counts. */
+function keepOnePerPeriod(schedule: Schedule, series: readonly Backup[]): Rule<Backup> {
+  const newestOfPeriod = new Map<string, Backup>();
+  for (const backup of series)
+    for (const name of backup.periods ?? []) newestOfPeriod.set(periodKeyOf(backup, name), backup);
 
-/**
- * If two backups count for the same day, only the later one keeps `daily` in its periods. The same goes for
- * the other periods.
- */
-function withoutRepeatedPeriods(series: readonly SeriesBackup[]): SeriesBackup[] {
-  const keyOf = ({ createdAt }: SeriesBackup, name: string) => {
-    const period = periods.find((one) => one === name);
-    return `${name} ${period ? String(periodNumber(period, new Date(createdAt))) : createdAt}`;
+  const counted = new Map<Backup, ScheduledCopy>();
+  for (const backup of series) {
+    const own = backup.periods?.filter((name) => newestOfPeriod.get(periodKeyOf(backup, name)) === backup);
+    const isRepeated = own?.length === 0;
+    if (!isRepeated) counted.set(backup, { ...asCopy(backup), periods: own });
+  }
+
+  const bySchedule = keepBySchedule(schedule, [...counted.values()]);
+  return (backup) => {
+    const copy = counted.get(backup);
+    return copy ? bySchedule(copy) : [];
   };
-  const newest = new Map(
-    series.flatMap((one) => one.periods?.map((name) => [keyOf(one, name), one] as const) ?? []),
-  );
-  return series.map((one) => ({
-    ...one,
-    periods: one.periods?.filter((name) => newest.get(keyOf(one, name)) === one),
-  }));
 }
 
-/**
- * Returns the backups of project files that are no longer needed. After `compose down` such a backup may have
- * no files, and while containers are missing it has fewer. Neither replaces an older one.
- */
-function expiredProjectFiles(
+function periodKeyOf(backup: Backup, name: string): string {
+  const { createdAt } = asCopy(backup);
+  const period = periods.find((one) => one === name);
+  return `${name} ${period ? String(periodNumber(period, new Date(createdAt))) : createdAt}`;
+}
+
+/** `due` dates a backup, because the host that uploads may have another clock. */
+function asCopy(backup: Backup): ScheduledCopy {
+  return { createdAt: backup.due ?? backup.time, periods: backup.periods };
+}
+
+/** Says why each scheduled backup of a project's files stays. */
+function filesRetention(
   all: readonly Backup[],
-  volumes: readonly Scheduled[],
-  expired: readonly Backup[],
-  run: FinishedRun,
-): Backup[] {
-  const expiredIds = new Set(expired.map(({ id }) => id));
-  const staying = all.filter(({ id, type }) => type !== 'project' && !expiredIds.has(id));
-  const runsInUse = new Set(staying.map((one) => one.run));
-  const isOwn = (files: Backup) =>
-    volumes.some((one) => originOf(one).source === files.source) ||
-    (run.project !== undefined && run.project === files.source) ||
-    expired.some((one) => one.run === files.run);
-  const ofProjects = all.filter(({ kind, type }) => type === 'project' && kind === 'schedule');
-  const newest = ofProjects.find((files) => files.run === run.id);
-  const own = ofProjects.filter((files) => files !== newest && isOwn(files));
-  return own.filter((files, index) => {
-    if (runsInUse.has(files.run)) return false;
-    if (!hasFiles(files)) return true;
-    if (newest?.name !== files.name) return false;
-    return [...own.slice(index + 1), newest].some((later) => replaces(later, files));
-  });
+  subjects: readonly Scheduled[],
+  expiredData: ReadonlySet<Backup>,
+  runs: readonly FinishedRun[],
+): Retention<Backup> {
+  const stayingData = all.filter((one) => one.type !== 'project' && !expiredData.has(one));
+  const stayingRuns = new Set(stayingData.map(({ run }) => run));
+  const expiredRuns = new Set(Array.from(expiredData, ({ run }) => run));
+  const ownSources = new Set([
+    ...subjects.filter((one) => !hasFailedVerification(one)).map((one) => originOf(one).source),
+    ...runs.flatMap(({ project }) => project ?? []),
+  ]);
+  const isOwn = ({ run, source }: Backup) => ownSources.has(source) || expiredRuns.has(run);
+
+  const scheduled = all.filter(isOfScheduledFiles);
+  const newest = runs.flatMap(({ id }) => scheduled.find(({ run }) => run === id) ?? []);
+  const older = scheduled.filter((files) => !newest.includes(files) && isOwn(files));
+  const isReplaced = (files: Backup) => {
+    const ofRun = newest.filter(({ name }) => name === files.name);
+    const later = [...older.slice(older.indexOf(files) + 1), ...ofRun];
+    return ofRun.length > 0 && later.some((one) => replaces(one, files));
+  };
+  return applyRules(
+    [...older, ...newest],
+    [
+      keepIf('newest', (files) => newest.includes(files)),
+      keepIf('belongs to a backup of data', ({ run }) => stayingRuns.has(run)),
+      keepIf('later backups have less', (files) => hasFiles(files) && !isReplaced(files)),
+    ],
+  );
 }
 
+export function isOfScheduledFiles({ kind, type }: Backup): boolean {
+  return type === 'project' && kind === 'schedule';
+}
+
+/** After `compose down` a backup may have no files, and while containers are missing it has fewer. */
 function replaces(later: Backup, earlier: Backup): boolean {
   const hasDropped = allSharpDrops([earlier, later], dataBytesOf).length > 0;
   return later.name === earlier.name && later.fileCount >= earlier.fileCount && !hasDropped;
 }
 
-function unreleased(series: readonly SeriesBackup[], { releasedUpTo }: Scheduled): SeriesBackup[] {
+function unreleased(series: readonly Backup[], { releasedUpTo }: Scheduled): Backup[] {
   return series.filter(({ sequence = 0 }) => sequence >= releasedUpTo);
 }
 
@@ -213,11 +244,8 @@ function dataBytesOf(backup: Backup): number {
   return hasFiles(backup) ? backup.sizeBytes : 0;
 }
 
-/**
- * Returns the scheduled backups of a volume, the oldest first. `due` dates them, because the host that
- * uploads may have another clock.
- */
-function seriesOf(all: readonly Backup[], scheduled: Scheduled): SeriesBackup[] {
+/** Returns the scheduled backups of a volume, the oldest first. */
+function seriesOf(all: readonly Backup[], scheduled: Scheduled): Backup[] {
   const origin = originOf(scheduled);
   const isOfSubject = ({ name, type }: Backup) =>
     'volume' in scheduled ? type === 'volume' : type === 'directory' && name === scheduled.directory.name;
@@ -226,8 +254,5 @@ function seriesOf(all: readonly Backup[], scheduled: Scheduled): SeriesBackup[] 
     backup.kind === 'schedule' &&
     backup.source === origin.source &&
     backup.lineage === origin.lineage;
-  return all
-    .filter(isOwn)
-    .map((backup) => ({ ...backup, createdAt: backup.due ?? backup.time }))
-    .toSorted((one, other) => (one.sequence ?? 0) - (other.sequence ?? 0));
+  return all.filter(isOwn).toSorted((one, other) => (one.sequence ?? 0) - (other.sequence ?? 0));
 }

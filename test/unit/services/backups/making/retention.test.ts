@@ -7,11 +7,12 @@ import type { Backup } from '../../../../../src/services/backups/format.js';
 import {
   dropsOf,
   dueBackup,
-  expiredBackups,
+  backupRetention,
   type Scheduled,
   type ScheduledDirectory,
   type ScheduledVolume,
 } from '../../../../../src/services/backups/making/retention.js';
+import { expiredOf } from '../../../../../src/lib/retention.js';
 import { parseSchedule } from '../../../../../src/lib/time-schedule.js';
 import type { VolumeRecord } from '../../../../../src/cluster/state/records.js';
 import { stub } from '../../../../support/stub.js';
@@ -68,7 +69,7 @@ function scheduledDirectory(
 /** The run of the last backup in the list has just ended. */
 function staying(all: readonly Backup[], ...volumes: Scheduled[]): string {
   const id = all.at(-1)!.run;
-  const expired = expiredBackups(all, volumes, { id });
+  const expired = expiredOf(backupRetention(all, volumes, [{ id }]));
   return all.flatMap((one) => (expired.includes(one) ? [] : one.id)).join(' ');
 }
 
@@ -292,7 +293,8 @@ describe('the files of a project', () => {
       files(3, ofShop),
       files(4, ofShop),
     ];
-    const expired = (project?: string) => expiredBackups(all, [], { id: '4', project }).map(({ id }) => id);
+    const expired = (project?: string) =>
+      expiredOf(backupRetention(all, [], [{ id: '4', project }])).map(({ id }) => id);
     expect(expired(ofShop.source)).toEqual(['shop3']);
     expect(expired()).toEqual([]);
   });
