@@ -6,6 +6,7 @@ import { BackupService } from './backup-service.js';
 import type { MakingDeps } from './deps.js';
 import { manualBackupKind, scheduledBackupKind } from './kinds.js';
 import { serveLabeledContainers } from './labeled-containers.js';
+import { ScheduledBackups } from './scheduled-backups.js';
 import { BackupSchedules } from './schedules.js';
 import { serveUploads } from './upload.js';
 
@@ -22,13 +23,12 @@ export function startMaking(life: Ctx, deps: MakingDeps): Making {
   const [manual, scheduled] = [manualBackupKind(deps), scheduledBackupKind(deps)];
   serveLabeledContainers(life, deps);
   serveUploads(life, deps);
-  const schedules = new BackupSchedules(deps, scheduled);
-  schedules.serve(life);
-  const projectSchedules = new ProjectBackupSchedules(deps, schedules);
+  const backups = new ScheduledBackups(deps, scheduled);
+  backups.serve(life);
   return {
     service: new BackupService(life, deps, manual),
-    schedules,
-    projectSchedules,
+    schedules: new BackupSchedules(deps),
+    projectSchedules: new ProjectBackupSchedules(deps, backups),
     kinds: [manual, scheduled],
   };
 }

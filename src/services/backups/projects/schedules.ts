@@ -10,7 +10,8 @@ import type { DueRun, Outcome, Schedule } from '../../../operations/schedules.js
 import type { ProjectRecord } from '../../projects/hosts/records.js';
 import { withChangedPlan } from '../backup-health.js';
 import type { MakingDeps } from '../making/deps.js';
-import type { BackupSchedules } from '../making/schedules.js';
+import { repositoryOf } from '../making/due.js';
+import type { ScheduledBackups } from '../making/scheduled-backups.js';
 import { knownRepositoryNames } from '../records.js';
 import { backupFields, type BackupFields, withSummary } from '../volume-fields.js';
 import { projectPlanOf, scheduleTextOf } from './plan.js';
@@ -20,11 +21,11 @@ export class ProjectBackupSchedules implements Schedule {
   readonly what = 'make the scheduled backup of a project';
   readonly slotMs = 30 * 60_000;
   readonly #deps: MakingDeps;
-  readonly #ofVolumes: Pick<BackupSchedules, 'beginForProject'>;
+  readonly #backups: ScheduledBackups;
 
-  constructor(deps: MakingDeps, ofVolumes: Pick<BackupSchedules, 'beginForProject'>) {
+  constructor(deps: MakingDeps, backups: ScheduledBackups) {
     this.#deps = deps;
-    this.#ofVolumes = ofVolumes;
+    this.#backups = backups;
   }
 
   subjects(): string[] {
@@ -57,8 +58,7 @@ export class ProjectBackupSchedules implements Schedule {
 
   #repositoryIdOf(project: ProjectRecord): string | undefined {
     const { records, repositories } = this.#deps;
-    const { repository } = projectPlanOf(records, project);
-    return repositories.known().find(({ name }) => repository === '' || name === repository)?.id;
+    return repositoryOf(repositories, projectPlanOf(records, project))?.id;
   }
 
   #isDue(project: ProjectRecord): boolean {
@@ -101,7 +101,7 @@ export class ProjectBackupSchedules implements Schedule {
       const running = await deps.operations.running(ctx);
       if (running.some(({ node, subject }) => node === deps.node && subject === project.name))
         return 'postponed';
-      const { id } = await this.#ofVolumes.beginForProject(
+      const { id } = await this.#backups.beginForProject(
         ctx,
         project.name,
         projectPlanOf(deps.records, project).repository,

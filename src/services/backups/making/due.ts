@@ -1,0 +1,31 @@
+/**
+ * Says from the records in memory whether a scheduled backup may be due. The run then decides by what the
+ * repository has (retention.ts).
+ */
+import { duePeriods, periods } from '../../../lib/time-schedule.js';
+import type { VolumeRecord } from '../../../cluster/state/records.js';
+import { type BackupPlan, backupPlanOf } from '../backup-plan.js';
+import type { VolumeRecords } from '../../../volumes/records/volume-records.js';
+import type { Repository } from '../restic/restic.js';
+import type { MakingDeps } from './deps.js';
+import { isComplete } from './run.js';
+import { knownDefault } from '../records.js';
+import { backupFields } from '../volume-fields.js';
+import type { Repositories } from '../repositories/repositories.js';
+
+export function volumePlanOf(records: VolumeRecords, volume: VolumeRecord): BackupPlan {
+  return backupPlanOf(volume, knownDefault(records));
+}
+
+/** A plan that names no repository uses the default one, which is the first. */
+export function repositoryOf(repositories: Repositories, { repository }: BackupPlan): Repository | undefined {
+  return repositories.known().find(({ name }) => repository === '' || name === repository);
+}
+
+export function mayBeDue({ records, repositories }: MakingDeps, volume: VolumeRecord, now: Date): boolean {
+  const plan = volumePlanOf(records, volume);
+  if (plan.schedule.size === 0 || !isComplete(volume)) return false;
+  const last = backupFields.of(volume).scheduledBackup;
+  if (!last || last.repositoryId !== repositoryOf(repositories, plan)?.id) return true;
+  return duePeriods(plan.schedule, [{ createdAt: last.at, periods }], now).length > 0;
+}

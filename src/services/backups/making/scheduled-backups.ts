@@ -1,0 +1,131 @@
+/**
+ * Begins a scheduled backup on the host that uses a volume, because only that host knows its project. One
+ * operation takes all volumes of the project that are due.
+ */
+import { z } from 'zod';
+import type { Ctx } from '../../../context.js';
+import { KeyedMutex } from '../../../lib/keyed-mutex.js';
+import type { RequestRoute } from '../../../cluster/link/link.js';
+import type { OperationKind } from '../../../operations/operation.js';
+import { requireVolume } from '../../snapshots/hosts.js';
+import type { OperationRecord } from '../../../cluster/state/records.js';
+import { isUnavailable } from '../../../volumes/records/liveness.js';
+import type { VolumeKey } from '../../../volumes/records/volume-records.js';
+import { controllerOf } from '../../../volumes/records/volume.js';
+import type { Repository } from '../restic/restic.js';
+import type { MakingDeps } from './deps.js';
+import { findProject, projectOfVolume } from './projects.js';
+import type { BackupParameters } from './run.js';
+import { backupFields } from '../volume-fields.js';
+import { mayBeDue, repositoryOf, volumePlanOf } from './due.js';
+
+interface DueBackup {
+  readonly volume: VolumeKey;
+  /** Leaves out the other volumes of its project. */
+  readonly isAlone: boolean;
+  readonly maxHoldMs: number;
+  /** The time of the host that asks. */
+  readonly dueAt: string;
+}
+
+/** Answers with the ID of the operation. */
+export const beginRoute: RequestRoute<DueBackup, string> = {
+  name: 'backup-begin-scheduled',
+  action: 'begin the backup on',
+  input: z.object({
+    volume: z.object({ name: z.string(), id: z.string() }),
+    isAlone: z.boolean(),
+    maxHoldMs: z.number(),
+    dueAt: z.iso.datetime(),
+  }),
+  output: z.string(),
+  timeoutMs: 120_000,
+};
+
+export class ScheduledBackups {
+  readonly #deps: MakingDeps;
+  readonly #kind: OperationKind<BackupParameters>;
+  /** The hosts that store the volumes of one project ask at the same time. */
+  readonly #locks = new KeyedMutex();
+
+  constructor(deps: MakingDeps, kind: OperationKind<BackupParameters>) {
+    this.#deps = deps;
+    this.#kind = kind;
+  }
+
+  /** Begins the backups that hosts find due, until the signal aborts. */
+  serve(life: Ctx): void {
+    this.#deps.link.serveRequest(life, beginRoute, (ctx, { input }) =>
+      this.#locks.run('', ctx.signal, async () => (await this.#beginForVolume(ctx, input)).id),
+    );
+  }
+
+  /** Begins the backup of a project of this host with its due volumes, or returns the one that is running. */
+  beginForProject(ctx: Ctx, project: string, repositoryName: string): Promise<OperationRecord> {
+    const { maxHoldMs, node, operations, repositories } = this.#deps;
+    return this.#locks.run('', ctx.signal, async () => {
+      const running = await this.#runningFor(ctx, project);
+      if (running) return running;
+      const [repository, now] = [await repositories.get(ctx, repositoryName), new Date()];
+      const { volumes } = await findProject(ctx, this.#deps, project);
+      return operations.begin(ctx, this.#kind, {
+        subject: project,
+        volumes: volumes.filter((name) => this.#joinsProjectBackup(name, repository, now)),
+        node,
+        parameters: { repository: repository.name, project, maxHoldMs, dueAt: now.toISOString() },
+      });
+    });
+  }
+
+  async #beginForVolume(
+    ctx: Ctx,
+    { dueAt, isAlone, maxHoldMs, volume: key }: DueBackup,
+  ): Promise<OperationRecord> {
+    const { node, operations, records, repositories } = this.#deps;
+    const running = (await operations.runningOf(ctx, this.#kind)).find(
+      (one) => canRunBackups(this.#deps, one.node) && one.volumes.some(({ id }) => id === key.id),
+    );
+    if (running) return running;
+    await records.fetch(ctx, key.name);
+    const volume = await requireVolume(ctx, this.#deps, key);
+    const repository = await repositories.get(ctx, volumePlanOf(records, volume).repository);
+    const project = await projectOfVolume(ctx, this.#deps, key.name);
+    // Two runs would read the directories of the project at the same time.
+    const ofProject = project && (await this.#runningFor(ctx, project.name));
+    if (ofProject) return ofProject;
+    const others = isAlone
+      ? []
+      : (project?.volumes ?? []).filter((name) =>
+          this.#joinsProjectBackup(name, repository, new Date(dueAt)),
+        );
+    return operations.begin(ctx, this.#kind, {
+      subject: project?.name ?? key.name,
+      volumes: [...new Set([key.name, ...others])],
+      node: project ? node : (controllerOf(volume) ?? node),
+      parameters: { repository: repository.name, project: project?.name, maxHoldMs, dueAt },
+    });
+  }
+
+  async #runningFor(ctx: Ctx, project: string): Promise<OperationRecord | undefined> {
+    const { node, operations } = this.#deps;
+    return (await operations.runningOf(ctx, this.#kind)).find(
+      (one) => one.node === node && one.parameters.project === project,
+    );
+  }
+
+  #joinsProjectBackup(name: string, repository: Repository, now: Date): boolean {
+    const { records, repositories } = this.#deps;
+    const volume = records.readableVolume(name);
+    if (!volume || repositoryOf(repositories, volumePlanOf(records, volume))?.id !== repository.id)
+      return false;
+    // The clock of the volume's host may be ahead of this one. Both hosts would then repeat its backup
+    // endlessly.
+    const isAhead = Date.parse(backupFields.of(volume).scheduledBackup?.at ?? '') > now.getTime();
+    return !isAhead && mayBeDue(this.#deps, volume, now);
+  }
+}
+
+/** True also for a host whose plugin is restarting, because it resumes its operations. */
+export function canRunBackups({ liveness, node: self, records }: MakingDeps, node: string): boolean {
+  return node === self || (records.isOfCluster(node) && !isUnavailable(liveness, node));
+}
