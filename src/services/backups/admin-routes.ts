@@ -36,6 +36,7 @@ export interface RepositoryRouteDeps {
   readonly service: RepositoryService;
   readonly repositories: Repositories;
   readonly catalog: Catalog;
+  readonly backups: BackupService;
 }
 
 /** A backup, with the name of its repository. */
@@ -43,6 +44,8 @@ export interface BackupMessage extends Backup {
   readonly repository: string;
   /** It does not expire, because its volume has shrunk sharply. */
   readonly isKept: boolean;
+  /** Empty: it has expired. */
+  readonly whyKept: readonly string[];
 }
 
 export interface BackupsMessage {
@@ -96,10 +99,13 @@ async function listBackups(deps: RepositoryRouteDeps, name: string | undefined):
   const kept = deps.service.keptBackups();
   const lists = chosen.map(async (repository): Promise<BackupMessage[]> => {
     try {
-      return (await catalog.listAll(ctx, repository)).map((backup) => ({
+      const found = await catalog.listAll(ctx, repository);
+      const retention = deps.backups.retentionOf(repository, found);
+      return found.map((backup) => ({
         ...backup,
         repository: repository.name,
         isKept: kept.has(backup.id.slice(0, 8)),
+        whyKept: retention.get(backup) ?? ['incomplete'],
       }));
     } catch (reason) {
       problems.push(AppError.from(reason).message);

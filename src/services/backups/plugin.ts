@@ -181,7 +181,13 @@ export const plugin: ServicePlugin<BackupsHealth> = {
       kinds: [...making.kinds, ...restores.kinds, verifications.kind, rehearsals.kind],
       routes: [
         ...backupRunRoutes({ ctx, service: making.service, state, repositories }),
-        ...repositoryRoutes({ ctx, service: repositoryService, repositories, catalog }),
+        ...repositoryRoutes({
+          ctx,
+          service: repositoryService,
+          repositories,
+          catalog,
+          backups: making.service,
+        }),
         ...backupWatchRoutes({ ctx, integrity, verifications }),
         ...backupPlanRoutes({ records, summaries, projectReports }),
         ...restoreRoutes(ctx, restoreDeps, restores),

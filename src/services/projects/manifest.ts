@@ -173,6 +173,8 @@ export const manifestShape = definitionShape.extend({
   sequence: z.int(),
   /** update: taken by the provider service. rollback: the state that a rollback has replaced. */
   kind: z.enum(['manual', 'update', 'schedule', 'rollback']),
+  /** Only for the kind `update`: how many such snapshots were to stay. Only lists use it. */
+  keep: z.int().optional(),
   /** Only for the kind `schedule`: the periods for which it counts, such as `daily`. */
   periods: z.array(z.string()).readonly().optional(),
   /** RFC 3339. */

@@ -119,7 +119,10 @@ export interface ListedProject extends ProjectView {
   readonly snapshots: readonly ListedSnapshot[];
 }
 
-export interface ListedSnapshot extends ProjectSnapshotView, Usability {}
+export interface ListedSnapshot extends ProjectSnapshotView, Usability {
+  /** Empty: it has expired. */
+  readonly whyKept: readonly string[];
+}
 
 /** Something about a project that its user must know. */
 export interface ProjectProblem {

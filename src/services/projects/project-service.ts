@@ -74,7 +74,7 @@ import {
   rollbackParameters,
 } from './rollback-kind.js';
 import { HANDOVER, projectSnapshotKind, type ProjectSnapshotParameters } from './snapshot-kind.js';
-import { requireRoom } from './retention.js';
+import { explainRetention, requireRoom } from './retention.js';
 import { checkHold, costOf } from './update-cost.js';
 import { UsabilityCheck } from './usability.js';
 import { rolledBackVolumes, setAsideVolumes } from './volume-names.js';
@@ -340,9 +340,9 @@ export class ProjectService implements ProjectRequests {
   async #listSnapshots(check: UsabilityCheck, project: string): Promise<ListedSnapshot[]> {
     const { manifests } = await this.#deps.files.list(project);
     const complete = manifests.filter(({ state }) => state === 'complete');
-    return Promise.all(
-      complete.map(async (manifest) => ({ ...viewOf(manifest), ...(await check.of(manifest)) })),
-    );
+    const checked = await Promise.all(complete.map(async (one) => [one, await check.of(one)] as const));
+    const whyKept = await explainRetention(this.#deps, check, project);
+    return checked.map(([one, usability]) => ({ ...viewOf(one), ...usability, whyKept: whyKept(one) }));
   }
 
   async #runningRollback(ctx: Ctx, project: string, snapshot: string): Promise<BegunRollback | null> {

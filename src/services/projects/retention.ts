@@ -11,15 +11,17 @@ import {
   keepBySchedule,
   keepIf,
   keepNewest,
+  NEVER_EXPIRES,
   type Retention,
   type Rule,
 } from '../../lib/retention.js';
 import { copiesKeptForDrops } from '../../lib/sharp-drops.js';
 import { few } from '../../lib/text.js';
-import type { Schedule } from '../../lib/time-schedule.js';
+import { parseSchedule, type Schedule } from '../../lib/time-schedule.js';
 import { ShortageError } from '../../volumes/space/snapshot-space.js';
 import type { ProjectDeps } from './deps.js';
 import { type Manifest, type SavedVolume, volumesWithSnapshot } from './manifest.js';
+import type { ProjectState } from './places/shapes.js';
 import type { ProjectUpdateRequest } from './project-requests.js';
 import { removeSnapshot } from './removal.js';
 import { findDeletedVolume, UsabilityCheck } from './usability.js';
@@ -58,6 +60,32 @@ function scheduleRetention(automatic: Automatic, schedule: Schedule): Retention<
 /** What stays whatever the numbers are. */
 function safetyRules({ irreplaceable, usable }: Automatic): Rule<Manifest>[] {
   return [keepIf('newest usable', (one) => one === usable.at(-1)), (one) => irreplaceable.get(one) ?? []];
+}
+
+export function snapshotScheduleOf({ protection }: Pick<ProjectState, 'protection'>): Schedule {
+  return parseSchedule(protection?.options['snapshots'] ?? '') ?? new Map();
+}
+
+/** Returns a function that says why a snapshot of the project stays. */
+export async function explainRetention(
+  deps: ProjectDeps,
+  check: UsabilityCheck,
+  project: string,
+): Promise<Rule<Manifest>> {
+  const byName = new Map<string, readonly string[]>();
+  for (const kind of ['update', 'schedule'] as const) {
+    // With this failure, nothing is removed either.
+    const automatic = await classifyAutomatic(deps, check, project, kind).catch(() => null);
+    const newest = automatic?.all.at(-1);
+    if (!automatic || !newest) continue;
+    const retention =
+      kind === 'update'
+        ? updateRetention(automatic, newest.keep ?? automatic.all.length)
+        : scheduleRetention(automatic, snapshotScheduleOf((await deps.files.findState(project)) ?? {}));
+    for (const [{ name }, reasons] of retention) byName.set(name, reasons);
+  }
+  return ({ kind, name }) =>
+    kind === 'manual' || kind === 'rollback' ? [NEVER_EXPIRES] : (byName.get(name) ?? [UNCHECKED]);
 }
 
 /**

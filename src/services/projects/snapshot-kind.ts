@@ -97,7 +97,7 @@ async function save(ctx: Ctx, deps: ProjectDeps, draft: Manifest, operation: Run
   // Records the deployment only after the snapshots exist. Otherwise, after a failure, the next run would see
   // no change and take no snapshot.
   if (draft.next) await recordDeployment(ctx, deps, project, draft.next);
-  await completeSnapshot(deps, draft);
+  await completeSnapshot(deps, { ...draft, keep: keep ?? undefined });
   if (keep === null) return;
   const notes = await removeOldUpdates(ctx, deps, project, keep).catch((reason: unknown) => [
     `cannot remove an older snapshot: ${AppError.from(reason).message}`,

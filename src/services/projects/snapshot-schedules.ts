@@ -10,7 +10,7 @@
  */
 import type { Ctx } from '../../context.js';
 import { AppError, isTemporary } from '../../errors.js';
-import { duePeriods, parseSchedule, type Schedule as TimeSchedule } from '../../lib/time-schedule.js';
+import { duePeriods } from '../../lib/time-schedule.js';
 import type { DueRun, Outcome, Schedule } from '../../operations/schedules.js';
 import type { ProjectDeps } from './deps.js';
 import type { ProjectRecord } from './hosts/records.js';
@@ -18,7 +18,7 @@ import { ownVolumeNames } from './manifest.js';
 import { observeProject } from './observation.js';
 import { ProjectBusyError } from './project-locks.js';
 import type { ProjectService } from './project-service.js';
-import { removeExpired } from './retention.js';
+import { removeExpired, snapshotScheduleOf } from './retention.js';
 import type { ProjectTracker } from './tracker.js';
 
 /** As long as `project snapshot` lets writers wait without a question. */
@@ -60,7 +60,7 @@ export class ProjectSnapshotSchedules implements Schedule {
   #scheduled(): ProjectRecord[] {
     return this.#parts.tracker
       .protectedProjects()
-      .filter((one) => one.hasContainers && scheduleOf(one).size > 0);
+      .filter((one) => one.hasContainers && snapshotScheduleOf(one).size > 0);
   }
 
   async #run(ctx: Ctx, record: ProjectRecord): Promise<Outcome> {
@@ -85,7 +85,7 @@ export class ProjectSnapshotSchedules implements Schedule {
     const { checkRoutineSpace, projects } = this.#parts;
     const deps = this.#deps;
     // The user can change the schedule while the snapshot is taken.
-    const readSchedule = async () => scheduleOf((await deps.files.findState(project)) ?? {});
+    const readSchedule = async () => snapshotScheduleOf((await deps.files.findState(project)) ?? {});
     const { manifests } = await deps.files.list(project);
     const taken = manifests.filter(({ kind, state }) => kind === 'schedule' && state === 'complete');
     const periods = duePeriods(await readSchedule(), taken, new Date());
@@ -104,8 +104,4 @@ export class ProjectSnapshotSchedules implements Schedule {
       removeExpired(ctx, deps, project, await readSchedule()),
     );
   }
-}
-
-function scheduleOf({ protection }: Pick<ProjectRecord, 'protection'>): TimeSchedule {
-  return parseSchedule(protection?.options['snapshots'] ?? '') ?? new Map();
 }

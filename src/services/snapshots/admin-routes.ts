@@ -4,7 +4,9 @@ import { get, post } from '../../admin/route.js';
 import { type Ctx, withDeadline } from '../../context.js';
 import type { Snapshot } from '../../dataplane/pools/snapshots.js';
 import { parseSnapshotReference } from '../../lib/snapshot-names.js';
-import type { Operations } from '../../operations/operations.js';
+import type { Core } from '../core.js';
+import { requireVolume } from './hosts.js';
+import { snapshotRetention } from './retention.js';
 import type { Rollbacks } from './rollbacks.js';
 import { rejectPartOfProject, type SnapshotService } from './snapshot-service.js';
 
@@ -14,16 +16,11 @@ declare module '../../admin/contract.js' {
   }
 }
 
-export interface SnapshotRouteDeps {
-  readonly ctx: Ctx;
-  readonly snapshots: SnapshotService;
-  readonly rollbacks: Rollbacks;
-  readonly operations: Operations;
-}
-
 /** A snapshot, with the name of its volume. */
 export interface SnapshotMessage extends Snapshot {
   readonly volume: string;
+  /** Empty: it has expired. */
+  readonly whyKept: readonly string[];
 }
 
 /** Most snapshots end within this time. The answer waits for that, so that the command need not poll. */
@@ -32,14 +29,22 @@ const QUICK_MS = 1000;
 /** VOLUME@NAME */
 const reference = z.string();
 
-export function snapshotRoutes({ ctx, snapshots, rollbacks, operations }: SnapshotRouteDeps) {
+export function snapshotRoutes(ctx: Ctx, core: Core, snapshots: SnapshotService, rollbacks: Rollbacks) {
+  const { operations, records } = core;
   return [
     get('/v1/snapshots', {
       isReadOnly: true,
       input: z.strictObject({ volume: z.string() }),
       async handle({ volume }) {
         const found = await snapshots.list(ctx, volume);
-        return { snapshots: found.map((snapshot): SnapshotMessage => ({ volume, ...snapshot })) };
+        const retention = snapshotRetention(records, await requireVolume(ctx, core, { name: volume }), found);
+        return {
+          snapshots: Array.from(retention, ([one, whyKept]): SnapshotMessage => ({
+            volume,
+            ...one,
+            whyKept,
+          })),
+        };
       },
     }),
     get('/v1/snapshots/cost', {

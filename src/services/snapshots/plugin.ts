@@ -44,7 +44,7 @@ export const plugin: ServicePlugin<SnapshotsApi> = {
     return {
       api: { snapshots, privateSnapshots, rollbacks, summaries },
       kinds: [kind, ...undo.kinds],
-      routes: snapshotRoutes({ ctx, operations: core.operations, snapshots, rollbacks }),
+      routes: snapshotRoutes(ctx, core, snapshots, rollbacks),
       schedules: [undo.schedules],
       tasks: [{ name: 'snapshots', pace: 'repairs', run: (limited) => summaries.check(limited) }],
     };

@@ -2,12 +2,13 @@
 import type { BackupMessage } from '../admin-routes.js';
 import { exitCodes, type Run } from '../../../cli/command.js';
 import { type ListOptions, listOf } from '../../../cli/output/listing.js';
+import { type WhyOption, withWhyKept } from '../../../cli/output/why-kept.js';
 import { count, size } from '../../../cli/output/table.js';
 
 /** Longer than the plugin waits for a repository that does not answer. */
 const LIST_MS = 10 * 60_000;
 
-interface BackupListOptions extends ListOptions {
+interface BackupListOptions extends ListOptions, WhyOption {
   readonly project: string | undefined;
   readonly repo: string | undefined;
   readonly all: boolean;
@@ -30,7 +31,7 @@ export const listBackups: Run<BackupListOptions> = async ({ names: [volume], opt
   const rowOf = (backup: BackupMessage) => [idOf(backup), ...cellsOf(backup)];
   const heads = ['ID', 'VOLUME', 'PROJECT', 'TIME', 'KIND', 'SIZE', 'ADDED', 'REPOSITORY'];
   return {
-    ...listOf({ items: backups, heads, rowOf }, options),
+    ...listOf(withWhyKept({ items: backups, heads, rowOf }, options), options),
     notes: [
       ...answer.problems,
       ...(hidden > 0 ? [`not shown: ${count(hidden, 'incomplete backup')}. To list all, add --all`] : []),

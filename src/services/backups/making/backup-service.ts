@@ -16,7 +16,11 @@ import type { OperationRecord } from '../../../cluster/state/records.js';
 import { withReleasedDrops } from '../backup-health.js';
 import { backupPlanOf } from '../backup-plan.js';
 import { isUnavailable } from '../../../volumes/records/liveness.js';
+import type { Retention } from '../../../lib/retention.js';
+import type { Backup } from '../format.js';
+import type { Repository } from '../restic/restic.js';
 import type { MakingDeps } from './deps.js';
+import { knownRetention } from './known-retention.js';
 import type { BackupKind } from './kinds.js';
 import { findProject, type FoundProject } from './projects.js';
 import { type BackupCheckpoint, backupParameters } from './run.js';
@@ -69,6 +73,12 @@ export class BackupService {
     this.#deps = deps;
     this.#kind = kind;
     deps.link.serveRequest(life, projectRoute, (ctx, { input }) => findProject(ctx, deps, input));
+  }
+
+  /** Says why each complete backup of a repository stays. */
+  retentionOf(repository: Repository, backups: readonly Backup[]): Retention<Backup> {
+    const complete = backups.filter(({ incomplete }) => incomplete === undefined);
+    return knownRetention(this.#deps, repository, complete);
   }
 
   /**

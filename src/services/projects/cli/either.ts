@@ -2,6 +2,7 @@
 import { type Call, exitCodes, Failure, type Run } from '../../../cli/command.js';
 import type { ForceOption } from '../../../cli/inspect.js';
 import type { ListOptions } from '../../../cli/output/listing.js';
+import type { WhyOption } from '../../../cli/output/why-kept.js';
 import { quote } from '../../../lib/text.js';
 import type { YesOption } from '../../snapshots/cli/cost.js';
 import { withProjectHint } from './open-project.js';
@@ -47,7 +48,7 @@ export function createForEither(ofVolume: Run): Run<YesOption & ProjectOption> {
   return either({ ofVolume, ofProject: snapshotProject, maxNames: 1 });
 }
 
-export function listForEither(ofVolume: Run): Run<ListOptions & ProjectOption> {
+export function listForEither(ofVolume: Run): Run<ListOptions & WhyOption & ProjectOption> {
   return either({ ofVolume, ofProject: listProjectSnapshots, maxNames: 0, isVolumeOptional: true });
 }
 

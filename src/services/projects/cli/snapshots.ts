@@ -25,6 +25,7 @@ import {
 import { type ForceOption, notFound, removeEach } from '../../../cli/inspect.js';
 import { followOperation } from '../../../cli/operations.js';
 import { type ListOptions, listOf } from '../../../cli/output/listing.js';
+import { type WhyOption, withWhyKept } from '../../../cli/output/why-kept.js';
 import { span, table } from '../../../cli/output/table.js';
 import { findPoint } from '../../../cli/point-in-time.js';
 import { confirmSnapshotCost, type YesOption } from '../../snapshots/cli/cost.js';
@@ -314,7 +315,10 @@ export const listProjects: Run<ListOptions> = async ({ options }, context) => {
   };
 };
 
-export const listProjectSnapshots: Run<ListOptions> = async ({ names: [project = ''], options }, context) => {
+export const listProjectSnapshots: Run<ListOptions & WhyOption> = async (
+  { names: [project = ''], options },
+  context,
+) => {
   const projects = await readProjects(context);
   const view = projects.find(({ name }) => name === project) ?? (await findElsewhere(context, project));
   if (view) return listSnapshots(view, options);
@@ -374,7 +378,10 @@ export function projectRow({ name, containers, snapshots, newest }: ProjectItem)
   return [name, containers, snapshots, newest];
 }
 
-function listSnapshots({ name, snapshots, damaged }: ListedProject, options: ListOptions): Output {
+function listSnapshots(
+  { name, snapshots, damaged }: ListedProject,
+  options: ListOptions & WhyOption,
+): Output {
   const heads = ['SNAPSHOT', 'CREATED', 'KIND', 'USABLE', 'VOLUMES', 'IMAGES'];
   const rowOf = (one: ListedSnapshot) => [
     one.name,
@@ -385,7 +392,7 @@ function listSnapshots({ name, snapshots, damaged }: ListedProject, options: Lis
     few(one.images),
   ];
   return {
-    ...listOf({ items: snapshots, heads, rowOf }, options),
+    ...listOf(withWhyKept({ items: snapshots, heads, rowOf }, options), options),
     notes: [
       ...snapshots.flatMap(notesOnUsability),
       ...(damaged.length > 0 ? [damagedNote(name, damaged)] : []),

@@ -37,7 +37,7 @@ export const snapshotCommands: readonly Command[] = [
       'Lists the snapshots of one volume, or of all, the oldest first. SIZE is the size that the volume had. ON DISK is the space\n' +
       'of a copy; "shared" means that the snapshot takes space only as the volume changes.',
     arguments: [{ type: volume, isOptional: true }],
-    options: listOptions('VOLUME@NAME'),
+    options: { why: flag('Show why each snapshot is kept'), ...listOptions('VOLUME@NAME') },
     isReadOnly: true,
     load: async () => (await import('./snapshots.js')).listSnapshots,
   }),

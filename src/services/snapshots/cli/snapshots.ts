@@ -12,6 +12,7 @@ import {
 } from '../../../cli/inspect.js';
 import { explainInterrupt, followOperation } from '../../../cli/operations.js';
 import { type ListOptions, listOf } from '../../../cli/output/listing.js';
+import { type WhyOption, withWhyKept } from '../../../cli/output/why-kept.js';
 import { facts, size, span } from '../../../cli/output/table.js';
 import { findPoint } from '../../../cli/point-in-time.js';
 import { confirmSnapshotCost, type YesOption } from './cost.js';
@@ -80,7 +81,7 @@ async function chooseSnapshot(admin: AdminClient, typed: string, at: string | un
  * Runs `snapshot ls`. A volume whose host does not answer is reported, and does not hide the snapshots of
  * others.
  */
-export const listSnapshots: Run<ListOptions> = async ({ names, options }, { admin }) => {
+export const listSnapshots: Run<ListOptions & WhyOption> = async ({ names, options }, { admin }) => {
   const volumes = names.length > 0 ? names : await volumesWithSnapshots(admin);
   const lists = await Promise.all(volumes.map((volume) => snapshotsOf(admin, volume).catch(asFailure)));
   const failures = lists.filter((list) => list instanceof Failure);
@@ -88,7 +89,7 @@ export const listSnapshots: Run<ListOptions> = async ({ names, options }, { admi
   const snapshots = lists.flatMap((list) => (list instanceof Failure ? [] : list));
   const heads = ['SNAPSHOT', 'CREATED', 'KIND', 'SIZE', 'ON DISK'];
   return {
-    ...listOf({ items: snapshots, heads, rowOf }, options),
+    ...listOf(withWhyKept({ items: snapshots, heads, rowOf }, options), options),
     notes: failures.map(({ message }) => message),
     exitCode: failures[0]?.exitCode ?? exitCodes.ok,
   };

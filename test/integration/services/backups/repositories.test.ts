@@ -10,6 +10,8 @@ import { afterEach, beforeEach, expect, it } from 'vitest';
 import { redactText } from '../../../../src/admin/redact.js';
 import { createRouter } from '../../../../src/admin/router.js';
 import { repositoryRoutes } from '../../../../src/services/backups/admin-routes.js';
+import type { BackupService } from '../../../../src/services/backups/making/backup-service.js';
+import { stub } from '../../../support/stub.js';
 import { cli } from '../../../../src/services/backups/cli/index.js';
 import type { BackupIdentity } from '../../../../src/services/backups/format.js';
 import { createCatalog } from '../../../../src/services/backups/repositories/catalog.js';
@@ -31,7 +33,6 @@ import { repositoryRecord } from '../../../../src/services/backups/repositories/
 import type { State } from '../../../../src/cluster/state/state.js';
 import { createMemoryState } from '../../../fakes/memory-state.js';
 import { fakeRepositories, fakeRepository, FakeRestic } from '../../../fakes/services/backups/restic.js';
-import { stub } from '../../../support/stub.js';
 import { backupKeys, type BackupDefaultRecord } from '../../../../src/services/backups/records.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
@@ -98,7 +99,8 @@ beforeEach(async () => {
     allowed,
     events,
   });
-  const routes = repositoryRoutes({ ctx, service, repositories, catalog: restic });
+  const backups = stub<BackupService>({ retentionOf: () => new Map() });
+  const routes = repositoryRoutes({ ctx, backups, service, repositories, catalog: restic });
   const server = createUnixServer(createRouter({ routes, refusal: null, log: ctx.log }));
   await server.listen(path.join(folder, 'admin.sock'));
   close = () => server.close(0);

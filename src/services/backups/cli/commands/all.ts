@@ -21,6 +21,7 @@ export const backupCommands: readonly Command[] = [
       project: optional(projectName, 'Only those of this Compose project', 'p'),
       repo: optional(repositoryName, 'Only those in this repository'),
       all: flag('Also those that are incomplete, or that another backup marks as incomplete', 'a'),
+      why: flag('Show why each backup is kept'),
       ...listOptions('IDs'),
     },
     isReadOnly: true,

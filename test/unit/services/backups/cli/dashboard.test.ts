@@ -55,6 +55,7 @@ const backupOf = (id: string, type: BackupMessage['type'], name: string, run: st
   addedBytes: 0,
   fileCount: 1,
   isKept: false,
+  whyKept: [],
 });
 const backups = [
   backupOf('a', 'volume', 'db', '1'),

@@ -32,6 +32,7 @@ const good: ListedSnapshot = {
   files: [],
   usable: 'yes',
   blockers: [],
+  whyKept: ['never expires'],
   warnings: [],
   intactParts: ['data@good'],
 };
@@ -91,7 +92,7 @@ const rollBack = (context: CommandContext, yes = false) =>
   rollBackProject({ names: ['shop'], options: { yes } }, context);
 const list = (context: CommandContext, ...names: string[]) =>
   (names.length > 0 ? listProjectSnapshots : listProjects)(
-    { names, options: { filter: [], quiet: false } },
+    { names, options: { filter: [], quiet: false, why: false } },
     context,
   );
 

@@ -73,7 +73,10 @@ it.each([
 });
 
 it('lists the snapshots of other volumes if one host does not answer', async () => {
-  const output = await listSnapshots({ names: [], options: { filter: [], quiet: true } }, setUp({}).context);
+  const output = await listSnapshots(
+    { names: [], options: { filter: [], quiet: true, why: false } },
+    setUp({}).context,
+  );
   expect(output).toMatchObject({ text: 'db@first\n', notes: ['host web2 does not answer'], exitCode: 1 });
 });
 
