@@ -5,7 +5,7 @@ import { type Ctx, withDeadline } from '../context.js';
 import type { HostPaths } from '../dataplane/host-paths.js';
 import type { RoleContainers } from '../dataplane/roles/role-container.js';
 import { deleteFromTrash, listTrash } from '../dataplane/pools/file/trash.js';
-import { deleteBacking } from '../dataplane/pools/file/file-pool.js';
+import { deleteBacking } from '../dataplane/pools/file/backing-file.js';
 import { readPoolNames, requireDirectory } from '../dataplane/pools/file/pool-directory.js';
 import type { Pools } from '../dataplane/pools/pools.js';
 import { AppError, hasCode } from '../errors.js';
