@@ -149,8 +149,6 @@ async function startServing(ctx: Ctx, opened: Opened): Promise<Running> {
   let background: Background | null = null;
   const volumes = await buildHostVolumes(ctx, opened, () => background);
   volumes.balloons.start(ctx);
-  service.waitsForImage(() => host.engine.imageState() === 'importing');
-  service.ready(volumes.service);
   const trashRequests = createTrashRequests(ctx, volumes.trashService, service);
   const parts = { host, cluster, volumes, trashRequests, driver: service };
   const core = buildCore(parts);
@@ -171,8 +169,12 @@ async function startServing(ctx: Ctx, opened: Opened): Promise<Running> {
     takeOverFromLostHosts,
   });
   const { clustering, maintenance } = background;
-  // In a cluster, the other members may answer before this host's etcd has started.
-  if (cluster.isAlone && host.shared.location.own) service.waitsForEtcd(maintenance.etcdStart);
+  service.ready({
+    service: volumes.service,
+    isImporting: volumes.deps.isImportingImage,
+    // In a cluster, the other members may answer before this host's etcd has started.
+    etcdStart: cluster.isAlone && host.shared.location.own ? maintenance.etcdStart : undefined,
+  });
   ctx.log.info({ node, cluster: host.identity.cluster }, 'started');
   const nodeRequests = createNodeRequests(ctx, {
     node,
@@ -189,7 +191,7 @@ async function startRenamed(ctx: Ctx, opened: Opened, refusal: AppError): Promis
   const { plugin, host, cluster } = opened;
   const volumes = await buildHostVolumes(ctx, opened, () => null);
   ctx.log.error({ err: refusal }, 'NODE_ID was changed, but volumes on this host depend on its former value');
-  plugin.service.ready(volumes.service, refusal);
+  plugin.service.ready({ service: volumes.service, refusal });
   const { node, cluster: clusterId } = host.identity;
   const maintenance: Maintenance = {
     health: () => ({ node, cluster: clusterId, healthy: false, problems: { node: refusal.message } }),

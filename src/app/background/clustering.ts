@@ -190,7 +190,7 @@ function requestsOf(
       const entry = cache.get(keys.cluster);
       return entry && records.cluster.decode(entry.key, entry.value).id;
     },
-    pause: (caller, why) => service.pause(caller, why),
+    pause: (caller, why) => service.gate.pause(caller, why),
     volumes: () => cache.list(keys.volumes).map(({ key }) => key.slice(keys.volumes.length)),
     discover: (caller, specification, { addresses, authority }) =>
       createDiscovery(parseDiscovery(specification), {

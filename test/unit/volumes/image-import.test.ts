@@ -12,8 +12,7 @@ it('a mount that runs out of time names the import', async () => {
   let isImporting = true;
   const service = new StartingService();
   const mount = () => Promise.reject(new AppError('deadline_exceeded', 'the target does not answer'));
-  service.ready(stub<VolumeService>({ mount }));
-  service.waitsForImage(() => isImporting);
+  service.ready({ service: stub<VolumeService>({ mount }), isImporting: () => isImporting });
   await expect(service.mount(ctx, 'db', 'a')).rejects.toThrow(
     /^volume db is unavailable: Docker is still importing/,
   );

@@ -35,7 +35,7 @@ beforeEach(async () => {
   mkdirSync(paths.view(paths.state), { recursive: true });
   state = createMemoryState();
   service = new StartingService();
-  service.ready(volumesOf(recordTarget));
+  service.ready({ service: volumesOf(recordTarget) });
   certificates = await ensureCertificates(join(root, 'certificates'), { addresses: [] });
   for (const node of ['a', 'b']) await put(keys.peer(node), '{}');
 });
@@ -95,7 +95,7 @@ function actions(advertise: string | null, others: Partial<RequestDeps> = {}) {
     volumes: () => [],
     formation: advertise === null ? null : formation,
     hostname: () => Promise.resolve('host-a'),
-    pause: service.pause.bind(service),
+    pause: service.gate.pause.bind(service),
     discover: () => Promise.resolve([]),
     restart: () => (restarts += 1),
     extensions: [],
@@ -123,7 +123,7 @@ describe('leave', () => {
   it('is rejected if a volume is being created at the same time, and the host stays in the cluster', async () => {
     const created = Promise.withResolvers<undefined>();
     service = new StartingService();
-    service.ready(volumesOf((name) => created.promise.then(() => recordTarget(name))));
+    service.ready({ service: volumesOf((name) => created.promise.then(() => recordTarget(name))) });
     const { of, seen } = actions('10.0.0.1');
     const creating = service.create(ctx, 'db', {});
     await new Promise((resolve) => setImmediate(resolve));

@@ -41,7 +41,7 @@ describe('the service during the start', () => {
       starting.remove(caller(), 'db'),
     ]);
     expect(calls).toEqual([]);
-    starting.ready(service);
+    starting.ready({ service });
     expect(await waiting).toEqual([undefined, '/mnt/data', view, undefined, undefined]);
     expect(calls).toEqual(['create db', 'mount db a', 'get db', 'unmount db a', 'remove db']);
     expect(starting.list()).toEqual([view]);
@@ -52,8 +52,7 @@ describe('the service during the start', () => {
     const starting = new StartingService();
     const { service, calls } = realService();
     const etcd = Promise.withResolvers<undefined>();
-    starting.ready(service);
-    starting.waitsForEtcd(etcd.promise);
+    starting.ready({ service, etcdStart: etcd.promise });
     const waiting = starting.create(caller(), 'db', {});
     await expect(starting.create(caller(AbortSignal.timeout(5)), 'web', {})).rejects.toThrow(
       'the driver is still starting: it waits for its image to be imported and its etcd to start; try again',
@@ -75,15 +74,14 @@ describe('the service during the start', () => {
       });
       return Promise.reject(answer);
     };
-    starting.ready({ ...realService().service, get });
-    starting.waitsForEtcd(etcd.promise);
+    starting.ready({ service: { ...realService().service, get }, etcdStart: etcd.promise });
     await expect(starting.get(caller(), 'db')).rejects.toThrow('no such volume');
   });
 
   it('only lists volumes if the node ID was changed, with the reason in each volume', async () => {
     const starting = new StartingService();
     const { service, calls } = realService();
-    starting.ready(service, new AppError('conflict', 'set it back'));
+    starting.ready({ service, refusal: new AppError('conflict', 'set it back') });
     const expected = { ...view, status: { error: 'set it back' } };
     expect(await starting.get(caller(), 'db')).toEqual(expected);
     expect(starting.list()).toEqual([view]);
@@ -112,7 +110,7 @@ describe('the service during the start', () => {
       code: 'unavailable',
       message: 'the driver is still starting: it waits for its certificates',
     });
-    starting.ready(service);
+    starting.ready({ service });
     await new Promise((resolve) => setImmediate(resolve));
     expect(calls).toEqual([]);
   });
@@ -123,18 +121,18 @@ describe('a pause of the service', () => {
     const starting = new StartingService();
     const { service, calls } = realService();
     const held = Promise.withResolvers<string>();
-    starting.ready({ ...service, mount: () => held.promise });
+    starting.ready({ service: { ...service, mount: () => held.promise } });
     const mounting = starting.mount(caller(), 'db', 'a');
     await new Promise((resolve) => setImmediate(resolve));
     let isPaused = false;
-    const pausing = starting.pause(caller(), 'this host leaves').then((resume) => {
+    const pausing = starting.gate.pause(caller(), 'this host leaves').then((resume) => {
       isPaused = true;
       return resume;
     });
     await expect(starting.create(caller(), 'web', {})).rejects.toThrow(
       'volume web is unavailable: this host leaves; try again in a moment',
     );
-    await expect(starting.pause(caller(), 'another')).rejects.toMatchObject({ code: 'conflict' });
+    await expect(starting.gate.pause(caller(), 'another')).rejects.toMatchObject({ code: 'conflict' });
     await new Promise((resolve) => setTimeout(resolve, 60));
     expect(isPaused).toBe(false);
     held.resolve('/mnt/data');
@@ -152,10 +150,10 @@ describe('a pause of the service', () => {
   it('fails after its deadline with the names of the volumes in progress, and then allows all calls', async () => {
     const starting = new StartingService();
     const { service } = realService();
-    starting.ready({ ...service, create: () => new Promise(() => undefined) });
+    starting.ready({ service: { ...service, create: () => new Promise(() => undefined) } });
     void starting.create(caller(), 'big', {});
     await new Promise((resolve) => setImmediate(resolve));
-    await expect(starting.pause(caller(AbortSignal.timeout(50)), 'this host leaves')).rejects.toThrow(
+    await expect(starting.gate.pause(caller(AbortSignal.timeout(50)), 'this host leaves')).rejects.toThrow(
       'volumes are being created or mounted on this host: big; try again',
     );
     expect(await starting.mount(caller(), 'db', 'a')).toBe('/mnt/data');
@@ -164,7 +162,7 @@ describe('a pause of the service', () => {
 
 it('denies a volume once, and only during the call that has asked for that', async () => {
   const starting = new StartingService();
-  starting.ready(realService().service);
+  starting.ready({ service: realService().service });
   await starting.denyOnce('db', async () => {
     expect(await starting.get(caller(), 'other')).toEqual(view);
     await expect(starting.get(caller(), 'db')).rejects.toMatchObject({ code: 'not_found' });
