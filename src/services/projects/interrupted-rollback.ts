@@ -1,6 +1,10 @@
 /**
  * Follows up on a rollback whose command was killed. The plugin has finished the data and the containers, but
  * cannot write the files.
+ *
+ * The only state here is a note on this host, which the last step of the rollback leaves. The user ends it in
+ * one of three ways, each with a function below: by repeating the rollback, by an update with other files, or
+ * by a snapshot of the changed project.
  */
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
@@ -8,20 +12,15 @@ import { few } from '../../lib/text.js';
 import { areSameContainers, differingFiles } from './comparison.js';
 import type { ProjectDeps } from './deps.js';
 import type { InterruptedRollback } from './manifest-files.js';
-import type { Configuration } from './manifest.js';
+import type { Configuration, Manifest } from './manifest.js';
 import { observeContainers } from './observation.js';
 import type { RollbackStates } from './replacement.js';
-import {
-  describeUnrestoredFiles,
-  FILES_CHECK,
-  PROJECT_ROLLBACK,
-  withRestoredFiles,
-} from './rollback-kind.js';
+import { describeUnrestoredFiles, confirmFiles } from './rollback-kind.js';
 
 /** An interrupted rollback, and what has happened since. */
 export interface Interruption extends InterruptedRollback, RollbackStates {
   /** The paths of the files that the command would have changed. */
-  readonly files: readonly string[];
+  readonly unrestoredFiles: readonly string[];
   /** True while the project has the containers of the snapshot. */
   readonly lacksOnlyFiles: boolean;
 }
@@ -33,44 +32,38 @@ export async function findInterruption(
   project: string,
 ): Promise<Interruption | null> {
   const noted = await deps.files.findInterruptedRollback(project);
-  const target = noted && (await deps.files.find(project, noted.snapshot));
-  const kept = noted && (await deps.files.find(project, noted.keptAs));
-  if (!noted || !target || !kept) return null;
+  if (!noted) return null;
+  const target = await deps.files.find(project, noted.snapshot);
+  const kept = await deps.files.find(project, noted.keptAs);
+  if (!target || !kept) return null;
   const { containers } = await observeContainers(ctx, deps, project);
   return {
     ...noted,
     target,
     kept,
-    files: differingFiles(target.deployment.files, kept.deployment.files),
+    unrestoredFiles: differingFiles(target.deployment.files, kept.deployment.files),
     lacksOnlyFiles: areSameContainers(containers, target.containers),
   };
 }
 
-/** Records that the files are restored. The operation may be running, ended or expired. */
-export async function confirmFiles(
+/**
+ * Returns the interruption that a rollback to this snapshot only has to finish. It must not roll the data
+ * back again: the project may have written new data since.
+ * @throws `conflict` if that would overwrite a version of a file that no snapshot has
+ */
+export async function findRollbackToFinish(
   ctx: Ctx,
   deps: ProjectDeps,
-  project: string,
-  operation: string,
-): Promise<void> {
-  const { files, operations } = deps;
-  const confirm = () =>
-    operations.change(ctx, operation, (now) =>
-      now.kind === PROJECT_ROLLBACK ? withRestoredFiles(now) : now,
-    );
-  if ((await operations.find(ctx, operation)) !== null) {
-    const { state, step } = await confirm();
-    // The last step may have read the record before this change, so this confirms again after the end.
-    if (state === 'running' && step === FILES_CHECK) await operations.awaitEnd(ctx, operation).then(confirm);
-  }
-  await files.deleteInterruptedRollback(project);
+  { name, project }: Manifest,
+  configuration: Configuration,
+): Promise<Interruption | null> {
+  const interruption = await findInterruption(ctx, deps, project);
+  if (interruption?.snapshot !== name || !interruption.lacksOnlyFiles) return null;
+  rejectEditedFiles(interruption, configuration);
+  return interruption;
 }
 
-/**
- * Checks that finishing the rollback overwrites only file versions that one of its snapshots has.
- * @throws `conflict`
- */
-export function rejectEditedFiles({ kept, target }: Interruption, { files }: Configuration): void {
+function rejectEditedFiles({ kept, target }: Interruption, { files }: Configuration): void {
   const overwritten = differingFiles(target.deployment.files, files);
   const present = files.filter(({ copy, path }) => copy !== null && overwritten.includes(path));
   const edited = differingFiles(present, kept.deployment.files);
@@ -95,12 +88,18 @@ export async function settleBeforeUpdate(
 ): Promise<void> {
   const interruption = await findInterruption(ctx, deps, project);
   if (interruption === null) return;
-  const { kept, operation, target } = interruption;
-  const isRepeated = differingFiles(files, kept.deployment.files).length === 0;
-  if (isRepeated && interruption.files.length > 0)
+  const { kept, operation, target, unrestoredFiles } = interruption;
+  const repeatsUpdate = differingFiles(files, kept.deployment.files).length === 0;
+  if (repeatsUpdate && unrestoredFiles.length > 0)
     throw new AppError(
       'conflict',
-      `the rollback of project ${project} was interrupted: ${describeUnrestoredFiles(target, interruption.files)}`,
+      `the rollback of project ${project} was interrupted: ${describeUnrestoredFiles(target, unrestoredFiles)}`,
     );
   await confirmFiles(ctx, deps, project, operation);
+}
+
+/** With a manual snapshot, the user accepts a project whose containers have changed since. */
+export async function settleAtSnapshot(ctx: Ctx, deps: ProjectDeps, project: string): Promise<void> {
+  const interruption = await findInterruption(ctx, deps, project);
+  if (interruption && !interruption.lacksOnlyFiles) await deps.files.deleteInterruptedRollback(project);
 }

@@ -54,9 +54,9 @@ async function snapshotProblems(check: UsabilityCheck, manifest: Manifest): Prom
 
 async function rollbackProblems(ctx: Ctx, deps: ProjectDeps, project: string): Promise<ProjectProblem[]> {
   const interruption = await findInterruption(ctx, deps, project);
-  if (interruption === null || interruption.files.length === 0) return [];
-  const { files, lacksOnlyFiles, snapshot } = interruption;
-  const what = `its rollback to ${snapshot} was interrupted, and has not restored ${few(files)}`;
+  if (interruption === null || interruption.unrestoredFiles.length === 0) return [];
+  const { lacksOnlyFiles, snapshot, unrestoredFiles } = interruption;
+  const what = `its rollback to ${snapshot} was interrupted, and has not restored ${few(unrestoredFiles)}`;
   const rollback = `docker openebs snapshot rollback -p ${project} --at ${snapshot}`;
   if (lacksOnlyFiles) {
     const risk =

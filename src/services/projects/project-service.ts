@@ -25,12 +25,7 @@ import { restartedDependants, withRunning } from './dependants.js';
 import type { ProjectDeps } from './deps.js';
 import { saveDraft } from './draft.js';
 import { findExchanged } from './exchanges.js';
-import {
-  confirmFiles,
-  findInterruption,
-  rejectEditedFiles,
-  settleBeforeUpdate,
-} from './interrupted-rollback.js';
+import { findRollbackToFinish, settleAtSnapshot, settleBeforeUpdate } from './interrupted-rollback.js';
 import { recordDeployment, releaseImages } from './kept-images.js';
 import {
   type Configuration,
@@ -67,6 +62,7 @@ import { removeSnapshot, settleUnfinished } from './removal.js';
 import type { RollbackStates } from './replacement.js';
 import { prepareRollback } from './rollback-checks.js';
 import {
+  confirmFiles,
   FILES_CHECK,
   FILES_HANDOVER,
   projectRollbackKind,
@@ -184,9 +180,7 @@ export class ProjectService implements ProjectRequests {
       if (periods) await rejectIfJustUpdated(ctx, deps, project);
       const kind = periods ? 'schedule' : 'manual';
       const draft = await saveDraft(ctx, deps, { project, kind, name, periods, objects, deployment });
-      // The user has changed the project since the interrupted rollback, so it is no longer reported.
-      if (kind === 'manual' && (await findInterruption(ctx, deps, project))?.lacksOnlyFiles === false)
-        await deps.files.deleteInterruptedRollback(project);
+      if (kind === 'manual') await settleAtSnapshot(ctx, deps, project);
       return this.#beginSnapshot(ctx, draft, { stop: [], keep: null, maxHoldMs }, parent);
     };
     if (parent === undefined) return this.#locks.run(ctx, project, begin);
@@ -254,11 +248,8 @@ export class ProjectService implements ProjectRequests {
     if (running) return running;
     return this.#locks.run(ctx, project, async () => {
       const target = await this.#complete(project, snapshot);
-      // A command that is repeated after Ctrl-C must not roll back again: the project may have written new
-      // data since.
-      const interruption = await findInterruption(ctx, deps, project);
-      if (interruption?.snapshot === snapshot && interruption.lacksOnlyFiles) {
-        rejectEditedFiles(interruption, configuration);
+      const interruption = await findRollbackToFinish(ctx, deps, target, configuration);
+      if (interruption) {
         const { operation, firstKeptAs } = interruption;
         return { ...begunRollback(operation, interruption, firstKeptAs), lacksOnlyFiles: true };
       }

@@ -68,9 +68,28 @@ const FILES_MS = 10_000;
 const FILES_POLL_MS = 25;
 
 /**
- * Records that the command has restored the files. If the rollback failed only for lack of them, it now
- * counts as succeeded.
+ * Records that the command has restored the files. A running rollback learns that from its checkpoint. One
+ * that has ended without them has left a note (interrupted-rollback.ts), and its record may have expired.
  */
+export async function confirmFiles(
+  ctx: Ctx,
+  { files, operations }: ProjectDeps,
+  project: string,
+  id: string,
+): Promise<void> {
+  const rollback = await operations.find(ctx, id);
+  if (rollback?.kind === PROJECT_ROLLBACK) {
+    const { state, step } = await operations.change(ctx, id, withRestoredFiles);
+    const mayHaveMissedIt = state === 'running' && step === FILES_CHECK;
+    if (mayHaveMissedIt) {
+      await operations.awaitEnd(ctx, id);
+      await operations.change(ctx, id, withRestoredFiles);
+    }
+  }
+  await files.deleteInterruptedRollback(project);
+}
+
+/** A rollback that has failed only for lack of the files now counts as succeeded. */
 export function withRestoredFiles(rollback: OperationRecord): OperationRecord {
   const restored = { ...rollback, checkpoint: { hasRestoredFiles: true } satisfies Checkpoint };
   const lackedOnlyFiles = rollback.state === 'failed' && rollback.step === FILES_CHECK;
