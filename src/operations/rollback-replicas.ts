@@ -7,7 +7,7 @@ import { type Ctx, withDeadline } from '../context.js';
 import type { ExchangedSnapshot, Progress, Snapshot } from '../dataplane/pools/snapshots.js';
 import { LostDataError } from '../dataplane/pools/pool.js';
 import type { OwnEvents } from '../docker/own-events.js';
-import { AppError, hasCode } from '../errors.js';
+import { AppError, errorCodes, hasCode } from '../errors.js';
 import { failPoint } from '../lib/fail-points.js';
 import { SNAPSHOT_NAME } from '../lib/snapshot-names.js';
 import type { LinkRoutes, RequestRoute } from '../cluster/link/link.js';
@@ -50,14 +50,38 @@ export type ReplicaRollback = z.infer<typeof replicaRollbackShape>;
 
 const resultShape = z.literal('exchanged').nullable();
 
-/**
- * The answer of each route below. `exchanged`: the snapshot has become the data of the volume, and no longer
- * exists.
- */
+/** `exchanged`: the snapshot has become the data of the volume, and no longer exists. */
 export type ReplicaResult = z.infer<typeof resultShape>;
 
-function route(name: string, action: string): RequestRoute<ReplicaRollback, ReplicaResult> {
-  return { name, action, input: replicaRollbackShape, output: resultShape };
+const failureShape = z.object({
+  code: z.enum(errorCodes),
+  message: z.string(),
+  data: z.enum(['lost', 'switched']),
+});
+type Failure = z.infer<typeof failureShape>;
+
+/** A failure that also says what state the data is in. Whoever declares a retry needs to know that. */
+export class RollbackError extends AppError {
+  /** `lost`: only the user can bring it back. `switched`: it is replaced, but its record is not. */
+  readonly data: Failure['data'];
+
+  constructor(cause: Omit<Failure, 'data'>, data: Failure['data']) {
+    super(cause.code, cause.message, { cause });
+    this.data = data;
+  }
+}
+
+/** The link passes on only the code and the message of an error, so a `RollbackError` is an answer. */
+const answerShape = z.union([z.object({ result: resultShape }), z.object({ failure: failureShape })]);
+type Answer = z.infer<typeof answerShape>;
+
+export function unpackAnswer(answer: Answer): ReplicaResult {
+  if ('failure' in answer) throw new RollbackError(answer.failure, answer.failure.data);
+  return answer.result;
+}
+
+function route(name: string, action: string): RequestRoute<ReplicaRollback, Answer> {
+  return { name, action, input: replicaRollbackShape, output: answerShape };
 }
 
 /** Each calls the method of `RollbackReplicas` that has its name. */
@@ -107,9 +131,8 @@ interface Claim {
   readonly timer: NodeJS.Timeout;
 }
 
-/** Only the user can bring lost data back, so a retry would wait for ever. */
-function rethrowAsFinal(cause: unknown): never {
-  throw cause instanceof LostDataError ? new AppError('conflict', cause.message, { cause }) : cause;
+function rethrow(cause: unknown): never {
+  throw cause instanceof LostDataError ? new RollbackError(cause, 'lost') : cause;
 }
 
 /** Rolls back the volumes that this host stores. Each method can be repeated. */
@@ -125,15 +148,20 @@ export class RollbackReplicas {
   /** Lets the host of an operation call the methods. */
   serve(ctx: Ctx, link: LinkRoutes): void {
     for (const method of ['prepare', 'replace', 'discard'] as const)
-      link.serveRequest(ctx, rollbackRoutes[method], (caller, { input }, reportProgress) =>
-        this[method](caller, input, reportProgress),
-      );
+      link.serveRequest(ctx, rollbackRoutes[method], async (caller, { input }, reportProgress) => {
+        try {
+          return { result: await this[method](caller, input, reportProgress) };
+        } catch (error) {
+          if (!(error instanceof RollbackError)) throw error;
+          return { failure: { code: error.code, message: error.message, data: error.data } };
+        }
+      });
   }
 
   /**
    * Builds the new data beside the present one, which containers may still use. If the pool has no room for
    * that, it builds nothing: `replace` then exchanges the data with the snapshot.
-   * @throws `no_space`; what `chooseSnapshot` throws; `conflict` if the data is lost
+   * @throws `no_space`; what `chooseSnapshot` throws; RollbackError if the data is lost
    */
   async prepare(ctx: Ctx, rollback: ReplicaRollback, progress: Progress): Promise<null> {
     await this.#prepare(ctx, await this.#reserved(ctx, rollback), rollback, progress);
@@ -155,7 +183,7 @@ export class RollbackReplicas {
     await this.#requireData(volume);
     await targets.startKeeper(ctx);
     this.#release(volume);
-    const claimBytes = await snapshots.exchangeClaim(ctx, replica, source.name).catch(rethrowAsFinal);
+    const claimBytes = await snapshots.exchangeClaim(ctx, replica, source.name).catch(rethrow);
     let room: ReservedSpace | undefined;
     try {
       room = await snapshotSpace.reserve(ctx, { action: 'rollback', volume, source });
@@ -167,7 +195,7 @@ export class RollbackReplicas {
       return 'copy';
     } catch (reason) {
       room?.release();
-      if (claimBytes === null || !hasCode(reason, 'no_space')) rethrowAsFinal(reason);
+      if (claimBytes === null || !hasCode(reason, 'no_space')) rethrow(reason);
     }
     if (claimBytes > 0) {
       const need = { action: 'rollback', volume, source: { allocatedBytes: claimBytes } } as const;
@@ -178,8 +206,7 @@ export class RollbackReplicas {
 
   /**
    * Replaces the data of a volume that the operation holds exclusively.
-   * @throws `unavailable` for any failure after the switch, so that the operation repeats the call. After
-   * other errors the data is as it was
+   * @throws RollbackError `switched`: the call must be repeated. After other errors the data is as it was
    */
   async replace(ctx: Ctx, rollback: ReplicaRollback, progress: Progress): Promise<ReplicaResult> {
     const { events, pools, snapshotChanges, work } = this.#deps;
@@ -196,7 +223,7 @@ export class RollbackReplicas {
       );
     } catch (cause) {
       if (!(await this.#hasSwitched(volume, rollback))) throw cause;
-      throw new AppError('unavailable', AppError.from(cause).message, { cause });
+      throw new RollbackError(AppError.from(cause), 'switched');
     }
     this.#release(volume);
     const { snapshot, keepAs } = rollback;
@@ -239,15 +266,18 @@ export class RollbackReplicas {
   /**
    * A rollback keeps the data that it replaces, so that data must exist, even if damaged. If it is missing,
    * the pool's error names the remedy.
-   * @throws `conflict`, because retrying cannot succeed without the user
+   * @throws RollbackError `lost`
    */
   async #requireData(volume: VolumeRecord): Promise<void> {
     const replica = replicaOf(volume);
     const pool = this.#deps.pools.of(replica.pool);
     if ((await pool.sizeOf(replica)) !== null) return;
     await pool.verify(replica).catch((cause: unknown) => {
-      const text = `cannot roll back volume ${volume.name}: ${AppError.from(cause).message}`;
-      throw new AppError('conflict', text, { cause });
+      const { code, message } = AppError.from(cause);
+      throw new RollbackError(
+        { code, message: `cannot roll back volume ${volume.name}: ${message}` },
+        'lost',
+      );
     });
   }
 

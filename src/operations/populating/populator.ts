@@ -10,6 +10,7 @@
  */
 import type { Ctx } from '../../context.js';
 import { hasCode, isTemporary } from '../../errors.js';
+import { RollbackError } from '../rollback-replicas.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 
 /** Names the operation that populates a volume, and that volume. */
@@ -82,5 +83,6 @@ export interface Populator {
 
 /** True if `abandon` may succeed later. A job that has just ended can keep the device open for a moment. */
 export function mayAbandonLater(reason: unknown): boolean {
+  if (reason instanceof RollbackError) return reason.data === 'switched';
   return isTemporary(reason) || hasCode(reason, 'in_use');
 }

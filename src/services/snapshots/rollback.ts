@@ -26,7 +26,9 @@ import {
   type ReplicaResult,
   type RollbackReplicas,
   replicaRollbackShape,
+  RollbackError,
   rollbackRoutes,
+  unpackAnswer,
 } from '../../operations/rollback-replicas.js';
 import { describeExchange, PREPARED, type RollbackRequest } from './rollbacks.js';
 import type { SnapshotService } from './snapshot-service.js';
@@ -64,12 +66,16 @@ export function rollbackKind(deps: RollbackDeps): OperationKind<Parameters, Chec
     checkpoint: checkpointShape,
     queuesWhenBusy: true,
     steps: [
-      { name: 'preparing the data', run: (ctx, rollback) => prepare(ctx, deps, rollback) },
+      {
+        name: 'preparing the data',
+        retry: { on: isRetried },
+        run: (ctx, rollback) => prepare(ctx, deps, rollback),
+      },
       { name: PREPARED, run: (ctx, rollback) => takeVolumes(ctx, deps, rollback) },
       {
         name: 'replacing the data',
         isPointOfNoReturn: true,
-        retry: { on: (error, rollback) => (isHalfway(rollback) ? !isPermanent(error) : isTemporary(error)) },
+        retry: { on: isRetried },
         run: (ctx, rollback) => replace(ctx, deps, rollback),
       },
       { name: 'finishing', run: (ctx, rollback) => finish(ctx, deps, rollback) },
@@ -178,16 +184,18 @@ function isHalfway(rollback: Rollback): boolean {
   return rollback.checkpoint().replaced.length > 0;
 }
 
-function isPermanent({ code }: AppError): boolean {
-  return code === 'conflict' || code === 'not_found';
+function isRetried(error: AppError, rollback: Rollback): boolean {
+  if (error instanceof RollbackError) return error.data === 'switched';
+  return isHalfway(rollback) ? !hasCode(error, 'conflict', 'not_found') : isTemporary(error);
 }
 
 function explainHalfway(rollback: Rollback, cause: AppError): AppError {
   const done = `Only ${few(rollback.checkpoint().replaced)} was rolled back`;
-  const outlook = isPermanent(cause)
-    ? `${done}: to undo that, roll back to the snapshot ${rollback.parameters.keepAs}`
-    : `${done} yet: the rollback keeps trying`;
-  return new AppError(cause.code, `${cause.message}. ${outlook}`, { cause });
+  const outlook = isRetried(cause, rollback)
+    ? `${done} yet: the rollback keeps trying`
+    : `${done}: to undo that, roll back to the snapshot ${rollback.parameters.keepAs}`;
+  const explained = new AppError(cause.code, `${cause.message}. ${outlook}`, { cause });
+  return cause instanceof RollbackError ? new RollbackError(explained, cause.data) : explained;
 }
 
 async function finish(ctx: Ctx, deps: RollbackDeps, rollback: Rollback): Promise<void> {
@@ -237,9 +245,11 @@ async function onStoringHost(
     rollback.reportProgress(doneBytes, totalBytes);
   };
   if (host === node) return replicas[method](ctx, input, progress);
-  return link.request(ctx, host, rollbackRoutes[method], input, progress).catch((cause: unknown) => {
-    if (!hasCode(cause, 'unavailable') || records.isOfCluster(host)) throw cause;
-    const text = `volume ${name} is stored on host ${records.nodeName(host)}, which was removed from the cluster`;
-    throw new AppError('conflict', text, { cause });
-  });
+  return link
+    .request(ctx, host, rollbackRoutes[method], input, progress)
+    .then(unpackAnswer, (cause: unknown) => {
+      if (!hasCode(cause, 'unavailable') || records.isOfCluster(host)) throw cause;
+      const text = `volume ${name} is stored on host ${records.nodeName(host)}, which was removed from the cluster`;
+      throw new AppError('conflict', text, { cause });
+    });
 }

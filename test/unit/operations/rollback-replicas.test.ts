@@ -12,6 +12,7 @@ import { ignore, labelOf } from '../../contract/snapshots-contract.js';
 import { BareHost, DB, ID, SHARED_POOL, volumeIs } from '../../fakes/bare-host.js';
 import { ctx } from '../../fakes/volume-host.js';
 import { readyVolumeWith } from '../../fakes/volume.js';
+import { mayAbandonLater } from '../../../src/operations/populating/populator.js';
 import { SnapshotChanges } from '../../../src/volumes/snapshot-changes.js';
 
 const rollback = { operation: 'back', volume: 'db', snapshot: 'good', keepAs: 'kept' };
@@ -108,14 +109,16 @@ describe('a failure of the switch', () => {
     expect(content()).toBe('live');
   });
 
-  it('is temporary after the data has changed, and the next call records the change', async () => {
+  it('says that the data has changed, and the next call records the change', async () => {
     const { snapshots } = host.plane.pool;
     const rollBack = snapshots.rollBack.bind(snapshots);
     snapshots.rollBack = async (...call) => {
       await rollBack(...call);
       throw failure;
     };
-    await expect(replicas.replace(ctx, rollback, ignore)).rejects.toMatchObject({ code: 'unavailable' });
+    const error = await replicas.replace(ctx, rollback, ignore).catch((reason: unknown) => reason);
+    expect(error).toMatchObject({ code: 'no_space', data: 'switched' });
+    expect([mayAbandonLater(error), mayAbandonLater(failure)]).toEqual([true, false]);
     expect(content()).toBe('good');
     snapshots.rollBack = rollBack;
     await replicas.replace(ctx, rollback, ignore);
