@@ -1,14 +1,17 @@
 /** Which disks a host takes, formats and erases. Real files stand for its devices. */
 import {
+  constants,
   existsSync,
   mkdirSync,
   mkdtempSync,
+  promises,
   readFileSync,
   renameSync,
   rmSync,
   statSync,
   writeFileSync,
 } from 'node:fs';
+import { syncBuiltinESMExports } from 'node:module';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
@@ -29,12 +32,14 @@ import {
   LocalMember,
   type LocalMemberDeps,
 } from '../../../../src/services/replication/member/local-member.js';
-import { memberPath } from '../../../../src/services/replication/member/member-file.js';
+import { prepareDisk } from '../../../../src/services/replication/member/disk.js';
+import { type MemberFile, memberPath } from '../../../../src/services/replication/member/member-file.js';
 import type { Medium } from '../../../../src/services/replication/member/routes.js';
 import { POOL_KEY, poolRecord } from '../../../../src/services/replication/record.js';
 import { createMemoryState } from '../../../fakes/memory-state.js';
 import { GIB, SECRET, VERSION } from '../../../fakes/services/replication/ceph.js';
 import { ctx } from '../../../fakes/volume-host.js';
+import { DiskModel } from '../../../support/disk-model.js';
 import { stub } from '../../../support/stub.js';
 
 const MIB = 2 ** 20;
@@ -156,6 +161,7 @@ beforeEach(() => {
 afterEach(() => {
   hookFailPoints(null);
   vi.restoreAllMocks();
+  syncBuiltinESMExports();
   rmSync(host.root, { recursive: true });
 });
 
@@ -203,7 +209,36 @@ async function blockersOf(device: string, id = fsid): Promise<string[]> {
   return all.filter((blocker) => !/free memory|free space/.test(blocker));
 }
 
+it.each([
+  ['file', () => null],
+  ['device', () => host.second],
+])('a new %s and its label survive a power failure', async (_medium, deviceOf) => {
+  mkdirSync(host.file(), { recursive: true });
+  const disk = await DiskModel.watch(host.root, /^$/);
+  await prepareDisk(
+    ctx,
+    host.paths,
+    stub<MemberFile>({ pool, osdUuid: fsid, device: deviceOf(), sizeBytes: MIB }),
+  );
+  disk.requireSafe('the format');
+  expect([...disk.violations]).toEqual([]);
+});
+
 describe('a device', () => {
+  it('is not written if somebody mounts it after the check', async () => {
+    const { open } = promises;
+    // As the kernel does for a mounted device. For the file of this test, it ignores the flag.
+    vi.spyOn(promises, 'open').mockImplementation((file, flags, mode) =>
+      file === host.second && (Number(flags) & constants.O_EXCL) !== 0
+        ? Promise.reject(new Error('EBUSY'))
+        : open(file, flags, mode),
+    );
+    vi.spyOn(devices, 'requireBlankDevice').mockResolvedValue();
+    syncBuiltinESMExports();
+    await expect(prepare()).rejects.toThrow('EBUSY');
+    expect(contentOf(host.second)).toBe('');
+  });
+
   it.each<[string, string, () => unknown]>([
     ['has data at its start', 'conflict', () => writeTo(host.second, 'orders', 4096)],
     ['has data at its end', 'conflict', () => writeTo(host.second, 'raid', DISK_BYTES - 4096)],

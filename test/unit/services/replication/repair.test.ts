@@ -171,6 +171,18 @@ it('gives monitors and clients new addresses, and deletes nothing', async () => 
   expect(model.registered?.monitors).toEqual(addresses.map((address) => `[v2:${address}:23794]`));
 });
 
+it('records the new list before it asks the monitors, and keeps a host that is not on it', async () => {
+  const model = await ModelPool.on(THREE);
+  model.lose('two', 'three');
+  model.ceph.host('one').address = '10.1.0.1';
+  model.before = (event) => {
+    if (event === 'setMonitors one') vi.spyOn(model.admin, 'observe').mockRejectedValue(new Error('silent'));
+  };
+  await expect(model.repair()).rejects.toThrow();
+  const addresses = (await model.record()).members.map(({ address }) => address);
+  expect(addresses.toSorted()).toEqual(['10.0.0.2', '10.0.0.3', '10.1.0.1']);
+});
+
 it('gets the records back from the copy of this host, and repairs only damaged groups', async () => {
   const model = await ModelPool.on(THREE);
   const { fsid } = await model.record();
