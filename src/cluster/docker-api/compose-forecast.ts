@@ -1,4 +1,6 @@
-/** Finds what decides the host of a project, for compose-files.ts, which runs this module in a worker process. */
+/**
+ * Finds what decides the host of a project, for compose-files.ts, which runs this module in a worker process.
+ */
 import path from 'node:path';
 import { pathsOf } from '../../docker/container-spec.js';
 import type { ContainerSpec } from '../../docker/shapes.js';

@@ -1,4 +1,6 @@
-/** Decides by the preflight check whether this host can be the standby of a project. It calls no other host. */
+/**
+ * Decides by the preflight check whether this host can be the standby of a project. It calls no other host.
+ */
 import { posix } from 'node:path';
 import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';

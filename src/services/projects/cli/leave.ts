@@ -23,7 +23,10 @@ interface Belongings {
   readonly staying: Readonly<Record<string, readonly string[]>>;
 }
 
-/** The plugin empties the host (move/retirement.ts), also if this command is killed. A repetition follows that. */
+/**
+ * The plugin empties the host (move/retirement.ts), also if this command is killed. A repetition follows
+ * that.
+ */
 export function afterMovingAway(leave: Run): Run<RetiringOptions> {
   return async (call, context) => {
     const { force, to } = call.options;

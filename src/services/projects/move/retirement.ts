@@ -1,7 +1,7 @@
 /**
  * The operation of `cluster leave --to`: it empties this host, with a child for each project, for the other
- * volumes, and for each later service that keeps something here. The leave itself cannot be a step: afterwards
- * the host could not record the result.
+ * volumes, and for each later service that keeps something here. The leave itself cannot be a step:
+ * afterwards the host could not record the result.
  *
  * INVARIANTS
  * - Only the projects to which the user has agreed move, one after the other, and none by force.
@@ -114,7 +114,9 @@ export class Retirement {
     }
   }
 
-  /** A new host reads the protection from the records of this one, which the cluster forgets when it leaves. */
+  /**
+   * A new host reads the protection from the records of this one, which the cluster forgets when it leaves.
+   */
   #requireAdoptions(): Promise<void> {
     const host = this.#core.records.nodeName(this.#core.node);
     const projects = this.#reports.all();

@@ -38,7 +38,10 @@ export async function checkArchitecture(
     );
 }
 
-/** Call it after `checkNames`, whose list of volumes makes the engine find the volume plugins that it does not manage. */
+/**
+ * Call it after `checkNames`, whose list of volumes makes the engine find the volume plugins that it does not
+ * manage.
+ */
 export async function checkFeatures(ctx: Ctx, engine: DockerClient, needs: Needs): Promise<Blocker[]> {
   const info = await engine.info(ctx);
   const plugins = (await engine.list(ctx, 'plugins'))

@@ -93,7 +93,9 @@ async function checkMissingNetwork(ctx: Ctx, engine: DockerClient, need: Network
   return blockers;
 }
 
-/** The engine creates a VLAN such as `eth0.10` itself. Node lists only the interfaces that have an address. */
+/**
+ * The engine creates a VLAN such as `eth0.10` itself. Node lists only the interfaces that have an address.
+ */
 async function hasInterface(name: string): Promise<boolean> {
   const lines = (await readFile('/proc/net/dev', 'utf8')).split('\n');
   const present = lines.map((line) => line.split(':')[0]?.trim());

@@ -42,7 +42,9 @@ export const pathNeedShape = z.object({
 });
 export type PathNeed = z.infer<typeof pathNeedShape>;
 
-/** Returns what the containers use. Each read-only mount counts as `small`, until `withContent` corrects that. */
+/**
+ * Returns what the containers use. Each read-only mount counts as `small`, until `withContent` corrects that.
+ */
 export function pathNeedsOf(specs: readonly ContainerSpec[]): PathNeed[] {
   const writable = specs.flatMap(writablePathsOf);
   const typeOf = (path: string): PathNeed['type'] => {

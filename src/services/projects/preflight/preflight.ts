@@ -80,7 +80,8 @@ export class Preflight {
 
   /**
    * Checks this host for a project whose own host cannot be asked, such as one in a backup. It leaves out the
-   * images, which this host pulls, and the pools and paths with data, which a restore fills. It opens no file.
+   * images, which this host pulls, and the pools and paths with data, which a restore fills. It opens no
+   * file.
    */
   async checkDefinition(ctx: Ctx, definition: Omit<Definition, 'deployment'>): Promise<Blocker[]> {
     const needs = needsOf(definition.project, definition);

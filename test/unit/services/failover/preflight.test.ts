@@ -1,4 +1,6 @@
-/** Each caller of the preflight check gets the same answer. Host one runs the project, and host two is asked. */
+/**
+ * Each caller of the preflight check gets the same answer. Host one runs the project, and host two is asked.
+ */
 import { beforeEach, expect, it } from 'vitest';
 import type { Collection, Endpoint, HostConfig } from '../../../../src/docker/shapes.js';
 import type { JsonObject } from '../../../../src/lib/json.js';
