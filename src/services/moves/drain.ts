@@ -160,6 +160,7 @@ class DrainAttempt {
         volume.id,
         (await poolOf(this.#deps.pools, volume).allocatedBytes(replicaOf(volume))) ?? 0,
       );
+    await this.#resumeMoves(ctx);
     for (let round = 0; round < ROUNDS; round++) {
       const stored = await this.#stored(ctx);
       for (const volume of stored.filter(({ id }) => this.#blockers.get(id)?.isRefusal !== false))
@@ -169,6 +170,16 @@ class DrainAttempt {
     await this.#drain.remark(ctx, ...(await describeRest(ctx, this.#deps)));
     const lines = [...this.#describeLeft(left), ...this.#lateFailures(left)];
     if (lines.length > 0) throw new AppError('conflict', lines.flatMap(splitLines));
+  }
+
+  /** After a crash, a move can still be starting containers although its volume has left this host. */
+  async #resumeMoves(ctx: Ctx): Promise<void> {
+    const { operations, records } = this.#deps;
+    const moves = await operations.runningChildren(ctx, this.#drain.id);
+    for (const { name } of moves.flatMap(({ volumes }) => volumes)) {
+      const volume = await records.fetch(ctx, name);
+      if (volume) await this.#move(ctx, volume);
+    }
   }
 
   /** Reads shared state, so that a drain never succeeds because of an outdated cache. */

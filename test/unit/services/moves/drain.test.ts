@@ -3,7 +3,7 @@
  * or fail each one.
  */
 import { once } from 'node:events';
-import { expect, it, vi } from 'vitest';
+import { expect, it, vi, onTestFinished } from 'vitest';
 import { z } from 'zod';
 import { createNodeRequests } from '../../../../src/cluster/requests/nodes.js';
 import type { Ctx } from '../../../../src/context.js';
@@ -16,6 +16,7 @@ import { keys } from '../../../../src/cluster/state/keys.js';
 import type { OperationRecord } from '../../../../src/cluster/state/records.js';
 import { withSwitchedReplicas } from '../../../../src/volumes/records/moving.js';
 import { storingNode, withActiveReplica } from '../../../../src/volumes/records/volume.js';
+import { Operations } from '../../../../src/operations/operations.js';
 import { MoveCluster } from '../../../fakes/services/moves/move-cluster.js';
 import type { PluginParts } from '../../../fakes/services/snapshots/snapshot-cluster.js';
 import { UndoCluster } from '../../../fakes/services/snapshots/undo-cluster.js';
@@ -212,6 +213,32 @@ it('asks again for a move that was refused for a moment', async () => {
     throw new AppError('unavailable', 'etcd does not answer');
   };
   expect((await cluster.ended(await cluster.drain())).state).toBe('succeeded');
+});
+
+it('waits after a crash for a move whose volume has left already', async () => {
+  const cluster = await DrainCluster.start();
+  const moving = cluster.untilMoving('wiki');
+  const begun = await cluster.drain();
+  await moving;
+  cluster.plugin('one').die();
+  const wiki = (await cluster.read('wiki'))!;
+  await cluster.on('two', ({ deps }) =>
+    deps.records.change(ctx, wiki, (now) => withActiveReplica(now, { node: 'three' })),
+  );
+  const start = Promise.withResolvers<undefined>();
+  cluster.whileMoving = () => start.promise;
+  const waits = vi.spyOn(Operations.prototype, 'awaitStep');
+  onTestFinished(() => {
+    waits.mockRestore();
+  });
+  await cluster.restart('one');
+  const { operations } = cluster.plugin('two');
+  await vi.waitUntil(async () => {
+    const { state } = await operations.get(ctx, begun.id);
+    return state !== 'running' || waits.mock.calls.length > 0;
+  });
+  start.reject(new AppError('conflict', 'app does not run'));
+  expect(await cluster.ended(begun)).toMatchObject({ state: 'failed', error: 'app does not run' });
 });
 
 it('goes on after a crash, with the move that was running', async () => {
