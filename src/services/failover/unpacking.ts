@@ -82,8 +82,8 @@ async function placeFiles(ctx: Ctx, deps: FailoverDeps, received: StandbyBundle)
   const placed = new Set(received.placed);
   const kept: Record<string, string> = {};
   for (const file of received.files.filter(({ path }) => !placed.has(path))) {
-    const { mustPlace, ownDigest } = await compareFile(ctx, deps, received, file);
-    if (mustPlace) placed.add(file.path);
+    const { mustWrite, ownDigest } = await compareFile(ctx, deps, received, file);
+    if (mustWrite) placed.add(file.path);
     if (ownDigest !== undefined) kept[file.path] = ownDigest;
   }
   // In a later attempt, a file that differs can also be the user's repair.
@@ -102,26 +102,26 @@ async function compareFile(
   { hosts, node, bundles }: FailoverDeps,
   { name, placed }: StandbyBundle,
   { path, base64 }: StandbyBundle['files'][number],
-): Promise<{ readonly mustPlace: boolean; readonly ownDigest?: string | undefined }> {
-  if ((await hosts.kindOf(ctx, node, path)) === 'missing') return { mustPlace: true };
+): Promise<{ readonly mustWrite: boolean; readonly ownDigest?: string | undefined }> {
+  if ((await hosts.kindOf(ctx, node, path)) === 'missing') return { mustWrite: true };
   const archive = Buffer.from(base64, 'base64');
   const names = await namesIn(archive);
-  if (names.length === 0) return { mustPlace: false };
+  if (names.length === 0) return { mustWrite: false };
   const present = await hosts.pack(ctx, path).catch((reason: unknown) => {
     if (hasCode(reason, 'conflict')) return null;
     throw reason;
   });
   const ownDigest = present ? await digestOf(present) : undefined;
-  if (ownDigest === (await digestOf(archive))) return { mustPlace: false };
+  if (ownDigest === (await digestOf(archive))) return { mustWrite: false };
   // Another project may have created the directory with some of the files. Completes it only in the first
   // attempt: later, a user may have deleted files on purpose.
   if (present && placed === undefined && (await isArchiveSubset(present, archive)))
-    return { mustPlace: true };
+    return { mustWrite: true };
   if (present && (await isReplaceable(present, (await bundles.formerFiles(name))[path], names)))
-    return { mustPlace: true };
+    return { mustWrite: true };
   ctx.log.warn(
     { project: titleOf(name), path },
     'this host keeps its own version of a file of the project: check it before you run Compose',
   );
-  return { mustPlace: false, ownDigest };
+  return { mustWrite: false, ownDigest };
 }

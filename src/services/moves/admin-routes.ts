@@ -26,7 +26,7 @@ export function moveRoutes({ ctx, drains, moves }: MoveRouteDeps) {
         pool: z.string().optional(),
         restart: z.boolean(),
       }),
-      // There is no operation if the volume is in that place already.
+      // There is no operation if the volume is in that location already.
       handle: async (request) => ({ id: (await moves.begin(ctx, request))?.id ?? null }),
     }),
     post('/v1/drains', {

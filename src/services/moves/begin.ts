@@ -20,8 +20,8 @@ import { settleRoute } from './leftovers.js';
 import type { MoveDeps } from './deps.js';
 import type { OperationKind } from '../../operations/operation.js';
 
-/** What the user has said about the new place. */
-interface RequestedPlace {
+/** What the user has said about the new location. */
+interface RequestedLocation {
   /** A node ID. */
   readonly node: string | undefined;
   readonly pool: string | undefined;
@@ -69,13 +69,13 @@ async function chooseEndpoints(
   ctx: Ctx,
   deps: MoveDeps,
   volume: VolumeRecord,
-  requested: RequestedPlace,
+  requested: RequestedLocation,
 ): Promise<Endpoints | null> {
   const { node: host, pool: present } = activeReplica(volume);
   if (host === null || !deps.pools.of(requested.pool ?? present).hasHost)
     return chooseSharedEndpoints(ctx, deps, volume, requested);
   const from = { node: host, pool: present };
-  const { node, pool } = completePlace(requested, from);
+  const { node, pool } = completeLocation(requested, from);
   if (node !== undefined && isAt(from, { node, pool })) return null;
   rejectIfUnavailable(deps, volume.name, host);
   if (node !== host) return { from, to: { node: await chooseHost(ctx, deps, volume, { node, pool }), pool } };
@@ -84,10 +84,10 @@ async function chooseEndpoints(
 }
 
 /** Leaves the host open only if the user has named neither a host nor a pool. */
-function completePlace(
-  { node, pool }: RequestedPlace,
+function completeLocation(
+  { node, pool }: RequestedLocation,
   from: ReplicaLocation,
-): RequestedPlace & Pick<ReplicaLocation, 'pool'> {
+): RequestedLocation & Pick<ReplicaLocation, 'pool'> {
   return { node: node ?? (pool === undefined ? undefined : from.node), pool: pool ?? from.pool };
 }
 
@@ -96,7 +96,7 @@ async function chooseSharedEndpoints(
   ctx: Ctx,
   deps: MoveDeps,
   volume: VolumeRecord,
-  requested: RequestedPlace,
+  requested: RequestedLocation,
 ): Promise<Endpoints | null> {
   const { id, name } = volume;
   const { pool: present } = activeReplica(volume);
@@ -122,12 +122,12 @@ async function chooseSharedEndpoints(
   };
   // Checks that the host reaches the shared pools. Otherwise the move would wait for them while it blocks the
   // volume.
-  for (const place of [endpoints.from, endpoints.to].filter((one) => one.isShared))
-    await deps.link.request(ctx, node, settleRoute, { id, name, pool: place.pool });
+  for (const location of [endpoints.from, endpoints.to].filter((one) => one.isShared))
+    await deps.link.request(ctx, node, settleRoute, { id, name, pool: location.pool });
   return endpoints;
 }
 
-function rejectHostOfSharedPool({ pools }: MoveDeps, { node, pool }: RequestedPlace): void {
+function rejectHostOfSharedPool({ pools }: MoveDeps, { node, pool }: RequestedLocation): void {
   if (node === undefined || pool === undefined || pools.of(pool).hasHost) return;
   throw new AppError(
     'invalid_argument',
@@ -147,14 +147,14 @@ function findNode({ records }: MoveDeps, name: string): string {
 
 /**
  * Returns the running move that the request repeats.
- * @throws `conflict` if the volume is moving to another place, or if a parent asks and the move is not its
+ * @throws `conflict` if the volume is moving to another location, or if a parent asks and the move is not its
  * child
  */
 async function findRunning(
   ctx: Ctx,
   { operations, records }: MoveDeps,
   { volume: name, parent }: MoveRequest,
-  requested: RequestedPlace,
+  requested: RequestedLocation,
 ): Promise<OperationRecord | undefined> {
   const running = (await operations.runningOf(ctx, { name: MOVE, parameters: moveShape })).find(
     ({ volumes, ending }) => volumes[0]?.name === name && (ending ?? 'succeeded') === 'succeeded',
@@ -197,7 +197,7 @@ async function chooseHost(
   ctx: Ctx,
   deps: MoveDeps,
   volume: VolumeRecord,
-  { node, pool }: RequestedPlace & Pick<ReplicaLocation, 'pool'>,
+  { node, pool }: RequestedLocation & Pick<ReplicaLocation, 'pool'>,
 ): Promise<string> {
   const { name, provision } = volume;
   const former = storingNode(volume);

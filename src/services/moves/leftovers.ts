@@ -108,11 +108,11 @@ export class MoveLeftovers {
       pools.collect('all', (pool) => pool.listIncoming()),
     ]);
     const left = Map.groupBy([...marked, ...received], ({ volumeId }) => volumeId);
-    const places = Map.groupBy(stored, ({ volumeId }) => volumeId);
+    const locations = Map.groupBy(stored, ({ volumeId }) => volumeId);
     for (const { pool, volumeId } of [...stored, ...marked, ...received])
       if (!pools.of(pool).isRemote) this.#seen.add(volumeId);
     const settle = async (volume: VolumeRecord) => {
-      const inactive = (places.get(volume.id) ?? []).filter(
+      const inactive = (locations.get(volume.id) ?? []).filter(
         ({ pool }) => !isAt(activeReplica(volume), { node, pool }),
       );
       const unsettled = [...(left.get(volume.id) ?? []), ...inactive, ...this.#formerReplicas(volume)]

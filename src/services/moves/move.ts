@@ -28,15 +28,15 @@ import type { MoveDeps } from './deps.js';
 import { COPIED, MOVE } from './moves.js';
 import { settleRoute } from './leftovers.js';
 
-const placeShape = z.object({
+const locationShape = z.object({
   node: z.string(),
   pool: z.string().regex(poolPattern),
   isShared: z.boolean().optional(),
 });
 
 export const moveShape = z.object({
-  from: placeShape,
-  to: placeShape,
+  from: locationShape,
+  to: locationShape,
   restart: z.boolean(),
 });
 
@@ -75,7 +75,7 @@ export function moveKind(deps: MoveDeps, sender: MoveSender): OperationKind<Move
         run: (ctx, move) => sender.copyLast(ctx, outgoingOf(deps, move)),
       },
       {
-        name: 'switching to the new place',
+        name: 'switching to the new location',
         isPointOfNoReturn: true,
         retry: retryPass(deps.failoverAfterMs),
         run: (ctx, move) => sender.switchOver(ctx, outgoingOf(deps, move)),
@@ -127,7 +127,7 @@ function retryCutover(deps: MoveDeps): Retry<MoveParameters> {
 }
 
 function describeReturn(deps: MoveDeps, { parameters }: Move, cause: string): string {
-  return `${cause}. The volume returns to ${describePlace(deps, parameters.from)}`;
+  return `${cause}. The volume returns to ${describeLocation(deps, parameters.from)}`;
 }
 
 function volumeOf({ volumes: [volume] }: Move): VolumeKey {
@@ -174,7 +174,7 @@ async function finish(ctx: Ctx, deps: MoveDeps, move: Move): Promise<void> {
   const { name } = volumeOf(move);
   const problems = await move.containers.resume(ctx);
   const oldHost = records.nodeName(from.node);
-  const moved = `volume ${name} is in ${describePlace(deps, to)} now`;
+  const moved = `volume ${name} is in ${describeLocation(deps, to)} now`;
   const isClean = await settleOn(ctx, deps, from, move);
   await move.remark(
     ctx,
@@ -228,7 +228,7 @@ async function undo(ctx: Ctx, deps: MoveDeps, sender: MoveSender, move: Move): P
   await settleOn(ctx, deps, move.parameters.to, move);
 }
 
-function describePlace({ records }: MoveDeps, { node, pool, isShared }: ReplicaLocation): string {
+function describeLocation({ records }: MoveDeps, { node, pool, isShared }: ReplicaLocation): string {
   return isShared === true ? `pool ${pool}` : `pool ${pool} of host ${records.nodeName(node)}`;
 }
 

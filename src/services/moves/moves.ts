@@ -15,7 +15,7 @@ export interface Moves {
    * Begins an operation of the kind `move`. If the same move is running, it returns that. The operation
    * succeeds when the new host serves the volume. If it fails or is canceled, the volume stays where it is,
    * unless the error says that it has moved.
-   * @returns null if the volume is in that place already
+   * @returns null if the volume is in that location already
    * @throws `not_found`; `invalid_argument` for an unknown host; `in_use` if containers use the volume and
    *   may not be restarted; `conflict` if another operation has the volume; `unavailable` if its host is
    *   down, or if no host can store it

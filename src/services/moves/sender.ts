@@ -51,7 +51,7 @@ const TARGET_MS = 60_000;
 
 /**
  * Sends the volumes of this host away. Each method can be repeated, and does nothing if the records name the
- * new place.
+ * new location.
  */
 export class MoveSender {
   readonly #deps: MoveDeps;
@@ -63,7 +63,7 @@ export class MoveSender {
   }
 
   /**
-   * Returns the newest record of the volume; null if it is in its new place.
+   * Returns the newest record of the volume; null if it is in its new location.
    * @throws `conflict` if the move cannot go on
    */
   async read(

@@ -66,9 +66,9 @@ const OLD_HOST_POINTS: readonly FailPoint[] = [
   'after move: copying the data',
   'after move: freeing the volume',
   'after move: copying the changes',
-  'before move: switching to the new place',
+  'before move: switching to the new location',
   'before move record',
-  'after move: switching to the new place',
+  'after move: switching to the new location',
 ];
 
 const NEW_HOST_POINTS: readonly FailPoint[] = [
@@ -95,7 +95,7 @@ it.each([
 });
 
 it('repeats its last pass after a restart, because the host may have mounted the volume from an old cache', async () => {
-  const move = await moveUntil('one', 'before move: switching to the new place');
+  const move = await moveUntil('one', 'before move: switching to the new location');
   await cluster.write('db', 'written without etcd');
   await restart('one');
   await cluster.ended(move);
@@ -145,7 +145,7 @@ it('gives up and starts the containers if the new host is lost while they are st
 it.each<[FailPoint, boolean]>([
   ['before move: copying the data', false],
   ['before move: copying the data', true],
-  ['before move: switching to the new place', false],
+  ['before move: switching to the new location', false],
 ])('gives up if the new host is lost %s, with --restart: %s', async (point, mayRestart) => {
   const move = await moveUntil('one', point, mayRestart);
   lose('two');
@@ -282,7 +282,7 @@ it('is taken back if the new host is removed before it has accepted the data, an
 });
 
 it('can be used if the old host is lost right after the switch, which deletes its data when it is back', async () => {
-  const move = await moveUntil('one', 'after move: switching to the new place');
+  const move = await moveUntil('one', 'after move: switching to the new location');
   await vi.waitFor(() => {
     expect(cluster.plugin('two').deps.records.volume('db')?.reservation?.hold).toBe('none');
   }, POLLING);
@@ -342,7 +342,7 @@ it('removes the mark if older records forget a move whose data nobody has accept
 
 it('serves no marked data with older records while the new host, which has later writes, is unavailable', async () => {
   const restore = await cluster.saveRecords();
-  await moveUntil('one', 'after move: switching to the new place');
+  await moveUntil('one', 'after move: switching to the new location');
   await vi.waitUntil(() => cluster.partsOf(id).includes('two: target'), POLLING);
   await cluster.write('db', 'second');
   cluster.plugin('two').die();

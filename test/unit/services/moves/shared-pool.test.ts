@@ -67,7 +67,7 @@ const POINTS: readonly FailPoint[] = [
   'after move: copying the data',
   'after move: copying the changes',
   'before move record',
-  'after move: switching to the new place',
+  'after move: switching to the new location',
   'before cutover record',
   'after move: finishing',
 ];
