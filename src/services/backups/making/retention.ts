@@ -215,7 +215,7 @@ function filesRetention(
     [
       keepIf('newest', (files) => newest.includes(files)),
       keepIf('belongs to a backup of data', ({ run }) => stayingRuns.has(run)),
-      keepIf('later backups have less', (files) => hasFiles(files) && !isReplaced(files)),
+      keepIf('no later backup replaces it', (files) => hasFiles(files) && !isReplaced(files)),
     ],
   );
 }

@@ -965,6 +965,11 @@ describe('an update', () => {
     await succeeded(beginSnapshot('manual'));
     const [a, , c] = await applyUpdates(['a', 'b', 'c'], 1);
     expect(await snapshotNames()).toEqual(['manual', a, c]);
+    expect((await shop.service.list(ctx))[0]?.snapshots.map(({ whyKept }) => whyKept)).toEqual([
+      ['never expires'],
+      ['before the last series of updates'],
+      ['update 1 of 1', 'newest usable'],
+    ]);
     vi.setSystemTime(Date.now() + 7 * 3_600_000);
     onTestFinished(() => void vi.useRealTimers());
     const [d] = await applyUpdates(['d'], 1);

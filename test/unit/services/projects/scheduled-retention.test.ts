@@ -3,7 +3,8 @@ import { beforeEach, describe, expect, it } from 'vitest';
 import { AppError } from '../../../../src/errors.js';
 import { parseSchedule } from '../../../../src/lib/time-schedule.js';
 import type { Manifest } from '../../../../src/services/projects/manifest.js';
-import { removeExpired } from '../../../../src/services/projects/retention.js';
+import { explainRetention, removeExpired } from '../../../../src/services/projects/retention.js';
+import { UsabilityCheck } from '../../../../src/services/projects/usability.js';
 import { BareProject, namesOf } from '../../../fakes/services/projects/bare-project.js';
 import { ctx } from '../../../fakes/volume-host.js';
 
@@ -84,6 +85,8 @@ describe.each([
     shop.deps.snapshots.list = (_ctx, name) =>
       name === volume ? Promise.reject(down) : Promise.resolve(shop.parts.get(name)!);
     await expect(staying('daily:1')).rejects.toBe(down);
+    const whyKept = await explainRetention(shop.deps, new UsabilityCheck(ctx, shop.deps), 'shop');
+    expect(whyKept(shop.manifests[0]!)).toEqual(['it cannot be checked now']);
     expect(namesOf(shop.manifests)).toBe('1 2 3');
   });
 });

@@ -306,3 +306,25 @@ describe('the files of a project', () => {
     expect(staying(all, scheduled('cache', 'daily:1'))).toBe(stay);
   });
 });
+
+it('says why each backup stays', () => {
+  const all = [
+    db(1, { kind: 'manual' }),
+    db(2, { periods: ['daily', 'monthly'] }),
+    db(3),
+    cache(3),
+    db(4),
+    files(4),
+    db(5, { periods: ['daily', 'weekly'], ...EMPTY }),
+  ];
+  const retention = backupRetention(all, [scheduled('db', 'daily:2,weekly:4')], []);
+  expect(Object.fromEntries(Array.from(retention, ([{ id }, reasons]) => [id, reasons]))).toEqual({
+    db1: ['never expires'],
+    db2: ['monthly is not in the schedule'],
+    db3: [],
+    cache3: ['no schedule applies to it'],
+    db4: ['daily 2 of 2', 'around a drop in size'],
+    shop4: ['belongs to a backup of data', 'no later backup replaces it'],
+    db5: ['newest', 'daily 1 of 2', 'weekly 1 of 4', 'around a drop in size'],
+  });
+});

@@ -5,7 +5,7 @@ import { RepositoryError } from '../../../../../src/services/backups/restic/rest
 import { UntrustedLinkError } from '../../../../../src/dataplane/user-files/open-path.js';
 import type { Protection } from '../../../../../src/services/projects/places/shapes.js';
 import { BackupCluster } from '../../../../fakes/services/backups/backup-cluster.js';
-import { recordRepository } from '../../../../fakes/services/backups/restic.js';
+import { fakeRepository, recordRepository } from '../../../../fakes/services/backups/restic.js';
 import { ctx } from '../../../../fakes/volume-host.js';
 import { eventually } from '../../../../support/eventually.js';
 
@@ -250,3 +250,21 @@ it.each([
     expect(notes).toEqual(takes === 'no' ? [expect.stringContaining('gap: no backup has /etc/shadow')] : []);
   },
 );
+
+it('tells any host why the backups stay, in the repository of the schedule and in another', async () => {
+  const cluster = await start({ backup: 'daily:2' });
+  await checkOn(cluster, '2026-03-01', '2026-03-02');
+  const all = cluster.restic.stored.map(({ backup }) => backup);
+  const reasonsIn = (repository: string, type: string) =>
+    [...cluster.making('two').service.retentionOf(fakeRepository(repository), all)]
+      .filter(([backup]) => backup.type === type)
+      .map(([, reasons]) => reasons.join(', '));
+  for (const type of ['volume', 'directory']) {
+    expect(reasonsIn('main', type)).toEqual(['daily 2 of 2', 'newest, daily 1 of 2']);
+    expect(reasonsIn('other', type)).toEqual(['no schedule applies to it', 'no schedule applies to it']);
+  }
+  expect(reasonsIn('main', 'project')).toEqual([
+    'belongs to a backup of data',
+    'newest, belongs to a backup of data',
+  ]);
+});

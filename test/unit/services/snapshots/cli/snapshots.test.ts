@@ -29,7 +29,16 @@ function setUp(cost: Partial<SnapshotCost>, typed?: string) {
     '/v1/volumes': () => ({ volumes: ['far', 'db'].map((name) => ({ name, status: { snapshots: 1 } })) }),
     '/v1/snapshots': (volume) => {
       if (volume === 'far') throw new Failure(exitCodes.failed, 'host web2 does not answer');
-      return { snapshots: [snapshot] };
+      return {
+        snapshots: [
+          {
+            ...snapshot,
+            kind: 'schedule',
+            sizeBytes: GIB,
+            whyKept: volume === 'db' ? ['daily 1 of 7', 'being cloned'] : [],
+          },
+        ],
+      };
     },
   };
   const admin = adminClientOf(({ method, path, input }) => {
@@ -78,6 +87,15 @@ it('lists the snapshots of other volumes if one host does not answer', async () 
     setUp({}).context,
   );
   expect(output).toMatchObject({ text: 'db@first\n', notes: ['host web2 does not answer'], exitCode: 1 });
+});
+
+it.each([
+  ['db', true, /shared +daily 1 of 7, being cloned\n$/],
+  ['mail', true, /shared +expired\n$/],
+  ['db', false, /shared\n$/],
+])('lists the snapshots of %s, with --why: %s', async (volume, why, end) => {
+  const call = { names: [volume], options: { filter: [], quiet: false, why } };
+  expect((await listSnapshots(call, setUp({}).context)).text).toMatch(end);
 });
 
 it('removes nothing if one argument is wrong', () => {
