@@ -4,6 +4,7 @@
  */
 import { expect, it, vi } from 'vitest';
 import { z } from 'zod';
+import { LostDataError } from '../../../../src/dataplane/pools/pool.js';
 import { AppError } from '../../../../src/errors.js';
 import type { FailPoint } from '../../../../src/lib/fail-points.js';
 import { beginResize } from '../../../../src/operations/resize.js';
@@ -480,4 +481,30 @@ it('grows the older file system after an exchange that a crash has interrupted',
   await cluster.restart('one');
   await cluster.ended(operation);
   expect((await cluster.read('db'))?.replicas[0].fileSystemBytes).toBe(GIB);
+});
+
+it.each([
+  ['one', 'db'],
+  ['two', 'files'],
+] as const)(
+  'repeats a switch that has failed on host %s after the data has changed',
+  async (node, volume) => {
+    const cluster = await start();
+    const { snapshots } = cluster.hosts[node].plane.pool;
+    const replace = snapshots.rollBack.bind(snapshots);
+    vi.spyOn(snapshots, 'rollBack').mockImplementationOnce(async (...call) => {
+      await replace(...call);
+      throw new AppError('conflict', 'not recorded');
+    });
+    expect(await rollBack(cluster, { volumes: ['db', 'files'] })).toMatchObject({ state: 'succeeded' });
+    expect((await cluster.read(volume))?.replicas).toMatchObject([{ generation: 2 }]);
+  },
+);
+
+it.each(['one', 'two'] as const)('does not wait for data that host %s has lost', async (node) => {
+  const cluster = await start();
+  const { snapshots } = cluster.hosts[node].plane.pool;
+  vi.spyOn(snapshots, 'prepareRollBack').mockRejectedValueOnce(new LostDataError('gone'));
+  expect(await rollBack(cluster, { volumes: ['db', 'files'] })).toMatchObject({ state: 'failed' });
+  expect(await contents(cluster)).toEqual(['new', 'new']);
 });
