@@ -68,7 +68,7 @@ export class StartingService implements VolumeService {
   async create(ctx: Ctx, name: string, options: Readonly<Record<string, string>>): Promise<void> {
     await this.#checkHost(ctx);
     const limited = withDeadline(ctx, START_TIMEOUT_MS);
-    const { etcdStart, service } = await this.#awaitWritable(limited);
+    const { etcdStart, service } = await this.#awaitStart(limited, 'to change');
     if (etcdStart)
       await unlessAborted(etcdStart, limited.signal).catch(() => {
         throw stillStarting('its image to be imported and its etcd to start; try again');
@@ -77,23 +77,23 @@ export class StartingService implements VolumeService {
   }
 
   async remove(ctx: Ctx, name: string): Promise<void> {
-    const { service } = await this.#awaitWritable(ctx);
+    const { service } = await this.#awaitStart(ctx, 'to change');
     await service.remove(ctx, name);
   }
 
   async mount(ctx: Ctx, name: string, mountId: string): Promise<string> {
-    const { service } = await this.#awaitWritable(ctx);
+    const { service } = await this.#awaitStart(ctx, 'to change');
     return this.unlessPaused(name, () => service.mount(ctx, name, mountId));
   }
 
   async unmount(ctx: Ctx, name: string, mountId: string): Promise<void> {
-    const { service } = await this.#awaitWritable(ctx);
+    const { service } = await this.#awaitStart(ctx, 'to change');
     await service.unmount(ctx, name, mountId);
   }
 
   async get(ctx: Ctx, name: string): Promise<VolumeView> {
     if (this.#denied.delete(name)) throw new AppError('not_found', `volume ${name} gets new labels`);
-    const { etcdStart, refusal, service } = await this.#awaitStart(ctx);
+    const { etcdStart, refusal, service } = await this.#awaitStart(ctx, 'to read');
     const view = await service.get(ctx, name).catch(async (reason: unknown) => {
       if (!etcdStart || hasCode(reason, 'not_found', 'invalid_argument')) throw reason;
       // Compose asks for a volume before it creates it. On a new host, only etcd can say that it does not
@@ -138,17 +138,16 @@ export class StartingService implements VolumeService {
     }
   }
 
-  async #awaitStart(ctx: Ctx): Promise<Started> {
-    if (this.#started) return this.#started;
-    const { signal } = withDeadline(ctx, START_TIMEOUT_MS);
-    return unlessAborted(this.#whenStarted.promise, signal).catch(() => {
-      throw stillStarting(this.#waitingFor);
-    });
-  }
-
-  async #awaitWritable(ctx: Ctx): Promise<Started> {
-    const started = await this.#awaitStart(ctx);
-    if (started.refusal) throw started.refusal;
+  /** All calls wait in this one method, so that they keep their order. */
+  async #awaitStart(ctx: Ctx, purpose: 'to read' | 'to change'): Promise<Started> {
+    const started =
+      this.#started ??
+      (await unlessAborted(this.#whenStarted.promise, withDeadline(ctx, START_TIMEOUT_MS).signal).catch(
+        () => {
+          throw stillStarting(this.#waitingFor);
+        },
+      ));
+    if (started.refusal && purpose === 'to change') throw started.refusal;
     return started;
   }
 }
