@@ -1,0 +1,74 @@
+/** `project protect` and `project unprotect` only ask, follow one operation, and print. */
+import { expect, it } from 'vitest';
+import { adminClientOf } from '../../../../../src/admin/client.js';
+import { type Call, type CommandContext, Failure } from '../../../../../src/cli/command.js';
+import { protectProject, unprotectProject } from '../../../../../src/services/projects/cli/protection.js';
+import { stub } from '../../../../support/stub.js';
+
+const empty = { places: [], facts: [], protection: { options: {} } };
+const NEW = { ...empty, recreated: [], moved: ['db'], override: null, isNew: true };
+const RUNNING = { running: 'op' };
+
+/** Returns the last word of each route that the command calls after its plan. */
+async function callsOf(command: typeof protectProject, plan: object, given: object): Promise<string> {
+  const calls: string[] = [];
+  const answers: Record<string, unknown> = {
+    ':name': { name: 'shop', host: 'one', source: { directory: '/srv', files: [] } },
+    'protection-plans': plan,
+    'export-plans': plan,
+    protections: { operation: 'op' },
+    exports: { operation: 'op' },
+    operations: { operations: [{ id: 'op', state: 'succeeded', remarks: [] }] },
+    inspections: {
+      ...empty,
+      name: 'shop',
+      host: 'one',
+      home: {},
+      files: [],
+      gaps: [],
+      notes: [],
+      problems: [],
+    },
+  };
+  const admin = adminClientOf(({ path }) => {
+    const word = path.split('/').at(-1)!;
+    if (word !== ':name') calls.push(word);
+    return Promise.resolve(answers[word]);
+  });
+  const options = {
+    pool: 'safe',
+    keep: [],
+    convert: [],
+    exclude: [],
+    opt: [],
+    extraFile: false,
+    dryRun: false,
+    yes: false,
+    ...given,
+  };
+  const input = stub<CommandContext['input']>({ isTerminal: false });
+  const context = stub<CommandContext>({ admin, input, printError: () => undefined });
+  await command(stub<Call<typeof options>>({ names: ['shop'], options }), context).catch(
+    (reason: unknown) => {
+      if (!(reason instanceof Failure)) throw reason;
+      calls.push('refused');
+    },
+  );
+  return calls.slice(1).join(' ');
+}
+
+it.each([
+  ['begins and follows one operation', NEW, { yes: true }, 'protections operations inspections'],
+  ['needs consent', NEW, {}, 'refused'],
+  ['only plans in a dry run', NEW, { yes: true, dryRun: true }, ''],
+  ['begins nothing if nothing is new', { ...NEW, isNew: false }, {}, 'inspections'],
+  ['follows the operation of an earlier command', RUNNING, {}, 'operations inspections'],
+  ['does not wait for that in a dry run', RUNNING, { dryRun: true }, ''],
+])('protect %s', async (_title, plan, options, calls) => {
+  expect(await callsOf(protectProject, plan, options)).toBe(calls);
+});
+
+it('unprotect needs consent, and follows one operation', async () => {
+  expect(await callsOf(unprotectProject, { conversions: [] }, {})).toBe('refused');
+  expect(await callsOf(unprotectProject, { conversions: [] }, { yes: true })).toBe('exports operations');
+});
