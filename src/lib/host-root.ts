@@ -1,7 +1,7 @@
 /**
  * Accesses paths of the host that config.json does not mount, through the root directory of the process that
  * has started the plugin. This is for the plugin's own set-up, which cannot wait for the engine. It follows
- * each link, so a path that a container can change goes through services/projects/paths/ instead.
+ * each link, so a path that a container can change goes through dataplane/user-files/ instead.
  */
 import { opendir, readFile, readlink } from 'node:fs/promises';
 import path from 'node:path';

@@ -10,7 +10,7 @@ export class FakeDisk implements UserDisk {
   /** The paths in `files` that root may not read. */
   readonly unreadable = new Set<string>();
 
-  /** The path of a symbolic link -> where it leads. Only `realPathOf` and `withMount` follow these. */
+  /** The path of a symbolic link -> where it leads. They change real paths, but no content. */
   readonly links = new Map<string, string>();
 
   /** The directories to which containers can write. */
@@ -37,8 +37,11 @@ export class FakeDisk implements UserDisk {
   }
 
   realPathOf(_ctx: unknown, file: string): Promise<string> {
-    const [link = '', target = ''] = [...this.links].find(([one]) => `${file}/`.startsWith(`${one}/`)) ?? [];
-    return Promise.resolve(target + file.slice(link.length));
+    return Promise.resolve(this.#resolve(file));
+  }
+
+  targetOf(file: string): Promise<string> {
+    return Promise.resolve(this.#resolve(file));
   }
 
   write(_ctx: unknown, file: SavedFile): Promise<void> {
@@ -55,6 +58,11 @@ export class FakeDisk implements UserDisk {
     return use({ ...mount, source: await this.realPathOf(ctx, mount.source) });
   }
 
+  #resolve(file: string): string {
+    const [link = '', target = ''] = [...this.links].find(([one]) => `${file}/`.startsWith(`${one}/`)) ?? [];
+    return target + file.slice(link.length);
+  }
+
   #saved(path: string): SavedFile {
     const text = this.files.get(path);
     const directory = { mode: 0o755, uid: 0, gid: 0 };
@@ -62,6 +70,6 @@ export class FakeDisk implements UserDisk {
       text === undefined
         ? null
         : { mode: 0o640, uid: 5, gid: 6, base64: Buffer.from(text).toString('base64'), directory };
-    return { path, realPath: path, copy };
+    return { path, realPath: this.#resolve(path), copy };
   }
 }

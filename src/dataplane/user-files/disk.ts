@@ -26,6 +26,11 @@ export interface UserDisk {
   readSmall(ctx: Ctx, file: string, maxBytes: number): Promise<readonly SavedFile[] | 'missing' | null>;
   /** Returns a path without symbolic links, also if its last parts do not exist. */
   realPathOf(ctx: Ctx, file: string): Promise<string>;
+  /**
+   * Returns where a path leads, whoever has made its links; null if its disk does not answer. It opens
+   * nothing, so use the result only to compare it.
+   */
+  targetOf(file: string): Promise<string | null>;
   /** Replaces the file at its real path atomically and durably, or deletes it if it has no copy. */
   write(ctx: Ctx, file: SavedFile): Promise<void>;
   /** Returns the real paths of the directories in which containers can make links. */
@@ -104,19 +109,21 @@ export class HostDisk implements UserDisk, UserArchives {
     return this.#access(ctx, 'find', file, (rules) => realPathOf(file, rules));
   }
 
+  async targetOf(file: string): Promise<string | null> {
+    const root = await this.#deps.findRoot();
+    // The hung share of one container must stop no other project, and take only one thread.
+    const share = file.split('/', 3).join('/');
+    return onDisk(share, () => resolveLinks(root, file)).catch(() => null);
+  }
+
   write(ctx: Ctx, file: SavedFile): Promise<void> {
     return this.#access(ctx, 'write', file.realPath, ({ root }) => writeSavedFile(file, root));
   }
 
   async writablePaths(ctx: Ctx): Promise<string[]> {
-    const root = await this.#deps.findRoot();
     const real: string[] = [];
     const found = await Promise.all(this.#finders.map((find) => find(ctx)));
-    for (const source of new Set(found.flat())) {
-      // The hung share of one container must stop no other project, and take only one thread.
-      const share = source.split('/', 3).join('/');
-      real.push(await onDisk(share, () => resolveLinks(root, source)).catch(() => source));
-    }
+    for (const source of new Set(found.flat())) real.push((await this.targetOf(source)) ?? source);
     // With `/` among them, no link of the host would be root's own.
     return real.filter((one) => one !== '/');
   }

@@ -6,8 +6,9 @@ import type { UserDisk } from '../../dataplane/user-files/disk.js';
 import { savedFileShape } from '../../dataplane/user-files/shapes.js';
 import type { Definitions } from './definition/definitions.js';
 import { type Forwarding, routeNameShape } from './hosts/forwarding.js';
-import { type InspectionDeps, inspectProject, locateProject } from './inspection.js';
+import { acceptPaths, type InspectionDeps, inspectProject, locateProject } from './inspection.js';
 import { configurationShape as configuration } from './manifest.js';
+import { pathChangeShape } from './places/shapes.js';
 import type { ProjectMoveRequests, ProjectRequests } from './project-requests.js';
 import { type Retirement, retirementShape } from './move/retirement.js';
 
@@ -73,6 +74,12 @@ export function projectRoutes({
     post('/v1/projects/inspections', {
       input: z.strictObject({ project }),
       handle: (request) => inspectProject(ctx, inspection, request.project),
+    }),
+    post('/v1/projects/accepted-paths', {
+      input: z.strictObject({ project, changes: z.array(pathChangeShape).readonly() }),
+      handle: async (request) => ({
+        changes: await acceptPaths(ctx, inspection, request.project, request.changes),
+      }),
     }),
     post('/v1/projects/read-files', {
       input: z.strictObject({

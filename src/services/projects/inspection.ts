@@ -6,11 +6,11 @@ import { ALWAYS_SET } from './definition/file-names.js';
 import type { ProjectRecords } from './hosts/records.js';
 import { type Definition, parseProjectName } from './manifest.js';
 import { observeContainers } from './observation.js';
-import { type Gap, gapOf } from './places/place.js';
-import type { Place, Protection } from './places/shapes.js';
+import { type ProjectFinding, gapOf } from './places/place.js';
+import type { PathChange, Place, Protection } from './places/shapes.js';
 import type { ProjectReports } from './reports.js';
 import type { SendingDeps } from './sending/deps.js';
-import type { ProjectTracker } from './tracker.js';
+import type { InspectOptions, ProjectTracker } from './tracker.js';
 import type { Project } from './project.js';
 
 export interface InspectionDeps extends Pick<
@@ -34,8 +34,8 @@ export interface ProjectInspection {
   readonly facts: readonly (readonly [name: string, value: string])[];
   readonly places: readonly Place[];
   /** Also those of a project for which nothing was promised. */
-  readonly gaps: readonly Gap[];
-  readonly problems: readonly Gap[];
+  readonly gaps: readonly ProjectFinding[];
+  readonly problems: readonly ProjectFinding[];
   readonly notes: readonly string[];
 }
 
@@ -44,11 +44,12 @@ export async function requireProject(
   ctx: Ctx,
   { node, records, tracker }: Pick<InspectionDeps, 'node' | 'records' | 'tracker'>,
   project: string,
+  options: InspectOptions = { scans: true },
 ): Promise<Project> {
   const inspected = await tracker.inspect(ctx, parseProjectName(project), {
     isNamed: true,
     isPreview: true,
-    scans: true,
+    ...options,
   });
   if (inspected) return inspected;
   throw new AppError(
@@ -80,6 +81,20 @@ export async function inspectProject(
     problems,
     notes: notesOnDefinition(definition),
   };
+}
+
+/**
+ * Accepts changes of a project's paths, and returns those that are left. Without any, it only lists them.
+ * @throws as `requireProject`
+ */
+export async function acceptPaths(
+  ctx: Ctx,
+  deps: InspectionDeps,
+  project: string,
+  accepted: readonly PathChange[],
+): Promise<readonly PathChange[]> {
+  const { state } = await requireProject(ctx, deps, project, { readsFiles: true, accepted });
+  return state.changedPaths ?? [];
 }
 
 /** Returns what an empty host needs besides the backup, as far as the definition shows it. */

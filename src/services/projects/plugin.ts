@@ -89,6 +89,7 @@ export const plugin: ServicePlugin<ProjectsApi> = {
       records,
       definitions,
       projectRecords,
+      disk,
       scan: createScanner(core.jobs, disk),
       sharesEngine,
     });
@@ -138,10 +139,10 @@ export const plugin: ServicePlugin<ProjectsApi> = {
       const volume = await requireVolume(caller, core, { name });
       await link.request(caller, runningController(core, volume), checkRoutineSpaceRoute, keyOf(volume));
     };
-    const follow = () =>
-      Promise.resolve().then(() => {
-        tracker.check();
-      });
+    const follow = async () => {
+      tracker.check();
+      await tracker.checkPaths();
+    };
     return {
       api: {
         projects,

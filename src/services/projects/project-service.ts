@@ -12,6 +12,7 @@ import { failPoint } from '../../lib/fail-points.js';
 import { parseSnapshotName } from '../../lib/snapshot-names.js';
 import type { OperationKind } from '../../operations/operation.js';
 import { isUnavailable } from '../../volumes/records/liveness.js';
+import { rejectChangedPaths } from './agreed-paths.js';
 import {
   areSameServices,
   bestDescription,
@@ -248,6 +249,9 @@ export class ProjectService implements ProjectRequests {
     if (running) return running;
     return this.#locks.run(ctx, project, async () => {
       const target = await this.#complete(project, snapshot);
+      // Docker would follow a changed link when the containers start again.
+      const inspected = await deps.tracker.inspect(ctx, project);
+      if (inspected) rejectChangedPaths(inspected);
       const interruption = await findRollbackToFinish(ctx, deps, target, configuration);
       if (interruption) {
         const { operation, firstKeptAs } = interruption;

@@ -4,8 +4,9 @@
  */
 import type { Ctx } from '../../context.js';
 import type { VolumeRecords } from '../../volumes/records/volume-records.js';
+import { describeChanges } from './agreed-paths.js';
 import { ownerOf, type ProjectRecord, type ProjectRecords, volumesOf } from './hosts/records.js';
-import { type Gap, gapOf, isLeftBehind } from './places/place.js';
+import { type ProjectFinding, gapOf, isLeftBehind } from './places/place.js';
 import type { Place } from './places/shapes.js';
 
 /** What a later service, such as backups, promises for projects. */
@@ -31,9 +32,9 @@ export interface ExtensionReport {
   readonly isPromised: boolean;
   /** Lines for `project inspect`. */
   readonly facts: readonly (readonly [name: string, value: string])[];
-  readonly gaps: readonly Gap[];
+  readonly gaps: readonly ProjectFinding[];
   /** Its other problems, such as a run that has failed. */
-  readonly problems: readonly Gap[];
+  readonly problems: readonly ProjectFinding[];
 }
 
 /** One project of any host, for `status`. */
@@ -52,8 +53,8 @@ export interface ProjectReport {
   /** The keys of the places whose data a rollback does not restore. */
   readonly placesWithoutUndo: readonly string[];
   readonly isPromised: boolean;
-  readonly gaps: readonly Gap[];
-  readonly problems: readonly Gap[];
+  readonly gaps: readonly ProjectFinding[];
+  readonly problems: readonly ProjectFinding[];
 }
 
 export interface ReportDeps {
@@ -126,12 +127,16 @@ export class ProjectReports {
       ...known,
       isPromised,
       gaps: isPromised ? [...formerPlacesInUse(record), ...gaps] : [],
-      problems: [...skippedSnapshot(record), ...reports.flatMap(({ problems }) => problems)],
+      problems: [
+        ...(isPromised ? changedPathsOf(record) : []),
+        ...skippedSnapshot(record),
+        ...reports.flatMap(({ problems }) => problems),
+      ],
     };
   }
 
   /** A volume keeps the label of the project that has created it, also after that one was renamed. */
-  #borrowedGaps({ name, places }: ProjectRecord): Gap[] {
+  #borrowedGaps({ name, places }: ProjectRecord): ProjectFinding[] {
     const isKept = ({ source }: Place) =>
       this.known().some((other) => other.protection !== undefined && volumesOf(other).includes(source)) ||
       this.extensions.some((extension) => extension.keepsVolume?.(source) === true);
@@ -143,7 +148,10 @@ export class ProjectReports {
       }));
   }
 
-  #problemsOfCopy({ hasContainers, name, node, protection }: ProjectRecord, owner: ProjectRecord): Gap[] {
+  #problemsOfCopy(
+    { hasContainers, name, node, protection }: ProjectRecord,
+    owner: ProjectRecord,
+  ): ProjectFinding[] {
     const { records } = this.#deps;
     const [here, there] = [records.nodeName(node), records.nodeName(owner.node)];
     const stray = {
@@ -159,7 +167,7 @@ export class ProjectReports {
 }
 
 /** Notices a start without the override file. */
-function formerPlacesInUse({ name, places, protection }: ProjectRecord): Gap[] {
+function formerPlacesInUse({ name, places, protection }: ProjectRecord): ProjectFinding[] {
   const { conversions = [], override = '' } = protection ?? {};
   return conversions.flatMap(({ from, mounts, source, volume }) => {
     const isAtFormerTarget = ({ service, target }: (typeof mounts)[number]) =>
@@ -178,7 +186,13 @@ function formerPlacesInUse({ name, places, protection }: ProjectRecord): Gap[] {
   });
 }
 
-function skippedSnapshot({ name, protection, snapshotSkip }: ProjectRecord): Gap[] {
+function changedPathsOf({ changedPaths, name }: ProjectRecord): ProjectFinding[] {
+  if (changedPaths === undefined) return [];
+  const { todo, what } = describeChanges(name, changedPaths);
+  return [{ what: `its rollbacks and the backups of its files have stopped, because ${what}`, todo }];
+}
+
+function skippedSnapshot({ name, protection, snapshotSkip }: ProjectRecord): ProjectFinding[] {
   if (protection === undefined || snapshotSkip === undefined) return [];
   return [
     {

@@ -6,10 +6,12 @@
  * - It reads no file of any other project, because any host can ask for the backup of a project.
  * - The protection of a project follows its volumes to another host, if that has CLUSTER_API=on. Otherwise
  *   no record gives a project a protection, or changes it.
- * - While no container is created or removed, it reads only from memory.
+ * - While no container is created or removed, it reads no file, and does not ask the engine.
  */
 import { randomBytes } from 'node:crypto';
+import { isDeepStrictEqual } from 'node:util';
 import type { Ctx } from '../../context.js';
+import type { UserDisk } from '../../dataplane/user-files/disk.js';
 import { projectFilter } from '../../docker/client.js';
 import { labelsOf, PROJECT_LABEL } from '../../docker/container-labels.js';
 import { pluginVolumesOf } from '../../docker/containers.js';
@@ -18,6 +20,7 @@ import type { SavedContainer } from '../../docker/saved-container.js';
 import { asText } from '../../lib/json.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { WorkQueue } from '../../lib/work-queue.js';
+import { findChanges, pathsOf, type RealPaths, realPathsOfFiles, resolvePaths } from './agreed-paths.js';
 import type { ProjectHostDeps } from './host-deps.js';
 import type { Definitions } from './definition/definitions.js';
 import {
@@ -35,12 +38,13 @@ import { inDirectory } from './places/conversions.js';
 import { isBackedUpInPlace } from './places/place.js';
 import { placesOf, type ServiceLabels } from './places/places.js';
 import type { Scan, Scanner } from './places/scan.js';
-import type { Place, ProjectState } from './places/shapes.js';
+import { type PathChange, type Place, type ProjectState, projectStateShape } from './places/shapes.js';
 import type { Project } from './project.js';
 
 export interface TrackerDeps extends ProjectHostDeps {
   readonly definitions: Definitions;
   readonly projectRecords: ProjectRecords;
+  readonly disk: UserDisk;
   readonly scan: Scanner;
   /** The setting CLUSTER_API of this host. */
   readonly sharesEngine: boolean;
@@ -56,6 +60,10 @@ export interface InspectOptions {
   readonly isPreview?: boolean;
   /** Also looks into its directories and local volumes, in a job. */
   readonly scans?: boolean;
+  /** Returns it with its files as they are now, and the places that follow from these. */
+  readonly readsFiles?: boolean;
+  /** Changes that root has seen, and accepts. They count only if these are still all changes. */
+  readonly accepted?: readonly PathChange[];
 }
 
 /** Has the paths in a container whose data is left out, with commas between them. */
@@ -65,6 +73,8 @@ const STOP_LABEL = 'docker-volume-backup.stop-during-backup';
 const ALL = '*';
 /** Compose creates the containers of a project within a moment. */
 const DEBOUNCE_MS = 1500;
+/** A container can make many links with long targets, and all projects of a host share one record. */
+const MAX_RECORDED_CHANGES = 5;
 
 export class ProjectTracker {
   readonly #deps: TrackerDeps;
@@ -74,6 +84,8 @@ export class ProjectTracker {
   readonly #published = new Set<string>();
   /** By project: what its state file has. Schedules ask each minute, and read only memory. */
   readonly #states = new Map<string, ProjectState>();
+  /** By project: where its paths led at its last inspection. */
+  readonly #lastPaths = new Map<string, RealPaths>();
   readonly #listeners: ((project: string) => void)[] = [];
 
   constructor(life: Ctx, deps: TrackerDeps) {
@@ -118,6 +130,14 @@ export class ProjectTracker {
     for (const record of own)
       if (this.#hasLeft(record) || this.#predecessorOf(record) || this.#hasLostVolume(record))
         this.#queue.add(record.name);
+  }
+
+  /** Inspects the projects with a path that leads elsewhere than before. Docker has no event for that. */
+  async checkPaths(): Promise<void> {
+    for (const [project, last] of this.#lastPaths) {
+      const found = await resolvePaths(this.#deps.disk, Object.keys(last));
+      if (!isDeepStrictEqual(found, last)) this.#queue.add(project);
+    }
   }
 
   /**
@@ -186,35 +206,76 @@ export class ProjectTracker {
     for (const name of [...names, ...(await files.projects())].filter(isProjectName)) this.#queue.add(name);
   }
 
-  async #inspect(
-    ctx: Ctx,
-    project: string,
-    { isNamed = false, isPreview = false, scans }: InspectOptions,
-  ): Promise<Project | null> {
+  async #inspect(ctx: Ctx, name: string, options: InspectOptions): Promise<Project | null> {
     const { definitions, engine, node } = this.#deps;
-    const stored = await this.#readState(project);
-    const isFollowed = stored !== null || (isNamed && !isPreview) || (await this.#mountsVolume(ctx, project));
-    const definition = isFollowed || isNamed ? await definitions.capture(ctx, project) : null;
-    if (definition === null) return this.#withdraw(ctx, project).then(() => null);
+    const { isNamed = false, isPreview = false } = options;
+    const stored = await this.#readState(name);
+    const isFollowed = stored !== null || (isNamed && !isPreview) || (await this.#mountsVolume(ctx, name));
+    const definition = isFollowed || isNamed ? await definitions.capture(ctx, name) : null;
+    if (definition === null) return this.#withdraw(ctx, name).then(() => null);
+
+    // The project may have changed its host, or its directory.
     let state = stored ?? newState();
     let places = await this.placesOf(ctx, definition, state);
-    const hasContainers = (await engine.labeledContainers(ctx, project)).length > 0;
-    const record = { ...summaryOf(project, state, places), hasContainers, node };
-    if (this.#hasLeft(record)) return this.#forget(ctx, project).then(() => null);
+    const hasContainers = (await engine.labeledContainers(ctx, name)).length > 0;
+    const record = { ...summaryOf(name, state, places), hasContainers, node };
+    if (this.#hasLeft(record)) return this.#forget(ctx, name).then(() => null);
     const predecessor = this.#predecessorOf(record);
     if (predecessor) state = succeeding(predecessor, state);
     const { directory } = definition.deployment.source;
     if (state.protection && directory !== '')
       state = { ...state, protection: inDirectory(state.protection, directory) };
-    const found = scans ? await this.#scan(ctx, places) : new Map<string, Scan>();
-    if (scans) state = { ...state, databases: databasesOf(found) };
+
+    const scans = options.scans ? await this.#scan(ctx, places) : new Map<string, Scan>();
+    if (options.scans) state = { ...state, databases: databasesOf(scans) };
     places = await this.placesOf(ctx, definition, state);
-    if (!isFollowed) return { definition, state, places, scans: found };
-    if (JSON.stringify(state) !== JSON.stringify(stored)) await this.#saveState(project, state);
+    const deployed = { definition, state, places, scans };
+
+    // A change can be in a file that the user has edited, so only a new reading shows its end.
+    const present =
+      options.readsFiles || state.changedPaths ? await this.#withPresentFiles(ctx, deployed) : null;
+    const project = options.readsFiles && present ? present : deployed;
+    if (!isFollowed) return project;
+    state = await this.#comparePaths(deployed, present, options.accepted);
+
+    if (JSON.stringify(projectStateShape.parse(state)) !== JSON.stringify(stored))
+      await this.#saveState(name, state);
     const isInUse = hasContainers || state.protection !== undefined || ownVolumeNames(definition).length > 0;
-    if (isInUse) await this.#publish(ctx, { ...summaryOf(project, state, places), hasContainers });
-    else await this.#withdraw(ctx, project);
-    return { definition, state, places, scans: found };
+    if (isInUse) await this.#publish(ctx, { ...summaryOf(name, state, places), hasContainers });
+    else await this.#withdraw(ctx, name);
+    return { ...project, state };
+  }
+
+  async #withPresentFiles(ctx: Ctx, project: Project): Promise<Project> {
+    const definition = await this.#deps.definitions.withPresentFiles(ctx, project.definition);
+    return { ...project, definition, places: await this.placesOf(ctx, definition, project.state) };
+  }
+
+  /** Returns the state with the paths that are new in the stored definition, and with all changes. */
+  async #comparePaths(
+    deployed: Project,
+    present: Project | null,
+    accepted: readonly PathChange[] = [],
+  ): Promise<ProjectState> {
+    const { disk, node } = this.#deps;
+    const { definition } = deployed;
+    const ofDeployed = await resolvePaths(disk, pathsOf(deployed, node));
+    const edited = present ? pathsOf(present, node).filter((one) => !(one in ofDeployed)) : [];
+    const resolved = { ...ofDeployed, ...(await resolvePaths(disk, edited)) };
+    this.#lastPaths.set(definition.project, resolved);
+
+    const state = { ...deployed.state, realPaths: { ...ofDeployed, ...deployed.state.realPaths } };
+    const found = { ...resolved, ...(present && realPathsOfFiles(present.definition, node)) };
+    const changes = findChanges({ definition, state }, found);
+    if (changes.length === 0) return { ...state, changedPaths: undefined };
+    if (!isDeepStrictEqual(changes, accepted)) return { ...state, changedPaths: changes };
+    // Only what was compared is accepted, and a reading can differ from the walk before it.
+    const agreed = Object.entries(found).filter(([one]) => one in resolved);
+    return {
+      ...state,
+      realPaths: { ...state.realPaths, ...Object.fromEntries(agreed) },
+      changedPaths: undefined,
+    };
   }
 
   async #readState(project: string): Promise<ProjectState | null> {
@@ -288,6 +349,7 @@ export class ProjectTracker {
 
   async #withdraw(ctx: Ctx, project: string): Promise<void> {
     const { node, projectRecords } = this.#deps;
+    this.#lastPaths.delete(project);
     const isRecorded = projectRecords.known().some((one) => one.node === node && one.name === project);
     if (isRecorded || this.#published.has(project))
       await projectRecords.change(ctx, project, () => undefined);
@@ -334,8 +396,9 @@ function summaryOf(
   places: readonly Place[],
 ): Omit<ProjectSummary, 'hasContainers'> {
   const { generation, id, lineage, protection, snapshotSkip } = state;
+  const changedPaths = state.changedPaths?.slice(0, MAX_RECORDED_CHANGES);
   const withData = places.filter(({ kind }) => !['definition', 'read-only', 'no data'].includes(kind));
-  return { name, id, lineage, generation, protection, snapshotSkip, places: withData };
+  return { name, id, lineage, generation, protection, snapshotSkip, changedPaths, places: withData };
 }
 
 function databasesOf(scans: ReadonlyMap<string, Scan>): ProjectState['databases'] {

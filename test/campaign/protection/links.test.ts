@@ -2,6 +2,7 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { Application, idleService, startApplicationHost } from '../../support/applications.js';
 import { whyNoConda } from '../../support/conda.js';
+import { waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
 
 const MARKER = '/var/lib/marker';
@@ -36,7 +37,8 @@ describe.skipIf(whyNoConda !== null)('the links of a container', () => {
       `cd /config; mkdir -p a/b/c/d/e a${MARKER}; echo B=container >a${MARKER}/crontab
       ln -s a/b/c/d/e deep; ln -sf deep/../../../..${MARKER}/crontab app.env`,
     );
-    await wiki.run('docker compose up -d; docker openebs snapshot create -p wiki good --yes');
+    await wiki.run(`docker compose up -d; docker openebs project accept wiki --yes
+      docker openebs snapshot create -p wiki good --yes`);
     await wiki.inside('app', `ln -sf ${MARKER}/crontab /config/app.env`);
 
     const refused = await wiki.try('docker openebs snapshot rollback -p wiki --at good --yes');
@@ -69,7 +71,7 @@ describe.skipIf(whyNoConda !== null)('the links of a container', () => {
 
     const backup = await media.try('docker openebs backup create --project media --repo nas --yes');
     expect(backup, backup.stdout).toMatchObject({ code: 1 });
-    expect(backup.stdout).toContain('symbolic link /srv/media/media/downloads');
+    expect(backup.stdout).toContain(`/srv/media/media/downloads now leads to ${MARKER}`);
 
     // The link outlasts its container.
     await media.run('docker compose down');
@@ -78,6 +80,25 @@ describe.skipIf(whyNoConda !== null)('the links of a container', () => {
     expect(await media.run(`ls -d ${MARKER}* ${MARKER}/*; find . -name crontab`)).toBe(
       `${MARKER}\n${MARKER}/crontab`,
     );
+  }, 600_000);
+
+  it('are not the only ones that stop a backup: status reports a new link of root, until root accepts it', async () => {
+    const album = new Application(host, 'album');
+    const app = confined({ volumes: ['./photos:/photos'] });
+    await album.write({ 'compose.yaml': { services: { app } }, 'photos/one': 'photo' });
+    await album.run(`docker compose up -d; mkdir /srv/albums
+      echo password-of-the-test | docker openebs backup repo add albums /srv/albums --password-file - --create
+      docker openebs project protect album --keep photos -o backup=none --yes
+      mv photos /srv/photos; ln -s /srv/photos photos`);
+    const status = async () => (await album.try('docker openebs status')).stdout;
+    await waitFor('the status names the path', async () =>
+      (await status()).includes('/srv/album/photos now leads to /srv/photos'),
+    );
+    const backUp = 'docker openebs backup create --project album --repo albums --yes';
+    expect(await album.try(backUp)).toMatchObject({ code: 1 });
+    const [remedy] = /docker openebs project accept album/.exec(await status())!;
+    await album.run(`${remedy} --yes; ${backUp}`);
+    expect(await status()).not.toContain('/srv/photos');
   }, 600_000);
 
   it('lead no copy of unprotect to a directory of the host', async () => {

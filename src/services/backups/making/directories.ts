@@ -12,8 +12,10 @@ import { isWithin } from '../../../lib/paths.js';
 import { plain } from '../../../lib/text.js';
 import { observeContainers } from '../../projects/observation.js';
 import { UntrustedLinkError } from '../../../dataplane/user-files/open-path.js';
+import { rejectChangedPaths } from '../../projects/agreed-paths.js';
 import { describePlace } from '../../projects/places/place.js';
 import { jobMountOf } from '../../projects/places/scan.js';
+import type { Project } from '../../projects/project.js';
 import { type Backup, type BackupIdentity, DATA_PATH, DIRECTORY_FILE, type SavedPlace } from '../format.js';
 import { parseLocation } from '../restic/location.js';
 import type { OnProgress, Repository } from '../restic/restic.js';
@@ -76,6 +78,7 @@ export interface DirectoryUpload {
   readonly repository: Repository;
   readonly identity: BackupIdentity;
   readonly place: DirectoryPlace;
+  readonly project: Project;
   /** All places of the project. */
   readonly places: readonly SavedPlace[];
   readonly onProgress: OnProgress;
@@ -94,14 +97,15 @@ export async function uploadDirectory(ctx: Ctx, deps: MakingDeps, upload: Direct
   const content = `${JSON.stringify({ schema: 1, project: identity.project, source }, null, 2)}\n`;
   try {
     const target = isFile ? path.join(DATA_PATH, path.basename(source)) : DATA_PATH;
-    return await deps.disk.withMount(ctx, jobMountOf(place, target), async (mount) =>
-      deps.restic.backup(ctx, repository, {
+    return await deps.disk.withMount(ctx, jobMountOf(place, target), async (mount) => {
+      if (!mount.isVolume) rejectChangedPaths(upload.project, { [source]: mount.source });
+      return deps.restic.backup(ctx, repository, {
         identity,
         live: { mount, excludes: await excludesOf(ctx, deps, upload, mount.source) },
         files: [{ path: DIRECTORY_FILE, content }],
         onProgress,
-      }),
-    );
+      });
+    });
   } catch (reason) {
     throw reason instanceof MissingSourceError ? gone : reason;
   }

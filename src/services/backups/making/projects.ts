@@ -3,6 +3,7 @@ import { createHash } from 'node:crypto';
 import path from 'node:path';
 import type { Ctx } from '../../../context.js';
 import { PROJECT_LABEL } from '../../../docker/container-labels.js';
+import { rejectChangedPaths } from '../../projects/agreed-paths.js';
 import { withCopiedFiles } from '../../projects/draft.js';
 import { volumesOf } from '../../projects/hosts/records.js';
 import { notesOnDefinition } from '../../projects/inspection.js';
@@ -76,14 +77,13 @@ export async function projectOfVolume(
 
 /** Reads the definition of a project, with its files as they are now, and finds its places. */
 export async function readProject(ctx: Ctx, deps: MakingDeps, name: string): Promise<ReadProject> {
-  const { definitions, node, records, sharesEngine, tracker } = deps;
+  const { node, records, sharesEngine, tracker } = deps;
   const host = records.nodeName(node);
   // With CLUSTER_API=on, root on any host is root here.
-  const found = await tracker.inspect(ctx, name, { isNamed: sharesEngine, scans: true });
+  const found = await tracker.inspect(ctx, name, { isNamed: sharesEngine, scans: true, readsFiles: true });
   if (found === null) return withoutFiles(name, host, ownVolumeNames(await observeProject(ctx, deps, name)));
-  const { scans, state } = found;
-  const definition = await definitions.withPresentFiles(ctx, found.definition);
-  const places = await tracker.placesOf(ctx, definition, state);
+  rejectChangedPaths(found);
+  const { definition, places, scans, state } = found;
   const { deployment, networks, volumes } = definition;
   const { contents, files, images, source } = deployment;
   const saved = places.map((place): SavedPlace => {
@@ -118,7 +118,7 @@ export async function readProject(ctx: Ctx, deps: MakingDeps, name: string): Pro
       lineage: state.lineage,
       protection: state.protection,
     },
-    inspected: { ...found, definition, places },
+    inspected: found,
     unreadFiles: [
       ...files.filter(({ copy }) => copy === null),
       ...(contents?.lacking ?? []).filter(({ isUntrusted }) => !isUntrusted),

@@ -376,7 +376,8 @@ export class BackupRun {
     series?: SeriesPosition | null,
   ): Promise<Backup[]> {
     const { backup: name } = place;
-    const { id: source, lineage = '' } = inspected?.state ?? {};
+    if (inspected === null) return [];
+    const { id: source, lineage } = inspected.state;
     const identity = {
       ...({ type: 'directory', name, lineage, source, run: this.id, kind: this.#kind } as const),
       ...series,
@@ -392,6 +393,7 @@ export class BackupRun {
         repository,
         identity: { ...identity, upload: await this.#openUpload.begin() },
         place,
+        project: inspected,
         places: description.places ?? [],
         onProgress,
       });

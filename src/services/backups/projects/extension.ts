@@ -3,7 +3,7 @@ import { AppError } from '../../../errors.js';
 import { few, quote } from '../../../lib/text.js';
 import { formatSchedule, periods, scheduleSyntax } from '../../../lib/time-schedule.js';
 import type { ProjectRecord } from '../../projects/hosts/records.js';
-import { type Gap, isBackedUpInPlace } from '../../projects/places/place.js';
+import { type ProjectFinding, isBackedUpInPlace } from '../../projects/places/place.js';
 import type { ExtensionReport, ProjectExtension } from '../../projects/reports.js';
 import { describeLast, isOverdue } from '../backup-health.js';
 import { type BackupPlan, backupPlanOf, checkRepositoryOption } from '../backup-plan.js';
@@ -87,7 +87,7 @@ function reportOn({ records, summaries }: ExtensionDeps, project: ProjectRecord)
 }
 
 /** `backup=none` is the user's answer, so it is no gap. */
-function volumesWithoutSchedule(records: PlanRecords, { name, places }: ProjectRecord): Gap[] {
+function volumesWithoutSchedule(records: PlanRecords, { name, places }: ProjectRecord): ProjectFinding[] {
   return places.flatMap(({ isLeftOut, kind, source }) => {
     const volume = kind === 'volume' && !isLeftOut ? records.readableVolume(source) : null;
     if (volume === null || backupFields.of(volume).backupSchedule === 'none') return [];
@@ -104,7 +104,7 @@ function backupProblems(
   project: ProjectRecord,
   plan: BackupPlan,
   summary: ProjectBackupSummary,
-): Gap[] {
+): ProjectFinding[] {
   const { name, places, protection } = project;
   const { drops = [], failure, last } = summary;
   const create = `docker openebs backup create --project ${name}`;
@@ -142,7 +142,11 @@ function startOf({ cache }: PlanRecords, { since }: BackupPlan): string {
   return first > since ? first : since;
 }
 
-function rehearsalProblems({ name }: ProjectRecord, plan: BackupPlan, summary: ProjectBackupSummary): Gap[] {
+function rehearsalProblems(
+  { name }: ProjectRecord,
+  plan: BackupPlan,
+  summary: ProjectBackupSummary,
+): ProjectFinding[] {
   const { last, rehearsal, rehearsalFailure: failure } = summary;
   const verify = `docker openebs backup verify --project ${name}`;
   if (failure)

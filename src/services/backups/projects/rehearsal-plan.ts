@@ -14,6 +14,7 @@ import type { ContainerSpec } from '../../../docker/shapes.js';
 import { AppError } from '../../../errors.js';
 import { plain } from '../../../lib/text.js';
 import type { KnownVolumes } from '../../../volumes/records/known-volumes.js';
+import { rejectChangedPaths } from '../../projects/agreed-paths.js';
 import type { ManifestFiles } from '../../projects/manifest-files.js';
 import { isBackedUpInPlace } from '../../projects/places/place.js';
 import type { Place } from '../../projects/places/shapes.js';
@@ -67,6 +68,7 @@ export async function findOwnProject(
 /** @throws `not_found` if the repository lacks a backup that the project needs; RepositoryError */
 export async function planRehearsal(ctx: Ctx, deps: PlanDeps, request: PlanRequest): Promise<RehearsalPlan> {
   const { own, project, repository } = request;
+  if (own) rejectChangedPaths(own);
   const chosen = await chooseLastBackups(ctx, deps, request);
   const [backup] = chosen.projects;
   const description =

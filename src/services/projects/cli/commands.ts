@@ -91,6 +91,17 @@ export const projectCommands: readonly Command[] = [
     load: async () => (await import('./inspect.js')).inspectProject,
   },
   withOptions({
+    name: 'project accept',
+    summary: 'Accept that the paths of a project lead elsewhere now',
+    examples: ['project accept shop'],
+    details:
+      'If a symbolic link changes where a file or a directory of a project is, the plugin stops reading and writing its files.\n' +
+      'This command shows each change, and asks. Accept only what you have changed yourself.',
+    arguments: [{ type: projectName }],
+    options: { yes: flag('Do not ask', 'y') },
+    load: async () => (await import('./accept.js')).acceptPaths,
+  }),
+  withOptions({
     name: 'project move',
     summary: 'Move a Compose project to another host',
     examples: ['project move shop web2'],

@@ -3,7 +3,7 @@ import type { Run } from '../../../cli/command.js';
 import { facts, table } from '../../../cli/output/table.js';
 import { few } from '../../../lib/text.js';
 import type { ProjectInspection } from '../inspection.js';
-import { describePlace, type Gap, gapOf } from '../places/place.js';
+import { describePlace, type ProjectFinding, gapOf } from '../places/place.js';
 import type { Place } from '../places/shapes.js';
 import { openProject } from './open-project.js';
 import { CHANGE_TIMEOUT_MS } from './snapshots.js';
@@ -36,7 +36,7 @@ export function describeProject(inspection: ProjectInspection): string {
 export function notesOnProject({ gaps, name, notes, problems, protection }: ProjectInspection): string[] {
   const linesOf =
     (label: string) =>
-    ({ todo, what }: Gap) => [`${label}: ${what}`, `  to do: ${todo}`];
+    ({ todo, what }: ProjectFinding) => [`${label}: ${what}`, `  to do: ${todo}`];
   return [
     ...gaps.flatMap(linesOf('gap')),
     ...problems.flatMap(linesOf('problem')),

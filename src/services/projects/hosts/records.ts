@@ -18,7 +18,7 @@ export const clusterExtension: ClusterExtension = {
   keysOfHost: (node) => [`${PREFIX}${node}`],
 };
 
-const summaryShape = projectStateShape.omit({ databases: true }).extend({
+const summaryShape = projectStateShape.omit({ databases: true, realPaths: true }).extend({
   name: z.string().refine(isProjectName),
   hasContainers: z.boolean(),
   /** Only those that can have data. */

@@ -28,15 +28,15 @@ export function describePlace({ key, kind, source }: Place): string {
   return key === source ? `volume ${source}` : `the anonymous volume of ${key}`;
 }
 
-/** Data that was promised protection, and has none. */
-export interface Gap {
+/** A gap, or another problem of a project. */
+export interface ProjectFinding {
   /** Completes a message that starts with "project shop: ". */
   readonly what: string;
   readonly todo: string;
 }
 
 /** Returns what keeps a backup from bringing this place back; null if nothing does. */
-export function gapOf(project: string, place: Place): Gap | null {
+export function gapOf(project: string, place: Place): ProjectFinding | null {
   const { database, isLeftOut, key, kind, reason = '', stopsForBackup } = place;
   const protect = `docker openebs project protect ${project}`;
   const accept = `To leave it out: ${protect} --exclude ${forShell(key)}`;

@@ -90,6 +90,16 @@ export const protectionShape = z.object({
 /** What the user has asked for with `project protect`. */
 export type Protection = z.infer<typeof protectionShape>;
 
+export const pathChangeShape = z.object({
+  path: z.string(),
+  /** The real path to which root has agreed; null if the path is new. */
+  agreed: z.string().nullable(),
+  /** Its real path now. */
+  now: z.string(),
+});
+/** A file or a place that is not where root has agreed to. */
+export type PathChange = z.infer<typeof pathChangeShape>;
+
 const hexId = z.string().regex(/^[0-9a-f]{32}$/);
 
 export const projectStateShape = z.object({
@@ -102,6 +112,10 @@ export const projectStateShape = z.object({
   /** Counts how often the project has changed its host. The highest number marks its newest protection. */
   generation: z.int().positive().optional(),
   protection: protectionShape.optional(),
+  /** A path -> the real path to which root has agreed (agreed-paths.ts). They never leave this host. */
+  realPaths: z.record(z.string(), z.string()).optional(),
+  /** Where reality differs from these, as of the last inspection. Never empty. */
+  changedPaths: z.array(pathChangeShape).optional(),
   /** The source of a place -> a file that shows that it has a database, as of the last scan. */
   databases: z.record(z.string(), z.string()),
   /** When (RFC 3339) and why the last scheduled snapshot was not taken. */

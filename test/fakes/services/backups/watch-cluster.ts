@@ -36,6 +36,7 @@ import { UndoCluster } from '../snapshots/undo-cluster.js';
 import { ctx, type Extensions } from '../../volume-host.js';
 import { volumeExtension } from '../../../../src/services/backups/volume-extension.js';
 import { clusterExtension } from '../../../../src/services/backups/records.js';
+import type { PathChange } from '../../../../src/services/projects/places/shapes.js';
 
 /** By the name of a service. */
 export type Specs = Readonly<Record<string, ContainerSpec>>;
@@ -84,7 +85,11 @@ export class WatchCluster extends UndoCluster {
   }
 
   /** Gives host one the project `shop`. Its services have these specs, and the volume `db`. */
-  defineProject(specs: Specs, { files = [], places = [] }: ProjectParts = {}): void {
+  defineProject(
+    specs: Specs,
+    { files = [], places = [] }: ProjectParts = {},
+    changedPaths?: PathChange[],
+  ): void {
     const deployment = { ...configurationWith(files), images: [] };
     this.#project = {
       definition: {
@@ -94,7 +99,7 @@ export class WatchCluster extends UndoCluster {
         volumes: [],
         deployment,
       },
-      state: { id: 'shop', lineage: 'shop', databases: {} },
+      state: { id: 'shop', lineage: 'shop', databases: {}, changedPaths },
       places: [placeOf('volume', 'db'), ...places],
       scans: new Map(),
     };

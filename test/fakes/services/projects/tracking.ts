@@ -63,6 +63,7 @@ export function createTracking(ctx: Ctx, host: TrackedHost): Tracking {
       definitions,
       projectRecords,
       sharesEngine,
+      disk,
       scan: (_ctx, places) =>
         Promise.resolve(
           new Map(

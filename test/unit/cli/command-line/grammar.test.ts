@@ -19,7 +19,7 @@ const DOCKER_VERBS = [
 ];
 /** Think twice before you add one. */
 const OWN_VERBS =
-  `add ca cancel default down drain explain failover forget label move protect recover release repair resize
+  `accept add ca cancel default down drain explain failover forget label move protect recover release repair resize
   restore rollback state-backup test unprotect verify voters`.split(/\s+/);
 
 const withVerb = (verb: string) => commands.filter(({ name }) => name.endsWith(` ${verb}`));

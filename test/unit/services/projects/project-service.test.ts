@@ -143,6 +143,16 @@ const fillPool = () => {
 };
 
 describe('a rollback', () => {
+  it('does not begin while a path leads elsewhere than root has agreed', async () => {
+    shop.disk.files.set('/srv/shop/compose.yaml', 'services: { db: {}, web: {} }');
+    await shop.tracking.tracker.inspect(ctx, 'shop', { isNamed: true });
+    await succeeded(beginSnapshot('good'));
+    shop.disk.links.set('/srv/shop', '/srv/other');
+    await expect(beginRollback('good', first)).rejects.toThrow('project accept shop');
+    shop.disk.links.clear();
+    await succeeded(beginRollback('good', first));
+  });
+
   it('brings back data, pruned images, tags, services and networks, and can be undone', async () => {
     shop.engine.containers.get('shop-mail')!.isRunning = false;
     const before = stateOf();

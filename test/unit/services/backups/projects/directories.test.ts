@@ -1,8 +1,9 @@
 /** The directories of a project in its backups. Host one has the project `shop`, with the volume `db`. */
-import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { afterEach, beforeEach, expect, it, onTestFinished, vi } from 'vitest';
 import { PROJECT_LABEL } from '../../../../../src/docker/container-labels.js';
 import { RepositoryError } from '../../../../../src/services/backups/restic/restic.js';
 import { UntrustedLinkError } from '../../../../../src/dataplane/user-files/open-path.js';
+import { WorkQueue } from '../../../../../src/lib/work-queue.js';
 import type { Protection } from '../../../../../src/services/projects/places/shapes.js';
 import { BackupCluster } from '../../../../fakes/services/backups/backup-cluster.js';
 import { fakeRepository, recordRepository } from '../../../../fakes/services/backups/restic.js';
@@ -110,6 +111,38 @@ it('fails if a pipe has taken the place of a directory, until the user accepts t
   await cluster.backUp('shop', { type: 'project', allowsMissingFiles: true });
   await cluster.backUp('shop', { type: 'project' });
   expect([daysOf(cluster, 'directory').length, daysOf(cluster, 'project').length]).toEqual([1, 3]);
+});
+
+it.each([LIBRARY, '/srv/shop/compose.yml'])(
+  'saves only the volume while %s leads elsewhere, and each host says why',
+  async (path) => {
+    const cluster = await start({ backup: 'daily:2' });
+    await protect(cluster);
+    const { tracker } = cluster.trackings.get('one')!;
+    const queued = vi.spyOn(WorkQueue.prototype, 'add');
+    onTestFinished(() => {
+      queued.mockRestore();
+    });
+    await tracker.checkPaths();
+    expect(queued).not.toHaveBeenCalledWith('shop');
+    cluster.disk.links.set(path, '/mnt/other');
+    await tracker.checkPaths();
+    expect(queued).toHaveBeenCalledWith('shop');
+    await tracker.inspect(ctx, 'shop');
+    await expectReported(cluster, `${path} now leads to /mnt/other`);
+    await expect(cluster.backUp('shop', { type: 'project' })).rejects.toThrow('project accept shop');
+    expect(cluster.restic.stored.map(({ backup }) => backup.type)).toEqual(['volume']);
+  },
+);
+
+it('does not read a directory whose link has changed during the backup', async () => {
+  const cluster = await start({});
+  cluster.restic.directories.set('/mnt/other', { '/content': 'secret' });
+  cluster.restic.before = (method) => {
+    if (method === 'backup') cluster.disk.links.set(LIBRARY, '/mnt/other');
+  };
+  await expect(cluster.backUp('shop', { type: 'project' })).rejects.toThrow('project accept shop');
+  expect(daysOf(cluster, 'directory')).toEqual([]);
 });
 
 it('reports a database that it reads while it runs, on each host and in a notification', async () => {

@@ -69,6 +69,14 @@ const jobFilesOf = ({ jobs }: WatchCluster) =>
   jobs.flatMap(({ files = [] }) => files).map(({ content, path }) => `${path}: ${String(content)}`);
 
 describe('a project of this host', () => {
+  it('starts nothing while a path leads elsewhere than root has agreed', async () => {
+    const { cluster, started } = await start();
+    cluster.defineProject({ web: {} }, {}, [{ path: '/srv/shop', agreed: '/srv/shop', now: '/etc' }]);
+    await cluster.backUpProject({ web: {} });
+    expect((await rehearse(cluster)).error).toContain('project accept shop');
+    expect(started).toEqual([]);
+  });
+
   it('runs its own containers and read-only files, whatever the backup says', async () => {
     const { cluster, started } = await start();
     const script = '/srv/shop/start.sh';

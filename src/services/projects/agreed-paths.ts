@@ -1,0 +1,115 @@
+/**
+ * Compares the paths of a project with the real paths to which root has agreed.
+ *
+ * Root agrees to a path by creating containers with it: the host notes where it leads when the stored
+ * definition first has it. After that, only `project accept` changes the entry. A later `compose up` does
+ * not, because an updater can run it.
+ */
+import path from 'node:path';
+import type { UserDisk } from '../../dataplane/user-files/disk.js';
+import { GUARD_PREFIX } from '../../dataplane/user-files/open-path.js';
+import type { SavedFile } from '../../dataplane/user-files/shapes.js';
+import { AppError } from '../../errors.js';
+import { isWithin } from '../../lib/paths.js';
+import { few, plain } from '../../lib/text.js';
+import type { Definition } from './manifest.js';
+import type { ProjectFinding } from './places/place.js';
+import { hasNoData } from './places/places.js';
+import type { PathChange, Place } from './places/shapes.js';
+import type { Project } from './project.js';
+
+/** A path as the project names it -> that path without symbolic links. */
+export type RealPaths = Readonly<Record<string, string>>;
+
+type Described = Pick<Project, 'definition' | 'places'>;
+
+const KINDS_WITH_PATH: readonly Place['kind'][] = ['directory', 'definition', 'project files'];
+
+/** Returns the paths of this node that snapshots, backups and standbys read for a project. */
+export function pathsOf({ definition, places }: Described, node: string): string[] {
+  const files = filesOn(node, definition).filter(({ mount }) => mount === undefined);
+  const read = places.filter(({ isLeftOut, kind }) => !isLeftOut && KINDS_WITH_PATH.includes(kind));
+  const all = [
+    ...(files.length > 0 ? [definition.deployment.source.directory] : []),
+    ...files.map((file) => file.path),
+    ...read.map(({ source }) => source),
+  ];
+  return [...new Set(all)].filter((one) => path.isAbsolute(one) && !hasNoData(one));
+}
+
+/** Returns where the files of a definition were when this node read them. */
+export function realPathsOfFiles(definition: Definition, node: string): RealPaths {
+  const { deleted = [] } = definition.deployment.contents ?? {};
+  const read = filesOn(node, definition).filter((file) => !deleted.includes(file.mount ?? file.path));
+  return Object.fromEntries(read.map((file) => [file.path, file.realPath]));
+}
+
+/** The system replaces its own files, such as the secrets in /run, at any time. */
+function filesOn(node: string, { deployment: { files, home = node } }: Definition): SavedFile[] {
+  return home === node ? files.filter((file) => file.copy !== null && !hasNoData(file.path)) : [];
+}
+
+/** Returns where paths lead now. It skips a disk that does not answer: whoever reads there notices that. */
+export async function resolvePaths(disk: UserDisk, paths: readonly string[]): Promise<RealPaths> {
+  const found: Record<string, string> = {};
+  for (const one of paths) {
+    const target = await disk.targetOf(one);
+    if (target !== null && !target.startsWith(GUARD_PREFIX)) found[one] = target;
+  }
+  return found;
+}
+
+/** Returns the paths that lead elsewhere than agreed, without those below another one that moved alike. */
+export function findChanges(project: Pick<Project, 'definition' | 'state'>, found: RealPaths): PathChange[] {
+  const changes = Object.entries(found)
+    .map(([named, now]) => ({ path: named, agreed: realPathBy(project.state.realPaths ?? {}, named), now }))
+    .filter((change) => change.agreed !== change.now && !isRenewal(project.definition, change));
+  return changes.filter((inner) => !changes.some((outer) => explains(outer, inner)));
+}
+
+/** Below a listed directory, a path has no further link. Returns null for any other path. */
+function realPathBy(realPaths: RealPaths, named: string): string | null {
+  for (let outer = named; outer !== path.dirname(outer); outer = path.dirname(outer)) {
+    const real = realPaths[outer];
+    if (real !== undefined) return path.join(real, path.relative(outer, named));
+  }
+  return null;
+}
+
+function explains(outer: PathChange, inner: PathChange): boolean {
+  return outer !== inner && realPathBy({ [outer.path]: outer.now }, inner.path) === inner.now;
+}
+
+/** Certbot points the link of a mounted certificate at a new file beside the former one. */
+function isRenewal({ deployment }: Definition, { agreed, now, path: named }: PathChange): boolean {
+  const isFile = deployment.files.some((file) => file.path === named);
+  const wasLink = agreed !== null && path.dirname(agreed) !== path.dirname(named);
+  const isBorrowed = !isWithin(named, deployment.source.directory);
+  return isFile && isBorrowed && wasLink && path.dirname(agreed) === path.dirname(now);
+}
+
+/**
+ * Stops work on a project whose paths have changed.
+ * @param opened the real paths of what the caller holds open. A link can change after an inspection
+ * @throws `conflict`
+ */
+export function rejectChangedPaths(project: Project, opened: RealPaths = {}): void {
+  const { changedPaths = findChanges(project, opened) } = project.state;
+  if (changedPaths.length === 0) return;
+  const { todo, what } = describeChanges(project.definition.project, changedPaths);
+  throw new AppError('conflict', `${what}: ${todo}`);
+}
+
+/** Says what has changed, and how to accept it. */
+export function describeChanges(project: string, changes: readonly PathChange[]): ProjectFinding {
+  const texts = changes.map(({ agreed, now, path: named }) => {
+    if (agreed === null) return `its files now name ${named}`;
+    return agreed === named
+      ? `${named} now leads to ${now}`
+      : `${named} now leads to ${now} instead of ${agreed}`;
+  });
+  return {
+    what: few(texts.map((text) => plain(text))),
+    todo: `if you have changed that, run "docker openebs project accept ${project}". Otherwise undo the change`,
+  };
+}

@@ -1,0 +1,35 @@
+/** The command with which root agrees to the changed paths of a project. */
+import { exitCodes, Failure, printLines, type Run } from '../../../cli/command.js';
+import { requireConsent } from '../../../cli/consent.js';
+import { count, plain } from '../../../lib/text.js';
+import type { PathChange } from '../places/shapes.js';
+import { openProject } from './open-project.js';
+import { CHANGE_TIMEOUT_MS } from './snapshots.js';
+
+/** Runs `project accept`. The plugin accepts only what the command has shown. */
+export const acceptPaths: Run<{ readonly yes: boolean }> = async (
+  { names: [project = ''], options },
+  context,
+) => {
+  const { admin } = await openProject(context, project);
+  const accept = async (changes: readonly PathChange[]) =>
+    (await admin.post('/v1/projects/accepted-paths', { project, changes }, CHANGE_TIMEOUT_MS)).changes;
+  const changes = await accept([]);
+  const output = { document: { project, changes }, text: `${project}\n` };
+  if (changes.length === 0) return { ...output, notes: [`no path of project ${project} has changed`] };
+
+  printLines(context, changes.flatMap(linesOf));
+  await requireConsent(context, options, {
+    question: `Let backups read and rollbacks write ${count(changes.length, 'new path')}?`,
+    outcome: 'nothing was accepted',
+  });
+  if ((await accept(changes)).length === 0) return output;
+  throw new Failure(
+    exitCodes.failed,
+    `nothing was accepted, because the paths of project ${project} have changed again: repeat the command`,
+  );
+};
+
+function linesOf({ agreed, now, path }: PathChange): string[] {
+  return [plain(path), `  was: ${plain(agreed ?? 'not in the project')}`, `  now: ${plain(now)}`];
+}
