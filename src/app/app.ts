@@ -148,11 +148,11 @@ async function startServing(ctx: Ctx, opened: Opened): Promise<Running> {
   const { node } = host.identity;
   let background: Background | null = null;
   const volumes = await buildHostVolumes(ctx, opened, () => background);
-  volumes.balloons.start(ctx);
+  volumes.deps.balloons.start(ctx);
   const trashRequests = createTrashRequests(ctx, volumes.trashService, service);
   const parts = { host, cluster, volumes, trashRequests, driver: service };
   const core = buildCore(parts);
-  volumes.trash.earlyDeletions.start(ctx, {
+  volumes.deps.trash.earlyDeletions.start(ctx, {
     events: core.events,
     notify: (caller, text) => core.notifications.send(caller, { outcome: 'warning', text }),
   });

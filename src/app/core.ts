@@ -30,55 +30,27 @@ export interface CoreParts {
 }
 
 export function buildCore({ cluster, driver, host, trashRequests, volumes }: CoreParts): Core {
-  const { config, paths } = host;
   const { deps } = volumes;
   const events = new OwnEvents();
   const snapshotChanges = new SnapshotChanges();
-  const rollbackReplicas = new RollbackReplicas({
-    node: deps.node,
-    duplicate: cluster.duplicate,
-    records: deps.records,
-    pools: deps.pools,
-    targets: deps.targets,
-    snapshotSpace: deps.snapshotSpace,
-    work: volumes.work,
-    snapshotChanges,
-    events,
-  });
+  const rollbackReplicas = new RollbackReplicas(deps, snapshotChanges, events);
   const populator = new HostPopulator({
-    node: deps.node,
-    records: deps.records,
-    liveness: deps.liveness,
-    scheduler: deps.scheduler,
-    inventory: deps.inventory,
-    link: deps.link,
-    defaults: deps.defaults,
-    placementDefaults: deps.placementDefaults,
-    extensions: deps.extensions,
-    paths,
-    pools: deps.pools,
-    targets: deps.targets,
-    fileSystems: deps.fileSystems,
-    hostPathOf: deps.hostPathOf,
-    snapshotSpace: deps.snapshotSpace,
+    ...deps,
     service: volumes.service,
-    work: volumes.work,
     operations: cluster.operations,
     replicas: rollbackReplicas,
     snapshotChanges,
   });
   return {
-    node: host.identity.node,
+    ...deps,
     clusterId: host.identity.cluster,
-    config,
-    paths,
-    engine: host.engine,
+    config: host.config,
     jobs: host.jobs,
     roles: host.roles,
     disks: createDiskWatch(host),
     userDisk: new HostDisk({
       files: new HostFiles(host.engine, 'openebs-project-files'),
-      findRoot: () => findHostRoot(paths.view),
+      findRoot: () => findHostRoot(host.paths.view),
       findWritable: (ctx) => findWritableMounts(ctx, host.engine),
     }),
     events,
@@ -86,19 +58,9 @@ export function buildCore({ cluster, driver, host, trashRequests, volumes }: Cor
     state: cluster.state,
     ownState: cluster.ownState,
     cache: cluster.cache,
-    records: cluster.records,
     operations: cluster.operations,
-    users: new VolumeUsers({
-      records: cluster.records,
-      liveness: cluster.liveness,
-      link: cluster.link,
-      releaseFromUnavailableHost: volumes.releaseFromUnavailableHost,
-    }),
-    liveness: cluster.liveness,
-    inventory: cluster.inventory,
-    link: cluster.link,
+    users: new VolumeUsers(volumes),
     notifications: new Notifications(cluster.state),
-    scheduler: volumes.scheduler,
     scheduling: volumes.scheduling,
     duplicate: cluster.duplicate,
     etcdHosts: () =>
@@ -106,42 +68,17 @@ export function buildCore({ cluster, driver, host, trashRequests, volumes }: Cor
         member === null ? [] : node,
       ),
     isAlone: cluster.isAlone,
-    isBeingTakenDown: deps.isBeingTakenDown,
 
     volumes: volumes.service,
-    extensions: deps.extensions,
-    work: volumes.work,
-    trash: volumes.trash,
-    use: volumes.use,
-    spaces: volumes.spaces,
-    snapshotSpace: volumes.snapshotSpace,
     snapshotChanges,
     rollbackReplicas,
     populator,
-    pauses: deps.pauses,
-    stopping: deps.stopping,
-    awaitNetworks: (names) => {
-      volumes.waiting.awaitNetworks(names);
-    },
     releaseFromUnavailableHost: volumes.releaseFromUnavailableHost,
     restoreVolume: (id, name) => trashRequests.restore(id, name),
     denyVolumeOnce: (name, call) => driver.denyOnce(name, call),
 
-    pools: deps.pools,
     cephPools: volumes.cephPools,
     ceph: volumes.ceph,
-    targets: deps.targets,
-    fileSystems: volumes.fileSystems,
-    grower: deps.grower,
-    hostPathOf: deps.hostPathOf,
-
-    defaults: config.defaults,
-    placementDefaults: config.placement,
-    failoverAfterMs: config.failoverAfterMs,
-    maxVolumes: config.maxVolumes,
-    mountTimeoutMs: config.mountTimeoutMs,
-    targetAddress: config.targetAddress,
-    targetPorts: config.targetPorts,
   };
 }
 

@@ -26,9 +26,8 @@ export function startOperations(
   core: Core,
   kindsOfServices: readonly OperationKind[],
 ): RunningOperations {
-  const { duplicate, events, failoverAfterMs, liveness, node, operations, pools, records, state, work } =
-    core;
-  const resizing = { liveness, node, operations, records, pools, upkeep: volumes.upkeep };
+  const { events, node, operations, records, state, work } = core;
+  const resizing = { ...core, upkeep: volumes.upkeep };
   const kinds = [resizeKind(resizing), ...kindsOfServices];
   void host.jobs.removeLeftovers(ctx);
   const suspensions = startSuspensions(ctx, core);
@@ -47,16 +46,7 @@ export function startOperations(
   return {
     suspensions,
     resize: (volume, size) => beginResize(ctx, resizing, volume, size),
-    takeOverFromLostHosts: (caller) =>
-      takeOverFromLostHosts(caller, {
-        node,
-        records,
-        liveness,
-        failoverAfterMs,
-        duplicate,
-        operations,
-        kinds,
-      }),
+    takeOverFromLostHosts: (caller) => takeOverFromLostHosts(caller, { ...core, kinds }),
   };
 }
 

@@ -12,8 +12,6 @@ import { failPoint } from '../lib/fail-points.js';
 import { SNAPSHOT_NAME } from '../lib/snapshot-names.js';
 import type { LinkRoutes, RequestRoute } from '../cluster/link/link.js';
 import type { VolumeRecord } from '../cluster/state/records.js';
-import type { VolumeWork } from '../volumes/converge/volume-work.js';
-import type { VolumeDeps } from '../volumes/deps.js';
 import { fileSystemBytesOf, withReplacedData } from '../volumes/records/growth.js';
 import {
   isHeldExclusively,
@@ -25,15 +23,7 @@ import {
 import type { ReservedSpace } from '../volumes/space/snapshot-space.js';
 import { rejectIfDuplicateNode, missingSnapshotError } from '../volumes/volume-errors.js';
 import type { SnapshotChanges } from '../volumes/snapshot-changes.js';
-
-export interface RollbackReplicasDeps extends Pick<
-  VolumeDeps,
-  'node' | 'duplicate' | 'records' | 'pools' | 'targets' | 'snapshotSpace'
-> {
-  readonly work: Pick<VolumeWork, 'locks' | 'converge'>;
-  readonly snapshotChanges: SnapshotChanges;
-  readonly events: Pick<OwnEvents, 'note'>;
-}
+import type { ConnectedDeps } from '../volumes/connected-deps.js';
 
 /** What a rollback does with one volume. */
 export const replicaRollbackShape = z.object({
@@ -137,12 +127,16 @@ function rethrow(cause: unknown): never {
 
 /** Rolls back the volumes that this host stores. Each method can be repeated. */
 export class RollbackReplicas {
-  readonly #deps: RollbackReplicasDeps;
+  readonly #deps: ConnectedDeps;
+  readonly #snapshotChanges: SnapshotChanges;
+  readonly #events: OwnEvents;
   /** By volume ID. */
   readonly #claims = new Map<string, Claim>();
 
-  constructor(deps: RollbackReplicasDeps) {
+  constructor(deps: ConnectedDeps, snapshotChanges: SnapshotChanges, events: OwnEvents) {
     this.#deps = deps;
+    this.#snapshotChanges = snapshotChanges;
+    this.#events = events;
   }
 
   /** Lets the host of an operation call the methods. */
@@ -209,7 +203,7 @@ export class RollbackReplicas {
    * @throws RollbackError `switched`: the call must be repeated. After other errors the data is as it was
    */
   async replace(ctx: Ctx, rollback: ReplicaRollback, progress: Progress): Promise<ReplicaResult> {
-    const { events, pools, snapshotChanges, work } = this.#deps;
+    const { pools, work } = this.#deps;
     const volume = await this.#reserved(ctx, rollback);
     if (!isHeldExclusively(volume)) throw new AppError('conflict', `volume ${volume.name} may be in use`);
     const { rollsBackInPlace } = poolOf(pools, volume).snapshots;
@@ -228,13 +222,13 @@ export class RollbackReplicas {
     this.#release(volume);
     const { snapshot, keepAs } = rollback;
     ctx.log.info({ volume: volume.name, snapshot, keptAs: keepAs }, 'rolled the volume back');
-    events.note({
+    this.#events.note({
       type: 'snapshot',
       action: 'rollback',
       actorId: `${volume.name}@${snapshot}`,
       attributes: { keptAs: keepAs, ...(result === 'exchanged' && { exchanged: 'true' }) },
     });
-    await snapshotChanges.note(ctx, volume);
+    await this.#snapshotChanges.note(ctx, volume);
     return result;
   }
 

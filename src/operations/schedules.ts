@@ -50,14 +50,12 @@ export interface ScheduledAttempt {
   readonly failAlso: (subject: string) => void;
 }
 
-export type ScheduleQueueDeps = Pick<VolumeDeps, 'node' | 'records' | 'duplicate'>;
-
 /** A run may stop containers or hold their writes, so a retry must not come soon. */
 export const SCHEDULE_BACKOFF = { minMs: 15 * 60_000, maxMs: 4 * 3_600_000 };
 const CHECK_MS = 60_000;
 
 /** Follows the schedules until the signal aborts. */
-export function startSchedules(ctx: Ctx, deps: ScheduleQueueDeps, schedules: readonly Schedule[]): void {
+export function startSchedules(ctx: Ctx, deps: VolumeDeps, schedules: readonly Schedule[]): void {
   const queues = schedules.map((schedule) => new ScheduleQueue(ctx, deps, schedule));
   void runRecurring(ctx, {
     what: 'check the schedules',
@@ -80,13 +78,13 @@ interface DueState {
 /** Follows one schedule. */
 export class ScheduleQueue {
   readonly #ctx: Ctx;
-  readonly #deps: ScheduleQueueDeps;
+  readonly #deps: VolumeDeps;
   readonly #schedule: Schedule;
   readonly #queue: WorkQueue;
   /** By subject. */
   readonly #dueStates = new Map<string, DueState>();
 
-  constructor(ctx: Ctx, deps: ScheduleQueueDeps, schedule: Schedule) {
+  constructor(ctx: Ctx, deps: VolumeDeps, schedule: Schedule) {
     const { what, slotMs, maxPauseMs = SCHEDULE_BACKOFF.maxMs } = schedule;
     this.#ctx = ctx;
     this.#deps = deps;

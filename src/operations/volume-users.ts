@@ -6,12 +6,12 @@ import type { Engine } from '../docker/engine.js';
 import { AppError, hasCode } from '../errors.js';
 import { sleep } from '../lib/sleep.js';
 import { few } from '../lib/text.js';
-import type { LinkCalls, LinkRoutes, RequestRoute } from '../cluster/link/link.js';
+import type { LinkRoutes, RequestRoute } from '../cluster/link/link.js';
 import type { VolumeRecord } from '../cluster/state/records.js';
-import type { VolumeDeps } from '../volumes/deps.js';
 import { isUnavailable } from '../volumes/records/liveness.js';
 import type { RunningOperation } from './operation.js';
 import { rejectUnlessRestartable } from './suspension/suspensions.js';
+import type { ConnectedVolumes } from '../volumes/build.js';
 
 const usersRoute: RequestRoute<readonly string[], RunningContainer[]> = {
   name: 'volume-users',
@@ -31,12 +31,6 @@ const usersRoute: RequestRoute<readonly string[], RunningContainer[]> = {
 /** Lets other hosts list the containers of this one. */
 export function serveVolumeUsers(ctx: Ctx, link: LinkRoutes, engine: Pick<Engine, 'runningUsers'>): void {
   link.serveRequest(ctx, usersRoute, (caller, { input }) => engine.runningUsers(caller, input));
-}
-
-export interface VolumeUsersDeps extends Pick<VolumeDeps, 'records' | 'liveness'> {
-  readonly link: Pick<LinkCalls, 'request'>;
-  /** Frees a volume whose user has been unavailable for long. */
-  readonly releaseFromUnavailableHost: (ctx: Ctx, volume: VolumeRecord) => Promise<unknown>;
 }
 
 /** What an operation does about containers that use its volumes. */
@@ -62,10 +56,10 @@ const MAX_STOPS = 5;
 
 /** Works on any host. */
 export class VolumeUsers {
-  readonly #deps: VolumeUsersDeps;
+  readonly #volumes: ConnectedVolumes;
 
-  constructor(deps: VolumeUsersDeps) {
-    this.#deps = deps;
+  constructor(volumes: ConnectedVolumes) {
+    this.#volumes = volumes;
   }
 
   /**
@@ -96,7 +90,7 @@ export class VolumeUsers {
       for (const { node, volumes: names } of found)
         await operation.containers.suspendUsers(ctx, node, { volumes: names });
       if (found.length > 0) [stops, deadline] = [stops + 1, performance.now() + RELEASE_MS];
-      for (const volume of volumes) await this.#deps.releaseFromUnavailableHost(ctx, volume);
+      for (const volume of volumes) await this.#volumes.releaseFromUnavailableHost(ctx, volume);
       if (await tryToHold(ctx, operation, performance.now() > deadline)) return;
       await sleep(POLL_MS, ctx.signal);
       ctx.signal.throwIfAborted();
@@ -104,7 +98,7 @@ export class VolumeUsers {
   }
 
   async #fetch(ctx: Ctx, { volumes }: RunningOperation<unknown>): Promise<VolumeRecord[]> {
-    const found = await Promise.all(volumes.map(({ name }) => this.#deps.records.fetch(ctx, name)));
+    const found = await Promise.all(volumes.map(({ name }) => this.#volumes.deps.records.fetch(ctx, name)));
     return found.filter((volume) => volume !== null);
   }
 
@@ -113,7 +107,7 @@ export class VolumeUsers {
    * starts. A host that does not answer counts as having no containers; its attachment still protects them.
    */
   async #find(ctx: Ctx, volumes: readonly VolumeRecord[]): Promise<UsersOnHost[]> {
-    const { link, liveness, records } = this.#deps;
+    const { link, liveness, records } = this.#volumes.deps;
     const byNode = Map.groupBy(volumes, (volume) => records.usedBy(volume) ?? volume.lastUse?.node);
     const found = Array.from(byNode, async ([node, used]): Promise<UsersOnHost[]> => {
       if (node === undefined || isUnavailable(liveness, node)) return [];
@@ -129,7 +123,7 @@ export class VolumeUsers {
     restart: boolean,
     offersRestart = true,
   ): void {
-    const where = ` on host ${this.#deps.records.nodeName(node)}`;
+    const where = ` on host ${this.#volumes.deps.records.nodeName(node)}`;
     if (restart) {
       rejectUnlessRestartable(containers, where);
       return;

@@ -11,7 +11,7 @@ import { createIscsiAccess } from '../dataplane/access/iscsi-access.js';
 import { createRbdAccess, sendMonitors } from '../dataplane/access/rbd-access.js';
 import { type CephClient, createCeph } from '../dataplane/pools/ceph/client/client.js';
 import { followUserRemap } from '../dataplane/file-systems/data-directory.js';
-import { createFileSystems, type FileSystems } from '../dataplane/file-systems/file-systems.js';
+import { createFileSystems } from '../dataplane/file-systems/file-systems.js';
 import { createFreezer, type Freezer } from '../dataplane/file-systems/freezer.js';
 import { createGrower } from '../dataplane/file-systems/grower.js';
 import type { Jobs } from '../dataplane/jobs/jobs.js';
@@ -36,11 +36,10 @@ import { identifyEngineRun } from '../docker/engine-run.js';
 import type { Link } from '../cluster/link/link.js';
 import { serveReplicas } from './storing/replica-transfers.js';
 import { createScheduler } from '../cluster/scheduler/external.js';
-import type { Scheduler } from '../cluster/scheduler/scheduler.js';
 import type { RecordCache } from '../cluster/state/record-cache.js';
 import type { VolumeRecord } from '../cluster/state/records.js';
 import { Converger } from './converge/converge.js';
-import { loadMountCounts, type MountCounts } from './using/mount-counts.js';
+import { loadMountCounts } from './using/mount-counts.js';
 import { serveMountCounts } from './using/remote-release.js';
 import { VolumeWork } from './converge/volume-work.js';
 import type { VolumeDeps } from './deps.js';
@@ -102,6 +101,8 @@ export interface VolumesParts {
 
 /** The parts that converge volumes. They share one converger, and one lock per volume. */
 export interface ConnectedVolumes {
+  /** For the layers that build on volumes. */
+  readonly deps: ConnectedDeps;
   readonly service: LocalVolumeService;
   readonly trashService: TrashService;
   readonly upkeep: Upkeep;
@@ -115,20 +116,11 @@ export interface ConnectedVolumes {
 }
 
 export interface Volumes extends ConnectedVolumes {
-  /** For the layers that build on volumes. */
-  readonly deps: VolumeDeps;
-  readonly fileSystems: FileSystems;
   readonly poolService: PoolService;
   readonly ceph: CephClient;
   readonly cephPools: CephPools;
   readonly importImage: (ctx: Ctx, request: ImageImport) => Promise<string[]>;
-  readonly trash: Trash;
-  readonly balloons: Balloons;
-  readonly snapshotSpace: SnapshotSpace;
-  readonly use: VolumeUse;
   readonly autogrow: Autogrow;
-  readonly hidden: HiddenVolumes;
-  readonly scheduler: Scheduler;
   readonly scheduling: Scheduling;
   readonly findOrphanedItems: (ctx: Ctx) => Promise<OrphanedItem[]>;
 }
@@ -148,70 +140,32 @@ type DataPlane = Pick<
 > & { readonly freezer: Freezer; readonly ceph: CephClient };
 
 /** The parts that use the data plane, but do not converge volumes. */
-interface Helpers extends Pick<
-  Volumes,
-  'trash' | 'balloons' | 'snapshotSpace' | 'use' | 'hidden' | 'scheduler'
-> {
-  readonly counts: MountCounts;
-  readonly pauses: WritePauses;
-  readonly stopping: StoppingContainers;
-}
+type Helpers = Pick<
+  VolumeDeps,
+  'trash' | 'balloons' | 'snapshotSpace' | 'use' | 'hidden' | 'scheduler' | 'counts' | 'pauses' | 'stopping'
+>;
 
 /** Builds all parts that manage volumes, from the data plane upwards. `ctx` lives as long as the process. */
 export async function buildVolumes(ctx: Ctx, parts: VolumesParts): Promise<Volumes> {
-  const { engine, liveness, node, paths, records, roles } = parts;
+  const { link, liveness, node, paths, records, roles } = parts;
   const bootId = (await readFile('/proc/sys/kernel/random/boot_id', 'utf8')).trim();
   const plane = buildDataPlane(ctx, parts, bootId);
   void plane.freezer.thawLeftovers();
   const helpers = await buildHelpers(ctx, parts, plane, bootId);
-  serveOtherHosts(ctx, parts, plane, helpers);
   const deps = collectDeps(ctx, parts, plane, helpers);
-  const { access, ceph, fileSystems, hostPathOf, pools, targets } = plane;
-  const { balloons, hidden, scheduler, snapshotSpace, trash, use } = helpers;
-  const searched = {
-    node,
-    paths,
-    hostPathOf,
-    roles,
-    records,
-    liveness,
-    access,
-    pools,
-    targets,
-    engine,
-  };
+  serveOtherHosts(ctx, deps);
+  const { ceph, pools } = plane;
+  const { use } = helpers;
   const connected = connectVolumes(deps);
-  const { link } = parts;
   const cephPools = new CephPools(ctx, { node, ceph, records, liveness, link, use });
   void followMonitors(ctx, {
     records,
     ceph,
     updateInitiator: (caller, id, pool) => sendMonitors(caller, paths, id, pool),
   });
-  const importing = {
-    node,
-    records,
-    liveness,
-    link,
-    paths,
-    pools,
-    ceph,
-    defaults: deps.defaults,
-    placementDefaults: deps.placementDefaults,
-    extensions: deps.extensions,
-    work: connected.work,
-    service: connected.service,
-  };
+  const importing = { ...connected.deps, ceph, service: connected.service };
   return {
-    service: connected.service,
-    trashService: connected.trashService,
-    upkeep: connected.upkeep,
-    spaces: connected.spaces,
-    waiting: connected.waiting,
-    work: connected.work,
-    releaseFromUnavailableHost: connected.releaseFromUnavailableHost,
-    deps,
-    fileSystems,
+    ...connected,
     poolService: new PoolService(ctx, {
       node,
       paths,
@@ -224,25 +178,19 @@ export async function buildVolumes(ctx: Ctx, parts: VolumesParts): Promise<Volum
     ceph,
     cephPools,
     importImage: (caller, request) => importImage(caller, importing, request),
-    trash,
-    balloons,
-    snapshotSpace,
-    use,
-    autogrow: new Autogrow({ node, records, use }),
-    hidden,
-    scheduler,
+    autogrow: new Autogrow(deps),
     scheduling: createScheduling(ctx, deps),
-    findOrphanedItems: (caller) => findOrphanedItems(caller, searched),
+    findOrphanedItems: (caller) => findOrphanedItems(caller, { ...deps, roles }),
   };
 }
 
-function serveOtherHosts(ctx: Ctx, parts: VolumesParts, plane: DataPlane, helpers: Helpers): void {
-  const { link, node, paths, records } = parts;
-  serveMountCounts(ctx, link, helpers.counts);
-  serveReplicas(ctx, link, plane.pools);
-  servePoolSpace(ctx, link, { node, records, pools: plane.pools });
+function serveOtherHosts(ctx: Ctx, deps: VolumeDeps): void {
+  const { counts, link, paths, pools } = deps;
+  serveMountCounts(ctx, link, counts);
+  serveReplicas(ctx, link, pools);
+  servePoolSpace(ctx, link, deps);
   serveHostPools(ctx, link, () => readPools(paths));
-  serveIo(ctx, link, { node, use: helpers.use });
+  serveIo(ctx, link, deps);
 }
 
 function buildDataPlane(ctx: Ctx, parts: VolumesParts, bootId: string): DataPlane {
@@ -373,6 +321,9 @@ async function buildHelpers(
 function collectDeps(ctx: Ctx, parts: VolumesParts, plane: DataPlane, helpers: Helpers): VolumeDeps {
   const { config, engine } = parts;
   return {
+    ...parts,
+    ...plane,
+    ...helpers,
     accessMode: config.access,
     defaults: config.defaults,
     drainTimeoutMs: config.drainTimeoutMs,
@@ -384,38 +335,8 @@ function collectDeps(ctx: Ctx, parts: VolumesParts, plane: DataPlane, helpers: H
     targetPorts: config.targetPorts,
     trashKeepMs: config.trashKeepMs,
     vsmIdleMs: config.vsmIdleMs,
-    node: parts.node,
-    paths: parts.paths,
-    records: parts.records,
-    liveness: parts.liveness,
-    inventory: parts.inventory,
-    link: parts.link,
-    repairs: parts.repairs,
-    duplicate: parts.duplicate,
-    isBeingTakenDown: parts.isBeingTakenDown,
-    isCutOff: parts.isCutOff,
-    extensions: parts.extensions,
-    engine,
     isImportingImage: () => engine.imageState() === 'importing',
-    pools: plane.pools,
-    fileGuard: plane.fileGuard,
-    hiddenFiles: plane.hiddenFiles,
-    targets: plane.targets,
-    access: plane.access,
-    sensors: plane.sensors,
-    fileSystems: plane.fileSystems,
-    grower: plane.grower,
-    hostPathOf: plane.hostPathOf,
     isDeviceInUse,
-    counts: helpers.counts,
-    pauses: helpers.pauses,
-    stopping: helpers.stopping,
-    trash: helpers.trash,
-    balloons: helpers.balloons,
-    snapshotSpace: helpers.snapshotSpace,
-    use: helpers.use,
-    hidden: helpers.hidden,
-    scheduler: helpers.scheduler,
     background: ctx,
   };
 }
@@ -425,21 +346,10 @@ export function connectVolumes(deps: VolumeDeps): ConnectedVolumes {
   const converger = new Converger(deps);
   const work = new VolumeWork(deps, converger);
   const spaces = new SpaceReports(deps);
-  const { duplicate, engine, isBeingTakenDown, liveness, node, paths, records } = deps;
-  const waiting = new WaitingContainers({
-    background: deps.background,
-    node,
-    duplicate,
-    isBeingTakenDown,
-    engine,
-    paths,
-    records,
-    liveness,
-    converger,
-    work,
-  });
-  const connected = withParts(deps, { converger, work, spaces, waiting });
+  const waiting = new WaitingContainers({ ...deps, converger, work });
+  const connected: ConnectedDeps = { ...deps, converger, work, spaces, waiting };
   return {
+    deps: connected,
     service: new LocalVolumeService(connected),
     trashService: new TrashService(connected),
     upkeep: new Upkeep(connected),
@@ -448,58 +358,5 @@ export function connectVolumes(deps: VolumeDeps): ConnectedVolumes {
     work,
     releaseFromUnavailableHost: (ctx, volume) =>
       work.locks.run(ctx, volume.name, () => releaseFromUnavailableNode(ctx, connected, volume)),
-  };
-}
-
-function withParts(deps: VolumeDeps, parts: Omit<ConnectedDeps, keyof VolumeDeps>): ConnectedDeps {
-  return {
-    converger: parts.converger,
-    work: parts.work,
-    spaces: parts.spaces,
-    waiting: parts.waiting,
-    accessMode: deps.accessMode,
-    defaults: deps.defaults,
-    drainTimeoutMs: deps.drainTimeoutMs,
-    failoverAfterMs: deps.failoverAfterMs,
-    maxVolumes: deps.maxVolumes,
-    mountTimeoutMs: deps.mountTimeoutMs,
-    placementDefaults: deps.placementDefaults,
-    targetAddress: deps.targetAddress,
-    targetPorts: deps.targetPorts,
-    trashKeepMs: deps.trashKeepMs,
-    vsmIdleMs: deps.vsmIdleMs,
-    node: deps.node,
-    paths: deps.paths,
-    records: deps.records,
-    liveness: deps.liveness,
-    inventory: deps.inventory,
-    link: deps.link,
-    repairs: deps.repairs,
-    duplicate: deps.duplicate,
-    isBeingTakenDown: deps.isBeingTakenDown,
-    isCutOff: deps.isCutOff,
-    extensions: deps.extensions,
-    engine: deps.engine,
-    isImportingImage: deps.isImportingImage,
-    pools: deps.pools,
-    fileGuard: deps.fileGuard,
-    hiddenFiles: deps.hiddenFiles,
-    targets: deps.targets,
-    access: deps.access,
-    sensors: deps.sensors,
-    fileSystems: deps.fileSystems,
-    grower: deps.grower,
-    hostPathOf: deps.hostPathOf,
-    isDeviceInUse: deps.isDeviceInUse,
-    counts: deps.counts,
-    pauses: deps.pauses,
-    stopping: deps.stopping,
-    trash: deps.trash,
-    balloons: deps.balloons,
-    snapshotSpace: deps.snapshotSpace,
-    use: deps.use,
-    hidden: deps.hidden,
-    scheduler: deps.scheduler,
-    background: deps.background,
   };
 }

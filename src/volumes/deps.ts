@@ -16,7 +16,7 @@ import type { Pools } from '../dataplane/pools/pools.js';
 import type { Targets } from '../dataplane/vsm/targets.js';
 import type { Engine } from '../docker/engine.js';
 import type { Inventory } from '../cluster/inventory/inventory.js';
-import type { LinkCalls } from '../cluster/link/link.js';
+import type { Link } from '../cluster/link/link.js';
 import type { Scheduler } from '../cluster/scheduler/scheduler.js';
 import type { MountCounts } from './using/mount-counts.js';
 import type { Liveness } from './records/liveness.js';
@@ -47,15 +47,15 @@ export interface VolumeDeps extends Pick<Config, Settings> {
   /** This host. */
   readonly node: string;
   readonly records: VolumeRecords;
-  readonly liveness: Pick<Liveness, 'unavailableMs' | 'isGoneSince' | 'isStopped'>;
+  readonly liveness: Liveness;
   readonly inventory: Inventory;
-  readonly link: Pick<LinkCalls, 'request'>;
+  readonly link: Link;
   readonly scheduler: Scheduler;
   readonly counts: MountCounts;
   readonly pools: Pools;
   readonly trash: Trash;
   readonly fileGuard: FileGuard;
-  readonly hiddenFiles: Pick<HiddenFiles, 'find' | 'watch' | 'checkImages'>;
+  readonly hiddenFiles: HiddenFiles;
   readonly targets: Targets;
   readonly access: Access;
   readonly isDeviceInUse: IsDeviceInUse;
@@ -64,25 +64,15 @@ export interface VolumeDeps extends Pick<Config, Settings> {
   readonly grower: Grower;
   readonly paths: HostPaths;
   readonly hostPathOf: HostPathOf;
-  readonly engine: Pick<
-    Engine,
-    | 'answers'
-    | 'volumeUsers'
-    | 'localVolumes'
-    | 'volumesBeside'
-    | 'mountsOf'
-    | 'stoppedContainers'
-    | 'containerState'
-    | 'startContainer'
-  >;
-  readonly balloons: Pick<Balloons, 'mounted' | 'unmounted'>;
-  readonly snapshotSpace: Pick<SnapshotSpace, 'reserve' | 'reserveForMove' | 'released'>;
+  readonly engine: Engine;
+  readonly balloons: Balloons;
+  readonly snapshotSpace: SnapshotSpace;
   readonly pauses: WritePauses;
   readonly stopping: StoppingContainers;
   readonly extensions: VolumeExtensions;
-  readonly use: Pick<VolumeUse, 'of' | 'howLong' | 'measureOne'>;
-  readonly hidden: Pick<HiddenVolumes, 'of'>;
-  readonly repairs: Pick<RepairLog, 'of'>;
+  readonly use: VolumeUse;
+  readonly hidden: HiddenVolumes;
+  readonly repairs: RepairLog;
   /** How this host attaches the volumes that it stores (ACCESS). */
   readonly accessMode: Config['access'];
   /** The default placement options of this host, by name (PLACEMENT). */

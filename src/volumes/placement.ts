@@ -23,11 +23,6 @@ import { trashHint } from './trash/deleted-volumes.js';
 import { drainedNodeError } from './volume-errors.js';
 import type { ExtensionHost } from './extensions.js';
 
-export type PlaceDeps = Pick<
-  VolumeDeps,
-  'node' | 'records' | 'liveness' | 'scheduler' | 'inventory' | 'link'
->;
-
 export type OptionDeps = ExtensionHost &
   Pick<VolumeDeps, 'defaults' | 'pools' | 'placementDefaults' | 'records' | 'extensions'>;
 
@@ -111,7 +106,7 @@ function defaultPoolFor(name: string, ofHost: string, records: OptionDeps['recor
  * and no scheduler places a clone.
  */
 export function isPlaced(
-  { scheduler }: PlaceDeps,
+  { scheduler }: VolumeDeps,
   { placement, isShared: hasNoHost, spec, populating }: NewVolume,
 ): boolean {
   const isDecided = hasNoHost === true || spec.from !== '' || populating !== undefined;
@@ -125,7 +120,7 @@ export function isPlaced(
  */
 export async function chooseHost(
   ctx: Ctx,
-  deps: PlaceDeps,
+  deps: VolumeDeps,
   volume: NewVolume,
   failed: ReadonlyMap<string, string>,
 ): Promise<string> {
@@ -150,7 +145,7 @@ export async function chooseHost(
  */
 export async function rankHostsForVolume(
   ctx: Ctx,
-  deps: PlaceDeps,
+  deps: VolumeDeps,
   volume: NewVolume,
   options: RankOptions = {},
 ): Promise<readonly RankedHost[]> {
@@ -171,7 +166,7 @@ export async function rankHostsForVolume(
  */
 export async function rankFor(
   ctx: Ctx,
-  deps: PlaceDeps,
+  deps: VolumeDeps,
   workload: Workload,
   { ports = new Map(), ruledOut = [] }: RankOptions = {},
 ): Promise<readonly RankedHost[]> {
@@ -204,7 +199,7 @@ export async function rankFor(
  */
 async function askScheduler(
   ctx: Ctx,
-  deps: PlaceDeps,
+  deps: VolumeDeps,
   workload: Workload,
   { hosts, ruledOut }: { readonly hosts: readonly CandidateHost[]; readonly ruledOut: readonly string[] },
 ): Promise<readonly HostVerdict[]> {
@@ -230,7 +225,7 @@ async function askScheduler(
 
 /** Returns a hint about the trash on the disk that lacks room for the workload. */
 function trashHintFor(
-  { records }: PlaceDeps,
+  { records }: VolumeDeps,
   { needs: { disk } }: Workload,
   { id, pools }: CandidateHost,
 ): string {
@@ -249,7 +244,7 @@ function trashHintFor(
   );
 }
 
-async function withPresentPools(ctx: Ctx, deps: PlaceDeps, host: CandidateHost): Promise<CandidateHost> {
+async function withPresentPools(ctx: Ctx, deps: VolumeDeps, host: CandidateHost): Promise<CandidateHost> {
   const { records } = deps;
   const record = records.nodeRecords().find(({ id }) => id === host.id);
   if (!record) return host;
@@ -259,7 +254,7 @@ async function withPresentPools(ctx: Ctx, deps: PlaceDeps, host: CandidateHost):
 
 async function hostsOf(
   ctx: Ctx,
-  { node, records, liveness, inventory }: PlaceDeps,
+  { node, records, liveness, inventory }: VolumeDeps,
   { affinities }: Placement,
   ports: ReadonlyMap<string, readonly number[]>,
 ): Promise<CandidateHost[]> {
@@ -285,7 +280,7 @@ async function hostsOf(
   );
 }
 
-function storedByNode(records: PlaceDeps['records']): StoredByNode {
+function storedByNode(records: VolumeDeps['records']): StoredByNode {
   const stored = records
     .volumes()
     .flatMap(({ name, replicas }) => replicas.map((replica) => ({ name, replica })));

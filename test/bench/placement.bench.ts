@@ -17,6 +17,8 @@ import { rankHostsForVolume } from '../../src/volumes/placement.js';
 import { newTargetRecord, newVolumeRecord } from '../../src/volumes/requests/creation.js';
 import { VolumeRecords } from '../../src/volumes/records/volume-records.js';
 import { atMost, median, report, sized, timedMs } from './table.js';
+import { stub } from '../support/stub.js';
+import type { VolumeDeps } from '../../src/volumes/deps.js';
 
 const HOSTS = 30;
 const VOLUMES = 1000;
@@ -57,14 +59,14 @@ test('measures the choice of a host for a volume', async () => {
     prefixes: [keys.volumes, keys.targets, keys.nodes, keys.allNodeSettings],
   });
   await cache.synced;
-  const deps = {
+  const deps = stub<VolumeDeps>({
     node: 'node-0',
     scheduler: builtInScheduler,
     inventory: emptyInventory,
-    link: { request: () => Promise.reject(new Error('no host listens')) },
-    liveness: { unavailableMs: () => 0, isGoneSince: () => false, isStopped: () => false },
+    link: stub({ request: () => Promise.reject(new Error('no host listens')) }),
+    liveness: stub({ unavailableMs: () => 0, isGoneSince: () => false, isStopped: () => false }),
     records: new VolumeRecords(state, cache),
-  };
+  });
   const request = { name: 'db', spec, placement: { ...anywhere, strategy: 'spread' as const } };
   const times: number[] = [];
   for (let round = 0; round < sized(100, 3); round += 1)

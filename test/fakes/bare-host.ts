@@ -164,11 +164,11 @@ export class BareHost {
         },
       ]),
       duplicate: this.duplicate,
-      liveness: {
+      liveness: stub({
         unavailableMs: (node) => this.unavailableMs.get(node) ?? 0,
         isGoneSince: () => false,
         isStopped: () => false,
-      },
+      }),
       background: ctx,
       ...settings,
     });

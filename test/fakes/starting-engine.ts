@@ -9,6 +9,7 @@ import { unlessAborted } from '../../src/lib/sleep.js';
 import type { VolumeDeps } from '../../src/volumes/deps.js';
 import { MemoryEngine } from './memory-engine.js';
 import { ctx, type VolumeProcess } from './volume-host.js';
+import { stub } from '../support/stub.js';
 
 export interface FakeContainer {
   readonly name: string;
@@ -55,7 +56,7 @@ export class StartingEngine {
       },
     };
     const ofHost = { answers: () => Promise.resolve(true), mountsOf: () => Promise.resolve(1) };
-    return Object.assign(new MemoryEngine(), requests, ofHost);
+    return stub(Object.assign(new MemoryEngine(), requests, ofHost));
   }
 
   create(name: string, given: Partial<FakeContainer> = {}): void {

@@ -13,10 +13,11 @@ import { StoppingContainers } from '../../src/volumes/using/stopping-containers.
 import { WritePauses } from '../../src/volumes/using/write-pauses.js';
 import type { FakeDataPlane } from './data-plane.js';
 import { VolumeExtensions } from '../../src/volumes/extensions.js';
+import { stub } from '../support/stub.js';
 
 /** An engine that answers. `users`: names of the containers that use a volume. */
 export function engineWith(users: (volume: string) => string[]): VolumeDeps['engine'] {
-  return {
+  return stub({
     answers: () => Promise.resolve(true),
     localVolumes: () => Promise.resolve(new Map()),
     volumeUsers: (_ctx: Ctx, volume: string) => Promise.resolve(users(volume)),
@@ -25,7 +26,7 @@ export function engineWith(users: (volume: string) => string[]): VolumeDeps['eng
     stoppedContainers: () => Promise.resolve([]),
     containerState: () => Promise.resolve(null),
     startContainer: () => Promise.resolve(),
-  };
+  });
 }
 
 /** Other hosts answer at once, and have no containers. */
@@ -51,17 +52,17 @@ export function volumeDeps(
     isImportingImage: () => false,
     pools: createPools(plane.pools),
     fileGuard: plane.fileGuard,
-    hiddenFiles: {
+    hiddenFiles: stub({
       find: () => Promise.resolve(null),
       watch: () => undefined,
       checkImages: () => Promise.resolve(),
-    },
+    }),
     targets: plane.targets,
     access: plane.access,
     isDeviceInUse: () => Promise.resolve(false),
     fileSystems: plane.fileSystems,
     grower: plane.grower,
-    balloons: { mounted: () => Promise.resolve(), unmounted: () => undefined },
+    balloons: stub({ mounted: () => Promise.resolve(), unmounted: () => undefined }),
     accessMode: 'iscsi',
     targetPorts: { first: 51_100, last: 51_199 },
     engine: engineWith(() => []),
@@ -80,12 +81,16 @@ export function volumeDeps(
       fingerprintOf: () => Promise.resolve(''),
       pollHost: () => Promise.resolve({ hasPoolChanged: false, hasOtherChange: false, remounted: [] }),
     },
-    liveness: { unavailableMs: () => 0, isGoneSince: () => false, isStopped: () => false },
+    liveness: stub({ unavailableMs: () => 0, isGoneSince: () => false, isStopped: () => false }),
     inventory: emptyInventory,
-    link: { request: () => Promise.reject(new AppError('unavailable', 'no other host listens')) },
-    repairs: { of: () => '' },
-    hidden: { of: () => null },
-    use: { of: () => null, measureOne: () => Promise.resolve(null), howLong: () => Promise.resolve(null) },
+    link: stub({ request: () => Promise.reject(new AppError('unavailable', 'no other host listens')) }),
+    repairs: stub({ of: () => '' }),
+    hidden: stub({ of: () => null }),
+    use: stub({
+      of: () => null,
+      measureOne: () => Promise.resolve(null),
+      howLong: () => Promise.resolve(null),
+    }),
     extensions: new VolumeExtensions([]),
     hostPathOf: (mountpoint) => mountpoint,
     ...given,

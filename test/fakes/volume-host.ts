@@ -54,6 +54,7 @@ import { engineWith, volumeDeps } from './volume-deps.js';
 import type { OwnEvent } from '../../src/docker/own-events.js';
 import { VolumeExtensions } from '../../src/volumes/extensions.js';
 import type { ServicePlugin } from '../../src/services/service.js';
+import { stub } from '../support/stub.js';
 
 /** A sync costs nothing in a file system that is in memory. */
 const MEMORY_DIRECTORY = existsSync('/dev/shm') ? '/dev/shm' : tmpdir();
@@ -345,11 +346,11 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
         paths: createHostPaths(directory, join(directory, 'mnt')),
         accessMode,
         engine: engineWith((volume) => host.users(volume)),
-        liveness: {
+        liveness: stub({
           unavailableMs: cluster?.unavailableMs ?? (() => 0),
           isGoneSince: () => false,
           isStopped: () => false,
-        },
+        }),
         extensions: new VolumeExtensions((host.extensions ?? []).flatMap((one) => one.volumes ?? [])),
         background: ctx,
         ...host.changed,

@@ -6,15 +6,17 @@ import { join } from 'node:path';
 import { type Certificates, ensureCertificates } from '../../src/cluster/certificates/certificates.js';
 import type { Pools } from '../../src/dataplane/pools/pools.js';
 import { SnapshotSpace } from '../../src/volumes/space/snapshot-space.js';
-import { type PullDeps, serveReplicas } from '../../src/volumes/storing/replica-transfers.js';
+import { serveReplicas } from '../../src/volumes/storing/replica-transfers.js';
 import { freePort } from './free-ports.js';
 import { peerAt, startAuthorityLink } from './link.js';
 import type { PoolHost } from './real-pools.js';
+import type { VolumeDeps } from '../../src/volumes/deps.js';
+import { stub } from './stub.js';
 
 /** The node IDs of the host that receives, and of the other one. */
 export const [THIS_HOST, OTHER_HOST] = ['n1', 'n2'];
 
-export interface ReplicaLinks extends PullDeps {
+export interface ReplicaLinks extends VolumeDeps {
   readonly certificates: Certificates;
 }
 
@@ -32,5 +34,5 @@ export async function startReplicaLinks({ ctx, root }: PoolHost, pools: Pools): 
     trash: { hint: () => Promise.resolve('') },
     balloons: { adjust: () => Promise.resolve(), claimsFell: () => undefined },
   });
-  return { link, pools, snapshotSpace, certificates };
+  return stub({ link, pools, snapshotSpace, certificates });
 }

@@ -88,17 +88,17 @@ function maintainHost(ctx: Ctx, parts: BackgroundParts, clustering: Clustering):
     upkeep: volumes.upkeep,
     waiting: volumes.waiting,
     autogrow: volumes.autogrow,
-    use: volumes.use,
+    use: volumes.deps.use,
     spaces: volumes.spaces,
     pools: volumes.poolService,
     ceph: volumes.ceph,
-    trash: volumes.trash,
+    trash: volumes.deps.trash,
     takeOverFromLostHosts: parts.takeOverFromLostHosts,
     hasSharedPools: () => cluster.records.cephPools.all().length > 0,
     probeCluster: createClusterProbe(ctx, probeDepsOf(parts, clustering)),
     ownEvents: parts.core.events,
-    hidden: volumes.hidden,
-    scheduler: volumes.scheduler,
+    hidden: volumes.deps.hidden,
+    scheduler: volumes.deps.scheduler,
     findOrphanedItems: volumes.findOrphanedItems,
     problems: () => ({ ...volumes.service.problems(), ...hostProblem(parts) }),
     lostVolumes: () => volumes.service.lostVolumes(),
@@ -107,7 +107,7 @@ function maintainHost(ctx: Ctx, parts: BackgroundParts, clustering: Clustering):
     services: parts.services,
     suspensions: parts.suspensions,
     syslog: startSyslog(ctx, { config, engine, paths }),
-    seenMounts: createMountCheck({ engine, paths, fileSystems: volumes.fileSystems, restart }),
+    seenMounts: createMountCheck({ engine, paths, fileSystems: volumes.deps.fileSystems, restart }),
   });
 }
 
@@ -135,6 +135,6 @@ function hostProblem({ host, cluster, volumes }: BackgroundParts): Readonly<Reco
   const { config, identity, shared } = host;
   const { cache, duplicate } = cluster;
   const lostAddress = findLostAddress({ config, identity, shared, cache, duplicate });
-  const problems = [lostAddress, volumes.hidden.summary()].filter((one) => one !== null);
+  const problems = [lostAddress, volumes.deps.hidden.summary()].filter((one) => one !== null);
   return problems.length === 0 ? {} : { '': problems.join('. Also, ') };
 }

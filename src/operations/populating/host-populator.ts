@@ -13,15 +13,7 @@ import { failPoint } from '../../lib/fail-points.js';
 import { nameByTime } from '../../lib/snapshot-names.js';
 import type { Operations } from '../operations.js';
 import type { Reservation, VolumeRecord } from '../../cluster/state/records.js';
-import type { VolumeWork } from '../../volumes/converge/volume-work.js';
-import type { VolumeDeps } from '../../volumes/deps.js';
-import {
-  chooseHost,
-  type NewVolume,
-  type OptionDeps,
-  type PlaceDeps,
-  readNewVolume,
-} from '../../volumes/placement.js';
+import { chooseHost, type NewVolume, readNewVolume } from '../../volumes/placement.js';
 import { fileSystemBytesOf } from '../../volumes/records/growth.js';
 import { isHeldExclusively, parseVolumeName, replicaOf } from '../../volumes/records/volume.js';
 import type { LocalVolumeService } from '../../volumes/requests/local-service.js';
@@ -30,14 +22,10 @@ import type { RollbackReplicas } from '../rollback-replicas.js';
 import type { HoldEntry, Population, Populator, VolumeToCreate } from './populator.js';
 import type { SnapshotChanges } from '../../volumes/snapshot-changes.js';
 import { WritePermits } from './write-permits.js';
+import type { ConnectedDeps } from '../../volumes/connected-deps.js';
 
-export interface PopulatorDeps
-  extends
-    PlaceDeps,
-    OptionDeps,
-    Pick<VolumeDeps, 'fileSystems' | 'hostPathOf' | 'paths' | 'snapshotSpace' | 'pools' | 'targets'> {
+export interface PopulatorDeps extends ConnectedDeps {
   readonly service: Pick<LocalVolumeService, 'createFrom'>;
-  readonly work: Pick<VolumeWork, 'lockAndConverge'>;
   readonly operations: Pick<Operations, 'change'>;
   readonly replicas: Pick<RollbackReplicas, 'prepare' | 'replace' | 'wipe'>;
   readonly snapshotChanges: SnapshotChanges;

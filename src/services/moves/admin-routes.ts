@@ -11,13 +11,7 @@ declare module '../../admin/contract.js' {
   }
 }
 
-export interface MoveRouteDeps {
-  readonly ctx: Ctx;
-  readonly moves: Moves;
-  readonly drains: Pick<Drains, 'begin'>;
-}
-
-export function moveRoutes({ ctx, drains, moves }: MoveRouteDeps) {
+export function moveRoutes(ctx: Ctx, moves: Moves, drains: Drains) {
   return [
     post('/v1/moves', {
       input: z.strictObject({

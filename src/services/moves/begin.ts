@@ -17,8 +17,8 @@ import { reservedError } from '../../volumes/volume-errors.js';
 import { type MoveParameters, moveShape } from './move.js';
 import { MOVE, type MoveRequest } from './moves.js';
 import { settleRoute } from './leftovers.js';
-import type { MoveDeps } from './deps.js';
 import type { OperationKind } from '../../operations/operation.js';
+import type { Core } from '../core.js';
 
 /** What the user has said about the new location. */
 interface RequestedLocation {
@@ -35,7 +35,7 @@ interface Endpoints {
 
 export async function beginMove(
   ctx: Ctx,
-  deps: MoveDeps,
+  deps: Core,
   kind: OperationKind<MoveParameters>,
   request: MoveRequest,
 ): Promise<OperationRecord | null> {
@@ -67,7 +67,7 @@ export async function beginMove(
 /** Returns null if the volume is there already. */
 async function chooseEndpoints(
   ctx: Ctx,
-  deps: MoveDeps,
+  deps: Core,
   volume: VolumeRecord,
   requested: RequestedLocation,
 ): Promise<Endpoints | null> {
@@ -94,7 +94,7 @@ function completeLocation(
 /** One host does all the work: the one that has or gets the data, or between two shared pools this one. */
 async function chooseSharedEndpoints(
   ctx: Ctx,
-  deps: MoveDeps,
+  deps: Core,
   volume: VolumeRecord,
   requested: RequestedLocation,
 ): Promise<Endpoints | null> {
@@ -127,7 +127,7 @@ async function chooseSharedEndpoints(
   return endpoints;
 }
 
-function rejectHostOfSharedPool({ pools }: MoveDeps, { node, pool }: RequestedLocation): void {
+function rejectHostOfSharedPool({ pools }: Core, { node, pool }: RequestedLocation): void {
   if (node === undefined || pool === undefined || pools.of(pool).hasHost) return;
   throw new AppError(
     'invalid_argument',
@@ -135,7 +135,7 @@ function rejectHostOfSharedPool({ pools }: MoveDeps, { node, pool }: RequestedLo
   );
 }
 
-function findNode({ records }: MoveDeps, name: string): string {
+function findNode({ records }: Core, name: string): string {
   const nameOf = records.nodeNames();
   const nodes = records.nodes();
   const found =
@@ -152,7 +152,7 @@ function findNode({ records }: MoveDeps, name: string): string {
  */
 async function findRunning(
   ctx: Ctx,
-  { operations, records }: MoveDeps,
+  { operations, records }: Core,
   { volume: name, parent }: MoveRequest,
   requested: RequestedLocation,
 ): Promise<OperationRecord | undefined> {
@@ -170,7 +170,7 @@ async function findRunning(
   throw reservedError(name, { operation: id, kind, node, hold: 'none' }, records.nodeName(node), 'conflict');
 }
 
-function rejectIfUnavailable({ liveness, node: here, records }: MoveDeps, name: string, node: string): void {
+function rejectIfUnavailable({ liveness, node: here, records }: Core, name: string, node: string): void {
   if (node === here || (records.isOfCluster(node) && !isUnavailable(liveness, node))) return;
   const text = `cannot move volume ${name}: its data is on host ${records.nodeName(node)}, which is unavailable. Bring that host back`;
   throw new AppError('unavailable', text);
@@ -178,7 +178,7 @@ function rejectIfUnavailable({ liveness, node: here, records }: MoveDeps, name: 
 
 async function rejectUnlessPoolExists(
   ctx: Ctx,
-  deps: MoveDeps,
+  deps: Core,
   name: string,
   { node, pool }: ReplicaLocation,
 ): Promise<void> {
@@ -195,7 +195,7 @@ async function rejectUnlessPoolExists(
 /** Lets the scheduler choose the new host, or check the one that the user has named. */
 async function chooseHost(
   ctx: Ctx,
-  deps: MoveDeps,
+  deps: Core,
   volume: VolumeRecord,
   { node, pool }: RequestedLocation & Pick<ReplicaLocation, 'pool'>,
 ): Promise<string> {
@@ -219,7 +219,7 @@ async function chooseHost(
 /**
  * For a thin volume, counts the used bytes if a host has measured them, because its size can exceed any pool.
  */
-function neededBytes({ records }: MoveDeps, volume: VolumeRecord): number {
+function neededBytes({ records }: Core, volume: VolumeRecord): number {
   const { sizeBytes } = activeReplica(volume);
   const reports = records.nodeRecords().flatMap(({ spaces }) => spaces?.[volume.id] ?? []);
   const newest = reports.toSorted((one, other) => one.epoch - other.epoch).at(-1);

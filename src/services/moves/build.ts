@@ -3,12 +3,12 @@ import type { Ctx } from '../../context.js';
 import type { OperationKind } from '../../operations/operation.js';
 import { beginMove } from './begin.js';
 import { MoveSender } from './sender.js';
-import type { MoveDeps } from './deps.js';
 import { serveFlushes } from './flush.js';
 import { moveKind } from './move.js';
 import type { Moves } from './moves.js';
 import { servePasses } from './receiver.js';
 import { MoveLeftovers } from './leftovers.js';
+import type { Core } from '../core.js';
 
 export interface StartedMoves extends Moves {
   /** For the runner. */
@@ -17,7 +17,7 @@ export interface StartedMoves extends Moves {
 }
 
 /** Serves other hosts and watches the records until `life` aborts. */
-export function startMoves(life: Ctx, deps: MoveDeps): StartedMoves {
+export function startMoves(life: Ctx, deps: Core): StartedMoves {
   const leftovers = new MoveLeftovers(deps);
   leftovers.follow(life);
   servePasses(life, deps, leftovers);

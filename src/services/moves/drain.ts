@@ -9,35 +9,19 @@
  */
 import { z } from 'zod';
 import type { Ctx } from '../../context.js';
-import type { Pools } from '../../dataplane/pools/pools.js';
 import { AppError, hasCode } from '../../errors.js';
-import type { Inventory } from '../../cluster/inventory/inventory.js';
 import { few, indentRest, splitLines, withoutRepeats } from '../../lib/text.js';
 import type { OperationKind, RunningOperation } from '../../operations/operation.js';
-import { type Operations, unlessOver } from '../../operations/operations.js';
+import { unlessOver } from '../../operations/operations.js';
 import { describeStall } from '../../operations/children.js';
 import { keys } from '../../cluster/state/keys.js';
 import type { Parent } from '../../cluster/state/operation-record.js';
 import { type OperationRecord, records as codecs, type VolumeRecord } from '../../cluster/state/records.js';
-import type { State } from '../../cluster/state/state.js';
-import { isUnavailable, type Liveness } from '../../volumes/records/liveness.js';
+import { isUnavailable } from '../../volumes/records/liveness.js';
 import { dependsOn } from '../../volumes/records/moving.js';
-import type { VolumeRecords } from '../../volumes/records/volume-records.js';
 import { isStoredOn, poolOf, replicaOf } from '../../volumes/records/volume.js';
 import { MOVE, type Moves } from './moves.js';
-
-export interface DrainDeps {
-  /** This host. */
-  readonly node: string;
-  readonly state: Pick<State, 'get' | 'range'>;
-  readonly records: VolumeRecords;
-  readonly operations: Operations;
-  readonly liveness: Pick<Liveness, 'unavailableMs'>;
-  readonly failoverAfterMs: number;
-  readonly inventory: Pick<Inventory, 'read'>;
-  readonly pools: Pools;
-  readonly moves: Moves;
-}
+import type { Core } from '../core.js';
 
 export interface DrainRequest {
   /** The ID of the host. */
@@ -70,16 +54,19 @@ const parametersShape = z.object({ restart: z.boolean() });
 type Parameters = z.infer<typeof parametersShape>;
 type Drain = RunningOperation<Parameters>;
 
-export function createDrains(deps: DrainDeps): Drains {
-  return { begin: (ctx, request) => beginDrain(ctx, deps, request), kind: drainKind(deps) };
+export function createDrains(deps: Core, moves: Moves): Drains {
+  const kind = drainKind(deps, moves);
+  return { begin: (ctx, request) => beginDrain(ctx, deps, kind, request), kind };
 }
 
-function drainKind(deps: DrainDeps): OperationKind<Parameters> {
+function drainKind(deps: Core, moves: Moves): OperationKind<Parameters> {
   return {
     name: DRAIN,
     isForAnyHost: true,
     parameters: parametersShape,
-    steps: [{ name: 'moving the volumes', run: (ctx, drain) => new DrainAttempt(deps, drain).run(ctx) }],
+    steps: [
+      { name: 'moving the volumes', run: (ctx, drain) => new DrainAttempt(deps, moves, drain).run(ctx) },
+    ],
     awaitsChildrenItself: true,
     async undo(ctx, drain) {
       // A move that can no longer be canceled may be waiting for a host that is lost.
@@ -92,12 +79,16 @@ function drainKind(deps: DrainDeps): OperationKind<Parameters> {
   };
 }
 
-async function beginDrain(ctx: Ctx, deps: DrainDeps, request: DrainRequest): Promise<OperationRecord> {
+async function beginDrain(
+  ctx: Ctx,
+  deps: Core,
+  kind: OperationKind<Parameters>,
+  request: DrainRequest,
+): Promise<OperationRecord> {
   const { operations, records } = deps;
   const { node, parent, restart } = request;
   const host = records.nodeName(node);
   await rejectUnlessDrained(ctx, deps, node);
-  const kind = drainKind(deps);
   const running = (await operations.runningOf(ctx, kind)).find(
     (one) => one.node === node && one.ending === null,
   );
@@ -117,7 +108,7 @@ async function beginDrain(ctx: Ctx, deps: DrainDeps, request: DrainRequest): Pro
 }
 
 /** Reads shared state, because the cache of this host may not have the setting yet. */
-async function rejectUnlessDrained(ctx: Ctx, { records, state }: DrainDeps, node: string): Promise<void> {
+async function rejectUnlessDrained(ctx: Ctx, { records, state }: Core, node: string): Promise<void> {
   const entry = await state.get(ctx, keys.nodeSettings(node));
   if (entry && codecs.nodeSettings.decodeOrNull(entry)?.drained === true) return;
   const host = records.nodeName(node);
@@ -125,7 +116,7 @@ async function rejectUnlessDrained(ctx: Ctx, { records, state }: DrainDeps, node
 }
 
 /** @throws `conflict` */
-function rejectIfLost({ failoverAfterMs, liveness, node, records }: DrainDeps, other: string): void {
+function rejectIfLost({ failoverAfterMs, liveness, node, records }: Core, other: string): void {
   if (other === node || !isUnavailable(liveness, other, failoverAfterMs)) return;
   const host = records.nodeName(other);
   const text = `its move waits for host ${host}, which is unavailable: bring it back. If it is permanently lost, run "docker openebs host rm ${host}"`;
@@ -141,15 +132,17 @@ interface Blocker {
 
 /** One attempt to move all volumes of this host. */
 class DrainAttempt {
-  readonly #deps: DrainDeps;
+  readonly #deps: Core;
+  readonly #moves: Moves;
   readonly #drain: Drain;
   /** This field and the next have volume IDs as keys. */
   readonly #blockers = new Map<string, Blocker>();
   readonly #bytes = new Map<string, number>();
   #doneBytes = 0;
 
-  constructor(deps: DrainDeps, drain: Drain) {
+  constructor(deps: Core, moves: Moves, drain: Drain) {
     this.#deps = deps;
+    this.#moves = moves;
     this.#drain = drain;
   }
 
@@ -233,7 +226,7 @@ class DrainAttempt {
    * returns that move. It is not a child: the drain waits for it, but never cancels it.
    */
   async #begin(ctx: Ctx, { id, name }: VolumeRecord, parent: Parent): Promise<OperationRecord | null> {
-    const { moves, node, operations, records } = this.#deps;
+    const { node, operations, records } = this.#deps;
     const busy = (await operations.running(ctx)).filter(({ volumes }) =>
       volumes.some((one) => one.id === id),
     );
@@ -243,7 +236,7 @@ class DrainAttempt {
     const volume = await records.fetch(ctx, name);
     if (volume?.id !== id || !isStoredOn(volume, node)) return null;
     try {
-      return await moves.begin(ctx, { volume: name, restart: this.#drain.parameters.restart, parent });
+      return await this.#moves.begin(ctx, { volume: name, restart: this.#drain.parameters.restart, parent });
     } catch (reason) {
       ctx.signal.throwIfAborted();
       if (hasCode(reason, 'no_leader', 'deadline_exceeded')) throw reason;
@@ -277,7 +270,7 @@ class DrainAttempt {
 }
 
 /** Lists what else the user would lose with this host, and what prevents it from leaving the cluster. */
-async function describeRest(ctx: Ctx, { inventory, node, records }: DrainDeps): Promise<string[]> {
+async function describeRest(ctx: Ctx, { inventory, node, records }: Core): Promise<string[]> {
   const namesOf = (named: readonly { readonly name: string }[]) => named.map(({ name }) => name);
   const used = records.volumes().filter(({ id }) => records.holder(id) === node);
   const deleted = records.trash.all().filter(({ volume }) => isStoredOn(volume, node));

@@ -7,7 +7,7 @@ import { type Ctx, withDeadline } from '../../context.js';
 import type { RequestRoute } from '../../cluster/link/link.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import { isUnavailable } from '../../volumes/records/liveness.js';
-import type { MoveDeps } from './deps.js';
+import type { Core } from '../core.js';
 
 /** A busy writer can keep a flush from ending. */
 const FLUSH_MS = 60_000;
@@ -22,7 +22,7 @@ const flushRoute: RequestRoute<string, null> = {
 };
 
 /** Lets any host, also this one, flush the volumes that this host uses. */
-export function serveFlushes(ctx: Ctx, { fileSystems, link, paths, records }: MoveDeps): void {
+export function serveFlushes(ctx: Ctx, { fileSystems, link, paths, records }: Core): void {
   link.serveRequest(ctx, flushRoute, async (caller, { input }) => {
     const volume = records.volume(input);
     if (volume) await fileSystems.flush(withDeadline(caller, FLUSH_MS), paths.mountpoint(volume.id));
@@ -34,7 +34,7 @@ export function serveFlushes(ctx: Ctx, { fileSystems, link, paths, records }: Mo
  * Lets the host that uses a volume write its cached data. Never rejects, because a failure only makes the
  * stop longer.
  */
-export async function flushVolume(ctx: Ctx, deps: MoveDeps, volume: VolumeRecord): Promise<void> {
+export async function flushVolume(ctx: Ctx, deps: Core, volume: VolumeRecord): Promise<void> {
   const { link, liveness, node, records } = deps;
   const user = records.usedBy(volume);
   if (user === undefined || (user !== node && isUnavailable(liveness, user))) return;

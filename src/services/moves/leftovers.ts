@@ -35,8 +35,8 @@ import {
 } from '../../volumes/records/volume.js';
 import { ownLocation, ownTarget, reclaimVolume } from '../../volumes/storing/cutover.js';
 import { isDuplicateNode, rejectIfDuplicateNode } from '../../volumes/volume-errors.js';
-import type { MoveDeps } from './deps.js';
 import { MOVE } from './moves.js';
+import type { Core } from '../core.js';
 
 /** Asks a host to reconcile its data of a volume with the records. */
 interface SettleRequest extends VolumeKey {
@@ -59,13 +59,13 @@ export const settleRoute: RequestRoute<SettleRequest, null> = {
 const ASK_MS = 15_000;
 
 export class MoveLeftovers {
-  readonly #deps: MoveDeps;
+  readonly #deps: Core;
   /** By volume ID: received data is discarded only between two passes. */
   readonly #passes = new KeyedMutex();
   /** IDs of the volumes whose data this host has or had. Changes of other records cause no disk access. */
   readonly #seen = new Set<string>();
 
-  constructor(deps: MoveDeps) {
+  constructor(deps: Core) {
     this.#deps = deps;
   }
 

@@ -24,9 +24,9 @@ import type { VolumeKey } from '../../volumes/records/volume-records.js';
 import { activeReplica, isHeldExclusively, withController } from '../../volumes/records/volume.js';
 import { LostDataError } from '../../dataplane/pools/pool.js';
 import { type OutgoingMove, type MoveSender, PassError, LostHostError } from './sender.js';
-import type { MoveDeps } from './deps.js';
 import { COPIED, MOVE } from './moves.js';
 import { settleRoute } from './leftovers.js';
+import type { Core } from '../core.js';
 
 const locationShape = z.object({
   node: z.string(),
@@ -56,7 +56,7 @@ const FIRST_PASS_TIMEOUT_MS = 15 * 60_000;
 /** The new host has not accepted the data yet. */
 class CutoverError extends AppError {}
 
-export function moveKind(deps: MoveDeps, sender: MoveSender): OperationKind<MoveParameters> {
+export function moveKind(deps: Core, sender: MoveSender): OperationKind<MoveParameters> {
   return {
     name: MOVE,
     isForAnyHost: true,
@@ -94,7 +94,7 @@ export function moveKind(deps: MoveDeps, sender: MoveSender): OperationKind<Move
   };
 }
 
-function firstPassTimeoutMs({ failoverAfterMs }: MoveDeps): number {
+function firstPassTimeoutMs({ failoverAfterMs }: Core): number {
   return Math.max(FIRST_PASS_TIMEOUT_MS, failoverAfterMs);
 }
 
@@ -116,7 +116,7 @@ function retryPass(forMs: number): Retry<MoveParameters> {
 /**
  * No container can use the volume before the cutover. So the move gives up if the old host can take it back.
  */
-function retryCutover(deps: MoveDeps): Retry<MoveParameters> {
+function retryCutover(deps: Core): Retry<MoveParameters> {
   return {
     on: (error) => error instanceof CutoverError || isTemporary(error),
     forMs: deps.failoverAfterMs,
@@ -126,7 +126,7 @@ function retryCutover(deps: MoveDeps): Retry<MoveParameters> {
   };
 }
 
-function describeReturn(deps: MoveDeps, { parameters }: Move, cause: string): string {
+function describeReturn(deps: Core, { parameters }: Move, cause: string): string {
   return `${cause}. The volume returns to ${describeLocation(deps, parameters.from)}`;
 }
 
@@ -135,7 +135,7 @@ function volumeOf({ volumes: [volume] }: Move): VolumeKey {
   return volume;
 }
 
-function outgoingOf({ failoverAfterMs }: MoveDeps, move: Move): OutgoingMove {
+function outgoingOf({ failoverAfterMs }: Core, move: Move): OutgoingMove {
   const { from, to } = move.parameters;
   const progress = (doneBytes: number, totalBytes: number) => {
     move.reportProgress(doneBytes, totalBytes);
@@ -144,7 +144,7 @@ function outgoingOf({ failoverAfterMs }: MoveDeps, move: Move): OutgoingMove {
 }
 
 /** If the move may not stop containers, it takes the volume exclusively at once. Then one pass is enough. */
-async function copy(ctx: Ctx, deps: MoveDeps, sender: MoveSender, move: Move): Promise<void> {
+async function copy(ctx: Ctx, deps: Core, sender: MoveSender, move: Move): Promise<void> {
   const { records } = deps;
   const { from, restart, to } = move.parameters;
   const outgoing = { ...outgoingOf(deps, move), timeoutMs: firstPassTimeoutMs(deps) };
@@ -158,7 +158,7 @@ async function copy(ctx: Ctx, deps: MoveDeps, sender: MoveSender, move: Move): P
   await sender.copyLast(ctx, outgoing);
 }
 
-async function takeVolume(ctx: Ctx, deps: MoveDeps, sender: MoveSender, move: Move): Promise<void> {
+async function takeVolume(ctx: Ctx, deps: Core, sender: MoveSender, move: Move): Promise<void> {
   const { users } = deps;
   if ((await sender.read(ctx, outgoingOf(deps, move))) === null) return;
   await move.awaitParent(ctx);
@@ -168,7 +168,7 @@ async function takeVolume(ctx: Ctx, deps: MoveDeps, sender: MoveSender, move: Mo
   });
 }
 
-async function finish(ctx: Ctx, deps: MoveDeps, move: Move): Promise<void> {
+async function finish(ctx: Ctx, deps: Core, move: Move): Promise<void> {
   const { events, records } = deps;
   const { from, to } = move.parameters;
   const { name } = volumeOf(move);
@@ -190,7 +190,7 @@ async function finish(ctx: Ctx, deps: MoveDeps, move: Move): Promise<void> {
  * Lets the storing plan accept the data (volumes/storing/cutover.ts).
  * @throws `not_found` if the data is missing; CutoverError after any other failure of that plan
  */
-async function awaitCutover(ctx: Ctx, deps: MoveDeps, move: Move): Promise<void> {
+async function awaitCutover(ctx: Ctx, deps: Core, move: Move): Promise<void> {
   const { records, snapshotChanges, work } = deps;
   const { to } = move.parameters;
   const { name } = volumeOf(move);
@@ -209,7 +209,7 @@ async function awaitCutover(ctx: Ctx, deps: MoveDeps, move: Move): Promise<void>
   throw new CutoverError(failure?.code ?? 'unavailable', text, { cause: failure });
 }
 
-async function undo(ctx: Ctx, deps: MoveDeps, sender: MoveSender, move: Move): Promise<void> {
+async function undo(ctx: Ctx, deps: Core, sender: MoveSender, move: Move): Promise<void> {
   const { records } = deps;
   const key = volumeOf(move);
   sender.forget(move.id);
@@ -228,7 +228,7 @@ async function undo(ctx: Ctx, deps: MoveDeps, sender: MoveSender, move: Move): P
   await settleOn(ctx, deps, move.parameters.to, move);
 }
 
-function describeLocation({ records }: MoveDeps, { node, pool, isShared }: ReplicaLocation): string {
+function describeLocation({ records }: Core, { node, pool, isShared }: ReplicaLocation): string {
   return isShared === true ? `pool ${pool}` : `pool ${pool} of host ${records.nodeName(node)}`;
 }
 
@@ -237,7 +237,7 @@ function describeLocation({ records }: MoveDeps, { node, pool, isShared }: Repli
  */
 async function settleOn(
   ctx: Ctx,
-  deps: MoveDeps,
+  deps: Core,
   { node, pool, isShared }: ReplicaLocation,
   move: Move,
 ): Promise<boolean> {

@@ -13,22 +13,12 @@ export const plugin: ServicePlugin<MovesApi> = {
   status,
   start(ctx, core) {
     const moves = startMoves(ctx, core);
-    const drains = createDrains({
-      node: core.node,
-      state: core.state,
-      records: core.records,
-      operations: core.operations,
-      liveness: core.liveness,
-      failoverAfterMs: core.failoverAfterMs,
-      inventory: core.inventory,
-      pools: core.pools,
-      moves,
-    });
+    const drains = createDrains(core, moves);
     void core.cache.synced.then(() => moves.leftovers.tidy(ctx)).catch(() => undefined);
     return {
       api: { ...moves, drains },
       kinds: [moves.kind, drains.kind],
-      routes: moveRoutes({ ctx, moves, drains }),
+      routes: moveRoutes(ctx, moves, drains),
       tasks: [{ name: 'moves', pace: 'searches', run: (limited) => moves.leftovers.tidy(limited) }],
     };
   },

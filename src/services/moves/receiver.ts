@@ -15,8 +15,8 @@ import { replicaOf, storingNode } from '../../volumes/records/volume.js';
 import { ownLocation } from '../../volumes/storing/cutover.js';
 import { pullReplica } from '../../volumes/storing/replica-transfers.js';
 import { rejectIfTooManyVolumes } from '../../volumes/storing/storing.js';
-import type { MoveDeps } from './deps.js';
 import type { MoveLeftovers } from './leftovers.js';
+import type { Core } from '../core.js';
 
 const passShape = z.object({
   /** The ID of the operation, which has reserved the volume. */
@@ -38,7 +38,7 @@ export const passRoute: RequestRoute<PassRequest, number> = {
 };
 
 /** Lets any host, also this one, move volumes into the pools of this host. */
-export function servePasses(ctx: Ctx, deps: MoveDeps, leftovers: MoveLeftovers): void {
+export function servePasses(ctx: Ctx, deps: Core, leftovers: MoveLeftovers): void {
   deps.link.serveRequest(ctx, passRoute, async (caller, { input }, reportProgress) => {
     // The pool may still have the old data of an earlier move.
     await leftovers.settle(caller, input.volume, deps.pools.of(input.pool).hasHost ? undefined : input.pool);
@@ -46,7 +46,7 @@ export function servePasses(ctx: Ctx, deps: MoveDeps, leftovers: MoveLeftovers):
   });
 }
 
-async function receive(ctx: Ctx, deps: MoveDeps, request: PassRequest, progress: Progress): Promise<number> {
+async function receive(ctx: Ctx, deps: Core, request: PassRequest, progress: Progress): Promise<number> {
   const { node, pools, records, targets } = deps;
   const { operation, pool, isLast } = request;
   const { name } = request.volume;

@@ -24,9 +24,9 @@ import type { VolumeKey } from '../../volumes/records/volume-records.js';
 import { activeReplica, isHeldExclusively, replicaOf } from '../../volumes/records/volume.js';
 import { planTargetRecord } from '../../volumes/requests/creation.js';
 import { rejectIfDuplicateNode, volumeInUseError } from '../../volumes/volume-errors.js';
-import type { MoveDeps } from './deps.js';
 import { flushVolume } from './flush.js';
 import { passRoute } from './receiver.js';
+import type { Core } from '../core.js';
 
 /** A move, as its old host sees it. */
 export interface OutgoingMove {
@@ -54,11 +54,11 @@ const TARGET_MS = 60_000;
  * new location.
  */
 export class MoveSender {
-  readonly #deps: MoveDeps;
+  readonly #deps: Core;
   /** Operation ID -> the generation of the new replica, once this process has seen the last pass. */
   readonly #complete = new Map<string, number>();
 
-  constructor(deps: MoveDeps) {
+  constructor(deps: Core) {
     this.#deps = deps;
   }
 

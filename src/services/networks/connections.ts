@@ -10,19 +10,17 @@ import { asText } from '../../lib/json.js';
 import type { NetworkDeps } from './deps.js';
 import type { LocalNetwork } from './routes.js';
 
-type Deps = Pick<NetworkDeps, 'engine' | 'file'>;
-
 export function pinNameOf(network: string): string {
   return `openebs-network-${network}`;
 }
 
-export async function isPinned(ctx: Ctx, { engine }: Deps, network: string): Promise<boolean> {
+export async function isPinned(ctx: Ctx, { engine }: NetworkDeps, network: string): Promise<boolean> {
   const pin = await engine.inspect(ctx, 'containers', pinNameOf(network));
   return pin?.State.Running === true && network in pin.NetworkSettings.Networks;
 }
 
 /** Returns those of this host first. A worker has that of the Swarm only while a container runs in it. */
-export async function networksNamed(ctx: Ctx, { engine }: Deps, name: string): Promise<Network[]> {
+export async function networksNamed(ctx: Ctx, { engine }: NetworkDeps, name: string): Promise<Network[]> {
   const all = (await engine.list(ctx, 'networks', { name: [name] })).filter(({ Name }) => Name === name);
   return all.toSorted((one, other) => Number(isOverlay(one)) - Number(isOverlay(other)));
 }
@@ -31,7 +29,7 @@ export function isOverlay({ Driver }: Network): boolean {
   return Driver === 'overlay';
 }
 
-async function usersOf(ctx: Ctx, { engine }: Deps, network: string): Promise<Container[]> {
+async function usersOf(ctx: Ctx, { engine }: NetworkDeps, network: string): Promise<Container[]> {
   const listed = (await engine.list(ctx, 'containers')).filter(
     (one) => network in one.NetworkSettings.Networks && !isOwnContainer(one),
   );
@@ -40,7 +38,11 @@ async function usersOf(ctx: Ctx, { engine }: Deps, network: string): Promise<Con
 }
 
 /** Returns null if the engine has neither such a network nor containers for it. */
-export async function describeNetwork(ctx: Ctx, deps: Deps, name: string): Promise<LocalNetwork | null> {
+export async function describeNetwork(
+  ctx: Ctx,
+  deps: NetworkDeps,
+  name: string,
+): Promise<LocalNetwork | null> {
   const [[network], users] = await Promise.all([networksNamed(ctx, deps, name), usersOf(ctx, deps, name)]);
   if (network === undefined && users.length === 0) return null;
   return {
@@ -75,13 +77,13 @@ function blockersOf(network: Network, users: readonly Container[]): string[] {
 }
 
 /** A worker may not have the network any more. Then no way out is the safe guess. */
-async function isInternalNetwork(ctx: Ctx, deps: Deps, name: string): Promise<boolean> {
+async function isInternalNetwork(ctx: Ctx, deps: NetworkDeps, name: string): Promise<boolean> {
   const [network] = await networksNamed(ctx, deps, name);
   return network?.['Internal'] !== false;
 }
 
 /** Disconnects all containers from a network. `reconnect` brings them back, also after a crash. */
-export async function disconnectAll(ctx: Ctx, deps: Deps, network: string): Promise<void> {
+export async function disconnectAll(ctx: Ctx, deps: NetworkDeps, network: string): Promise<void> {
   const { engine, file } = deps;
   const users = await usersOf(ctx, deps, network);
   const isInternal = await isInternalNetwork(ctx, deps, network);
@@ -98,7 +100,7 @@ export async function disconnectAll(ctx: Ctx, deps: Deps, network: string): Prom
 }
 
 /** One container that fails does not keep the others from their network. */
-export async function reconnect(ctx: Ctx, { engine, file }: Deps, network: string): Promise<void> {
+export async function reconnect(ctx: Ctx, { engine, file }: NetworkDeps, network: string): Promise<void> {
   const due = (await file.read()).disconnected.filter((one) => one.network === network);
   if (due.length === 0) return;
   const results = await Promise.allSettled(

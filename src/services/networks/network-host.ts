@@ -34,9 +34,9 @@ export class NetworkHost {
 
   /** The regular check. */
   async maintain(ctx: Ctx): Promise<void> {
-    const { awaitNetworks, engine, file, isBeingTakenDown, networks, sharesEngine } = this.#deps;
+    const { waiting, engine, file, isBeingTakenDown, networks, sharesEngine } = this.#deps;
     const wanted = sharesEngine ? (networks.known()?.networks ?? []) : [];
-    awaitNetworks(wanted.map(({ name }) => name));
+    waiting.awaitNetworks(wanted.map(({ name }) => name));
     if (
       (wanted.length === 0 && isEmpty(await file.read())) ||
       isBeingTakenDown() ||
@@ -48,11 +48,11 @@ export class NetworkHost {
 
   /** @throws `invalid_argument` if CLUSTER_API is off */
   async apply(ctx: Ctx, change: HostChange): Promise<null> {
-    const { awaitNetworks, networks, sharesEngine } = this.#deps;
+    const { waiting, networks, sharesEngine } = this.#deps;
     if (!sharesEngine) throw new AppError('invalid_argument', 'its setting CLUSTER_API is off');
     await this.#run(ctx, async () => {
       const record = await networks.fetch(ctx);
-      awaitNetworks(record?.networks.map(({ name }) => name) ?? []);
+      waiting.awaitNetworks(record?.networks.map(({ name }) => name) ?? []);
       await this.#follow(ctx, record, change);
     });
     return null;

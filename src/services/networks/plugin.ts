@@ -22,16 +22,7 @@ export const plugin: ServicePlugin<null> = {
     const { clusterId, config, engine, link, paths } = core;
     const ofPins = { cluster: clusterId, engine, paths };
     const deps: NetworkDeps = {
-      node: core.node,
-      clusterId,
-      engine,
-      link,
-      liveness: core.liveness,
-      records: core.records,
-      events: core.events,
-      etcdHosts: core.etcdHosts,
-      isBeingTakenDown: core.isBeingTakenDown,
-      awaitNetworks: core.awaitNetworks,
+      ...core,
       networks: new NetworkRecords(core),
       file: new HostFile(paths.view(path.join(paths.state, HOST_FILE))),
       sharesEngine: config.clusterApi,

@@ -12,10 +12,11 @@ import { MEMBER_DIRECTORY } from './member/member-file.js';
 import { callHosts, serveMember } from './member/routes.js';
 import { replicationMetrics } from './metrics.js';
 import { ReplicatedPool } from './pool.js';
-import { PoolRequests, type RequestDeps } from './requests.js';
-import { PoolWatch, type WatchDeps } from './watch.js';
+import { PoolRequests } from './requests.js';
+import { PoolWatch } from './watch.js';
 import { status } from './status.js';
 import { isOfNode } from './record.js';
+import type { ChangeDeps } from './changes/change.js';
 
 const POLL_MS = 1000;
 
@@ -33,19 +34,12 @@ export const plugin: ServicePlugin<Pick<PoolWatch, 'lastView'>> = {
     const ownFile = () => member.file();
     const connect = (login: CephPool) => new HostCephAdmin(ceph, login);
     const pool = new ReplicatedPool({ cache, ownState, records, call, connect, ownFile });
-    const deps: RequestDeps & WatchDeps = {
-      etcdHosts: core.etcdHosts,
-      node,
+    const deps: ChangeDeps = {
+      ...core,
       pool,
       call,
       tools,
       ownFile,
-      records,
-      operations: core.operations,
-      cephPools: core.cephPools,
-      events: core.events,
-      liveness: core.liveness,
-      isBeingTakenDown: core.isBeingTakenDown,
       readClock: (caller, other) => link.request(caller, other, clockRoute, undefined),
       measureDisk: () => measureDisk(paths.view(path.join(paths.cache, 'commit-test'))),
       pollMs: POLL_MS,

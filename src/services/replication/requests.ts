@@ -10,7 +10,6 @@ import { formatSize, parseSize, sizeSyntax } from '../../lib/size.js';
 import { quote } from '../../lib/text.js';
 import type { OperationKind } from '../../operations/operation.js';
 import type { Parent } from '../../cluster/state/operation-record.js';
-import type { Core } from '../core.js';
 import { osdOf } from './ceph/state.js';
 import type { ChangeDeps, OfPool } from './changes/change.js';
 import { creationKind, rejectSecondPool } from './changes/creation.js';
@@ -24,10 +23,6 @@ import type { Medium } from './member/routes.js';
 import { recordOfFile } from './pool.js';
 import { COPIES, isOfNode, MAX_MEMBERS, type PoolRecord, settingsShape } from './record.js';
 import { hasMonitor } from './observation.js';
-
-export interface RequestDeps extends ChangeDeps {
-  readonly operations: Pick<Core['operations'], 'begin' | 'running' | 'runningOf'>;
-}
 
 const text = z.string().max(4096);
 const medium = z.strictObject({ name: text, size: text.optional(), device: text.optional() });
@@ -52,10 +47,10 @@ const TOOL_MS = 5 * 60_000;
  * begun.
  */
 export class PoolRequests {
-  readonly #deps: RequestDeps;
+  readonly #deps: ChangeDeps;
   readonly #kinds;
 
-  constructor(deps: RequestDeps) {
+  constructor(deps: ChangeDeps) {
     this.#deps = deps;
     this.#kinds = {
       creation: creationKind(deps),

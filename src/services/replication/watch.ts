@@ -2,15 +2,12 @@
 import { type Finding, wrong } from '../../lib/finding.js';
 import { type Ctx, withDeadline } from '../../context.js';
 import { runRecurring } from '../../lib/recurring.js';
-import type { Core } from '../core.js';
 import { copiesOf, osdOf } from './ceph/state.js';
 import type { ChangeDeps } from './changes/change.js';
 import { NEARLY_FULL, type PoolView, viewOf } from './health.js';
 import type { MemberFile } from './member/member-file.js';
 import { COPIES, COPIES_FOR_WRITE, isOfNode, type PoolRecord } from './record.js';
 import type { PoolObservation } from './observation.js';
-
-export type WatchDeps = ChangeDeps & Pick<Core, 'etcdHosts' | 'isBeingTakenDown' | 'liveness'>;
 
 /** The answer of `GET /v1/replicated-pool`. */
 export interface ReplicationMessage {
@@ -27,7 +24,7 @@ const OPERATIONS_MS = 2000;
 
 export class PoolWatch {
   readonly #life: Ctx;
-  readonly #deps: WatchDeps;
+  readonly #deps: ChangeDeps;
   #last: { readonly view: PoolView; readonly atMs: number } | null = null;
   /** Callers share an observation that is in progress. */
   #asking: Promise<{
@@ -36,7 +33,7 @@ export class PoolWatch {
     readonly isChanging: boolean;
   }> | null = null;
   #isRunning = false;
-  constructor(life: Ctx, deps: WatchDeps) {
+  constructor(life: Ctx, deps: ChangeDeps) {
     this.#life = life;
     this.#deps = deps;
   }

@@ -18,7 +18,6 @@ import { sleep, unlessAborted } from '../../lib/sleep.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import { fileSystemBytesOf } from '../../volumes/records/growth.js';
 import type { VolumeKey } from '../../volumes/records/volume-records.js';
-import type { SnapshotDeps } from './deps.js';
 import { requireVolume, keyOf, runningController, runningUser } from './hosts.js';
 import type { PrivateSnapshot } from './private-snapshots.js';
 import {
@@ -34,6 +33,7 @@ import {
   prepareRoute,
   renewCaptureRoute,
 } from './routes.js';
+import type { Core } from '../core.js';
 
 export interface AttemptPlan {
   readonly volumes: readonly VolumeKey[];
@@ -91,26 +91,26 @@ const CLEAN_UP_MS = 3000;
  * Takes the snapshot. After a failure, some of the volumes may have it.
  * @throws `unavailable` if another attempt may succeed
  */
-export async function attemptSnapshot(ctx: Ctx, deps: SnapshotDeps, plan: AttemptPlan): Promise<void> {
+export async function attemptSnapshot(ctx: Ctx, deps: Core, plan: AttemptPlan): Promise<void> {
   await (await createAttempt(ctx, deps, plan)).commit();
 }
 
 /** Like `attemptSnapshot`, but keeps the captures as private copies. They end with `ctx.signal`. */
 export async function attemptPrivateSnapshot(
   ctx: Ctx,
-  deps: SnapshotDeps,
+  deps: Core,
   plan: AttemptPlan,
 ): Promise<PrivateSnapshot> {
   return (await createAttempt(ctx, deps, plan)).keep();
 }
 
-async function createAttempt(ctx: Ctx, deps: SnapshotDeps, plan: AttemptPlan): Promise<Attempt> {
+async function createAttempt(ctx: Ctx, deps: Core, plan: AttemptPlan): Promise<Attempt> {
   const attempt = randomBytes(8).toString('hex');
   const parts = await Promise.all(plan.volumes.map((volume) => findPart(ctx, deps, { volume, attempt })));
   return new Attempt(ctx, deps, plan, parts);
 }
 
-async function findPart(ctx: Ctx, deps: SnapshotDeps, key: AttemptKey): Promise<Part> {
+async function findPart(ctx: Ctx, deps: Core, key: AttemptKey): Promise<Part> {
   // Reads the volume before the attachment. So a new attachment is either seen here, or detected later as a
   // change of the volume's record.
   const volume = await requireVolume(ctx, deps, key.volume);
@@ -132,12 +132,12 @@ class Attempt {
   /** Its signal also aborts at the first failure of any part, and at the end. */
   readonly #ctx: Ctx;
   readonly #over = new AbortController();
-  readonly #deps: SnapshotDeps;
+  readonly #deps: Core;
   readonly #plan: AttemptPlan;
   readonly #parts: readonly Part[];
   #isSaved = false;
 
-  constructor(ctx: Ctx, deps: SnapshotDeps, plan: AttemptPlan, parts: readonly Part[]) {
+  constructor(ctx: Ctx, deps: Core, plan: AttemptPlan, parts: readonly Part[]) {
     this.#ctx = { ...ctx, signal: AbortSignal.any([ctx.signal, this.#over.signal]) };
     this.#deps = deps;
     this.#plan = plan;

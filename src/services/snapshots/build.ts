@@ -3,13 +3,11 @@ import type { Ctx } from '../../context.js';
 import type { SnapshotCost } from '../../dataplane/pools/snapshots.js';
 import { AppError } from '../../errors.js';
 import { parseSnapshotName } from '../../lib/snapshot-names.js';
-import type { Link } from '../../cluster/link/link.js';
 import type { OperationKind } from '../../operations/operation.js';
 import type { OperationRecord } from '../../cluster/state/records.js';
 import { ShortageError } from '../../volumes/space/snapshot-space.js';
 import { reservedError } from '../../volumes/volume-errors.js';
 import { attemptPrivateSnapshot } from './attempt.js';
-import type { SnapshotDeps } from './deps.js';
 import { requireVolume, keyOf, listSnapshots, runningController, runningUser } from './hosts.js';
 import type { PrivateRequest, PrivateSnapshot, PrivateSnapshots } from './private-snapshots.js';
 import { checkSpaceRoute, deleteRoute, estimateRoute, flushRoute } from './routes.js';
@@ -18,6 +16,7 @@ import type { SnapshotRequest, SnapshotService } from './snapshot-service.js';
 import { serveController } from './storing-host.js';
 import { Summaries } from './summaries.js';
 import { servePauses } from './using-host.js';
+import type { Core } from '../core.js';
 
 export interface BuiltSnapshots {
   readonly service: SnapshotService;
@@ -27,36 +26,32 @@ export interface BuiltSnapshots {
   readonly privateSnapshots: PrivateSnapshots;
 }
 
-export interface SnapshotBuildDeps extends SnapshotDeps {
-  readonly link: Link;
-}
-
 /** Serves the calls of other hosts until `life` aborts. */
-export function buildSnapshots(life: Ctx, parts: SnapshotBuildDeps): BuiltSnapshots {
-  const summaries = new Summaries(parts);
-  const kind = snapshotKind(parts);
+export function buildSnapshots(life: Ctx, core: Core): BuiltSnapshots {
+  const summaries = new Summaries(core);
+  const kind = snapshotKind(core);
   summaries.follow(life);
-  parts.snapshotChanges.subscribe((ctx, volume) => summaries.refresh(ctx, volume));
-  servePauses(life, parts.link, parts);
-  const read = serveController(life, parts.link, parts);
+  core.snapshotChanges.subscribe((ctx, volume) => summaries.refresh(ctx, volume));
+  servePauses(life, core.link, core);
+  const read = serveController(life, core.link, core);
   const service: SnapshotService = {
-    estimate: (ctx, volumes) => estimate(ctx, parts, volumes),
-    checkSpace: (ctx, volumes) => checkSpace(ctx, parts, volumes),
-    begin: (ctx, request) => begin(ctx, parts, kind, request),
-    list: async (ctx, name) => listSnapshots(ctx, parts, await requireVolume(ctx, parts, { name })),
-    remove: (ctx, volume, name) => remove(ctx, parts, volume, name),
+    estimate: (ctx, volumes) => estimate(ctx, core, volumes),
+    checkSpace: (ctx, volumes) => checkSpace(ctx, core, volumes),
+    begin: (ctx, request) => begin(ctx, core, kind, request),
+    list: async (ctx, name) => listSnapshots(ctx, core, await requireVolume(ctx, core, { name })),
+    remove: (ctx, volume, name) => remove(ctx, core, volume, name),
   };
-  const take = (ctx: Ctx, request: PrivateRequest) => takePrivate(ctx, parts, request);
+  const take = (ctx: Ctx, request: PrivateRequest) => takePrivate(ctx, core, request);
   return { service, kind, summaries, privateSnapshots: { take, read } };
 }
 
-function takePrivate(ctx: Ctx, parts: SnapshotBuildDeps, request: PrivateRequest): Promise<PrivateSnapshot> {
+function takePrivate(ctx: Ctx, core: Core, request: PrivateRequest): Promise<PrivateSnapshot> {
   const { isRoutine, operation, ...plan } = request;
   const label = { name: `private-${operation}`, kind: isRoutine ? 'schedule' : 'manual', operation } as const;
-  return attemptPrivateSnapshot(ctx, parts, { ...plan, label });
+  return attemptPrivateSnapshot(ctx, core, { ...plan, label });
 }
 
-async function estimate(ctx: Ctx, deps: SnapshotDeps, volumes: readonly string[]): Promise<SnapshotCost> {
+async function estimate(ctx: Ctx, deps: Core, volumes: readonly string[]): Promise<SnapshotCost> {
   const costs = await Promise.all(volumes.map((name) => estimateOne(ctx, deps, name)));
   return {
     isInstant: costs.every(({ isInstant }) => isInstant),
@@ -65,7 +60,7 @@ async function estimate(ctx: Ctx, deps: SnapshotDeps, volumes: readonly string[]
   };
 }
 
-async function estimateOne(ctx: Ctx, deps: SnapshotDeps, name: string): Promise<SnapshotCost> {
+async function estimateOne(ctx: Ctx, deps: Core, name: string): Promise<SnapshotCost> {
   const volume = await requireVolume(ctx, deps, { name });
   const [controller, user] = [runningController(deps, volume), runningUser(deps, volume)];
   const measure = () => deps.link.request(ctx, controller, estimateRoute, keyOf(volume));
@@ -79,7 +74,7 @@ async function estimateOne(ctx: Ctx, deps: SnapshotDeps, name: string): Promise<
   return { ...cost, holdMs: Math.max(1, cost.holdMs) };
 }
 
-async function checkSpace(ctx: Ctx, deps: SnapshotDeps, names: readonly string[]): Promise<void> {
+async function checkSpace(ctx: Ctx, deps: Core, names: readonly string[]): Promise<void> {
   const volumes = await Promise.all(names.map((name) => requireVolume(ctx, deps, { name })));
   for (const [node, stored] of Map.groupBy(volumes, (volume) => runningController(deps, volume))) {
     const shortage = await deps.link.request(ctx, node, checkSpaceRoute, stored.map(keyOf));
@@ -89,7 +84,7 @@ async function checkSpace(ctx: Ctx, deps: SnapshotDeps, names: readonly string[]
 
 async function begin(
   ctx: Ctx,
-  deps: SnapshotDeps,
+  deps: Core,
   kind: OperationKind<SnapshotParameters>,
   { subject, volumes: names, parent, ...parameters }: SnapshotRequest,
 ): Promise<OperationRecord> {
@@ -101,7 +96,7 @@ async function begin(
   return deps.operations.begin(ctx, kind, { subject, volumes, node, parameters, parent });
 }
 
-async function remove(ctx: Ctx, deps: SnapshotDeps, volumeName: string, name: string): Promise<void> {
+async function remove(ctx: Ctx, deps: Core, volumeName: string, name: string): Promise<void> {
   parseSnapshotName(name);
   // The record in memory may lack a reservation that was just made.
   await deps.records.fetch(ctx, volumeName);

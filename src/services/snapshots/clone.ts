@@ -16,13 +16,10 @@ import { rejectExcessiveGrowth } from '../../dataplane/file-systems/growth-limit
 import type { Snapshot } from '../../dataplane/pools/snapshots.js';
 import type { ReplicaKey } from '../../dataplane/pools/pool.js';
 import { VOLUME_ID } from '../../dataplane/volume-id.js';
-import type { OwnEvents } from '../../docker/own-events.js';
 import { AppError } from '../../errors.js';
 import { formatDuration } from '../../lib/duration.js';
 import type { OperationKind, RunningOperation } from '../../operations/operation.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
-import type { VolumeWork } from '../../volumes/converge/volume-work.js';
-import type { VolumeDeps } from '../../volumes/deps.js';
 import { mustFileSystemGrow, withGrownReplica, withReplacedData } from '../../volumes/records/growth.js';
 import type { VolumeKey } from '../../volumes/records/volume-records.js';
 import { activeReplica, poolOf, replicaOf } from '../../volumes/records/volume.js';
@@ -31,17 +28,7 @@ import { rejectIfTooManyVolumes } from '../../volumes/storing/storing.js';
 import { checkScheduleOfNewVolume } from './schedule-limits.js';
 import type { SnapshotService } from './snapshot-service.js';
 import { missingSnapshotError } from '../../volumes/volume-errors.js';
-import type { SnapshotChanges } from '../../volumes/snapshot-changes.js';
-
-export interface CloneDeps extends Pick<
-  VolumeDeps,
-  'node' | 'records' | 'pools' | 'targets' | 'grower' | 'maxVolumes' | 'snapshotSpace'
-> {
-  readonly work: VolumeWork;
-  readonly snapshots: Pick<SnapshotService, 'estimate' | 'begin'>;
-  readonly snapshotChanges: SnapshotChanges;
-  readonly events: Pick<OwnEvents, 'note'>;
-}
+import type { Core } from '../core.js';
 
 /** Set for a clone of a volume as it is now. */
 const checkpointShape = z.object({
@@ -59,7 +46,7 @@ const MAX_HOLD_MS = 5000;
 const WATCH_MS = 250;
 
 /** Returns the kind of operation that copies the data of a clone. */
-export function cloneKind(deps: CloneDeps): OperationKind<VolumeKey, Checkpoint> {
+export function cloneKind(deps: Core, snapshots: SnapshotService): OperationKind<VolumeKey, Checkpoint> {
   const step = (work: CloneStep) => (ctx: Ctx, clone: Clone) => whileWanted(ctx, deps, clone, work);
   return {
     name: CLONE_OPERATION,
@@ -67,7 +54,7 @@ export function cloneKind(deps: CloneDeps): OperationKind<VolumeKey, Checkpoint>
     parameters: z.object({ name: z.string(), id: z.string().regex(VOLUME_ID) }),
     checkpoint: checkpointShape,
     steps: [
-      { name: 'taking a snapshot', run: step(takeSnapshot) },
+      { name: 'taking a snapshot', run: step(snapshotStep(snapshots)) },
       { name: 'copying the data', run: step(copy) },
       { name: 'finishing', isPointOfNoReturn: true, run: (ctx, clone) => finish(ctx, deps, clone) },
     ],
@@ -81,10 +68,10 @@ interface PendingClone {
   readonly origin: ReplicaKey;
 }
 
-type CloneStep = (ctx: Ctx, deps: CloneDeps, clone: Clone, pending: PendingClone) => Promise<void>;
+type CloneStep = (ctx: Ctx, deps: Core, clone: Clone, pending: PendingClone) => Promise<void>;
 
 /** Runs a step unless the clone has data already, and ends it when somebody removes the clone. */
-async function whileWanted(ctx: Ctx, deps: CloneDeps, clone: Clone, work: CloneStep): Promise<void> {
+async function whileWanted(ctx: Ctx, deps: Core, clone: Clone, work: CloneStep): Promise<void> {
   const { pools, records } = deps;
   const { name, id } = clone.parameters;
   const isWanted = (volume: VolumeRecord | null) => volume?.id === id && volume.status !== 'removing';
@@ -114,31 +101,33 @@ function temporaryName({ parameters }: Clone): string {
   return `clone-${parameters.id}`;
 }
 
-const takeSnapshot: CloneStep = async (ctx, deps, clone, { volume, origin }) => {
-  const { pools, records, snapshots } = deps;
-  const { volume: originName, snapshot } = splitOrigin(volume.from);
-  rejectIfTooManyVolumes(deps, volume);
-  if (snapshot !== undefined) return;
-  await clone.children.begin(ctx, 'snapshot', async (parent) => {
-    const name = temporaryName(clone);
-    // The snapshot may exist without its child operation, after a restore of older records.
-    if ((await pools.of(origin.pool).snapshots.list(origin)).some((one) => one.name === name)) return null;
-    if ((await records.fetch(ctx, originName))?.id !== origin.volumeId) throw originGoneError(volume);
-    await rejectLongHold(ctx, deps, originName);
-    await clone.saveCheckpoint(ctx, { origin });
-    return snapshots.begin(ctx, {
-      volumes: [originName],
-      subject: originName,
-      name,
-      kind: 'clone',
-      maxHoldMs: MAX_HOLD_MS,
-      parent,
+function snapshotStep(snapshots: SnapshotService): CloneStep {
+  return async (ctx, deps, clone, { volume, origin }) => {
+    const { pools, records } = deps;
+    const { volume: originName, snapshot } = splitOrigin(volume.from);
+    rejectIfTooManyVolumes(deps, volume);
+    if (snapshot !== undefined) return;
+    await clone.children.begin(ctx, 'snapshot', async (parent) => {
+      const name = temporaryName(clone);
+      // The snapshot may exist without its child operation, after a restore of older records.
+      if ((await pools.of(origin.pool).snapshots.list(origin)).some((one) => one.name === name)) return null;
+      if ((await records.fetch(ctx, originName))?.id !== origin.volumeId) throw originGoneError(volume);
+      await rejectLongHold(ctx, snapshots, originName);
+      await clone.saveCheckpoint(ctx, { origin });
+      return snapshots.begin(ctx, {
+        volumes: [originName],
+        subject: originName,
+        name,
+        kind: 'clone',
+        maxHoldMs: MAX_HOLD_MS,
+        parent,
+      });
     });
-  });
-  await clone.children.awaitSuccess(ctx, ['snapshot']);
-};
+    await clone.children.awaitSuccess(ctx, ['snapshot']);
+  };
+}
 
-async function rejectLongHold(ctx: Ctx, { snapshots }: CloneDeps, origin: string): Promise<void> {
+async function rejectLongHold(ctx: Ctx, snapshots: SnapshotService, origin: string): Promise<void> {
   const { holdMs } = await snapshots.estimate(ctx, [origin]);
   if (holdMs <= MAX_HOLD_MS) return;
   throw new AppError(
@@ -180,7 +169,7 @@ const copy: CloneStep = async (ctx, deps, clone, pending) => {
 };
 
 async function findSource(
-  { pools, records }: CloneDeps,
+  { pools, records }: Core,
   clone: Clone,
   { volume, origin }: PendingClone,
 ): Promise<Snapshot> {
@@ -192,7 +181,7 @@ async function findSource(
 }
 
 /** Convergence does the rest, as for any new volume, and retries it if it fails now. */
-async function finish(ctx: Ctx, deps: CloneDeps, clone: Clone): Promise<void> {
+async function finish(ctx: Ctx, deps: Core, clone: Clone): Promise<void> {
   const { events, records, work } = deps;
   const { name, id } = clone.parameters;
   await deleteTemporarySnapshot(ctx, deps, clone);
@@ -206,7 +195,7 @@ async function finish(ctx: Ctx, deps: CloneDeps, clone: Clone): Promise<void> {
   });
 }
 
-async function undo(ctx: Ctx, deps: CloneDeps, clone: Clone): Promise<void> {
+async function undo(ctx: Ctx, deps: Core, clone: Clone): Promise<void> {
   const { records } = deps;
   const { name, id } = clone.parameters;
   try {
@@ -222,7 +211,7 @@ async function undo(ctx: Ctx, deps: CloneDeps, clone: Clone): Promise<void> {
 }
 
 /** Deletes data that the copy finished just after the clone's removal had checked for data. */
-async function deleteLateData(ctx: Ctx, { pools, records }: CloneDeps, clone: Clone): Promise<void> {
+async function deleteLateData(ctx: Ctx, { pools, records }: Core, clone: Clone): Promise<void> {
   const { name, id } = clone.parameters;
   const { pool } = clone.checkpoint();
   // Leaves a clone alone that was ever ready: it may be in the trash, or restored under another name.
@@ -232,7 +221,7 @@ async function deleteLateData(ctx: Ctx, { pools, records }: CloneDeps, clone: Cl
     await pools.of(pool).delete({ pool, volumeId: id });
 }
 
-async function deleteTemporarySnapshot(ctx: Ctx, deps: CloneDeps, clone: Clone): Promise<void> {
+async function deleteTemporarySnapshot(ctx: Ctx, deps: Core, clone: Clone): Promise<void> {
   const { pools, records, snapshotSpace, snapshotChanges } = deps;
   const { origin } = clone.checkpoint();
   if (origin === undefined) return;

@@ -6,10 +6,9 @@ import type { VolumeRecord } from '../../cluster/state/records.js';
 import { isUnavailable } from '../../volumes/records/liveness.js';
 import type { VolumeKey } from '../../volumes/records/volume-records.js';
 import { controllerOf, isShared } from '../../volumes/records/volume.js';
-import type { SnapshotDeps } from './deps.js';
 import { listRoute, PAGE_LENGTH } from './routes.js';
-
-type Hosts = Pick<SnapshotDeps, 'node' | 'records' | 'liveness'>;
+import type { Core } from '../core.js';
+import type { ExtensionHost } from '../../volumes/extensions.js';
 
 /**
  * Returns the record of a volume: from memory if it is there, so that snapshots can be listed without etcd.
@@ -17,7 +16,7 @@ type Hosts = Pick<SnapshotDeps, 'node' | 'records' | 'liveness'>;
  */
 export async function requireVolume(
   ctx: Ctx,
-  { records }: Pick<SnapshotDeps, 'records'>,
+  { records }: ExtensionHost,
   { name, id }: Pick<VolumeKey, 'name'> & Partial<VolumeKey>,
 ): Promise<VolumeRecord> {
   const matches = (volume: VolumeRecord | null) => (id === undefined || volume?.id === id ? volume : null);
@@ -36,7 +35,7 @@ export function keyOf({ name, id }: VolumeKey): VolumeKey {
  * one that is down.
  * @throws `unavailable` if its plugin is known not to run
  */
-export function runningController(hosts: Hosts, volume: VolumeRecord): string {
+export function runningController(hosts: ExtensionHost, volume: VolumeRecord): string {
   const node = controllerOf(volume) ?? hosts.node;
   if (!isDown(hosts, node)) return node;
   if (isShared(volume)) return hosts.node;
@@ -48,7 +47,7 @@ export function runningController(hosts: Hosts, volume: VolumeRecord): string {
  * Returns the node that has the volume attached; undefined if none has.
  * @throws `conflict` if its plugin is known not to run: its containers may still write
  */
-export function runningUser(hosts: Hosts, volume: VolumeRecord): string | undefined {
+export function runningUser(hosts: ExtensionHost, volume: VolumeRecord): string | undefined {
   const node = hosts.records.usedBy(volume);
   if (node === undefined || !isDown(hosts, node)) return node;
   const text =
@@ -58,11 +57,7 @@ export function runningUser(hosts: Hosts, volume: VolumeRecord): string | undefi
 }
 
 /** Asks the controller for all snapshots of a volume, the oldest first. */
-export async function listSnapshots(
-  ctx: Ctx,
-  deps: Hosts & Pick<SnapshotDeps, 'link'>,
-  volume: VolumeRecord,
-): Promise<Snapshot[]> {
+export async function listSnapshots(ctx: Ctx, deps: Core, volume: VolumeRecord): Promise<Snapshot[]> {
   const node = runningController(deps, volume);
   const all: Snapshot[] = [];
   for (;;) {
@@ -73,6 +68,6 @@ export async function listSnapshots(
   }
 }
 
-function isDown({ liveness, node: self }: Hosts, node: string): boolean {
+function isDown({ liveness, node: self }: ExtensionHost, node: string): boolean {
   return node !== self && (isUnavailable(liveness, node) || liveness.isStopped(node));
 }

@@ -23,23 +23,7 @@ export const plugin: ServicePlugin<SnapshotsApi> = {
   metrics: [snapshotMetrics],
   start(ctx, core) {
     const { kind, privateSnapshots, service: snapshots, summaries } = buildSnapshots(ctx, core);
-    const undo = startUndo(ctx, {
-      node: core.node,
-      records: core.records,
-      link: core.link,
-      operations: core.operations,
-      events: core.events,
-      work: core.work,
-      users: core.users,
-      pools: core.pools,
-      targets: core.targets,
-      grower: core.grower,
-      maxVolumes: core.maxVolumes,
-      snapshotSpace: core.snapshotSpace,
-      snapshotChanges: core.snapshotChanges,
-      replicas: core.rollbackReplicas,
-      snapshots,
-    });
+    const undo = startUndo(ctx, core, snapshots);
     const { rollbacks } = undo;
     return {
       api: { snapshots, privateSnapshots, rollbacks, summaries },

@@ -14,17 +14,14 @@ import { AppError, hasCode, isTemporary } from '../../errors.js';
 import { nameByTime, parseSnapshotName } from '../../lib/snapshot-names.js';
 import { few } from '../../lib/text.js';
 import type { OperationKind, RunningOperation } from '../../operations/operation.js';
-import type { Operations, OperationWith } from '../../operations/operations.js';
-import type { VolumeUsers } from '../../operations/volume-users.js';
+import type { OperationWith } from '../../operations/operations.js';
 import { childId } from '../../cluster/state/operation-record.js';
 import type { OperationRecord, VolumeRecord } from '../../cluster/state/records.js';
-import type { VolumeDeps } from '../../volumes/deps.js';
 import { isHeldExclusively, storingNode } from '../../volumes/records/volume.js';
 import { reservedError } from '../../volumes/volume-errors.js';
 import {
   chooseSnapshot,
   type ReplicaResult,
-  type RollbackReplicas,
   replicaRollbackShape,
   RollbackError,
   rollbackRoutes,
@@ -32,13 +29,7 @@ import {
 } from '../../operations/rollback-replicas.js';
 import { describeExchange, PREPARED, type RollbackRequest } from './rollbacks.js';
 import type { SnapshotService } from './snapshot-service.js';
-
-export interface RollbackDeps extends Pick<VolumeDeps, 'node' | 'records' | 'link'> {
-  readonly operations: Operations;
-  readonly snapshots: Pick<SnapshotService, 'list'>;
-  readonly users: VolumeUsers;
-  readonly replicas: RollbackReplicas;
-}
+import type { Core } from '../core.js';
 
 const KIND = 'rollback';
 
@@ -58,7 +49,7 @@ const checkpointShape = z.object({
 type Checkpoint = z.infer<typeof checkpointShape>;
 type Rollback = RunningOperation<Parameters, Checkpoint>;
 
-export function rollbackKind(deps: RollbackDeps): OperationKind<Parameters, Checkpoint> {
+export function rollbackKind(deps: Core): OperationKind<Parameters, Checkpoint> {
   return {
     name: KIND,
     isForAnyHost: true,
@@ -87,10 +78,11 @@ export function rollbackKind(deps: RollbackDeps): OperationKind<Parameters, Chec
 /** Implements `Rollbacks.begin`. It finds most reasons for a failure before it records an operation. */
 export async function beginRollback(
   ctx: Ctx,
-  deps: RollbackDeps,
+  deps: Core,
+  snapshots: SnapshotService,
   request: RollbackRequest,
 ): Promise<OperationRecord> {
-  const { operations, records, snapshots, users } = deps;
+  const { operations, records, users } = deps;
   const { subject, project, restart, parent } = request;
   const snapshot = parseSnapshotName(request.snapshot);
   const names = [...new Set(request.volumes)];
@@ -118,7 +110,7 @@ export async function beginRollback(
  */
 async function findRunning(
   ctx: Ctx,
-  { operations, records }: RollbackDeps,
+  { operations, records }: Core,
   request: RollbackRequest,
 ): Promise<OperationRecord | undefined> {
   const names = new Set(request.volumes);
@@ -150,11 +142,11 @@ function isRepeatedBy(
   return hasSameVolumes && snapshot === request.snapshot && keepAs === (request.keepAs ?? keepAs);
 }
 
-async function prepare(ctx: Ctx, deps: RollbackDeps, rollback: Rollback): Promise<void> {
+async function prepare(ctx: Ctx, deps: Core, rollback: Rollback): Promise<void> {
   for (const { name } of rollback.volumes) await onStoringHost(ctx, deps, rollback, ['prepare', name]);
 }
 
-async function takeVolumes(ctx: Ctx, { users }: RollbackDeps, rollback: Rollback): Promise<void> {
+async function takeVolumes(ctx: Ctx, { users }: Core, rollback: Rollback): Promise<void> {
   await rollback.awaitParent(ctx);
   await users.takeVolumes(ctx, rollback, {
     restart: rollback.parameters.restart,
@@ -162,7 +154,7 @@ async function takeVolumes(ctx: Ctx, { users }: RollbackDeps, rollback: Rollback
   });
 }
 
-async function replace(ctx: Ctx, deps: RollbackDeps, rollback: Rollback): Promise<void> {
+async function replace(ctx: Ctx, deps: Core, rollback: Rollback): Promise<void> {
   for (const { name } of rollback.volumes) {
     const checkpoint = rollback.checkpoint();
     if (checkpoint.replaced.includes(name)) continue;
@@ -198,7 +190,7 @@ function explainHalfway(rollback: Rollback, cause: AppError): AppError {
   return cause instanceof RollbackError ? new RollbackError(explained, cause.data) : explained;
 }
 
-async function finish(ctx: Ctx, deps: RollbackDeps, rollback: Rollback): Promise<void> {
+async function finish(ctx: Ctx, deps: Core, rollback: Rollback): Promise<void> {
   const { volumes, parameters } = rollback;
   const kept = few(volumes.map(({ name }) => `${name}@${parameters.keepAs}`));
   const { exchanged } = rollback.checkpoint();
@@ -211,7 +203,7 @@ async function finish(ctx: Ctx, deps: RollbackDeps, rollback: Rollback): Promise
   throw new AppError('conflict', text);
 }
 
-async function undo(ctx: Ctx, deps: RollbackDeps, rollback: Rollback): Promise<void> {
+async function undo(ctx: Ctx, deps: Core, rollback: Rollback): Promise<void> {
   const { replaced } = rollback.checkpoint();
   const left = rollback.volumes.filter(({ name }) => !replaced.includes(name));
   if (left.length === 0) return;
@@ -223,7 +215,7 @@ async function undo(ctx: Ctx, deps: RollbackDeps, rollback: Rollback): Promise<v
 }
 
 /** Changing the hold also converges the volumes, which may fail. The containers must still be restarted. */
-async function endExclusiveHold(ctx: Ctx, { records }: RollbackDeps, rollback: Rollback): Promise<void> {
+async function endExclusiveHold(ctx: Ctx, { records }: Core, rollback: Rollback): Promise<void> {
   await rollback.hold(ctx, 'none').catch((reason: unknown) => {
     const volumes = rollback.volumes.flatMap(({ name }) => records.volume(name) ?? []);
     if (volumes.some(isHeldExclusively)) throw reason;
@@ -233,7 +225,7 @@ async function endExclusiveHold(ctx: Ctx, { records }: RollbackDeps, rollback: R
 /** Calls a method of `RollbackReplicas` on the host with the data of a volume. */
 async function onStoringHost(
   ctx: Ctx,
-  { link, node, records, replicas }: RollbackDeps,
+  { link, node, records, rollbackReplicas }: Core,
   rollback: Rollback,
   [method, name]: readonly [method: keyof typeof rollbackRoutes, volume: string],
 ): Promise<ReplicaResult> {
@@ -244,7 +236,7 @@ async function onStoringHost(
   const progress = (doneBytes: number, totalBytes: number) => {
     rollback.reportProgress(doneBytes, totalBytes);
   };
-  if (host === node) return replicas[method](ctx, input, progress);
+  if (host === node) return rollbackReplicas[method](ctx, input, progress);
   return link
     .request(ctx, host, rollbackRoutes[method], input, progress)
     .then(unpackAnswer, (cause: unknown) => {

@@ -11,7 +11,6 @@
  */
 import type { Ctx } from '../../context.js';
 import type { Snapshot } from '../../dataplane/pools/snapshots.js';
-import type { OwnEvents } from '../../docker/own-events.js';
 import { AppError } from '../../errors.js';
 import { expiredOf } from '../../lib/retention.js';
 import {
@@ -20,31 +19,26 @@ import {
   type Period,
   type Schedule as TimeSchedule,
 } from '../../lib/time-schedule.js';
-import type { Operations } from '../../operations/operations.js';
 import type { DueRun, Outcome, Schedule } from '../../operations/schedules.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
-import type { VolumeDeps } from '../../volumes/deps.js';
 import { isControlledBy, isRestoring } from '../../volumes/records/volume.js';
 import { snapshotRetention } from './retention.js';
 import { describeLongHold, MAX_HOLD_MS, remedyForLongHold } from './schedule-limits.js';
 import type { SnapshotService } from './snapshot-service.js';
 import { snapshotFields, type SnapshotFields } from './volume-fields.js';
-
-export interface SchedulesDeps extends Pick<VolumeDeps, 'node' | 'records'> {
-  readonly snapshots: SnapshotService;
-  readonly operations: Operations;
-  readonly events: Pick<OwnEvents, 'note'>;
-}
+import type { Core } from '../core.js';
 
 /** The schedules of the volumes that this host controls. */
 export class SnapshotSchedules implements Schedule {
   readonly what = 'follow the snapshot schedule of a volume';
   /** One volume after the other keeps the holds short. But a slow one must not delay the others. */
   readonly slotMs = 300_000;
-  readonly #deps: SchedulesDeps;
+  readonly #deps: Core;
+  readonly #snapshots: SnapshotService;
 
-  constructor(deps: SchedulesDeps) {
+  constructor(deps: Core, snapshots: SnapshotService) {
     this.#deps = deps;
+    this.#snapshots = snapshots;
   }
 
   subjects(): string[] {
@@ -115,8 +109,8 @@ export class SnapshotSchedules implements Schedule {
   }
 
   async #take(ctx: Ctx, name: string, periods: readonly Period[]): Promise<void> {
-    const { operations, snapshots } = this.#deps;
-    const cost = await snapshots.estimate(ctx, [name]);
+    const { operations } = this.#deps;
+    const cost = await this.#snapshots.estimate(ctx, [name]);
     if (cost.holdMs > MAX_HOLD_MS)
       throw new AppError('conflict', `${describeLongHold(cost)}. ${remedyForLongHold(name, cost)}`);
     const request = {
@@ -126,7 +120,7 @@ export class SnapshotSchedules implements Schedule {
       periods,
       maxHoldMs: MAX_HOLD_MS,
     } as const;
-    const { id } = await snapshots.begin(ctx, request);
+    const { id } = await this.#snapshots.begin(ctx, request);
     const { state, error } = await operations.awaitEnd(ctx, id);
     if (state !== 'succeeded') throw new AppError('conflict', error || 'the snapshot was canceled');
   }
@@ -150,15 +144,15 @@ export class SnapshotSchedules implements Schedule {
 
   /** Reads the schedule again, because the user may have raised a number just now. */
   async #deleteExpired(ctx: Ctx, { id, name }: VolumeRecord): Promise<void> {
-    const { records, snapshots } = this.#deps;
+    const { records } = this.#deps;
     const volume = await records.fetch(ctx, name);
     if (volume?.id !== id) return;
-    const retention = snapshotRetention(records, volume, await snapshots.list(ctx, name));
-    for (const expired of expiredOf(retention)) await snapshots.remove(ctx, name, expired.name);
+    const retention = snapshotRetention(records, volume, await this.#snapshots.list(ctx, name));
+    for (const expired of expiredOf(retention)) await this.#snapshots.remove(ctx, name, expired.name);
   }
 
   async #scheduled(ctx: Ctx, name: string): Promise<Snapshot[]> {
-    return (await this.#deps.snapshots.list(ctx, name)).filter(({ kind }) => kind === 'schedule');
+    return (await this.#snapshots.list(ctx, name)).filter(({ kind }) => kind === 'schedule');
   }
 }
 

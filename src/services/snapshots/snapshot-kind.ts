@@ -16,10 +16,10 @@ import {
 } from '../../operations/operation.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import { attemptSnapshot } from './attempt.js';
-import type { SnapshotDeps } from './deps.js';
 import { requireVolume, keyOf, listSnapshots, runningController } from './hosts.js';
 import { deleteRoute } from './routes.js';
 import type { SnapshotRequest } from './snapshot-service.js';
+import type { Core } from '../core.js';
 
 /** What the record of the operation keeps of its request. */
 export type SnapshotParameters = Omit<SnapshotRequest, 'volumes' | 'subject' | 'parent'>;
@@ -47,7 +47,7 @@ const RETRY: Retry = {
   describeGivingUp: ({ message }) => `${message}. No snapshot was taken: try again later`,
 };
 
-export function snapshotKind(deps: SnapshotDeps): OperationKind<SnapshotParameters, Checkpoint> {
+export function snapshotKind(deps: Core): OperationKind<SnapshotParameters, Checkpoint> {
   return {
     name: 'snapshot',
     isForAnyHost: true,
@@ -68,7 +68,7 @@ export function snapshotKind(deps: SnapshotDeps): OperationKind<SnapshotParamete
   };
 }
 
-async function take(ctx: Ctx, deps: SnapshotDeps, running: Running): Promise<void> {
+async function take(ctx: Ctx, deps: Core, running: Running): Promise<void> {
   const { id, parameters, volumes } = running;
   const { kind, maxHoldMs, periods, project } = parameters;
   const lists = await Promise.all(
@@ -115,7 +115,7 @@ function rejectTakenName(lists: readonly Listed[], name: string, operation: stri
 
 async function deleteOwn(
   ctx: Ctx,
-  deps: SnapshotDeps,
+  deps: Core,
   volume: VolumeRecord,
   own: Pick<Snapshot, 'name' | 'operation'>,
 ): Promise<void> {
@@ -125,14 +125,14 @@ async function deleteOwn(
   });
 }
 
-function noteFailure({ events }: SnapshotDeps, { failure, parameters, volumes }: Running): void {
+function noteFailure({ events }: Core, { failure, parameters, volumes }: Running): void {
   if (failure === null) return;
   const attributes = { kind: parameters.kind, error: failure };
   for (const { name } of volumes)
     events.note({ type: 'snapshot', action: 'fail', actorId: name, attributes });
 }
 
-async function undo(ctx: Ctx, deps: SnapshotDeps, running: Running): Promise<void> {
+async function undo(ctx: Ctx, deps: Core, running: Running): Promise<void> {
   noteFailure(deps, running);
   const name = nameOf(running);
   if (name === undefined) return;

@@ -11,7 +11,6 @@ import type { VolumeRecord } from '../../cluster/state/records.js';
 import { poolOf, replicaOf } from '../../volumes/records/volume.js';
 import { type ReservedSpace, ShortageError } from '../../volumes/space/snapshot-space.js';
 import { LEASE_MS } from '../../volumes/using/write-pauses.js';
-import type { SnapshotDeps } from './deps.js';
 import { requireVolume } from './hosts.js';
 import {
   type AttemptKey,
@@ -35,9 +34,10 @@ import {
 import type { PrivateSnapshots, ReadCopy } from './private-snapshots.js';
 import type { VolumeKey } from '../../volumes/records/volume-records.js';
 import { missingSnapshotError } from '../../volumes/volume-errors.js';
+import type { Core } from '../core.js';
 
 /** Serves the routes of the controller, and returns the access to the private copies on this host. */
-export function serveController(life: Ctx, link: LinkRoutes, deps: SnapshotDeps): PrivateSnapshots['read'] {
+export function serveController(life: Ctx, link: LinkRoutes, deps: Core): PrivateSnapshots['read'] {
   const captures = new Captures(life, deps);
   const nothing = () => undefined;
   link.serveRequest(life, estimateRoute, async (ctx, { input }) => {
@@ -66,11 +66,7 @@ export function serveController(life: Ctx, link: LinkRoutes, deps: SnapshotDeps)
 }
 
 /** Holds all reservations until the end, because the volumes may share a pool. */
-async function findShortage(
-  ctx: Ctx,
-  deps: SnapshotDeps,
-  volumes: readonly VolumeKey[],
-): Promise<Shortage | null> {
+async function findShortage(ctx: Ctx, deps: Core, volumes: readonly VolumeKey[]): Promise<Shortage | null> {
   const rooms: ReservedSpace[] = [];
   try {
     for (const key of volumes) {
@@ -88,7 +84,7 @@ async function findShortage(
 
 async function deleteSnapshot(
   ctx: Ctx,
-  deps: SnapshotDeps,
+  deps: Core,
   { name, operation, volume: key }: Deletion,
 ): Promise<void> {
   const { events, pools, snapshotSpace, snapshotChanges } = deps;
@@ -127,11 +123,11 @@ interface Capture {
  */
 class Captures {
   readonly #life: Ctx;
-  readonly #deps: SnapshotDeps;
+  readonly #deps: Core;
   /** By `idOf`. */
   readonly #captures = new Map<string, Capture>();
 
-  constructor(life: Ctx, deps: SnapshotDeps) {
+  constructor(life: Ctx, deps: Core) {
     this.#life = life;
     this.#deps = deps;
   }

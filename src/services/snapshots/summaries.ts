@@ -9,21 +9,19 @@ import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { sharpDrops } from '../../lib/sharp-drops.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import { isControlledBy, isShared, poolOf, replicaOf } from '../../volumes/records/volume.js';
-import type { SnapshotDeps } from './deps.js';
 import { snapshotFields, type SnapshotFields, type SnapshotSummary } from './volume-fields.js';
-
-type SummariesDeps = Pick<SnapshotDeps, 'node' | 'records' | 'pools'>;
+import type { Core } from '../core.js';
 
 /** Remembers what the pool has, so that the regular check reads no disk. */
 export class Summaries {
-  readonly #deps: SummariesDeps;
+  readonly #deps: Core;
   readonly #locks = new KeyedMutex();
   /** By volume ID. Undefined: the volume has no snapshot. */
   readonly #known = new Map<string, SnapshotSummary | undefined>();
   /** IDs of the volumes in shared pools whose correction has not ended. */
   readonly #pending = new Set<string>();
 
-  constructor(deps: SummariesDeps) {
+  constructor(deps: Core) {
     this.#deps = deps;
   }
 

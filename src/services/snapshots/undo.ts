@@ -1,25 +1,12 @@
 /** Puts the parts together that build on snapshots: rollbacks, clones and schedules. */
 import type { Ctx } from '../../context.js';
-import type { Link } from '../../cluster/link/link.js';
 import type { OperationKind } from '../../operations/operation.js';
-import type { Operations } from '../../operations/operations.js';
-import type { VolumeUsers } from '../../operations/volume-users.js';
-import type { VolumeWork } from '../../volumes/converge/volume-work.js';
-import { type CloneDeps, cloneKind } from './clone.js';
-import type { RollbackReplicas } from '../../operations/rollback-replicas.js';
+import { cloneKind } from './clone.js';
 import { beginRollback, rollbackKind } from './rollback.js';
 import type { Rollbacks } from './rollbacks.js';
 import { SnapshotSchedules } from './schedules.js';
 import type { SnapshotService } from './snapshot-service.js';
-
-export interface UndoParts extends CloneDeps {
-  readonly link: Link;
-  readonly work: VolumeWork;
-  readonly operations: Operations;
-  readonly replicas: RollbackReplicas;
-  readonly snapshots: SnapshotService;
-  readonly users: VolumeUsers;
-}
+import type { Core } from '../core.js';
 
 export interface Undo {
   readonly rollbacks: Rollbacks;
@@ -29,11 +16,11 @@ export interface Undo {
 }
 
 /** Starts background work, which ends when `life` aborts. */
-export function startUndo(life: Ctx, parts: UndoParts): Undo {
-  parts.replicas.serve(life, parts.link);
+export function startUndo(life: Ctx, core: Core, snapshots: SnapshotService): Undo {
+  core.rollbackReplicas.serve(life, core.link);
   return {
-    rollbacks: { begin: (ctx, request) => beginRollback(ctx, parts, request) },
-    schedules: new SnapshotSchedules(parts),
-    kinds: [rollbackKind(parts), cloneKind(parts)],
+    rollbacks: { begin: (ctx, request) => beginRollback(ctx, core, snapshots, request) },
+    schedules: new SnapshotSchedules(core, snapshots),
+    kinds: [rollbackKind(core), cloneKind(core, snapshots)],
   };
 }

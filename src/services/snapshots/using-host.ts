@@ -7,16 +7,16 @@ import type { LinkRoutes } from '../../cluster/link/link.js';
 import { sleep } from '../../lib/sleep.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import { fileSystemBytesOf } from '../../volumes/records/growth.js';
-import type { SnapshotDeps } from './deps.js';
 import { requireVolume } from './hosts.js';
 import { type AttemptKey, beginPauseRoute, flushRoute, measureDataRoute, pauseRoute } from './routes.js';
+import type { Core } from '../core.js';
 
 /** Short, because a user is waiting and the flush only improves an estimate. */
 const FLUSH_MS = 3000;
 const POLL_MS = 100;
 
 /** Serves the routes for pauses. */
-export function servePauses(life: Ctx, link: LinkRoutes, deps: SnapshotDeps): void {
+export function servePauses(life: Ctx, link: LinkRoutes, deps: Core): void {
   const { fileSystems, paths, pauses } = deps;
   link.serveRequest(life, flushRoute, async (ctx, { input }) => {
     const { id, name } = await requireVolume(ctx, deps, input);
@@ -34,7 +34,7 @@ export function servePauses(life: Ctx, link: LinkRoutes, deps: SnapshotDeps): vo
   });
 }
 
-async function beginPause(ctx: Ctx, deps: SnapshotDeps, input: AttemptKey): Promise<boolean> {
+async function beginPause(ctx: Ctx, deps: Core, input: AttemptKey): Promise<boolean> {
   const { pauses, stopping, work } = deps;
   const volume = await requireVolume(ctx, deps, input.volume);
   // Waits for stopping containers. A freeze would use up their time for a clean shutdown.
@@ -46,7 +46,7 @@ async function beginPause(ctx: Ctx, deps: SnapshotDeps, input: AttemptKey): Prom
 
 /** A volume that is not mounted has not changed since its last report. */
 async function measureData(
-  { fileSystems, paths, records, spaces }: SnapshotDeps,
+  { fileSystems, paths, records, spaces }: Core,
   volume: VolumeRecord,
 ): Promise<number | null> {
   const [measured] = await fileSystems.measure([

@@ -32,8 +32,6 @@ export interface CloneOrigin {
   readonly snapshot: string | undefined;
 }
 
-type Deps = Pick<VolumeDeps, 'extensions' | 'link' | 'pools' | 'liveness' | 'node' | 'records'>;
-
 const POLL_MS = 25;
 
 /** Splits the value of the option `from`. */
@@ -48,7 +46,7 @@ export function splitOrigin(from: string): CloneOrigin {
  */
 export async function readNewClone(
   ctx: Ctx,
-  deps: Deps,
+  deps: VolumeDeps,
   name: string,
   options: Readonly<Record<string, string>>,
 ): Promise<NewVolume> {
@@ -69,7 +67,7 @@ export async function readNewClone(
  * @throws `not_found`; `invalid_argument` if the options do not fit it; `unavailable` if its host is;
  * `conflict` if that is drained
  */
-export async function checkOrigin(ctx: Ctx, deps: Deps, request: NewVolume): Promise<VolumeRecord> {
+export async function checkOrigin(ctx: Ctx, deps: VolumeDeps, request: NewVolume): Promise<VolumeRecord> {
   const { liveness, node, records } = deps;
   const origin = await requireOrigin(ctx, deps, request.spec.from);
   const host = storingNode(origin) ?? node;
@@ -83,7 +81,7 @@ export async function checkOrigin(ctx: Ctx, deps: Deps, request: NewVolume): Pro
   throw new AppError('unavailable', text);
 }
 
-async function requireOrigin(ctx: Ctx, { records }: Deps, from: string): Promise<VolumeRecord> {
+async function requireOrigin(ctx: Ctx, { records }: VolumeDeps, from: string): Promise<VolumeRecord> {
   const { volume: name } = splitOrigin(from);
   const origin = await records.fetch(ctx, name);
   if (origin?.status === 'ready') return origin;
@@ -94,7 +92,7 @@ async function requireOrigin(ctx: Ctx, { records }: Deps, from: string): Promise
 }
 
 function describeMismatch(
-  { extensions, records }: Deps,
+  { extensions, records }: VolumeDeps,
   origin: VolumeRecord,
   { spec, placement }: NewVolume,
 ): string | undefined {
@@ -135,7 +133,7 @@ export function isBeingCopied(volume: VolumeRecord | null): boolean {
  */
 export async function waitUntilCopied(
   { signal }: Ctx,
-  { liveness, node, records }: Deps,
+  { liveness, node, records }: VolumeDeps,
   name: string,
 ): Promise<boolean> {
   for (;;) {

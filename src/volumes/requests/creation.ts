@@ -203,16 +203,11 @@ function withPopulatingMark(volume: VolumeRecord, { populating }: NewVolume): Vo
     : { ...(populating.adapt?.(volume) ?? volume), populating: populating.mark };
 }
 
-type TargetLocationDeps = Pick<VolumeDeps, 'node' | 'records' | 'targetAddress' | 'targetPorts'>;
-
 /**
  * Returns the record of the target that a new or restored volume gets; null in a shared pool. The caller
  * holds PLACEMENT_LOCK.
  */
-export async function planTargetRecord(
-  deps: TargetLocationDeps,
-  volume: VolumeRecord,
-): Promise<TargetRecord | null> {
+export async function planTargetRecord(deps: VolumeDeps, volume: VolumeRecord): Promise<TargetRecord | null> {
   const node = storingNode(volume);
   return node === null ? null : newTargetRecord(volume, { node, ...(await locationOn(deps, node)) });
 }
@@ -222,7 +217,7 @@ export async function planTargetRecord(
  * another port if this one is in use, or outside its own TARGET_PORTS.
  */
 async function locationOn(
-  { node: here, records, targetAddress, targetPorts: ports }: TargetLocationDeps,
+  { node: here, records, targetAddress, targetPorts: ports }: VolumeDeps,
   node: string,
 ): Promise<Pick<TargetRecord, 'address' | 'port'>> {
   const taken = records.portsOn(node);

@@ -21,13 +21,8 @@ import {
 } from '../records/moving.js';
 import { activeReplica, isControlledBy, replicaOf, targetIqn } from '../records/volume.js';
 
-export type CutoverDeps = Pick<
-  VolumeDeps,
-  'node' | 'pools' | 'records' | 'targets' | 'targetAddress' | 'targetPorts'
->;
-
 /** Puts the data of a replica in cutover in its place, and records that containers can use it. */
-export async function acceptReplica(ctx: Ctx, deps: CutoverDeps, { id, name }: VolumeRecord): Promise<void> {
+export async function acceptReplica(ctx: Ctx, deps: VolumeDeps, { id, name }: VolumeRecord): Promise<void> {
   const { node, pools, records } = deps;
   // Cached records may be from before the old host has taken the volume back.
   const volume = await records.fetch(ctx, name);
@@ -54,7 +49,7 @@ export async function acceptReplica(ctx: Ctx, deps: CutoverDeps, { id, name }: V
  */
 export async function reclaimVolume(
   ctx: Ctx,
-  deps: CutoverDeps,
+  deps: VolumeDeps,
   volume: VolumeRecord,
   scope: PoolScope,
 ): Promise<boolean> {
@@ -83,10 +78,7 @@ export async function reclaimVolume(
 }
 
 /** Returns the pool with this name, as this host reaches it. */
-export function ownLocation(
-  { node, pools }: Pick<CutoverDeps, 'pools' | 'node'>,
-  pool: string,
-): ReplicaLocation {
+export function ownLocation({ node, pools }: VolumeDeps, pool: string): ReplicaLocation {
   return { node, pool, isShared: !pools.of(pool).hasHost };
 }
 
@@ -96,7 +88,7 @@ export function ownLocation(
  */
 export async function ownTarget(
   ctx: Ctx,
-  { node, pools, records, targetAddress, targetPorts, targets }: CutoverDeps,
+  { node, pools, records, targetAddress, targetPorts, targets }: VolumeDeps,
   { id, name }: VolumeRecord,
   pool: string,
 ): Promise<TargetRecord | null> {

@@ -25,14 +25,12 @@ export interface DataProblem {
   readonly hasDeadDevice?: boolean;
 }
 
-type Deps = Pick<VolumeDeps, 'node' | 'records' | 'pools' | 'fileGuard' | 'targets' | 'access'>;
-
 /**
  * Checks that a volume can be removed. Removing the record while the pool's disk is not mounted would leave
  * data without a record.
  * @throws `unavailable` if the pool holds no data
  */
-export async function checkRemovable(ctx: Ctx, deps: Deps, volume: VolumeRecord): Promise<void> {
+export async function checkRemovable(ctx: Ctx, deps: VolumeDeps, volume: VolumeRecord): Promise<void> {
   if (volume.status !== 'ready') return;
   if (isReachableFrom(volume, deps.node)) return poolOf(deps.pools, volume).requireData();
   const reported = await deps.records.reportedProblem(ctx, volume);
@@ -46,7 +44,7 @@ export async function checkRemovable(ctx: Ctx, deps: Deps, volume: VolumeRecord)
  */
 export async function findDataProblem(
   ctx: Ctx,
-  deps: Deps,
+  deps: VolumeDeps,
   volume: VolumeRecord,
 ): Promise<DataProblem | null> {
   if (!isControlledBy(volume, deps.node)) return null;
@@ -77,7 +75,7 @@ export async function findDataProblem(
  */
 async function findOpenFile(
   ctx: Ctx,
-  { access, targets }: Deps,
+  { access, targets }: VolumeDeps,
   volume: VolumeRecord,
 ): Promise<string | undefined> {
   if (!hasTarget(volume)) return undefined;
@@ -91,7 +89,7 @@ async function findOpenFile(
  * now. It is cheap.
  */
 export async function findReplacedFile(
-  deps: Deps,
+  deps: VolumeDeps,
   volume: VolumeRecord,
   openFile?: string,
 ): Promise<string | null> {
@@ -106,14 +104,18 @@ export async function findReplacedFile(
  * @param openFile identifies the file that containers use, if known
  * @throws `conflict` if somebody replaced the volume's file on this host while containers used it
  */
-export async function rejectReplacedFile(deps: Deps, volume: VolumeRecord, openFile?: string): Promise<void> {
+export async function rejectReplacedFile(
+  deps: VolumeDeps,
+  volume: VolumeRecord,
+  openFile?: string,
+): Promise<void> {
   if (volume.status === 'ready' && isStoredOn(volume, deps.node))
     await deps.fileGuard.rejectReplaced(replicaOf(volume), openFile);
 }
 
 /** Replaces the error of another program if it failed because the volume's data is missing. */
 export async function explainMissingData(
-  deps: Deps,
+  deps: VolumeDeps,
   volume: VolumeRecord | null,
   failure: AppError,
 ): Promise<AppError> {
@@ -135,7 +137,7 @@ export async function explainMissingData(
  * Adds the pool's problem to a failed mkfs or mount: in a full pool these programs report only an I/O error.
  */
 export async function rethrowWithPoolProblem(
-  deps: Deps,
+  deps: VolumeDeps,
   volume: VolumeRecord,
   reason: unknown,
 ): Promise<never> {

@@ -9,8 +9,6 @@ import type { VolumeDeps } from '../deps.js';
 import { withGrownReplica, withRefusedSize } from '../records/growth.js';
 import { replicaOf } from '../records/volume.js';
 
-export type ReplicaGrowthDeps = Pick<VolumeDeps, 'grower' | 'records' | 'pools' | 'trash'>;
-
 /**
  * Returns the size that the replica should have. Its data is larger than the records say after a crash in the
  * middle of a growth, and after a restore of older records. Then the size of the data applies, because its
@@ -26,7 +24,7 @@ export function neededBytes({ wantedBytes }: VolumeRecord, storedBytes: number |
  * Extends the data, then records its size. If the pool or the file system refuses the size, records that
  * instead.
  */
-export async function growReplica(ctx: Ctx, deps: ReplicaGrowthDeps, volume: VolumeRecord): Promise<void> {
+export async function growReplica(ctx: Ctx, deps: VolumeDeps, volume: VolumeRecord): Promise<void> {
   const { pools, records } = deps;
   const replica = replicaOf(volume);
   const pool = pools.of(replica.pool);
@@ -52,11 +50,7 @@ export async function growReplica(ctx: Ctx, deps: ReplicaGrowthDeps, volume: Vol
  * Extends the data to the wanted size if its file system can follow.
  * @throws `invalid_argument`; what `Pool.grow` throws
  */
-async function extend(
-  ctx: Ctx,
-  { grower, pools, trash }: ReplicaGrowthDeps,
-  volume: VolumeRecord,
-): Promise<number> {
+async function extend(ctx: Ctx, { grower, pools, trash }: VolumeDeps, volume: VolumeRecord): Promise<number> {
   const { fs, wantedBytes } = volume;
   const replica = replicaOf(volume);
   const pool = pools.of(replica.pool);

@@ -11,14 +11,9 @@ import type { Pools } from '../../dataplane/pools/pools.js';
 import type { TransferDestination, Offer, Part, Received } from '../../dataplane/pools/transfers.js';
 import { VOLUME_ID } from '../../dataplane/volume-id.js';
 import { SNAPSHOT_NAME } from '../../lib/snapshot-names.js';
-import type { LinkCalls, LinkRoutes, RequestRoute, Route } from '../../cluster/link/link.js';
-import type { ReservedSpace, SnapshotSpace } from '../space/snapshot-space.js';
-
-export interface PullDeps {
-  readonly link: Pick<LinkCalls, 'request' | 'tunnel'>;
-  readonly pools: Pools;
-  readonly snapshotSpace: Pick<SnapshotSpace, 'reserveForMove'>;
-}
+import type { LinkRoutes, RequestRoute, Route } from '../../cluster/link/link.js';
+import type { ReservedSpace } from '../space/snapshot-space.js';
+import type { VolumeDeps } from '../deps.js';
 
 /** Which replica goes into which pool of this host. */
 export interface ReplicaTransfer {
@@ -93,7 +88,7 @@ export function serveReplicas(ctx: Ctx, link: LinkRoutes, pools: Pools): void {
  * Runs one pass into a pool of this host, and keeps the space for it from other volumes meanwhile.
  * @throws what `Transfers.receive` throws; `unavailable` if the other host cannot be reached
  */
-export async function pullReplica(ctx: Ctx, deps: PullDeps, pull: Pull): Promise<Received> {
+export async function pullReplica(ctx: Ctx, deps: VolumeDeps, pull: Pull): Promise<Received> {
   const { link, pools } = deps;
   const { from, source: replica, isLast } = pull;
   const offer = await link.request(ctx, from, offerRoute, replica);
@@ -112,7 +107,7 @@ export async function pullReplica(ctx: Ctx, deps: PullDeps, pull: Pull): Promise
 
 async function reserve(
   ctx: Ctx,
-  deps: PullDeps,
+  deps: VolumeDeps,
   transfer: ReplicaTransfer,
   offer: Offer,
 ): Promise<ReservedSpace> {

@@ -7,10 +7,8 @@ import type { VolumeDeps } from '../deps.js';
 import { isInCutover } from '../records/moving.js';
 import { isRestoring, isStoredOn } from '../records/volume.js';
 
-type Deps = Pick<VolumeDeps, 'records' | 'counts'>;
-
 /** Returns the names of the volumes that need a check right after this Docker event. */
-export function urgentAfter(item: StreamItem, deps: Deps): string[] {
+export function urgentAfter(item: StreamItem, deps: VolumeDeps): string[] {
   const among = (isUrgent: (volume: VolumeRecord) => boolean) =>
     deps.records
       .volumes()
@@ -28,7 +26,7 @@ export function urgentAfter(item: StreamItem, deps: Deps): string[] {
 }
 
 /** The engine sends no Unmount for a container that has ended while the engine did not run. */
-function mayLackUnmount({ id }: VolumeRecord, { counts }: Deps): boolean {
+function mayLackUnmount({ id }: VolumeRecord, { counts }: VolumeDeps): boolean {
   return counts.total(id) > 0 && counts.originOf(id) === 'container';
 }
 

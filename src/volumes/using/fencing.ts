@@ -12,14 +12,12 @@ import type { VolumeDeps } from '../deps.js';
 import { newAttachmentRecord } from '../records/volume.js';
 import { recordsChangedError } from '../volume-errors.js';
 
-type FencingDeps = Pick<VolumeDeps, 'access' | 'node' | 'records'>;
-
 /**
  * Cuts all earlier users off from a volume in a shared pool. Asks shared state first, because this host may
  * be an earlier user itself.
  * @throws `unavailable` if the attachment has changed, or if shared state or the pool does not answer
  */
-export async function fencePreviousUser(ctx: Ctx, deps: FencingDeps, wanted: WantedVolume): Promise<void> {
+export async function fencePreviousUser(ctx: Ctx, deps: VolumeDeps, wanted: WantedVolume): Promise<void> {
   const { access, records } = deps;
   const fence = requirePlanned(access.fence ?? null, 'fence');
   const volume = await confirmAttachment(ctx, deps, wanted);
@@ -38,7 +36,7 @@ export async function fencePreviousUser(ctx: Ctx, deps: FencingDeps, wanted: Wan
 /** Returns the current record of the volume if the attachment is still valid. */
 async function confirmAttachment(
   ctx: Ctx,
-  { node, records }: FencingDeps,
+  { node, records }: VolumeDeps,
   wanted: WantedVolume,
 ): Promise<VolumeRecord> {
   const { id, name } = wanted.volume;
@@ -55,7 +53,7 @@ async function confirmAttachment(
  */
 async function overtakeEpoch(
   ctx: Ctx,
-  deps: FencingDeps,
+  deps: VolumeDeps,
   wanted: WantedVolume,
   epoch: number,
 ): Promise<WantedVolume> {
@@ -76,7 +74,7 @@ async function overtakeEpoch(
  */
 export async function recordLaterDevice(
   ctx: Ctx,
-  { node, records }: FencingDeps,
+  { node, records }: VolumeDeps,
   { wanted, observed }: Pick<ConvergeSituation, 'wanted' | 'observed'>,
 ): Promise<boolean> {
   const { id, name } = wanted.volume;

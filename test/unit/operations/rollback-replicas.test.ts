@@ -30,11 +30,7 @@ beforeEach(async () => {
   await snapshots.commit(ctx, replicaOf(DB), labelOf('good'));
   host.world.contents.set(ID, 'live');
   await host.write(volumeIs({ reservation }));
-  replicas = new RollbackReplicas({
-    ...host.deps,
-    snapshotChanges: new SnapshotChanges(),
-    events: new OwnEvents(),
-  });
+  replicas = new RollbackReplicas(host.deps, new SnapshotChanges(), new OwnEvents());
 });
 
 const content = () => host.world.contents.get(ID);

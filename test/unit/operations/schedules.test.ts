@@ -24,7 +24,7 @@ afterEach(() => {
 
 function start(limits: Pick<Schedule, 'maxPauseMs' | 'slotMs'> = {}): ScheduleQueue {
   const deps = { node: 'one', duplicate: { host: null }, records: stub<VolumeRecords>({ current: true }) };
-  return new ScheduleQueue(ctx, deps, {
+  return new ScheduleQueue(ctx, stub(deps), {
     what: 'trim',
     ...limits,
     subjects: () => due.keys(),

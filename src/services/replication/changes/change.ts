@@ -13,17 +13,10 @@ import type { ReplicatedPool } from '../pool.js';
 import type { PoolRecord } from '../record.js';
 import type { PoolObservation, ObservedMember } from '../observation.js';
 
-export interface ChangeDeps extends Pick<Core, 'node'> {
+export interface ChangeDeps extends Core {
   readonly pool: ReplicatedPool;
   readonly call: CallHost;
   readonly tools: Pick<CephTools, 'newKey'>;
-  readonly operations: Pick<Core['operations'], 'running'>;
-  readonly records: Pick<Core['records'], 'cephPools' | 'nodeName' | 'nodeRecords' | 'trash' | 'volumes'>;
-  readonly cephPools: Pick<
-    Core['cephPools'],
-    'checkAllHere' | 'create' | 'has' | 'rejectIfNameIsTaken' | 'remove'
-  >;
-  readonly events: Pick<Core['events'], 'note'>;
   readonly ownFile: () => Promise<MemberFile | null>;
   /** Returns the milliseconds since 1970 on a host. */
   readonly readClock: (ctx: Ctx, node: string) => Promise<number>;

@@ -14,8 +14,6 @@ import { findDevice, IMAGE_FILE } from './disk.js';
 import { type DaemonEntry, type MemberFile, memberPath, writeMemberFile } from './member-file.js';
 import type { DaemonProblem } from './routes.js';
 
-export type DaemonDeps = Pick<Core, 'clusterId' | 'config' | 'engine' | 'paths' | 'records' | 'roles'>;
-
 /** An OSD needs some seconds to format or to grow, and much longer on a hard disk. */
 const START_MS = 150_000;
 /** A daemon that is asked to stop tells the others, so that writers do not wait for it. */
@@ -29,12 +27,12 @@ class MissingDataError extends AppError {
 }
 
 export class Daemons {
-  readonly #deps: DaemonDeps;
+  readonly #deps: Core;
   readonly #tools: CephTools;
   /** Why the container of a daemon could not be started. */
   readonly #failures = new Map<Daemon, DaemonProblem>();
 
-  constructor(deps: DaemonDeps, tools: CephTools) {
+  constructor(deps: Core, tools: CephTools) {
     this.#deps = deps;
     this.#tools = tools;
   }

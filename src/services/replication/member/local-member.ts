@@ -22,17 +22,15 @@ import type { CephTools, CephVersion } from '../ceph/admin.js';
 import { DAEMONS } from '../ceph/configuration.js';
 import { addressShape, newOsdUuid, type PoolRecord } from '../record.js';
 import { containerNameOf } from './containers.js';
-import { type DaemonDeps, Daemons } from './daemons.js';
+import { Daemons } from './daemons.js';
 import { eraseCopy, growDisk, IMAGE_FILE, prepareDisk } from './disk.js';
 import { type MemberFile, memberPath, readMemberFile, writeMemberFile } from './member-file.js';
 import { findBlockers, maxImageBytes } from './blockers.js';
 import { findUnreachable, PortListener } from './ports.js';
 import type { Copy, HostReport, MemberHost } from './routes.js';
 
-export type LocalMemberDeps = DaemonDeps & Pick<Core, 'duplicate' | 'isBeingTakenDown'>;
-
 export class LocalMember implements MemberHost {
-  readonly #deps: LocalMemberDeps;
+  readonly #deps: Core;
   readonly #tools: CephTools;
   readonly #daemons: Daemons;
   readonly #lock = new KeyedMutex();
@@ -40,7 +38,7 @@ export class LocalMember implements MemberHost {
   #version: CephVersion | null = null;
   #changes = 0;
 
-  constructor(deps: LocalMemberDeps, tools: CephTools) {
+  constructor(deps: Core, tools: CephTools) {
     this.#deps = deps;
     this.#tools = tools;
     this.#daemons = new Daemons(deps, tools);
@@ -240,7 +238,7 @@ export class LocalMember implements MemberHost {
   }
 }
 
-function describeUnknownData(paths: LocalMemberDeps['paths']): string {
+function describeUnknownData(paths: Core['paths']): string {
   return `${memberPath(paths)} has data, but no member.json. If the other hosts have two copies, or nobody needs that data, delete the directory`;
 }
 

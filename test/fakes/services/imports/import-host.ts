@@ -191,7 +191,14 @@ export class ImportHost extends UndoCluster {
     });
     const { definitions, files, reports, tracker } = this.tracking;
     this.projects = new ProjectService(
-      stub<ProjectDeps>({ ...parts, engine, files, definitions, tracker, snapshots: built.service }),
+      stub<ProjectDeps>({
+        ...stub<Omit<PluginParts, 'restoreVolume'>>(parts),
+        engine,
+        files,
+        definitions,
+        tracker,
+        snapshots: built.service,
+      }),
     );
     const core = stub<Core>({
       node,

@@ -74,10 +74,9 @@ export class MoveCluster extends UndoCluster {
     };
     serveReplicas(life, link, parts.pools);
     const kinds = super.kindsOf(life, parts, built);
-    const { users } = this.undo(parts.node as Node);
-    const moves = startMoves(life, { ...parts, link, users });
+    const moves = startMoves(life, { ...parts, link });
     this.#moves.set(parts.node, moves);
-    const drains = createDrains({ ...parts, state: this.memory, moves });
+    const drains = createDrains(parts, moves);
     this.#drains.set(parts.node, drains);
     return [...kinds, moves.kind, drains.kind];
   }

@@ -169,7 +169,10 @@ export class ProjectCluster {
     this.#routes.set(node, routes);
     this.#moves.set(node, service);
     const { operations } = deps;
-    const drains = createDrains({ ...volumes, state: this.memory, operations, moves });
+    const drains = createDrains(
+      stub({ ...volumes, duplicate: stub(volumes.duplicate), state: this.memory, operations }),
+      moves,
+    );
     const core = stub<Core>({ node, operations, records: known, ownState: this.memory });
     const retirement = new Retirement(core, service, drains, this[node].tracking.reports);
     this.#retirements.set(node, retirement);

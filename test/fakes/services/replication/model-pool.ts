@@ -14,12 +14,13 @@ import type { MemberFile } from '../../../../src/services/replication/member/mem
 import type { CallHost, Copy, DaemonProblem } from '../../../../src/services/replication/member/routes.js';
 import { type PoolDeps, ReplicatedPool } from '../../../../src/services/replication/pool.js';
 import { type PoolRecord, settingsShape } from '../../../../src/services/replication/record.js';
-import { PoolRequests, type RequestDeps } from '../../../../src/services/replication/requests.js';
+import { PoolRequests } from '../../../../src/services/replication/requests.js';
 import type { PoolObservation } from '../../../../src/services/replication/observation.js';
 import { stub } from '../../../support/stub.js';
 import { createMemoryState } from '../../memory-state.js';
 import { ctx } from '../../volume-host.js';
 import { ModelCeph, SECRET } from './ceph.js';
+import type { ChangeDeps } from '../../../../src/services/replication/changes/change.js';
 
 export const THREE = ['one', 'two', 'three'];
 export const FOUR = [...THREE, 'four'];
@@ -65,11 +66,11 @@ export class ModelPool {
     },
   };
 
-  readonly #records: RequestDeps['records'] = {
+  readonly #records: ChangeDeps['records'] = stub({
     nodeName: (node) => node,
     nodeRecords: () => [...this.nodes].map((id) => stub<NodeRecord>({ id })),
     volumes: () => this.volumes,
-    trash: stub<RequestDeps['records']['trash']>({
+    trash: stub<ChangeDeps['records']['trash']>({
       all: () =>
         this.trash.map((volume) => ({
           volume,
@@ -77,11 +78,11 @@ export class ModelPool {
           isUnchanged: { key: '', absent: true as const },
         })),
     }),
-    cephPools: stub<RequestDeps['records']['cephPools']>({
+    cephPools: stub<ChangeDeps['records']['cephPools']>({
       fetch: () => Promise.resolve(this.registered),
       write: (_ctx, [record = null]) => Promise.resolve((this.registered = record) !== null),
     }),
-  };
+  });
 
   readonly pool = new ReplicatedPool({
     cache: stub<PoolDeps['cache']>({
@@ -99,18 +100,18 @@ export class ModelPool {
     },
   });
 
-  readonly deps: RequestDeps = {
+  readonly deps = stub<ChangeDeps>({
     node: 'one',
     pool: this.pool,
     call: this.#call,
     records: this.#records,
     ownFile: () => Promise.resolve(this.ownFile),
-    operations: {
+    operations: stub({
       running: () => Promise.resolve(this.others),
       runningOf: () => Promise.resolve([]),
       begin: (_ctx, kind, { parameters }) => this.#run(kind, parameters),
-    },
-    cephPools: {
+    }),
+    cephPools: stub({
       has: () => this.registered !== null,
       rejectIfNameIsTaken: () => undefined,
       checkAllHere: () => Promise.resolve({}),
@@ -123,13 +124,13 @@ export class ModelPool {
         this.registered = null;
         return Promise.resolve('');
       },
-    },
-    events: { note: () => undefined },
+    }),
+    events: stub({ note: () => undefined }),
     tools: { newKey: () => Promise.resolve(SECRET) },
     readClock: () => Promise.resolve(Date.now()),
     measureDisk: () => Promise.resolve(6000),
     pollMs: 0,
-  };
+  });
 
   readonly requests = new PoolRequests(this.deps);
 

@@ -7,13 +7,14 @@ import type { OperationKind } from '../../../../src/operations/operation.js';
 import { clusterExtension } from '../../../../src/services/replication/cluster-extension.js';
 import { type PoolView, viewOf } from '../../../../src/services/replication/health.js';
 import { ReplicatedPool } from '../../../../src/services/replication/pool.js';
-import { PoolRequests, type RequestDeps } from '../../../../src/services/replication/requests.js';
+import { PoolRequests } from '../../../../src/services/replication/requests.js';
 import type { BuiltSnapshots } from '../../../../src/services/snapshots/build.js';
 import { stub } from '../../../support/stub.js';
 import { ctx, type Extensions } from '../../volume-host.js';
 import type { PluginParts } from '../snapshots/snapshot-cluster.js';
 import { UndoCluster } from '../snapshots/undo-cluster.js';
 import { ModelCeph, SECRET } from './ceph.js';
+import type { ChangeDeps } from '../../../../src/services/replication/changes/change.js';
 
 export type Command = (requests: PoolRequests) => Promise<string | null>;
 
@@ -95,39 +96,41 @@ export class PoolCluster extends UndoCluster {
       ownFile,
       connect: () => admin,
     });
-    const requests = new PoolRequests({
-      node: parts.node,
-      operations: parts.operations,
-      events: parts.events,
-      pool,
-      call,
-      ownFile,
-      records,
-      cephPools: this.#cephPools(),
-      tools: { newKey: () => Promise.resolve(SECRET) },
-      readClock: (_ctx, node) => Promise.resolve(Date.now() + (this.ceph.host(node).clockAheadMs ?? 0)),
-      measureDisk: () => Promise.resolve(6000),
-      pollMs: 1,
-    });
+    const requests = new PoolRequests(
+      stub({
+        node: parts.node,
+        operations: parts.operations,
+        events: parts.events,
+        pool,
+        call,
+        ownFile,
+        records,
+        cephPools: this.#cephPools(),
+        tools: { newKey: () => Promise.resolve(SECRET) },
+        readClock: (_ctx, node) => Promise.resolve(Date.now() + (this.ceph.host(node).clockAheadMs ?? 0)),
+        measureDisk: () => Promise.resolve(6000),
+        pollMs: 1,
+      }),
+    );
     this.#ofOne = { requests, pool };
     return [...kinds, ...requests.kinds];
   }
 
-  #records({ records }: PluginParts): RequestDeps['records'] {
-    return {
+  #records({ records }: PluginParts): ChangeDeps['records'] {
+    return stub({
       nodeName: (node) => node,
       nodeRecords: () => [...this.nodes].map((id) => stub<NodeRecord>({ id })),
       volumes: () => records.volumes(),
       trash: records.trash,
-      cephPools: stub<RequestDeps['records']['cephPools']>({
+      cephPools: stub<ChangeDeps['records']['cephPools']>({
         fetch: () => Promise.resolve(this.registered),
         write: () => Promise.resolve(true),
       }),
-    };
+    });
   }
 
-  #cephPools(): RequestDeps['cephPools'] {
-    return {
+  #cephPools(): ChangeDeps['cephPools'] {
+    return stub({
       has: () => this.registered !== null,
       rejectIfNameIsTaken: () => undefined,
       checkAllHere: () => Promise.resolve({}),
@@ -139,6 +142,6 @@ export class PoolCluster extends UndoCluster {
         this.registered = null;
         return Promise.resolve('');
       },
-    };
+    });
   }
 }

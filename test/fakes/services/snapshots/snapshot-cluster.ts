@@ -13,11 +13,7 @@ import { decodeValue, encodeValue } from '../../../../src/cluster/link/protocol.
 import { Routes } from '../../../../src/cluster/link/routes.js';
 import type { OperationKind } from '../../../../src/operations/operation.js';
 import { type Schedule, ScheduleQueue } from '../../../../src/operations/schedules.js';
-import {
-  type BuiltSnapshots,
-  buildSnapshots,
-  type SnapshotBuildDeps,
-} from '../../../../src/services/snapshots/build.js';
+import { type BuiltSnapshots, buildSnapshots } from '../../../../src/services/snapshots/build.js';
 import { keys } from '../../../../src/cluster/state/keys.js';
 import { records } from '../../../../src/cluster/state/records.js';
 import type { VolumeDeps } from '../../../../src/volumes/deps.js';
@@ -33,6 +29,9 @@ import {
 } from '../../volume-host.js';
 import { SnapshotChanges } from '../../../../src/volumes/snapshot-changes.js';
 import { volumeExtension } from '../../../../src/services/snapshots/volume-extension.js';
+import type { Core } from '../../../../src/services/core.js';
+import { VolumeUsers } from '../../../../src/operations/volume-users.js';
+import { RollbackReplicas } from '../../../../src/operations/rollback-replicas.js';
 
 export const NODES = ['one', 'two'] as const;
 export type Node = (typeof NODES)[number];
@@ -44,10 +43,7 @@ export interface SnapshotPlugin extends VolumeProcess {
 }
 
 /** What a process has for its operations. */
-export interface PluginParts
-  extends VolumeDeps, ProcessParts, Pick<SnapshotBuildDeps, 'events' | 'snapshotChanges'> {
-  readonly link: Link;
-}
+export type PluginParts = Core & ProcessParts;
 
 /** How a process takes calls. */
 interface Listener {
@@ -130,14 +126,19 @@ export class SnapshotCluster {
           this.#request({ caller, from: node, life }, to, route, input, onProgress),
       });
       host.link = link;
-      const events = { note: (event: OwnEvent) => this.events.push(event) };
-      const parts = {
-        ...deps,
+      const events = stub<Core['events']>({ note: (event) => this.events.push(event) });
+      const snapshotChanges = new SnapshotChanges();
+      const parts = stub<PluginParts>({
+        ...process.deps,
         ...process,
+        duplicate: stub(deps.duplicate),
+        state: this.memory,
         events,
         link,
-        snapshotChanges: new SnapshotChanges(),
-      };
+        snapshotChanges,
+        users: new VolumeUsers({ ...process, deps: { ...process.deps, link } }),
+        rollbackReplicas: new RollbackReplicas(process.deps, snapshotChanges, events),
+      });
       const snapshots = buildSnapshots(ctx, parts);
       built.resolve({ deps, snapshots });
       return this.kindsOf({ ...ctx, signal: life.signal }, parts, snapshots);

@@ -19,7 +19,6 @@ import type { FakeContainer } from '../../memory-engine.js';
 import { MountingEngine } from '../../mounting-engine.js';
 import { type Node, NODES, type PluginParts, SnapshotCluster } from './snapshot-cluster.js';
 import { ctx } from '../../volume-host.js';
-import { RollbackReplicas } from '../../../../src/operations/rollback-replicas.js';
 import { HostPopulator } from '../../../../src/operations/populating/host-populator.js';
 import type { Populator } from '../../../../src/operations/populating/populator.js';
 import { changesOf, type Entry } from '../../../../src/cluster/state/state.js';
@@ -65,19 +64,12 @@ export class UndoCluster extends SnapshotCluster {
   }
 
   protected override kindsOf(life: Ctx, parts: PluginParts, built: BuiltSnapshots): OperationKind[] {
-    const { link, node, paths } = parts;
+    const { link, node, paths, rollbackReplicas: replicas, users } = parts;
     const { kind, service: snapshots } = built;
-    const replicas = new RollbackReplicas(parts);
     mkdirSync(paths.view(paths.cache), { recursive: true });
     serveVolumeUsers(life, link, this.hosts[node as Node].engine);
     serveSuspensions(life, link, parts.suspensions);
-    const users = new VolumeUsers(parts);
-    const undo = startUndo(life, {
-      ...parts,
-      users,
-      snapshots,
-      replicas,
-    });
+    const undo = startUndo(life, parts, snapshots);
     this.#undos.set(node, { ...undo, link, users, populator: new HostPopulator({ ...parts, replicas }) });
     return [resizeKind(parts), kind, ...undo.kinds];
   }

@@ -21,6 +21,7 @@ import { MoveCluster } from '../../../fakes/services/moves/move-cluster.js';
 import type { PluginParts } from '../../../fakes/services/snapshots/snapshot-cluster.js';
 import { UndoCluster } from '../../../fakes/services/snapshots/undo-cluster.js';
 import { ctx } from '../../../fakes/volume-host.js';
+import { stub } from '../../../support/stub.js';
 
 const VOLUMES = ['db', 'mail', 'wiki'];
 
@@ -102,7 +103,7 @@ class DrainCluster extends UndoCluster {
     };
     const localVolumes = [{ name: 'cache' }];
     const read = () => Promise.resolve({ containers: [], localVolumes, isCurrent: () => true });
-    const drains = createDrains({ ...parts, state: this.memory, inventory: { read }, moves: { begin } });
+    const drains = createDrains({ ...parts, inventory: stub({ read }) }, { begin });
     this.#drains.set(parts.node, drains);
     return [...super.kindsOf(life, parts, built), move, drains.kind];
   }

@@ -5,7 +5,6 @@
 import { beforeEach, describe, expect, it, vi } from 'vitest';
 import { AppError } from '../../../../src/errors.js';
 import type { Link } from '../../../../src/cluster/link/link.js';
-import type { MoveDeps } from '../../../../src/services/moves/deps.js';
 import { MoveLeftovers } from '../../../../src/services/moves/leftovers.js';
 import { keys } from '../../../../src/cluster/state/keys.js';
 import type { ReplicaRecord, Reservation } from '../../../../src/cluster/state/records.js';
@@ -21,6 +20,7 @@ import {
 import type { FakeIncoming } from '../../../fakes/transfers.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { stub } from '../../../support/stub.js';
+import type { Core } from '../../../../src/services/core.js';
 
 const OTHER_ID = 'v222222222';
 const replica = (node: string, more: Partial<ReplicaRecord> = {}) => ({ ...DB.replicas[0], node, ...more });
@@ -43,7 +43,7 @@ beforeEach(async () => {
   const link = stub<Link>({
     request: (_ctx, node, route, request) => whenAsked(node, request).then(() => route.output.parse(null)),
   });
-  leftovers = new MoveLeftovers(stub<MoveDeps>({ ...host.deps, link }));
+  leftovers = new MoveLeftovers(stub<Core>({ ...host.deps, duplicate: stub(host.duplicate), link }));
 });
 
 function mark(successor = { node: 'two', pool: 'default', generation: 2 }, volumeId = ID): void {

@@ -2,13 +2,13 @@
 import { beforeEach, expect, it } from 'vitest';
 import type { Link } from '../../../../src/cluster/link/link.js';
 import { type OutgoingMove, MoveSender } from '../../../../src/services/moves/sender.js';
-import type { MoveDeps } from '../../../../src/services/moves/deps.js';
 import { keys } from '../../../../src/cluster/state/keys.js';
 import type { Reservation } from '../../../../src/cluster/state/records.js';
 import { attachmentIs, attachmentOf, BareHost, DB, ID, volumeIs } from '../../../fakes/bare-host.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { readyVolumeWith } from '../../../fakes/volume.js';
 import { stub } from '../../../support/stub.js';
+import type { Core } from '../../../../src/services/core.js';
 
 const outgoing: OutgoingMove = {
   operation: 'move',
@@ -39,7 +39,7 @@ beforeEach(async () => {
       return Promise.resolve(route.output.parse(2));
     },
   });
-  sender = new MoveSender(stub<MoveDeps>({ ...host.deps, link }));
+  sender = new MoveSender(stub<Core>({ ...host.deps, duplicate: stub(host.duplicate), link }));
 });
 
 const placeOfVolume = async () => (await host.volume())?.replicas[0].node;

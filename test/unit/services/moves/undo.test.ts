@@ -6,8 +6,8 @@ import type { Reservation, VolumeRecord } from '../../../../src/cluster/state/re
 import { BareHost, DB, volumeIs } from '../../../fakes/bare-host.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { stub } from '../../../support/stub.js';
-import type { MoveDeps } from '../../../../src/services/moves/deps.js';
 import type { MoveSender } from '../../../../src/services/moves/sender.js';
+import type { Core } from '../../../../src/services/core.js';
 
 const own: Reservation = { operation: 'move', kind: 'move', node: 'one', hold: 'exclusive' };
 const replicas: VolumeRecord['replicas'] = [
@@ -46,7 +46,10 @@ async function undoWith(reservation: Reservation | undefined) {
     checkpoint: () => ({ nodes: [] }),
     hold: (_ctx, hold) => Promise.resolve(void effects.push(`hold ${hold}`)),
   });
-  await moveKind(stub<MoveDeps>({ ...host.deps, link }), sender).undo?.(ctx, move);
+  await moveKind(stub<Core>({ ...host.deps, duplicate: stub(host.duplicate), link }), sender).undo?.(
+    ctx,
+    move,
+  );
   return { effects, hosts: (await host.volume())?.replicas.map(({ node }) => node) };
 }
 

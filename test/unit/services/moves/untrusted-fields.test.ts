@@ -7,7 +7,7 @@ testUntrustedFields({
   sources: 'src/services/moves/**/*.ts',
   records: {},
   kinds: {
-    'src/services/moves/drain.ts': [createDrains(stub({})).kind],
+    'src/services/moves/drain.ts': [createDrains(stub({}), stub({})).kind],
     'src/services/moves/move.ts': [moveKind(stub({}), stub({}))],
   },
   harmless: {},

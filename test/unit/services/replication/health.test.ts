@@ -4,11 +4,12 @@ import type { OperationRecord } from '../../../../src/cluster/state/records.js';
 import * as recurring from '../../../../src/lib/recurring.js';
 import type { CephState } from '../../../../src/services/replication/ceph/state.js';
 import { type PoolView, viewOf } from '../../../../src/services/replication/health.js';
-import { PoolWatch, type WatchDeps } from '../../../../src/services/replication/watch.js';
+import { PoolWatch } from '../../../../src/services/replication/watch.js';
 import { GIB } from '../../../fakes/services/replication/ceph.js';
 import { FOUR, ModelPool, THREE } from '../../../fakes/services/replication/model-pool.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { stub } from '../../../support/stub.js';
+import type { ChangeDeps } from '../../../../src/services/replication/changes/change.js';
 
 type Arrange = (model: ModelPool) => unknown;
 
@@ -87,7 +88,7 @@ it.each<[string, Arrange, RegExp]>([
 
 describe('the watch', () => {
   function watchOf(model: ModelPool, node = 'one'): PoolWatch {
-    const liveness = stub<WatchDeps['liveness']>({
+    const liveness = stub<ChangeDeps['liveness']>({
       unavailableMs: (other) => (model.ceph.host(other).isUp ? 0 : 1000),
       isStopped: () => false,
     });

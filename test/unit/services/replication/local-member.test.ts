@@ -28,10 +28,7 @@ import { hookFailPoints } from '../../../../src/lib/fail-points.js';
 import type { CephTools } from '../../../../src/services/replication/ceph/admin.js';
 import { type Daemon, DAEMONS } from '../../../../src/services/replication/ceph/configuration.js';
 import { clusterExtension } from '../../../../src/services/replication/cluster-extension.js';
-import {
-  LocalMember,
-  type LocalMemberDeps,
-} from '../../../../src/services/replication/member/local-member.js';
+import { LocalMember } from '../../../../src/services/replication/member/local-member.js';
 import { prepareDisk } from '../../../../src/services/replication/member/disk.js';
 import { type MemberFile, memberPath } from '../../../../src/services/replication/member/member-file.js';
 import type { Medium } from '../../../../src/services/replication/member/routes.js';
@@ -41,6 +38,7 @@ import { GIB, SECRET, VERSION } from '../../../fakes/services/replication/ceph.j
 import { ctx } from '../../../fakes/volume-host.js';
 import { DiskModel } from '../../../support/disk-model.js';
 import { stub } from '../../../support/stub.js';
+import type { Core } from '../../../../src/services/core.js';
 
 const MIB = 2 ** 20;
 const DISK_BYTES = 2 * MIB;
@@ -88,8 +86,8 @@ class Host {
     return this.paths.view(memberPath(this.paths, name));
   }
 
-  #deps(): LocalMemberDeps {
-    type Deps = LocalMemberDeps;
+  #deps(): Core {
+    type Deps = Core;
     const daemonOf = (name: string) => name.slice(-3);
     const cephImage = stub<Deps['engine']['cephImage']>({
       isOffered: () => Promise.resolve(true),
@@ -104,7 +102,7 @@ class Host {
     });
     const inspect = (_ctx: unknown, _kind: unknown, id: string) =>
       Promise.resolve(this.hasOldImages || id === this.plugin.image ? {} : null);
-    return {
+    return stub({
       paths: this.paths,
       clusterId: 'cluster',
       config: stub<Deps['config']>({ drainTimeoutMs: 1000, targetAddress: own.address }),
@@ -135,7 +133,7 @@ class Host {
           return Promise.resolve();
         },
       }),
-    };
+    });
   }
 }
 

@@ -38,7 +38,10 @@ async function deletedByCheck(): Promise<string[]> {
     running: () => Promise.resolve(running),
     awaitEnd: () => Promise.reject(new Error('nothing is due')),
   });
-  const schedules = new SnapshotSchedules({ ...host.deps, snapshots, operations, events: new OwnEvents() });
+  const schedules = new SnapshotSchedules(
+    stub({ node: 'one', records: host.records, operations, events: new OwnEvents() }),
+    snapshots,
+  );
   await new ScheduleQueue(ctx, host.deps, schedules).check();
   return deleted;
 }

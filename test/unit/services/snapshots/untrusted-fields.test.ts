@@ -9,7 +9,7 @@ testUntrustedFields({
   sources: 'src/services/snapshots/**/*.ts',
   records: { volume: snapshotFields },
   kinds: {
-    'src/services/snapshots/clone.ts': [cloneKind(stub({}))],
+    'src/services/snapshots/clone.ts': [cloneKind(stub({}), stub({}))],
     'src/services/snapshots/rollback.ts': [rollbackKind(stub({}))],
     'src/services/snapshots/snapshot-kind.ts': [snapshotKind(stub({}))],
   },

@@ -20,6 +20,7 @@ import { forgetVolume } from '../../../../src/volumes/requests/forgetting.js';
 import { createMemoryState } from '../../../fakes/memory-state.js';
 import { defaultOptions } from '../../../fakes/volume.js';
 import { createFakeDataPlane } from '../../../fakes/data-plane.js';
+import { stub } from '../../../support/stub.js';
 
 const log = createLog('silent');
 const ctx: Ctx = { log, signal: new AbortController().signal, requestId: 'test' };
@@ -108,9 +109,9 @@ it('a volume is forgotten only if its host reports that its data may be lost', a
 it('on another host, "docker volume rm" fails at once with the reason and the remedy', async () => {
   const { access, pools, fileGuard, targets } = createFakeDataPlane();
   const deps = { node: 'h1', records: known, access, pools: createPools(pools), fileGuard, targets };
-  await checkRemovable(ctx, deps, known.volume('db')!);
+  await checkRemovable(ctx, stub(deps), known.volume('db')!);
   await report(await emptyPool());
-  await expect(checkRemovable(ctx, deps, known.volume('db')!)).rejects.toThrow(
+  await expect(checkRemovable(ctx, stub(deps), known.volume('db')!)).rejects.toThrow(
     /host h3 reports: pool default is empty.*docker openebs volume forget NAME/,
   );
 });

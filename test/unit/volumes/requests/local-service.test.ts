@@ -122,16 +122,20 @@ async function start(node = 'node-a', here = plane): Promise<LocalVolumeService 
           : Promise.resolve(stub<ContainerState>({ state }));
       },
     },
-    use: { of: () => null, measureOne: () => Promise.resolve(null), howLong: () => Promise.resolve(idleMs) },
+    use: stub({
+      of: () => null,
+      measureOne: () => Promise.resolve(null),
+      howLong: () => Promise.resolve(idleMs),
+    }),
     targetAddress,
     mountTimeoutMs: 2000,
     isBeingTakenDown: () => isBeingTakenDown,
     failoverAfterMs: 300,
-    liveness: {
+    liveness: stub({
       unavailableMs: (other: string) => unavailableMs.get(other) ?? 0,
       isGoneSince: () => false,
       isStopped: () => false,
-    },
+    }),
     background: ctx,
     duplicate,
   });

@@ -16,6 +16,7 @@ import { createFakeDataPlane } from '../../../fakes/data-plane.js';
 import { createMemoryState } from '../../../fakes/memory-state.js';
 import { createVolumeHost, ctx, type VolumeHost, type VolumeProcess } from '../../../fakes/volume-host.js';
 import { eventually } from '../../../support/eventually.js';
+import { stub } from '../../../support/stub.js';
 
 const MIB = 2 ** 20;
 const names = ['a', 'b', 'c'] as const;
@@ -151,14 +152,18 @@ beforeEach(async () => {
       ...(name !== 'a' && usingVolumesOf(hosts.get('a')!)),
       // Other hosts refuse a target on loopback.
       targetAddress: '0.0.0.0',
-      liveness: { unavailableMs, isGoneSince: () => false, isStopped: (node) => liveness.isStopped(node) },
+      liveness: stub({
+        unavailableMs,
+        isGoneSince: () => false,
+        isStopped: (node) => liveness.isStopped(node),
+      }),
       isImportingImage: () => isImporting,
       isCutOff: () => cutOff.has(name),
-      use: {
+      use: stub({
         of: () => measured.get(name) ?? null,
         measureOne: () => Promise.resolve(onDisk),
         howLong: () => Promise.resolve(null),
-      },
+      }),
     };
     hosts.set(name, host);
     await start(name);

@@ -17,7 +17,11 @@ function query(request: LinkCalls['request'], pools: NodeRecord['pools'] = { def
   const records = stub<VolumeRecords>({ nodeRecords: () => [storing], nodeName: () => 'web1' });
   // This host has no such pool.
   const ownPools = stub<Pools>({});
-  return queryPoolSpace(ctx, { node: 'node-b', records, pools: ownPools, link: { request } }, readyVolume);
+  return queryPoolSpace(
+    ctx,
+    { node: 'node-b', records, pools: ownPools, link: stub({ request }) },
+    readyVolume,
+  );
 }
 
 it('prefers the answer of the host to its record', async () => {
@@ -37,5 +41,5 @@ it('fails for a pool that its host cannot read', async () => {
 it('uses the recorded pools of a host whose answer never comes', async () => {
   const record = stub<NodeRecord>({ id: 'node-a', pools: { default: RECORDED } });
   const link = { request: () => new Promise<never>(() => undefined) };
-  expect(await queryHostPools(ctx, { link }, record)).toEqual(record.pools);
+  expect(await queryHostPools(ctx, { link: stub(link) }, record)).toEqual(record.pools);
 });

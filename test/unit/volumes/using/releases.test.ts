@@ -8,6 +8,7 @@ import { loadMountCounts } from '../../../../src/volumes/using/mount-counts.js';
 import { createVolumeHost, ctx, type VolumeHost, type VolumeProcess } from '../../../fakes/volume-host.js';
 import { eventually } from '../../../support/eventually.js';
 import { ownAttributes } from '../../../fakes/own-container.js';
+import { stub } from '../../../support/stub.js';
 
 let host: VolumeHost;
 let plugin: VolumeProcess;
@@ -23,7 +24,7 @@ async function start(): Promise<void> {
   );
   // The device is busy, as during a copy of an image's files.
   const use = { of: () => null, howLong: () => Promise.resolve(0), measureOne: () => Promise.resolve(null) };
-  host.changed = { ...host.changed, counts, use };
+  host.changed = { ...host.changed, counts, use: stub(use) };
   plugin = await host.start();
   await plugin.service.create(ctx, 'db', {});
 }

@@ -11,6 +11,7 @@ import { usedByCloneError } from '../../../../src/volumes/volume-errors.js';
 import { type FakeContainer, StartingEngine } from '../../../fakes/starting-engine.js';
 import { createVolumeHost, ctx, type VolumeHost, type VolumeProcess } from '../../../fakes/volume-host.js';
 import { eventually } from '../../../support/eventually.js';
+import { stub } from '../../../support/stub.js';
 
 let host: VolumeHost;
 let engine: StartingEngine;
@@ -77,11 +78,11 @@ beforeEach(async () => {
   mkdirSync(cacheFolder, { recursive: true });
   host.changed = {
     engine: engine.client(),
-    liveness: {
+    liveness: stub({
       unavailableMs: () => (isOtherDown ? 20_000 : 0),
       isGoneSince: () => false,
       isStopped: () => false,
-    },
+    }),
     fileSystems: {
       ...host.plane.fileSystems,
       mount: (caller, request) => {
