@@ -35,22 +35,22 @@ interface Endpoints {
 
 export async function beginMove(
   ctx: Ctx,
-  deps: Core,
+  core: Core,
   kind: OperationKind<MoveParameters>,
   request: MoveRequest,
 ): Promise<OperationRecord | null> {
-  const { operations, records, users } = deps;
+  const { operations, records, users } = core;
   const { volume: name, restart, parent } = request;
   const requested = {
-    node: request.node === undefined ? undefined : findNode(deps, request.node),
+    node: request.node === undefined ? undefined : findNode(core, request.node),
     pool: request.pool,
   };
-  rejectHostOfSharedPool(deps, requested);
-  const running = await findRunning(ctx, deps, request, requested);
+  rejectHostOfSharedPool(core, requested);
+  const running = await findRunning(ctx, core, request, requested);
   if (running !== undefined) return running;
   const volume = await records.fetch(ctx, name);
   if (volume === null) throw new AppError('not_found', `volume ${name} does not exist`);
-  const endpoints = await chooseEndpoints(ctx, deps, volume, requested);
+  const endpoints = await chooseEndpoints(ctx, core, volume, requested);
   if (endpoints === null) return null;
   const { from, to } = endpoints;
   if (parent?.step === undefined) await users.check(ctx, [volume], restart);
@@ -67,19 +67,19 @@ export async function beginMove(
 /** Returns null if the volume is there already. */
 async function chooseEndpoints(
   ctx: Ctx,
-  deps: Core,
+  core: Core,
   volume: VolumeRecord,
   requested: RequestedLocation,
 ): Promise<Endpoints | null> {
   const { node: host, pool: present } = activeReplica(volume);
-  if (host === null || !deps.pools.of(requested.pool ?? present).hasHost)
-    return chooseSharedEndpoints(ctx, deps, volume, requested);
+  if (host === null || !core.pools.of(requested.pool ?? present).hasHost)
+    return chooseSharedEndpoints(ctx, core, volume, requested);
   const from = { node: host, pool: present };
   const { node, pool } = completeLocation(requested, from);
   if (node !== undefined && isAt(from, { node, pool })) return null;
-  rejectIfUnavailable(deps, volume.name, host);
-  if (node !== host) return { from, to: { node: await chooseHost(ctx, deps, volume, { node, pool }), pool } };
-  await rejectUnlessPoolExists(ctx, deps, volume.name, { node, pool });
+  rejectIfUnavailable(core, volume.name, host);
+  if (node !== host) return { from, to: { node: await chooseHost(ctx, core, volume, { node, pool }), pool } };
+  await rejectUnlessPoolExists(ctx, core, volume.name, { node, pool });
   return { from, to: { node, pool } };
 }
 
@@ -94,7 +94,7 @@ function completeLocation(
 /** One host does all the work: the one that has or gets the data, or between two shared pools this one. */
 async function chooseSharedEndpoints(
   ctx: Ctx,
-  deps: Core,
+  core: Core,
   volume: VolumeRecord,
   requested: RequestedLocation,
 ): Promise<Endpoints | null> {
@@ -106,16 +106,16 @@ async function chooseSharedEndpoints(
     const text = `volume ${name} is in pool ${present}, which all hosts share: it needs no move. To take it out of that pool, name another one with --pool`;
     throw new AppError('invalid_argument', text);
   }
-  const destination = deps.pools.of(pool);
+  const destination = core.pools.of(pool);
   destination.rejectUnsupported(replicaOf(volume));
   const isEntering = !destination.hasHost;
   const node = isEntering
-    ? (storingNode(volume) ?? deps.node)
-    : await chooseHost(ctx, deps, volume, {
-        node: requested.node ?? deps.records.usedBy(volume) ?? deps.node,
+    ? (storingNode(volume) ?? core.node)
+    : await chooseHost(ctx, core, volume, {
+        node: requested.node ?? core.records.usedBy(volume) ?? core.node,
         pool,
       });
-  rejectIfUnavailable(deps, name, node);
+  rejectIfUnavailable(core, name, node);
   const endpoints = {
     from: { node, pool: present, isShared: isShared(volume) },
     to: { node, pool, isShared: isEntering },
@@ -123,7 +123,7 @@ async function chooseSharedEndpoints(
   // Checks that the host reaches the shared pools. Otherwise the move would wait for them while it blocks the
   // volume.
   for (const location of [endpoints.from, endpoints.to].filter((one) => one.isShared))
-    await deps.link.request(ctx, node, settleRoute, { id, name, pool: location.pool });
+    await core.link.request(ctx, node, settleRoute, { id, name, pool: location.pool });
   return endpoints;
 }
 
@@ -178,13 +178,13 @@ function rejectIfUnavailable({ liveness, node: here, records }: Core, name: stri
 
 async function rejectUnlessPoolExists(
   ctx: Ctx,
-  deps: Core,
+  core: Core,
   name: string,
   { node, pool }: ReplicaLocation,
 ): Promise<void> {
-  const { records } = deps;
+  const { records } = core;
   const record = records.nodeRecords().find(({ id }) => id === node);
-  const pools = record ? await queryHostPools(ctx, deps, record) : {};
+  const pools = record ? await queryHostPools(ctx, core, record) : {};
   if (Object.hasOwn(pools, pool)) return;
   const text =
     `cannot move volume ${name}: host ${records.nodeName(node)} has no pool ${quote(pool)}. Its pools are: ` +
@@ -195,16 +195,16 @@ async function rejectUnlessPoolExists(
 /** Lets the scheduler choose the new host, or check the one that the user has named. */
 async function chooseHost(
   ctx: Ctx,
-  deps: Core,
+  core: Core,
   volume: VolumeRecord,
   { node, pool }: RequestedLocation & Pick<ReplicaLocation, 'pool'>,
 ): Promise<string> {
   const { name, provision } = volume;
   const former = storingNode(volume);
-  const from = former ?? deps.node;
-  const disk = { pool, bytes: neededBytes(deps, volume), atOnce: provision === 'thick' };
+  const from = former ?? core.node;
+  const disk = { pool, bytes: neededBytes(core, volume), atOnce: provision === 'thick' };
   const workload = { ...anywhere, kind: 'volume', name, from, node: node ?? null, needs: { disk } } as const;
-  const ranked = await rankFor(ctx, deps, workload, { ruledOut: former === null ? [] : [former] });
+  const ranked = await rankFor(ctx, core, workload, { ruledOut: former === null ? [] : [former] });
   const others = ranked.filter(({ host }) => host !== former);
   const best = others.find(({ isPossible }) => isPossible);
   if (best) return best.host;

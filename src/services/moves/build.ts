@@ -17,11 +17,11 @@ export interface StartedMoves extends Moves {
 }
 
 /** Serves other hosts and watches the records until `life` aborts. */
-export function startMoves(life: Ctx, deps: Core): StartedMoves {
-  const leftovers = new MoveLeftovers(deps);
+export function startMoves(life: Ctx, core: Core): StartedMoves {
+  const leftovers = new MoveLeftovers(core);
   leftovers.follow(life);
-  servePasses(life, deps, leftovers);
-  serveFlushes(life, deps);
-  const kind = moveKind(deps, new MoveSender(deps));
-  return { begin: (ctx, request) => beginMove(ctx, deps, kind, request), kind, leftovers };
+  servePasses(life, core, leftovers);
+  serveFlushes(life, core);
+  const kind = moveKind(core, new MoveSender(core));
+  return { begin: (ctx, request) => beginMove(ctx, core, kind, request), kind, leftovers };
 }

@@ -54,25 +54,25 @@ const parametersShape = z.object({ restart: z.boolean() });
 type Parameters = z.infer<typeof parametersShape>;
 type Drain = RunningOperation<Parameters>;
 
-export function createDrains(deps: Core, moves: Moves): Drains {
-  const kind = drainKind(deps, moves);
-  return { begin: (ctx, request) => beginDrain(ctx, deps, kind, request), kind };
+export function createDrains(core: Core, moves: Moves): Drains {
+  const kind = drainKind(core, moves);
+  return { begin: (ctx, request) => beginDrain(ctx, core, kind, request), kind };
 }
 
-function drainKind(deps: Core, moves: Moves): OperationKind<Parameters> {
+function drainKind(core: Core, moves: Moves): OperationKind<Parameters> {
   return {
     name: DRAIN,
     isForAnyHost: true,
     parameters: parametersShape,
     steps: [
-      { name: 'moving the volumes', run: (ctx, drain) => new DrainAttempt(deps, moves, drain).run(ctx) },
+      { name: 'moving the volumes', run: (ctx, drain) => new DrainAttempt(core, moves, drain).run(ctx) },
     ],
     awaitsChildrenItself: true,
     async undo(ctx, drain) {
       // A move that can no longer be canceled may be waiting for a host that is lost.
       await drain.children
         .awaitEnd(ctx, ({ node }) => {
-          rejectIfLost(deps, node);
+          rejectIfLost(core, node);
         })
         .catch(unlessOver);
     },
@@ -81,14 +81,14 @@ function drainKind(deps: Core, moves: Moves): OperationKind<Parameters> {
 
 async function beginDrain(
   ctx: Ctx,
-  deps: Core,
+  core: Core,
   kind: OperationKind<Parameters>,
   request: DrainRequest,
 ): Promise<OperationRecord> {
-  const { operations, records } = deps;
+  const { operations, records } = core;
   const { node, parent, restart } = request;
   const host = records.nodeName(node);
-  await rejectUnlessDrained(ctx, deps, node);
+  await rejectUnlessDrained(ctx, core, node);
   const running = (await operations.runningOf(ctx, kind)).find(
     (one) => one.node === node && one.ending === null,
   );
@@ -132,7 +132,7 @@ interface Blocker {
 
 /** One attempt to move all volumes of this host. */
 class DrainAttempt {
-  readonly #deps: Core;
+  readonly #core: Core;
   readonly #moves: Moves;
   readonly #drain: Drain;
   /** This field and the next have volume IDs as keys. */
@@ -140,8 +140,8 @@ class DrainAttempt {
   readonly #bytes = new Map<string, number>();
   #doneBytes = 0;
 
-  constructor(deps: Core, moves: Moves, drain: Drain) {
-    this.#deps = deps;
+  constructor(core: Core, moves: Moves, drain: Drain) {
+    this.#core = core;
     this.#moves = moves;
     this.#drain = drain;
   }
@@ -151,7 +151,7 @@ class DrainAttempt {
     for (const volume of await this.#stored(ctx))
       this.#bytes.set(
         volume.id,
-        (await poolOf(this.#deps.pools, volume).allocatedBytes(replicaOf(volume))) ?? 0,
+        (await poolOf(this.#core.pools, volume).allocatedBytes(replicaOf(volume))) ?? 0,
       );
     await this.#resumeMoves(ctx);
     for (let round = 0; round < ROUNDS; round++) {
@@ -160,14 +160,14 @@ class DrainAttempt {
         await this.#move(ctx, volume);
     }
     const left = await this.#stored(ctx);
-    await this.#drain.remark(ctx, ...(await describeRest(ctx, this.#deps)));
+    await this.#drain.remark(ctx, ...(await describeRest(ctx, this.#core)));
     const lines = [...this.#describeLeft(left), ...this.#lateFailures(left)];
     if (lines.length > 0) throw new AppError('conflict', lines.flatMap(splitLines));
   }
 
   /** After a crash, a move can still be starting containers although its volume has left this host. */
   async #resumeMoves(ctx: Ctx): Promise<void> {
-    const { operations, records } = this.#deps;
+    const { operations, records } = this.#core;
     const moves = await operations.runningChildren(ctx, this.#drain.id);
     for (const { name } of moves.flatMap(({ volumes }) => volumes)) {
       const volume = await records.fetch(ctx, name);
@@ -177,7 +177,7 @@ class DrainAttempt {
 
   /** Reads shared state, so that a drain never succeeds because of an outdated cache. */
   async #stored(ctx: Ctx): Promise<VolumeRecord[]> {
-    const { node, state } = this.#deps;
+    const { node, state } = this.#core;
     const { entries } = await state.range(ctx, keys.volumes);
     return codecs.volume
       .decodeAll(entries)
@@ -185,7 +185,7 @@ class DrainAttempt {
   }
 
   async #move(ctx: Ctx, volume: VolumeRecord): Promise<void> {
-    await rejectUnlessDrained(ctx, this.#deps, this.#deps.node);
+    await rejectUnlessDrained(ctx, this.#core, this.#core.node);
     const move = await this.#drain.children.begin(ctx, volume.id, (parent) =>
       this.#begin(ctx, volume, parent),
     );
@@ -208,7 +208,7 @@ class DrainAttempt {
     // Each pass of a move counts from zero.
     let share = 0;
     const { state, error, remarks } = await this.#drain.awaitOther(ctx, id, (move) => {
-      rejectIfLost(this.#deps, move.node);
+      rejectIfLost(this.#core, move.node);
       const { progress } = move;
       if (progress !== null && progress.totalBytes > 0)
         share = Math.max(share, progress.doneBytes / progress.totalBytes);
@@ -226,7 +226,7 @@ class DrainAttempt {
    * returns that move. It is not a child: the drain waits for it, but never cancels it.
    */
   async #begin(ctx: Ctx, { id, name }: VolumeRecord, parent: Parent): Promise<OperationRecord | null> {
-    const { node, operations, records } = this.#deps;
+    const { node, operations, records } = this.#core;
     const busy = (await operations.running(ctx)).filter(({ volumes }) =>
       volumes.some((one) => one.id === id),
     );
@@ -255,7 +255,7 @@ class DrainAttempt {
 
   #describeLeft(left: readonly VolumeRecord[]): string[] {
     if (left.length === 0) return [];
-    const { node, records } = this.#deps;
+    const { node, records } = this.#core;
     const lines = left.slice(0, MAX_REASONS).map((volume) => {
       const otherwise = isStoredOn(volume, node)
         ? 'it has come to the host meanwhile'

@@ -34,8 +34,8 @@ export function serveFlushes(ctx: Ctx, { fileSystems, link, paths, records }: Co
  * Lets the host that uses a volume write its cached data. Never rejects, because a failure only makes the
  * stop longer.
  */
-export async function flushVolume(ctx: Ctx, deps: Core, volume: VolumeRecord): Promise<void> {
-  const { link, liveness, node, records } = deps;
+export async function flushVolume(ctx: Ctx, core: Core, volume: VolumeRecord): Promise<void> {
+  const { link, liveness, node, records } = core;
   const user = records.usedBy(volume);
   if (user === undefined || (user !== node && isUnavailable(liveness, user))) return;
   await link.request(ctx, user, flushRoute, volume.name).catch((err: unknown) => {

@@ -59,19 +59,19 @@ export const settleRoute: RequestRoute<SettleRequest, null> = {
 const ASK_MS = 15_000;
 
 export class MoveLeftovers {
-  readonly #deps: Core;
+  readonly #core: Core;
   /** By volume ID: received data is discarded only between two passes. */
   readonly #passes = new KeyedMutex();
   /** IDs of the volumes whose data this host has or had. Changes of other records cause no disk access. */
   readonly #seen = new Set<string>();
 
-  constructor(deps: Core) {
-    this.#deps = deps;
+  constructor(core: Core) {
+    this.#core = core;
   }
 
   /** Answers other hosts, and follows the changes of the records, until the signal aborts. */
   follow(ctx: Ctx): void {
-    const { link, node, records } = this.#deps;
+    const { link, node, records } = this.#core;
     link.serveRequest(ctx, settleRoute, async (caller, { input }) => {
       await this.settle(caller, input, input.pool);
       return null;
@@ -100,7 +100,7 @@ export class MoveLeftovers {
    * @throws the first failure, after it has tried all volumes
    */
   async tidy(ctx: Ctx): Promise<void> {
-    const { node, pools, records } = this.#deps;
+    const { node, pools, records } = this.#core;
     if (!this.#mayAct()) return;
     const [stored, marked, received] = await Promise.all([
       pools.collect('all', (pool) => pool.list()),
@@ -132,27 +132,27 @@ export class MoveLeftovers {
    * @param pool a pool that must be reachable. If it is shared, all shared pools are reconciled too
    */
   async settle(ctx: Ctx, { id, name }: VolumeKey, pool?: string): Promise<void> {
-    const { node, pools, records, work } = this.#deps;
+    const { node, pools, records, work } = this.#core;
     const scope = pool === undefined ? 'host' : scopeOf(pools.of(pool));
-    rejectIfDuplicateNode(this.#deps, name);
+    rejectIfDuplicateNode(this.#core, name);
     // Before the lock, because mounts of the volume must not wait for a pool that is down.
     if (pool !== undefined) await pools.of(pool).requireDisk();
     await work.locks.run(ctx, name, async () => {
       const found = await records.fetch(ctx, name);
       if (found?.id !== id) return;
-      const isReclaimed = await reclaimVolume(ctx, this.#deps, found, scope);
+      const isReclaimed = await reclaimVolume(ctx, this.#core, found, scope);
       const volume = records.volume(name) ?? found;
       const hasReturned = await this.#settleData(ctx, volume, scope);
       await this.#forgetDeleted(ctx, volume, scope);
       if (replicaOn(volume, node) === undefined) this.#seen.delete(id);
       // A host is not notified of its own changes to the records, so it converges here.
-      if (isReclaimed || hasReturned) await work.converge(withDeadline(ctx, this.#deps.mountTimeoutMs), name);
+      if (isReclaimed || hasReturned) await work.converge(withDeadline(ctx, this.#core.mountTimeoutMs), name);
     });
   }
 
   /** Returns true if marked data has become the volume again. */
   async #settleData(ctx: Ctx, volume: VolumeRecord, scope: PoolScope): Promise<boolean> {
-    const { pools } = this.#deps;
+    const { pools } = this.#core;
     const isOwn = ({ volumeId }: ReplicaKey) => volumeId === volume.id;
     for (const received of (await pools.collect(scope, (pool) => pool.listIncoming())).filter(isOwn))
       if (!this.#isAwaited(volume, received)) await this.#discard(ctx, received);
@@ -163,36 +163,36 @@ export class MoveLeftovers {
   }
 
   #mayAct(): boolean {
-    const { isBeingTakenDown, records } = this.#deps;
-    return records.current && !isDuplicateNode(this.#deps) && !isBeingTakenDown();
+    const { isBeingTakenDown, records } = this.#core;
+    return records.current && !isDuplicateNode(this.#core) && !isBeingTakenDown();
   }
 
   /** If the volume's controller was removed during a move, every other host is responsible. */
   #isResponsible(volume: VolumeRecord): boolean {
-    const { node, records } = this.#deps;
+    const { node, records } = this.#core;
     const controller = controllerOf(volume) ?? node;
     return controller === node || !records.isOfCluster(controller);
   }
 
   /** Returns the inactive replicas that this host can delete. */
   #formerReplicas({ replicas }: VolumeRecord, scope: PoolScope = 'all'): ReplicaRecord[] {
-    const isOwn = ({ node }: ReplicaRecord) => (node === null ? scope === 'all' : node === this.#deps.node);
+    const isOwn = ({ node }: ReplicaRecord) => (node === null ? scope === 'all' : node === this.#core.node);
     return replicas.slice(1).filter((replica) => isOwn(replica) && replica.state === 'deleting');
   }
 
   #isAwaited({ replicas, reservation }: VolumeRecord, { pool }: ReplicaKey): boolean {
-    const state = replicas.find((one) => isAt(one, { node: this.#deps.node, pool }))?.state;
+    const state = replicas.find((one) => isAt(one, { node: this.#core.node, pool }))?.state;
     return state === 'cutover' || (state === 'creating' && reservation?.kind === MOVE);
   }
 
   #discard({ signal }: Ctx, received: ReplicaKey): Promise<void> {
     return this.#passes.run(received.volumeId, signal, () =>
-      this.#deps.pools.of(received.pool).transfers.discard(received),
+      this.#core.pools.of(received.pool).transfers.discard(received),
     );
   }
 
   async #settleMarked(ctx: Ctx, volume: VolumeRecord, moved: MovedReplica): Promise<boolean> {
-    const { node } = this.#deps;
+    const { node } = this.#core;
     if (this.#isAbandoned(volume, moved)) return this.#takeBack(ctx, volume, moved);
     if (isInCutover(volume)) return false;
     if (isAt(activeReplica(volume), { node, pool: moved.pool }))
@@ -203,7 +203,7 @@ export class MoveLeftovers {
 
   /** True if the new replica was never accepted, and its move has given up or has lost its host. */
   #isAbandoned(volume: VolumeRecord, { pool, successor }: MovedReplica): boolean {
-    const isRemoved = !this.#deps.records.isOfCluster(successor.node);
+    const isRemoved = !this.#core.records.isOfCluster(successor.node);
     const active = activeReplica(volume);
     // Out of a shared pool, the new host also makes the mark. It may have been lost before the switch.
     if (!isInCutover(volume)) return isRemoved && isShared(volume) && active.pool === pool;
@@ -211,8 +211,8 @@ export class MoveLeftovers {
   }
 
   #isAlive(node: string | null): boolean {
-    const { liveness, records } = this.#deps;
-    if (node === null || node === this.#deps.node) return true;
+    const { liveness, records } = this.#core;
+    if (node === null || node === this.#core.node) return true;
     return records.isOfCluster(node) && liveness.unavailableMs(node) === 0;
   }
 
@@ -221,7 +221,7 @@ export class MoveLeftovers {
    * the last copy.
    */
   async #deleteIfReplaced(ctx: Ctx, volume: VolumeRecord, moved: MovedReplica): Promise<void> {
-    const { pools, records, snapshotSpace } = this.#deps;
+    const { pools, records, snapshotSpace } = this.#core;
     const { generation, node } = activeReplica(volume);
     if (generation < moved.successor.generation || !this.#isAlive(node)) return;
     if ((await records.reportedProblem(ctx, volume))?.isLost === true) return;
@@ -243,7 +243,7 @@ export class MoveLeftovers {
     volume: VolumeRecord,
     { successor, pool }: MovedReplica,
   ): Promise<boolean> {
-    const { link, node, pools, records } = this.#deps;
+    const { link, node, pools, records } = this.#core;
     const { id, name } = volume;
     const destination = pools.of(successor.pool);
     if (successor.node === node) await destination.requireDisk();
@@ -273,14 +273,14 @@ export class MoveLeftovers {
    * also drops the reservation. The containers that it stopped then restart.
    */
   async #takeBack(ctx: Ctx, volume: VolumeRecord, moved: MovedReplica): Promise<boolean> {
-    const { records } = this.#deps;
+    const { records } = this.#core;
     const { pool, successor } = moved;
-    const target = await ownTarget(ctx, this.#deps, volume, pool);
+    const target = await ownTarget(ctx, this.#core, volume, pool);
     const isRecorded = await records.relocate(ctx, volume, target, (now) => {
       if (!this.#isAbandoned(now, moved)) return null;
       const reservation = records.isOfCluster(successor.node) ? now.reservation : undefined;
       return {
-        ...withCutoverReplica(now, ownLocation(this.#deps, pool), successor.generation + 1),
+        ...withCutoverReplica(now, ownLocation(this.#core, pool), successor.generation + 1),
         reservation,
       };
     });
@@ -293,7 +293,7 @@ export class MoveLeftovers {
   }
 
   async #forgetDeleted(ctx: Ctx, volume: VolumeRecord, scope: PoolScope): Promise<void> {
-    const { node, pools, records } = this.#deps;
+    const { node, pools, records } = this.#core;
     for (const { pool } of this.#formerReplicas(volume, scope)) {
       await pools.of(pool).requireDisk();
       if (
@@ -316,7 +316,7 @@ export class MoveLeftovers {
     marked: readonly MovedReplica[],
     received: readonly ReplicaKey[],
   ): Promise<void> {
-    const { records } = this.#deps;
+    const { records } = this.#core;
     const isRemoved = async (id: string) => !records.hasRecordOf(id) && (await records.isGone(ctx, id));
     for (const one of received) if (await isRemoved(one.volumeId)) await this.#discard(ctx, one);
     for (const moved of marked) {

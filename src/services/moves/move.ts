@@ -56,7 +56,7 @@ const FIRST_PASS_TIMEOUT_MS = 15 * 60_000;
 /** The new host has not accepted the data yet. */
 class CutoverError extends AppError {}
 
-export function moveKind(deps: Core, sender: MoveSender): OperationKind<MoveParameters> {
+export function moveKind(core: Core, sender: MoveSender): OperationKind<MoveParameters> {
   return {
     name: MOVE,
     isForAnyHost: true,
@@ -65,32 +65,32 @@ export function moveKind(deps: Core, sender: MoveSender): OperationKind<MovePara
     steps: [
       {
         name: 'copying the data',
-        retry: retryPass(firstPassTimeoutMs(deps)),
-        run: (ctx, move) => copy(ctx, deps, sender, move),
+        retry: retryPass(firstPassTimeoutMs(core)),
+        run: (ctx, move) => copy(ctx, core, sender, move),
       },
-      { name: COPIED, run: (ctx, move) => takeVolume(ctx, deps, sender, move) },
+      { name: COPIED, run: (ctx, move) => takeVolume(ctx, core, sender, move) },
       {
         name: 'copying the changes',
-        retry: retryPass(deps.failoverAfterMs),
-        run: (ctx, move) => sender.copyLast(ctx, outgoingOf(deps, move)),
+        retry: retryPass(core.failoverAfterMs),
+        run: (ctx, move) => sender.copyLast(ctx, outgoingOf(core, move)),
       },
       {
         name: 'switching to the new location',
         isPointOfNoReturn: true,
-        retry: retryPass(deps.failoverAfterMs),
-        run: (ctx, move) => sender.switchOver(ctx, outgoingOf(deps, move)),
+        retry: retryPass(core.failoverAfterMs),
+        run: (ctx, move) => sender.switchOver(ctx, outgoingOf(core, move)),
       },
       {
         name: 'finishing',
         runsOn: ({ parameters }) => parameters.to.node,
-        retry: retryCutover(deps),
+        retry: retryCutover(core),
         async run(ctx, move) {
-          await awaitCutover(ctx, deps, move);
-          await finish(ctx, deps, move);
+          await awaitCutover(ctx, core, move);
+          await finish(ctx, core, move);
         },
       },
     ],
-    undo: (ctx, move) => undo(ctx, deps, sender, move),
+    undo: (ctx, move) => undo(ctx, core, sender, move),
   };
 }
 
@@ -116,18 +116,18 @@ function retryPass(forMs: number): Retry<MoveParameters> {
 /**
  * No container can use the volume before the cutover. So the move gives up if the old host can take it back.
  */
-function retryCutover(deps: Core): Retry<MoveParameters> {
+function retryCutover(core: Core): Retry<MoveParameters> {
   return {
     on: (error) => error instanceof CutoverError || isTemporary(error),
-    forMs: deps.failoverAfterMs,
+    forMs: core.failoverAfterMs,
     mayGiveUp: (error, { parameters }) =>
-      error instanceof CutoverError && !isUnavailable(deps.liveness, parameters.from.node),
-    describeGivingUp: ({ message }, move) => describeReturn(deps, move, message),
+      error instanceof CutoverError && !isUnavailable(core.liveness, parameters.from.node),
+    describeGivingUp: ({ message }, move) => describeReturn(core, move, message),
   };
 }
 
-function describeReturn(deps: Core, { parameters }: Move, cause: string): string {
-  return `${cause}. The volume returns to ${describeLocation(deps, parameters.from)}`;
+function describeReturn(core: Core, { parameters }: Move, cause: string): string {
+  return `${cause}. The volume returns to ${describeLocation(core, parameters.from)}`;
 }
 
 function volumeOf({ volumes: [volume] }: Move): VolumeKey {
@@ -144,23 +144,23 @@ function outgoingOf({ failoverAfterMs }: Core, move: Move): OutgoingMove {
 }
 
 /** If the move may not stop containers, it takes the volume exclusively at once. Then one pass is enough. */
-async function copy(ctx: Ctx, deps: Core, sender: MoveSender, move: Move): Promise<void> {
-  const { records } = deps;
+async function copy(ctx: Ctx, core: Core, sender: MoveSender, move: Move): Promise<void> {
+  const { records } = core;
   const { from, restart, to } = move.parameters;
-  const outgoing = { ...outgoingOf(deps, move), timeoutMs: firstPassTimeoutMs(deps) };
+  const outgoing = { ...outgoingOf(core, move), timeoutMs: firstPassTimeoutMs(core) };
   const volume = await sender.read(ctx, outgoing);
   if (volume === null) return;
   await records.change(ctx, volume, (now) =>
     isAt(activeReplica(now), from) ? withDestination(withController(now, from.node), to) : now,
   );
   if (restart || move.parent?.step !== undefined) return sender.copyLive(ctx, outgoing);
-  await takeVolume(ctx, deps, sender, move);
+  await takeVolume(ctx, core, sender, move);
   await sender.copyLast(ctx, outgoing);
 }
 
-async function takeVolume(ctx: Ctx, deps: Core, sender: MoveSender, move: Move): Promise<void> {
-  const { users } = deps;
-  if ((await sender.read(ctx, outgoingOf(deps, move))) === null) return;
+async function takeVolume(ctx: Ctx, core: Core, sender: MoveSender, move: Move): Promise<void> {
+  const { users } = core;
+  if ((await sender.read(ctx, outgoingOf(core, move))) === null) return;
   await move.awaitParent(ctx);
   await users.takeVolumes(ctx, move, {
     restart: move.parameters.restart,
@@ -168,14 +168,14 @@ async function takeVolume(ctx: Ctx, deps: Core, sender: MoveSender, move: Move):
   });
 }
 
-async function finish(ctx: Ctx, deps: Core, move: Move): Promise<void> {
-  const { events, records } = deps;
+async function finish(ctx: Ctx, core: Core, move: Move): Promise<void> {
+  const { events, records } = core;
   const { from, to } = move.parameters;
   const { name } = volumeOf(move);
   const problems = await move.containers.resume(ctx);
   const oldHost = records.nodeName(from.node);
-  const moved = `volume ${name} is in ${describeLocation(deps, to)} now`;
-  const isClean = await settleOn(ctx, deps, from, move);
+  const moved = `volume ${name} is in ${describeLocation(core, to)} now`;
+  const isClean = await settleOn(ctx, core, from, move);
   await move.remark(
     ctx,
     isClean ? moved : `${moved}. Host ${oldHost} deletes the old data as soon as it can`,
@@ -190,8 +190,8 @@ async function finish(ctx: Ctx, deps: Core, move: Move): Promise<void> {
  * Lets the storing plan accept the data (volumes/storing/cutover.ts).
  * @throws `not_found` if the data is missing; CutoverError after any other failure of that plan
  */
-async function awaitCutover(ctx: Ctx, deps: Core, move: Move): Promise<void> {
-  const { records, snapshotChanges, work } = deps;
+async function awaitCutover(ctx: Ctx, core: Core, move: Move): Promise<void> {
+  const { records, snapshotChanges, work } = core;
   const { to } = move.parameters;
   const { name } = volumeOf(move);
   await records.fetch(ctx, name);
@@ -205,12 +205,12 @@ async function awaitCutover(ctx: Ctx, deps: Core, move: Move): Promise<void> {
   if (!isInCutover(volume)) return snapshotChanges.note(ctx, volume);
   const text = `cannot put the data of volume ${name} in its place: ${failure?.message ?? 'try again'}`;
   if (failure?.code === 'not_found')
-    throw new AppError('not_found', describeReturn(deps, move, text), { cause: failure });
+    throw new AppError('not_found', describeReturn(core, move, text), { cause: failure });
   throw new CutoverError(failure?.code ?? 'unavailable', text, { cause: failure });
 }
 
-async function undo(ctx: Ctx, deps: Core, sender: MoveSender, move: Move): Promise<void> {
-  const { records } = deps;
+async function undo(ctx: Ctx, core: Core, sender: MoveSender, move: Move): Promise<void> {
+  const { records } = core;
   const key = volumeOf(move);
   sender.forget(move.id);
   const volume = await records.fetchRecord(ctx, key.name);
@@ -222,10 +222,10 @@ async function undo(ctx: Ctx, deps: Core, sender: MoveSender, move: Move): Promi
   });
   // Once the hold has ended, the old host takes the volume back. That must happen before the containers
   // start.
-  if (isInCutover(volume)) await settleOn(ctx, deps, move.parameters.from, move);
+  if (isInCutover(volume)) await settleOn(ctx, core, move.parameters.from, move);
   const problems = await move.containers.resume(ctx);
   if (problems.length > 0) await move.remark(ctx, ...problems);
-  await settleOn(ctx, deps, move.parameters.to, move);
+  await settleOn(ctx, core, move.parameters.to, move);
 }
 
 function describeLocation({ records }: Core, { node, pool, isShared }: ReplicaLocation): string {
@@ -237,14 +237,14 @@ function describeLocation({ records }: Core, { node, pool, isShared }: ReplicaLo
  */
 async function settleOn(
   ctx: Ctx,
-  deps: Core,
+  core: Core,
   { node, pool, isShared }: ReplicaLocation,
   move: Move,
 ): Promise<boolean> {
-  if (node !== deps.node && isUnavailable(deps.liveness, node)) return false;
+  if (node !== core.node && isUnavailable(core.liveness, node)) return false;
   const request = { ...volumeOf(move), pool: isShared === true ? pool : undefined };
   try {
-    await deps.link.request(withDeadline(ctx, CLEAN_UP_MS), node, settleRoute, request);
+    await core.link.request(withDeadline(ctx, CLEAN_UP_MS), node, settleRoute, request);
     return true;
   } catch (err) {
     ctx.signal.throwIfAborted();

@@ -38,23 +38,23 @@ export const passRoute: RequestRoute<PassRequest, number> = {
 };
 
 /** Lets any host, also this one, move volumes into the pools of this host. */
-export function servePasses(ctx: Ctx, deps: Core, leftovers: MoveLeftovers): void {
-  deps.link.serveRequest(ctx, passRoute, async (caller, { input }, reportProgress) => {
+export function servePasses(ctx: Ctx, core: Core, leftovers: MoveLeftovers): void {
+  core.link.serveRequest(ctx, passRoute, async (caller, { input }, reportProgress) => {
     // The pool may still have the old data of an earlier move.
-    await leftovers.settle(caller, input.volume, deps.pools.of(input.pool).hasHost ? undefined : input.pool);
-    return leftovers.duringPass(caller, input.volume.id, () => receive(caller, deps, input, reportProgress));
+    await leftovers.settle(caller, input.volume, core.pools.of(input.pool).hasHost ? undefined : input.pool);
+    return leftovers.duringPass(caller, input.volume.id, () => receive(caller, core, input, reportProgress));
   });
 }
 
-async function receive(ctx: Ctx, deps: Core, request: PassRequest, progress: Progress): Promise<number> {
-  const { node, pools, records, targets } = deps;
+async function receive(ctx: Ctx, core: Core, request: PassRequest, progress: Progress): Promise<number> {
+  const { node, pools, records, targets } = core;
   const { operation, pool, isLast } = request;
   const { name } = request.volume;
   const volume = await records.fetch(ctx, name);
   const isAwaited = volume?.replicas.some((one) => one.state === 'creating' && isAt(one, { node, pool }));
   if (volume?.reservation?.operation !== operation || isAwaited !== true)
     throw new AppError('conflict', `the move no longer has volume ${name}: repeat the command`);
-  rejectIfTooManyVolumes(deps, withCutoverReplica(volume, ownLocation(deps, pool), 1), 'moved');
+  rejectIfTooManyVolumes(core, withCutoverReplica(volume, ownLocation(core, pool), 1), 'moved');
   const destination = pools.of(pool);
   if (records.isPoolUsed(node, pool)) await destination.requireData();
   if ((await destination.moveMarks.find({ pool, volumeId: volume.id })) !== null)
@@ -66,5 +66,5 @@ async function receive(ctx: Ctx, deps: Core, request: PassRequest, progress: Pro
   const from = storingNode(volume) ?? node;
   const checkOffer = ({ dataBytes }: Offer) => checkScheduleOfMove(destination, volume, dataBytes);
   const pull = { volume: name, from, source: replicaOf(volume), pool, isLast, progress, checkOffer };
-  return (await pullReplica(ctx, deps, pull)).generation;
+  return (await pullReplica(ctx, core, pull)).generation;
 }

@@ -54,12 +54,12 @@ const TARGET_MS = 60_000;
  * new location.
  */
 export class MoveSender {
-  readonly #deps: Core;
+  readonly #core: Core;
   /** Operation ID -> the generation of the new replica, once this process has seen the last pass. */
   readonly #complete = new Map<string, number>();
 
-  constructor(deps: Core) {
-    this.#deps = deps;
+  constructor(core: Core) {
+    this.#core = core;
   }
 
   /**
@@ -70,8 +70,8 @@ export class MoveSender {
     ctx: Ctx,
     { operation, volume: { name }, from, to }: OutgoingMove,
   ): Promise<VolumeRecord | null> {
-    rejectIfDuplicateNode(this.#deps, name);
-    const volume = await this.#deps.records.fetch(ctx, name);
+    rejectIfDuplicateNode(this.#core, name);
+    const volume = await this.#core.records.fetch(ctx, name);
     if (volume?.reservation?.operation === operation) {
       // A restore of older records may have ended the exclusive hold, so the last pass must be repeated.
       if (!isHeldExclusively(volume)) this.#complete.delete(operation);
@@ -85,13 +85,13 @@ export class MoveSender {
   async copyLive(ctx: Ctx, outgoing: OutgoingMove): Promise<void> {
     const volume = await this.read(ctx, outgoing);
     if (volume === null) return;
-    await flushVolume(ctx, this.#deps, volume);
+    await flushVolume(ctx, this.#core, volume);
     await this.#pass(ctx, outgoing, volume, false);
   }
 
   /** Copies all that the new replica lacks. The operation must hold the volume exclusively. */
   async copyLast(ctx: Ctx, outgoing: OutgoingMove): Promise<void> {
-    const { work } = this.#deps;
+    const { work } = this.#core;
     const volume = await this.read(ctx, outgoing);
     if (volume === null || this.#complete.has(outgoing.operation)) return;
     this.#rejectIfUsed(volume);
@@ -106,7 +106,7 @@ export class MoveSender {
 
   /** Marks the data here as moved, and then makes the new replica the active one. */
   async switchOver(ctx: Ctx, outgoing: OutgoingMove): Promise<void> {
-    const { pools, records, work } = this.#deps;
+    const { pools, records, work } = this.#core;
     const volume = await this.read(ctx, outgoing);
     if (volume === null) return;
     const replica = replicaOf(volume);
@@ -129,7 +129,7 @@ export class MoveSender {
   }
 
   async #pass(ctx: Ctx, outgoing: OutgoingMove, volume: VolumeRecord, isLast: boolean): Promise<number> {
-    const { link, records, targets } = this.#deps;
+    const { link, records, targets } = this.#core;
     const { operation, to } = outgoing;
     if (!records.isOfCluster(to.node)) throw this.#removedHostError(outgoing);
     try {
@@ -147,7 +147,7 @@ export class MoveSender {
   }
 
   #rejectIfLost({ volume, to, timeoutMs }: OutgoingMove, cause: unknown): void {
-    const { liveness, node, records } = this.#deps;
+    const { liveness, node, records } = this.#core;
     if (to.node === node || !isUnavailable(liveness, to.node, timeoutMs)) return;
     const text =
       `host ${records.nodeName(to.node)} is unavailable, so volume ${volume.name} stays where it is: repeat the command when ` +
@@ -158,7 +158,7 @@ export class MoveSender {
   /** @throws LostDataError also if the data is missing */
   async #requireData(volume: VolumeRecord): Promise<void> {
     const replica = replicaOf(volume);
-    const pool = this.#deps.pools.of(replica.pool);
+    const pool = this.#core.pools.of(replica.pool);
     await pool.verify(replica).catch(async (cause: unknown) => {
       if (!(cause instanceof LostDataError) && (await pool.sizeOf(replica)) !== null) throw cause;
       throw new LostDataError(`cannot move volume ${volume.name}: ${AppError.from(cause).message}`);
@@ -167,7 +167,7 @@ export class MoveSender {
 
   /** Returns the generation of the new replica. */
   async #mark(ctx: Ctx, { operation, from, to }: OutgoingMove, volume: VolumeRecord): Promise<number> {
-    const { pools, targets } = this.#deps;
+    const { pools, targets } = this.#core;
     const replica = replicaOf(volume);
     const { moveMarks } = pools.of(replica.pool);
     const marked = await moveMarks.find(replica);
@@ -186,8 +186,8 @@ export class MoveSender {
 
   async #record(ctx: Ctx, outgoing: OutgoingMove, volume: VolumeRecord, generation: number): Promise<void> {
     const { operation, from, to } = outgoing;
-    const target = await planTargetRecord(this.#deps, withCutoverReplica(volume, to, generation));
-    await this.#deps.records.relocate(ctx, volume, target, (now) => {
+    const target = await planTargetRecord(this.#core, withCutoverReplica(volume, to, generation));
+    await this.#core.records.relocate(ctx, volume, target, (now) => {
       if (isAt(activeReplica(now), to)) return null;
       if (now.reservation?.operation !== operation || !isAt(activeReplica(now), from))
         throw new AppError('conflict', `the move no longer has volume ${now.name}: repeat the command`);
@@ -197,14 +197,14 @@ export class MoveSender {
   }
 
   #rejectIfUsed(volume: VolumeRecord): void {
-    const { records } = this.#deps;
+    const { records } = this.#core;
     const user = records.usedBy(volume);
     if (user !== undefined) throw volumeInUseError(volume.name, records.nodeName(user));
     if (!isHeldExclusively(volume)) throw new AppError('conflict', `volume ${volume.name} may be in use`);
   }
 
   #removedHostError({ volume, to }: OutgoingMove): AppError {
-    const host = this.#deps.records.nodeName(to.node);
+    const host = this.#core.records.nodeName(to.node);
     return new AppError(
       'conflict',
       `host ${host} was removed from the cluster, so volume ${volume.name} stays where it is`,

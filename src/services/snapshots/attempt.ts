@@ -91,36 +91,36 @@ const CLEAN_UP_MS = 3000;
  * Takes the snapshot. After a failure, some of the volumes may have it.
  * @throws `unavailable` if another attempt may succeed
  */
-export async function attemptSnapshot(ctx: Ctx, deps: Core, plan: AttemptPlan): Promise<void> {
-  await (await createAttempt(ctx, deps, plan)).commit();
+export async function attemptSnapshot(ctx: Ctx, core: Core, plan: AttemptPlan): Promise<void> {
+  await (await createAttempt(ctx, core, plan)).commit();
 }
 
 /** Like `attemptSnapshot`, but keeps the captures as private copies. They end with `ctx.signal`. */
 export async function attemptPrivateSnapshot(
   ctx: Ctx,
-  deps: Core,
+  core: Core,
   plan: AttemptPlan,
 ): Promise<PrivateSnapshot> {
-  return (await createAttempt(ctx, deps, plan)).keep();
+  return (await createAttempt(ctx, core, plan)).keep();
 }
 
-async function createAttempt(ctx: Ctx, deps: Core, plan: AttemptPlan): Promise<Attempt> {
+async function createAttempt(ctx: Ctx, core: Core, plan: AttemptPlan): Promise<Attempt> {
   const attempt = randomBytes(8).toString('hex');
-  const parts = await Promise.all(plan.volumes.map((volume) => findPart(ctx, deps, { volume, attempt })));
-  return new Attempt(ctx, deps, plan, parts);
+  const parts = await Promise.all(plan.volumes.map((volume) => findPart(ctx, core, { volume, attempt })));
+  return new Attempt(ctx, core, plan, parts);
 }
 
-async function findPart(ctx: Ctx, deps: Core, key: AttemptKey): Promise<Part> {
+async function findPart(ctx: Ctx, core: Core, key: AttemptKey): Promise<Part> {
   // Reads the volume before the attachment. So a new attachment is either seen here, or detected later as a
   // change of the volume's record.
-  const volume = await requireVolume(ctx, deps, key.volume);
-  await deps.records.fetch(ctx, volume.name);
-  const controller = runningController(deps, volume);
+  const volume = await requireVolume(ctx, core, key.volume);
+  await core.records.fetch(ctx, volume.name);
+  const controller = runningController(core, volume);
   return {
     key: { attempt: key.attempt, volume: keyOf(volume) },
     volume,
     controller,
-    pausedOn: runningUser(deps, volume) ?? controller,
+    pausedOn: runningUser(core, volume) ?? controller,
     pause: 'begun',
     isMounted: false,
     cost: null,
@@ -132,14 +132,14 @@ class Attempt {
   /** Its signal also aborts at the first failure of any part, and at the end. */
   readonly #ctx: Ctx;
   readonly #over = new AbortController();
-  readonly #deps: Core;
+  readonly #core: Core;
   readonly #plan: AttemptPlan;
   readonly #parts: readonly Part[];
   #isSaved = false;
 
-  constructor(ctx: Ctx, deps: Core, plan: AttemptPlan, parts: readonly Part[]) {
+  constructor(ctx: Ctx, core: Core, plan: AttemptPlan, parts: readonly Part[]) {
     this.#ctx = { ...ctx, signal: AbortSignal.any([ctx.signal, this.#over.signal]) };
-    this.#deps = deps;
+    this.#core = core;
     this.#plan = plan;
     this.#parts = parts;
   }
@@ -151,7 +151,7 @@ class Attempt {
 
   async keep(): Promise<PrivateSnapshot> {
     const { createdAt } = await this.#run(({ controller, key }) =>
-      this.#deps.link.request(this.#ctx, controller, keepRoute, key),
+      this.#core.link.request(this.#ctx, controller, keepRoute, key),
     );
     return {
       takenAt: createdAt,
@@ -216,7 +216,7 @@ class Attempt {
 
   /** The pause comes first, because its sync makes the cost exact. */
   async #prepare(part: Part): Promise<void> {
-    const { link } = this.#deps;
+    const { link } = this.#core;
     const { kind, name } = this.#plan.label;
     part.isMounted = await link.request(this.#ctx, part.pausedOn, beginPauseRoute, part.key);
     part.pause = 'held';
@@ -257,7 +257,7 @@ class Attempt {
   }
 
   async #capture({ controller, key }: Part): Promise<void> {
-    await this.#deps.link.request(this.#ctx, controller, captureRoute, key);
+    await this.#core.link.request(this.#ctx, controller, captureRoute, key);
   }
 
   async #endPause(part: Part): Promise<void> {
@@ -267,7 +267,7 @@ class Attempt {
   }
 
   async #rejectIfAttachedAgain({ volume }: Part): Promise<void> {
-    const now = await this.#deps.records.fetchRecord(this.#ctx, volume.name);
+    const now = await this.#core.records.fetchRecord(this.#ctx, volume.name);
     if (now?.id !== volume.id || now.lastUse?.number !== volume.lastUse?.number)
       throw new InterruptedError(volume.name, 'a container has started');
   }
@@ -275,11 +275,11 @@ class Attempt {
   async #commit({ controller, dataBytes, key, volume }: Part, { createdAt, heldMs }: Taken): Promise<void> {
     const fileSystemBytes = volume.formatted ? fileSystemBytesOf(volume) : 0;
     const label = { ...this.#plan.label, createdAt, fileSystemBytes, dataBytes };
-    await this.#deps.link.request(this.#ctx, controller, commitRoute, { ...key, label, heldMs });
+    await this.#core.link.request(this.#ctx, controller, commitRoute, { ...key, label, heldMs });
   }
 
   async #sendPauseAction({ key, pausedOn }: Part, action: PauseAction, ctx = this.#ctx): Promise<void> {
-    await this.#deps.link.request(ctx, pausedOn, pauseRoute, { ...key, action });
+    await this.#core.link.request(ctx, pausedOn, pauseRoute, { ...key, action });
   }
 
   async #renewPause(part: Part): Promise<void> {
@@ -292,7 +292,7 @@ class Attempt {
 
   async #renewCapture(part: Part): Promise<void> {
     if (part.cost === null) return;
-    part.doneBytes = await this.#deps.link.request(this.#ctx, part.controller, renewCaptureRoute, part.key);
+    part.doneBytes = await this.#core.link.request(this.#ctx, part.controller, renewCaptureRoute, part.key);
     const totalBytes = sumOf(this.#parts, ({ cost, doneBytes }) => Math.max(cost?.copyBytes ?? 0, doneBytes));
     const doneBytes = sumOf(this.#parts, (one) => one.doneBytes);
     if (totalBytes > 0 && !this.#isSaved) this.#plan.progress(doneBytes, totalBytes);
@@ -315,7 +315,7 @@ class Attempt {
     const ctx = withDeadline({ ...this.#ctx, signal: new AbortController().signal }, CLEAN_UP_MS);
     await Promise.allSettled([
       part.pause === 'ended' ? null : this.#sendPauseAction(part, 'cancel', ctx),
-      this.#deps.link.request(ctx, part.controller, discardRoute, part.key),
+      this.#core.link.request(ctx, part.controller, discardRoute, part.key),
     ]);
   }
 }

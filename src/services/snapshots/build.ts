@@ -51,8 +51,8 @@ function takePrivate(ctx: Ctx, core: Core, request: PrivateRequest): Promise<Pri
   return attemptPrivateSnapshot(ctx, core, { ...plan, label });
 }
 
-async function estimate(ctx: Ctx, deps: Core, volumes: readonly string[]): Promise<SnapshotCost> {
-  const costs = await Promise.all(volumes.map((name) => estimateOne(ctx, deps, name)));
+async function estimate(ctx: Ctx, core: Core, volumes: readonly string[]): Promise<SnapshotCost> {
+  const costs = await Promise.all(volumes.map((name) => estimateOne(ctx, core, name)));
   return {
     isInstant: costs.every(({ isInstant }) => isInstant),
     copyBytes: costs.reduce((sum, { copyBytes }) => sum + copyBytes, 0),
@@ -60,50 +60,50 @@ async function estimate(ctx: Ctx, deps: Core, volumes: readonly string[]): Promi
   };
 }
 
-async function estimateOne(ctx: Ctx, deps: Core, name: string): Promise<SnapshotCost> {
-  const volume = await requireVolume(ctx, deps, { name });
-  const [controller, user] = [runningController(deps, volume), runningUser(deps, volume)];
-  const measure = () => deps.link.request(ctx, controller, estimateRoute, keyOf(volume));
+async function estimateOne(ctx: Ctx, core: Core, name: string): Promise<SnapshotCost> {
+  const volume = await requireVolume(ctx, core, { name });
+  const [controller, user] = [runningController(core, volume), runningUser(core, volume)];
+  const measure = () => core.link.request(ctx, controller, estimateRoute, keyOf(volume));
   let cost = await measure();
   if (user === undefined) return { ...cost, holdMs: 0 };
   if (!cost.isInstant) {
     // The pool does not see what is still in the cache of the file system.
-    await deps.link.request(ctx, user, flushRoute, keyOf(volume));
+    await core.link.request(ctx, user, flushRoute, keyOf(volume));
     cost = await measure();
   }
   return { ...cost, holdMs: Math.max(1, cost.holdMs) };
 }
 
-async function checkSpace(ctx: Ctx, deps: Core, names: readonly string[]): Promise<void> {
-  const volumes = await Promise.all(names.map((name) => requireVolume(ctx, deps, { name })));
-  for (const [node, stored] of Map.groupBy(volumes, (volume) => runningController(deps, volume))) {
-    const shortage = await deps.link.request(ctx, node, checkSpaceRoute, stored.map(keyOf));
+async function checkSpace(ctx: Ctx, core: Core, names: readonly string[]): Promise<void> {
+  const volumes = await Promise.all(names.map((name) => requireVolume(ctx, core, { name })));
+  for (const [node, stored] of Map.groupBy(volumes, (volume) => runningController(core, volume))) {
+    const shortage = await core.link.request(ctx, node, checkSpaceRoute, stored.map(keyOf));
     if (shortage) throw new ShortageError(shortage.message, shortage.pool, shortage.missingBytes);
   }
 }
 
 async function begin(
   ctx: Ctx,
-  deps: Core,
+  core: Core,
   kind: OperationKind<SnapshotParameters>,
   { subject, volumes: names, parent, ...parameters }: SnapshotRequest,
 ): Promise<OperationRecord> {
   if (parameters.name !== undefined) parseSnapshotName(parameters.name);
   const volumes = [...new Set(names)];
-  const records = await Promise.all(volumes.map((name) => requireVolume(ctx, deps, { name })));
-  const [node] = records.map((volume) => runningController(deps, volume));
+  const records = await Promise.all(volumes.map((name) => requireVolume(ctx, core, { name })));
+  const [node] = records.map((volume) => runningController(core, volume));
   if (node === undefined) throw new AppError('invalid_argument', `${subject} has no volume for a snapshot`);
-  return deps.operations.begin(ctx, kind, { subject, volumes, node, parameters, parent });
+  return core.operations.begin(ctx, kind, { subject, volumes, node, parameters, parent });
 }
 
-async function remove(ctx: Ctx, deps: Core, volumeName: string, name: string): Promise<void> {
+async function remove(ctx: Ctx, core: Core, volumeName: string, name: string): Promise<void> {
   parseSnapshotName(name);
   // The record in memory may lack a reservation that was just made.
-  await deps.records.fetch(ctx, volumeName);
-  const volume = await requireVolume(ctx, deps, { name: volumeName });
+  await core.records.fetch(ctx, volumeName);
+  const volume = await requireVolume(ctx, core, { name: volumeName });
   const { reservation } = volume;
   // Other operations, such as a rollback, may need the snapshot.
   if (reservation && reservation.kind !== 'snapshot')
-    throw reservedError(volumeName, reservation, deps.records.nodeName(reservation.node), 'conflict');
-  await deps.link.request(ctx, runningController(deps, volume), deleteRoute, { volume: keyOf(volume), name });
+    throw reservedError(volumeName, reservation, core.records.nodeName(reservation.node), 'conflict');
+  await core.link.request(ctx, runningController(core, volume), deleteRoute, { volume: keyOf(volume), name });
 }

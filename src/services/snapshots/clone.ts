@@ -46,8 +46,8 @@ const MAX_HOLD_MS = 5000;
 const WATCH_MS = 250;
 
 /** Returns the kind of operation that copies the data of a clone. */
-export function cloneKind(deps: Core, snapshots: SnapshotService): OperationKind<VolumeKey, Checkpoint> {
-  const step = (work: CloneStep) => (ctx: Ctx, clone: Clone) => whileWanted(ctx, deps, clone, work);
+export function cloneKind(core: Core, snapshots: SnapshotService): OperationKind<VolumeKey, Checkpoint> {
+  const step = (work: CloneStep) => (ctx: Ctx, clone: Clone) => whileWanted(ctx, core, clone, work);
   return {
     name: CLONE_OPERATION,
     isForAnyHost: true,
@@ -56,9 +56,9 @@ export function cloneKind(deps: Core, snapshots: SnapshotService): OperationKind
     steps: [
       { name: 'taking a snapshot', run: step(snapshotStep(snapshots)) },
       { name: 'copying the data', run: step(copy) },
-      { name: 'finishing', isPointOfNoReturn: true, run: (ctx, clone) => finish(ctx, deps, clone) },
+      { name: 'finishing', isPointOfNoReturn: true, run: (ctx, clone) => finish(ctx, core, clone) },
     ],
-    undo: (ctx, clone) => undo(ctx, deps, clone),
+    undo: (ctx, clone) => undo(ctx, core, clone),
   };
 }
 
@@ -68,11 +68,11 @@ interface PendingClone {
   readonly origin: ReplicaKey;
 }
 
-type CloneStep = (ctx: Ctx, deps: Core, clone: Clone, pending: PendingClone) => Promise<void>;
+type CloneStep = (ctx: Ctx, core: Core, clone: Clone, pending: PendingClone) => Promise<void>;
 
 /** Runs a step unless the clone has data already, and ends it when somebody removes the clone. */
-async function whileWanted(ctx: Ctx, deps: Core, clone: Clone, work: CloneStep): Promise<void> {
-  const { pools, records } = deps;
+async function whileWanted(ctx: Ctx, core: Core, clone: Clone, work: CloneStep): Promise<void> {
+  const { pools, records } = core;
   const { name, id } = clone.parameters;
   const isWanted = (volume: VolumeRecord | null) => volume?.id === id && volume.status !== 'removing';
   const removedError = () => new AppError('conflict', `volume ${name} was removed meanwhile`);
@@ -86,7 +86,7 @@ async function whileWanted(ctx: Ctx, deps: Core, clone: Clone, work: CloneStep):
     if (!isWanted(records.readableVolume(name))) removal.abort();
   }, WATCH_MS);
   try {
-    await work({ ...ctx, signal: AbortSignal.any([ctx.signal, removal.signal]) }, deps, clone, {
+    await work({ ...ctx, signal: AbortSignal.any([ctx.signal, removal.signal]) }, core, clone, {
       volume,
       origin,
     });
@@ -102,10 +102,10 @@ function temporaryName({ parameters }: Clone): string {
 }
 
 function snapshotStep(snapshots: SnapshotService): CloneStep {
-  return async (ctx, deps, clone, { volume, origin }) => {
-    const { pools, records } = deps;
+  return async (ctx, core, clone, { volume, origin }) => {
+    const { pools, records } = core;
     const { volume: originName, snapshot } = splitOrigin(volume.from);
-    rejectIfTooManyVolumes(deps, volume);
+    rejectIfTooManyVolumes(core, volume);
     if (snapshot !== undefined) return;
     await clone.children.begin(ctx, 'snapshot', async (parent) => {
       const name = temporaryName(clone);
@@ -141,9 +141,9 @@ function originGoneError({ from }: VolumeRecord): AppError {
   return new AppError('not_found', `volume ${splitOrigin(from).volume} was removed meanwhile`);
 }
 
-const copy: CloneStep = async (ctx, deps, clone, pending) => {
-  const { grower, pools, records, snapshotSpace, targets } = deps;
-  const source = await findSource(deps, clone, pending);
+const copy: CloneStep = async (ctx, core, clone, pending) => {
+  const { grower, pools, records, snapshotSpace, targets } = core;
+  const source = await findSource(core, clone, pending);
   await checkScheduleOfNewVolume(pools.of(pending.origin.pool), pending.volume, source.allocatedBytes);
   const adapt = (now: VolumeRecord) =>
     // The origin may have grown since the create.
@@ -181,10 +181,10 @@ async function findSource(
 }
 
 /** Convergence does the rest, as for any new volume, and retries it if it fails now. */
-async function finish(ctx: Ctx, deps: Core, clone: Clone): Promise<void> {
-  const { events, records, work } = deps;
+async function finish(ctx: Ctx, core: Core, clone: Clone): Promise<void> {
+  const { events, records, work } = core;
   const { name, id } = clone.parameters;
-  await deleteTemporarySnapshot(ctx, deps, clone);
+  await deleteTemporarySnapshot(ctx, core, clone);
   const volume = await records.fetch(ctx, name);
   if (volume?.id !== id || volume.status === 'removing')
     throw new AppError('conflict', `volume ${name} was removed meanwhile`);
@@ -195,14 +195,14 @@ async function finish(ctx: Ctx, deps: Core, clone: Clone): Promise<void> {
   });
 }
 
-async function undo(ctx: Ctx, deps: Core, clone: Clone): Promise<void> {
-  const { records } = deps;
+async function undo(ctx: Ctx, core: Core, clone: Clone): Promise<void> {
+  const { records } = core;
   const { name, id } = clone.parameters;
   try {
-    await deleteTemporarySnapshot(ctx, deps, clone);
+    await deleteTemporarySnapshot(ctx, core, clone);
   } finally {
     const volume = await records.fetch(ctx, name);
-    if (volume?.id !== id || volume.status === 'removing') await deleteLateData(ctx, deps, clone);
+    if (volume?.id !== id || volume.status === 'removing') await deleteLateData(ctx, core, clone);
     else {
       const failure = `cannot copy ${volume.from}: ${clone.failure ?? 'the copy was canceled'}`;
       await records.change(ctx, volume, (now) => (now.cloning ? { ...now, failure } : now));
@@ -221,8 +221,8 @@ async function deleteLateData(ctx: Ctx, { pools, records }: Core, clone: Clone):
     await pools.of(pool).delete({ pool, volumeId: id });
 }
 
-async function deleteTemporarySnapshot(ctx: Ctx, deps: Core, clone: Clone): Promise<void> {
-  const { pools, records, snapshotSpace, snapshotChanges } = deps;
+async function deleteTemporarySnapshot(ctx: Ctx, core: Core, clone: Clone): Promise<void> {
+  const { pools, records, snapshotSpace, snapshotChanges } = core;
   const { origin } = clone.checkpoint();
   if (origin === undefined) return;
   await pools.of(origin.pool).snapshots.delete(ctx, origin, temporaryName(clone));

@@ -57,12 +57,12 @@ export function runningUser(hosts: ExtensionHost, volume: VolumeRecord): string 
 }
 
 /** Asks the controller for all snapshots of a volume, the oldest first. */
-export async function listSnapshots(ctx: Ctx, deps: Core, volume: VolumeRecord): Promise<Snapshot[]> {
-  const node = runningController(deps, volume);
+export async function listSnapshots(ctx: Ctx, core: Core, volume: VolumeRecord): Promise<Snapshot[]> {
+  const node = runningController(core, volume);
   const all: Snapshot[] = [];
   for (;;) {
     const after = all.at(-1)?.sequence ?? -1;
-    const page = await deps.link.request(ctx, node, listRoute, { volume: keyOf(volume), after });
+    const page = await core.link.request(ctx, node, listRoute, { volume: keyOf(volume), after });
     all.push(...page);
     if (page.length < PAGE_LENGTH) return all;
   }

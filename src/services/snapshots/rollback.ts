@@ -49,7 +49,7 @@ const checkpointShape = z.object({
 type Checkpoint = z.infer<typeof checkpointShape>;
 type Rollback = RunningOperation<Parameters, Checkpoint>;
 
-export function rollbackKind(deps: Core): OperationKind<Parameters, Checkpoint> {
+export function rollbackKind(core: Core): OperationKind<Parameters, Checkpoint> {
   return {
     name: KIND,
     isForAnyHost: true,
@@ -60,33 +60,33 @@ export function rollbackKind(deps: Core): OperationKind<Parameters, Checkpoint> 
       {
         name: 'preparing the data',
         retry: { on: isRetried },
-        run: (ctx, rollback) => prepare(ctx, deps, rollback),
+        run: (ctx, rollback) => prepare(ctx, core, rollback),
       },
-      { name: PREPARED, run: (ctx, rollback) => takeVolumes(ctx, deps, rollback) },
+      { name: PREPARED, run: (ctx, rollback) => takeVolumes(ctx, core, rollback) },
       {
         name: 'replacing the data',
         isPointOfNoReturn: true,
         retry: { on: isRetried },
-        run: (ctx, rollback) => replace(ctx, deps, rollback),
+        run: (ctx, rollback) => replace(ctx, core, rollback),
       },
-      { name: 'finishing', run: (ctx, rollback) => finish(ctx, deps, rollback) },
+      { name: 'finishing', run: (ctx, rollback) => finish(ctx, core, rollback) },
     ],
-    undo: (ctx, rollback) => undo(ctx, deps, rollback),
+    undo: (ctx, rollback) => undo(ctx, core, rollback),
   };
 }
 
 /** Implements `Rollbacks.begin`. It finds most reasons for a failure before it records an operation. */
 export async function beginRollback(
   ctx: Ctx,
-  deps: Core,
+  core: Core,
   snapshots: SnapshotService,
   request: RollbackRequest,
 ): Promise<OperationRecord> {
-  const { operations, records, users } = deps;
+  const { operations, records, users } = core;
   const { subject, project, restart, parent } = request;
   const snapshot = parseSnapshotName(request.snapshot);
   const names = [...new Set(request.volumes)];
-  const running = await findRunning(ctx, deps, request);
+  const running = await findRunning(ctx, core, request);
   if (running !== undefined) return running;
   const lists = await Promise.all(
     names.map(async (name) => [name, await snapshots.list(ctx, name)] as const),
@@ -98,9 +98,9 @@ export async function beginRollback(
     (one) => one ?? [],
   );
   if (parent?.step === undefined) await users.check(ctx, volumes, restart);
-  const node = volumes.map(storingNode).find((one) => one !== null) ?? deps.node;
+  const node = volumes.map(storingNode).find((one) => one !== null) ?? core.node;
   const parameters = { snapshot, keepAs, project, restart };
-  return operations.begin(ctx, rollbackKind(deps), { subject, volumes: names, node, parameters, parent });
+  return operations.begin(ctx, rollbackKind(core), { subject, volumes: names, node, parameters, parent });
 }
 
 /**
@@ -142,8 +142,8 @@ function isRepeatedBy(
   return hasSameVolumes && snapshot === request.snapshot && keepAs === (request.keepAs ?? keepAs);
 }
 
-async function prepare(ctx: Ctx, deps: Core, rollback: Rollback): Promise<void> {
-  for (const { name } of rollback.volumes) await onStoringHost(ctx, deps, rollback, ['prepare', name]);
+async function prepare(ctx: Ctx, core: Core, rollback: Rollback): Promise<void> {
+  for (const { name } of rollback.volumes) await onStoringHost(ctx, core, rollback, ['prepare', name]);
 }
 
 async function takeVolumes(ctx: Ctx, { users }: Core, rollback: Rollback): Promise<void> {
@@ -154,11 +154,11 @@ async function takeVolumes(ctx: Ctx, { users }: Core, rollback: Rollback): Promi
   });
 }
 
-async function replace(ctx: Ctx, deps: Core, rollback: Rollback): Promise<void> {
+async function replace(ctx: Ctx, core: Core, rollback: Rollback): Promise<void> {
   for (const { name } of rollback.volumes) {
     const checkpoint = rollback.checkpoint();
     if (checkpoint.replaced.includes(name)) continue;
-    const result = await onStoringHost(ctx, deps, rollback, ['replace', name]).catch((reason: unknown) => {
+    const result = await onStoringHost(ctx, core, rollback, ['replace', name]).catch((reason: unknown) => {
       throw isHalfway(rollback) ? explainHalfway(rollback, AppError.from(reason)) : reason;
     });
     const exchanged = result === 'exchanged' ? [...checkpoint.exchanged, name] : checkpoint.exchanged;
@@ -190,28 +190,28 @@ function explainHalfway(rollback: Rollback, cause: AppError): AppError {
   return cause instanceof RollbackError ? new RollbackError(explained, cause.data) : explained;
 }
 
-async function finish(ctx: Ctx, deps: Core, rollback: Rollback): Promise<void> {
+async function finish(ctx: Ctx, core: Core, rollback: Rollback): Promise<void> {
   const { volumes, parameters } = rollback;
   const kept = few(volumes.map(({ name }) => `${name}@${parameters.keepAs}`));
   const { exchanged } = rollback.checkpoint();
   const consumed = exchanged.length === 0 ? '' : `. ${describeExchange(exchanged, parameters.snapshot)}`;
   await rollback.remark(ctx, `the replaced data is kept as ${kept}${consumed}`);
-  await endExclusiveHold(ctx, deps, rollback);
+  await endExclusiveHold(ctx, core, rollback);
   const problems = await rollback.containers.resume(ctx);
   if (problems.length === 0) return;
   const text = `the data is rolled back, and the replaced data is kept as ${kept}. But ${problems.join('. Also, ')}`;
   throw new AppError('conflict', text);
 }
 
-async function undo(ctx: Ctx, deps: Core, rollback: Rollback): Promise<void> {
+async function undo(ctx: Ctx, core: Core, rollback: Rollback): Promise<void> {
   const { replaced } = rollback.checkpoint();
   const left = rollback.volumes.filter(({ name }) => !replaced.includes(name));
   if (left.length === 0) return;
-  await endExclusiveHold(ctx, deps, rollback);
+  await endExclusiveHold(ctx, core, rollback);
   const problems = await rollback.containers.resume(ctx);
   if (problems.length > 0) await rollback.remark(ctx, ...problems);
   // A host that does not answer discards the data when it sees that the reservation has ended.
-  await Promise.allSettled(left.map(({ name }) => onStoringHost(ctx, deps, rollback, ['discard', name])));
+  await Promise.allSettled(left.map(({ name }) => onStoringHost(ctx, core, rollback, ['discard', name])));
 }
 
 /** Changing the hold also converges the volumes, which may fail. The containers must still be restarted. */

@@ -33,16 +33,16 @@ export class SnapshotSchedules implements Schedule {
   readonly what = 'follow the snapshot schedule of a volume';
   /** One volume after the other keeps the holds short. But a slow one must not delay the others. */
   readonly slotMs = 300_000;
-  readonly #deps: Core;
+  readonly #core: Core;
   readonly #snapshots: SnapshotService;
 
-  constructor(deps: Core, snapshots: SnapshotService) {
-    this.#deps = deps;
+  constructor(core: Core, snapshots: SnapshotService) {
+    this.#core = core;
     this.#snapshots = snapshots;
   }
 
   subjects(): string[] {
-    const volumes = this.#deps.records.volumes();
+    const volumes = this.#core.records.volumes();
     return volumes.filter((volume) => this.#isScheduled(volume)).map(({ name }) => name);
   }
 
@@ -51,7 +51,7 @@ export class SnapshotSchedules implements Schedule {
    * the hour.
    */
   dueRun(name: string): DueRun | null {
-    const volume = this.#deps.records.readableVolume(name);
+    const volume = this.#core.records.readableVolume(name);
     if (!volume || !this.#isScheduled(volume)) return null;
     return {
       period: 'hourly',
@@ -65,7 +65,7 @@ export class SnapshotSchedules implements Schedule {
       scheduleOf(volume) !== '' &&
       volume.status === 'ready' &&
       !isRestoring(volume) &&
-      isControlledBy(volume, this.#deps.node)
+      isControlledBy(volume, this.#core.node)
     );
   }
 
@@ -84,7 +84,7 @@ export class SnapshotSchedules implements Schedule {
    * started that snapshot for this schedule.
    */
   async #hasOperation(ctx: Ctx, { id, reservation }: VolumeRecord): Promise<boolean> {
-    const all = await this.#deps.operations.running(ctx);
+    const all = await this.#core.operations.running(ctx);
     const running = all.filter(({ volumes }) => volumes.some((one) => one.id === id));
     return running.some((one) => one.kind === 'snapshot' || one.id === reservation?.operation);
   }
@@ -109,7 +109,7 @@ export class SnapshotSchedules implements Schedule {
   }
 
   async #take(ctx: Ctx, name: string, periods: readonly Period[]): Promise<void> {
-    const { operations } = this.#deps;
+    const { operations } = this.#core;
     const cost = await this.#snapshots.estimate(ctx, [name]);
     if (cost.holdMs > MAX_HOLD_MS)
       throw new AppError('conflict', `${describeLongHold(cost)}. ${remedyForLongHold(name, cost)}`);
@@ -130,7 +130,7 @@ export class SnapshotSchedules implements Schedule {
     volume: VolumeRecord,
     snapshotSkip: SnapshotFields['snapshotSkip'],
   ): Promise<void> {
-    const { events, records } = this.#deps;
+    const { events, records } = this.#core;
     if (snapshotSkip === undefined && snapshotFields.of(volume).snapshotSkip === undefined) return;
     if (snapshotSkip !== undefined) {
       const { reason } = snapshotSkip;
@@ -144,7 +144,7 @@ export class SnapshotSchedules implements Schedule {
 
   /** Reads the schedule again, because the user may have raised a number just now. */
   async #deleteExpired(ctx: Ctx, { id, name }: VolumeRecord): Promise<void> {
-    const { records } = this.#deps;
+    const { records } = this.#core;
     const volume = await records.fetch(ctx, name);
     if (volume?.id !== id) return;
     const retention = snapshotRetention(records, volume, await this.#snapshots.list(ctx, name));

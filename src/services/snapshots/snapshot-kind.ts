@@ -47,7 +47,7 @@ const RETRY: Retry = {
   describeGivingUp: ({ message }) => `${message}. No snapshot was taken: try again later`,
 };
 
-export function snapshotKind(deps: Core): OperationKind<SnapshotParameters, Checkpoint> {
+export function snapshotKind(core: Core): OperationKind<SnapshotParameters, Checkpoint> {
   return {
     name: 'snapshot',
     isForAnyHost: true,
@@ -61,28 +61,28 @@ export function snapshotKind(deps: Core): OperationKind<SnapshotParameters, Chec
       maxHoldMs: z.number().optional(),
     }),
     checkpoint: checkpointShape,
-    steps: [{ name: 'taking the snapshot', retry: RETRY, run: (ctx, running) => take(ctx, deps, running) }],
-    undo: (ctx, running) => undo(ctx, deps, running),
+    steps: [{ name: 'taking the snapshot', retry: RETRY, run: (ctx, running) => take(ctx, core, running) }],
+    undo: (ctx, running) => undo(ctx, core, running),
     // It must not wait for a host that is lost: the volumes of the other hosts would stay reserved.
     undoRetry: RETRY_NEVER,
   };
 }
 
-async function take(ctx: Ctx, deps: Core, running: Running): Promise<void> {
+async function take(ctx: Ctx, core: Core, running: Running): Promise<void> {
   const { id, parameters, volumes } = running;
   const { kind, maxHoldMs, periods, project } = parameters;
   const lists = await Promise.all(
     volumes.map(async (key): Promise<Listed> => {
-      const volume = await requireVolume(ctx, deps, key);
-      return { volume, snapshots: await listSnapshots(ctx, deps, volume) };
+      const volume = await requireVolume(ctx, core, key);
+      return { volume, snapshots: await listSnapshots(ctx, core, volume) };
     }),
   );
   const done = lists.filter(({ snapshots }) => snapshots.some(({ operation }) => operation === id));
   if (done.length === lists.length) return;
   const name = nameOf(running) ?? (await chooseName(ctx, running, lists));
-  for (const { volume } of done) await deleteOwn(ctx, deps, volume, { name, operation: id });
+  for (const { volume } of done) await deleteOwn(ctx, core, volume, { name, operation: id });
   rejectTakenName(lists, name, id);
-  await attemptSnapshot(ctx, deps, {
+  await attemptSnapshot(ctx, core, {
     volumes,
     label: { name, kind, project, periods, operation: id },
     maxHoldMs,
@@ -115,11 +115,11 @@ function rejectTakenName(lists: readonly Listed[], name: string, operation: stri
 
 async function deleteOwn(
   ctx: Ctx,
-  deps: Core,
+  core: Core,
   volume: VolumeRecord,
   own: Pick<Snapshot, 'name' | 'operation'>,
 ): Promise<void> {
-  await deps.link.request(ctx, runningController(deps, volume), deleteRoute, {
+  await core.link.request(ctx, runningController(core, volume), deleteRoute, {
     volume: keyOf(volume),
     ...own,
   });
@@ -132,13 +132,13 @@ function noteFailure({ events }: Core, { failure, parameters, volumes }: Running
     events.note({ type: 'snapshot', action: 'fail', actorId: name, attributes });
 }
 
-async function undo(ctx: Ctx, deps: Core, running: Running): Promise<void> {
-  noteFailure(deps, running);
+async function undo(ctx: Ctx, core: Core, running: Running): Promise<void> {
+  noteFailure(core, running);
   const name = nameOf(running);
   if (name === undefined) return;
   const results = await Promise.allSettled(
     running.volumes.map(async (key) =>
-      deleteOwn(ctx, deps, await requireVolume(ctx, deps, key), { name, operation: running.id }),
+      deleteOwn(ctx, core, await requireVolume(ctx, core, key), { name, operation: running.id }),
     ),
   );
   const failed = results.find((result) => result.status === 'rejected');

@@ -37,25 +37,25 @@ import { missingSnapshotError } from '../../volumes/volume-errors.js';
 import type { Core } from '../core.js';
 
 /** Serves the routes of the controller, and returns the access to the private copies on this host. */
-export function serveController(life: Ctx, link: LinkRoutes, deps: Core): PrivateSnapshots['read'] {
-  const captures = new Captures(life, deps);
+export function serveController(life: Ctx, link: LinkRoutes, core: Core): PrivateSnapshots['read'] {
+  const captures = new Captures(life, core);
   const nothing = () => undefined;
   link.serveRequest(life, estimateRoute, async (ctx, { input }) => {
-    const volume = await requireVolume(ctx, deps, input);
-    return poolOf(deps.pools, volume).snapshots.estimate(ctx, replicaOf(volume));
+    const volume = await requireVolume(ctx, core, input);
+    return poolOf(core.pools, volume).snapshots.estimate(ctx, replicaOf(volume));
   });
-  link.serveRequest(life, checkSpaceRoute, (ctx, { input }) => findShortage(ctx, deps, input));
+  link.serveRequest(life, checkSpaceRoute, (ctx, { input }) => findShortage(ctx, core, input));
   link.serveRequest(life, checkRoutineSpaceRoute, async (ctx, { input }) => {
-    const volume = await requireVolume(ctx, deps, input);
-    (await deps.snapshotSpace.reserve(ctx, { action: 'snapshot', volume, isRoutine: true })).release();
+    const volume = await requireVolume(ctx, core, input);
+    (await core.snapshotSpace.reserve(ctx, { action: 'snapshot', volume, isRoutine: true })).release();
     return undefined;
   });
   link.serveRequest(life, listRoute, async (ctx, { input: { volume: key, after } }) => {
-    const volume = await requireVolume(ctx, deps, key);
-    const all = await poolOf(deps.pools, volume).snapshots.list(replicaOf(volume));
+    const volume = await requireVolume(ctx, core, key);
+    const all = await poolOf(core.pools, volume).snapshots.list(replicaOf(volume));
     return all.filter(({ sequence }) => sequence > after).slice(0, PAGE_LENGTH);
   });
-  link.serveRequest(life, deleteRoute, (ctx, { input }) => deleteSnapshot(ctx, deps, input).then(nothing));
+  link.serveRequest(life, deleteRoute, (ctx, { input }) => deleteSnapshot(ctx, core, input).then(nothing));
   link.serveRequest(life, prepareRoute, (ctx, { input }) => captures.prepare(ctx, input));
   link.serveRequest(life, captureRoute, (ctx, { input }) => captures.capture(ctx, input).then(nothing));
   link.serveRequest(life, renewCaptureRoute, (_ctx, { input }) => Promise.resolve(captures.renew(input)));
@@ -66,12 +66,12 @@ export function serveController(life: Ctx, link: LinkRoutes, deps: Core): Privat
 }
 
 /** Holds all reservations until the end, because the volumes may share a pool. */
-async function findShortage(ctx: Ctx, deps: Core, volumes: readonly VolumeKey[]): Promise<Shortage | null> {
+async function findShortage(ctx: Ctx, core: Core, volumes: readonly VolumeKey[]): Promise<Shortage | null> {
   const rooms: ReservedSpace[] = [];
   try {
     for (const key of volumes) {
-      const volume = await requireVolume(ctx, deps, key);
-      rooms.push(await deps.snapshotSpace.reserve(ctx, { action: 'snapshot', volume }));
+      const volume = await requireVolume(ctx, core, key);
+      rooms.push(await core.snapshotSpace.reserve(ctx, { action: 'snapshot', volume }));
     }
     return null;
   } catch (reason) {
@@ -84,11 +84,11 @@ async function findShortage(ctx: Ctx, deps: Core, volumes: readonly VolumeKey[])
 
 async function deleteSnapshot(
   ctx: Ctx,
-  deps: Core,
+  core: Core,
   { name, operation, volume: key }: Deletion,
 ): Promise<void> {
-  const { events, pools, snapshotSpace, snapshotChanges } = deps;
-  const volume = await requireVolume(ctx, deps, key);
+  const { events, pools, snapshotSpace, snapshotChanges } = core;
+  const volume = await requireVolume(ctx, core, key);
   const replica = replicaOf(volume);
   const { snapshots } = pools.of(replica.pool);
   const found = (await snapshots.list(replica)).find((snapshot) => snapshot.name === name);
@@ -123,21 +123,21 @@ interface Capture {
  */
 class Captures {
   readonly #life: Ctx;
-  readonly #deps: Core;
+  readonly #core: Core;
   /** By `idOf`. */
   readonly #captures = new Map<string, Capture>();
 
-  constructor(life: Ctx, deps: Core) {
+  constructor(life: Ctx, core: Core) {
     this.#life = life;
-    this.#deps = deps;
+    this.#core = core;
   }
 
   async prepare(
     ctx: Ctx,
     { attempt, isMounted, isRoutine, name, volume: key }: Preparation,
   ): Promise<SnapshotCost> {
-    const { pools, snapshotSpace, targets } = this.#deps;
-    const volume = await requireVolume(ctx, this.#deps, key);
+    const { pools, snapshotSpace, targets } = this.#core;
+    const volume = await requireVolume(ctx, this.#core, key);
     // Discards earlier captures, but not private copies: a backup reads its copy for hours, while other
     // snapshots are taken.
     for (const earlier of [...this.#captures.values()])
@@ -162,7 +162,7 @@ class Captures {
   capture(caller: Ctx, key: AttemptKey): Promise<void> {
     return this.#work(caller, key, async (ctx, capture) => {
       await failPoint('before snapshot capture');
-      await poolOf(this.#deps.pools, capture.volume).snapshots.capture(
+      await poolOf(this.#core.pools, capture.volume).snapshots.capture(
         ctx,
         replicaOf(capture.volume),
         capture.name,
@@ -182,7 +182,7 @@ class Captures {
 
   /** The capture stays until `discard`, so that a renewal that is on its way does not fail. */
   commit(caller: Ctx, { heldMs, label, ...key }: Commit): Promise<void> {
-    const { events, pools, snapshotChanges } = this.#deps;
+    const { events, pools, snapshotChanges } = this.#core;
     return this.#work(caller, key, async (ctx, { room, volume }) => {
       await room.confirm(ctx);
       await failPoint('before snapshot commit');
@@ -203,7 +203,7 @@ class Captures {
     return this.#work(caller, key, async (ctx, capture) => {
       const { name, room, volume } = capture;
       await room.confirm(ctx);
-      capture.copy = await poolOf(this.#deps.pools, volume).snapshots.keepPrivate(
+      capture.copy = await poolOf(this.#core.pools, volume).snapshots.keepPrivate(
         ctx,
         replicaOf(volume),
         name,
@@ -234,12 +234,12 @@ class Captures {
     const { copy, name, room, volume } = capture;
     const removing =
       copy?.[Symbol.asyncDispose]() ??
-      poolOf(this.#deps.pools, volume).snapshots.discard(replicaOf(volume), name);
+      poolOf(this.#core.pools, volume).snapshots.discard(replicaOf(volume), name);
     await Promise.resolve(removing).catch((err: unknown) => {
       this.#life.log.warn({ volume: volume.name, err }, 'cannot remove an unfinished snapshot');
     });
     room.release();
-    if (copy) this.#deps.snapshotSpace.released(replicaOf(volume).pool);
+    if (copy) this.#core.snapshotSpace.released(replicaOf(volume).pool);
     this.#captures.delete(idOf(capture));
   }
 

@@ -14,15 +14,15 @@ import type { Core } from '../core.js';
 
 /** Remembers what the pool has, so that the regular check reads no disk. */
 export class Summaries {
-  readonly #deps: Core;
+  readonly #core: Core;
   readonly #locks = new KeyedMutex();
   /** By volume ID. Undefined: the volume has no snapshot. */
   readonly #known = new Map<string, SnapshotSummary | undefined>();
   /** IDs of the volumes in shared pools whose correction has not ended. */
   readonly #pending = new Set<string>();
 
-  constructor(deps: Core) {
-    this.#deps = deps;
+  constructor(core: Core) {
+    this.#core = core;
   }
 
   /**
@@ -42,12 +42,12 @@ export class Summaries {
     const own = this.#ownVolumes();
     const ids = new Set(own.map(({ id }) => id));
     for (const id of this.#known.keys()) if (!ids.has(id)) this.#known.delete(id);
-    if (this.#deps.records.current) await this.#correct(ctx, own);
+    if (this.#core.records.current) await this.#correct(ctx, own);
   }
 
   /** Corrects a record as soon as somebody else has changed it, until the signal aborts. */
   follow(ctx: Ctx): void {
-    this.#deps.records.onChange((names) => {
+    this.#core.records.onChange((names) => {
       if (names.length === 0 || ctx.signal.aborted) return;
       const changed = new Set(names);
       void this.#correct(
@@ -63,7 +63,7 @@ export class Summaries {
   }
 
   #ownVolumes(): VolumeRecord[] {
-    const { node, records } = this.#deps;
+    const { node, records } = this.#core;
     return records.volumes().filter((volume) => volume.status === 'ready' && isControlledBy(volume, node));
   }
 
@@ -92,7 +92,7 @@ export class Summaries {
   }
 
   #update(ctx: Ctx, volume: VolumeRecord, hasChanged: boolean): Promise<void> {
-    const { pools, records } = this.#deps;
+    const { pools, records } = this.#core;
     const { id, name } = volume;
     return this.#locks.run(id, ctx.signal, async () => {
       if (hasChanged) this.#known.delete(id);

@@ -16,16 +16,16 @@ const FLUSH_MS = 3000;
 const POLL_MS = 100;
 
 /** Serves the routes for pauses. */
-export function servePauses(life: Ctx, link: LinkRoutes, deps: Core): void {
-  const { fileSystems, paths, pauses } = deps;
+export function servePauses(life: Ctx, link: LinkRoutes, core: Core): void {
+  const { fileSystems, paths, pauses } = core;
   link.serveRequest(life, flushRoute, async (ctx, { input }) => {
-    const { id, name } = await requireVolume(ctx, deps, input);
+    const { id, name } = await requireVolume(ctx, core, input);
     if (!pauses.isPaused(name)) await fileSystems.flush(withDeadline(ctx, FLUSH_MS), paths.mountpoint(id));
     return undefined;
   });
-  link.serveRequest(life, beginPauseRoute, (ctx, { input }) => beginPause(ctx, deps, input));
+  link.serveRequest(life, beginPauseRoute, (ctx, { input }) => beginPause(ctx, core, input));
   link.serveRequest(life, measureDataRoute, async (ctx, { input }) =>
-    measureData(deps, await requireVolume(ctx, deps, input)),
+    measureData(core, await requireVolume(ctx, core, input)),
   );
   link.serveRequest(life, pauseRoute, async (ctx, { input: { action, attempt, volume } }) => {
     const key = { volume: volume.name, id: attempt };
@@ -34,9 +34,9 @@ export function servePauses(life: Ctx, link: LinkRoutes, deps: Core): void {
   });
 }
 
-async function beginPause(ctx: Ctx, deps: Core, input: AttemptKey): Promise<boolean> {
-  const { pauses, stopping, work } = deps;
-  const volume = await requireVolume(ctx, deps, input.volume);
+async function beginPause(ctx: Ctx, core: Core, input: AttemptKey): Promise<boolean> {
+  const { pauses, stopping, work } = core;
+  const volume = await requireVolume(ctx, core, input.volume);
   // Waits for stopping containers. A freeze would use up their time for a clean shutdown.
   while (!ctx.signal.aborted && (await stopping.anyUses(ctx, volume.name))) await sleep(POLL_MS, ctx.signal);
   const isMounted = await work.locks.run(ctx, volume.name, () => pauses.begin(ctx, volume, input.attempt));

@@ -27,19 +27,19 @@ class MissingDataError extends AppError {
 }
 
 export class Daemons {
-  readonly #deps: Core;
+  readonly #core: Core;
   readonly #tools: CephTools;
   /** Why the container of a daemon could not be started. */
   readonly #failures = new Map<Daemon, DaemonProblem>();
 
-  constructor(deps: Core, tools: CephTools) {
-    this.#deps = deps;
+  constructor(core: Core, tools: CephTools) {
+    this.#core = core;
     this.#tools = tools;
   }
 
   /** Gives a new daemon its data, and starts it. Returns the changed file, as all methods here do. */
   async add(ctx: Ctx, member: MemberFile, daemon: Daemon, login: Pick<DaemonEntry, 'id' | 'secret'>) {
-    const { paths } = this.#deps;
+    const { paths } = this.#core;
     const entry = member.daemons[daemon] ?? {
       ...login,
       ...(await this.#currentImage(ctx)),
@@ -60,7 +60,7 @@ export class Daemons {
    * @throws with a clause that says why it does not
    */
   async run(ctx: Ctx, member: MemberFile, daemon: Daemon): Promise<MemberFile> {
-    const { roles } = this.#deps;
+    const { roles } = this.#core;
     if (member.daemons[daemon] === undefined) return member;
     try {
       const now = await this.#prepareStart(ctx, member, daemon);
@@ -89,7 +89,7 @@ export class Daemons {
         'conflict',
         `it runs Ceph ${entry.version.number}, and Ceph cannot go back to an older version`,
       );
-    await this.#deps.roles.remove(ctx, containerNameOf(daemon), STOP_SECONDS);
+    await this.#core.roles.remove(ctx, containerNameOf(daemon), STOP_SECONDS);
     await failPoint('after daemon stop');
     return this.run(ctx, await this.#save(member, daemon, { ...entry, ...current }), daemon);
   }
@@ -97,17 +97,17 @@ export class Daemons {
   /** Kills a daemon whose data will be deleted. */
   kill(ctx: Ctx, daemon: Daemon): Promise<void> {
     this.#failures.delete(daemon);
-    return this.#deps.roles.remove(ctx, containerNameOf(daemon), 0);
+    return this.#core.roles.remove(ctx, containerNameOf(daemon), 0);
   }
 
   isCurrent({ image }: DaemonEntry): boolean {
-    return image.name === this.#deps.engine.cephImage.reference;
+    return image.name === this.#core.engine.cephImage.reference;
   }
 
   /** Returns why a daemon does not run; null if it does. */
   async problemOf(ctx: Ctx, daemon: Daemon): Promise<DaemonProblem | null> {
     const name = containerNameOf(daemon);
-    const { status } = await this.#deps.roles.observe(ctx, name).catch(() => ({ status: null }));
+    const { status } = await this.#core.roles.observe(ctx, name).catch(() => ({ status: null }));
     if (status === null)
       return (
         this.#failures.get(daemon) ?? { code: 'not_running', message: `the container ${name} does not run` }
@@ -119,7 +119,7 @@ export class Daemons {
 
   /** Finds what a new container needs. A container that works has all of it. */
   async #prepareStart(ctx: Ctx, member: MemberFile, daemon: Daemon): Promise<MemberFile> {
-    const { paths, roles } = this.#deps;
+    const { paths, roles } = this.#core;
     const { settings, status } = await roles.observe(ctx, containerNameOf(daemon));
     if (status !== null && status.code !== 'file_missing') return member;
     const needed = { mon: ['mon'], mgr: [], osd: member.device === null ? ['osd', IMAGE_FILE] : ['osd'] }[
@@ -139,7 +139,7 @@ export class Daemons {
   /** A prune takes the image of a stopped daemon. The plugin's own will do if it has the same Ceph. */
   async #withImage(ctx: Ctx, member: MemberFile, daemon: Daemon): Promise<MemberFile> {
     const entry = member.daemons[daemon];
-    if (entry === undefined || (await this.#deps.engine.inspect(ctx, 'images', entry.image.id)))
+    if (entry === undefined || (await this.#core.engine.inspect(ctx, 'images', entry.image.id)))
       return member;
     const current = await this.#currentImage(ctx);
     if (compareVersions(current.version, entry.version) === 0)
@@ -151,7 +151,7 @@ export class Daemons {
   }
 
   async #currentImage(ctx: Ctx): Promise<Pick<DaemonEntry, 'image' | 'version'>> {
-    const own = await this.#deps.engine.cephImage.require();
+    const own = await this.#core.engine.cephImage.require();
     const image = { id: await own.ensure(ctx), name: own.reference };
     return { image, version: await this.#tools.version(ctx) };
   }
@@ -159,12 +159,12 @@ export class Daemons {
   async #save(member: MemberFile, daemon: Daemon, entry: DaemonEntry): Promise<MemberFile> {
     if (member.daemons[daemon] === entry) return member;
     const changed = { ...member, daemons: { ...member.daemons, [daemon]: entry } };
-    await writeMemberFile(this.#deps.paths, changed);
+    await writeMemberFile(this.#core.paths, changed);
     return changed;
   }
 
   #surroundings() {
-    const { clusterId, config, paths, records } = this.#deps;
+    const { clusterId, config, paths, records } = this.#core;
     return {
       paths,
       cluster: clusterId,

@@ -30,7 +30,7 @@ import { findUnreachable, PortListener } from './ports.js';
 import type { Copy, HostReport, MemberHost } from './routes.js';
 
 export class LocalMember implements MemberHost {
-  readonly #deps: Core;
+  readonly #core: Core;
   readonly #tools: CephTools;
   readonly #daemons: Daemons;
   readonly #lock = new KeyedMutex();
@@ -38,15 +38,15 @@ export class LocalMember implements MemberHost {
   #version: CephVersion | null = null;
   #changes = 0;
 
-  constructor(deps: Core, tools: CephTools) {
-    this.#deps = deps;
+  constructor(core: Core, tools: CephTools) {
+    this.#core = core;
     this.#tools = tools;
-    this.#daemons = new Daemons(deps, tools);
+    this.#daemons = new Daemons(core, tools);
   }
 
   /** Returns null if this host has no copy. */
   file(): Promise<MemberFile | null> {
-    return readMemberFile(this.#deps.paths);
+    return readMemberFile(this.#core.paths);
   }
 
   /**
@@ -54,7 +54,7 @@ export class LocalMember implements MemberHost {
    * @param record that of the cluster, whichever pool it is about
    */
   async maintain(ctx: Ctx, record: PoolRecord | null): Promise<void> {
-    const { duplicate, engine, isBeingTakenDown, paths, roles } = this.#deps;
+    const { duplicate, engine, isBeingTakenDown, paths, roles } = this.#core;
     // A change can take minutes, and starts the daemons itself.
     if (this.#changes > 0 || (await this.file()) === null) return;
     if (isBeingTakenDown() || duplicate.host !== null || !(await engine.answers(ctx))) return;
@@ -79,19 +79,19 @@ export class LocalMember implements MemberHost {
   }
 
   readonly report: MemberHost['report'] = async (ctx): Promise<HostReport> => {
-    const { paths } = this.#deps;
+    const { paths } = this.#core;
     const [member, { bavail, bsize }] = await Promise.all([this.file(), statfs(paths.view(paths.state))]);
     const copy = member && (await this.#describe(ctx, member));
     return { address: this.#address(), freeBytes: bavail * bsize, version: this.#version, copy };
   };
 
   readonly loadImage: MemberHost['loadImage'] = async (ctx) => {
-    await (await this.#deps.engine.cephImage.require()).ensure(ctx);
+    await (await this.#core.engine.cephImage.require()).ensure(ctx);
     return (this.#version = await this.#tools.version(ctx));
   };
 
   readonly findBlockers: MemberHost['findBlockers'] = async (ctx, { fsid, medium }) => {
-    const { engine, paths } = this.#deps;
+    const { engine, paths } = this.#core;
     const member = await this.file();
     if (member && member.pool.fsid !== fsid) return [describeOtherCopy(member)];
     const blockers = await findBlockers(ctx, paths, medium, member);
@@ -110,7 +110,7 @@ export class LocalMember implements MemberHost {
 
   readonly prepare: MemberHost['prepare'] = (ctx, { medium, member: own, monitorMap, pool }) =>
     this.#change(ctx, async () => {
-      const { paths } = this.#deps;
+      const { paths } = this.#core;
       this.#listener.close();
       let member = await this.file();
       if (member && member.pool.fsid !== pool.fsid) throw new AppError('conflict', describeOtherCopy(member));
@@ -135,11 +135,11 @@ export class LocalMember implements MemberHost {
     this.#changeCopy(ctx, fsid, (member) => this.#daemons.add(ctx, member, daemon, { id, secret }));
 
   readonly maxSize: MemberHost['maxSize'] = async (_ctx, { fsid }) =>
-    (await this.#require(fsid)).device === null ? maxImageBytes(this.#deps.paths) : null;
+    (await this.#require(fsid)).device === null ? maxImageBytes(this.#core.paths) : null;
 
   readonly grow: MemberHost['grow'] = (ctx, { fsid, sizeBytes }) =>
     this.#change(ctx, async () => {
-      const { paths } = this.#deps;
+      const { paths } = this.#core;
       const member = await this.#require(fsid);
       const grown = { ...member, sizeBytes: await growDisk(ctx, paths, member, sizeBytes) };
       await writeMemberFile(paths, grown);
@@ -155,7 +155,7 @@ export class LocalMember implements MemberHost {
       const own = monitorMap.members.find(({ name }) => name === member.name);
       if (own === undefined) throw new AppError('invalid_argument', 'it is not in the list of the members');
       let changed: MemberFile = { ...member, address: own.address, monitorMap, members: monitorMap.members };
-      await writeMemberFile(this.#deps.paths, changed);
+      await writeMemberFile(this.#core.paths, changed);
       // A daemon that has crashed for lack of its address is ready only after a while. Its operation waits
       // for it.
       for (const daemon of DAEMONS)
@@ -164,7 +164,7 @@ export class LocalMember implements MemberHost {
 
   readonly eraseMonitor: MemberHost['eraseMonitor'] = (ctx, { fsid, members }) =>
     this.#changeCopy(ctx, fsid, async (member) => {
-      const { paths } = this.#deps;
+      const { paths } = this.#core;
       const daemons = { ...member.daemons, mon: undefined };
       await this.#daemons.kill(ctx, 'mon');
       await removeDurably(paths.view(memberPath(paths, 'mon')));
@@ -173,7 +173,7 @@ export class LocalMember implements MemberHost {
 
   readonly erase: MemberHost['erase'] = (ctx, { fsid }) =>
     this.#change(ctx, async () => {
-      const { paths } = this.#deps;
+      const { paths } = this.#core;
       const member = await this.file();
       if (member && member.pool.fsid !== fsid) return null;
       if (member === null) await this.#rejectUnknownData();
@@ -184,12 +184,12 @@ export class LocalMember implements MemberHost {
     });
 
   async #rejectUnknownData(): Promise<void> {
-    if (await this.#hasUnknownData()) throw new AppError('conflict', describeUnknownData(this.#deps.paths));
+    if (await this.#hasUnknownData()) throw new AppError('conflict', describeUnknownData(this.#core.paths));
   }
 
   /** Without the member's file, nothing says which pool needs this data. */
   async #hasUnknownData(): Promise<boolean> {
-    const { paths } = this.#deps;
+    const { paths } = this.#core;
     const found = ['mon', 'osd', IMAGE_FILE].map((name) => exists(paths.view(memberPath(paths, name))));
     return (await Promise.all(found)).includes(true);
   }
@@ -208,7 +208,7 @@ export class LocalMember implements MemberHost {
   }
 
   #address(): string | null {
-    const { data: address = '::' } = addressShape.safeParse(this.#deps.config.targetAddress);
+    const { data: address = '::' } = addressShape.safeParse(this.#core.config.targetAddress);
     return isLoopback(address) || ['0.0.0.0', '::'].includes(address) ? null : address;
   }
 
@@ -229,7 +229,7 @@ export class LocalMember implements MemberHost {
     this.#changes += 1;
     try {
       return await this.#lock.run('', ctx.signal, () => {
-        if (this.#deps.isBeingTakenDown()) throw new AppError('conflict', 'the cluster is being taken down');
+        if (this.#core.isBeingTakenDown()) throw new AppError('conflict', 'the cluster is being taken down');
         return change();
       });
     } finally {
