@@ -1,6 +1,5 @@
 /** Connects the routes of the admin socket, which `docker openebs` calls, with the parts that answer them. */
 import path from 'node:path';
-import { createClusterView } from '../admin/cluster-view.js';
 import type { VolumesMessage } from '../admin/messages.js';
 import type { AdminRoute } from '../admin/route.js';
 import { clusterRoutes } from '../admin/routes/cluster.js';
@@ -26,12 +25,12 @@ import type { Volumes } from '../volumes/build.js';
 import { forgetVolume } from '../volumes/requests/forgetting.js';
 import { updateVolume } from '../volumes/requests/update.js';
 import type { VolumeView } from '../volumes/requests/volume-service.js';
-import { queryIo } from '../volumes/space/io-query.js';
 import type { ClusterState } from './cluster-state.js';
 import type { Host } from './host.js';
 import type { Services } from './services.js';
 import type { Core } from '../services/core.js';
 import { startNotifier } from './notifier.js';
+import { clusterViewOf } from './background/cluster-probe.js';
 
 /** The parts that the routes of every plugin need, also of one that only lists its volumes. */
 export interface AdminParts {
@@ -67,14 +66,7 @@ export function openAdminSocket(ctx: Ctx, parts: AdminParts, mode: Serving | Ref
   const { host, cluster, volumes, maintenance } = parts;
   const { paths, shared, version } = host;
   const serving = 'refusal' in mode ? null : mode;
-  const view = createClusterView({
-    node: host.identity.node,
-    state: cluster.state,
-    cache: cluster.cache,
-    liveness: cluster.liveness,
-    etcd: shared.location,
-    formation: serving ? serving.clustering.view : null,
-  });
+  const view = clusterViewOf(host, cluster, serving?.clustering);
   const reports = reportRoutes({
     health: () => ({ version, ...maintenance.health() }),
     cluster: () => view.cluster(ctx),
@@ -114,17 +106,10 @@ function servingRoutes(ctx: Ctx, parts: AdminParts, serving: Serving): AdminRout
       resize: serving.resize,
     }),
     ...trashRoutes(serving.trashRequests),
-    ...poolRoutes({
-      ctx,
-      events: serving.core.events,
-      pools: volumes.poolService,
-      cephPools: volumes.cephPools,
-      importImage: volumes.importImage,
-      publish: () => maintenance.publishNode(),
-    }),
+    ...poolRoutes(ctx, volumes, serving.core.events, () => maintenance.publishNode()),
     ...placementRoutes(volumes.scheduling),
-    ...operationRoutes({ ctx, operations, nameOf: (node) => records.nodeName(node) }),
-    ...workloadRoutes({ ctx, state: host.shared.state, sampleIo: (volume) => queryIo(ctx, cluster, volume) }),
+    ...operationRoutes(ctx, operations, records),
+    ...workloadRoutes(ctx, host.shared.state, volumes.deps),
     ...notificationRoutes(ctx, serving.core.notifications),
     ...nodeRoutes(serving.nodeRequests),
     ...clusterRoutes(serving.clustering.requests),

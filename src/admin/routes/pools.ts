@@ -2,26 +2,21 @@
 import { z } from 'zod';
 import type { Ctx } from '../../context.js';
 import type { OwnEvents } from '../../docker/own-events.js';
-import { cephPoolRequestShape, type CephPools } from '../../volumes/pools/ceph-pools.js';
-import { type ImageImport, imageImportShape } from '../../volumes/pools/image-import.js';
-import type { PoolRequest, PoolService } from '../../volumes/pools/pool-service.js';
+import { cephPoolRequestShape } from '../../volumes/pools/ceph-pools.js';
+import { imageImportShape } from '../../volumes/pools/image-import.js';
+import type { PoolRequest } from '../../volumes/pools/pool-service.js';
 import { get, post } from '../route.js';
-
-export interface PoolRouteDeps {
-  /** The plugin's context, so that a change continues after its caller has disconnected. */
-  readonly ctx: Ctx;
-  readonly pools: Pick<PoolService, 'list' | 'problems' | 'create' | 'resize' | 'remove'>;
-  readonly cephPools: Pick<CephPools, 'create' | 'defaultPool' | 'list' | 'setDefault'>;
-  readonly importImage: (ctx: Ctx, request: ImageImport) => Promise<string[]>;
-  readonly events: Pick<OwnEvents, 'note'>;
-  /** Tells the other hosts which pools this one has now. Never rejects, and waits only briefly. */
-  readonly publish: () => Promise<void>;
-}
+import type { Volumes } from '../../volumes/build.js';
 
 const name = z.string().min(1).max(255);
 const text = z.string().max(4096).optional();
 
-export function poolRoutes({ ctx, cephPools, events, importImage, pools, publish }: PoolRouteDeps) {
+/**
+ * @param ctx that of the plugin, so that a change continues after its caller has disconnected
+ * @param publish tells the other hosts which pools this one has now. Never rejects, and waits only briefly
+ */
+export function poolRoutes(ctx: Ctx, volumes: Volumes, events: OwnEvents, publish: () => Promise<void>) {
+  const { cephPools, importImage, poolService: pools } = volumes;
   const report = (action: 'create' | 'resize' | 'destroy', { name: pool, size, device }: PoolRequest) => {
     const attributes = device === undefined ? {} : { device };
     events.note({

@@ -5,17 +5,11 @@ import { listInventories } from '../../cluster/inventory/inventory.js';
 import type { State } from '../../cluster/state/state.js';
 import type { Ctx } from '../../context.js';
 import { listRoutes, listServices } from '../../registrator/listing.js';
-import type { IoSample } from '../../volumes/space/io-query.js';
+import { queryIo } from '../../volumes/space/io-query.js';
 import { get } from '../route.js';
+import type { VolumeDeps } from '../../volumes/deps.js';
 
-export interface WorkloadRouteDeps {
-  readonly ctx: Ctx;
-  readonly state: State;
-  /** Null if no host has the volume mounted. */
-  readonly sampleIo: (volume: string) => Promise<IoSample | null>;
-}
-
-export function workloadRoutes({ ctx, state, sampleIo }: WorkloadRouteDeps) {
+export function workloadRoutes(ctx: Ctx, state: State, deps: VolumeDeps) {
   return [
     get('/v1/inventory', { handle: async () => ({ hosts: await listInventories(ctx, state) }) }),
     get('/v1/applications', {
@@ -37,7 +31,7 @@ export function workloadRoutes({ ctx, state, sampleIo }: WorkloadRouteDeps) {
     }),
     get('/v1/io', {
       input: z.strictObject({ volume: z.string() }),
-      handle: async ({ volume }) => ({ sample: await sampleIo(volume) }),
+      handle: async ({ volume }) => ({ sample: await queryIo(ctx, deps, volume) }),
     }),
   ];
 }

@@ -14,43 +14,15 @@ import { createClusterRequests, type ClusterRequests } from '../../cluster/reque
 import type { RequestDeps } from '../../cluster/requests/deps.js';
 import { followRotation } from '../../cluster/rotation/rotation.js';
 import { HostTeardown } from '../../cluster/teardown.js';
-import type { Config } from '../../config/config.js';
 import type { Ctx } from '../../context.js';
-import type { HostPaths } from '../../dataplane/host-paths.js';
-import type { RoleContainers } from '../../dataplane/roles/role-container.js';
 import type { Engine } from '../../docker/engine.js';
 import { createEngineSwarm } from '../../docker/swarm.js';
 import { hostPort } from '../../lib/addresses.js';
-import type { HostLink } from '../../cluster/link/host-link.js';
-import type { Pools } from '../../dataplane/pools/pools.js';
-import type { NodeIdentity } from '../startup/node-identity.js';
-import type { SharedState } from '../startup/shared-state.js';
 import { keys } from '../../cluster/state/keys.js';
 import { records } from '../../cluster/state/records.js';
-import type { RecordCache } from '../../cluster/state/record-cache.js';
-import type { State } from '../../cluster/state/state.js';
-import { isUnavailable, type Liveness } from '../../volumes/records/liveness.js';
-import type { StartingService } from '../../volumes/requests/starting-service.js';
-import { type SharedEngines, shareEngines } from './shared-engines.js';
-import type { ClusterExtension } from '../../cluster/extension.js';
-
-export interface ClusteringParts extends Pick<SharedEngines, 'inventory' | 'records' | 'scheduling'> {
-  readonly config: Config;
-  readonly engine: Engine;
-  readonly identity: NodeIdentity;
-  readonly paths: HostPaths;
-  readonly shared: SharedState;
-  /** Shared state. Calls fail if it belongs to another cluster than the volumes that this host knows. */
-  readonly state: State;
-  readonly extensions: readonly ClusterExtension[];
-  readonly cache: RecordCache;
-  readonly link: HostLink;
-  readonly liveness: Liveness;
-  readonly roles: RoleContainers;
-  readonly pools: Pools;
-  readonly service: StartingService;
-  readonly restart: (why: string) => void;
-}
+import { isUnavailable } from '../../volumes/records/liveness.js';
+import { shareEngines } from './shared-engines.js';
+import type { BackgroundParts } from './parts.js';
 
 /** This host's running part of the cluster. */
 export interface Clustering extends OwnEtcdTasks {
@@ -81,8 +53,9 @@ const RESTART_MS = 300;
 /**
  * Starts this host's part of the cluster, and lets its link listen. Everything runs until the signal aborts.
  */
-export function startClustering(ctx: Ctx, parts: ClusteringParts): Clustering {
-  const { cache, link, liveness, shared } = parts;
+export function startClustering(ctx: Ctx, parts: BackgroundParts): Clustering {
+  const { cache, link, liveness } = parts.cluster;
+  const { shared } = parts.host;
   const tasks = shared.cluster === null ? NO_TASKS : startOwnEtcdTasks(ctx, parts, shared.cluster);
   void link.listen();
   const isAlive = (node: string) => !isUnavailable(liveness, node);
@@ -90,7 +63,9 @@ export function startClustering(ctx: Ctx, parts: ClusteringParts): Clustering {
 }
 
 /** Serves the routes of a host that others can join. */
-function serveRoutes(ctx: Ctx, { config, link, paths }: ClusteringParts, own: OwnCluster): void {
+function serveRoutes(ctx: Ctx, parts: BackgroundParts, own: OwnCluster): void {
+  const { config, paths } = parts.host;
+  const { link } = parts.cluster;
   acceptJoins(ctx, link, {
     state: own.state,
     tokens: own.tokens,
@@ -100,8 +75,10 @@ function serveRoutes(ctx: Ctx, { config, link, paths }: ClusteringParts, own: Ow
   serveEngine(ctx, link, { engineSocket: config.clusterApi ? paths.view(config.dockerSocket) : null });
 }
 
-function startOwnEtcdTasks(ctx: Ctx, parts: ClusteringParts, own: OwnCluster): OwnEtcdTasks {
-  const { cache, config, engine, identity, liveness, paths, restart, roles, state } = parts;
+function startOwnEtcdTasks(ctx: Ctx, parts: BackgroundParts, own: OwnCluster): OwnEtcdTasks {
+  const { cache, liveness, state } = parts.cluster;
+  const { config, engine, identity, paths, roles } = parts.host;
+  const { restart } = parts.plugin;
   const hostname = rememberHostname(engine);
   const formation = own.startFormation(ctx, {
     node: identity.node,
@@ -115,8 +92,8 @@ function startOwnEtcdTasks(ctx: Ctx, parts: ClusteringParts, own: OwnCluster): O
     node: identity.node,
     state,
     paths,
-    pools: parts.pools,
-    extensions: parts.extensions,
+    pools: parts.core.pools,
+    extensions: parts.cluster.extensions,
     roles,
     restart,
   });
@@ -148,7 +125,7 @@ function startOwnEtcdTasks(ctx: Ctx, parts: ClusteringParts, own: OwnCluster): O
 const HOSTNAME_MS = 60_000;
 
 /** Caches the host name, because the engine runs several programs for each `docker info`. */
-function rememberHostname(engine: ClusteringParts['engine']): (ctx: Ctx) => Promise<string> {
+function rememberHostname(engine: Engine): (ctx: Ctx) => Promise<string> {
   let known = { hostname: '', atMs: -Infinity };
   return async (ctx) => {
     if (performance.now() - known.atMs > HOSTNAME_MS)
@@ -174,17 +151,19 @@ async function viewHost(ctx: Ctx, own: OwnCluster) {
 
 function requestsOf(
   ctx: Ctx,
-  parts: ClusteringParts,
+  parts: BackgroundParts,
   { own, formation, hostname }: Pick<RequestDeps, 'own' | 'formation' | 'hostname'>,
 ): ClusterRequests {
-  const { config, identity, paths, cache, service, state } = parts;
+  const { config, identity, paths } = parts.host;
+  const { cache, state } = parts.cluster;
+  const { service } = parts.plugin;
   return createClusterRequests(ctx, {
     own,
     formation,
     paths,
     hostname,
     state,
-    extensions: parts.extensions,
+    extensions: parts.cluster.extensions,
     node: identity.node,
     clusterId() {
       const entry = cache.get(keys.cluster);
@@ -201,12 +180,12 @@ function requestsOf(
         swarm: createEngineSwarm(paths.view(config.dockerSocket)),
       }).find(caller),
     restart: (why) => {
-      setTimeout(parts.restart, RESTART_MS, why);
+      setTimeout(parts.plugin.restart, RESTART_MS, why);
     },
   });
 }
 
-function announceHost(ctx: Ctx, { config }: ClusteringParts, own: OwnCluster): void {
+function announceHost(ctx: Ctx, { host: { config } }: BackgroundParts, own: OwnCluster): void {
   const { advertise } = own.membership();
   if (advertise === null || config.discovery === 'none') return;
   void announce(ctx, {

@@ -1,20 +1,19 @@
 /** Keeps the plugin's image and its etcd available, and the record of the cluster in that etcd. */
 import type { Ctx } from '../../context.js';
-import type { Engine } from '../../docker/engine.js';
 import { type Intervals, untilDue } from '../../lib/recurring.js';
 import { backoffMs } from '../../lib/retry.js';
 import { InterruptiblePause, sleep } from '../../lib/sleep.js';
 import type { NodeIdentity } from '../startup/node-identity.js';
-import type { SharedState } from '../startup/shared-state.js';
 import { keys } from '../../cluster/state/keys.js';
 import { records } from '../../cluster/state/records.js';
 import type { State } from '../../cluster/state/state.js';
 import type { TaskResults } from './task-results.js';
+import type { Host } from '../host.js';
+import type { ClusterState } from '../cluster-state.js';
 
 export interface EtcdTasksDeps {
-  readonly engine: Engine;
-  readonly shared: SharedState;
-  readonly identity: NodeIdentity;
+  readonly host: Host;
+  readonly cluster: ClusterState;
   readonly results: TaskResults;
   readonly intervals: Intervals;
   readonly isIdle: () => boolean;
@@ -61,7 +60,8 @@ export class EtcdTasks {
   }
 
   async #runOnce(): Promise<boolean> {
-    const { engine, identity, results, shared } = this.#deps;
+    const { cluster, host, results } = this.#deps;
+    const { engine, identity, shared } = host;
     const isAvailable =
       (await results.attempt({ name: 'image', run: (ctx) => engine.ensureImage(ctx) })) &&
       (await results.attempt({ name: 'etcd', run: (ctx) => shared.ensureAvailable(ctx) }));
@@ -70,7 +70,7 @@ export class EtcdTasks {
       isAvailable &&
       (await results.attempt({
         name: 'cluster',
-        run: (ctx) => recordCluster(ctx, shared.state, identity),
+        run: (ctx) => recordCluster(ctx, cluster.state, identity),
       })) &&
       (await results.attempt({ name: 'old images', run: (ctx) => engine.removeOlderImages(ctx) }))
     );

@@ -7,26 +7,23 @@ import type { Ctx } from '../../context.js';
 import type { MountCheck } from '../../dataplane/mounts/mount-check.js';
 import { runRecurring } from '../../lib/recurring.js';
 import { sleep } from '../../lib/sleep.js';
-import type { HostChecks } from '../startup/host-checks.js';
-import type { RepairLog } from '../../volumes/upkeep/repair-log.js';
 import { duplicateNodeText } from '../../volumes/volume-errors.js';
 import { EtcdTasks } from './etcd-tasks.js';
 import { findLostAddress } from './lost-address.js';
 import { openMetricsPort } from './metrics-port.js';
 import { PACE, type Pace } from './pace.js';
-import { type MetricsText, type Reporter, type ReporterDeps, startReporter } from './reporter.js';
-import type { Suspensions } from '../../operations/suspension/suspensions.js';
+import { type MetricsText, type Reporter, startReporter } from './reporter.js';
 import type { SyslogTask } from './syslog.js';
 import { type Task, TaskResults } from './task-results.js';
-import { VolumeTasks, type VolumeTasksDeps } from './volume-tasks.js';
+import { VolumeTasks } from './volume-tasks.js';
+import type { BackgroundParts } from './parts.js';
+import type { ClusterFacts } from '../../registrator/cluster-metrics.js';
 
-export interface MaintenanceDeps extends ReporterDeps, VolumeTasksDeps {
-  readonly repairs: RepairLog;
+export interface MaintenanceParts extends BackgroundParts {
+  readonly probeCluster: () => Promise<ClusterFacts>;
   readonly seenMounts: MountCheck;
-  readonly hostChecks: HostChecks;
   readonly clustering: { close(): Promise<void> };
   readonly syslog: SyslogTask;
-  readonly suspensions: Pick<Suspensions, 'problems'>;
   readonly pace?: Pace;
 }
 
@@ -51,42 +48,44 @@ export interface StartedMaintenance extends Maintenance {
 }
 
 /** Starts all repairs and reports, which run until the signal aborts. */
-export function startMaintenance(ctx: Ctx, deps: MaintenanceDeps): StartedMaintenance {
-  const { cache, engine, identity, pace = PACE, shared, upkeep } = deps;
+export function startMaintenance(ctx: Ctx, parts: MaintenanceParts): StartedMaintenance {
+  const { cluster, host, pace = PACE } = parts;
+  const { upkeep } = parts.volumes;
   const results = new TaskResults(ctx);
   const isIdle = () => reporter.isEventStreamConnected() && upkeep.changes.quietMs() > pace.idleAfterMs;
-  const etcd = new EtcdTasks({ engine, shared, identity, results, intervals: pace.repairs, isIdle });
-  const reporter: Reporter = startReporter(ctx, deps, {
-    isHealthy: () => Object.keys(problemsOf(deps, results)).length === 0,
+  const etcd = new EtcdTasks({ host, cluster, results, intervals: pace.repairs, isIdle });
+  const reporter: Reporter = startReporter(ctx, parts, {
+    probeCluster: parts.probeCluster,
+    isHealthy: () => Object.keys(problemsOf(parts, results)).length === 0,
     onEtcdRemoved: () => {
       etcd.checkNow();
     },
   });
-  const volumes = new VolumeTasks(ctx, deps, { pace, isIdle, results, reporter });
+  const volumes = new VolumeTasks(ctx, parts, { pace, isIdle, results, reporter });
   const loops = awaitAll(ctx, [
     etcd.run(ctx),
     volumes.run(),
-    untilDone(ctx, results, { name: 'host', run: (limited) => deps.hostChecks.require(limited) }),
-    checkMounts(ctx, deps, results),
-    watchDisks(ctx, deps, reporter),
-    serveMetrics(ctx, deps, { results, reporter }),
+    untilDone(ctx, results, { name: 'host', run: (limited) => parts.plugin.hostChecks.require(limited) }),
+    checkMounts(ctx, parts, results),
+    watchDisks(ctx, parts, reporter),
+    serveMetrics(ctx, parts, { results, reporter }),
   ]);
-  let isStarting = deps.isAlone;
+  let isStarting = parts.cluster.isAlone;
   // Without the record of this host, `status` would report a problem.
   if (isStarting) void etcd.firstAttempt.then(() => reporter.publishNode()).then(() => (isStarting = false));
   return {
     etcdStart: etcd.firstAttempt,
     isCutOff: reporter.isCutOff,
-    health: () => ({ ...healthOf(deps, { results, volumes, reporter }), isStarting }),
+    health: () => ({ ...healthOf(parts, { results, volumes, reporter }), isStarting }),
     registry: () => reporter.registry(),
     metrics: () => reporter.metrics(),
     publishNode: () => reporter.publishNode(),
     async close(): Promise<void> {
-      await Promise.all([reporter.close(), deps.services.close()]);
-      await Promise.all([loops, deps.clustering.close(), deps.syslog.closed]);
-      deps.liveness.close();
-      await cache.close();
-      await shared.state.close();
+      await Promise.all([reporter.close(), parts.services.close()]);
+      await Promise.all([loops, parts.clustering.close(), parts.syslog.closed]);
+      cluster.liveness.close();
+      await cluster.cache.close();
+      await cluster.state.close();
     },
   };
 }
@@ -103,8 +102,9 @@ async function awaitAll(ctx: Ctx, loops: readonly Promise<void>[]): Promise<void
 }
 
 /** Repeats the check of whether the engine sees the plugin's mounts, until its result is known. */
-async function checkMounts(ctx: Ctx, deps: MaintenanceDeps, results: TaskResults): Promise<void> {
-  const { engine, seenMounts, pace = PACE } = deps;
+async function checkMounts(ctx: Ctx, parts: MaintenanceParts, results: TaskResults): Promise<void> {
+  const { engine } = parts.host;
+  const { seenMounts, pace = PACE } = parts;
   // `runRecurring` would run the first check too early.
   await sleep(pace.mountCheckMs, ctx.signal);
   await runRecurring(ctx, {
@@ -122,8 +122,10 @@ async function checkMounts(ctx: Ctx, deps: MaintenanceDeps, results: TaskResults
  * Tells the other hosts when a disk of this one fails or recovers. The test is a write, so a host without a
  * cluster skips it.
  */
-async function watchDisks(ctx: Ctx, deps: MaintenanceDeps, reporter: Reporter): Promise<void> {
-  const { disks, isAlone, pace = PACE } = deps;
+async function watchDisks(ctx: Ctx, parts: MaintenanceParts, reporter: Reporter): Promise<void> {
+  const { disks } = parts.core;
+  const { isAlone } = parts.cluster;
+  const { pace = PACE } = parts;
   if (isAlone) return;
   let reported: string | null = null;
   await runRecurring(ctx, {
@@ -158,9 +160,10 @@ async function untilDone(ctx: Ctx, results: TaskResults, task: Task): Promise<vo
 
 async function serveMetrics(
   ctx: Ctx,
-  { config: { metricsListen } }: MaintenanceDeps,
+  { host }: MaintenanceParts,
   { results, reporter }: Pick<Running, 'results' | 'reporter'>,
 ): Promise<void> {
+  const { metricsListen } = host.config;
   if (metricsListen === null) return;
   const task = { name: 'metrics', run: () => openMetricsPort(ctx, metricsListen, () => reporter.metrics()) };
   await untilDone(ctx, results, task);
@@ -172,9 +175,10 @@ interface Running {
   readonly reporter: Reporter;
 }
 
-function healthOf(deps: MaintenanceDeps, { results, volumes, reporter }: Running): HealthReport {
-  const { cache, engine, identity } = deps;
-  const problems = problemsOf(deps, results);
+function healthOf(parts: MaintenanceParts, { results, volumes, reporter }: Running): HealthReport {
+  const { cache } = parts.cluster;
+  const { engine, identity } = parts.host;
+  const problems = problemsOf(parts, results);
   return {
     node: identity.node,
     cluster: identity.cluster,
@@ -183,10 +187,10 @@ function healthOf(deps: MaintenanceDeps, { results, volumes, reporter }: Running
     blockedByEtcd: results.blockedByEtcd(),
     recordsComplete: cache.complete,
     cache: cache.fileState,
-    repairs: deps.repairs.all(),
+    repairs: parts.host.repairs.all(),
     orphanedItems: volumes.orphanedItems,
-    containers: deps.waiting.problems(),
-    image: { current: deps.image, state: engine.imageState(), older: volumes.olderRoles },
+    containers: parts.volumes.waiting.problems(),
+    image: { current: parts.host.image, state: engine.imageState(), older: volumes.olderRoles },
     observed: reporter.stats(),
   };
 }
@@ -195,18 +199,18 @@ function healthOf(deps: MaintenanceDeps, { results, volumes, reporter }: Running
  * Returns the problems of this host. Another host with the same node ID is one too: this host then rejects
  * all volumes.
  */
-function problemsOf(deps: MaintenanceDeps, results: TaskResults): Record<string, string> {
-  const { host } = deps.duplicate;
-  const lost = findLostAddress(deps);
-  const disk = deps.disks.problem();
+function problemsOf(parts: MaintenanceParts, results: TaskResults): Record<string, string> {
+  const { host } = parts.cluster.duplicate;
+  const lost = findLostAddress({ ...parts.host, ...parts.cluster });
+  const disk = parts.core.disks.problem();
   return {
     // A dead disk and a lost address come first, because they cause the other problems.
     ...(disk !== null && { disk }),
     ...(lost !== null && { address: lost }),
     ...results.problems(),
-    ...deps.syslog.problems(),
-    ...deps.suspensions.problems(),
-    ...deps.services.problems(),
-    ...(host !== null && { clone: duplicateNodeText(host, deps.identity.node) }),
+    ...parts.syslog.problems(),
+    ...parts.suspensions.problems(),
+    ...parts.services.problems(),
+    ...(host !== null && { clone: duplicateNodeText(host, parts.host.identity.node) }),
   };
 }

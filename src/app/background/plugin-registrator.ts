@@ -2,14 +2,10 @@
  * Runs the registrator in the plugin. Policies decide which objects of this host it registers in etcd and
  * Consul.
  */
-import type { Config } from '../../config/config.js';
 import { readSettingFile } from '../../config/setting-file.js';
 import type { BuiltInName } from '../../config/values.js';
 import type { Ctx } from '../../context.js';
-import type { HostPaths } from '../../dataplane/host-paths.js';
-import type { RoleContainers } from '../../dataplane/roles/role-container.js';
 import type { EventStream } from '../../docker/event-stream.js';
-import type { Engine } from '../../docker/engine.js';
 import { createEngineObjects } from '../../docker/objects.js';
 import { isLoopback } from '../../lib/addresses.js';
 import { retryUntilDone } from '../../lib/retry.js';
@@ -22,18 +18,9 @@ import type { PolicyCall } from '../../registrator/evaluation.js';
 import { followHostAddress, hostAddress } from '../../registrator/host-address.js';
 import { createPolicyDirectory } from '../../registrator/policies/user-policies.js';
 import { Registrator, type RegistratorStats } from '../../registrator/registrator.js';
-import type { NodeIdentity } from '../startup/node-identity.js';
-import type { SharedState } from '../startup/shared-state.js';
 import { withTargetFacts } from './target-facts.js';
-
-export interface PluginRegistratorDeps {
-  readonly config: Config;
-  readonly engine: Engine;
-  readonly identity: NodeIdentity;
-  readonly paths: HostPaths;
-  readonly roles: RoleContainers;
-  readonly shared: SharedState;
-}
+import type { Host } from '../host.js';
+import type { BackgroundParts } from './parts.js';
 
 /** Where the registrator gets Docker's events, and whom it tells about each call of a policy. */
 export interface RegistratorEvents {
@@ -54,43 +41,43 @@ export interface PluginRegistrator {
 /** Starts the registrator in the background, unless the setting POLICIES turns it off. */
 export function startPluginRegistrator(
   ctx: Ctx,
-  deps: PluginRegistratorDeps,
+  parts: BackgroundParts,
   events: RegistratorEvents,
 ): PluginRegistrator {
-  const { defaults } = deps.config.policies;
+  const { defaults } = parts.host.config.policies;
   let running: Registrator | null = null;
   const starting =
     defaults &&
     retryUntilDone(ctx, 'start the registrator', async () => {
-      running = await start(ctx, deps, events, defaults);
+      running = await start(ctx, parts, events, defaults);
     }).catch(() => undefined);
   return {
     stats: (): RegistratorStats | null => running?.stats() ?? null,
     async close(): Promise<void> {
       await starting;
-      await running?.close(deps.config.registry.closeMode);
+      await running?.close(parts.host.config.registry.closeMode);
     },
   };
 }
 
 async function start(
   ctx: Ctx,
-  deps: PluginRegistratorDeps,
+  parts: BackgroundParts,
   { stream, evaluated }: RegistratorEvents,
   defaults: readonly BuiltInName[],
 ): Promise<Registrator> {
-  const { config, engine, identity, paths, roles } = deps;
-  const { state } = deps.shared;
+  const { config, engine, identity, paths, roles } = parts.host;
+  const { state } = parts.cluster;
   const { hostname } = await engine.info(ctx);
   // Prefers the address that this host advertises to its cluster: TARGET_ADDRESS may be in a network for
   // volumes only, or loopback on a single host.
   const forVolumes = isLoopback(config.targetAddress) ? null : config.targetAddress;
-  const given = deps.shared.cluster?.membership().advertise ?? forVolumes;
+  const given = parts.host.shared.cluster?.membership().advertise ?? forVolumes;
   const address = given ?? hostAddress();
   const isFormer = config.consul.takesOver
     ? matchGliderlabsServices(hostname, (container) => registrator.mayRun(container))
     : undefined;
-  const consul = await connectConsul(deps, ctx, isFormer);
+  const consul = await connectConsul(parts.host, ctx, isFormer);
   const etcd = new EtcdBackend({ state, owner: identity.node, log: ctx.log });
   const vsms = withTargetFacts(createEngineObjects(paths.view(config.dockerSocket)), roles);
   const { directory } = config.policies;
@@ -122,7 +109,7 @@ async function start(
 }
 
 async function connectConsul(
-  { config: { consul }, identity, paths }: PluginRegistratorDeps,
+  { config: { consul }, identity, paths }: Host,
   { log }: Ctx,
   isFormer: IsFormer | undefined,
 ): Promise<RegistryBackend | null> {

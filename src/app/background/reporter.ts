@@ -4,17 +4,13 @@
  */
 import type { ObservedMessage, RegistryMessage } from '../../admin/messages.js';
 import type { Ctx } from '../../context.js';
-import type { DiskWatch } from '../../dataplane/disk-watch.js';
 import { readPools } from '../../dataplane/pools/file/pool-directory.js';
-import type { Engine } from '../../docker/engine.js';
 import type { DockerEvent } from '../../docker/docker-event.js';
 import { EventStream } from '../../docker/event-stream.js';
-import type { OwnEvents } from '../../docker/own-events.js';
 import { InventoryReporter } from '../../cluster/inventory/reporter.js';
 import { attempt } from '../../lib/attempt.js';
 import { sleep } from '../../lib/sleep.js';
 import { roleInEvent } from '../../docker/container-labels.js';
-import type { NodeIdentity } from '../startup/node-identity.js';
 import type { ClusterFacts } from '../../registrator/cluster-metrics.js';
 import { Journal } from '../../registrator/journal.js';
 import { createMetrics } from '../../registrator/metrics.js';
@@ -22,55 +18,12 @@ import { Heartbeat, type NodeDescription } from './heartbeat.js';
 import { startPluginRegistrator } from './plugin-registrator.js';
 import { keys } from '../../cluster/state/keys.js';
 import { nodeSettingsOf } from '../../volumes/records/known-volumes.js';
-import type { LinkRecord } from '../../cluster/state/records.js';
-import type { RecordCache } from '../../cluster/state/record-cache.js';
-import type { Liveness } from '../../volumes/records/liveness.js';
-import type { Upkeep } from '../../volumes/upkeep/upkeep.js';
-import type { VolumeUse } from '../../volumes/space/volume-use.js';
-import type { WaitingContainers } from '../../volumes/waiting/waiting-containers.js';
-import type { Config } from '../../config/config.js';
-import type { HostPaths } from '../../dataplane/host-paths.js';
-import type { RoleContainers } from '../../dataplane/roles/role-container.js';
-import type { SharedState } from '../startup/shared-state.js';
-import type { SpaceReports } from '../../volumes/space/space-reports.js';
-import type { DuplicateNode } from './duplicate-node.js';
-import type { PoolService } from '../../volumes/pools/pool-service.js';
-import type { Services } from '../services.js';
-
-export interface ReporterDeps {
-  readonly config: Config;
-  readonly identity: NodeIdentity;
-  /** The version of the plugin. */
-  readonly version: string;
-  /** Changes when the host restarts (duplicate-node.ts). */
-  readonly boot: string;
-  /** True if no other host can use shared state. */
-  readonly isAlone: boolean;
-  readonly duplicate: DuplicateNode;
-  readonly linkRecord: LinkRecord | null;
-  readonly engine: Engine;
-  readonly paths: HostPaths;
-  readonly shared: SharedState;
-  readonly cache: RecordCache;
-  readonly liveness: Liveness;
-  readonly roles: RoleContainers;
-  readonly disks: DiskWatch;
-  readonly use: VolumeUse;
-  readonly pools: PoolService;
-  readonly spaces: SpaceReports;
-  readonly probeCluster: () => Promise<ClusterFacts>;
-  readonly ownEvents: OwnEvents;
-  readonly upkeep: Upkeep;
-  readonly waiting: WaitingContainers;
-  readonly services: Services;
-  /** Returns the problems of volumes on this host, by volume name. */
-  readonly problems: () => Readonly<Record<string, string>>;
-  /** Returns the names of the volumes whose data is missing on this host. */
-  readonly lostVolumes: () => readonly string[];
-}
+import type { BackgroundParts } from './parts.js';
+import { findLostAddress } from './lost-address.js';
 
 /** How the reporter reaches the other background tasks. */
 export interface ReporterCallbacks {
+  readonly probeCluster: () => Promise<ClusterFacts>;
   readonly isHealthy: () => boolean;
   /** Is called when somebody has removed etcd's container. */
   readonly onEtcdRemoved: () => void;
@@ -103,45 +56,45 @@ const NODE_INTERVAL_MS = 30_000;
 const PUBLISH_MS = 3000;
 
 /** Starts to follow Docker's events, and to report about this host. */
-export function startReporter(ctx: Ctx, deps: ReporterDeps, callbacks: ReporterCallbacks): Reporter {
-  const { config, paths } = deps;
+export function startReporter(ctx: Ctx, parts: BackgroundParts, callbacks: ReporterCallbacks): Reporter {
+  const { config, paths } = parts.host;
   const stream = new EventStream({ socketPath: paths.view(config.dockerSocket), log: ctx.log });
-  const { journal, inventory } = recordContainers(ctx, deps, stream);
-  const node = keepNodeRecord(ctx, deps);
+  const { journal, inventory } = recordContainers(ctx, parts, stream);
+  const node = keepNodeRecord(ctx, parts);
   const metrics = createMetrics(() => {
     const found = registrator.stats();
     return {
       stream: stream.stats(),
       journal: journal.stats(),
       healthy: callbacks.isHealthy(),
-      volumes: deps.use.all(),
-      pools: deps.use.pools(),
-      unmountedPools: deps.pools.unmounted(),
+      volumes: parts.core.use.all(),
+      pools: parts.core.use.pools(),
+      unmountedPools: parts.volumes.poolService.unmounted(),
       ...(found && { registrator: found }),
     };
-  }, deps.services.metrics);
+  }, parts.services.metrics);
   stream.subscribe((item) => {
     metrics.event(item, Date.now());
-    deps.upkeep.onEvent(item);
-    deps.waiting.onEvent(item);
-    deps.services.onDockerEvent(item);
+    parts.volumes.upkeep.onEvent(item);
+    parts.volumes.waiting.onEvent(item);
+    parts.services.onDockerEvent(item);
     if (item.kind === 'event' && isEtcdRemoved(item.event)) callbacks.onEtcdRemoved();
   });
-  deps.ownEvents.subscribe((item) => {
+  parts.core.events.subscribe((item) => {
     metrics.event(item, Date.now());
     journal.accept(item);
   });
-  const registrator = startPluginRegistrator(ctx, deps, { stream, evaluated: metrics.evaluated });
+  const registrator = startPluginRegistrator(ctx, parts, { stream, evaluated: metrics.evaluated });
   return {
     stats: () => ({ stream: stream.stats(), journal: journal.stats(), registrator: registrator.stats() }),
-    reportVolumes: followVolumes(deps, node),
+    reportVolumes: followVolumes(parts, node),
     publishNode: () => Promise.race([node.refresh(), sleep(PUBLISH_MS)]),
     isCutOff: () => node.isLost,
     isEventStreamConnected: () => stream.stats().connected,
     registry: () => registrator.stats(),
     metrics: async () => ({
       contentType: metrics.contentType,
-      text: await metrics.text(await deps.probeCluster()),
+      text: await metrics.text(await callbacks.probeCluster()),
     }),
     async close(): Promise<void> {
       stream.close();
@@ -153,9 +106,10 @@ export function startReporter(ctx: Ctx, deps: ReporterDeps, callbacks: ReporterC
 /** Starts to write the events and the list of this host's containers into shared state. */
 function recordContainers(
   { log }: Ctx,
-  { config, duplicate, engine, identity: { node }, shared: { state } }: ReporterDeps,
+  { core }: BackgroundParts,
   stream: EventStream,
 ): { readonly journal: Journal; readonly inventory: InventoryReporter } {
+  const { config, duplicate, engine, node, state } = core;
   const { maxCount: maxRecords, maxAgeMs, includeRoutine } = config.events;
   return {
     journal: new Journal({ state, stream, node, log, limits: { maxRecords, maxAgeMs, includeRoutine } }),
@@ -164,14 +118,14 @@ function recordContainers(
 }
 
 /** Returns a function that writes this host's record if its reports about volumes have changed. */
-function followVolumes(deps: ReporterDeps, node: Heartbeat): () => void {
+function followVolumes(parts: BackgroundParts, node: Heartbeat): () => void {
   const reportVolumes = whenChanged(
-    () => [deps.problems(), deps.spaces.forRecord(), deps.waiting.problems()],
+    () => [volumeProblems(parts), parts.volumes.spaces.forRecord(), parts.volumes.waiting.problems()],
     () => void node.refresh(),
   );
   // Copy what other hosts report about this host's volumes now, because their reports disappear if they leave
   // the cluster.
-  deps.cache.onChange((changed) => {
+  parts.cluster.cache.onChange((changed) => {
     if (changed.some((key) => key.startsWith(keys.nodes))) reportVolumes();
   });
   return reportVolumes;
@@ -191,29 +145,33 @@ function isEtcdRemoved({ type, action, attributes }: DockerEvent): boolean {
   return type === 'container' && action === 'destroy' && roleInEvent(attributes) === 'etcd';
 }
 
-function keepNodeRecord(ctx: Ctx, deps: ReporterDeps): Heartbeat {
-  const { config, identity, cache, shared } = deps;
+function keepNodeRecord(ctx: Ctx, parts: BackgroundParts): Heartbeat {
+  const { config, identity, shared } = parts.host;
+  const { cache } = parts.cluster;
   const heartbeat = new Heartbeat({
-    state: shared.state,
+    state: parts.cluster.state,
     node: identity.node,
     address: config.targetAddress,
-    boot: deps.boot,
-    duplicate: deps.duplicate,
-    isAlone: deps.isAlone,
+    boot: parts.cluster.boot,
+    duplicate: parts.cluster.duplicate,
+    isAlone: parts.cluster.isAlone,
     log: ctx.log,
     intervalMs: NODE_INTERVAL_MS,
     leaseMs: config.heartbeatMs,
-    spaces: deps.spaces,
-    problems: deps.problems,
-    lostVolumes: deps.lostVolumes,
-    containerProblems: () => deps.waiting.problems(),
-    diskProblem: () => deps.disks.problem(),
-    isInUse: () => deps.upkeep.hasMounts(),
+    spaces: parts.volumes.spaces,
+    problems: () => volumeProblems(parts),
+    lostVolumes: () => parts.volumes.service.lostVolumes(),
+    containerProblems: () => parts.volumes.waiting.problems(),
+    diskProblem: () => parts.core.disks.problem(),
+    isInUse: () => parts.volumes.upkeep.hasMounts(),
     isLeaving: () => shared.cluster?.isLeaving === true,
-    describe: async () => ({ ...(await describeNode(ctx, deps)), unmountedPools: deps.pools.unmounted() }),
+    describe: async () => ({
+      ...(await describeNode(ctx, parts)),
+      unmountedPools: parts.volumes.poolService.unmounted(),
+    }),
   });
   // The refresh finds out at once whether another host with this node ID has written the heartbeat.
-  deps.liveness.onHeartbeat((node) => {
+  parts.cluster.liveness.onHeartbeat((node) => {
     if (node === identity.node) void heartbeat.refresh();
   });
   const settings = keys.nodeSettings(identity.node);
@@ -225,20 +183,31 @@ function keepNodeRecord(ctx: Ctx, deps: ReporterDeps): Heartbeat {
   return heartbeat;
 }
 
-async function describeNode(ctx: Ctx, deps: ReporterDeps): Promise<NodeDescription> {
-  const { cache, config, engine, identity, paths } = deps;
+async function describeNode(ctx: Ctx, parts: BackgroundParts): Promise<NodeDescription> {
+  const { cache } = parts.cluster;
+  const { config, engine, identity, paths } = parts.host;
   const info = await engine.info(ctx);
   return {
     id: identity.node,
     hostname: info.hostname,
     address: config.targetAddress,
     engineVersion: info.version,
-    pluginVersion: deps.version,
+    pluginVersion: parts.host.version,
     pools: await readPools(paths),
     // Labels from `docker openebs host label` override the setting NODE_LABELS, which overrides labels of the
     // engine.
     labels: { ...info.labels, ...config.nodeLabels, ...nodeSettingsOf(cache, identity.node).labels },
     facts: info.facts,
-    link: deps.linkRecord,
+    link: parts.cluster.linkRecord,
   };
+}
+
+/**
+ * Returns the problems on this host by volume name. The empty name has those that concern no single volume.
+ */
+function volumeProblems({ cluster, core, host, volumes }: BackgroundParts): Readonly<Record<string, string>> {
+  const ofHost = [findLostAddress({ ...host, ...cluster }), core.hidden.summary()].filter(
+    (one) => one !== null,
+  );
+  return { ...volumes.service.problems(), ...(ofHost.length > 0 && { '': ofHost.join('. Also, ') }) };
 }

@@ -3,56 +3,21 @@
  * etcd is unavailable.
  */
 import type { Ctx } from '../../context.js';
-import type { CephClient } from '../../dataplane/pools/ceph/client/client.js';
 import { keepOwnedByRoot } from '../../dataplane/directories.js';
-import type { HostPaths } from '../../dataplane/host-paths.js';
 import {
   createForgottenWatch,
   findOlderRoles,
   type OlderRole,
   removeLeftoverContainers,
 } from '../../dataplane/roles/role-checks.js';
-import type { RoleContainers } from '../../dataplane/roles/role-container.js';
-import type { Engine } from '../../docker/engine.js';
 import { type Intervals, runRecurring } from '../../lib/recurring.js';
 import { sleep } from '../../lib/sleep.js';
-import type { Scheduler } from '../../cluster/scheduler/scheduler.js';
-import type { RecordCache } from '../../cluster/state/record-cache.js';
-import type { PoolService } from '../../volumes/pools/pool-service.js';
-import type { Autogrow } from '../../volumes/space/autogrow.js';
-import type { VolumeUse } from '../../volumes/space/volume-use.js';
-import type { Trash } from '../../volumes/trash/trash.js';
-import type { HiddenVolumes } from '../../volumes/upkeep/hidden-volumes.js';
 import type { OrphanedItem } from '../../volumes/upkeep/orphaned-items.js';
-import type { Upkeep } from '../../volumes/upkeep/upkeep.js';
-import type { WaitingContainers } from '../../volumes/waiting/waiting-containers.js';
 import type { Pace } from './pace.js';
 import type { Reporter } from './reporter.js';
 import type { Task, TaskResults } from './task-results.js';
-import type { Services } from '../services.js';
 import type { ServiceTask } from '../../services/service.js';
-
-export interface VolumeTasksDeps {
-  /** The image of this version of the plugin. */
-  readonly image: string;
-  readonly engine: Engine;
-  readonly paths: HostPaths;
-  readonly cache: RecordCache;
-  readonly roles: RoleContainers;
-  readonly upkeep: Upkeep;
-  readonly waiting: WaitingContainers;
-  readonly autogrow: Autogrow;
-  readonly use: VolumeUse;
-  readonly pools: PoolService;
-  readonly ceph: CephClient;
-  readonly trash: Trash;
-  readonly services: Services;
-  readonly hasSharedPools: () => boolean;
-  readonly takeOverFromLostHosts: (ctx: Ctx) => Promise<string[]>;
-  readonly hidden: HiddenVolumes;
-  readonly scheduler: Scheduler;
-  readonly findOrphanedItems: (ctx: Ctx) => Promise<OrphanedItem[]>;
-}
+import type { BackgroundParts } from './parts.js';
 
 export interface VolumeTasksOptions {
   readonly pace: Pace;
@@ -72,19 +37,20 @@ export class VolumeTasks {
    */
   olderRoles: readonly OlderRole[] = [];
   readonly #ctx: Ctx;
-  readonly #deps: VolumeTasksDeps;
+  readonly #parts: BackgroundParts;
   readonly #options: VolumeTasksOptions;
 
-  constructor(ctx: Ctx, deps: VolumeTasksDeps, options: VolumeTasksOptions) {
+  constructor(ctx: Ctx, parts: BackgroundParts, options: VolumeTasksOptions) {
     this.#ctx = ctx;
-    this.#deps = deps;
+    this.#parts = parts;
     this.#options = options;
   }
 
   /** Runs until the signal aborts. */
   async run(): Promise<void> {
     const ctx = this.#ctx;
-    const { cache, upkeep } = this.#deps;
+    const { cache } = this.#parts.cluster;
+    const { upkeep } = this.#parts.volumes;
     const { isIdle, pace } = this.#options;
     let hasEngineStarted = false;
     upkeep.follow(ctx, () => hasEngineStarted);
@@ -102,7 +68,7 @@ export class VolumeTasks {
 
   #startChecks(): void {
     const ctx = this.#ctx;
-    const { upkeep, waiting } = this.#deps;
+    const { upkeep, waiting } = this.#parts.volumes;
     const { isIdle, pace } = this.#options;
     // Writes from another host do not count as a change on this one, so check for served volumes too.
     const isUnused = () => isIdle() && !upkeep.isServing();
@@ -114,14 +80,15 @@ export class VolumeTasks {
   }
 
   async #checkDevices(): Promise<void> {
-    const { upkeep } = this.#deps;
+    const { upkeep } = this.#parts.volumes;
     // Without Docker's events, changes can be missed, so treat everything as changed.
     if (!this.#options.reporter.isEventStreamConnected()) upkeep.changes.noteAll();
     await upkeep.unmountStoppingDevices(this.#ctx);
   }
 
   async #measure(): Promise<void> {
-    const { autogrow, upkeep, use } = this.#deps;
+    const { autogrow, upkeep } = this.#parts.volumes;
+    const { use } = this.#parts.core;
     const { isIdle, reporter } = this.#options;
     for (const name of await use.measure(this.#ctx)) upkeep.changes.note(name);
     // Report early, so that a mount on another host can name the problem before it times out.
@@ -134,7 +101,8 @@ export class VolumeTasks {
    * event.
    */
   #retries(): Task[] {
-    const { scheduler, upkeep } = this.#deps;
+    const { scheduler } = this.#parts.core;
+    const { upkeep } = this.#parts.volumes;
     return [
       // Each volume has a time limit of its own.
       { name: 'volumes', run: () => upkeep.reconcile(this.#ctx, 'changed') },
@@ -144,20 +112,23 @@ export class VolumeTasks {
   }
 
   async #takeOverFromLostHosts(ctx: Ctx): Promise<void> {
-    const { takeOverFromLostHosts, upkeep } = this.#deps;
+    const { takeOverFromLostHosts } = this.#parts;
+    const { upkeep } = this.#parts.volumes;
     for (const name of await takeOverFromLostHosts(ctx)) upkeep.changes.note(name);
   }
 
   /** These have a loop of their own, because they wait for a shared pool that is down. */
   #sharedRepairs(): Task[] {
-    const { hasSharedPools, trash } = this.#deps;
+    const { records, trash } = this.#parts.core;
+    const hasSharedPools = () => records.cephPools.all().length > 0;
     return [{ name: 'trash', run: (ctx) => (hasSharedPools() ? trash.tidy(ctx) : Promise.resolve()) }];
   }
 
   #repairs(): Task[] {
-    const { ceph, pools, trash, upkeep } = this.#deps;
+    const { ceph, poolService, upkeep } = this.#parts.volumes;
+    const { trash } = this.#parts.core;
     return [
-      { name: 'pools', run: (ctx) => pools.maintain(ctx) },
+      { name: 'pools', run: (ctx) => poolService.maintain(ctx) },
       { name: 'keeper', run: (ctx) => upkeep.maintainKeeper(ctx) },
       { name: 'ceph', run: (ctx) => ceph.maintain(ctx) },
       { name: 'trash', run: (ctx) => trash.tidy(ctx, 'host') },
@@ -166,7 +137,9 @@ export class VolumeTasks {
   }
 
   #searches(): Task[] {
-    const { engine, hidden, paths, roles, upkeep } = this.#deps;
+    const { engine, paths, roles } = this.#parts.host;
+    const { hidden } = this.#parts.core;
+    const { upkeep } = this.#parts.volumes;
     const findForgotten = createForgottenWatch({
       engine,
       roles: {
@@ -190,20 +163,20 @@ export class VolumeTasks {
   }
 
   #ofServices(pace: ServiceTask['pace']): Task[] {
-    return this.#deps.services.tasks.filter((task) => task.pace === pace);
+    return this.#parts.services.tasks.filter((task) => task.pace === pace);
   }
 
   async #findOrphanedItems(ctx: Ctx): Promise<void> {
     // Until the cache is synchronized, etcd may have records that the cache does not know.
-    if (!this.#deps.cache.current) return;
+    if (!this.#parts.cluster.cache.current) return;
     const known = new Set(this.orphanedItems.map(({ what }) => what));
-    this.orphanedItems = await this.#deps.findOrphanedItems(ctx);
+    this.orphanedItems = await this.#parts.volumes.findOrphanedItems(ctx);
     for (const item of this.orphanedItems.filter(({ what }) => !known.has(what)))
       ctx.log.warn(item, 'found data or a container that has no volume record');
   }
 
   async #findOlderRoles(ctx: Ctx): Promise<void> {
-    const { engine, image, roles } = this.#deps;
+    const { engine, image, roles } = this.#parts.host;
     this.olderRoles = await findOlderRoles(ctx, roles, image, engine.cephImage.reference);
   }
 
@@ -212,7 +185,7 @@ export class VolumeTasks {
     const run = async () => {
       for (const task of tasks) {
         // A failure counts as a change, so that the retry comes after the fast interval.
-        if (!(await this.#options.results.attempt(task))) this.#deps.upkeep.changes.note();
+        if (!(await this.#options.results.attempt(task))) this.#parts.volumes.upkeep.changes.note();
       }
     };
     return runRecurring(this.#ctx, { what: 'maintain the volumes', every, isIdle, run });

@@ -5,7 +5,7 @@ import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import {
   startMaintenance,
   type Maintenance,
-  type MaintenanceDeps,
+  type MaintenanceParts,
 } from '../../../../src/app/background/maintenance.js';
 import { parseConfig } from '../../../../src/config/config.js';
 import type { Ctx } from '../../../../src/context.js';
@@ -64,7 +64,7 @@ function done(what: string): Promise<void> {
 
 function start(
   duplicate: DuplicateNode = { host: null, isChecked: true },
-  more: Partial<MaintenanceDeps> = {},
+  { isAlone = true, disks = new DiskWatch([]) } = {},
 ): Maintenance {
   const ctx: Ctx = { log: createLog('silent'), signal: stopping.signal, requestId: 'test' };
   const refuse = () => Promise.reject(new AppError('unavailable', 'no engine'));
@@ -82,10 +82,7 @@ function start(
     cache.current = true;
     resolve(undefined);
   };
-  const deps: MaintenanceDeps = {
-    linkRecord: null,
-    hasSharedPools: () => false,
-    takeOverFromLostHosts: () => Promise.resolve([]),
+  const host = stub<MaintenanceParts['host']>({
     config: parseConfig({}),
     engine: stub<Engine>({
       info: refuse,
@@ -98,53 +95,16 @@ function start(
       removeOlderImages: () => done('old images'),
     }),
     image: 'image',
-    identity: { node: 'node-a', cluster: 'cluster-a' },
+    identity: stub({ node: 'node-a', cluster: 'cluster-a' }),
     shared: {
       state,
       location: { own: true, endpoints: [] },
       ensureAvailable: () => done('etcd'),
       cluster: null,
     },
-    scheduler: stub<MaintenanceDeps['scheduler']>({ check: () => Promise.resolve() }),
-    duplicate,
-    boot: 'boot1',
-    isAlone: true,
-    disks: new DiskWatch([]),
-    clustering: { close: () => Promise.resolve() },
-    syslog: { problems: () => ({}), closed: Promise.resolve() },
-    probeCluster: () =>
-      Promise.resolve({ isStateUsable: true, members: [], hosts: {}, volumes: {}, ceph: {} }),
-    // The cast: the fake has only the members that maintenance reads, and simpler types for them.
-    cache: cache as unknown as RecordCache,
-    liveness: stub<MaintenanceDeps['liveness']>({ close: () => undefined, onHeartbeat: () => undefined }),
-    upkeep: stub<Upkeep>({
-      reconcile: () => done('reconcile'),
-      follow: () => calls.push('follow'),
-      unmountStoppingDevices: () => done('yield'),
-      checkBackingFiles: () => Promise.resolve(),
-      isServing: () => false,
-      maintainKeeper: () => Promise.resolve(),
-      changes: new Changes(),
-      hasMounts: () => false,
-    }),
     paths: createHostPaths(root, '/mnt'),
-    repairs: stub<MaintenanceDeps['repairs']>({ all: () => [] }),
-    ownEvents: stub<MaintenanceDeps['ownEvents']>({ subscribe: () => undefined }),
-    autogrow: stub<MaintenanceDeps['autogrow']>({ check: () => Promise.resolve([]) }),
-    use: stub<MaintenanceDeps['use']>({
-      measure: () => Promise.resolve([]),
-      all: () => [],
-      pools: () => ({}),
-    }),
-    problems: () => ({}),
-    lostVolumes: () => [],
-    spaces: stub<MaintenanceDeps['spaces']>({ forRecord: () => ({}) }),
-    waiting: stub<MaintenanceDeps['waiting']>({
-      check: () => Promise.resolve(),
-      onEvent: () => undefined,
-      problems: () => [],
-    }),
-    roles: stub<MaintenanceDeps['roles']>({
+    repairs: stub({ all: () => [] }),
+    roles: stub({
       list: () => Promise.resolve(['openebs-target-new', 'openebs-target-old', 'openebs-target-away']),
       isAsleep: () => Promise.resolve(false),
       noteForgotten: (names) => calls.push(`forgotten ${names.join()}`),
@@ -160,12 +120,15 @@ function start(
         });
       },
     }),
-    pools: stub<MaintenanceDeps['pools']>({ maintain: () => Promise.resolve(), unmounted: () => [] }),
-    ceph: stub<MaintenanceDeps['ceph']>({ maintain: () => Promise.resolve() }),
-    trash: stub<MaintenanceDeps['trash']>({ tidy: () => Promise.resolve() }),
-    hidden: stub<MaintenanceDeps['hidden']>({ find: () => Promise.resolve() }),
-    findOrphanedItems: () => done('orphanedItems').then(() => orphanedItems),
-    hostChecks: stub<MaintenanceDeps['hostChecks']>({ require: () => Promise.resolve() }),
+    version: '1.2.3',
+  });
+  const parts: MaintenanceParts = {
+    host,
+    takeOverFromLostHosts: () => Promise.resolve([]),
+    clustering: { close: () => Promise.resolve() },
+    syslog: { problems: () => ({}), closed: Promise.resolve() },
+    probeCluster: () =>
+      Promise.resolve({ isStateUsable: true, members: [], hosts: {}, volumes: {}, ceph: {} }),
     seenMounts: {
       isDone: () => looks >= 3,
       run: () => {
@@ -173,12 +136,65 @@ function start(
         return done('look');
       },
     },
-    suspensions: { problems: () => ({}) },
+    suspensions: stub({ problems: () => ({}) }),
     services: startServices(ctx, stub({}), []),
-    version: '1.2.3',
     pace: { ...PACE, checks: OFTEN, repairs: OFTEN, searches: OFTEN, engineStartMs: 200, mountCheckMs: 5 },
+    cluster: stub({
+      state,
+      linkRecord: null,
+      duplicate,
+      boot: 'boot1',
+      isAlone,
+      // The cast: the fake has only the members that maintenance reads, and simpler types for them.
+      cache: cache as unknown as RecordCache,
+      liveness: stub({ close: () => undefined, onHeartbeat: () => undefined }),
+    }),
+    volumes: stub({
+      service: stub({ problems: () => ({}), lostVolumes: () => [] }),
+      upkeep: stub<Upkeep>({
+        reconcile: () => done('reconcile'),
+        follow: () => calls.push('follow'),
+        unmountStoppingDevices: () => done('yield'),
+        checkBackingFiles: () => Promise.resolve(),
+        isServing: () => false,
+        maintainKeeper: () => Promise.resolve(),
+        changes: new Changes(),
+        hasMounts: () => false,
+      }),
+      autogrow: stub({ check: () => Promise.resolve([]) }),
+      spaces: stub({ forRecord: () => ({}) }),
+      waiting: stub({
+        check: () => Promise.resolve(),
+        onEvent: () => undefined,
+        problems: () => [],
+      }),
+      poolService: stub({ maintain: () => Promise.resolve(), unmounted: () => [] }),
+      ceph: stub({ maintain: () => Promise.resolve() }),
+      findOrphanedItems: () => done('orphanedItems').then(() => orphanedItems),
+    }),
+    core: stub({
+      node: 'node-a',
+      state,
+      duplicate,
+      config: host.config,
+      engine: host.engine,
+      records: stub({ cephPools: stub({ all: () => [] }) }),
+      scheduler: stub({ check: () => Promise.resolve() }),
+      disks,
+      events: stub({ subscribe: () => undefined }),
+      use: stub({
+        measure: () => Promise.resolve([]),
+        all: () => [],
+        pools: () => ({}),
+      }),
+      trash: stub({ tidy: () => Promise.resolve() }),
+      hidden: stub({ find: () => Promise.resolve(), summary: () => null }),
+    }),
+    plugin: stub({
+      hostChecks: stub({ require: () => Promise.resolve() }),
+    }),
   };
-  maintenance = startMaintenance(ctx, { ...deps, ...more });
+  maintenance = startMaintenance(ctx, parts);
   return maintenance;
 }
 
