@@ -23,9 +23,9 @@ import type {
 export interface ClusterViewDeps {
   readonly node: string;
   /** Shared state. Calls fail if this host knows volumes and the shared state belongs to another cluster. */
-  readonly state: Pick<State, 'range'>;
-  readonly cache: Pick<RecordCache, 'get' | 'list'>;
-  readonly liveness: Pick<Liveness, 'unavailableMs'>;
+  readonly state: State;
+  readonly cache: RecordCache;
+  readonly liveness: Liveness;
   readonly etcd: StateLocation;
   /**
    * Null if the plugin does not run its own etcd, or if it only lists volumes because NODE_ID was changed.

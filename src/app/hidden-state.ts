@@ -19,7 +19,7 @@ import { DeadDevices, devicesFile, hiddenBy } from '../volumes/using/dead-device
 interface Deps {
   readonly paths: HostPaths;
   readonly hostMounts: HostMounts;
-  readonly engine: Pick<Engine, 'removeContainer'>;
+  readonly engine: Engine;
 }
 
 const ANY_POOL = '*';

@@ -23,8 +23,7 @@ import type { MemberView, ObservedCluster } from './members/observation.js';
 import { memberName, memberNames } from './members/plan.js';
 
 export interface DatabaseUpkeepDeps {
-  readonly members: Pick<Members, 'status'> &
-    Pick<EtcdMaintenance, 'compact' | 'count' | 'defragment' | 'disarmNoSpace'>;
+  readonly members: Members & Pick<EtcdMaintenance, 'compact' | 'count' | 'defragment' | 'disarmNoSpace'>;
   readonly graceMs: number;
   readonly quotaBytes?: number;
   /** Whether this host is the one in the cluster that maintains the databases. */

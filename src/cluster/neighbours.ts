@@ -37,7 +37,7 @@ export interface ClockReport {
 }
 
 export interface NeighboursDeps {
-  readonly link: Pick<LinkCalls, 'hosts' | 'request'>;
+  readonly link: LinkCalls;
   /** The records about the plugin's own etcd. There are none with the user's etcd. */
   readonly peers: readonly PeerRecord[];
   readonly isAlive: (node: string) => boolean;

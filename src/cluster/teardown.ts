@@ -29,7 +29,7 @@ export interface HostTeardownDeps {
   readonly paths: HostPaths;
   /** Only for shared pools: the teardown deletes the directories of this host directly. */
   readonly pools: Pools;
-  readonly roles: Pick<RoleContainers, 'list' | 'remove'>;
+  readonly roles: RoleContainers;
   readonly extensions?: readonly ClusterExtension[];
   readonly restart: (why: string) => void;
   readonly paceMs?: number;

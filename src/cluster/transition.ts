@@ -67,7 +67,7 @@ export function readTransition(paths: HostPaths): Promise<Transition | null> {
 
 export interface TransitionParts {
   readonly paths: HostPaths;
-  readonly roles: Pick<RoleContainers, 'list' | 'remove'>;
+  readonly roles: RoleContainers;
   readonly removePins: (ctx: Ctx) => Promise<void>;
   /** Stores the ID of the cluster to which this host belongs from now on. */
   readonly keepCluster: (cluster: string) => Promise<void>;

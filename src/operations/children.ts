@@ -12,7 +12,7 @@ import { splitLines } from '../lib/text.js';
 export interface FollowingDeps {
   /** This host. */
   readonly node: string;
-  readonly records: Pick<VolumeRecords, 'current' | 'isOfCluster'>;
+  readonly records: VolumeRecords;
   readonly operations: Operations;
 }
 

@@ -16,7 +16,7 @@ export interface LostHostsDeps extends Pick<
   VolumeDeps,
   'node' | 'records' | 'liveness' | 'failoverAfterMs' | 'duplicate'
 > {
-  readonly operations: Pick<Operations, 'running' | 'abandon'>;
+  readonly operations: Operations;
   readonly kinds: readonly OperationKind[];
 }
 

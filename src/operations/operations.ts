@@ -27,7 +27,7 @@ import { ResultExpiry } from './results.js';
 export interface OperationsDeps {
   readonly state: State;
   readonly records: VolumeRecords;
-  readonly localRequests: Pick<LocalRequests, 'add'>;
+  readonly localRequests: LocalRequests;
 }
 
 /** Names a step of an operation. */

@@ -20,7 +20,7 @@ import { type OperationKind, RETRY_NEVER, type RunningOperation } from './operat
 import type { Operations } from './operations.js';
 
 export interface ResizeDeps extends Pick<VolumeDeps, 'node' | 'records' | 'pools' | 'liveness'> {
-  readonly upkeep: Pick<Upkeep, 'followGrowth'>;
+  readonly upkeep: Upkeep;
 }
 
 interface ResizeParameters {

@@ -21,12 +21,12 @@ const MAX_RESULTS = 1000;
 const SWEEP_MS = 10 * 60_000;
 
 export class ResultExpiry {
-  readonly #state: Pick<State, 'range' | 'transact'>;
+  readonly #state: State;
   /** By key. */
   #knownSinceMs = new Map<string, number>();
   #sweptAtMs = -Infinity;
 
-  constructor(state: Pick<State, 'range' | 'transact'>) {
+  constructor(state: State) {
     this.#state = state;
   }
 

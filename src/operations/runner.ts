@@ -52,13 +52,13 @@ import type { OwnEvents } from '../docker/own-events.js';
 export interface RunnerDeps {
   /** This host. */
   readonly node: string;
-  readonly state: Pick<State, 'watch'>;
-  readonly records: Pick<VolumeRecords, 'reserve' | 'unreserve' | 'nodeName' | 'current' | 'isOfCluster'>;
+  readonly state: State;
+  readonly records: VolumeRecords;
   readonly operations: Operations;
   readonly localRequests: LocalRequests;
   readonly suspensions: Suspensions;
-  readonly link: Pick<LinkCalls, 'request'>;
-  readonly events: Pick<OwnEvents, 'note'>;
+  readonly link: LinkCalls;
+  readonly events: OwnEvents;
   readonly kinds: readonly OperationKind[];
   /** Brings the volume with this name to its requested state on this host. */
   readonly converge: (ctx: Ctx, volume: string) => Promise<void>;

@@ -15,8 +15,8 @@ import type { VolumeStatus } from './requests/volume-service.js';
 export interface ExtensionHost {
   readonly node: string;
   readonly records: VolumeRecords;
-  readonly liveness: Pick<Liveness, 'unavailableMs' | 'isGoneSince' | 'isStopped'>;
-  readonly link: Pick<LinkCalls, 'request'>;
+  readonly liveness: Liveness;
+  readonly link: LinkCalls;
 }
 
 /**

@@ -11,6 +11,7 @@ import { keys } from '../../src/cluster/state/keys.js';
 import { records } from '../../src/cluster/state/records.js';
 import { createMemoryState } from '../fakes/memory-state.js';
 import { peerAt, startAuthorityLink } from '../support/link.js';
+import { stub } from '../support/stub.js';
 
 export interface AskingHost {
   readonly engineSocket: string;
@@ -43,7 +44,7 @@ const engines = new Engines({
   node: 'n0',
   hostname: 'host0',
   engineSocket: settings.engineSocket,
-  cache: { list: () => entries },
+  cache: stub({ list: () => entries }),
   link,
   unavailableMs: () => 0,
 });
@@ -51,7 +52,7 @@ void serveHostSockets(ctx, { directory: settings.hostSockets, engines });
 await serveClusterApi(ctx, {
   engines,
   socketPath: settings.socketPath,
-  inventory: { read: () => Promise.resolve(null) },
+  inventory: stub({ read: () => Promise.resolve(null) }),
   unavailableMs: () => 0,
   isEmpty: () => Promise.resolve(false),
   storedOn: () => null,

@@ -7,6 +7,7 @@ import { createEtcdState, type EtcdState } from '../../src/cluster/state/etcd/et
 import { leaderOf, startMembers, type TestEtcd } from '../support/etcd.js';
 import { waitFor } from '../support/exec.js';
 import { context } from './state-contract.js';
+import { stub } from '../support/stub.js';
 
 const QUOTA = 16 * 2 ** 20;
 const ctx = context();
@@ -53,7 +54,7 @@ function createUpkeep() {
   const observation = new Observation({ state, members: state.members, unavailableMs: () => 0 });
   const defragmented: string[] = [];
   const upkeep = new DatabaseUpkeep({
-    members: {
+    members: stub({
       status: (caller, url) => state.members.status(caller, url),
       compact: (caller, revision) => state.members.compact(caller, revision),
       count: (caller, prefix) => state.members.count(caller, prefix),
@@ -62,7 +63,7 @@ function createUpkeep() {
         defragmented.push(url);
         await state.members.defragment(caller, url);
       },
-    },
+    }),
     quotaBytes: QUOTA,
     graceMs: 60_000,
     isMine: () => Promise.resolve(true),

@@ -9,6 +9,7 @@ import { replicaOf } from '../../src/volumes/records/volume.js';
 import { SnapshotSpace, type SnapshotSpaceDeps } from '../../src/volumes/space/snapshot-space.js';
 import { readyVolumeWith } from '../fakes/volume.js';
 import { type PoolFileSystem, PoolHost, run } from '../support/real-pools.js';
+import { stub } from '../support/stub.js';
 
 const MIB = 2 ** 20;
 const host = new PoolHost();
@@ -25,7 +26,7 @@ class World {
   constructor(fs: PoolFileSystem, hint: SnapshotSpaceDeps['trash']['hint'] = () => Promise.resolve('')) {
     host.addPool(this.name, fs, '512M');
     const balloons = { adjust: () => Promise.resolve(), claimsFell: () => undefined };
-    this.space = new SnapshotSpace({ pools: this.pools, trash: { hint }, balloons });
+    this.space = new SnapshotSpace({ pools: this.pools, trash: stub({ hint }), balloons: stub(balloons) });
   }
 
   record(provision: VolumeRecord['provision'] = 'thin'): VolumeRecord {

@@ -22,6 +22,7 @@ import { createLog } from '../../src/log.js';
 import type { State } from '../../src/cluster/state/state.js';
 import { writeTar } from '../../src/docker/tar.js';
 import { createMemoryState } from './memory-state.js';
+import { stub } from '../support/stub.js';
 
 interface FakeObject {
   readonly Id: string;
@@ -112,7 +113,7 @@ export async function startEngineCluster(...names: string[]): Promise<EngineClus
         isCurrent: () => false,
       }),
   };
-  const lookup = new Lookup({ proxy, inventory });
+  const lookup = new Lookup({ proxy, inventory: stub(inventory) });
   const isEmpty = (path: string) => {
     const files = Object.keys(hosts[0]!.files);
     if (!files.includes(path)) return Promise.reject(new Error(`${path} is missing`));
@@ -123,7 +124,7 @@ export async function startEngineCluster(...names: string[]): Promise<EngineClus
     hosts,
     engines,
     unavailableMs,
-    inventory,
+    inventory: stub(inventory),
     proxy,
     lookup,
     nodes: () => hosts.map(({ node }) => node),

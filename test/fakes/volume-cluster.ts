@@ -9,6 +9,7 @@ import { records, type VolumeRecord } from '../../src/cluster/state/records.js';
 import type { VolumeDeps } from '../../src/volumes/deps.js';
 import { createMemoryState } from './memory-state.js';
 import { createVolumeHost, ctx, type VolumeHost, type VolumeProcess } from './volume-host.js';
+import { stub } from '../support/stub.js';
 
 const NODES = ['one', 'two', 'three'] as const;
 export type Node = (typeof NODES)[number];
@@ -83,7 +84,7 @@ export class VolumeCluster {
     };
     host.kinds = (deps) => {
       given.resolve(deps);
-      return [resizeKind({ ...deps, upkeep: { followGrowth } })];
+      return [resizeKind({ ...deps, upkeep: stub({ followGrowth }) })];
     };
     const plugin = { ...(await host.start()), deps: await given.promise };
     this.#plugins.set(node, plugin);

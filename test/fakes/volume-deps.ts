@@ -100,7 +100,7 @@ export function volumeDeps(
   const stopping = new StoppingContainers(deps.engine);
   const pauses = new WritePauses({ ...deps, freezer: plane.freezer, stopping });
   return {
-    snapshotSpace: new SnapshotSpace({ pools: deps.pools, trash, balloons }),
+    snapshotSpace: new SnapshotSpace({ pools: deps.pools, trash, balloons: stub(balloons) }),
     ...deps,
     trash,
     pauses,

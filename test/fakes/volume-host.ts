@@ -51,7 +51,7 @@ import { createFakeDataPlane, type FakeDataPlane, type World } from './data-plan
 import { MemoryEngine } from './memory-engine.js';
 import { createMemoryPins } from './memory-pins.js';
 import { engineWith, volumeDeps } from './volume-deps.js';
-import type { OwnEvent } from '../../src/docker/own-events.js';
+import type { OwnEvent, OwnEvents } from '../../src/docker/own-events.js';
 import { VolumeExtensions } from '../../src/volumes/extensions.js';
 import type { ServicePlugin } from '../../src/services/service.js';
 import { stub } from '../support/stub.js';
@@ -103,7 +103,7 @@ export interface VolumeHost {
   /** Has the containers that operations suspend. */
   engine: MemoryEngine;
   /** How the runner reaches the containers of other hosts. `kinds` can set it. */
-  link?: Pick<LinkCalls, 'request'>;
+  link?: LinkCalls;
   /**
    * True: shared state is unavailable. Watches of a process that starts meanwhile get nothing until this is
    * false.
@@ -367,7 +367,7 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
       void died.then(() => {
         alive.abort();
       });
-      const events = { note: (event: OwnEvent) => void host.ownEvents.push(event) };
+      const events = stub<OwnEvents>({ note: (event) => void host.ownEvents.push(event) });
       const suspensions = new Suspensions(
         { ...ctx, signal: AbortSignal.any([stopping.signal, alive.signal]) },
         {
@@ -392,7 +392,7 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
           events,
           converge,
           suspensions,
-          link: host.link ?? { request: () => Promise.reject(new Error('this host has no link')) },
+          link: host.link ?? deps.link,
           longestPauseMs: 100,
         };
         startRunner({ ...ctx, signal: stopping.signal }, { ...runner, kinds });

@@ -31,8 +31,8 @@ export async function startReplicaLinks({ ctx, root }: PoolHost, pools: Pools): 
   serveReplicas(ctx, await startAuthorityLink(ctx, { ...shared, node: OTHER_HOST, port }), pools);
   const snapshotSpace = new SnapshotSpace({
     pools,
-    trash: { hint: () => Promise.resolve('') },
-    balloons: { adjust: () => Promise.resolve(), claimsFell: () => undefined },
+    trash: stub({ hint: () => Promise.resolve('') }),
+    balloons: stub({ adjust: () => Promise.resolve(), claimsFell: () => undefined }),
   });
   return stub({ link, pools, snapshotSpace, certificates });
 }

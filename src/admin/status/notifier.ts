@@ -24,8 +24,8 @@ import { joinLines, plain } from '../../lib/text.js';
 export interface NotifierDeps {
   readonly node: string;
   readonly notifications: Notifications;
-  readonly cache: Pick<RecordCache, 'list'>;
-  readonly link: Pick<Link, 'hosts' | 'request' | 'serveRequest'>;
+  readonly cache: RecordCache;
+  readonly link: Link;
   /** False for a host that is unavailable or stopped, or whose disk fails. */
   readonly canSend: (node: string) => boolean;
   /** Returns the problems that any host can find, or those that only this one can. */

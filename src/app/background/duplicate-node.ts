@@ -132,7 +132,7 @@ export async function readBoot(paths: Pick<HostPaths, 'run' | 'view'>): Promise<
 }
 
 export interface CloneDetectionOptions {
-  readonly state: Pick<State, 'get'>;
+  readonly state: State;
   readonly duplicate: DuplicateNode;
   readonly boot: string;
 }

@@ -37,7 +37,7 @@ import { isAborted, sleep, unlessAborted } from '../../lib/sleep.js';
 
 export interface SyslogParts {
   readonly config: Pick<Config, 'dockerSocket' | 'syslog'>;
-  readonly engine: Pick<Engine, 'info'>;
+  readonly engine: Engine;
   readonly paths: HostPaths;
 }
 

@@ -17,10 +17,10 @@ import { findHostRoot, findParentProcess } from '../../lib/host-root.js';
 
 /** Checks the host until it has passed once. */
 export class HostChecks {
-  readonly #paths: Pick<HostPaths, 'view'>;
+  readonly #paths: HostPaths;
   #hasPassed = false;
 
-  constructor(paths: Pick<HostPaths, 'view'>) {
+  constructor(paths: HostPaths) {
     this.#paths = paths;
   }
 

@@ -17,9 +17,9 @@ import type { LinkRecord } from '../../cluster/state/records.js';
 export interface LinkParts {
   readonly node: string;
   readonly config: Pick<Config, 'etcd' | 'targetAddress'>;
-  readonly cache: Pick<RecordCache, 'list' | 'onChange'>;
+  readonly cache: RecordCache;
   /** The cluster of the plugin's own etcd; null with the user's etcd, or without any. */
-  readonly cluster: Pick<OwnCluster, 'certificates' | 'membership'> | null;
+  readonly cluster: OwnCluster | null;
 }
 
 /** The link of this host, which does not listen yet. */

@@ -15,7 +15,7 @@ import { type ApiRequest, isDockerCommand } from './request.js';
 
 export interface ContainerListDeps {
   readonly proxy: ApiProxy;
-  readonly lookup: Pick<Lookup, 'find' | 'remember'>;
+  readonly lookup: Lookup;
 }
 
 /**

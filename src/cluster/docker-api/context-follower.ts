@@ -13,7 +13,7 @@ import { AppError } from '../../errors.js';
 
 export interface ContextFollowerDeps {
   /** All paths are those of this host. */
-  readonly files: Pick<HostFiles, 'kindOf' | 'read' | 'write'>;
+  readonly files: HostFiles;
   /** The file that lists the folders, as the plugin sees it. */
   readonly list: string;
   /** Directory of the plugin's sockets on the host. */

@@ -20,8 +20,8 @@ const MAX_LINE_CHARS = 4 * 2 ** 20;
 const REMEMBERED = 512;
 
 interface EventDeps {
-  readonly lookup: Pick<Lookup, 'remember'>;
-  readonly proxy: Pick<ApiProxy, 'hosts' | 'own' | 'stream'>;
+  readonly lookup: Lookup;
+  readonly proxy: ApiProxy;
 }
 
 interface MergeContext extends EventDeps {

@@ -24,7 +24,7 @@ import type { ObjectLocation } from './lookup.js';
 
 export interface FormerDeps {
   readonly proxy: ApiProxy;
-  readonly state: Pick<State, 'get' | 'transact'>;
+  readonly state: State;
   /** The node that stores the data of one of our volumes; null: there is no such volume. */
   readonly storedOn: (volume: string) => string | null;
 }

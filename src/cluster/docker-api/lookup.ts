@@ -14,7 +14,7 @@ import type { ApiProxy } from './api-proxy.js';
 
 export interface LookupDeps {
   readonly proxy: ApiProxy;
-  readonly inventory: Pick<Inventory, 'read'>;
+  readonly inventory: Inventory;
 }
 
 export interface ObjectQuery {

@@ -11,8 +11,7 @@ import type { EngineHost } from '../engines/engines.js';
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import type { Placement } from '../../lib/placement.js';
-import type { ResourceNeeds } from '../scheduler/scheduler.js';
-import type { ContainerRanking } from '../scheduler/scheduler.js';
+import type { ResourceNeeds, ContainerRanking } from '../scheduler/scheduler.js';
 import { forecastFor, NO_FORECAST } from './compose-files.js';
 import type { Forecast } from './compose-forecast.js';
 import { isOneOff, placementOf, projectOf, resourcesOf, volumesOf } from '../../docker/container-spec.js';
@@ -24,7 +23,7 @@ import { findNeeds, type Need, type NeedsDeps, pathNeeds, rejectMissingPaths } f
 import type { HostChoice } from './choice.js';
 
 export interface PlacementDeps extends NeedsDeps {
-  readonly formers: Pick<FormerContainers, 'find'>;
+  readonly formers: FormerContainers;
   readonly scheduling: ContainerRanking;
 }
 

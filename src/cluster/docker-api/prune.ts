@@ -19,7 +19,7 @@ const KEEPS_NAMED = '1.42';
 
 interface PruneDeps {
   readonly proxy: ApiProxy;
-  readonly formers: Pick<FormerContainers, 'noteStopped'>;
+  readonly formers: FormerContainers;
 }
 
 /**

@@ -16,11 +16,11 @@ import { type ApiRequest, isDockerCommand, projectIn } from './request.js';
 
 export interface VolumesDeps {
   readonly proxy: ApiProxy;
-  readonly inventory: Pick<Inventory, 'read'>;
-  readonly lookup: Pick<Lookup, 'find'>;
+  readonly inventory: Inventory;
+  readonly lookup: Lookup;
   /** All hosts of the cluster, also those whose setting CLUSTER_API is off. */
   readonly nodes: () => readonly string[];
-  readonly projects: Pick<ProjectLocator, 'find'>;
+  readonly projects: ProjectLocator;
 }
 
 const isShared = ({ Scope }: JsonObject) => Scope === 'global';

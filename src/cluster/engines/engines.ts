@@ -17,8 +17,8 @@ export interface EnginesDeps {
   readonly hostname: string;
   /** Docker's socket on this host. */
   readonly engineSocket: string;
-  readonly cache: Pick<RecordCache, 'list'>;
-  readonly link: Pick<Link, 'tunnel'>;
+  readonly cache: RecordCache;
+  readonly link: Link;
   /** How long a host has been unavailable, in milliseconds; 0: it is available; null: unknown. */
   readonly unavailableMs: (node: string) => number | null;
 }

@@ -21,9 +21,9 @@ type Listed = Pick<InventoryRecord, 'containers' | 'localVolumes'>;
 export interface InventoryReporterOptions {
   /** This host. */
   readonly node: string;
-  readonly state: Pick<State, 'get' | 'range' | 'transact' | 'watch'>;
-  readonly engine: Pick<Engine, 'userContainers' | 'localVolumes'>;
-  readonly stream: Pick<EventStream, 'subscribe'>;
+  readonly state: State;
+  readonly engine: Engine;
+  readonly stream: EventStream;
   /** Names another host with the same node ID, if there is one. The record then belongs to that host. */
   readonly duplicate: { readonly host: string | null };
   readonly log: Log;

@@ -22,7 +22,7 @@ import {
 import type { Tokens } from './tokens.js';
 
 export interface JoinDeps {
-  readonly state: Pick<State, 'get' | 'range' | 'transact' | 'lease'>;
+  readonly state: State;
   readonly tokens: Tokens;
   /** Returns the current certificates, which change while the plugin runs. */
   readonly certificates: () => Certificates;

@@ -27,10 +27,10 @@ const DAY_MS = 24 * HOUR_MS;
 
 /** Creates, checks, counts and revokes join tokens. */
 export class Tokens {
-  readonly #state: Pick<State, 'get' | 'range' | 'transact'>;
+  readonly #state: State;
   readonly #now: () => number;
 
-  constructor(state: Pick<State, 'get' | 'range' | 'transact'>, now = Date.now) {
+  constructor(state: State, now = Date.now) {
     this.#state = state;
     this.#now = now;
   }

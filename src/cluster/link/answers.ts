@@ -28,7 +28,7 @@ export interface AnswersDeps {
   readonly node: string;
   readonly trust: Pick<Trust, 'identify'>;
   readonly routes: Routes;
-  readonly connections: Pick<Connections, 'add'>;
+  readonly connections: Connections;
 }
 
 const WARNING_MS = 60_000;

@@ -28,7 +28,7 @@ export interface ClientDeps {
   /** This host. */
   readonly node: string;
   readonly trust: Pick<Trust, 'hosts' | 'clientTls'>;
-  readonly connections: Pick<Connections, 'add'>;
+  readonly connections: Connections;
 }
 
 /** What differs between the three kinds of calls. */

@@ -9,7 +9,7 @@ import type { Trust } from './trust.js';
 
 export interface PassCheckDeps {
   readonly trust: Pick<Trust, 'passKey'>;
-  readonly routes: Pick<Routes, 'passKeys'>;
+  readonly routes: Routes;
 }
 
 const REMEMBERED_PASSES = 10_000;

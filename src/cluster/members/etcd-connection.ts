@@ -10,7 +10,7 @@ import { type SavedMembership, isLoopbackUrl } from './membership.js';
 
 export interface ConnectionDeps {
   readonly etcd: Pick<EtcdState, 'moveTo'>;
-  readonly state: Pick<State, 'get'>;
+  readonly state: State;
   readonly membership: SavedMembership;
   readonly connectTo: (clientUrl: string) => State;
   /** Client URLs of all hosts that this host has ever known. */

@@ -35,10 +35,10 @@ export interface LocalMemberDeps {
   readonly advertise: string;
   readonly port: number;
   readonly paths: HostPaths;
-  readonly state: Pick<State, 'get' | 'range' | 'transact'>;
+  readonly state: State;
   readonly members: Members;
   readonly hostname: (ctx: Ctx) => Promise<string>;
-  readonly member: Pick<MemberContainer, 'run' | 'retire' | 'findFailure'>;
+  readonly member: MemberContainer;
   readonly isLeaving: () => boolean;
   /** True if other hosts can use the Docker engine of this one. */
   readonly sharesEngine: boolean;

@@ -160,7 +160,7 @@ export async function rejectForeignData(
  */
 export async function rejectCopiedData(
   ctx: Ctx,
-  deps: { readonly members: Pick<Members, 'list' | 'status'>; readonly paths: HostPaths },
+  deps: { readonly members: Members; readonly paths: HostPaths },
   suspect: PossibleCopy,
 ): Promise<void> {
   const [list] = await Promise.all([
@@ -177,7 +177,7 @@ export async function rejectCopiedData(
  */
 export async function rejectDuplicateMember(
   ctx: Ctx,
-  { members, paths }: { readonly members: Pick<Members, 'status'>; readonly paths: HostPaths },
+  { members, paths }: { readonly members: Members; readonly paths: HostPaths },
   { member, own, known }: PossibleCopy,
 ): Promise<void> {
   const others = known.filter((url) => url !== own && !isLoopbackUrl(url));

@@ -24,11 +24,11 @@ export interface RestartView {
 
 export interface MemberRestartDeps {
   readonly lock: RestartLock;
-  readonly members: Pick<Members, 'list'> & Pick<EtcdMaintenance, 'moveLeader'>;
-  readonly observation: Pick<Observation, 'observe'>;
-  readonly local: Pick<LocalMember, 'memberId'>;
+  readonly members: Members & Pick<EtcdMaintenance, 'moveLeader'>;
+  readonly observation: Observation;
+  readonly local: LocalMember;
   readonly hostname: (ctx: Ctx) => Promise<string>;
-  readonly member: Pick<MemberContainer, 'isDue' | 'restart'>;
+  readonly member: MemberContainer;
   readonly pollMs?: number;
 }
 

@@ -11,7 +11,7 @@ import { type Entry, readTogether, type State } from '../state/state.js';
 import type { MemberFailure } from './member-failure.js';
 
 export interface ObservationDeps {
-  readonly state: Pick<State, 'get' | 'range' | 'readAll'>;
+  readonly state: State;
   readonly members: Members & EtcdMaintenance;
   /** How long the node has had no heartbeat; 0 if it is alive, null if unknown. */
   readonly unavailableMs: (node: string) => number | null;

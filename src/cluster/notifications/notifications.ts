@@ -38,10 +38,10 @@ const TEST: Notice = { outcome: 'test', text: 'This is a test: openebs reports i
 
 /** The notifications of the cluster: one of each kind at most. */
 export class Notifications {
-  readonly #state: Pick<State, 'get' | 'range' | 'transact'>;
+  readonly #state: State;
   readonly #retryPausesMs: readonly number[];
 
-  constructor(state: Pick<State, 'get' | 'range' | 'transact'>, retryPausesMs = RETRY_PAUSES_MS) {
+  constructor(state: State, retryPausesMs = RETRY_PAUSES_MS) {
     this.#state = state;
     this.#retryPausesMs = retryPausesMs;
   }

@@ -23,7 +23,7 @@ import { type RotationState, readRotation, participantsOf, nextStepOf } from './
 
 export interface RotationDeps {
   readonly node: string;
-  readonly state: Pick<State, 'get' | 'range' | 'transact' | 'watch'>;
+  readonly state: State;
   /** Reads from disk which rotation this host takes part in; null if none. */
   readonly recall: () => Promise<RotationProgress | null>;
   /**

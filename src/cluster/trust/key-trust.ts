@@ -25,7 +25,7 @@ export interface KeyTrustDeps {
   /** This host. */
   readonly node: string;
   readonly own: HostKey;
-  readonly cache: Pick<RecordCache, 'list' | 'onChange'>;
+  readonly cache: RecordCache;
 }
 
 /** The values that are derived from the certificate of another host. */

@@ -25,9 +25,9 @@ import { WritePermits } from './write-permits.js';
 import type { ConnectedDeps } from '../../volumes/connected-deps.js';
 
 export interface PopulatorDeps extends ConnectedDeps {
-  readonly service: Pick<LocalVolumeService, 'createFrom'>;
-  readonly operations: Pick<Operations, 'change'>;
-  readonly replicas: Pick<RollbackReplicas, 'prepare' | 'replace' | 'wipe'>;
+  readonly service: LocalVolumeService;
+  readonly operations: Operations;
+  readonly replicas: RollbackReplicas;
   readonly snapshotChanges: SnapshotChanges;
 }
 

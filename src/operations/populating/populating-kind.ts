@@ -18,7 +18,7 @@ import { mayAbandonLater, type Population, type Populator } from './populator.js
 export interface PopulatingKindDeps extends Pick<VolumeDeps, 'node' | 'records'> {
   readonly populator: Populator;
   readonly users: VolumeUsers;
-  readonly operations: Pick<Operations, 'begin' | 'running'>;
+  readonly operations: Operations;
   readonly engine: Pick<DockerClient, 'registerVolume'>;
 }
 

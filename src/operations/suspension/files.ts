@@ -63,9 +63,9 @@ export const EMPTY_RECORD: SuspensionRecord = {
 
 /** Keeps one file for each operation. */
 export class SuspensionFiles {
-  readonly #paths: Pick<HostPaths, 'view' | 'suspensions'>;
+  readonly #paths: HostPaths;
 
-  constructor(paths: Pick<HostPaths, 'view' | 'suspensions'>) {
+  constructor(paths: HostPaths) {
     this.#paths = paths;
   }
 

@@ -40,8 +40,8 @@ export function serveSuspensions(life: Ctx, link: LinkRoutes, suspensions: Suspe
 export interface OperationContainersDeps {
   /** This host. */
   readonly node: string;
-  readonly link: Pick<LinkCalls, 'request'>;
-  readonly records: Pick<VolumeRecords, 'nodeName'>;
+  readonly link: LinkCalls;
+  readonly records: VolumeRecords;
   readonly operations: {
     change(ctx: Ctx, id: string, change: (now: OperationRecord) => OperationRecord): Promise<unknown>;
   };

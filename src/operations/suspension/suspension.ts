@@ -41,8 +41,8 @@ import { reconnect, restoreRestartPolicy, startInOrder } from './starting.js';
 
 export interface SuspensionDeps {
   readonly engine: DockerClient;
-  readonly records: Pick<VolumeRecords, 'fetch'>;
-  readonly events: Pick<OwnEvents, 'note'>;
+  readonly records: VolumeRecords;
+  readonly events: OwnEvents;
   readonly files: SuspensionFiles;
   readonly pins: Pins;
 }

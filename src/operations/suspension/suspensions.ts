@@ -25,10 +25,10 @@ import { type Resumption, type SuspendOptions, Suspension, type SuspensionDeps }
 
 export interface SuspensionsDeps {
   readonly engine: DockerClient;
-  readonly records: Pick<VolumeRecords, 'current' | 'fetch' | 'readableVolume'>;
+  readonly records: VolumeRecords;
   readonly operations: { get(ctx: Ctx, id: string): Promise<OperationRecord> };
-  readonly events: Pick<OwnEvents, 'note'>;
-  readonly paths: Pick<HostPaths, 'view' | 'suspensions'>;
+  readonly events: OwnEvents;
+  readonly paths: HostPaths;
   readonly pins: Pins;
   /** The pause between two checks of a suspension, and so between two attempts to start a container. */
   readonly checkMs?: number;

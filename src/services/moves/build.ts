@@ -13,7 +13,7 @@ import type { Core } from '../core.js';
 export interface StartedMoves extends Moves {
   /** For the runner. */
   readonly kind: OperationKind;
-  readonly leftovers: Pick<MoveLeftovers, 'tidy'>;
+  readonly leftovers: MoveLeftovers;
 }
 
 /** Serves other hosts and watches the records until `life` aborts. */

@@ -14,7 +14,7 @@ declare module '../../admin/contract.js' {
 export interface ReplicationRouteDeps {
   readonly ctx: Ctx;
   readonly requests: PoolRequests;
-  readonly watch: Pick<PoolWatch, 'report'>;
+  readonly watch: PoolWatch;
   /** Returns the name of the pool, from memory; null if the cluster has none. */
   readonly poolName: () => string | null;
 }

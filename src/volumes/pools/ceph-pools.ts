@@ -35,22 +35,10 @@ import { rejectIfUsed } from './pool-usage.js';
 export interface CephPoolsDeps {
   readonly node: string;
   readonly ceph: CephClient;
-  readonly records: Pick<
-    VolumeRecords,
-    | 'cephPools'
-    | 'clusterId'
-    | 'delete'
-    | 'fetch'
-    | 'isOfCluster'
-    | 'nodeName'
-    | 'nodeRecords'
-    | 'trash'
-    | 'usedBy'
-    | 'volumes'
-  >;
-  readonly use: Pick<VolumeUse, 'all'>;
-  readonly liveness: Pick<Liveness, 'isStopped' | 'unavailableMs'>;
-  readonly link: Pick<Link, 'request' | 'serveRequest'>;
+  readonly records: VolumeRecords;
+  readonly use: VolumeUse;
+  readonly liveness: Liveness;
+  readonly link: Link;
 }
 
 export const cephPoolRequestShape = cephPoolShape.extend({

@@ -32,9 +32,9 @@ import { missingPoolError } from './ceph-pools.js';
 export interface ImageImportDeps extends OptionDeps {
   readonly node: string;
   readonly ceph: Ceph;
-  readonly paths: Pick<HostPaths, 'mountpoint'>;
-  readonly work: Pick<VolumeWork, 'locks'>;
-  readonly service: Pick<VolumeService, 'mount' | 'unmount'>;
+  readonly paths: HostPaths;
+  readonly work: VolumeWork;
+  readonly service: VolumeService;
 }
 
 export const imageImportShape = z.strictObject({

@@ -27,9 +27,9 @@ export interface PoolServiceDeps {
   readonly paths: HostPaths;
   readonly mounts: PoolMounts;
   readonly pools: Pools;
-  readonly records: Pick<VolumeRecords, 'nodeName' | 'nodeRecords' | 'trash' | 'volumes'>;
-  readonly link: Pick<Link, 'request' | 'serveRequest'>;
-  readonly cephPools: Pick<CephPools, 'has' | 'isReplicated' | 'list' | 'remove'>;
+  readonly records: VolumeRecords;
+  readonly link: Link;
+  readonly cephPools: CephPools;
 }
 
 const poolFacts = z.object({

@@ -12,8 +12,8 @@ import type { Use, VolumeUse } from './volume-use.js';
 
 export interface AutogrowDeps {
   readonly node: string;
-  readonly records: Pick<VolumeRecords, 'volumes' | 'holder' | 'change'>;
-  readonly use: Pick<VolumeUse, 'of'>;
+  readonly records: VolumeRecords;
+  readonly use: VolumeUse;
 }
 
 const FULL_SHARE = 0.9;

@@ -43,7 +43,7 @@ import { SlowedWriters } from './slowed-writers.js';
 
 export interface BalloonsDeps extends RemoteBalloonsDeps {
   readonly pools: Pools;
-  readonly trash: Pick<Trash, 'reclaim' | 'relieve' | 'pools' | 'bytesOnDiskOf'>;
+  readonly trash: Trash;
 }
 
 interface MountedVolume extends VolumeSpace, Borrower {

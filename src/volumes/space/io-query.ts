@@ -34,7 +34,7 @@ const ioRoute: RequestRoute<string, IoSample | null> = {
 
 interface IoSource {
   readonly node: string;
-  readonly use: Pick<VolumeUse, 'deviceOf'>;
+  readonly use: VolumeUse;
 }
 
 /** Tells all hosts the counters of the volumes that this host has mounted. */

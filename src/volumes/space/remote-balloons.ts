@@ -15,19 +15,10 @@ import { hasTarget, isStoredOn, replicaOf } from '../records/volume.js';
 
 export interface RemoteBalloonsDeps {
   readonly node: string;
-  readonly records: Pick<
-    VolumeRecords,
-    | 'readableTarget'
-    | 'targetsOn'
-    | 'isAttachedElsewhere'
-    | 'holder'
-    | 'volumes'
-    | 'changeTarget'
-    | 'onChange'
-  >;
-  readonly liveness: Pick<Liveness, 'unavailableMs'>;
-  readonly paths: Pick<HostPaths, 'mountpoint'>;
-  readonly fileSystems: Pick<FileSystems, 'measure' | 'resizeBalloon' | 'slowWriters'>;
+  readonly records: VolumeRecords;
+  readonly liveness: Liveness;
+  readonly paths: HostPaths;
+  readonly fileSystems: FileSystems;
 }
 
 const STEP_MS = 5000;

@@ -22,8 +22,8 @@ import type { Balloons } from './balloons.js';
 
 export interface SnapshotSpaceDeps {
   readonly pools: Pools;
-  readonly trash: Pick<Trash, 'hint'>;
-  readonly balloons: Pick<Balloons, 'adjust' | 'claimsFell'>;
+  readonly trash: Trash;
+  readonly balloons: Balloons;
 }
 
 /** What is about to share or copy blocks. */

@@ -16,8 +16,8 @@ import { fullReasonOf, type Use, type VolumeUse } from './volume-use.js';
 
 export interface SpaceReportsDeps {
   readonly node: string;
-  readonly records: Pick<VolumeRecords, 'complete' | 'volumes' | 'nodeRecords' | 'holder' | 'readableTarget'>;
-  readonly use: Pick<VolumeUse, 'of' | 'measureOne'>;
+  readonly records: VolumeRecords;
+  readonly use: VolumeUse;
 }
 
 /** By volume id. */

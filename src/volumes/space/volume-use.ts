@@ -20,10 +20,10 @@ import { activeReplica, isShared, isStoredOn } from '../records/volume.js';
 
 export interface VolumeUseDeps {
   readonly node: string;
-  readonly records: Pick<VolumeRecords, 'volumes'>;
-  readonly counts: Pick<MountCounts, 'total'>;
-  readonly paths: Pick<HostPaths, 'mountpoint'>;
-  readonly fileSystems: Pick<FileSystems, 'measure'>;
+  readonly records: VolumeRecords;
+  readonly counts: MountCounts;
+  readonly paths: HostPaths;
+  readonly fileSystems: FileSystems;
   readonly readPools: () => Promise<Readonly<Record<string, PoolSpace>>>;
   readonly readActivities: () => Promise<ReadonlyMap<string, DeviceActivity>>;
 }

@@ -17,7 +17,7 @@ import type { TrashRecords } from '../records/trash-records.js';
 
 /** Where the reports go, besides shared state. */
 export interface Announcer {
-  readonly events: Pick<OwnEvents, 'note'>;
+  readonly events: OwnEvents;
   /** Calls the URLs that the user has set. Rejects if a later call should be tried. */
   notify(ctx: Ctx, text: string): Promise<void>;
 }
@@ -30,7 +30,7 @@ export function describeEarlyDeletion({ name, host, allocatedBytes, purgedAt, wh
 }
 
 export class EarlyDeletions {
-  readonly #records: Pick<TrashRecords, 'addEarlyDeletion' | 'earlyDeletions'>;
+  readonly #records: TrashRecords;
   readonly #file: string;
   /** What is not delivered yet, by volume ID. */
   readonly #pending = new Map<string, EarlyDeletion>();
@@ -40,7 +40,7 @@ export class EarlyDeletions {
   #target: { readonly ctx: Ctx; readonly announcer: Announcer } | null = null;
 
   /** @param file keeps the reports that are not delivered yet */
-  constructor(records: Pick<TrashRecords, 'addEarlyDeletion' | 'earlyDeletions'>, file: string) {
+  constructor(records: TrashRecords, file: string) {
     this.#records = records;
     this.#file = file;
   }

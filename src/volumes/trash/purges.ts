@@ -45,7 +45,7 @@ export class Purges {
   /** IDs of the volumes whose data this process has purged, until their records are gone. */
   readonly stillRecorded = new Set<string>();
   readonly #deps: PurgesDeps;
-  readonly #earlyDeletions: Pick<EarlyDeletions, 'report'>;
+  readonly #earlyDeletions: EarlyDeletions;
   /** By volume ID: a purge and a restore of the same data never overlap. */
   readonly #locks = new KeyedMutex();
   /**
@@ -54,7 +54,7 @@ export class Purges {
    */
   readonly #undeletable = new Set<string>();
 
-  constructor(deps: PurgesDeps, earlyDeletions: Pick<EarlyDeletions, 'report'>) {
+  constructor(deps: PurgesDeps, earlyDeletions: EarlyDeletions) {
     this.#deps = deps;
     this.#earlyDeletions = earlyDeletions;
   }

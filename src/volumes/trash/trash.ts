@@ -29,7 +29,7 @@ import { Purges, type PurgesDeps } from './purges.js';
 import { deletionOf, Tidying } from './tidying.js';
 
 export interface TrashDeps extends PurgesDeps {
-  readonly paths: Pick<HostPaths, 'view' | 'trashAges' | 'earlyDeletions'>;
+  readonly paths: HostPaths;
   /** TRASH_KEEP. */
   readonly trashKeepMs: number;
   readonly duplicate?: { readonly host: string | null };

@@ -12,8 +12,8 @@ import type { VolumeRecords } from '../records/volume-records.js';
 
 export interface HiddenVolumesDeps {
   readonly node: string;
-  readonly engine: Pick<Engine, 'localVolumes'>;
-  readonly records: Pick<VolumeRecords, 'volumes' | 'nodeName'>;
+  readonly engine: Engine;
+  readonly records: VolumeRecords;
 }
 
 /** Keeps the result of the last search. */

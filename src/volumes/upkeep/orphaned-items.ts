@@ -19,7 +19,6 @@ import type { Engine } from '../../docker/engine.js';
 import { few } from '../../lib/text.js';
 import type { TargetRecord, VolumeRecord } from '../../cluster/state/records.js';
 import { isUnavailable, type Liveness } from '../records/liveness.js';
-import type { TrashRecords } from '../records/trash-records.js';
 import type { VolumeRecords } from '../records/volume-records.js';
 import { storingNode } from '../records/volume.js';
 
@@ -37,18 +36,13 @@ export interface OrphanedItemDeps {
   readonly node: string;
   readonly paths: HostPaths;
   readonly hostPathOf: HostPathOf;
-  readonly roles: Pick<RoleContainers, 'list'>;
-  readonly records: Pick<
-    VolumeRecords,
-    'hasRecordOf' | 'isOfCluster' | 'nodeName' | 'readableTarget' | 'readableVolume' | 'volume' | 'volumes'
-  > & {
-    readonly trash: Pick<TrashRecords, 'get'>;
-  };
-  readonly liveness: Pick<Liveness, 'unavailableMs'>;
-  readonly access: Pick<Access, 'list'>;
+  readonly roles: RoleContainers;
+  readonly records: VolumeRecords;
+  readonly liveness: Liveness;
+  readonly access: Access;
   readonly pools: Pools;
-  readonly targets: Pick<Targets, 'observe'>;
-  readonly engine: Pick<Engine, 'ownContainers' | 'volumeUsers'>;
+  readonly targets: Targets;
+  readonly engine: Engine;
 }
 
 /** Searches the pools, the role containers and the mountpoints of this host. */

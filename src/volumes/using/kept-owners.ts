@@ -16,9 +16,9 @@ import { unlessAborted } from '../../lib/sleep.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 
 export interface KeptOwnersDeps {
-  readonly fileSystems: Pick<FileSystems, 'isEmpty' | 'restoreOwner'>;
-  readonly paths: Pick<HostPaths, 'mountpoint'>;
-  readonly engine: Pick<Engine, 'mountsOf'>;
+  readonly fileSystems: FileSystems;
+  readonly paths: HostPaths;
+  readonly engine: Engine;
 }
 
 interface Mount {

@@ -17,11 +17,11 @@ const INSPECT_MS = 2000;
 
 /** The containers of this host that are stopping. */
 export class StoppingContainers {
-  readonly #engine: Pick<Engine, 'containerState'>;
+  readonly #engine: Engine;
   /** Container ID -> when it got its last signal, by the monotonic clock. */
   readonly #signaledAt = new Map<string, number>();
 
-  constructor(engine: Pick<Engine, 'containerState'>) {
+  constructor(engine: Engine) {
     this.#engine = engine;
   }
 

@@ -19,13 +19,13 @@ import type { VolumeRecord } from '../../cluster/state/records.js';
 import type { StoppingContainers } from './stopping-containers.js';
 
 export interface WritePausesDeps {
-  readonly freezer: Pick<Freezer, 'open'>;
-  readonly fileSystems: Pick<FileSystems, 'observe' | 'isBusy' | 'suspendBalloon'>;
-  readonly access: Pick<Access, 'observe'>;
-  readonly targets: Pick<Targets, 'startKeeper'>;
+  readonly freezer: Freezer;
+  readonly fileSystems: FileSystems;
+  readonly access: Access;
+  readonly targets: Targets;
   readonly isDeviceInUse: IsDeviceInUse;
-  readonly paths: Pick<HostPaths, 'mountpoint'>;
-  readonly stopping: Pick<StoppingContainers, 'anyUses'>;
+  readonly paths: HostPaths;
+  readonly stopping: StoppingContainers;
 }
 
 /** Names one pause. Each attempt of a snapshot has another `id`. */

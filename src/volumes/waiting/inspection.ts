@@ -33,12 +33,12 @@ export interface InspectionFilter {
 
 /** Asks the engine about stopped containers, and remembers which of them need no further inspection. */
 export class Inspection {
-  readonly #engine: Pick<Engine, 'stoppedContainers' | 'containerState'>;
+  readonly #engine: Engine;
   /** IDs of stopped containers that need no other container. That never changes. */
   #independent = new Set<string>();
   #last: ReadonlyMap<string, ContainerState> = new Map();
 
-  constructor(engine: Pick<Engine, 'stoppedContainers' | 'containerState'>) {
+  constructor(engine: Engine) {
     this.#engine = engine;
   }
 

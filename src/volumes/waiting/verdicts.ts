@@ -39,7 +39,7 @@ export interface FailedStart {
 export interface Evidence {
   readonly node: string;
   readonly records: Pick<KnownVolumes, 'complete' | 'holder' | 'readableAttachment' | 'nodeName'>;
-  readonly liveness: Pick<Liveness, 'unavailableMs'>;
+  readonly liveness: Liveness;
   /** By name. */
   readonly volumes: ReadonlyMap<string, VolumeRecord>;
   /** By ID, and by each name with which another container refers to it. */

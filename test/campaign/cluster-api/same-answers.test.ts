@@ -9,6 +9,7 @@ import { connect, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { stub } from '../../support/stub.js';
 import { serveClusterApi } from '../../../src/cluster/docker-api/server.js';
 import type { EngineHost, EngineHosts } from '../../../src/cluster/engines/engines.js';
 import { createLog } from '../../../src/log.js';
@@ -61,7 +62,7 @@ beforeAll(async () => {
     {
       engines,
       socketPath,
-      inventory: { read: () => Promise.resolve(null) },
+      inventory: stub({ read: () => Promise.resolve(null) }),
       nodes: () => engineHosts.map(({ node }) => node),
       state: createMemoryState(),
       unavailableMs: () => 0,

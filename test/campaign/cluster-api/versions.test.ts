@@ -16,6 +16,7 @@ import { createLog } from '../../../src/log.js';
 import { execOk, waitFor } from '../../support/exec.js';
 import { type LabHost, startLabHost } from '../../support/lab.js';
 import { repository } from '../../support/lab-seed.js';
+import { stub } from '../../support/stub.js';
 
 const directory = mkdtempSync(join(tmpdir(), 'versions-'));
 const socketPath = join(directory, 'docker.sock');
@@ -51,7 +52,7 @@ beforeAll(async () => {
       // The cast: the server only lists the hosts and connects to them.
       engines: engines as never,
       socketPath,
-      inventory: { read: () => Promise.resolve(null) },
+      inventory: stub({ read: () => Promise.resolve(null) }),
       nodes: () => engineHosts.map(({ node }) => node),
       state: createMemoryState(),
       unavailableMs: () => 0,

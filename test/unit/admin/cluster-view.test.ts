@@ -8,6 +8,7 @@ import { records } from '../../../src/cluster/state/records.js';
 import type { Entry, State } from '../../../src/cluster/state/state.js';
 import { createBudget } from '../../../src/cluster/state/budget.js';
 import { EtcdError } from '../../../src/cluster/state/etcd-error.js';
+import { stub } from '../../support/stub.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 const etcd = { own: true, endpoints: ['https://127.0.0.1:23790'] };
@@ -49,14 +50,14 @@ function view(shared: readonly Entry[] | null, more: Partial<ClusterViewDeps> = 
   return createClusterView(
     {
       node: 'n1',
-      state: {
+      state: stub({
         range: (_ctx, prefix) =>
           shared === null
             ? Promise.reject(new AppError('unavailable', 'etcd at x cannot be reached'))
             : Promise.resolve({ entries: shared.filter(({ key }) => key.startsWith(prefix)), revision: 1 }),
-      },
-      cache: { get: () => null, list: () => [] },
-      liveness: { unavailableMs: () => 0 },
+      }),
+      cache: stub({ get: () => null, list: () => [] }),
+      liveness: stub({ unavailableMs: () => 0 }),
       etcd,
       formation: null,
       ...more,
@@ -76,7 +77,7 @@ describe('the cluster', () => {
   });
 
   it('is read from the cache while etcd does not answer, and includes the reason', async () => {
-    const remembering = view(null, { cache: { get: () => clusterEntry, list: () => [] } });
+    const remembering = view(null, { cache: stub({ get: () => clusterEntry, list: () => [] }) });
     expect(await remembering.cluster(ctx)).toMatchObject({
       id: 'c1',
       etcd: { usable: false, problem: 'etcd at x cannot be reached', answerMs: null },
@@ -95,7 +96,7 @@ describe('the cluster', () => {
   it('has no error message about etcd on a host without etcd', async () => {
     const alone = { none: true, own: false, endpoints: [] };
     const slow = () => Promise.reject(new AppError('deadline_exceeded', 'a call was not finished'));
-    expect(await view(null, { etcd: alone, state: { range: slow } }).cluster(ctx)).toMatchObject({
+    expect(await view(null, { etcd: alone, state: stub({ range: slow }) }).cluster(ctx)).toMatchObject({
       etcd: { ...alone, usable: false, problem: 'a call was not finished' },
     });
     expect(await view([clusterEntry], { etcd: alone }).cluster(ctx)).toMatchObject({
@@ -124,7 +125,7 @@ describe('the cluster', () => {
           reject(error);
         });
       });
-    const silent = view([], { state: { range } }, 20);
+    const silent = view([], { state: stub({ range }) }, 20);
     expect(await silent.cluster(ctx)).toMatchObject({ etcd: { usable: false, problem } });
     expect(await silent.nodes(ctx)).toEqual({ nodes: [], problem });
   });
@@ -134,7 +135,9 @@ describe('the nodes', () => {
   const shared = [nodeEntry('n2', 'b'), nodeEntry('n1', 'a'), aliveEntry('n1')];
 
   it('have the state "alive" with a heartbeat and "unavailable" without one, and are sorted by name', async () => {
-    const { nodes, problem } = await view(shared, { liveness: { unavailableMs: () => 61_900 } }).nodes(ctx);
+    const { nodes, problem } = await view(shared, { liveness: stub({ unavailableMs: () => 61_900 }) }).nodes(
+      ctx,
+    );
     expect(problem).toBeNull();
     const facts = {
       address: '10.0.0.1',
@@ -162,7 +165,7 @@ describe('the nodes', () => {
   });
 
   it('come from the cache while etcd does not answer, with an unknown state', async () => {
-    const remembering = view(null, { cache: { get: () => null, list: () => [nodeEntry('n1', 'a')] } });
+    const remembering = view(null, { cache: stub({ get: () => null, list: () => [nodeEntry('n1', 'a')] }) });
     expect(await remembering.nodes(ctx)).toMatchObject({
       nodes: [{ id: 'n1', self: true, hostname: 'a', state: 'unknown', unavailableSeconds: null }],
       problem: 'etcd at x cannot be reached',
@@ -181,7 +184,9 @@ describe('the nodes', () => {
       { id: 'n2', drained: false },
     ];
     expect((await view(all).nodes(ctx)).nodes).toMatchObject(expected);
-    expect((await view(null, { cache: { get: () => null, list } }).nodes(ctx)).nodes).toMatchObject(expected);
+    expect((await view(null, { cache: stub({ get: () => null, list }) }).nodes(ctx)).nodes).toMatchObject(
+      expected,
+    );
   });
 
   it('name a copy of a node', async () => {

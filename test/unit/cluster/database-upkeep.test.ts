@@ -3,6 +3,7 @@ import { DatabaseUpkeep } from '../../../src/cluster/database-upkeep.js';
 import { AppError } from '../../../src/errors.js';
 import { createLog } from '../../../src/log.js';
 import { viewCluster, viewMember, viewStatus } from '../../fakes/member-view.js';
+import { stub } from '../../support/stub.js';
 
 const MIB = 2 ** 20;
 const ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
@@ -36,7 +37,7 @@ function world({ quotaMib = 100 } = {}) {
     graceMs: 60_000,
     now: () => state.now,
     isMine: () => Promise.resolve(state.mine),
-    members: {
+    members: stub({
       status: (_ctx, url) => {
         const { bytes, inUse } = of(url);
         return Promise.resolve(viewStatus(new URL(url).hostname, bytes, inUse));
@@ -65,7 +66,7 @@ function world({ quotaMib = 100 } = {}) {
       },
       count: (_ctx, prefix) =>
         Promise.resolve(prefix === '' || prefix === '/openebs/' ? 7 : prefix.includes('events') ? 5 : 0),
-    },
+    }),
   });
   const observe = () =>
     viewCluster(

@@ -22,6 +22,7 @@ import { newAttachmentRecord } from '../../../src/volumes/records/volume.js';
 import { createFakeDataPlane, type FakeDataPlane } from '../../fakes/data-plane.js';
 import { createMemoryState } from '../../fakes/memory-state.js';
 import { readyVolumeWith } from '../../fakes/volume.js';
+import { stub } from '../../support/stub.js';
 
 const stopping = new AbortController();
 const ctx: Ctx = { log: createLog('silent'), signal: stopping.signal, requestId: 'test' };
@@ -215,7 +216,7 @@ function begin(node: string, names: string[]): Host {
     state,
     paths,
     pools: createPools(sharedPlane.pools),
-    roles: rolesOf(node, names),
+    roles: stub(rolesOf(node, names)),
     restart,
     ...quick,
   });
@@ -397,7 +398,7 @@ async function finish(paths: HostPaths, node: string, names: string[]): Promise<
   const removePins = () => Promise.resolve(void pins.pop());
   const end = applyTransition(mortal, {
     paths,
-    roles: rolesOf(node, names),
+    roles: stub(rolesOf(node, names)),
     removePins,
     keepCluster,
     disable,

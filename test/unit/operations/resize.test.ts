@@ -9,6 +9,7 @@ import type { VolumeDeps } from '../../../src/volumes/deps.js';
 import { withActiveReplica } from '../../../src/volumes/records/volume.js';
 import { createMemoryState } from '../../fakes/memory-state.js';
 import { createVolumeHost, ctx, type VolumeHost, type VolumeProcess } from '../../fakes/volume-host.js';
+import { stub } from '../../support/stub.js';
 
 const GIB = 2 ** 30;
 
@@ -38,7 +39,7 @@ beforeEach(async () => {
     const followGrowth = (name: string) => {
       one.upkeep.followGrowth(name);
     };
-    return [resizeKind({ ...deps, upkeep: { followGrowth } })];
+    return [resizeKind({ ...deps, upkeep: stub({ followGrowth }) })];
   };
   hosts.two.kinds = (deps) => {
     depsOfTwo = deps;

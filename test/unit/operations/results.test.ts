@@ -6,6 +6,7 @@ import type { State } from '../../../src/cluster/state/state.js';
 import { ResultExpiry } from '../../../src/operations/results.js';
 import { createMemoryState } from '../../fakes/memory-state.js';
 import { ctx } from '../../fakes/volume-host.js';
+import { stub } from '../../support/stub.js';
 
 let state: State;
 let expiry: ResultExpiry;
@@ -64,7 +65,7 @@ it('keeps at most 1000, the newest', async () => {
 
 it('reads the results once in ten minutes, however many operations end', async () => {
   const range = vi.fn(state.range.bind(state));
-  expiry = new ResultExpiry({ range, transact: state.transact.bind(state) });
+  expiry = new ResultExpiry(stub({ range, transact: state.transact.bind(state) }));
   for (const minutes of [0, 1, 9, 11]) await sweepAt(minutes / 60);
   expect(range).toHaveBeenCalledTimes(2);
 });

@@ -10,6 +10,7 @@ import { newTargetRecord } from '../../../src/volumes/requests/creation.js';
 import { findOrphanedItems } from '../../../src/volumes/upkeep/orphaned-items.js';
 import { type Node, VolumeCluster } from '../../fakes/volume-cluster.js';
 import { ctx } from '../../fakes/volume-host.js';
+import { stub } from '../../support/stub.js';
 
 let cluster: VolumeCluster;
 let volume: VolumeRecord;
@@ -53,7 +54,7 @@ async function checkAll(): Promise<void> {
 function orphanedOn(node: Node) {
   const { deps } = cluster.plugin(node);
   const engine = { ...deps.engine, ownContainers: () => Promise.resolve(new Map()) };
-  return findOrphanedItems(ctx, { ...deps, engine, roles: { list: () => Promise.resolve([]) } });
+  return findOrphanedItems(ctx, { ...deps, engine, roles: stub({ list: () => Promise.resolve([]) }) });
 }
 
 /** What a host has of the volume. */

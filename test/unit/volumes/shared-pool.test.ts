@@ -7,6 +7,7 @@ import type { Use } from '../../../src/volumes/space/volume-use.js';
 import { FakeSharedPool, SHARED_POOL } from '../../fakes/shared-pool.js';
 import { type Node, VolumeCluster } from '../../fakes/volume-cluster.js';
 import { ctx } from '../../fakes/volume-host.js';
+import { stub } from '../../support/stub.js';
 
 const GIB = 2 ** 30;
 const POLLING = { timeout: 20_000, interval: 10 };
@@ -180,7 +181,7 @@ it('is grown by its user for autogrow', async () => {
   await mount('two');
   await cluster.on('two', ({ deps }) => {
     const use = { of: () => fullVolume };
-    return new Autogrow({ node: 'two', records: deps.records, use }).check(ctx);
+    return new Autogrow({ node: 'two', records: deps.records, use: stub(use) }).check(ctx);
   });
   await check('two');
   expect(sizes()).toEqual([1.5, 1.5]);

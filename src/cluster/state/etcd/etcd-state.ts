@@ -19,7 +19,7 @@ export interface EtcdStateOptions extends EtcdOptions {
 
 /** Shared state in etcd, with access to the members of that etcd. */
 export interface EtcdState extends State {
-  readonly members: Pick<EtcdMembers, keyof EtcdMembers>;
+  readonly members: EtcdMembers;
   /**
    * Lists the entries below a prefix, except those below another one, as they were at one moment. Unlike
    * `range`, it has no limit for their size, because it reads them in pages.

@@ -16,7 +16,7 @@ import type { PoolObservation, ObservedMember } from '../observation.js';
 export interface ChangeDeps extends Core {
   readonly pool: ReplicatedPool;
   readonly call: CallHost;
-  readonly tools: Pick<CephTools, 'newKey'>;
+  readonly tools: CephTools;
   readonly ownFile: () => Promise<MemberFile | null>;
   /** Returns the milliseconds since 1970 on a host. */
   readonly readClock: (ctx: Ctx, node: string) => Promise<number>;

@@ -12,7 +12,7 @@ import { type DaemonEntry, type MemberFile, memberPath } from './member-file.js'
 
 /** What the containers need to know besides the member's file. */
 export interface Surroundings {
-  readonly paths: Pick<HostPaths, 'state'>;
+  readonly paths: HostPaths;
   readonly cluster: string;
   /** The addresses of all hosts that may use the pool. */
   readonly clients: readonly string[];

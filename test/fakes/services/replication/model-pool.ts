@@ -126,7 +126,7 @@ export class ModelPool {
       },
     }),
     events: stub({ note: () => undefined }),
-    tools: { newKey: () => Promise.resolve(SECRET) },
+    tools: stub({ newKey: () => Promise.resolve(SECRET) }),
     readClock: () => Promise.resolve(Date.now()),
     measureDisk: () => Promise.resolve(6000),
     pollMs: 0,

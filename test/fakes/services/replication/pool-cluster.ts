@@ -106,7 +106,7 @@ export class PoolCluster extends UndoCluster {
         ownFile,
         records,
         cephPools: this.#cephPools(),
-        tools: { newKey: () => Promise.resolve(SECRET) },
+        tools: stub({ newKey: () => Promise.resolve(SECRET) }),
         readClock: (_ctx, node) => Promise.resolve(Date.now() + (this.ceph.host(node).clockAheadMs ?? 0)),
         measureDisk: () => Promise.resolve(6000),
         pollMs: 1,

@@ -67,8 +67,8 @@ class Cluster {
       this.isFull ? Promise.reject(new AppError('no_space', 'etcd is full')) : state.transact(...args);
     return new Notifier(ctx, {
       node,
-      notifications: new Notifications({ get: state.get.bind(state), range, transact }, []),
-      cache: { list: () => [...this.#cached] },
+      notifications: new Notifications(stub({ get: state.get.bind(state), range, transact }), []),
+      cache: stub({ list: () => [...this.#cached] }),
       link: stub<NotifierDeps['link']>(link as object),
       canSend: (other) => this.running.has(other) && !this.withoutEtcd.has(other),
       observe: (scope) =>

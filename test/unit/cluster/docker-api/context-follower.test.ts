@@ -11,6 +11,7 @@ import type { PathKind } from '../../../../src/docker/host-files.js';
 import { readTar, type TarFile, type TarLink, writeTar } from '../../../../src/docker/tar.js';
 import { attempt } from '../../../../src/lib/attempt.js';
 import { createLog } from '../../../../src/log.js';
+import { stub } from '../../../support/stub.js';
 
 /** As the engine does it: with archives. */
 const files = {
@@ -32,7 +33,7 @@ it('the contexts follow the hosts that join, leave and return', async () => {
   const list = join(config, 'folders');
   writeFileSync(list, `/removed\n${config}\n`);
   const ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
-  const follow = createContextFollower(ctx, { files, list, sockets: '/run/openebs' });
+  const follow = createContextFollower(ctx, { files: stub(files), list, sockets: '/run/openebs' });
   const known = () =>
     ['one', 'two', 'openebs'].filter((context) =>
       attempt(() => engineEndpoint({ config, context }, {}))?.includes('/run/openebs/'),
@@ -55,7 +56,7 @@ it('does not write over a context whose format it does not know', async () => {
   writeFileSync(list, config);
   const ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
   const warn = vi.spyOn(ctx.log, 'warn');
-  createContextFollower(ctx, { files, list, sockets: '/run/openebs' })(['one']);
+  createContextFollower(ctx, { files: stub(files), list, sockets: '/run/openebs' })(['one']);
   await expect.poll(() => warn).toHaveBeenCalledOnce();
   expect(readFileSync(file, 'utf8')).toBe('name: one');
 });

@@ -6,6 +6,7 @@ import { sendEvents } from '../../../../src/cluster/docker-api/events.js';
 import { findMembers } from '../../../../src/cluster/docker-api/project-members.js';
 import { parseRequest } from '../../../../src/cluster/docker-api/request.js';
 import { type EngineCluster, startEngineCluster } from '../../../fakes/engine-cluster.js';
+import { stub } from '../../../support/stub.js';
 
 let cluster: EngineCluster;
 
@@ -53,6 +54,6 @@ it('an event names the real host, whatever the labels say', async () => {
     // The cast: the code under test uses only these members.
   } as unknown as ServerResponse;
   const request = parseRequest('GET /events?until=1 HTTP/1.1');
-  await sendEvents(cluster.ctx, { proxy, lookup: cluster.lookup }, request, response);
+  await sendEvents(cluster.ctx, { proxy: stub(proxy), lookup: cluster.lookup }, request, response);
   expect(JSON.parse(sent)).toMatchObject({ Actor: { Attributes: { ...Attributes, 'openebs.host': 'one' } } });
 });

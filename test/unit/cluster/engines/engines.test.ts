@@ -32,6 +32,7 @@ import { type PeerRecord, records } from '../../../../src/cluster/state/records.
 import { freePort } from '../../../support/free-ports.js';
 import { peerAt, startAuthorityLink } from '../../../support/link.js';
 import { OPEN_MS, serveEngine } from '../../../../src/cluster/engines/own-engine.js';
+import { stub } from '../../../support/stub.js';
 
 const directory = mkdtempSync(join(tmpdir(), 'engines-'));
 const sockets = join(directory, 'hosts');
@@ -94,7 +95,7 @@ beforeAll(async () => {
     node: 'n1',
     hostname: 'one',
     engineSocket,
-    cache,
+    cache: stub(cache),
     link,
     unavailableMs: () => unavailableMs,
   });

@@ -11,6 +11,7 @@ import { records } from '../../../../src/cluster/state/records.js';
 import type { State } from '../../../../src/cluster/state/state.js';
 import { createMemoryState } from '../../../fakes/memory-state.js';
 import { eventually } from '../../../support/eventually.js';
+import { stub } from '../../../support/stub.js';
 
 const log = createLog('silent');
 const ctx: Ctx = { log, signal: new AbortController().signal, requestId: 'test' };
@@ -43,7 +44,7 @@ function start(duplicate: { host: string | null } = { host: null }): InventoryRe
     duplicate,
     log,
     pauseMs: 1,
-    engine: {
+    engine: stub({
       userContainers: () => {
         calls += 1;
         return containers
@@ -57,13 +58,13 @@ function start(duplicate: { host: string | null } = { host: null }): InventoryRe
             ['a'.repeat(64), { directory: '/2' }],
           ]),
         ),
-    },
-    stream: {
+    }),
+    stream: stub({
       subscribe(listener) {
         listeners.push(listener);
         return { close: () => undefined };
       },
-    },
+    }),
   });
   reporters.push(reporter);
   return reporter;

@@ -30,6 +30,7 @@ import type { ChangeListener } from '../../../../src/cluster/state/record-cache.
 import { records } from '../../../../src/cluster/state/records.js';
 import { freePort } from '../../../support/free-ports.js';
 import { peerAt } from '../../../support/link.js';
+import { stub } from '../../../support/stub.js';
 
 /** Hosts that trust each other. Node `n1` has the name `host-n1`. */
 interface Hosts {
@@ -98,7 +99,7 @@ function withKeys(): HostsWithKeys {
       );
       announce(id);
     },
-    trustOf: (node, own) => new KeyTrust({ node, own, cache }),
+    trustOf: (node, own) => new KeyTrust({ node, own, cache: stub(cache) }),
     async add(node, port) {
       const own = hostKeys.get(node) ?? (await createHostKey());
       hostKeys.set(node, own);
@@ -508,7 +509,8 @@ describe("with the user's etcd", () => {
   it('a host has an address only if TARGET_ADDRESS is one that others can reach, and publishes no secret', async () => {
     const cache = { list: () => [], onChange: () => undefined };
     const recordWith = async (settings: Record<string, string>) =>
-      (await openLink(ctx, { node: 'n1', config: parseConfig(settings), cache, cluster: null })).linkRecord;
+      (await openLink(ctx, { node: 'n1', config: parseConfig(settings), cache: stub(cache), cluster: null }))
+        .linkRecord;
     const external = { ETCD_ENDPOINTS: 'http://10.0.0.9:2379' };
     expect(await recordWith({ ...external, TARGET_ADDRESS: '10.0.0.1' })).toEqual({
       address: { host: '10.0.0.1', port: 23_792 },

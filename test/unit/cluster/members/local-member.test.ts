@@ -99,7 +99,7 @@ function host(): LocalMember {
     }),
     sharesEngine: false,
     hostname: () => Promise.resolve('two'),
-    member: {
+    member: stub({
       run: (_ctx, { member: id = '', initialCluster = 'alone' }) => {
         runs.push(`${id} ${initialCluster}`);
         createData();
@@ -110,7 +110,7 @@ function host(): LocalMember {
         stops += 1;
         await archiveMemberData(paths);
       },
-    },
+    }),
     isLeaving: () => leaving,
   });
 }
@@ -371,10 +371,10 @@ describe('a change to another cluster, with a process that dies at each fail poi
   async function carryOut(log: string[]): Promise<void> {
     await applyTransition(ctx, {
       paths,
-      roles: {
+      roles: stub({
         list: () => Promise.resolve([]),
         remove: (_ctx, name) => Promise.resolve(void log.push(`remove ${name}`)),
-      },
+      }),
       removePins: () => Promise.reject(new Error('only a teardown removes the pins')),
       keepCluster: (cluster) => Promise.resolve(void log.push(`cluster ${cluster}`)),
       disable: () => Promise.reject(new Error('only a teardown disables the plugin')),

@@ -11,6 +11,7 @@ import { keys } from '../../../../src/cluster/state/keys.js';
 import type { State } from '../../../../src/cluster/state/state.js';
 import { viewCluster, viewMember } from '../../../fakes/member-view.js';
 import { createMemoryState } from '../../../fakes/memory-state.js';
+import { stub } from '../../../support/stub.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 const states: State[] = [];
@@ -51,18 +52,18 @@ function world(names: readonly string[]) {
   const hostOf = (id: string): MemberRestart =>
     new MemberRestart({
       lock: createRestartLock(id, state),
-      members: {
+      members: stub({
         list: () => Promise.resolve(list()),
         moveLeader(_ctx, url, to) {
           now.calls.push(`${new URL(url).hostname} hands over to ${to}`);
           now.leader = to;
           return Promise.resolve();
         },
-      },
-      observation: { observe: () => Promise.resolve(observe()) },
-      local: { memberId: id },
+      }),
+      observation: stub({ observe: () => Promise.resolve(observe()) }),
+      local: stub({ memberId: id }),
       hostname: () => Promise.resolve(`host-${id}`),
-      member: {
+      member: stub({
         get isDue() {
           return now.due.has(id);
         },
@@ -78,7 +79,7 @@ function world(names: readonly string[]) {
           // The member serves at once, but follows the leader only a moment later.
           void sleep(5).then(() => now.down.delete(id));
         },
-      },
+      }),
       pollMs: 1,
     });
   const hosts = new Map(names.map((id) => [id, hostOf(id)]));

@@ -11,6 +11,7 @@ import { findOrphanedItems } from '../../../../src/volumes/upkeep/orphaned-items
 import { MoveCluster } from '../../../fakes/services/moves/move-cluster.js';
 import type { Node } from '../../../fakes/services/snapshots/snapshot-cluster.js';
 import { ctx } from '../../../fakes/volume-host.js';
+import { stub } from '../../../support/stub.js';
 
 const POLLING = { timeout: 20_000, interval: 5 };
 const MOVED = ['two: data', 'two: target'];
@@ -217,7 +218,7 @@ it('keeps the old data while the new host is unavailable, and reports it when th
   const { deps } = cluster.plugin('one');
   const engine = { ...deps.engine, ownContainers: () => Promise.resolve(new Map()) };
   const report = () =>
-    findOrphanedItems(ctx, { ...deps, engine, roles: { list: () => Promise.resolve([]) } });
+    findOrphanedItems(ctx, { ...deps, engine, roles: stub({ list: () => Promise.resolve([]) }) });
   await cluster.tidy('one');
   expect(cluster.partsOf(id)).toEqual(['one: marked', ...MOVED]);
   expect(await report()).toEqual([]);

@@ -11,6 +11,7 @@ import { SHARED_POOL } from '../../../fakes/shared-pool.js';
 import { type Node, NODES } from '../../../fakes/services/snapshots/snapshot-cluster.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { snapshotFields } from '../../../../src/services/snapshots/volume-fields.js';
+import { stub } from '../../../support/stub.js';
 
 const POLLING = { timeout: 10_000, interval: 5 };
 const INTO = { node: undefined, pool: SHARED_POOL };
@@ -60,7 +61,7 @@ function relieve(node: Node): Promise<string[]> {
 function orphansOn(node: Node): Promise<unknown[]> {
   const { deps } = cluster.plugin(node);
   const engine = { ...deps.engine, ownContainers: () => Promise.resolve(new Map()) };
-  return findOrphanedItems(ctx, { ...deps, engine, roles: { list: () => Promise.resolve([]) } });
+  return findOrphanedItems(ctx, { ...deps, engine, roles: stub({ list: () => Promise.resolve([]) }) });
 }
 
 const POINTS: readonly FailPoint[] = [

@@ -57,7 +57,10 @@ class Host {
       cephPools: stub<CephPoolsDeps['records']['cephPools']>({ all: () => [RECORD] }),
     });
     const use = { all: () => [stub<Use>({ volume: 'db', pool: this.finds.stalledIn, stalledMs: 60_000 })] };
-    this.pools = new CephPools(ctx, stub<CephPoolsDeps>({ node, link, records, use, ceph: this.#client() }));
+    this.pools = new CephPools(
+      ctx,
+      stub<CephPoolsDeps>({ node, link, records, use: stub(use), ceph: this.#client() }),
+    );
   }
 
   #client(): CephClient {

@@ -50,7 +50,7 @@ function remove(force: boolean): Promise<string> {
       ...deps,
       ceph: stub<CephClient>({ start: () => Promise.resolve(), ask: late, run: late }),
       link: stub<Link>({ serveRequest: () => undefined, request: () => Promise.resolve(health as never) }),
-      use: { all: () => [] },
+      use: stub({ all: () => [] }),
     }).remove(ctx, SHARED_POOL, force),
   );
 }

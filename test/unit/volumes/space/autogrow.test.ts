@@ -6,6 +6,7 @@ import { Autogrow, nextSize } from '../../../../src/volumes/space/autogrow.js';
 import type { Use } from '../../../../src/volumes/space/volume-use.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { defaultOptions, readyVolume } from '../../../fakes/volume.js';
+import { stub } from '../../../support/stub.js';
 
 const [MIB, GIB] = [2 ** 20, 2 ** 30];
 const volume: VolumeRecord = { ...readyVolume, autogrowBytes: 100 * GIB };
@@ -44,15 +45,15 @@ it('the host that has the volume mounted asks for the size, and after a refusal 
   let [record, holder] = [volume, 'node-a'];
   const autogrow = new Autogrow({
     node: 'node-b',
-    use: { of: () => full },
-    records: {
+    use: stub({ of: () => full }),
+    records: stub({
       volumes: () => [record],
       holder: () => holder,
       change(_ctx, _volume, change) {
         record = change(record);
         return Promise.resolve();
       },
-    },
+    }),
   });
   const wantedAfterCheck = () => autogrow.check(ctx).then(() => record.wantedBytes / GIB);
   expect(await wantedAfterCheck()).toBe(1);

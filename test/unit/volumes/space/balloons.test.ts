@@ -109,9 +109,9 @@ function disk(): PoolDisk {
 function start(node: string): Balloons {
   const balloons = new Balloons({
     node,
-    liveness: { unavailableMs: () => unavailableMs },
-    paths: { mountpoint: (id) => id },
-    trash: {
+    liveness: stub({ unavailableMs: () => unavailableMs }),
+    paths: stub({ mountpoint: (id) => id }),
+    trash: stub({
       pools: () => new Set(trash.length > 0 ? ['default'] : []),
       bytesOnDiskOf: () => Promise.resolve(trashBytes()),
       async reclaim(_ctx, _pool, demand) {
@@ -127,7 +127,7 @@ function start(node: string): Balloons {
         relieved.add(pool);
         return Promise.resolve(false);
       },
-    },
+    }),
     pools: stub<Pools>({
       of: () =>
         stub<Pool>({
@@ -139,7 +139,7 @@ function start(node: string): Balloons {
           },
         }),
     }),
-    records: {
+    records: stub({
       volumes: () => [...volumes.keys()].map(recordOf),
       readableTarget: targetOf,
       targetsOn: (on) => (on === 'host' ? [...volumes.keys()].map(targetOf) : []),
@@ -151,8 +151,8 @@ function start(node: string): Balloons {
         return Promise.resolve();
       },
       onChange: () => undefined,
-    },
-    fileSystems: {
+    }),
+    fileSystems: stub({
       measure: (mounts) =>
         Promise.resolve(
           mounts.map(({ mountpoint }) => {
@@ -188,7 +188,7 @@ function start(node: string): Balloons {
         volume.lost += taken;
         volume.balloon = bytes;
       },
-    },
+    }),
   });
   return balloons;
 }

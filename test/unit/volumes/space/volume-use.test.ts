@@ -9,6 +9,7 @@ import {
   VolumeUse,
 } from '../../../../src/volumes/space/volume-use.js';
 import { readyVolumeWith } from '../../../fakes/volume.js';
+import { stub } from '../../../support/stub.js';
 
 const MIB = 2 ** 20;
 let space: Measured;
@@ -37,15 +38,15 @@ beforeEach(() => {
   }));
   use = new VolumeUse({
     node: 'here',
-    records: { volumes: () => volumes },
-    counts: { total: (id) => (id === 'db' ? 1 : 0) },
-    paths: { mountpoint: (id) => id },
-    fileSystems: {
+    records: stub({ volumes: () => volumes }),
+    counts: stub({ total: (id) => (id === 'db' ? 1 : 0) }),
+    paths: stub({ mountpoint: (id) => id }),
+    fileSystems: stub({
       measure(mounts) {
         measured += mounts.length;
         return Promise.resolve(mounts.map(() => space));
       },
-    },
+    }),
     readPools: () => Promise.resolve({ default: { sizeBytes: 10 * 1024 * MIB, freeBytes: poolFree } }),
     readActivities: () => Promise.resolve(new Map([['loop1', activity]])),
   });

@@ -18,6 +18,7 @@ import { DISK_BYTES } from '../../../fakes/pool.js';
 import { engineWith } from '../../../fakes/volume-deps.js';
 import { createVolumeHost, ctx, type VolumeHost, type VolumeProcess } from '../../../fakes/volume-host.js';
 import { eventually } from '../../../support/eventually.js';
+import { stub } from '../../../support/stub.js';
 
 const MIB = 2 ** 20;
 const GIB = 2 ** 30;
@@ -597,7 +598,7 @@ describe('a purge before its time', () => {
 
   function listen(): void {
     home.trash.earlyDeletions.start(ctx, {
-      events: { note: (event) => void events.push(event) },
+      events: stub({ note: (event) => void events.push(event) }),
       notify: (_ctx, text) => Promise.resolve(void notices.push(text)),
     });
   }

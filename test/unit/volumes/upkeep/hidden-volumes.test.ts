@@ -4,6 +4,7 @@ import type { Ctx } from '../../../../src/context.js';
 import { createLog } from '../../../../src/log.js';
 import type { VolumeRecord } from '../../../../src/cluster/state/records.js';
 import { HiddenVolumes } from '../../../../src/volumes/upkeep/hidden-volumes.js';
+import { stub } from '../../../support/stub.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 
@@ -11,14 +12,14 @@ it('reports a volume as long as a local volume of Docker has its name', async ()
   let local = ['other', 'my.db'];
   const hidden = new HiddenVolumes({
     node: 'n3',
-    engine: {
+    engine: stub({
       localVolumes: () =>
         Promise.resolve(new Map(local.map((name) => [name, { directory: `/docker/${name}` }]))),
-    },
-    records: {
+    }),
+    records: stub({
       volumes: () => [{ name: 'my.db' } as VolumeRecord, { name: 'web' } as VolumeRecord],
       nodeName: () => 'h3 (n3)',
-    },
+    }),
   });
   await hidden.find(ctx);
   expect(hidden.summary()).toMatch(/\(my\.db\)/);

@@ -44,38 +44,38 @@ function startPools() {
 
 const look = (containers: string[], isAlive = false, { here = [], elsewhere = [] }: Use = {}) =>
   findOrphanedItems(ctx, {
-    access: { list: () => Promise.resolve([...here]) },
+    access: stub({ list: () => Promise.resolve([...here]) }),
     pools: startPools(),
-    targets: {
+    targets: stub({
       observe: (_ctx, { volumeId: id }) =>
         Promise.resolve(
           stub<TargetObservation>({
             status: stub<RoleStatus>({ initiators: elsewhere.includes(id) ? ['iqn.other'] : [] }),
           }),
         ),
-    },
-    engine: {
+    }),
+    engine: stub({
       ownContainers: () =>
         Promise.resolve(new Map([['openebs-target-vlost00000', { volume: 'lost', runs: true }]])),
       volumeUsers: (_ctx, volume) => Promise.resolve(volume === 'lost' && here.length > 0 ? ['web'] : []),
-    },
+    }),
     paths: createHostPaths(root, join(root, 'mnt')),
     hostPathOf: (directory) => directory.replace(root, '/docker'),
-    roles: { list: () => Promise.resolve(containers) },
+    roles: stub({ list: () => Promise.resolve(containers) }),
     node: 'NOW',
 
-    records: {
+    records: stub({
       hasRecordOf: (id) => id.startsWith('vknown'),
       isOfCluster: () => true,
-      trash: { get: () => null },
+      trash: stub({ get: () => null }),
       nodeName: (id) => id,
       volume: () => null,
       volumes: () => [],
       readableVolume: () => null,
       readableTarget: (id) =>
         id === 'vknown1111' ? ({ volume: 'db', node: 'FORMER' } as TargetRecord) : null,
-    },
-    liveness: { unavailableMs: () => (isAlive ? 0 : 1) },
+    }),
+    liveness: stub({ unavailableMs: () => (isAlive ? 0 : 1) }),
   });
 
 it('reports data and containers without a record, with a remedy', async () => {

@@ -10,6 +10,7 @@ import { createLog } from '../../../../src/log.js';
 import type { VolumeRecord } from '../../../../src/cluster/state/records.js';
 import { KeptOwners } from '../../../../src/volumes/using/kept-owners.js';
 import { readyVolume } from '../../../fakes/volume.js';
+import { stub } from '../../../support/stub.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 const volume: VolumeRecord = { ...readyVolume, uid: 1000, given: ['uid', 'mode'] };
@@ -23,14 +24,14 @@ beforeEach(() => {
   change(1000, 0, 0o755);
   events = [];
   owners = new KeptOwners({
-    paths: { mountpoint: () => data },
-    fileSystems: { isEmpty: isEmptyDirectory, restoreOwner },
-    engine: {
+    paths: stub({ mountpoint: () => data }),
+    fileSystems: stub({ isEmpty: isEmptyDirectory, restoreOwner }),
+    engine: stub({
       mountsOf: (_ctx, _volume, sinceMs) =>
         events === null
           ? Promise.reject(new AppError('unavailable', 'no answer'))
           : Promise.resolve(events.filter((time) => time >= sinceMs).length),
-    },
+    }),
   });
 });
 

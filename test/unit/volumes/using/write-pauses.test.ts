@@ -33,25 +33,28 @@ beforeEach(() => {
     thaw: done,
     close: setFrozen(false),
   };
-  stopping = new StoppingContainers({
-    containerState: (_ctx, id) => Promise.resolve(stub<ContainerState>({ state: 'running', volumes: [id] })),
-  });
+  stopping = new StoppingContainers(
+    stub({
+      containerState: (_ctx, id) =>
+        Promise.resolve(stub<ContainerState>({ state: 'running', volumes: [id] })),
+    }),
+  );
   pauses = new WritePauses({
-    freezer: { open: () => Promise.resolve(freeze) },
-    fileSystems: {
+    freezer: stub({ open: () => Promise.resolve(freeze) }),
+    fileSystems: stub({
       observe: () => Promise.resolve(mount),
       isBusy: () => false,
       suspendBalloon() {
         state.isBalloonSuspended = true;
         return Promise.resolve(() => (state.isBalloonSuspended = false));
       },
-    },
-    access: {
+    }),
+    access: stub({
       observe: () => Promise.resolve(stub<Device>({ kind: 'direct', state: 'ready', path: '/dev/loop7' })),
-    },
-    targets: { startKeeper: done },
+    }),
+    targets: stub({ startKeeper: done }),
     isDeviceInUse: () => Promise.resolve(true),
-    paths: { mountpoint: (id) => `/mnt/${id}` },
+    paths: stub({ mountpoint: (id) => `/mnt/${id}` }),
     stopping,
   });
 });
