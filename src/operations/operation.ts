@@ -36,6 +36,11 @@ export interface OperationKind<Parameters = unknown, Checkpoint = unknown> exten
    * host that has begun it runs it (local-requests.ts).
    */
   readonly isForAnyHost?: boolean;
+  /**
+   * Returns what the record has instead of parameters that can be large. The steps still get all of them,
+   * from the file of their host. Not for a kind that `isForAnyHost`.
+   */
+  recordedParameters?(parameters: Parameters): unknown;
   /** It waits while another operation has one of its volumes. Otherwise it is refused then. */
   readonly queuesWhenBusy?: boolean;
   /** Its steps call `reserve` and `release`, because it needs its volumes only for a part of its time. */

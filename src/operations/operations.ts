@@ -68,18 +68,18 @@ export class Operations {
     kind: OperationKind<Parameters>,
     request: OperationRequest<Parameters>,
   ): Promise<OperationRecord> {
-    const { parent } = request;
+    const { parameters, parent } = request;
     const operation = newOperationRecord({
       kind: kind.name,
       subject: request.subject,
       volumes: await Promise.all(request.volumes.map((name) => this.#freeVolume(ctx, name, kind))),
       node: request.node,
-      parameters: request.parameters,
+      parameters: kind.recordedParameters?.(parameters) ?? parameters,
       parent,
     });
     const conditions: Comparison[] = [{ key: keys.operationResult(operation.id), absent: true }];
     if (parent) conditions.push(await this.#whileAdvancing(ctx, parent.id));
-    if (!kind.isForAnyHost) await this.#deps.localRequests.add(operation);
+    if (!kind.isForAnyHost) await this.#deps.localRequests.add({ ...operation, parameters });
     if (await this.#write(ctx, operation, null, conditions)) return operation;
     // An earlier attempt of the parent may have written the child just now.
     return (parent && (await this.find(ctx, operation.id))) ?? this.begin(ctx, kind, request);

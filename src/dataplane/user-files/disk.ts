@@ -82,7 +82,7 @@ export class HostDisk implements UserDisk, UserArchives {
   }
 
   readFile(ctx: Ctx, file: string, maxBytes: number): Promise<SavedFile | null> {
-    return this.#access(ctx, 'read', file, (rules) => readSavedFile(file, maxBytes, rules));
+    return this.access(ctx, 'read', file, (rules) => readSavedFile(file, maxBytes, rules));
   }
 
   async readSmall(
@@ -91,7 +91,7 @@ export class HostDisk implements UserDisk, UserArchives {
     maxBytes: number,
   ): Promise<readonly SavedFile[] | 'missing' | null> {
     try {
-      return await this.#access(ctx, 'read', file, async (rules) => {
+      return await this.access(ctx, 'read', file, async (rules) => {
         await using opened = await openPath(file, rules);
         const { found, realPath } = opened;
         if (found === null) return 'missing';
@@ -106,7 +106,7 @@ export class HostDisk implements UserDisk, UserArchives {
   }
 
   realPathOf(ctx: Ctx, file: string): Promise<string> {
-    return this.#access(ctx, 'find', file, (rules) => realPathOf(file, rules));
+    return this.access(ctx, 'find', file, (rules) => realPathOf(file, rules));
   }
 
   async targetOf(file: string): Promise<string | null> {
@@ -117,7 +117,7 @@ export class HostDisk implements UserDisk, UserArchives {
   }
 
   write(ctx: Ctx, file: SavedFile): Promise<void> {
-    return this.#access(ctx, 'write', file.realPath, ({ root }) => writeSavedFile(file, root));
+    return this.access(ctx, 'write', file.realPath, ({ root }) => writeSavedFile(file, root));
   }
 
   async writablePaths(ctx: Ctx): Promise<string[]> {
@@ -132,7 +132,7 @@ export class HostDisk implements UserDisk, UserArchives {
     const { isVolume, source } = mount;
     if (isVolume) return use({ ...mount, followsNoLinks: true });
     // While the file is open, no other one can get its inode.
-    await using opened = await this.#access(ctx, 'read', source, (rules) =>
+    await using opened = await this.access(ctx, 'read', source, (rules) =>
       openPath(source, { ...rules, followsInside: false }),
     );
     if (opened.found === null) throw new MissingSourceError(source);
@@ -146,7 +146,7 @@ export class HostDisk implements UserDisk, UserArchives {
   }
 
   pack(ctx: Ctx, file: string): Promise<Buffer | null> {
-    return this.#access(ctx, 'read', file, async (rules) => {
+    return this.access(ctx, 'read', file, async (rules) => {
       await using opened = await openPath(file, rules);
       if (opened.found === null) throw new AppError('conflict', `cannot read ${file}: it does not exist`);
       const items = await readTree(opened.found, path.basename(file), MAX_ARCHIVE_BYTES);
@@ -155,7 +155,7 @@ export class HostDisk implements UserDisk, UserArchives {
   }
 
   packEmpty(ctx: Ctx, directory: string): Promise<Buffer> {
-    return this.#access(ctx, 'read', directory, async (rules) => {
+    return this.access(ctx, 'read', directory, async (rules) => {
       await using opened = await openPath(directory, rules);
       if (opened.found?.stats.isDirectory())
         return writeEntries([itemOf(opened.found, path.basename(directory))]);
@@ -164,13 +164,16 @@ export class HostDisk implements UserDisk, UserArchives {
   }
 
   unpack(ctx: Ctx, file: string, archive: Buffer): Promise<void> {
-    return this.#access(ctx, 'write', file, async (rules) => {
+    return this.access(ctx, 'write', file, async (rules) => {
       await writeTree(await realNameOf(file, rules), await readEntries(archive), rules.root);
     });
   }
 
-  /** @param verb completes "cannot ..." in an error message */
-  async #access<T>(ctx: Ctx, verb: string, file: string, use: (rules: PathRules) => Promise<T>): Promise<T> {
+  /**
+   * Runs short work on a path, so that a disk that hangs cannot take the threads of the plugin.
+   * @param verb completes "cannot ..." in an error message
+   */
+  async access<T>(ctx: Ctx, verb: string, file: string, use: (rules: PathRules) => Promise<T>): Promise<T> {
     const { files, findRoot } = this.#deps;
     // A mount that hangs would block a thread of the plugin, so the engine goes there first.
     await files.kindOf(ctx, file);

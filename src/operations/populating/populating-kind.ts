@@ -14,6 +14,7 @@ import type { DockerClient } from '../../docker/client.js';
 import type { VolumeDeps } from '../../volumes/deps.js';
 import { storingNode } from '../../volumes/records/volume.js';
 import { mayAbandonLater, type Population, type Populator } from './populator.js';
+import type { Parent } from '../../cluster/state/operation-record.js';
 
 export interface PopulatingKindDeps extends Pick<VolumeDeps, 'node' | 'records'> {
   readonly populator: Populator;
@@ -81,7 +82,7 @@ export interface PopulatingKind<Source> extends OperationKind<PopulatingRequest<
    * @throws what `Populator.chooseHost` and `Operations.begin` throw; `in_use` if containers use the volume
    * and may not be restarted
    */
-  begin(ctx: Ctx, request: PopulatingRequest<Source>): Promise<OperationRecord>;
+  begin(ctx: Ctx, request: PopulatingRequest<Source>, parent?: Parent): Promise<OperationRecord>;
 }
 
 /** The checkpoint of such an operation, and so also its result. */
@@ -110,7 +111,7 @@ export function populatingKind<Source>(
     ],
     undo: (ctx, operation) => steps.undo(ctx, operation),
     undoRetry: { on: mayAbandonLater },
-    async begin(ctx, request) {
+    async begin(ctx, request, parent) {
       const { volume, target } = request;
       const running = (await deps.operations.running(ctx)).find((one) =>
         isRepeatedBy(one, kind.name, request),
@@ -118,7 +119,13 @@ export function populatingKind<Source>(
       if (running !== undefined) return running;
       const node = await chooseHost(ctx, deps, request);
       const volumes = target.isNew ? [] : [volume];
-      return deps.operations.begin(ctx, kind, { subject: volume, volumes, node, parameters: request });
+      return deps.operations.begin(ctx, kind, {
+        subject: volume,
+        volumes,
+        node,
+        parameters: request,
+        parent,
+      });
     },
   };
   return kind;

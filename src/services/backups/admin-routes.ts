@@ -18,6 +18,9 @@ import { planRestore } from './restore/plan.js';
 import type { Restores } from './restore/restores.js';
 import { beginRequestShape, restoreRequestShape } from './restore/restore-requests.js';
 import type { Verifications } from './watch/verification.js';
+import { rejectIfUsed } from './restore/project/directories.js';
+import type { ProjectRestores } from './restore/project/project-restores.js';
+import { commandShape, projectRestoreShape } from './restore/project/request.js';
 
 declare module '../../admin/contract.js' {
   interface RouteGroups {
@@ -214,7 +217,7 @@ export function projectBackupRoutes({ ctx, rehearsals, service }: ProjectBackupR
   ];
 }
 
-export function restoreRoutes(ctx: Ctx, deps: RestoreDeps, restores: Restores) {
+export function restoreRoutes(ctx: Ctx, deps: RestoreDeps, restores: Restores, projects: ProjectRestores) {
   return [
     post('/v1/restores/plan', {
       input: restoreRequestShape,
@@ -222,19 +225,24 @@ export function restoreRoutes(ctx: Ctx, deps: RestoreDeps, restores: Restores) {
     }),
     post('/v1/restores/project', {
       input: z.strictObject({ repository: z.string(), backup: backupShape }),
-      handle: ({ repository, backup }) => restores.readProject(ctx, repository, backup),
+      handle: (request) => projects.read(ctx, request),
     }),
-    post('/v1/restores/local-volume', {
-      input: z.strictObject({ repository: z.string(), backup: backupShape, name: backupShape.shape.name }),
-      handle: async (request) => ({ directory: await restores.provideLocalVolume(ctx, request) }),
+    post('/v1/project-restores/check', {
+      input: z.strictObject({ project: z.string(), targets: z.array(z.string()) }),
+      handle: ({ project, targets }) => rejectIfUsed(ctx, deps, project, targets),
     }),
-    post('/v1/restores/protection', {
-      input: z.strictObject({
-        repository: z.string(),
-        backup: backupShape,
-        directory: z.string().startsWith('/'),
-      }),
-      handle: async (request) => ({ isProtected: await restores.adoptProject(ctx, request) }),
+    post('/v1/project-restores/running', {
+      input: commandShape,
+      handle: async (command) => ({ operation: await projects.findRunning(ctx, command) }),
+    }),
+    post('/v1/project-restores', {
+      input: projectRestoreShape,
+      hasFiles: true,
+      handle: async (request) => ({ operation: await projects.begin(ctx, request) }),
+    }),
+    post('/v1/project-restores/result', {
+      input: z.strictObject({ operation: z.string() }),
+      handle: ({ operation }) => projects.resultOf(ctx, operation),
     }),
     post('/v1/restores', { input: beginRequestShape, handle: (request) => restores.begin(ctx, request) }),
   ];

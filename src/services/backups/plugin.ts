@@ -27,6 +27,7 @@ import { createRepositories, type Repositories } from './repositories/repositori
 import { RepositoryService } from './repositories/repository-service.js';
 import { AllowedRepositories } from './restic/allowed-repositories.js';
 import { buildRestic } from './restic/build.js';
+import { ProjectRestores } from './restore/project/project-restores.js';
 import { Restores } from './restore/restores.js';
 import { maxHoldSetting } from './settings.js';
 import { buildBackupWatch } from './watch/build.js';
@@ -147,9 +148,11 @@ export const plugin: ServicePlugin<BackupsHealth> = {
       notifications,
       tracker,
       files,
-      disk,
+      disk: core.userDisk,
+      preflight: apiOf(projectsPlugin).preflight,
     };
     const restores = new Restores(restoreDeps);
+    const projectRestores = new ProjectRestores(restoreDeps, restores);
     const rehearsals = new Rehearsals({
       node,
       records,
@@ -178,7 +181,7 @@ export const plugin: ServicePlugin<BackupsHealth> = {
     });
     return {
       api: { health: () => backupHealthOfAll(records) },
-      kinds: [...making.kinds, ...restores.kinds, verifications.kind, rehearsals.kind],
+      kinds: [...making.kinds, ...restores.kinds, projectRestores.kind, verifications.kind, rehearsals.kind],
       routes: [
         ...backupRunRoutes({ ctx, service: making.service, state, repositories }),
         ...repositoryRoutes({
@@ -190,7 +193,7 @@ export const plugin: ServicePlugin<BackupsHealth> = {
         }),
         ...backupWatchRoutes({ ctx, integrity, verifications }),
         ...backupPlanRoutes({ records, summaries, projectReports }),
-        ...restoreRoutes(ctx, restoreDeps, restores),
+        ...restoreRoutes(ctx, restoreDeps, restores, projectRestores),
         ...forwarding.share(projectBackupRoutes({ ctx, service: making.service, rehearsals })),
       ],
       schedules: [watch.schedules, making.schedules, making.projectSchedules, rehearsalSchedules],

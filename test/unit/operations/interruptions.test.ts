@@ -58,6 +58,8 @@ const BEFORE_STEP = /^before [a-z ]+: |^before project operation$/;
 const LOW_LEVEL = / (file rename|record (write|cache)|count \w+)$|[a-z][A-Z]/;
 /** A dead process can call nothing. */
 const outsideOfPlugins = AsyncLocalStorage.snapshot();
+/** It keeps the work of a dead process, so that the garbage collector finds no open file. */
+const never = new Promise(() => undefined);
 const POLL_MS = 15;
 /** For one run. Each fault adds a quarter of it, because a run can have dozens. */
 const TIMEOUT_SECONDS = 20;
@@ -97,7 +99,7 @@ async function interrupt(row: Row, { cancels, ends, prunes }: Fault, visited: Se
       restarted = outsideOfPlugins(() => (ends === 'host' ? reboot(victim) : victim.restart())).then(
         () => (isRestarting = false),
       );
-      await new Promise(() => undefined);
+      await never;
     };
   await expectRecovery(
     scene,

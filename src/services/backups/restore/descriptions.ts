@@ -27,6 +27,7 @@ import {
 import type { Repository, Restic } from '../restic/restic.js';
 import type { ProjectBackup } from './restore-requests.js';
 import { backupOptions } from '../volume-fields.js';
+import type { RestoreDeps } from './deps.js';
 
 /** A backup, and how to read it. */
 export interface OpenBackup {
@@ -40,6 +41,15 @@ const MAX_VOLUME_BYTES = 64 * 1024;
 /** A project has up to 2 MiB of files, in base64, and the configuration of its containers. */
 const MAX_PROJECT_BYTES = 16 * 2 ** 20;
 
+export async function openBackup(
+  ctx: Ctx,
+  { repositories, restic }: RestoreDeps,
+  repository: string | undefined,
+  backup: Backup,
+): Promise<OpenBackup> {
+  return { restic, repository: await repositories.get(ctx, repository), backup };
+}
+
 export function readVolumeDescription(ctx: Ctx, open: OpenBackup): Promise<VolumeDescription> {
   return read(ctx, open, { path: VOLUME_FILE, maxBytes: MAX_VOLUME_BYTES }, volumeDescriptionShape);
 }
@@ -49,8 +59,11 @@ export function readProjectDescription(ctx: Ctx, open: OpenBackup): Promise<Proj
 }
 
 export async function readProjectBackup(ctx: Ctx, open: OpenBackup): Promise<ProjectBackup> {
-  const name = parseProjectName(open.backup.name);
-  const description = await readProjectDescription(ctx, open);
+  return projectBackupOf(open.backup, await readProjectDescription(ctx, open));
+}
+
+export function projectBackupOf(origin: Backup, description: ProjectDescription): ProjectBackup {
+  const name = parseProjectName(origin.name);
   const { configuration, images, objects, places = [] } = description;
   const { containers = [], networks = [] } = objects ?? {};
   const { source, files, volumes } = configuration;

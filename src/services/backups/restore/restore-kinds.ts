@@ -26,6 +26,7 @@ import type { Repositories } from '../repositories/repositories.js';
 import { NoRoomError, type Restic, type ResticRestoreRequest, twiceIfDamaged } from '../restic/restic.js';
 import type { BackupReports } from '../watch/backup-reports.js';
 import { backupFields } from '../volume-fields.js';
+import { recordedShape } from './project/request.js';
 
 export interface RestoreKindDeps extends PopulatingKindDeps, RoomDeps {
   readonly jobs: Jobs;
@@ -65,9 +66,10 @@ const JOURNAL_BYTES = 128 * MIB;
 
 const withSource = z.object({ source: restoreSourceShape });
 
-/** True for a restore or an extraction that reads the repository with this name. */
+/** True for a restore of any kind that reads the repository with this name. */
 export function isRestoringFrom({ parameters }: OperationRecord, repository: string): boolean {
-  return withSource.safeParse(parameters).data?.source.repository === repository;
+  const source = withSource.safeParse(parameters).data?.source ?? recordedShape.safeParse(parameters).data;
+  return source?.repository === repository;
 }
 
 /** Returns the kind of operation that restores into a new or an existing volume. */

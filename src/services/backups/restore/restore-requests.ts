@@ -50,7 +50,7 @@ export interface RestorePlan {
   readonly restores: readonly PlannedRestore[];
   /** The backups of the files of projects. */
   readonly projects: readonly Backup[];
-  /** The backups of their directories and local volumes. The command restores those that a project needs. */
+  /** The backups of their directories and local volumes. The command chooses those that a project needs. */
   readonly directories: readonly Backup[];
   readonly notes: readonly string[];
   /** What it leaves out although the user has asked for it, and why. */
@@ -72,7 +72,7 @@ export interface BegunRestore {
   readonly notes: readonly string[];
 }
 
-/** The files of a project as its backup has them. The command writes them, and must not trust their paths. */
+/** The files of a project as its backup has them. Their paths are untrusted. */
 export interface RestoredProject extends Pick<Configuration, 'source' | 'files'> {
   readonly name: string;
   /** The profiles of the services that had containers. */
@@ -94,6 +94,8 @@ export interface ProjectBackup extends RestoredProject {
   readonly externalNetworks: readonly Pick<SavedNetwork, 'name' | 'spec'>[];
   /** What the backup lacks, although the project needs it. */
   readonly gaps: readonly string[];
+  /** What keeps it from running on this host. */
+  readonly warnings?: readonly string[];
   readonly notes: readonly string[];
 }
 

@@ -3,34 +3,30 @@ import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
 import { notificationKinds } from '../../../cluster/notifications/notification-kinds.js';
 import type { OperationKind } from '../../../operations/operation.js';
-import type { PopulatingKind } from '../../../operations/populating/populating-kind.js';
+import type { PopulatingKind, PopulatingRequest } from '../../../operations/populating/populating-kind.js';
 import { lostSchedulesOf, parseSchedules } from '../backup-plan.js';
-import { isComposeLabel } from '../../../docker/container-labels.js';
-import { inDirectory } from '../../projects/places/conversions.js';
-import { parseProjectName } from '../../projects/manifest.js';
-import type { Backup, ProjectDescription, VolumeDescription } from '../format.js';
-import {
-  readProjectBackup,
-  readProjectDescription,
-  readVolumeDescription,
-  recreationOf,
-} from './descriptions.js';
+import type { VolumeDescription } from '../format.js';
+import { openBackup, readVolumeDescription, recreationOf } from './descriptions.js';
 import { type Extraction, extractionKind, restoreKind, type RestoreSource } from './restore-kinds.js';
-import type {
-  BeginRequest,
-  BegunRestore,
-  PlannedRestore,
-  ProjectBackup,
-  ProjectFilesRequest,
-} from './restore-requests.js';
+import type { BeginRequest, BegunRestore, PlannedRestore } from './restore-requests.js';
 import { knownDefault } from '../records.js';
 import { formattedOptionNames } from '../../../config/volume-options/options.js';
 import { backupFields } from '../volume-fields.js';
 import type { RestoreDeps } from './deps.js';
 import { findRunning, pathsOf, removedHostOf } from './volume-plan.js';
 import { poolCheckOf } from './plan.js';
+import type { Parent } from '../../../cluster/state/operation-record.js';
+import type { OperationRecord } from '../../../cluster/state/records.js';
 
-/** Restores backups. Its kinds of operations must be given to the runner. */
+/** The restore of a volume, ready to begin. */
+export interface PreparedRestore {
+  readonly population: PopulatingRequest<RestoreSource>;
+  /** A lost volume has its name, and is removed first. */
+  readonly replacesLost: boolean;
+  readonly notes: readonly string[];
+}
+
+/** Its kinds of operations must be given to the runner. */
 export class Restores {
   readonly kinds: readonly OperationKind[];
   readonly #deps: RestoreDeps;
@@ -44,53 +40,69 @@ export class Restores {
     this.kinds = [this.#restore, this.#extraction];
   }
 
-  async begin(ctx: Ctx, { request, planned, queue }: BeginRequest): Promise<BegunRestore> {
-    const { node, operations, repositories, restic } = this.#deps;
-    const { action, backup, target } = planned;
-    const repository = await repositories.get(ctx, request.repository);
-    const source = { repository: repository.name, backup, paths: pathsOf(request), queue };
-    if (action === 'extract') {
-      const running = findRunning(
-        this.#deps,
-        { request, repository, operations: await operations.running(ctx) },
-        backup,
-        target,
-      );
-      if (running !== undefined) return { operation: running, notes: [] };
-      const extraction = { subject: target, volumes: [], node, parameters: { directory: target, source } };
-      return { operation: (await operations.begin(ctx, this.#extraction, extraction)).id, notes: [] };
-    }
-    const reading = readVolumeDescription(ctx, { restic, repository, backup });
-    if (action === 'replace') {
+  /** It never replaces a volume that did not exist at the time of the plan. */
+  async begin(ctx: Ctx, request: BeginRequest): Promise<BegunRestore> {
+    if (request.planned.action === 'extract')
+      return { operation: await this.#beginExtraction(ctx, request), notes: [] };
+    const prepared = await this.prepare(ctx, request);
+    const { id } = await this.beginPrepared(ctx, prepared);
+    return { operation: id, notes: prepared.notes };
+  }
+
+  /** Reads what the backup says about its volume. It changes no volume, and can be repeated. */
+  async prepare(ctx: Ctx, { request, planned, queue }: BeginRequest): Promise<PreparedRestore> {
+    const { action, backup, lostWith, target: volume } = planned;
+    const open = await openBackup(ctx, this.#deps, request.repository, backup);
+    const repository = open.repository.name;
+    const description = await readVolumeDescription(ctx, open).catch((reason: unknown) => {
       // An existing volume can do without a description.
-      const description = await reading.catch(() => undefined);
-      const replacement = {
-        volume: target,
-        source: withDescription(source, description),
-        target: { isNew: false, restart: request.restart },
-      } as const;
-      const { id } = await this.#restore.begin(ctx, replacement);
-      return { operation: id, notes: await this.#noteLostSettings(ctx, planned, source, description) };
+      if (action === 'replace') return undefined;
+      throw reason;
+    });
+    const source = withDescription({ repository, backup, paths: pathsOf(request), queue }, description);
+    const lostSettings = await this.#noteLostSettings(ctx, planned, source, description);
+    if (action === 'replace' || description === undefined) {
+      const target = { isNew: false, restart: request.restart } as const;
+      return { population: { volume, source, target }, replacesLost: false, notes: lostSettings };
     }
-    const description = await reading;
+
+    const { extensions, node, repositories } = this.#deps;
     const { notes, ...creation } = recreationOf(backup, description, {
-      name: target,
+      name: volume,
       node: request.node,
       pool: request.pool,
       size: request.size,
-      knownOptions: formattedOptionNames(this.#deps.extensions.options),
+      knownOptions: formattedOptionNames(extensions.options),
       hasPool: await poolCheckOf(ctx, this.#deps, request.node ?? node),
       repositories: (await repositories.list(ctx)).map(({ name }) => name),
-      repository: repository.name,
+      repository,
     });
-    if (planned.lostWith !== undefined) await this.#removeLost(ctx, target);
-    const { id } = await this.#restore.begin(ctx, {
-      volume: target,
-      source: withDescription(source, description),
-      target: { isNew: true, ...creation },
-    });
-    const lost = await this.#noteLostSettings(ctx, planned, source, description);
-    return { operation: id, notes: [...notes, ...lost] };
+    return {
+      population: { volume, source, target: { isNew: true, ...creation } },
+      replacesLost: lostWith !== undefined,
+      notes: [...notes, ...lostSettings],
+    };
+  }
+
+  async beginPrepared(
+    ctx: Ctx,
+    { population, replacesLost }: PreparedRestore,
+    parent?: Parent,
+  ): Promise<OperationRecord> {
+    if (replacesLost) await this.#removeLost(ctx, population.volume);
+    return this.#restore.begin(ctx, population, parent);
+  }
+
+  async #beginExtraction(ctx: Ctx, { request, planned, queue }: BeginRequest): Promise<string> {
+    const { node, operations, repositories } = this.#deps;
+    const { backup, target } = planned;
+    const repository = await repositories.get(ctx, request.repository);
+    const planning = { request, repository, operations: await operations.running(ctx) };
+    const running = findRunning(this.#deps, planning, backup, target);
+    if (running !== undefined) return running;
+    const source = { repository: repository.name, backup, paths: pathsOf(request), queue };
+    const extraction = { subject: target, volumes: [], node, parameters: { directory: target, source } };
+    return (await operations.begin(ctx, this.#extraction, extraction)).id;
   }
 
   /** Checks again, because its host may have joined again while the user was asked. */
@@ -140,64 +152,6 @@ export class Restores {
           `the backups were reported to ${kind}, whose URL is in no backup. To set it again: docker openebs notify add ${kind}`,
         );
     return notes;
-  }
-
-  async readProject(ctx: Ctx, repository: string, backup: Backup): Promise<ProjectBackup> {
-    const { disk, repositories, restic } = this.#deps;
-    const read = await readProjectBackup(ctx, {
-      restic,
-      repository: await repositories.get(ctx, repository),
-      backup,
-    });
-    return { ...read, writablePaths: await disk.writablePaths(ctx) };
-  }
-
-  async provideLocalVolume(
-    ctx: Ctx,
-    request: ProjectFilesRequest & { readonly name: string },
-  ): Promise<string> {
-    const { engine } = this.#deps;
-    const { name } = request;
-    const { objects } = await this.#readDescription(ctx, request);
-    // Compose knows its volumes by these. An option could bind the volume to any path.
-    const labels = Object.entries(objects?.volumes.find((one) => one.name === name)?.spec.Labels ?? {});
-    const spec = {
-      Driver: 'local',
-      Labels: Object.fromEntries(labels.filter(([label]) => isComposeLabel(label))),
-    };
-    if ((await engine.inspect(ctx, 'volumes', name)) === null)
-      await engine.create(ctx, 'volumes', name, spec);
-    const volume = await engine.inspect(ctx, 'volumes', name);
-    if (volume?.Driver === 'local' && !('device' in volume.Options)) return volume.Mountpoint;
-    throw new AppError('conflict', `another kind of volume has the name ${name} now`);
-  }
-
-  async adoptProject(
-    ctx: Ctx,
-    request: ProjectFilesRequest & { readonly directory: string },
-  ): Promise<boolean> {
-    const { configuration, lineage, protection: former } = await this.#readDescription(ctx, request);
-    if (lineage === undefined) return false;
-    const protection = former && {
-      ...inDirectory({ ...former, directory: configuration.source.directory }, request.directory),
-      since: new Date().toISOString(),
-    };
-    const repository = protection?.options['backup-repo'];
-    if (protection && repository && !this.#deps.repositories.known().some(({ name }) => name === repository))
-      protection.options = { ...protection.options, 'backup-repo': request.repository };
-    await this.#deps.tracker.change(ctx, parseProjectName(request.backup.name), (now) =>
-      now.protection ? now : { ...now, lineage, protection },
-    );
-    return protection !== undefined;
-  }
-
-  async #readDescription(ctx: Ctx, { backup, repository }: ProjectFilesRequest): Promise<ProjectDescription> {
-    const { repositories, restic } = this.#deps;
-    return readProjectDescription(ctx, {
-      restic,
-      repository: await repositories.get(ctx, repository),
-      backup,
-    });
   }
 }
 

@@ -1,16 +1,12 @@
 /** Two hosts in memory with one repository. The command `backup restore` runs on host one. */
-import { type Backup, type BackupIdentity, VOLUME_FILE } from '../../../../src/services/backups/format.js';
+import { writeFileSync } from 'node:fs';
+import { type BackupIdentity, VOLUME_FILE } from '../../../../src/services/backups/format.js';
 import type {
   Repository,
   RestoreTotals,
   ResticRestoreRequest,
 } from '../../../../src/services/backups/restic/restic.js';
-import {
-  beginRequestShape,
-  restoreRequestShape,
-} from '../../../../src/services/backups/restore/restore-requests.js';
 import type { RestoreDeps } from '../../../../src/services/backups/restore/deps.js';
-import { planRestore } from '../../../../src/services/backups/restore/plan.js';
 import { Restores } from '../../../../src/services/backups/restore/restores.js';
 import { Notifications } from '../../../../src/cluster/notifications/notifications.js';
 import { Reports } from '../../../../src/services/backups/watch/reports.js';
@@ -25,12 +21,15 @@ import type { BuiltSnapshots } from '../../../../src/services/snapshots/build.js
 import { commandTable } from '../../../support/commands.js';
 import { stub } from '../../../support/stub.js';
 import { fakeRepositories, fakeRepository, FakeRestic } from './restic.js';
-import { FakeDisk } from '../../user-disk.js';
 import type { Node, PluginParts } from '../snapshots/snapshot-cluster.js';
 import { UndoCluster } from '../snapshots/undo-cluster.js';
 import { ctx, type Extensions } from '../../volume-host.js';
 import { volumeExtension } from '../../../../src/services/backups/volume-extension.js';
 import { clusterExtension } from '../../../../src/services/backups/records.js';
+import { realDisk } from '../../real-disk.js';
+import type { AdminRoute } from '../../../../src/admin/route.js';
+import { restoreRoutes } from '../../../../src/services/backups/admin-routes.js';
+import { ProjectRestores } from '../../../../src/services/backups/restore/project/project-restores.js';
 
 /** The series of all backups, unless a test names another. */
 export const LINEAGE = 'vformer123';
@@ -57,7 +56,7 @@ class ContentRestic extends FakeRestic {
 
 export class RestoreCluster extends UndoCluster {
   readonly restic = new ContentRestic();
-  readonly disk = new FakeDisk();
+  readonly disk = realDisk();
   /** What Docker has learned about new volumes, by their names. */
   readonly registered = new Map<string, VolumeMetadata>();
   /** The directories that jobs have emptied. */
@@ -66,14 +65,20 @@ export class RestoreCluster extends UndoCluster {
   readonly printed: string[] = [];
   /** As the command sees the repository. */
   readonly listed = { name: 'main', kind: 'directory', url: '/mnt/nas', isDefault: true, isAllowed: true };
-  #onFollow: () => Promise<void> | undefined = () => undefined;
-  readonly #restores = new Map<string, [RestoreDeps, Restores]>();
+  /** The projects that have got their protection back. */
+  readonly adopted: string[] = [];
+  /** Awaited when a command asks for the state of its operation. */
+  onFollow: () => unknown = () => undefined;
+  /** Answers whether a project can run on a host. */
+  check: RestoreDeps['preflight']['checkDefinition'] = () => Promise.resolve([]);
+  readonly #routes = new Map<string, AdminRoute[]>();
 
   static override start(): Promise<RestoreCluster> {
     const cluster = new RestoreCluster();
     cluster.restic.write = (directory, content) => {
       const [, id] = /\/(v[a-z0-9]{9})\/data$/.exec(directory) ?? [];
       if (id !== undefined) cluster.world.contents.set(id, content);
+      if (directory.includes('/.openebs-restore-')) writeFileSync(`${directory}/file`, content);
     };
     return cluster.openWith({});
   }
@@ -108,7 +113,7 @@ export class RestoreCluster extends UndoCluster {
   /** Like `restore`, but the command hangs when it has begun its operation. */
   beginRestore(words: string): Promise<unknown> {
     return new Promise((begun, failed) => {
-      this.#onFollow = () => {
+      this.onFollow = () => {
         begun(undefined);
         return new Promise(() => undefined);
       };
@@ -125,7 +130,7 @@ export class RestoreCluster extends UndoCluster {
     const parsed = parseCommandLine(commandTable, ['backup', 'restore', ...words.split(' ')]);
     if (parsed.kind === 'help') throw new Error(parsed.text);
     const admin = adminClientOf(async ({ path, input }) => {
-      if (path.startsWith('/v1/operations')) await this.#onFollow();
+      if (path.startsWith('/v1/operations')) await this.onFollow();
       return path === '/v1/operations'
         ? { operations: await this.operations() }
         : this.on('one', () => this.#answer(path, input));
@@ -160,10 +165,13 @@ export class RestoreCluster extends UndoCluster {
       populator,
       users,
       jobs: { run },
-      engine: stub<RestoreDeps['engine']>({ registerVolume: register }),
+      engine: stub<RestoreDeps['engine']>({ registerVolume: register, list: () => Promise.resolve([]) }),
       disk: this.disk,
-      tracker: { change: () => Promise.resolve() },
-      files: { findState: () => Promise.resolve(null) },
+      preflight: stub<RestoreDeps['preflight']>({ checkDefinition: (...call) => this.check(...call) }),
+      tracker: stub<RestoreDeps['tracker']>({
+        change: (_ctx, project) => Promise.resolve(void this.adopted.push(project)),
+      }),
+      files: stub<RestoreDeps['files']>({ findState: () => Promise.resolve(null) }),
       restic: this.restic,
       repositories: fakeRepositories(),
       notifications: new Notifications(this.memory),
@@ -173,17 +181,15 @@ export class RestoreCluster extends UndoCluster {
       }),
     };
     const restores = new Restores(deps);
-    this.#restores.set(parts.node, [deps, restores]);
-    return [...others, ...restores.kinds];
+    const projects = new ProjectRestores(deps, restores);
+    this.#routes.set(parts.node, restoreRoutes(ctx, deps, restores, projects));
+    return [...others, ...restores.kinds, projects.kind];
   }
 
   #answer(path: string, body: object): Promise<object> {
-    const [deps, restores] = this.#restores.get('one')!;
     if (path === '/v1/repositories/update') this.listed.isAllowed = true;
     if (path.startsWith('/v1/repositories')) return Promise.resolve({ repositories: [this.listed] });
-    if (path === '/v1/restores/plan') return planRestore(ctx, deps, restoreRequestShape.parse(body));
-    if (path === '/v1/restores') return restores.begin(ctx, beginRequestShape.parse(body));
-    const { repository, backup } = body as { repository: string; backup: Backup };
-    return restores.readProject(ctx, repository, backup);
+    const route = this.#routes.get('one')!.find((one) => one.path === path)!;
+    return route.handle(route.input.parse(body)) as Promise<object>;
   }
 }

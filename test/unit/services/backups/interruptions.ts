@@ -1,12 +1,18 @@
 /** The rows of this service in unit/operations/interruptions.test.ts. Host one stores `db`. */
-import { mkdtempSync, realpathSync, rmSync } from 'node:fs';
+import { mkdtempSync, readdirSync, realpathSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { onTestFinished } from 'vitest';
+import { expect, onTestFinished } from 'vitest';
 import { BackupCluster } from '../../../fakes/services/backups/backup-cluster.js';
 import { RestoreCluster } from '../../../fakes/services/backups/restore-cluster.js';
 import { WatchCluster } from '../../../fakes/services/backups/watch-cluster.js';
 import { type Row, sceneOf } from '../../../support/interruptions.js';
+import {
+  filesIn,
+  RESTORE_SHOP,
+  RESTORED_SHOP,
+  saveShop,
+} from '../../../fakes/services/backups/saved-shop.js';
 
 async function startBackups(options: Record<string, string> = {}): Promise<BackupCluster> {
   const cluster = await BackupCluster.start();
@@ -44,6 +50,30 @@ export const rows: Row[] = [
       const cluster = await startRestores();
       const begin = () => cluster.beginRestore('db --restart');
       return sceneOf(cluster, { node: 'one', complete: ['saved', 'newer'], begin });
+    },
+  },
+  {
+    kind: 'project restore',
+    async prepare() {
+      const cluster = await startRestores();
+      const shop = await saveShop(cluster);
+      const begin = () => cluster.beginRestore(RESTORE_SHOP);
+      return {
+        ...(await sceneOf(cluster, { node: 'one', complete: ['newer'], begin })),
+        async followAdvice() {
+          const own = (await cluster.operations()).find(({ kind }) => kind === 'project restore');
+          if (own?.state === 'canceled') {
+            expect(['newer', 'saved']).toContain(filesIn(shop)['data/file']);
+            expect(filesIn(shop)['data/cache/file']).toBe('newer');
+            return;
+          }
+          expect(own).toMatchObject({ state: 'succeeded' });
+          expect(filesIn(shop)).toEqual(RESTORED_SHOP);
+          expect(readdirSync(shop).filter((name) => name.includes('openebs-restore'))).toEqual([]);
+          for (const volume of ['rows', 'uploads']) expect(await cluster.contentOf(volume)).toBe('saved');
+          expect(cluster.adopted).toContain('shop');
+        },
+      };
     },
   },
   {

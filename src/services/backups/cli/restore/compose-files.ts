@@ -1,37 +1,30 @@
 /**
- * Writes the files of a Compose project from a backup. Root does that, and the repository is untrusted input.
+ * Decides where the files of a Compose project go. Root writes them, and the repository is untrusted input.
  *
  * INVARIANTS
- * - It follows no link below the project's directory, writes into no hidden subdirectory and no directory of
- *   the system, and writes no file that a login would run.
+ * - It follows no link below the project's directory, and chooses no hidden subdirectory, no directory of the
+ *   system, and no file that a login would run.
  * - It follows no link that a container can have made.
  * - The user has named the directory, or has agreed to each path (consent.ts).
- * - It replaces a different file only if the user has asked for that, and then keeps the former one.
+ * - A different file is replaced only if the user has asked for that.
  */
-import { lstat, readdir, readFile, rename, rmdir, stat, symlink } from 'node:fs/promises';
+import { lstat, readFile, stat } from 'node:fs/promises';
 import path from 'node:path';
-import { exists, type FileRights, unlessMissing, writeFileAtomic } from '../../../../lib/files.js';
+import { type FileRights, unlessMissing } from '../../../../lib/files.js';
 import { isWithin } from '../../../../lib/paths.js';
-import { nameByTime } from '../../../../lib/snapshot-names.js';
 import { few, forShell, plain, quote } from '../../../../lib/text.js';
 import type { ProjectBackup, RestoredProject } from '../../restore/restore-requests.js';
 import { exitCodes, Failure } from '../../../../cli/command.js';
+import { DEFAULT_FILES, OVERRIDE_FILES } from '../../../projects/definition/file-names.js';
 import {
-  DEFAULT_FILES,
-  defaultOverrideOf,
-  hasDefaultName,
-  OVERRIDE_FILES,
-} from '../../../projects/definition/file-names.js';
-import { overrideText } from '../../../projects/definition/override-text.js';
-import {
-  GUARD_PREFIX,
   localRules,
   openPath,
-  pathIn,
   realPathOf,
   UntrustedLinkError,
 } from '../../../../dataplane/user-files/open-path.js';
-import { openDirectory } from '../../../../dataplane/user-files/saved-files.js';
+import { limited, withRestoredVolumes } from '../../restore/project/files.js';
+import type { AgreedFile, GuardLink } from '../../restore/project/request.js';
+import { isEmptyDirectory } from '../../restore/project/staging.js';
 
 /** What the user has said about the files of projects. */
 export interface FileChoices {
@@ -41,21 +34,23 @@ export interface FileChoices {
   readonly files: 'keep' | 'replace' | undefined;
 }
 
-/** A file that is missing, or that will be replaced. */
 export interface PlannedFile {
   /** Absolute, and without links. */
   readonly target: string;
-  readonly content: Buffer;
+  /** Its position among the files of the backup. */
+  readonly index: number;
   readonly rights: FileRights;
   readonly directoryRights: FileRights;
   readonly state: 'missing' | 'same' | 'different';
 }
 
-/** What `writeProjectFiles` will do. */
 export interface FilesPlan {
   /** Absolute, and without links. */
   readonly directory: string;
+  /** Those that are missing, or that will be replaced. */
   readonly files: readonly PlannedFile[];
+  /** Those that need no change now. */
+  readonly present: readonly PlannedFile[];
   readonly notes: readonly string[];
   /** The files that the project will lack. */
   readonly gaps: readonly string[];
@@ -93,27 +88,6 @@ export async function planProjectFiles(project: RestoredProject, choices: FileCh
     if (cause instanceof Failure) throw cause;
     throw refusal(project, `cannot be checked: ${(cause as Error).message}`);
   }
-}
-
-/** Adds a Compose file that gives the services their restored anonymous volumes. */
-function withRestoredVolumes(project: RestoredProject): RestoredProject {
-  const { files, source, unnamedVolumes: mounted = [] } = project;
-  const first = files.find((file) => file.path === source.files[0])?.copy;
-  if (mounted.length === 0 || !first) return project;
-  const isDefault = source.files.length === 1 && hasDefaultName(source);
-  const file = isDefault ? defaultOverrideOf(source) : path.join(source.directory, 'compose.restored.yaml');
-  const comment = [
-    '# Written by "docker openebs backup restore". Without it, Compose would give these services empty volumes.',
-  ];
-  const base64 = Buffer.from(overrideText({ comment, mounted, withDriver: [] })).toString('base64');
-  return {
-    ...project,
-    source: { ...source, files: [...source.files.filter((one) => one !== file), file] },
-    files: [
-      ...files.filter((one) => one.path !== file),
-      { path: file, realPath: file, copy: { ...first, base64 } },
-    ],
-  };
 }
 
 /**
@@ -158,7 +132,10 @@ function isOwnPath({ source }: RestoredProject, former: string): boolean {
   return isWithin(path.resolve('/', former), path.resolve('/', source.directory));
 }
 
-async function findProjectDirectory(project: RestoredProject, { filesIn }: FileChoices): Promise<ProjectDirectory> {
+async function findProjectDirectory(
+  project: RestoredProject,
+  { filesIn }: FileChoices,
+): Promise<ProjectDirectory> {
   if (filesIn === undefined)
     return {
       named: '/',
@@ -228,7 +205,7 @@ async function makePlan(project: RestoredProject, choices: FileChoices): Promise
   const outside = new Map<string, string>();
   const found: PlannedFile[] = [];
   const notes: string[] = [];
-  for (const { path: former, copy, mount } of project.files) {
+  for (const [index, { path: former, copy, mount }] of project.files.entries()) {
     if (copy === null) continue;
     const content = Buffer.from(copy.base64, 'base64');
     const isOutside = !isInside(project, directory, former);
@@ -236,16 +213,18 @@ async function makePlan(project: RestoredProject, choices: FileChoices): Promise
       isOutside && choices.filesIn === undefined
         ? await compare(path.resolve('/', former), content)
         : 'missing';
+    const own = await outsideTargetOf(project, former, choices);
+    const saved = { index, rights: limited(copy), directoryRights: limited(copy.directory) };
     // A file that the project only borrows, such as a certificate, may have been renewed.
     if (there === 'same' || (there === 'different' && mount !== undefined)) {
       outside.set(former, former);
+      if (own !== null) found.push({ ...saved, target: own, state: 'same' });
       continue;
     }
-    const own = await outsideTargetOf(project, former, choices);
     if (own !== null) outside.set(former, former);
     const target = own ?? path.join(directory, relativeTargetOf(project, directory, former));
     const state = await compare(target, content);
-    found.push({ target, content, state, rights: limited(copy), directoryRights: limited(copy.directory) });
+    found.push({ ...saved, target, state });
     if (isOutside && own === null)
       (choices.filesIn === undefined ? gaps : notes).push(
         `${quote(former, 200)} is outside of the project's directory, or in one that other programs trust: if you trust the path, copy the file there from ${target}`,
@@ -258,7 +237,8 @@ async function makePlan(project: RestoredProject, choices: FileChoices): Promise
   if (different.length > 0 && choices.files === undefined) throw differenceError(project, different);
   if (isKept) notes.push(...different.map((file) => `kept ${file}, which differs from the backup`));
   const nameOf = (file: string) => outside.get(file) ?? relativeTargetOf(project, directory, file);
-  return { directory, files, notes, gaps, start: startCommand(project, directory, nameOf) };
+  const present = found.filter((one) => !files.includes(one));
+  return { directory, files, present, notes, gaps, start: startCommand(project, directory, nameOf) };
 }
 
 /** With a line break, a path could add lines to the question, or print a command of its own. */
@@ -305,60 +285,33 @@ function refusal({ name }: RestoredProject, why: string): Failure {
 }
 
 /**
- * Puts a link that leads nowhere in place of each converted directory of the project, as `project protect`
- * does. Without it, a start without the override file would begin anew in an empty directory.
+ * Each converted directory of the project gets a link that leads nowhere, as from `project protect`. Without
+ * it, a start without the override file would begin anew in an empty directory.
  */
-export async function writeGuardLinks(project: RestoredProject, { directory }: FilesPlan): Promise<void> {
-  for (const { source, volume } of project.conversions ?? []) {
-    const name = path.relative(path.resolve('/', project.source.directory), path.resolve('/', source));
-    const link = path.join(directory, name);
-    const isOwn = name !== '' && isWithin(link, directory) && !TRUSTED.test(link) && !LOGIN.test(link);
-    if (!isOwn || (await realPathOf(link, localRules())) !== link || (await unlessMissing(lstat(link))))
-      continue;
-    await using parent = await openDirectory(path.dirname(link));
-    await symlink(GUARD_PREFIX + encodeURIComponent(volume), pathIn(parent, path.basename(link)));
-  }
+export function guardLinksOf(project: RestoredProject, { directory }: FilesPlan): GuardLink[] {
+  return (project.conversions ?? []).flatMap(({ source, volume }) => {
+    const name = relativePath(project, source);
+    const target = path.join(directory, name);
+    const isOwn = name !== '' && isWithin(target, directory) && !TRUSTED.test(target) && !LOGIN.test(target);
+    return isOwn ? { target, volume } : [];
+  });
 }
 
 /**
- * Carries out the plan.
- * @param report gets one line for each file, as soon as that is written
- * @throws Failure, after it has removed the directories that it has created for the file that has failed
+ * Returns the files that the plugin may write.
+ * @param directories the targets that it restores first. They may bring another version of a file, or none
  */
-export async function writeProjectFiles({ files }: FilesPlan, report: (line: string) => void): Promise<void> {
-  for (const file of files) {
-    const missing = await missingParents(file.target);
-    try {
-      report(await write(file));
-    } catch (cause) {
-      // rmdir removes only empty directories, so no file is lost.
-      for (const directory of missing) await rmdir(directory).catch(() => undefined);
-      throw new Failure(exitCodes.failed, `cannot write ${file.target}: ${(cause as Error).message}`, {
-        cause,
-      });
-    }
-  }
-}
-
-/** Returns the directories above a path that do not exist, the deepest first. */
-async function missingParents(file: string): Promise<string[]> {
-  const parent = path.dirname(file);
-  return (await exists(parent)) ? [] : [parent, ...(await missingParents(parent))];
-}
-
-async function write({ target, content, rights, directoryRights, state }: PlannedFile): Promise<string> {
-  await using directory = await openDirectory(path.dirname(target), directoryRights);
-  const file = pathIn(directory, path.basename(target));
-  // Docker creates an empty directory where a container mounts a file that is missing.
-  if (await isEmptyDirectory(file)) await rmdir(file);
-  const isTaken = (await unlessMissing(lstat(file))) !== null;
-  if (isTaken && state === 'missing')
-    throw new Failure(exitCodes.failed, 'somebody has created it meanwhile');
-  const names = new Set(await readdir(pathIn(directory)));
-  const kept = nameByTime(new Date(), names, `${path.basename(target)}.before-restore-`);
-  if (isTaken) await rename(file, pathIn(directory, kept));
-  await writeFileAtomic(file, content, rights);
-  return isTaken ? `replaced ${target}; the former file is kept beside it as ${kept}` : `wrote ${target}`;
+export function agreedFilesOf(
+  { files, present }: FilesPlan,
+  directories: readonly string[],
+  choices: FileChoices,
+): AgreedFile[] {
+  const isInDirectory = ({ target }: PlannedFile) => directories.some((one) => isWithin(target, one));
+  return [...files, ...present.filter(isInDirectory)].map((file) => {
+    const { index, state, target } = file;
+    if (isInDirectory(file)) return { index, target, ifDifferent: choices.files ?? 'keep' };
+    return { index, target, ifDifferent: state === 'missing' ? 'fail' : 'replace' };
+  });
 }
 
 function isHidden(file: string): boolean {
@@ -392,15 +345,6 @@ async function compare(target: string, content: Buffer): Promise<PlannedFile['st
   if (!found?.isFile() || found.size !== content.length) return 'different';
   // Files in /proc report the size 0, and reading some of them blocks forever.
   return found.size === 0 || content.equals(await readFile(target)) ? 'same' : 'different';
-}
-
-async function isEmptyDirectory(file: string): Promise<boolean> {
-  return (await unlessMissing(lstat(file)))?.isDirectory() === true && (await readdir(file)).length === 0;
-}
-
-/** Drops setuid and the like. */
-function limited({ mode, uid, gid }: FileRights): FileRights {
-  return { mode: mode & 0o777, uid, gid };
 }
 
 function differenceError({ name }: RestoredProject, files: readonly string[]): Failure {

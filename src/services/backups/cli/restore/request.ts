@@ -1,4 +1,5 @@
 /** Checks the arguments of `backup restore`, and turns them into a request. */
+import { createHash } from 'node:crypto';
 import path from 'node:path';
 import type { RestoreRequest } from '../../restore/restore-requests.js';
 import { longFormOf } from '../../../../cli/command-line/declaration.js';
@@ -7,6 +8,7 @@ import { parsePointInTime, TIME_FORMS } from '../../../../cli/point-in-time.js';
 import { quote } from '../../../../lib/text.js';
 import type { FileChoices } from './compose-files.js';
 import type { ConsentOptions } from './consent.js';
+import type { RestoreCommand } from '../../restore/project/request.js';
 
 export interface RestoreOptions extends FileChoices, ConsentOptions {
   readonly project: string | undefined;
@@ -53,6 +55,12 @@ export function requestOf({ names: [volume], options }: Call<RestoreOptions>): R
     size,
     restart,
   };
+}
+
+/** Takes the options as they were typed, because `--at 7d` means another time in each run. */
+export function commandOf({ at, files, filesIn, host, pool, project, repo }: RestoreOptions): RestoreCommand {
+  const typed = JSON.stringify([project, repo, at, host, pool, files, filesIn && path.resolve(filesIn)]);
+  return { project, fingerprint: createHash('sha256').update(typed).digest('hex') };
 }
 
 /** The values of `--at` are IDs, and at most one time. */

@@ -1,8 +1,7 @@
-/** Runs `backup restore`. The plugin restores the volumes, and this command writes the files of projects. */
+/** Runs `backup restore`. The command plans, asks, follows and prints, and the plugin does the work. */
 import { randomUUID } from 'node:crypto';
 import type { InputOf } from '../../../../admin/contract.js';
 import { asList, asObject, asText } from '../../../../lib/json.js';
-import { isWithin } from '../../../../lib/paths.js';
 import { few, forShell, plain, splitLines } from '../../../../lib/text.js';
 import type {
   PlannedRestore,
@@ -13,33 +12,32 @@ import type {
 import {
   type CommandContext,
   exitCodes,
+  Failure,
   type Output,
   printLines,
   type Run,
 } from '../../../../cli/command.js';
 import { requireConsent } from '../../../../cli/consent.js';
-import { followOperation } from '../../../../cli/operations.js';
+import { explainInterrupt, followMove, followOperation } from '../../../../cli/operations.js';
 import { count, lines, size, span, table } from '../../../../cli/output/table.js';
 import {
-  type FileChoices,
+  agreedFilesOf,
+  guardLinksOf,
   type FilesPlan,
   planProjectFiles,
   withOwnWritablePaths,
-  writeGuardLinks,
-  writeProjectFiles,
 } from './compose-files.js';
 import type { Backup } from '../../format.js';
 import { confirmFiles } from './consent.js';
 import {
   type DirectoriesPlan,
   type DirectoryChoices,
-  type Download,
   planDirectories,
   type PlannedDirectory,
-  restoreDirectory,
 } from './project-directories.js';
 import { prepareDirectory } from './directory.js';
-import { type RestoreOptions, requestOf } from './request.js';
+import { commandOf, type RestoreOptions, requestOf } from './request.js';
+import type { AgreedDirectory, ProjectRestore } from '../../restore/project/request.js';
 
 /** The plugin has its own, shorter limits for a repository that does not answer. */
 const READ_TIMEOUT_MS = 30 * 60_000;
@@ -59,10 +57,18 @@ export const restoreBackups: Run<RestoreOptions> = async (call, context) => {
   const request = requestOf(call);
   const { dryRun } = call.options;
   if (context.input.isTerminal && !dryRun) await allowDirectory(context, request, call.options);
+  const isOfProjects = request.volume === undefined;
+  const { operation: running } =
+    isOfProjects && !dryRun
+      ? await context.admin.post('/v1/project-restores/running', commandOf(call.options))
+      : { operation: null };
   const plan = await context.admin.post('/v1/restores/plan', request, READ_TIMEOUT_MS);
   const restore = new Restore(context, { ...request, repository: plan.repository }, plan);
   const projects = await restore.planProjects(call.options);
+  const warnings = projects.flatMap(({ backup }) => backup.warnings ?? []);
+  if (warnings.length > 0) printLines(context, lines(warnings));
   if (dryRun) return restore.preview(projects);
+  if (running !== null) return restore.followProjects(running, projects);
   if (plan.restores.length > 0) printLines(context, tableOf(plan));
   await confirmFiles(
     context,
@@ -71,7 +77,8 @@ export const restoreBackups: Run<RestoreOptions> = async (call, context) => {
     projects.flatMap(({ directories }) => directories.directories),
   );
   await confirmLostVolumes(context, plan, call.options);
-  return restore.carryOut(projects, call.options);
+  if (!isOfProjects) return restore.restoreVolume();
+  return restore.followProjects(await restore.beginProjects(projects, call.options), projects);
 };
 
 /**
@@ -112,12 +119,11 @@ async function confirmLostVolumes(
   await requireConsent(context, options, { question: 'Go on?', outcome: 'nothing was restored' });
 }
 
-/** One run of the command. After a failure it goes on with the other volumes and projects. */
+/** One run of the command, which collects what it has to tell the user. */
 class Restore {
   readonly #context: CommandContext;
   readonly #request: RestoreRequest;
   readonly #plan: RestorePlan;
-  readonly #queue = randomUUID();
   readonly #restored: string[] = [];
   readonly #notes: string[];
   readonly #problems: string[];
@@ -146,6 +152,12 @@ class Restore {
         const backup = await withOwnWritablePaths(read, choices);
         const files = await planProjectFiles(backup, choices);
         const directories = await planDirectories(this.#context, backup, this.#plan.directories, choices);
+        const targets = directories.directories.map(({ target }) => target);
+        await this.#context.admin.post(
+          '/v1/project-restores/check',
+          { project: backup.name, targets },
+          READ_TIMEOUT_MS,
+        );
         planned.push({ origin: one, backup, files, directories });
       } catch (reason) {
         if (!choices.all) throw reason;
@@ -164,49 +176,57 @@ class Restore {
     return this.#output({ restores: this.#plan.restores, files }, text);
   }
 
-  /**
-   * Begins the operations for all volumes and writes the files before it waits, so that the plugin can finish
-   * without this command. Only directories need the command until their end.
-   */
-  async carryOut(projects: readonly PlannedProject[], choices: FileChoices): Promise<Output> {
-    let following = Promise.resolve();
-    for (const planned of this.#plan.restores) {
-      const operation = await this.#attempt(planned, () => this.#begin(planned));
-      if (operation !== null) following = following.then(() => this.#follow(planned, operation));
-    }
-    const written: PlannedProject[] = [];
+  async beginProjects(projects: readonly PlannedProject[], options: RestoreOptions): Promise<string> {
     const directories = inRestoreOrder(projects);
-    const hasFilesInDirectory = ({ files: { files } }: PlannedProject) =>
-      files.some((file) => directories.some(({ planned }) => isWithin(file.target, planned.target)));
-    for (const project of projects.filter((one) => !hasFilesInDirectory(one)))
-      if (await this.#write(project)) written.push(project);
-    await following;
-    await this.#restoreDirectories(directories);
-    for (const project of projects.filter(hasFilesInDirectory)) {
-      // The directory has brought most of them. It may also have brought a link, which leads elsewhere.
-      const now = await planProjectFiles(project.backup, { ...choices, files: choices.files ?? 'keep' });
-      const agreed = project.files.files.map(({ target }) => target);
-      const isAgreed = ({ target }: (typeof now.files)[number]) =>
-        agreed.includes(target) || directories.some(({ planned }) => isWithin(target, planned.target));
-      if (!now.files.every(isAgreed))
-        this.#problems.push(
-          `the files of project ${project.backup.name} are not restored, because a restored link leads elsewhere: repeat the command to see where`,
-        );
-      else if (await this.#write({ ...project, files: now })) written.push(project);
-    }
-    for (const project of written) await this.#advise(project);
+    const targets = directories.map(({ target }) => target);
+    const agreed: ProjectRestore = {
+      command: commandOf(options),
+      request: { ...this.#request, repository: this.#plan.repository },
+      volumes: this.#plan.restores,
+      directories,
+      projects: projects.map(({ backup, files, origin }) => ({
+        backup: origin,
+        directory: files.directory,
+        files: agreedFilesOf(files, targets, options),
+        links: guardLinksOf(backup, files),
+      })),
+      writablePaths: [...new Set(projects.flatMap(({ backup }) => backup.writablePaths ?? []))],
+      agreedAt: new Date().toISOString(),
+    };
+    return (await this.#context.admin.post('/v1/project-restores', agreed)).operation;
+  }
+
+  async followProjects(operation: string, projects: readonly PlannedProject[]): Promise<Output> {
+    explainInterrupt(this.#context, 'restore', operation);
+    await followMove(this.#context, operation).catch((reason: unknown) => {
+      // The result says what has failed, and also what has not.
+      if (!(reason instanceof Failure)) throw reason;
+    });
+    const result = await this.#context.admin.post('/v1/project-restores/result', { operation });
+    this.#restored.push(...result.restored.toSorted());
+    this.#notes.push(...result.notes);
+    this.#problems.push(...result.problems);
+    for (const project of projects)
+      if (result.projects.includes(project.backup.name)) await this.#advise(project);
     this.#warnOfMixedData();
-    const text = this.#restored.map((name) => `${name}\n`).join('');
-    return this.#output(
-      { restored: this.#restored, projects: written.map(({ backup }) => backup.name) },
-      text,
-    );
+    return this.#output({ restored: this.#restored, projects: result.projects }, lines(this.#restored));
+  }
+
+  async restoreVolume(): Promise<Output> {
+    for (const planned of this.#plan.restores) {
+      try {
+        await this.#follow(planned, await this.#begin(planned));
+      } catch (reason) {
+        this.#noteFailure(`the restore of ${planned.target} has failed`, reason);
+      }
+    }
+    return this.#output({ restored: this.#restored, projects: [] }, lines(this.#restored));
   }
 
   async #begin(planned: PlannedRestore): Promise<string> {
     if (planned.running !== undefined) return planned.running;
     if (planned.action === 'extract') await prepareDirectory(planned.target);
-    const body: InputOf<'POST', '/v1/restores'> = { request: this.#request, planned, queue: this.#queue };
+    const body: InputOf<'POST', '/v1/restores'> = { request: this.#request, planned, queue: randomUUID() };
     const { operation, notes } = await this.#context.admin.post('/v1/restores', body, READ_TIMEOUT_MS);
     this.#notes.push(...notes);
     return operation;
@@ -217,40 +237,9 @@ class Restore {
     const printError = (line: string) => {
       this.#context.printError(`${target}: ${line}`);
     };
-    const ended = await this.#attempt(planned, () =>
-      followOperation({ ...this.#context, printError }, operation, RESTORE_TIMEOUT_MS),
-    );
-    if (ended === null) return;
+    const ended = await followOperation({ ...this.#context, printError }, operation, RESTORE_TIMEOUT_MS);
     this.#restored.push(target);
     this.#notes.push(...ended.remarks);
-  }
-
-  async #restoreDirectories(directories: readonly DirectoryOfProject[]): Promise<void> {
-    const { admin } = this.#context;
-    const { repository } = this.#plan;
-    const download: Download = async (backup, target) => {
-      const body = {
-        request: this.#request,
-        planned: { backup, target, action: 'extract' },
-        queue: this.#queue,
-      } as const;
-      const { operation } = await admin.post('/v1/restores', body, READ_TIMEOUT_MS);
-      const printError = (line: string) => {
-        this.#context.printError(`${backup.name}: ${line}`);
-      };
-      await followOperation({ ...this.#context, printError }, operation, RESTORE_TIMEOUT_MS);
-    };
-    for (const { origin, planned } of directories) {
-      const { place, target } = planned;
-      await this.#attempt(planned, async () => {
-        const volume = place.kind === 'local volume' ? { repository, backup: origin, name: target } : null;
-        const path = volume
-          ? (await admin.post('/v1/restores/local-volume', volume, READ_TIMEOUT_MS)).directory
-          : target;
-        this.#context.printError(`${await restoreDirectory(planned, path, download)}\n`);
-        this.#restored.push(target);
-      });
-    }
   }
 
   #noteGaps({ backup, directories, files }: PlannedProject): void {
@@ -258,28 +247,10 @@ class Restore {
     this.#gaps.push(...gaps.map((gap) => plain(`gap in project ${backup.name}: ${gap}`)));
   }
 
-  async #write({ backup, files }: PlannedProject): Promise<boolean> {
-    try {
-      await writeProjectFiles(files, (line) => {
-        this.#context.printError(`${line}\n`);
-      });
-      return true;
-    } catch (reason) {
-      this.#noteFailure(`the files of project ${backup.name} are not restored`, reason);
-      return false;
-    }
-  }
-
   /** Warns of missing volumes: Compose would silently create them, and the application would start empty. */
   async #advise(project: PlannedProject): Promise<void> {
-    const { backup, directories, files, origin } = project;
+    const { backup, directories, files } = project;
     this.#noteGaps(project);
-    await this.#attempt({ target: `the links of ${backup.name}` }, () => writeGuardLinks(backup, files));
-    const adoption = { repository: this.#plan.repository, backup: origin, directory: files.directory };
-    if (backup.places.length > 0)
-      await this.#attempt({ target: `the schedules of ${backup.name}` }, () =>
-        this.#context.admin.post('/v1/restores/protection', adoption, READ_TIMEOUT_MS),
-      );
     const { name, volumes } = backup;
     const listed = await this.#context.engine.ask('/volumes').catch(() => null);
     const present = asList(asObject(listed)['Volumes']).map((volume) => asText(asObject(volume)['Name']));
@@ -332,18 +303,6 @@ class Restore {
     );
   }
 
-  async #attempt<Result>(
-    { target }: Pick<PlannedRestore, 'target'>,
-    work: () => Promise<Result>,
-  ): Promise<Result | null> {
-    try {
-      return await work();
-    } catch (reason) {
-      this.#noteFailure(`the restore of ${target} has failed`, reason);
-      return null;
-    }
-  }
-
   #noteFailure(what: string, reason: unknown): void {
     this.#problems.push(`${what}: ${(reason as Error).message}`);
   }
@@ -359,22 +318,27 @@ class Restore {
   }
 }
 
-interface DirectoryOfProject {
-  readonly origin: Backup;
-  readonly planned: PlannedDirectory;
-}
-
 /**
  * A directory comes before those in it, also if they belong to another project. If projects share one, its
  * newest backup counts.
  */
-function inRestoreOrder(projects: readonly PlannedProject[]): DirectoryOfProject[] {
+function inRestoreOrder(projects: readonly PlannedProject[]): AgreedDirectory[] {
   const all = projects
-    .flatMap(({ directories, origin }) => directories.directories.map((planned) => ({ origin, planned })))
-    .toSorted((one, other) => Date.parse(one.planned.backup.time) - Date.parse(other.planned.backup.time));
-  return [...new Map(all.map((one) => [one.planned.target, one])).values()].toSorted(
-    (one, other) => one.planned.target.length - other.planned.target.length,
+    .flatMap(({ directories, origin }) =>
+      directories.directories.map((one) => agreedDirectoryOf(one, origin)),
+    )
+    .toSorted((one, other) => Date.parse(one.backup.time) - Date.parse(other.backup.time));
+  return [...new Map(all.map((one) => [one.target, one])).values()].toSorted(
+    (one, other) => one.target.length - other.target.length,
   );
+}
+
+function agreedDirectoryOf(
+  { backup, place, spared, target }: PlannedDirectory,
+  project: Backup,
+): AgreedDirectory {
+  const kindOfPath = place.isFile ? 'file' : 'directory';
+  return { backup, project, kind: place.kind === 'local volume' ? place.kind : kindOfPath, target, spared };
 }
 
 /** Several projects can need the same network, so the command also succeeds if it exists. */

@@ -3,12 +3,16 @@ import { tmpdir, userInfo } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import {
+  agreedFilesOf,
   destinationOf,
   type FileChoices,
   planProjectFiles,
-  writeProjectFiles,
+  type FilesPlan,
 } from '../../../../../src/services/backups/cli/restore/compose-files.js';
 import type { RestoredProject } from '../../../../../src/services/backups/restore/restore-requests.js';
+import { writeProjectFiles } from '../../../../../src/services/backups/restore/project/files.js';
+import { realDisk } from '../../../../fakes/real-disk.js';
+import { ctx } from '../../../../fakes/volume-host.js';
 
 let root: string;
 const at = (name: string) => join(root, name);
@@ -31,10 +35,14 @@ function shop(names: readonly string[], directory = at('shop'), mode = 0o640): R
   return { name: 'shop', source: { directory, files: paths.slice(0, 1), envFiles: [] }, files };
 }
 
+function carryOut(plan: FilesPlan, project: RestoredProject): Promise<string[]> {
+  const files = agreedFilesOf(plan, [], { filesIn: undefined, files: undefined });
+  return writeProjectFiles(ctx, realDisk(), project, files);
+}
+
 async function restore(project: RestoredProject, choices: Partial<FileChoices> = {}): Promise<string[]> {
   const plan = await planProjectFiles(project, { filesIn: undefined, files: undefined, ...choices });
-  const lines: string[] = [];
-  await writeProjectFiles(plan, (line) => lines.push(line));
+  const lines = await carryOut(plan, project);
   return [...lines, ...plan.notes, plan.start];
 }
 
@@ -46,7 +54,10 @@ function write(name: string, text: string): void {
 it('writes the files where they were, without setuid, and has nothing to do when it is repeated', async () => {
   const project = shop(['compose.yaml', '.env', 'conf/app.env'], at('shop'), 0o4640);
   const start = `cd ${at('shop')} && docker compose up -d`;
-  expect(await restore(project)).toEqual([...project.files.map(({ path }) => `wrote ${path}`), start]);
+  expect(await restore(project)).toEqual([
+    `wrote ${project.files.map(({ path }) => path).join(', ')}`,
+    start,
+  ]);
   expect(read('shop/conf/app.env')).toBe('saved');
   expect(['shop', 'shop/.env'].map((name) => fs.statSync(at(name)).mode & 0o7777)).toEqual([0o750, 0o640]);
   expect(await restore(project)).toEqual([start]);
@@ -68,7 +79,16 @@ it('changes nothing if a file differs, unless the user says what to do', async (
 it('does not replace a file that appears after the plan', async () => {
   const plan = await planProjectFiles(shop(['compose.yaml']), { filesIn: undefined, files: undefined });
   write('shop/compose.yaml', 'newer');
-  await expect(writeProjectFiles(plan, () => undefined)).rejects.toThrow('somebody has created it meanwhile');
+  await expect(carryOut(plan, shop(['compose.yaml']))).rejects.toThrow('somebody has created it meanwhile');
+  expect(read('shop/compose.yaml')).toBe('newer');
+});
+
+it('leaves a file at its path if its successor cannot be written', async () => {
+  write('shop/compose.yaml', 'newer');
+  write('shop/compose.yaml.openebs-restore/file', '');
+  await expect(restore(shop(['compose.yaml']), { files: 'replace' })).rejects.toMatchObject({
+    code: 'conflict',
+  });
   expect(read('shop/compose.yaml')).toBe('newer');
 });
 
@@ -130,7 +150,7 @@ it('writes through no link that appears after the plan', async () => {
   const plan = await planProjectFiles(shop(['compose.yaml']), { filesIn: undefined, files: undefined });
   write('victim/file', 'mine');
   fs.symlinkSync('victim', at('shop'));
-  await expect(writeProjectFiles(plan, () => undefined)).rejects.toThrow('cannot write');
+  await expect(carryOut(plan, shop(['compose.yaml']))).rejects.toThrow('cannot write');
   expect(fs.readdirSync(at('victim'))).toEqual(['file']);
 });
 

@@ -6,14 +6,20 @@ import { beforeEach, describe, expect, it, onTestFinished } from 'vitest';
 import { parse } from 'yaml';
 import { GUARD_PREFIX } from '../../../../../src/dataplane/user-files/open-path.js';
 import {
+  agreedFilesOf,
   destinationOf,
+  guardLinksOf,
   type FileChoices,
   planProjectFiles,
-  writeGuardLinks,
-  writeProjectFiles,
 } from '../../../../../src/services/backups/cli/restore/compose-files.js';
 import { prepareDirectory } from '../../../../../src/services/backups/cli/restore/directory.js';
 import type { RestoredProject } from '../../../../../src/services/backups/restore/restore-requests.js';
+import {
+  writeGuardLinks,
+  writeProjectFiles,
+} from '../../../../../src/services/backups/restore/project/files.js';
+import { realDisk } from '../../../../fakes/real-disk.js';
+import { ctx } from '../../../../fakes/volume-host.js';
 
 const NO_CHOICES: FileChoices = { filesIn: undefined, files: undefined };
 const REFUSED = { exitCode: 1 };
@@ -99,7 +105,7 @@ it('puts a guard link only at a free place in the directory of the project', asy
   const places = ['shop/db', 'shop/deep/mail', 'shop/taken', 'shop/.ssh/keys', 'shop/link/db', 'victim/db'];
   const conversions = places.map((place) => ({ source: at(place), volume: place.split('/').at(-1)! }));
   const project = { ...projectIn('shop'), conversions };
-  await writeGuardLinks(project, await planProjectFiles(project, NO_CHOICES));
+  await writeGuardLinks(ctx, realDisk(), guardLinksOf(project, await planProjectFiles(project, NO_CHOICES)));
   const links = ['shop/db', 'shop/deep/mail'].map((link) => fs.readlinkSync(at(link)));
   expect(links).toEqual([`${GUARD_PREFIX}db`, `${GUARD_PREFIX}mail`]);
   expect(fs.readdirSync(at('shop')).toSorted()).toEqual(['db', 'deep', 'link', 'taken']);
@@ -110,7 +116,7 @@ it('puts a guard link only at a free place in the directory of the project', asy
 describe('a small file', () => {
   async function restore(project: RestoredProject, choices: Partial<FileChoices> = {}): Promise<string> {
     const plan = await planProjectFiles(project, { ...NO_CHOICES, ...choices });
-    await writeProjectFiles(plan, () => undefined);
+    await writeProjectFiles(ctx, realDisk(), project, agreedFilesOf(plan, [], NO_CHOICES));
     return plan.start;
   }
 

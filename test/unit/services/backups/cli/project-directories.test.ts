@@ -1,22 +1,33 @@
-/** How a restored directory gets to its place, in real directories. */
+/** How a restored directory gets to its path, in real directories. */
 import * as fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { beforeEach, describe, expect, it, onTestFinished } from 'vitest';
-import { type CommandContext, Failure } from '../../../../../src/cli/command.js';
+import type { CommandContext } from '../../../../../src/cli/command.js';
 import type { Backup, SavedPlace } from '../../../../../src/services/backups/format.js';
 import type { ProjectBackup } from '../../../../../src/services/backups/restore/restore-requests.js';
 import { withOwnWritablePaths } from '../../../../../src/services/backups/cli/restore/compose-files.js';
-import {
-  planDirectories,
-  type PlannedDirectory,
-  restoreDirectory,
-} from '../../../../../src/services/backups/cli/restore/project-directories.js';
+import { planDirectories } from '../../../../../src/services/backups/cli/restore/project-directories.js';
 import { stub } from '../../../../support/stub.js';
+import type { RunningOperation } from '../../../../../src/operations/operation.js';
+import type { RestoreDeps } from '../../../../../src/services/backups/restore/deps.js';
+import { restoreDirectory } from '../../../../../src/services/backups/restore/project/directories.js';
+import type {
+  AgreedDirectory,
+  ProjectRestore,
+} from '../../../../../src/services/backups/restore/project/request.js';
+import { MemoryEngine } from '../../../../fakes/memory-engine.js';
+import { fakeRepositories } from '../../../../fakes/services/backups/restic.js';
+import { realDisk } from '../../../../fakes/real-disk.js';
+import { ctx } from '../../../../fakes/volume-host.js';
 
 let top: string;
 let shop: string;
 let writablePaths: string[];
+/** Returns the exit code of the job that syncs a directory. */
+let sync: (directory: string) => number;
+
+const CONFLICT = { code: 'conflict' };
 
 beforeEach(() => {
   top = fs.realpathSync(fs.mkdtempSync(join(tmpdir(), 'restored-')));
@@ -25,6 +36,7 @@ beforeEach(() => {
   });
   shop = join(top, 'shop');
   writablePaths = [];
+  sync = () => 0;
   write('shop/data/file', 'present');
 });
 
@@ -35,25 +47,77 @@ function write(file: string, text: string): void {
 
 const read = (file: string) => fs.readFileSync(join(top, file), 'utf8');
 
-function restore(spared: string[], meanwhile: (directory: string) => void = () => undefined) {
-  const planned = stub<PlannedDirectory>({
-    backup: stub<PlannedDirectory['backup']>({ id: 'a'.repeat(64), name: 'shop_data' }),
-    place: stub<PlannedDirectory['place']>({ kind: 'directory', source: join(shop, 'data') }),
-    spared,
-    writablePaths,
+/** As for the plugin, the root directory of the host is not `/`: it is `top`. */
+function restoreWith(fields: Partial<AgreedDirectory>, fill: (directory: string) => void) {
+  const deps = stub<RestoreDeps>({
+    disk: realDisk(top),
+    engine: new MemoryEngine(),
+    repositories: fakeRepositories(),
+    restic: stub<RestoreDeps['restic']>({
+      restore(_ctx, _repository, { dataDirectory }) {
+        fill(join(top, dataDirectory));
+        return Promise.resolve({ fileCount: 1, sizeBytes: 1 });
+      },
+    }),
+    jobs: {
+      run(_ctx, { command, mounts: [mount] = [] }) {
+        expect(command).toEqual(['sync', '--file-system', mount!.target]);
+        return Promise.resolve({ code: sync(mount!.source), errors: [] });
+      },
+    },
   });
-  return restoreDirectory(planned, join(shop, 'data'), (_backup, directory) => {
+  const parameters = stub<ProjectRestore>({
+    request: stub({}),
+    writablePaths,
+    agreedAt: new Date().toISOString(),
+  });
+  const operation = stub<RunningOperation<ProjectRestore>>({ id: 'own', parameters });
+  const backup = stub<Backup>({ id: 'a'.repeat(64), name: 'shop_data' });
+  const directory = { backup, project: backup, kind: 'directory', target: '/shop/data', spared: [] } as const;
+  return restoreDirectory(ctx, deps, operation, { ...directory, ...fields });
+}
+
+function restore(spared: string[], meanwhile: (directory: string) => void = () => undefined) {
+  return restoreWith({ spared }, (directory) => {
     meanwhile(directory);
     fs.writeFileSync(join(directory, 'file'), 'saved');
-    return Promise.resolve();
   });
 }
 
 it('keeps the former files, and leaves the places in it that the backup does not have', async () => {
   write('shop/data/cache/file', 'cached');
-  const [, kept = ''] = /kept in (.*)/.exec(await restore(['cache', 'missing'])) ?? [];
+  const { notes = [] } = await restore(['cache', 'missing']);
+  const [, kept = ''] = /kept in (.*)/.exec(notes.join()) ?? [];
   expect([read('shop/data/file'), read('shop/data/cache/file')]).toEqual(['saved', 'cached']);
-  expect(fs.readFileSync(join(kept, 'file'), 'utf8')).toBe('present');
+  expect(fs.readFileSync(join(top, kept, 'file'), 'utf8')).toBe('present');
+});
+
+it('syncs the complete download before it changes the directory, and changes nothing if that fails', async () => {
+  const seen: string[] = [];
+  sync = (directory) => {
+    seen.push(read(`${directory}/file`), read('shop/data/file'));
+    return 1;
+  };
+  for (let attempt = 0; attempt < 2; attempt += 1) await expect(restore([])).rejects.toMatchObject(CONFLICT);
+  expect(seen).toEqual(['saved', 'present', 'saved', 'present']);
+  expect(read('shop/data/file')).toBe('present');
+});
+
+it('changes nothing if somebody has removed the download', async () => {
+  sync = (directory) => {
+    fs.rmSync(join(top, directory), { recursive: true });
+    return 0;
+  };
+  await expect(restore([])).rejects.toMatchObject(CONFLICT);
+  expect(read('shop/data/file')).toBe('present');
+});
+
+it('does not trust the mark of another operation', async () => {
+  write('shop/.openebs-restore-data-aaaaaaaa/data/file', 'forged');
+  fs.mkdirSync(join(shop, '.openebs-restore-data-aaaaaaaa/complete-other'));
+  fs.chmodSync(join(shop, '.openebs-restore-data-aaaaaaaa'), 0o700);
+  await restore([]);
+  expect(read('shop/data/file')).toBe('saved');
 });
 
 it('changes nothing if the download fails', async () => {
@@ -65,14 +129,15 @@ it.each(['user', 'container'])(
   'cannot be led elsewhere by a %s that may change the directory of the project',
   async (who) => {
     if (who === 'user') fs.chmodSync(shop, 0o777);
-    else writablePaths.push(shop);
+    else writablePaths.push('/shop');
     write('victim/data/file', 'victim');
-    await restore([], (directory) => {
+    const restoring = restore([], (directory) => {
       expect(directory.startsWith(`${shop}/`)).toBe(false);
       fs.renameSync(shop, join(top, 'moved'));
       fs.symlinkSync(join(top, 'victim'), shop);
     });
-    expect([read('victim/data/file'), read('moved/data/file')]).toEqual(['victim', 'saved']);
+    await expect(restoring).rejects.toMatchObject(CONFLICT);
+    expect([read('victim/data/file'), read('moved/data/file')]).toEqual(['victim', 'present']);
   },
 );
 
@@ -81,7 +146,7 @@ it('downloads through no link that an outer directory of the backup has brought'
   const staging = join(shop, '.openebs-restore-data-aaaaaaaa');
   fs.mkdirSync(staging, { mode: 0o700 });
   fs.symlinkSync(join(top, 'victim'), join(staging, 'data'));
-  await expect(restore([])).rejects.toBeInstanceOf(Failure);
+  await expect(restore([])).rejects.toMatchObject(CONFLICT);
   expect([read('victim/file'), read('shop/data/file')]).toEqual(['victim', 'present']);
 });
 
@@ -95,20 +160,11 @@ it('takes nothing from where a link leads that has replaced the staging director
 });
 
 describe('a place that is one file', () => {
-  function restoreFile(source: string, fill: (directory: string) => void) {
-    const planned = stub<PlannedDirectory>({
-      backup: stub<PlannedDirectory['backup']>({ id: 'a'.repeat(64), name: 'shop_data' }),
-      place: stub<PlannedDirectory['place']>({ kind: 'directory', source, isFile: true }),
-      spared: [],
-    });
-    return restoreDirectory(planned, join(shop, 'data/file'), (_backup, directory) => {
-      fill(directory);
-      return Promise.resolve();
-    });
-  }
+  const restoreFile = (fill: (directory: string) => void) =>
+    restoreWith({ kind: 'file', target: '/shop/data/file' }, fill);
 
   it('gets the file of its backup', async () => {
-    await restoreFile('/srv/shop/former', (directory) => {
+    await restoreFile((directory) => {
       fs.writeFileSync(join(directory, 'former'), 'saved');
     });
     expect(read('shop/data/file')).toBe('saved');
@@ -116,23 +172,20 @@ describe('a place that is one file', () => {
 
   it('does not come from where a link leads that has replaced its download', async () => {
     write('victim/key', 'victim');
-    await restoreFile('/srv/shop/former', (directory) => {
+    await restoreFile((directory) => {
       fs.renameSync(directory, join(shop, 'moved'));
       fs.symlinkSync(join(top, 'victim'), directory);
     }).catch(() => undefined);
     expect([read('victim/key'), read('shop/data/file')]).toEqual(['victim', 'present']);
   });
 
-  it.each(['/srv/shop/link', '/srv/shop/link/..', '/srv/shop/link/.', '/'])(
-    'stays as it is if %s is no regular file in the backup',
-    async (source) => {
-      const restoring = restoreFile(source, (directory) => {
-        fs.symlinkSync('/etc', join(directory, 'link'));
-      });
-      await expect(restoring).rejects.toBeInstanceOf(Failure);
-      expect(read('shop/data/file')).toBe('present');
-    },
-  );
+  it('stays as it is if its backup has a link', async () => {
+    const restoring = restoreFile((directory) => {
+      fs.symlinkSync('/etc', join(directory, 'link'));
+    });
+    await expect(restoring).rejects.toMatchObject(CONFLICT);
+    expect(read('shop/data/file')).toBe('present');
+  });
 });
 
 /** Plans the restore of a project with these directories. */

@@ -1,6 +1,6 @@
 /**
  * How the command `backup restore` brings back the directories and local volumes of two projects, in real
- * directories. The plugin is scripted: a download writes the ID of its backup into `file`.
+ * directories. The plan and restic are scripted: a download writes the ID of its backup into `file`.
  */
 import * as fs from 'node:fs';
 import { tmpdir, userInfo } from 'node:os';
@@ -12,11 +12,24 @@ import type { RestoreOptions } from '../../../../../src/services/backups/cli/res
 import { restoreBackups } from '../../../../../src/services/backups/cli/restore/restore.js';
 import type { Backup, SavedPlace } from '../../../../../src/services/backups/format.js';
 import type {
-  BeginRequest,
   ProjectBackup,
   ProjectFilesRequest,
 } from '../../../../../src/services/backups/restore/restore-requests.js';
 import { stub } from '../../../../support/stub.js';
+import { parseInspection, parseList } from '../../../../../src/docker/shapes.js';
+import type { RunningOperation } from '../../../../../src/operations/operation.js';
+import type { RestoreDeps } from '../../../../../src/services/backups/restore/deps.js';
+import { rejectIfUsed } from '../../../../../src/services/backups/restore/project/directories.js';
+import { projectRestoreKind } from '../../../../../src/services/backups/restore/project/kind.js';
+import {
+  type ProjectRestore,
+  type ProjectRestoreResult,
+  resultShape,
+} from '../../../../../src/services/backups/restore/project/request.js';
+import { realDisk } from '../../../../fakes/real-disk.js';
+import { fakeRepositories } from '../../../../fakes/services/backups/restic.js';
+import { filesIn } from '../../../../fakes/services/backups/saved-shop.js';
+import { ctx } from '../../../../fakes/volume-host.js';
 
 let top: string;
 let projects: ProjectBackup[];
@@ -24,10 +37,10 @@ let backups: Backup[];
 /** What the engine lists. */
 let volumes: object[];
 let containers: object[];
-let requests: BeginRequest[];
+let requests: ProjectRestore[];
 /** The ID of the backup whose download fails. */
 let failing: string;
-let afterDownload: (backup: Backup, directory: string) => void;
+let afterDownload: (backup: string, directory: string) => void;
 let adopted: string[];
 let printed: string;
 
@@ -46,13 +59,7 @@ function write(file: string, text: string): void {
   fs.writeFileSync(join(top, file), text);
 }
 
-/** Returns the content of each file by its path. A name that a restore has set aside ends with `.kept`. */
-function tree(): Record<string, string> {
-  const found = fs.readdirSync(top, { recursive: true, withFileTypes: true }).filter((one) => one.isFile());
-  const paths = found.map(({ name, parentPath }) => join(parentPath, name));
-  const nameOf = (path: string) => path.slice(top.length + 1).replace(/\.before-restore-[^/]+/, '.kept');
-  return Object.fromEntries(paths.map((path) => [nameOf(path), fs.readFileSync(path, 'utf8')]));
-}
+const tree = () => filesIn(top);
 
 /** Returns a place with a backup, whose name and ID is `id`. */
 function saved(id: string, source: string, fields: Partial<SavedPlace> = {}, day = 1): SavedPlace {
@@ -87,36 +94,76 @@ function addProject(name: string, places: SavedPlace[], names: string[] = []): v
   });
 }
 
-/** A download writes only when the command asks for its end. */
-function endDownload(): object {
-  const { backup, target } = requests.at(-1)!.planned;
-  fs.writeFileSync(join(target, 'file'), backup.id);
-  afterDownload(backup, target);
-  const state = backup.id === failing ? 'failed' : 'succeeded';
-  return { operations: [{ id: 'download', state, step: '', error: '', remarks: [] }] };
+const restic = stub<RestoreDeps['restic']>({
+  restore(_ctx, _repository, { dataDirectory, id }) {
+    fs.writeFileSync(join(dataDirectory, 'file'), id);
+    afterDownload(id, dataDirectory);
+    return id === failing
+      ? Promise.reject(new Error('no answer'))
+      : Promise.resolve({ fileCount: 1, sizeBytes: 1 });
+  },
+  readFile(_ctx, _repository, { id }) {
+    const { files, name, source } = projects.find((project) => project.name === id)!;
+    const configuration = { source, files, services: null, volumes: [] };
+    const description = { schema: 1, name, host: 'old', configuration, images: [], volumes: [] };
+    return Promise.resolve(JSON.stringify({ ...description, lineage: 'a'.repeat(32) }));
+  },
+});
+
+const deps = stub<RestoreDeps>({
+  restic,
+  disk: realDisk(),
+  repositories: fakeRepositories(),
+  jobs: { run: () => Promise.resolve({ code: 0, errors: [] }) },
+  tracker: stub<RestoreDeps['tracker']>({
+    change: (_ctx, project) => Promise.resolve(void adopted.push(project)),
+  }),
+  engine: stub<RestoreDeps['engine']>({
+    list: (_ctx, collection) =>
+      Promise.resolve(
+        parseList(
+          collection,
+          containers.map((one) => ({ State: 'running', ...one })),
+        ),
+      ),
+    inspect: (_ctx, collection, name) =>
+      Promise.resolve(parseInspection(collection, { Driver: 'local', Mountpoint: mountpointOf(name) })),
+  }),
+});
+
+/** Runs the steps of the operation, except the last one, which only fails it. */
+async function runSteps(parameters: ProjectRestore): Promise<ProjectRestoreResult> {
+  const result = resultShape.parse({});
+  const operation = stub<RunningOperation<ProjectRestore, ProjectRestoreResult>>({
+    id: 'own',
+    parameters,
+    checkpoint: () => result,
+    saveCheckpoint: (_ctx, changes) => Promise.resolve(void Object.assign(result, changes)),
+  });
+  for (const step of projectRestoreKind(deps, stub({})).steps.slice(0, -1)) await step.run(ctx, operation);
+  return result;
 }
 
 function answer(path: string, input: object): object {
-  const { backup, name } = input as ProjectFilesRequest & { name: string };
   switch (path) {
+    case '/v1/project-restores/running':
+      return { operation: null };
     case '/v1/restores/plan': {
-      const origins = projects.map((project) => ({ name: project.name }));
+      const origins = projects.map(({ name }) => ({ name, id: name }));
       const plan = { repository: 'main', restores: [], notes: [], problems: [] };
       return { ...plan, projects: origins, directories: backups };
     }
     case '/v1/restores/project':
-      return projects.find((project) => project.name === backup.name)!;
-    case '/v1/restores/local-volume':
-      fs.mkdirSync(mountpointOf(name), { recursive: true });
-      return { directory: mountpointOf(name) };
-    case '/v1/restores/protection':
-      adopted.push(backup.name);
-      return {};
-    case '/v1/restores':
-      requests.push(input as BeginRequest);
-      return { operation: 'download', notes: [] };
+      return projects.find(({ name }) => name === (input as ProjectFilesRequest).backup.name)!;
+    case '/v1/project-restores/check':
+      return rejectIfUsed(ctx, deps, 'shop', (input as { targets: string[] }).targets);
+    case '/v1/project-restores':
+      requests.push(input as ProjectRestore);
+      return { operation: 'own' };
+    case '/v1/project-restores/result':
+      return runSteps(requests.at(-1)!);
     default:
-      return endDownload();
+      return { operations: [{ id: 'own', state: 'succeeded' }] };
   }
 }
 
@@ -127,7 +174,7 @@ function restore(changes: Partial<RestoreOptions> = {}): Promise<Output> {
   const context = stub<CommandContext>({
     admin: adminClientOf(({ path, input }) => Promise.resolve().then(() => answer(path, input))),
     engine: stub<CommandContext['engine']>({
-      ask: (path) => Promise.resolve(path === '/volumes' ? { Volumes: volumes } : containers),
+      ask: () => Promise.resolve({ Volumes: volumes }),
     }),
     input: { isTerminal: false, readLine: () => Promise.resolve(null) },
     printError: (text) => (printed += text),
@@ -216,7 +263,7 @@ describe('a project with two directories and two local volumes, of which one eac
   ])('does not change while a container has %s', async (_what, mount) => {
     fs.symlinkSync('shop/mail', join(top, 'link'));
     containers = [{ Names: ['/app'], Mounts: [{ Type: 'volume', Name: 'other' }, mount()] }];
-    await expect(restore()).rejects.toMatchObject({ exitCode: exitCodes.failed });
+    await expect(restore()).rejects.toMatchObject({ code: 'in_use' });
     expect(tree()).toMatchObject(PRESENT);
     expect(fs.existsSync(join(top, 'shop/db'))).toBe(false);
   });
@@ -224,9 +271,18 @@ describe('a project with two directories and two local volumes, of which one eac
   it('is restored beside a container with other places, and beside a job', async () => {
     containers = [
       { Names: ['/other'], Mounts: [{ Type: 'bind', Source: join(top, 'shop/mailbox') }] },
+      { Names: ['/stopped'], State: 'exited', Mounts: [{ Type: 'volume', Name: 'logs' }] },
       { Names: ['/openebs-job-1'], Mounts: [{ Type: 'volume', Name: 'logs' }] },
     ];
     expect(await restore()).toMatchObject({ exitCode: exitCodes.ok });
+  });
+
+  it('keeps the place whose container has started during its download', async () => {
+    afterDownload = (backup) => {
+      if (backup === 'logs') containers = [{ Names: ['/app'], Mounts: [{ Type: 'volume', Name: 'logs' }] }];
+    };
+    expect(await restore()).toMatchObject({ exitCode: exitCodes.failed });
+    expect(tree()).toMatchObject({ 'volumes/logs/file': 'present', 'shop/mail/file': 'mail' });
   });
 
   it('keeps the place whose download fails, gets the others, and fails', async () => {
@@ -337,6 +393,12 @@ describe('a small file in a directory that is restored', () => {
   it('is written after the directory', async () => {
     expect(await restore()).toMatchObject({ exitCode: exitCodes.ok });
     expect(tree()).toEqual({ 'shop/data/file': 'data', 'shop/data/conf/app.ini': 'saved' });
+  });
+
+  it('is written also if the former directory had the same version', async () => {
+    write('shop/data/conf/app.ini', 'saved');
+    await restore();
+    expect(tree()).toMatchObject({ 'shop/data/file': 'data', 'shop/data/conf/app.ini': 'saved' });
   });
 
   it('does not replace the version that the directory has brought', async () => {

@@ -16,6 +16,7 @@ import {
   type Extraction,
   extractionKind,
   isRestoringFrom,
+  type RestoreKindDeps,
 } from '../../../../../src/services/backups/restore/restore-kinds.js';
 import type { RestoreRequest } from '../../../../../src/services/backups/restore/restore-requests.js';
 import type { RestoreDeps } from '../../../../../src/services/backups/restore/deps.js';
@@ -30,6 +31,8 @@ import { ctx } from '../../../../fakes/volume-host.js';
 import { readyVolumeWith } from '../../../../fakes/volume.js';
 import { FakeDisk } from '../../../../fakes/user-disk.js';
 import { stub } from '../../../../support/stub.js';
+import { provideLocalVolume } from '../../../../../src/services/backups/restore/project/directories.js';
+import { adoptProject } from '../../../../../src/services/backups/restore/project/protection.js';
 
 let restic: FakeRestic;
 let engine: MemoryEngine;
@@ -78,13 +81,15 @@ beforeEach(() => {
       check: () => Promise.resolve(),
       chooseHost: () => Promise.resolve('one'),
     }),
-    service: {
+    service: stub<RestoreDeps['service']>({
       get: (_ctx, name) => Promise.resolve(viewOf(name)),
       remove: (_ctx, name) => Promise.resolve(void volumes.delete(name)),
-    },
+    }),
     users: stub<RestoreDeps['users']>({ check: () => Promise.resolve() }),
-    files: { findState: () => Promise.resolve(state) },
-    tracker: { change: (_ctx, _project, change) => Promise.resolve(void (state = change(state))) },
+    files: stub<RestoreDeps['files']>({ findState: () => Promise.resolve(state) }),
+    tracker: stub<RestoreDeps['tracker']>({
+      change: (_ctx, _project, change) => Promise.resolve(void (state = change(state))),
+    }),
   });
   restores = new Restores(deps);
 });
@@ -191,7 +196,7 @@ describe('with the volumes db and mail in the repository', () => {
 
   it('writes only the files that the user has named', async () => {
     const kind = extractionKind(
-      stub<RestoreDeps>({ disk: new FakeDisk(), restic, repositories: fakeRepositories() }),
+      stub<RestoreKindDeps>({ disk: new FakeDisk(), restic, repositories: fakeRepositories() }),
     );
     const source = { repository: 'main', backup: db, paths: ['/file'], queue: '' };
     const parameters = { directory: '/restored', source };
@@ -355,7 +360,7 @@ describe('a project', () => {
   it('has its answers for the paths in its new directory', async () => {
     const protection = { ...protectionOf({}), excluded: ['/srv/shop/cache', '/mnt/media'] };
     const request = await backUpShop({ lineage: OWN, protection });
-    await restores.adoptProject(ctx, { ...request, directory: '/opt/shop' });
+    await adoptProject(ctx, deps, { ...request, directory: '/opt/shop' });
     expect(state.protection?.excluded).toEqual(['/opt/shop/cache', '/mnt/media']);
   });
 
@@ -373,7 +378,7 @@ describe('a project', () => {
     ['gone', 'other'],
   ])('continues its series, with the repository %s as %s', async (former, now) => {
     const protection = protectionOf({ 'backup-repo': former, backup: 'daily:7' });
-    await restores.adoptProject(ctx, await backUpShop({ lineage: OWN, protection }));
+    await adoptProject(ctx, deps, await backUpShop({ lineage: OWN, protection }));
     expect(state).toMatchObject({
       lineage: OWN,
       protection: { options: { 'backup-repo': now, backup: 'daily:7' } },
@@ -384,7 +389,7 @@ describe('a project', () => {
     const present = stub<ProjectState>({ lineage: OWN, protection: protectionOf({ backup: 'daily:30' }) });
     state = present;
     const protection = protectionOf({ backup: 'daily:1' });
-    await restores.adoptProject(ctx, await backUpShop({ lineage: FOREIGN, protection }));
+    await adoptProject(ctx, deps, await backUpShop({ lineage: FOREIGN, protection }));
     expect(state).toEqual(present);
   });
 
@@ -446,7 +451,7 @@ describe('a project', () => {
       },
     });
     const objects = { containers: [], networks: [], volumes: [volumeOf('logs'), volumeOf('cache')] };
-    await restores.provideLocalVolume(ctx, { ...(await backUpShop({ objects })), name: 'cache' });
+    await provideLocalVolume(ctx, deps, { ...(await backUpShop({ objects })), name: 'cache' });
     expect([...engine.volumes.values()]).toEqual([
       { Name: 'cache', Driver: 'local', Labels: { 'com.docker.compose.volume': 'cache' } },
     ]);
@@ -457,7 +462,7 @@ describe('a project', () => {
     async (spec) => {
       await engine.create(ctx, 'volumes', 'cache', spec);
       const request = { ...(await backUpShop({})), name: 'cache' };
-      await expect(restores.provideLocalVolume(ctx, request)).rejects.toMatchObject(CONFLICT);
+      await expect(provideLocalVolume(ctx, deps, request)).rejects.toMatchObject(CONFLICT);
     },
   );
 });

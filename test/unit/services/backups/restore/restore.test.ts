@@ -457,6 +457,7 @@ describe('a project', () => {
     expect(text).toBe('db\nuploads\n');
     expect(fs.readFileSync(file, 'utf8')).toBe('saved');
     expect(notes).toEqual([
+      `wrote ${file}`,
       'the image app may be newer than the data now. At the backup, it was app@sha256:1',
       expect.stringMatching(/would create them empty: cache$/),
       expect.stringMatching(/^to start project shop: cd .* && docker compose up -d$/),
@@ -494,7 +495,7 @@ describe('a project', () => {
     expect(cluster.listed.isAllowed).toBe(true);
   });
 
-  it('does not ask if the user names the place', async () => {
+  it('does not ask if the user names the directory', async () => {
     const [cluster, file] = await startWithShop();
     const place = temporaryDirectory();
     await cluster.restore(`--all --files-in ${place}`);
@@ -516,16 +517,13 @@ describe('a project', () => {
     expect(notes.filter((note) => note.startsWith('to start'))).toEqual([]);
   });
 
-  it('needs the command only at first: volumes are queued, and no container gets one too early', async () => {
-    const [cluster, file] = await startWithShop();
+  it('queues its volumes, and no container gets one too early', async () => {
+    const [cluster] = await startWithShop();
     const release = holdDownloads(cluster);
     const restoring = cluster.restore('--all --yes');
     const arePopulating = async () =>
       (await cluster.operations()).filter(({ step }) => step === 'restoring the files').length === 2;
-    await vi.waitUntil(
-      async () => fs.existsSync(file) && downloads(cluster) > 0 && (await arePopulating()),
-      POLLING,
-    );
+    await vi.waitUntil(async () => downloads(cluster) > 0 && (await arePopulating()), POLLING);
     for (const volume of ['db', 'uploads'])
       await expect(cluster.run('one', 'app', volume)).rejects.toThrow('incomplete');
     expect(downloads(cluster)).toBe(1);

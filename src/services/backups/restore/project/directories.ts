@@ -1,0 +1,169 @@
+/**
+ * Brings a directory, a single file or a local volume of a project back. The download is no child operation:
+ * any host could write the record which says that it is complete.
+ */
+import { type Ctx, withDeadline } from '../../../../context.js';
+import { changedLinkError } from '../../../../dataplane/user-files/saved-files.js';
+import { isComposeLabel } from '../../../../docker/container-labels.js';
+import { AppError } from '../../../../errors.js';
+import { failPoint } from '../../../../lib/fail-points.js';
+import { isWithin } from '../../../../lib/paths.js';
+import { few, plain } from '../../../../lib/text.js';
+import type { RunningOperation } from '../../../../operations/operation.js';
+import { type Backup, DATA_PATH } from '../../format.js';
+import { twiceIfDamaged } from '../../restic/restic.js';
+import type { RestoreDeps } from '../deps.js';
+import { openBackup, readProjectDescription } from '../descriptions.js';
+import type { ProjectFilesRequest } from '../restore-requests.js';
+import type { AgreedDirectory, Outcome, ProjectRestore } from './request.js';
+import { Staging } from './staging.js';
+
+type Running = RunningOperation<ProjectRestore>;
+
+const MOVE_BACK_MS = 60_000;
+
+/** If it is interrupted, the next call goes on. */
+export async function restoreDirectory(
+  ctx: Ctx,
+  deps: RestoreDeps,
+  operation: Running,
+  directory: AgreedDirectory,
+): Promise<Outcome> {
+  const { backup, kind, project, target } = directory;
+  const staging = await stagingFor(ctx, deps, operation, directory);
+  const progress = await staging.prepare(ctx);
+  if (progress === 'downloading') {
+    // This check and the next are for containers that a boot or a user has started since the plan.
+    await rejectIfUsed(ctx, deps, project.name, [target]);
+    await twiceIfDamaged(() => downloadDurably(ctx, deps, operation, { backup, directory: staging.data }));
+    await failPoint('after directory download');
+    await staging.markComplete(ctx);
+  }
+  if (progress !== 'swapped') {
+    await rejectIfUsed(ctx, deps, project.name, [target]);
+    await staging.swap(ctx);
+    await failPoint('after directory swap');
+  }
+  // A cancellation must not leave the spared places in the former directory.
+  const lasting = withDeadline({ ...ctx, signal: new AbortController().signal }, MOVE_BACK_MS);
+  const { kept, stranded } = await staging.moveSparedBack(lasting);
+
+  const name = kind === 'local volume' ? `volume ${target}` : target;
+  const done =
+    kept.length === 0 ? `restored ${name}` : `replaced ${name}; the former files are kept in ${few(kept)}`;
+  if (stranded.length === 0) return { restored: [target], notes: [done] };
+  const problem = `${done}, and so is ${few(stranded)}, which no backup replaces: move or mount that back`;
+  return { restored: [target], problems: [problem] };
+}
+
+/** Call it only when `restoreDirectory` will not be repeated, which would then begin anew. */
+export async function removeStagingOf(
+  ctx: Ctx,
+  deps: RestoreDeps,
+  operation: Running,
+  directory: AgreedDirectory,
+): Promise<void> {
+  await failPoint('before staging removal');
+  const staging = await stagingFor(ctx, deps, operation, directory);
+  await staging.remove(ctx);
+}
+
+async function stagingFor(
+  ctx: Ctx,
+  deps: RestoreDeps,
+  { id, parameters }: Running,
+  { backup, kind, project, spared, target }: AgreedDirectory,
+): Promise<Staging> {
+  const { agreedAt, request, writablePaths } = parameters;
+  const volume = { repository: request.repository, backup: project, name: target };
+  return Staging.locate(ctx, deps.disk, {
+    operation: id,
+    agreedAt,
+    backup,
+    target: kind === 'local volume' ? await provideLocalVolume(ctx, deps, volume) : target,
+    isFile: kind === 'file',
+    spared,
+    writablePaths,
+  });
+}
+
+/** restic does not sync what it writes. A job does that, because it can take long, or hang. */
+async function downloadDurably(
+  ctx: Ctx,
+  { disk, jobs, repositories, restic }: RestoreDeps,
+  operation: Running,
+  { backup, directory }: { readonly backup: Backup; readonly directory: string },
+): Promise<void> {
+  const repository = await repositories.get(ctx, operation.parameters.request.repository);
+  await disk.withMount(ctx, { source: directory, target: DATA_PATH, isReadOnly: false }, async (mount) => {
+    const { followsNoLinks, identity, source } = mount;
+    if (source !== directory) throw changedLinkError(directory);
+    await restic.restore(ctx, repository, {
+      id: backup.id,
+      dataDirectory: source,
+      guards: { followsNoLinks, identity },
+      onProgress(doneBytes, totalBytes) {
+        operation.reportProgress(doneBytes, totalBytes, `restoring ${backup.name}`);
+      },
+    });
+    const { code, errors } = await jobs.run(ctx, {
+      name: `sync-${operation.id}`,
+      command: ['sync', '--file-system', DATA_PATH],
+      mounts: [{ ...mount, isReadOnly: true }],
+      capabilities: ['DAC_OVERRIDE'],
+    });
+    if (code !== 0)
+      throw new AppError('conflict', `cannot write ${directory} to its disk: ${plain(errors[0] ?? '')}`);
+  });
+}
+
+/**
+ * @param targets real paths, and names of local volumes
+ * @throws `in_use` if a running container mounts one of them, or a part of one
+ */
+export async function rejectIfUsed(
+  ctx: Ctx,
+  { disk, engine }: RestoreDeps,
+  project: string,
+  targets: readonly string[],
+): Promise<void> {
+  if (targets.length === 0) return;
+  const users: string[] = [];
+  for (const { Mounts, Names, State } of await engine.list(ctx, 'containers')) {
+    const name = Names[0]?.slice(1) ?? '';
+    if (!['running', 'paused', 'restarting'].includes(State) || name.startsWith('openebs-job-')) continue;
+    const sources: string[] = [];
+    for (const { Source, Type } of Mounts)
+      if (Type === 'bind') sources.push((await disk.targetOf(Source)) ?? Source);
+    const isMounted = (target: string) =>
+      Mounts.some(({ Name }) => Name === target) || sources.some((source) => isWithin(source, target));
+    if (targets.some(isMounted)) users.push(name);
+  }
+  if (users.length === 0) return;
+  throw new AppError(
+    'in_use',
+    `containers use the directories of project ${project}: stop ${few(users)} first, for example with "docker compose -p ${project} stop"`,
+  );
+}
+
+/**
+ * Creates a local volume of a project unless it exists, and returns the path of its files on this host.
+ * @throws `conflict` if another kind of volume has the name
+ */
+export async function provideLocalVolume(
+  ctx: Ctx,
+  deps: RestoreDeps,
+  { backup, name, repository }: ProjectFilesRequest & { readonly name: string },
+): Promise<string> {
+  const { engine } = deps;
+  if ((await engine.inspect(ctx, 'volumes', name)) === null) {
+    const { objects } = await readProjectDescription(ctx, await openBackup(ctx, deps, repository, backup));
+    // Compose knows its volumes by these. An option could bind the volume to any path.
+    const labels = Object.entries(objects?.volumes.find((one) => one.name === name)?.spec.Labels ?? {});
+    const Labels = Object.fromEntries(labels.filter(([label]) => isComposeLabel(label)));
+    await engine.create(ctx, 'volumes', name, { Driver: 'local', Labels });
+  }
+  const volume = await engine.inspect(ctx, 'volumes', name);
+  if (volume?.Driver === 'local' && !('device' in volume.Options)) return volume.Mountpoint;
+  throw new AppError('conflict', `another kind of volume has the name ${name} now`);
+}

@@ -1,0 +1,217 @@
+/**
+ * The operation that restores one project, or with `--all` everything. Each volume has a child.
+ *
+ * A part that fails holds up no other one: the operation notes the problem, and fails at its end.
+ */
+import { childId } from '../../../../cluster/state/operation-record.js';
+import type { Ctx } from '../../../../context.js';
+import { AppError, isTemporary } from '../../../../errors.js';
+import { KeyedMutex } from '../../../../lib/keyed-mutex.js';
+import { splitLines } from '../../../../lib/text.js';
+import { describeStall } from '../../../../operations/children.js';
+import type { OperationKind, RunningOperation } from '../../../../operations/operation.js';
+import type { RestoreDeps } from '../deps.js';
+import { openBackup, readProjectBackup } from '../descriptions.js';
+import type { PlannedRestore } from '../restore-requests.js';
+import type { Restores } from '../restores.js';
+import { removeStagingOf, restoreDirectory } from './directories.js';
+import { writeGuardLinks, writeProjectFiles } from './files.js';
+import { adoptProject } from './protection.js';
+import {
+  type Outcome,
+  type ProjectRestore,
+  type ProjectRestoreResult,
+  projectRestoreShape,
+  resultShape,
+} from './request.js';
+
+export type ProjectRestoreKind = OperationKind<ProjectRestore, ProjectRestoreResult>;
+type Running = RunningOperation<ProjectRestore, ProjectRestoreResult>;
+
+/** Its error only repeats the problems of the result. */
+export const LAST_STEP = 'finishing';
+/** After a boot, the engine and the other hosts need some time. */
+const BEGIN_MS = 5 * 60_000;
+
+export function projectRestoreKind(deps: RestoreDeps, restores: Restores): ProjectRestoreKind {
+  const steps = new Steps(deps, restores);
+  return {
+    name: 'project restore',
+    parameters: projectRestoreShape,
+    recordedParameters: ({ command, request }) => ({ command, repository: request.repository }),
+    checkpoint: resultShape,
+    steps: [
+      {
+        name: 'preparing the volumes',
+        retry: { forMs: BEGIN_MS },
+        run: (ctx, operation) => steps.beginVolumes(ctx, operation),
+      },
+      { name: 'restoring the volumes', run: (ctx, operation) => steps.awaitVolumes(ctx, operation) },
+      {
+        name: 'restoring the directories',
+        run: (ctx, operation) => steps.restoreDirectories(ctx, operation),
+      },
+      // A directory can contain these files, so they come after it.
+      { name: 'writing the Compose files', run: (ctx, operation) => steps.writeFiles(ctx, operation) },
+      {
+        name: 'restoring the protection',
+        isPointOfNoReturn: true,
+        run: (ctx, operation) => steps.protect(ctx, operation),
+      },
+      { name: LAST_STEP, run: (_ctx, operation) => rejectIfIncomplete(operation) },
+    ],
+    undo: (ctx, operation) =>
+      operation.remark(
+        ctx,
+        'only a part of the data may be restored: repeat the command before you start a project',
+      ),
+  };
+}
+
+/** Work that runs to its end only once. */
+interface Part {
+  readonly key: string;
+  /** What users read before the cause, if it fails. */
+  readonly failure: string;
+}
+
+class Steps {
+  readonly #deps: RestoreDeps;
+  readonly #restores: Restores;
+  /** Volumes end side by side, and each adds to the result. */
+  readonly #results = new KeyedMutex();
+
+  constructor(deps: RestoreDeps, restores: Restores) {
+    this.#deps = deps;
+    this.#restores = restores;
+  }
+
+  /** Begins all at once, so that Compose cannot create one of them empty meanwhile. */
+  async beginVolumes(ctx: Ctx, operation: Running): Promise<void> {
+    const { request, volumes } = operation.parameters;
+    for (const planned of volumes.filter(({ running }) => running === undefined)) {
+      const { target } = planned;
+      await this.#once(ctx, operation, restoreOf('child', target), async () => {
+        const prepared = await this.#restores.prepare(ctx, { request, planned, queue: operation.id });
+        await operation.children.begin(ctx, target, (parent) =>
+          this.#restores.beginPrepared(ctx, prepared, parent),
+        );
+        return { begun: [target], notes: prepared.notes };
+      });
+    }
+  }
+
+  /** Waits for all at once, because the result of a child expires after a day. */
+  async awaitVolumes(ctx: Ctx, operation: Running): Promise<void> {
+    const { begun } = operation.checkpoint();
+    const volumes = operation.parameters.volumes.filter(
+      ({ running, target }) => running !== undefined || begun.includes(target),
+    );
+    const totalBytes = volumes.reduce((sum, { backup }) => sum + backup.sizeBytes, 0);
+    const doneBytes = new Map<string, number>();
+    const awaitOne = async ({ backup, running, target }: PlannedRestore): Promise<Outcome> => {
+      const id = running ?? childId({ id: operation.id, child: target });
+      const { error, remarks, state } = await operation.awaitOther(ctx, id, (child) => {
+        if (child.progress !== null) doneBytes.set(target, child.progress.doneBytes);
+        const allDoneBytes = [...doneBytes.values()].reduce((sum, bytes) => sum + bytes, 0);
+        operation.reportProgress(allDoneBytes, totalBytes, describeStall(child));
+      });
+      doneBytes.set(target, backup.sizeBytes);
+      if (state === 'succeeded') return { restored: [target], notes: remarks };
+      throw new AppError('conflict', [...splitLines(error || 'it was canceled'), ...remarks]);
+    };
+    const waits = volumes.map((one) =>
+      this.#once(ctx, operation, restoreOf('volume', one.target), () => awaitOne(one)),
+    );
+    // No wait may outlast this attempt of the step.
+    await Promise.allSettled(waits);
+    await Promise.all(waits);
+  }
+
+  async restoreDirectories(ctx: Ctx, operation: Running): Promise<void> {
+    for (const directory of operation.parameters.directories) {
+      const { target } = directory;
+      await this.#once(ctx, operation, restoreOf('directory', target), () =>
+        restoreDirectory(ctx, this.#deps, operation, directory),
+      );
+      // After a failure, the next restore continues the download.
+      if (!operation.checkpoint().restored.includes(target)) continue;
+      const removal = {
+        key: `staging ${target}`,
+        failure: `${target} is restored, but its staging directory is left`,
+      };
+      await this.#once(ctx, operation, removal, () => removeStagingOf(ctx, this.#deps, operation, directory));
+    }
+  }
+
+  async writeFiles(ctx: Ctx, operation: Running): Promise<void> {
+    const { disk } = this.#deps;
+    const { projects, request } = operation.parameters;
+    for (const { backup, files, links } of projects) {
+      const { name } = backup;
+      const part = { key: `files ${name}`, failure: `the files of project ${name} are not restored` };
+      await this.#once(ctx, operation, part, async () => {
+        // An ID is a hash of the content, so these are the files that root has seen.
+        const project = await readProjectBackup(
+          ctx,
+          await openBackup(ctx, this.#deps, request.repository, backup),
+        );
+        const notes = await writeProjectFiles(ctx, disk, project, files);
+        await writeGuardLinks(ctx, disk, links);
+        return { projects: [name], notes };
+      });
+    }
+  }
+
+  async protect(ctx: Ctx, operation: Running): Promise<void> {
+    const { projects, request } = operation.parameters;
+    for (const { backup, directory } of projects) {
+      if (!operation.checkpoint().projects.includes(backup.name)) continue;
+      await this.#once(ctx, operation, restoreOf('protection', `the schedules of ${backup.name}`), () =>
+        adoptProject(ctx, this.#deps, { repository: request.repository, backup, directory }),
+      );
+    }
+  }
+
+  /** Adds the outcome of a part to the result. A temporary error is left to the runner, which retries. */
+  async #once(
+    ctx: Ctx,
+    operation: Running,
+    { key, failure }: Part,
+    work: () => Promise<Outcome> | Promise<void>,
+  ): Promise<void> {
+    if (operation.checkpoint().ended.includes(key)) return;
+    let outcome: Outcome;
+    try {
+      outcome = (await work()) ?? {};
+    } catch (reason) {
+      if (ctx.signal.aborted || isTemporary(reason)) throw reason;
+      outcome = { problems: [`${failure}: ${AppError.from(reason).message}`] };
+    }
+    await this.#results.run(operation.id, ctx.signal, () =>
+      operation.saveCheckpoint(ctx, withOutcome(operation.checkpoint(), key, outcome)),
+    );
+  }
+}
+
+function restoreOf(type: string, what: string): Part {
+  return { key: `${type} ${what}`, failure: `the restore of ${what} has failed` };
+}
+
+function withOutcome(result: ProjectRestoreResult, key: string, outcome: Outcome): ProjectRestoreResult {
+  const joined = (field: keyof Outcome) => [...result[field], ...(outcome[field] ?? [])];
+  return {
+    ended: [...result.ended, key],
+    begun: joined('begun'),
+    restored: joined('restored'),
+    projects: joined('projects'),
+    notes: joined('notes'),
+    problems: joined('problems'),
+  };
+}
+
+function rejectIfIncomplete(operation: Running): Promise<void> {
+  const { problems } = operation.checkpoint();
+  if (problems.length === 0) return Promise.resolve();
+  return Promise.reject(new AppError('conflict', problems.flatMap(splitLines)));
+}
