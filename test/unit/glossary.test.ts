@@ -81,6 +81,9 @@ const privateWords = [
   },
   { pattern: /\barrivals?\b|\bis arriving\b/, instead: 'pending join, cutover or takeover' },
   { pattern: /\bstrangers?\b/, instead: 'unauthenticated caller' },
+  { pattern: /\bobstacle/, instead: 'blocker or reason' },
+  { pattern: /\bsurvey/, instead: 'observe or inspect' },
+  { pattern: /\bnamesake/, instead: 'name conflict or same name' },
 ];
 
 /** `isInDoubt` becomes `is in doubt`, and `PATIENCE_MS` becomes `patience ms`. */

@@ -167,7 +167,10 @@ export const manifestShape = definitionShape.extend({
   schema: z.literal(1),
   /** The snapshots of its volumes have the same name. */
   name: z.string(),
-  /** That of the project (`ProjectState`). Without volumes, nothing else tells it from a namesake. */
+  /**
+   * That of the project (`ProjectState`). Without volumes, nothing else tells it from a project with the same
+   * name.
+   */
   lineage: z.string().optional(),
   /** Orders the snapshots of a project, because the clock can be set back. */
   sequence: z.int(),

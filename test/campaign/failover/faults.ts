@@ -1,6 +1,6 @@
 /**
- * The faults that a project with a standby must survive without a human, under pgbench and a writer that syncs.
- * After each, every acknowledged write is there, and no writer has written after its successor.
+ * The faults that a project with a standby must survive without a human, under pgbench and a writer that
+ * syncs. After each, every acknowledged write is there, and no writer has written after its successor.
  */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';

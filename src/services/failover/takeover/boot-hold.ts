@@ -1,6 +1,6 @@
 /**
- * Keeps a starting engine from starting the containers of projects with failover, which may run on another host
- * by now.
+ * Keeps a starting engine from starting the containers of projects with failover, which may run on another
+ * host by now.
  *
  * The engine waits for the plugin's socket before it loads its containers, and it restarts only containers
  * that it has started before. So the plugin clears that flag in the engine's files before it listens. The

@@ -9,7 +9,7 @@ import type { ContainerSpec } from '../../../../src/docker/shapes.js';
 import type { OperationKind } from '../../../../src/operations/operation.js';
 import { resizeKind } from '../../../../src/operations/resize.js';
 import { serveSuspensions } from '../../../../src/operations/suspension/operation-containers.js';
-import { serveVolumeUsers, VolumeUsers } from '../../../../src/operations/volume-users.js';
+import { serveVolumeUsers, type VolumeUsers } from '../../../../src/operations/volume-users.js';
 import type { BuiltSnapshots } from '../../../../src/services/snapshots/build.js';
 import { startUndo, type Undo } from '../../../../src/services/snapshots/undo.js';
 import { keys } from '../../../../src/cluster/state/keys.js';
