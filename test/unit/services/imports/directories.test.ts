@@ -71,7 +71,14 @@ it('can write only to the copy, and holds the volume that it reads', async () =>
     [volume, written],
     [original, { ...written, isReadOnly: true }],
   ]);
-  expect(jobs[1]?.command[0]).toBe('rsync');
+  expect(jobs[0]?.mounts?.[0]?.isVolume).toBeUndefined();
+  expect(jobs[1]?.command.join(' ')).toMatch(/^rsync .* \/from\/ \/to\/$/);
+});
+
+it.each(['inspect', 'measure', 'flush'] as const)('%s cannot write to the directory', async (name) => {
+  const jobs: Job[] = [];
+  await expect(calls[name](endingWith(1, jobs))).rejects.toThrow();
+  expect(jobs).toMatchObject([{ mounts: [{ isReadOnly: true }] }]);
 });
 
 it('gives jobs other names only while they run side by side', async () => {

@@ -2,7 +2,7 @@
  * The steps of an import, while users and containers interfere. The project `shop` has two directories, two
  * local volumes and an anonymous one. Each has the name of its new volume as its content.
  */
-import { beforeEach, describe, expect, it } from 'vitest';
+import { beforeEach, describe, expect, it, vi } from 'vitest';
 import { mountsOf } from '../../../../src/docker/container-spec.js';
 import { AppError } from '../../../../src/errors.js';
 import { type ImportPlan, localSource, type Source } from '../../../../src/services/imports/plan.js';
@@ -180,7 +180,7 @@ it('lets no prune take an original while its container is stopped', async () => 
 });
 
 it('fails at once if it could not write the override file', async () => {
-  host.disk.write = () => Promise.reject(failure);
+  host.disk.write = (_ctx, { copy }) => (copy === null ? Promise.resolve() : Promise.reject(failure));
   await expect(steps.run(MEASURE)).rejects.toBe(failure);
 });
 
@@ -206,6 +206,46 @@ it('does not take another directory for the original when the measurement is rep
   host.engine.putAnother('/srv/shop/mail', '');
   await steps.repeat(MEASURE);
   await expect(steps.run()).rejects.toMatchObject({ code: 'not_found' });
+});
+
+it('has a full copy in a volume of the chosen size before it compares', async () => {
+  const create = vi.spyOn(host.core.populator, 'create');
+  await steps.run(COPY);
+  expect(create.mock.lastCall?.[2].options).toEqual({ size: String(2 ** 30) });
+  expect(Object.keys(ORIGINALS).map((name) => host.contentOf(name))).toEqual(Object.keys(ORIGINALS));
+});
+
+it('syncs the removal of the local volumes among its sources, and says where each original is', async () => {
+  await steps.run();
+  expect(host.calls).toContain('syncVolumes');
+  const kept = [
+    'db.before-openebs',
+    'mail.before-openebs',
+    'cache-original',
+    'logs-original',
+    'until a prune',
+  ];
+  expect(host.remarks).toEqual(kept.map((text): unknown => expect.stringContaining(text)));
+});
+
+it('does not give up the last writes to the anonymous volume for a temporary error', async () => {
+  await steps.run(SET_ASIDE);
+  host.engine.directories.set(directoryOf(ANONYMOUS), 'last words');
+  host.afterJob = () => {
+    host.afterJob = () => undefined;
+    throw new AppError('unavailable', 'the engine restarts');
+  };
+  await expect(steps.run()).rejects.toMatchObject({ code: 'unavailable' });
+  await steps.run();
+  expect(host.contentOf('index')).toBe('last words');
+});
+
+it('neither moves nor deletes late files in a layout that it does not know', async () => {
+  await steps.run(SET_ASIDE);
+  host.engine.mountpointOf = (name) => `/docker/v2/${name}/files`;
+  host.engine.putAnother('/docker/v2/cache/files', 'late');
+  await expect(steps.run()).rejects.toMatchObject({ code: 'conflict' });
+  expect(host.engine.directories.get('/docker/v2/cache/files')).toBe('late');
 });
 
 describe('the undo', () => {
@@ -305,6 +345,16 @@ describe('another container', () => {
   ])('with %s in project %s gives "%s"', async (bind, project, outcome) => {
     await host.addContainer('other', [bind], project);
     expect(await outcomeOf()).toBe(outcome);
+  });
+
+  it.each([
+    ['app', 'app sidecar'],
+    ['other', 'app'],
+  ])('in the network of %s gives "%s"', async (owner, outcome) => {
+    await host.addContainer('other', []);
+    const HostConfig = { NetworkMode: `container:${owner}` };
+    await host.engine.create(ctx, 'containers', 'sidecar', { Image: 'app', HostConfig });
+    expect(await outcomeOf({ recreate: true })).toBe(outcome);
   });
 
   it('does not count as a writer while it is stopped', async () => {

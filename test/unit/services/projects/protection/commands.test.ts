@@ -9,7 +9,7 @@ const empty = { places: [], facts: [], protection: { options: {} } };
 const NEW = { ...empty, recreated: [], moved: ['db'], override: null, isNew: true };
 const RUNNING = { running: 'op' };
 
-/** Returns the last word of each route that the command calls after its plan. */
+/** Returns the last word of each route that the command calls after its plan, and when it prints that. */
 async function callsOf(command: typeof protectProject, plan: object, given: object): Promise<string> {
   const calls: string[] = [];
   const answers: Record<string, unknown> = {
@@ -47,19 +47,22 @@ async function callsOf(command: typeof protectProject, plan: object, given: obje
     ...given,
   };
   const input = stub<CommandContext['input']>({ isTerminal: false });
-  const context = stub<CommandContext>({ admin, input, printError: () => undefined });
+  const context = stub<CommandContext>({ admin, input, printError: () => void calls.push('prints') });
   await command(stub<Call<typeof options>>({ names: ['shop'], options }), context).catch(
     (reason: unknown) => {
       if (!(reason instanceof Failure)) throw reason;
       calls.push('refused');
     },
   );
-  return calls.slice(1).join(' ');
+  return calls
+    .slice(1)
+    .join(' ')
+    .replace(/(prints )+/, 'prints ');
 }
 
 it.each([
-  ['begins and follows one operation', NEW, { yes: true }, 'protections operations inspections'],
-  ['needs consent', NEW, {}, 'refused'],
+  ['begins and follows one operation', NEW, { yes: true }, 'prints protections operations inspections'],
+  ['needs consent', NEW, {}, 'prints refused'],
   ['only plans in a dry run', NEW, { yes: true, dryRun: true }, ''],
   ['begins nothing if nothing is new', { ...NEW, isNew: false }, {}, 'inspections'],
   ['follows the operation of an earlier command', RUNNING, {}, 'operations inspections'],
@@ -69,6 +72,8 @@ it.each([
 });
 
 it('unprotect needs consent, and follows one operation', async () => {
-  expect(await callsOf(unprotectProject, { conversions: [] }, {})).toBe('refused');
-  expect(await callsOf(unprotectProject, { conversions: [] }, { yes: true })).toBe('exports operations');
+  expect(await callsOf(unprotectProject, { conversions: [] }, {})).toBe('prints refused');
+  expect(await callsOf(unprotectProject, { conversions: [] }, { yes: true })).toBe(
+    'prints exports operations',
+  );
 });

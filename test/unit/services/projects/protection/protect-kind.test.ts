@@ -7,6 +7,7 @@ import {
   addService,
   beginProtection,
   OVERRIDE,
+  planOf,
   protect,
   startWiki,
 } from '../../../../fakes/services/projects/protected-host.js';
@@ -108,6 +109,8 @@ it('ends with the error and the remarks of a move that fails', async () => {
   const { error, remarks } = (await protect(host, WITH_POOL))!;
   expect([error, remarks.at(-1)]).toEqual([failure.message, 'db']);
   expect(await outcomeOf(host)).toEqual(converted);
+  expect(await planOf(host, WITH_POOL)).toMatchObject({ isNew: true, moved: ['db', 'mail'] });
+  expect(await planOf(host, { ...WITH_POOL, exclude: ['mail'] })).toMatchObject({ moved: ['db'] });
 });
 
 it('succeeds without a snapshot for which writers would wait, and says so', async () => {
@@ -120,10 +123,22 @@ it('succeeds without a snapshot for which writers would wait, and says so', asyn
 
 it('takes no snapshot without a volume, and adds later conversions to the earlier ones', async () => {
   const host = await startWiki();
-  expect(await protect(host, { keep: [...ONLY_DATA.keep, 'data'] })).toMatchObject({ state: 'succeeded' });
+  expect(await protect(host, { keep: [...ONLY_DATA.keep, 'data'] })).toMatchObject({
+    state: 'succeeded',
+    remarks: [],
+  });
   expect(await outcomeOf(host)).toEqual(unconverted);
   await protect(host, { convert: ['data'] });
   await protect(host, { convert: ['cache'] });
   expect((await outcomeOf(host)).converted).toEqual(['wiki_data', 'wiki_cache']);
   expect(await protect(host)).toBeNull();
+});
+
+it('takes the snapshot after a temporary error, and forgets the files without the override', async () => {
+  const host = await startWiki();
+  vi.spyOn(host.projects, 'estimate').mockRejectedValueOnce(new AppError('unavailable', 'the engine starts'));
+  const forget = vi.spyOn(host.tracking.files, 'deleteDeployments');
+  await protect(host, ONLY_DATA);
+  expect(await outcomeOf(host)).toEqual({ ...converted, snapshots: ['complete'] });
+  expect(forget).toHaveBeenCalledWith('wiki');
 });

@@ -1,7 +1,8 @@
 /** `project protect` and `project unprotect` on a host in memory. */
-import { expect, it } from 'vitest';
+import { expect, it, vi } from 'vitest';
 import { AppError } from '../../../../../src/errors.js';
 import { asList, asObject } from '../../../../../src/lib/json.js';
+import type { ProjectRecord } from '../../../../../src/services/projects/hosts/records.js';
 import type { Scan } from '../../../../../src/services/projects/places/scan.js';
 import type { ProtectRequest } from '../../../../../src/services/projects/protection/planner.js';
 import type { ImportHost } from '../../../../fakes/services/imports/import-host.js';
@@ -18,6 +19,7 @@ import {
 } from '../../../../fakes/services/projects/protected-host.js';
 import { ctx } from '../../../../fakes/volume-host.js';
 import { eventually } from '../../../../support/eventually.js';
+import { stub } from '../../../../support/stub.js';
 
 const DATA = `${DIRECTORY}/data`;
 const plain = {
@@ -109,6 +111,11 @@ it('gives a new service the volume of a directory that it has converted before',
   expect(overrideOf(host)).toMatchObject({
     services: { worker: { volumes: [{ source: 'openebs-wiki_data', target: '/work' }] } },
   });
+  const { conversions } = (await host.tracking.files.findState('wiki'))!.protection!;
+  expect(conversions.find(({ source }) => source === DATA)?.mounts).toMatchObject([
+    { service: 'app' },
+    { service: 'worker' },
+  ]);
 });
 
 const compose = (host: ImportHost, services: object) =>
@@ -194,6 +201,11 @@ it.each<[string, Partial<Scan>, string | null]>([
   ['/srv/wiki/blobs', { bytes: 2 ** 40 }, 'it has more than 20 GiB'],
   ['/srv/wiki/postgres', { bytes: 2 ** 40, database: 'PG_VERSION' }, null],
   ['/mnt/nas/state', { isMounted: true }, 'it is a disk or a share, or has one in it'],
+  [
+    '/srv/wiki/state',
+    { type: 'untrusted link' },
+    'its path has a symbolic link that a container may have made',
+  ],
   ['/srv/wiki/acme.json', { type: 'file' }, 'it is a single file'],
   ['/srv/wiki/data/thumbnails', {}, `the project also uses ${DATA}`],
   ['/etc/letsencrypt', {}, 'it is outside of the project, so its host may use it'],
@@ -311,6 +323,10 @@ it('puts the directory back if the last comparison fails', async () => {
 it('goes back to plain Docker with the present data', async () => {
   const host = await startWiki();
   await protect(host);
+  const composeFiles = () =>
+    host.engine.containers.get('app')?.spec.Labels?.['com.docker.compose.project.config_files'];
+  expect(composeFiles()).toContain(OVERRIDE);
+  expect((await host.protections.planRemoval(ctx, 'wiki')).copiedPaths).toEqual({ app: [] });
   for (const volume of ['wiki_data', 'wiki_cache', 'wiki_app_index'])
     host.world.contents.set((await host.read(volume))!.id, `new ${volume}`);
   expect(await unprotect(host)).toMatchObject({ state: 'succeeded' });
@@ -324,6 +340,7 @@ it('goes back to plain Docker with the present data', async () => {
     override: null,
     volume: null,
   });
+  expect(composeFiles()).not.toContain(OVERRIDE);
   await expect(unprotect(host)).rejects.toThrow('project wiki is not protected');
 });
 
@@ -353,4 +370,51 @@ it('gives each of two directories with one name its own volume, and keeps an ear
   const { '/rows': rows } = await dataOf(host, 'db');
   expect([data?.[1], rows?.[1], cache]).toEqual(['data', 'rows', plain['/cache']]);
   expect(host.engine.directories.get(`${DATA}.before-openebs`)).toBe('earlier');
+});
+
+it('names the containers that it replaces, and replaces none outside of the project', async () => {
+  const host = await startWiki();
+  await addService(host, 'web', []);
+  expect((await planOf(host)).recreated).toEqual(['app']);
+  await host.engine.create(ctx, 'containers', 'vpn', {
+    Image: 'app',
+    HostConfig: { NetworkMode: 'container:app' },
+  });
+  await expect(protect(host)).rejects.toMatchObject({ code: 'in_use' });
+});
+
+it('leaves a directory that has an env file', async () => {
+  const host = await startWiki();
+  host.disk.files.set(`${DATA}/app.env`, 'A=1');
+  compose(host, { app: { env_file: 'data/app.env' } });
+  expect(await reasonFor(host, DATA)).toBe('it has files of the project');
+});
+
+it('refuses a stray copy, and a Compose file that it does not parse', async () => {
+  const host = await startWiki();
+  vi.spyOn(host.tracking.reports, 'ownerOf').mockReturnValueOnce(stub<ProjectRecord>({ node: 'two' }));
+  await expect(planOf(host)).rejects.toMatchObject({ code: 'conflict' });
+  host.disk.files.set(`${DIRECTORY}/compose.yaml`, `services: ${'['.repeat(5000)}${']'.repeat(5000)}`);
+  await expect(planOf(host)).rejects.toMatchObject({ code: 'conflict' });
+});
+
+it('chooses the schedule by the cost of a snapshot, and only once there is a volume', async () => {
+  const host = await startWiki();
+  const estimate = vi.spyOn(host.hosts.one.plane.pool, 'estimateSnapshot');
+  const scheduleFor = async (isInstant: boolean, holdMs: number, keep: string[] = []) => {
+    estimate.mockResolvedValue({ isInstant, holdMs, copyBytes: 1 });
+    return (await planOf(host, { keep })).protection.options['snapshots'];
+  };
+  expect(await scheduleFor(true, 1)).toBe('hourly:24,daily:7');
+  expect(await scheduleFor(false, 1)).toBe('daily:2');
+  expect(await scheduleFor(false, 60_000)).toBe('none');
+  expect(await scheduleFor(true, 1, ['data', 'cache', 'app:/index'])).toBeUndefined();
+});
+
+it('fails if a container does not come back from unprotect', async () => {
+  const host = await startWiki();
+  await protect(host, { keep: ['cache', 'app:/index'] });
+  host.engine.failing = 'create app';
+  expect(await unprotect(host)).toMatchObject({ state: 'failed' });
+  expect(host.engine.directories.get(DATA)).toBe('data');
 });

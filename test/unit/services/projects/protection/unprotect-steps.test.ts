@@ -178,6 +178,22 @@ it('removes no local volume that hides a volume of the plugin', async () => {
   expect(host.engine.directories.get(directoryOf('mail'))).toBe('mine');
 });
 
+it('keeps the copy if a volume of the plugin takes the name of its destination', async () => {
+  await steps.run(COMPARE);
+  host.addVolume(anonymousVolume(), 'another one');
+  const create = host.engine.create.bind(host.engine);
+  host.engine.create = (caller, kind, name, spec) =>
+    host.volumes.has(name) ? Promise.resolve() : create(caller, kind, name, spec);
+  await expect(steps.run()).rejects.toMatchObject({ code: 'unavailable' });
+  expect(host.engine.directories.get(directoryOf('index.from-openebs-op'))).toBe('index');
+});
+
+it.each([undefined, OVERRIDE])('finishes without an override file, whose path is %s', async (override) => {
+  host.disk.readFile = () => Promise.resolve(null);
+  await host.begin(host.unprotectKind, { ...plan, override }).run();
+  expect(host.seenBy('app')).toEqual(DATA);
+});
+
 describe('the undo', () => {
   it('deletes only the copies, and starts the containers', async () => {
     await steps.run(COMPARE);
