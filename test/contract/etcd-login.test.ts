@@ -29,7 +29,7 @@ describe('a login to etcd', () => {
   afterAll(() => etcd[Symbol.asyncDispose]());
 
   const login = (username: string, password: string) =>
-    createEtcdState({ endpoints: [etcd.endpoint], log, auth: { username, password }, callTimeoutMs: 3_000 });
+    createEtcdState({ endpoints: [etcd.endpoint], log, auth: { username, password } });
 
   it('allows reads, writes, watches and leases', async () => {
     const state = login('volumes', 'right');
