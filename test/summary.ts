@@ -13,7 +13,8 @@ import { join } from 'node:path';
 import { stripVTControlCharacters } from 'node:util';
 
 const REASON_LINES = 6;
-const LINE_LENGTH = 600;
+/** A failed expectation has the whole output of a command in one line. */
+const LINE_LENGTH = 3000;
 
 interface Report {
   readonly testResults: readonly {

@@ -26,7 +26,7 @@ import {
   statusOf,
   tryOn,
 } from '../support/product.js';
-import { commandsWith, typeOk } from '../support/replicated-pool.js';
+import { commandsWith, typeOk, untilProblem } from '../support/replicated-pool.js';
 import { mibIn } from '../support/resize.js';
 import { createSequence } from '../support/sequence.js';
 import { ASLEEP, targetsOf, untilAsleep } from '../support/sleep.js';
@@ -384,9 +384,8 @@ losingHost(
 losingHost('the project of the host without power runs on its standby, and Traefik follows', async () => {
   const read = () => inside(a, 'till', 'cat /data/order /ledger/order /prices');
   expect(await waitFor('it runs there', read, { ignoreErrors: true })).toBe('paid\npaid\ntea');
-  expect((await openebs(a, 'status --verbose')).stdout).toContain(
-    'pool safe: has 2 of 3 copies: host two does not answer',
-  );
+  // A failover does not wait for Ceph's next manager, which counts the copies.
+  await untilProblem(a, /pool safe: has 2 of 3 copies: host two does not answer/);
   await waitFor('the file for Traefik names the standby', () =>
     readFileSync(join(c.run, 'openebs/traefik/openebs.yml'), 'utf8').includes(`http://${a.address}:8080`),
   );

@@ -111,7 +111,13 @@ function summaryOf({ ceph, members }: PoolObservation, { soleEtcdHost }: Cluster
 
 function describeCopies(ceph: CephState): string {
   const copies = copiesOf(ceph);
-  if (copies === null) return 'an unknown number of copies';
+  if (copies === null) {
+    // Only the manager counts copies, and it may have been on the lost host. The monitors know the disks.
+    const serving = ceph.osds.filter(({ isUp }) => isUp).length;
+    return serving < COPIES
+      ? `at most ${String(serving)} of ${String(COPIES)} copies`
+      : 'an unknown number of copies';
+  }
   return copies === COPIES ? `${String(COPIES)} copies` : `${String(copies)} of ${String(COPIES)} copies`;
 }
 

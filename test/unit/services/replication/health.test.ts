@@ -54,6 +54,14 @@ it.each<[string, string[], Arrange, number | null, string[]]>([
 
 it.each<[string, Arrange, RegExp]>([
   ['a silent host', ({ ceph }) => (ceph.host('two').isUp = false), /host two does not answer.*host rm two/],
+  [
+    'the loss of the host with the manager',
+    (model) => {
+      model.ceph.host('two').isUp = false;
+      model.distort = () => ({ groups: null });
+    },
+    /has at most 2 of 3 copies: host two does not answer/,
+  ],
   ['a removed host', (model) => model.lose('two'), /host two was removed.*pool repair/],
   ['a host outside the cluster', ({ nodes }) => nodes.delete('two'), /host two is not in the cluster/],
   [
