@@ -24,3 +24,7 @@ export async function requireConsent(
   if (!/^y(es)?$/i.test((await context.input.readLine())?.trim() ?? ''))
     throw new Failure(exitCodes.failed, outcome);
 }
+
+export interface YesOption {
+  readonly yes: boolean;
+}

@@ -1,7 +1,7 @@
 /** Compares the tar archives of the files that go to a standby. */
 import { isDeepStrictEqual } from 'node:util';
 import { readFilesAndLinks } from '../../docker/tar.js';
-import { digestOf, namesIn } from '../projects/sending/archives.js';
+import { digestOf, namesIn } from '../../docker/archives.js';
 
 /** True if the whole has each file and link of the part, with the same content. */
 export async function isArchiveSubset(part: Buffer, whole: Buffer): Promise<boolean> {

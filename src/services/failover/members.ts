@@ -3,7 +3,7 @@ import type { Ctx } from '../../context.js';
 import type { Container } from '../../docker/shapes.js';
 import { composeProjectOf } from '../../docker/container-labels.js';
 import type { ProjectDeps } from '../projects/deps.js';
-import { inspectMembers } from '../projects/observation.js';
+import { inspectMembers } from '../../docker/compose-objects.js';
 import { containerNameOf } from './records.js';
 
 /**
@@ -16,7 +16,7 @@ export async function inspectContainersOf(
   name: string,
 ): Promise<Container[]> {
   const container = containerNameOf(name);
-  if (container === null) return inspectMembers(ctx, deps, name);
+  if (container === null) return inspectMembers(ctx, deps.engine, name);
   const found = await deps.engine.inspect(ctx, 'containers', container);
   // The engine also finds a container by its ID.
   if (found === null || found.Name !== `/${container}`) return [];

@@ -12,7 +12,7 @@ import { newerThanOwn, sparingNewerTags } from '../projects/sending/images.js';
 import type { Bundle } from '../projects/sending/bundle.js';
 import { hasFixedAddress } from '../projects/sending/subnets.js';
 import { introduceVolumes } from '../projects/sending/volume-labels.js';
-import { digestOf, namesIn } from '../projects/sending/archives.js';
+import { digestOf, namesIn } from '../../docker/archives.js';
 import type { FailoverRecord } from './failover-record.js';
 import { isArchiveSubset, isReplaceable } from './archives.js';
 import type { FailoverDeps } from './deps.js';

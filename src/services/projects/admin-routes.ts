@@ -7,8 +7,8 @@ import { savedFileShape } from '../../dataplane/user-files/shapes.js';
 import type { Definitions } from './definition/definitions.js';
 import { type Forwarding, routeNameShape } from './hosts/forwarding.js';
 import { acceptPaths, type InspectionDeps, inspectProject, locateProject } from './inspection.js';
-import { configurationShape as configuration } from './manifest.js';
-import { pathChangeShape } from './places/shapes.js';
+import { configurationShape as configuration } from './model/deployment.js';
+import { pathChangeShape } from './model/state.js';
 import type { ProjectMoveRequests, ProjectRequests } from './project-requests.js';
 import { type Retirement, retirementShape } from './move/retirement.js';
 

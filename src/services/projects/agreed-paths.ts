@@ -12,11 +12,12 @@ import type { SavedFile } from '../../dataplane/user-files/shapes.js';
 import { AppError } from '../../errors.js';
 import { isWithin } from '../../lib/paths.js';
 import { few, plain } from '../../lib/text.js';
-import type { Definition } from './manifest.js';
+import type { Definition } from './model/definition.js';
 import type { ProjectFinding } from './places/place.js';
 import { hasNoData } from './places/places.js';
-import type { PathChange, Place } from './places/shapes.js';
-import type { Project } from './project.js';
+import type { PathChange } from './model/state.js';
+import type { Place } from './model/place.js';
+import type { Project } from './model/project.js';
 
 /** A path as the project names it -> that path without symbolic links. */
 export type RealPaths = Readonly<Record<string, string>>;

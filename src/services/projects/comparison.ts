@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 import type { SavedFile } from '../../dataplane/user-files/shapes.js';
 import { CONVERTED_LABEL } from '../../docker/compose-source.js';
 import { labelsOf } from '../../docker/container-labels.js';
-import type { Configuration, Deployment, Service } from './manifest.js';
+import type { Configuration, Deployment, Service } from './model/deployment.js';
 import { HASH_LABEL, type SavedContainer } from '../../docker/saved-container.js';
 
 /**

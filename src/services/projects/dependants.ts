@@ -5,7 +5,7 @@
  */
 import type { Ctx } from '../../context.js';
 import type { ProjectDeps } from './deps.js';
-import type { ProjectObjects } from './manifest.js';
+import type { ProjectObjects } from './model/definition.js';
 import { dependenciesOf, type SavedContainer } from '../../docker/saved-container.js';
 
 /**

@@ -6,16 +6,10 @@ import { servicesNotDescribed } from './comparison.js';
 import { copiedPathsIn } from './definition/definitions.js';
 import type { ProjectDeps } from './deps.js';
 import { describePlace, isLeftBehind } from './places/place.js';
-import type { Place } from './places/shapes.js';
-import {
-  type Deployment,
-  imagesOf,
-  isOutside,
-  type Manifest,
-  type ProjectObjects,
-  type SavedVolume,
-  volumesWithSnapshot,
-} from './manifest.js';
+import type { Place } from './model/place.js';
+import { type Deployment, isOutside } from './model/deployment.js';
+import { imagesOf, type ProjectObjects, type SavedVolume } from './model/definition.js';
+import { type Manifest, volumesWithSnapshot } from './model/manifest.js';
 import { readCopiedFiles } from '../../docker/copied-files.js';
 import type { SavedContainer } from '../../docker/saved-container.js';
 import { savedImageOf } from './observation.js';

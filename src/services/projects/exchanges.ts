@@ -4,7 +4,8 @@
  */
 import type { Ctx } from '../../context.js';
 import type { ProjectDeps } from './deps.js';
-import type { Manifest, SavedVolume } from './manifest.js';
+import type { Manifest } from './model/manifest.js';
+import type { SavedVolume } from './model/definition.js';
 import { findSavedVolume } from './volume-operations.js';
 
 /** Returns the volumes whose last rollback consumed their part of this project snapshot. */

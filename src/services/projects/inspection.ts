@@ -4,14 +4,16 @@ import { AppError } from '../../errors.js';
 import { few } from '../../lib/text.js';
 import { ALWAYS_SET } from './definition/file-names.js';
 import type { ProjectRecords } from './hosts/records.js';
-import { type Definition, parseProjectName } from './manifest.js';
-import { observeContainers } from './observation.js';
+import type { Definition } from './model/definition.js';
+import { parseProjectName } from './model/name.js';
+import { observeContainers } from '../../docker/compose-objects.js';
 import { type ProjectFinding, gapOf } from './places/place.js';
-import type { PathChange, Place, Protection } from './places/shapes.js';
+import type { PathChange, Protection } from './model/state.js';
+import type { Place } from './model/place.js';
 import type { ProjectReports } from './reports.js';
 import type { SendingDeps } from './sending/deps.js';
 import type { InspectOptions, ProjectTracker } from './tracker.js';
-import type { Project } from './project.js';
+import type { Project } from './model/project.js';
 
 export interface InspectionDeps extends Pick<
   SendingDeps,
@@ -66,7 +68,7 @@ export async function inspectProject(
   const { node, records, reports } = deps;
   const { definition, places, state } = await requireProject(ctx, deps, project);
   const { home = node, files, source } = definition.deployment;
-  const { containers } = await observeContainers(ctx, deps, project);
+  const { containers } = await observeContainers(ctx, deps.engine, project);
   const record = { ...state, name: project, node, hasContainers: containers.length > 0, places: [...places] };
   const { gaps, isPromised, problems } = reports.reportOn(record);
   return {
@@ -140,7 +142,8 @@ export async function locateProject(ctx: Ctx, deps: InspectionDeps, project: str
   const named = projectRecords.known().filter(({ name }) => name === parseProjectName(project));
   const own = named.find((record) => record.node === node);
   if (own) return reports.ownerOf(own)?.node ?? node;
-  if ((await observeContainers(ctx, deps, parseProjectName(project))).containers.length > 0) return node;
+  if ((await observeContainers(ctx, deps.engine, parseProjectName(project))).containers.length > 0)
+    return node;
   const { damaged, manifests } = await files.list(project);
   const recorded = named
     .filter((record) => reports.ownerOf(record) === undefined)

@@ -11,9 +11,10 @@ import { AppError } from '../../errors.js';
 import { few } from '../../lib/text.js';
 import { areSameContainers, differingFiles } from './comparison.js';
 import type { ProjectDeps } from './deps.js';
-import type { InterruptedRollback } from './manifest-files.js';
-import type { Configuration, Manifest } from './manifest.js';
-import { observeContainers } from './observation.js';
+import type { InterruptedRollback } from './store.js';
+import type { Configuration } from './model/deployment.js';
+import type { Manifest } from './model/manifest.js';
+import { observeContainers } from '../../docker/compose-objects.js';
 import type { RollbackStates } from './replacement.js';
 import { describeUnrestoredFiles, confirmFiles } from './rollback-kind.js';
 
@@ -36,7 +37,7 @@ export async function findInterruption(
   const target = await deps.files.find(project, noted.snapshot);
   const kept = await deps.files.find(project, noted.keptAs);
   if (!target || !kept) return null;
-  const { containers } = await observeContainers(ctx, deps, project);
+  const { containers } = await observeContainers(ctx, deps.engine, project);
   return {
     ...noted,
     target,

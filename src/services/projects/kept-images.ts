@@ -5,7 +5,9 @@
 import type { Ctx } from '../../context.js';
 import { hasCode } from '../../errors.js';
 import type { ProjectDeps } from './deps.js';
-import { type Deployment, imagesOf, type Manifest } from './manifest.js';
+import type { Deployment } from './model/deployment.js';
+import { imagesOf } from './model/definition.js';
+import type { Manifest } from './model/manifest.js';
 import type { SavedImage } from '../../docker/saved-container.js';
 import { restoreReference, type TaggingDeps } from '../../docker/creation.js';
 

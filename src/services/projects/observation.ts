@@ -1,18 +1,14 @@
 /** Reads the containers, networks and volumes of a Compose project from the engine of this host. */
 import type { Ctx } from '../../context.js';
 import { projectFilter } from '../../docker/client.js';
+import { inspectMembers } from '../../docker/compose-objects.js';
 import { isOneOff, networksOf } from '../../docker/container-spec.js';
-import type { Container, Image, Mount, TextMap } from '../../docker/shapes.js';
-import { type ComposeSource, composeSourceOf, HOME_LABEL } from '../../docker/compose-source.js';
-import {
-  composeProjectOf,
-  type InspectImage,
-  labelsOf,
-  PROJECT_LABEL,
-} from '../../docker/container-labels.js';
+import type { Container, Image, Mount } from '../../docker/shapes.js';
+import { labelsOf, PROJECT_LABEL } from '../../docker/container-labels.js';
 import { AppError } from '../../errors.js';
 import type { ProjectHostDeps } from './host-deps.js';
-import type { Configuration, Deployment, ProjectObjects, SavedVolume } from './manifest.js';
+import type { Configuration, Deployment } from './model/deployment.js';
+import type { ProjectObjects, SavedVolume } from './model/definition.js';
 import {
   inDependencyOrder,
   isRunning,
@@ -22,22 +18,6 @@ import {
 } from '../../docker/saved-container.js';
 
 type Deps = Pick<ProjectHostDeps, 'engine' | 'records'>;
-
-/** The containers of a project as they are now. */
-export interface ObservedContainers extends Pick<ProjectObjects, 'containers'> {
-  /** The paths with which Compose has created the newest container. */
-  readonly source: ComposeSource;
-  /** The node that has these paths, if that is known. */
-  readonly home: string | undefined;
-}
-
-/** Observes the containers of a project. Those of `compose run` are not part of it. */
-export async function observeContainers(ctx: Ctx, deps: Deps, project: string): Promise<ObservedContainers> {
-  const members = await inspectMembers(ctx, deps, project);
-  const labels = await ownLabelsOf(members.at(-1), (id) => deps.engine.inspect(ctx, 'images', id));
-  const containers = inDependencyOrder(members.map(saveContainer));
-  return { containers, source: composeSourceOf(labels), home: labels[HOME_LABEL] };
-}
 
 /** Names of volumes that belong to a project if they exist, even if no container or label refers to them. */
 export interface MoreVolumes {
@@ -54,7 +34,12 @@ export async function observeProject(
   project: string,
   more: MoreVolumes = {},
 ): Promise<ProjectObjects> {
-  return observeObjects(ctx, deps, { project, members: await inspectMembers(ctx, deps, project) }, more);
+  return observeObjects(
+    ctx,
+    deps,
+    { project, members: await inspectMembers(ctx, deps.engine, project) },
+    more,
+  );
 }
 
 /** Like `observeProject`, for containers that the caller has inspected. */
@@ -106,37 +91,6 @@ function isBorrowed(project: string, { name, spec }: SavedVolume, mounts: readon
   if (owner !== undefined) return owner !== project;
   const own = mounts.filter(({ Name }) => Name === name);
   return own.length > 0 && own.every(({ RW }) => !RW);
-}
-
-/** Inspects the containers of a project, the oldest first. */
-export async function inspectMembers(ctx: Ctx, { engine }: Deps, project: string): Promise<Container[]> {
-  const inspectImage: InspectImage = (id) => engine.inspect(ctx, 'images', id);
-  const members: Container[] = [];
-  for (const id of await engine.labeledContainers(ctx, project)) {
-    const inspected = await engine.inspect(ctx, 'containers', id);
-    if (inspected === null || isOneOff(inspected.Config)) continue;
-    if ((await composeProjectOf(inspected, inspectImage)) === project) members.push(inspected);
-  }
-  const createdMs = ({ Created }: Container) => Date.parse(Created);
-  return members.toSorted((one, other) => createdMs(one) - createdMs(other));
-}
-
-/**
- * Returns the labels that the container did not inherit from its image. Root reads and writes the files that
- * labels name, so an image must not choose them.
- */
-export async function ownLabelsOf(
-  container: Container | undefined,
-  inspectImage: InspectImage,
-): Promise<TextMap> {
-  if (!container) return {};
-  const image = await inspectImage(container.Image);
-  if (!image) return {};
-  const inherited = labelsOf(image);
-  const own = Object.entries(container.Config.Labels ?? {}).filter(
-    ([name, value]) => inherited[name] !== value,
-  );
-  return Object.fromEntries(own);
 }
 
 async function observeVolume(ctx: Ctx, deps: Deps, name: string, isMounted: boolean): Promise<SavedVolume[]> {

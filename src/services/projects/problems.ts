@@ -4,7 +4,7 @@ import { describeDataRecovery } from '../../lib/snapshot-names.js';
 import { few } from '../../lib/text.js';
 import type { ProjectDeps } from './deps.js';
 import { findInterruption } from './interrupted-rollback.js';
-import type { Manifest } from './manifest.js';
+import type { Manifest } from './model/manifest.js';
 import type { ProjectProblem } from './project-requests.js';
 import type { UsabilityCheck } from './usability.js';
 

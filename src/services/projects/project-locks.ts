@@ -5,7 +5,7 @@ import { AppError } from '../../errors.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import type { OperationRecord } from '../../cluster/state/records.js';
 import type { ProjectDeps } from './deps.js';
-import { parseProjectName } from './manifest.js';
+import { parseProjectName } from './model/name.js';
 import { PROJECT_GATHERING, PROJECT_MOVE } from './move/plan.js';
 import { settleUnfinished } from './removal.js';
 import { PROJECT_ROLLBACK } from './rollback-kind.js';

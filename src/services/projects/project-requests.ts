@@ -7,7 +7,8 @@ import type { Ctx } from '../../context.js';
 import type { SnapshotCost } from '../../dataplane/pools/snapshots.js';
 import type { SavedFile } from '../../dataplane/user-files/shapes.js';
 import type { ComposeSource } from '../../docker/compose-source.js';
-import type { Configuration, Manifest } from './manifest.js';
+import type { Configuration } from './model/deployment.js';
+import type { Manifest } from './model/manifest.js';
 
 /**
  * Takes, lists, restores and removes project snapshots. A change waits briefly for an earlier one of the same

@@ -28,20 +28,18 @@ import { saveDraft } from './draft.js';
 import { findExchanged } from './exchanges.js';
 import { findRollbackToFinish, settleAtSnapshot, settleBeforeUpdate } from './interrupted-rollback.js';
 import { recordDeployment, releaseImages } from './kept-images.js';
+import { type Configuration, type Deployment, isOutside } from './model/deployment.js';
 import {
-  type Configuration,
   type Definition,
-  type Deployment,
   imagesOf,
-  isOutside,
-  isProjectName,
-  type Manifest,
   ownVolumeNames,
-  parseProjectName,
   type ProjectObjects,
   type SavedVolume,
-} from './manifest.js';
-import { observeContainers, observeProject, rejectIfJustUpdated, withImages } from './observation.js';
+} from './model/definition.js';
+import { isProjectName, parseProjectName } from './model/name.js';
+import type { Manifest } from './model/manifest.js';
+import { observeContainers } from '../../docker/compose-objects.js';
+import { observeProject, rejectIfJustUpdated, withImages } from './observation.js';
 import type {
   BegunRollback,
   BegunSnapshot,
@@ -133,7 +131,7 @@ export class ProjectService implements ProjectRequests {
 
   async describe(ctx: Ctx, project: string): Promise<ProjectView> {
     const { files, node } = this.#deps;
-    const observed = await observeContainers(ctx, this.#deps, parseProjectName(project));
+    const observed = await observeContainers(ctx, this.#deps.engine, parseProjectName(project));
     const { containers } = observed;
     const { manifests, damaged } = await files.list(project);
     const snapshots = manifests.filter(({ state }) => state === 'complete');
@@ -266,7 +264,7 @@ export class ProjectService implements ProjectRequests {
         ctx,
         deps,
         rest,
-        await observeContainers(ctx, deps, project),
+        await observeContainers(ctx, deps.engine, project),
       );
       const kept = await this.#saveNewerState(ctx, target, configuration, finished);
       const parameters = { project, snapshot, keptAs: kept.name, firstKeptAs };
@@ -304,7 +302,7 @@ export class ProjectService implements ProjectRequests {
     onDisk: Configuration | undefined,
   ): Promise<Deployment | null> {
     const deps = this.#deps;
-    const { containers } = await observeContainers(ctx, deps, project);
+    const { containers } = await observeContainers(ctx, deps.engine, project);
     const candidates =
       onDisk && ([await withImages(ctx, deps, onDisk), ...(await deps.files.deployments(project))] as const);
     const best = candidates && bestDescription(candidates, containers);

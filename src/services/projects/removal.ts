@@ -6,7 +6,7 @@ import type { Ctx } from '../../context.js';
 import { failPoint } from '../../lib/fail-points.js';
 import type { ProjectDeps } from './deps.js';
 import { releaseImages } from './kept-images.js';
-import { type Manifest, volumesWithSnapshot } from './manifest.js';
+import { type Manifest, volumesWithSnapshot } from './model/manifest.js';
 import { findSnapshot, type FoundSnapshot } from './volume-operations.js';
 import { noteEvent } from './events.js';
 

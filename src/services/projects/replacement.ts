@@ -3,12 +3,13 @@
  * so it can be repeated.
  */
 import type { Ctx } from '../../context.js';
+import { isOwnNetwork, removeIfUnused } from '../../docker/compose-objects.js';
 import { usedContainersOf, networksOf } from '../../docker/container-spec.js';
-import { labelsOf, PROJECT_LABEL } from '../../docker/container-labels.js';
+import { labelsOf } from '../../docker/container-labels.js';
 import { failPoint } from '../../lib/fail-points.js';
 import type { ProjectDeps } from './deps.js';
 import { restoreReferences } from './kept-images.js';
-import type { Manifest } from './manifest.js';
+import type { Manifest } from './model/manifest.js';
 import {
   HASH_LABEL,
   type SavedContainer,
@@ -16,8 +17,6 @@ import {
   withNewIds,
 } from '../../docker/saved-container.js';
 import { createNetworks, restoreContainer, type TaggingDeps } from '../../docker/creation.js';
-
-type EngineDeps = Pick<ProjectDeps, 'engine'>;
 
 /** The two states of a rollback. */
 export interface RollbackStates {
@@ -103,23 +102,11 @@ export function unchangedContainers({ target, kept }: RollbackStates): ReadonlyS
   return unchanged;
 }
 
-/** True if Compose has created the network for this project. */
-export function isOwnNetwork(project: string, { spec }: SavedNetwork): boolean {
-  return labelsOf(spec)[PROJECT_LABEL] === project;
-}
-
 async function restoreNetworks(ctx: Ctx, deps: ProjectDeps, { target, kept }: RollbackStates): Promise<void> {
   const hashOf = ({ spec }: SavedNetwork) => labelsOf(spec)[HASH_LABEL];
   for (const network of kept.networks.filter((one) => isOwnNetwork(kept.project, one))) {
     if (target.networks.some((one) => one.name === network.name && hashOf(one) === hashOf(network))) continue;
-    await removeIfUnused(ctx, deps, network.id);
+    await removeIfUnused(ctx, deps.engine, network.id);
   }
   await createNetworks(ctx, deps, target.networks);
-}
-
-/** Removes a network, unless a container of another project, such as a proxy, has joined it. */
-export async function removeIfUnused(ctx: Ctx, { engine }: EngineDeps, network: string): Promise<void> {
-  const inspected = await engine.inspect(ctx, 'networks', network);
-  if (inspected && Object.keys(inspected.Containers).length === 0)
-    await engine.remove(ctx, 'networks', inspected.Id);
 }

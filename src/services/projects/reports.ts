@@ -7,7 +7,7 @@ import type { VolumeRecords } from '../../volumes/records/volume-records.js';
 import { describeChanges } from './agreed-paths.js';
 import { ownerOf, type ProjectRecord, type ProjectRecords, volumesOf } from './hosts/records.js';
 import { type ProjectFinding, gapOf, isLeftBehind } from './places/place.js';
-import type { Place } from './places/shapes.js';
+import type { Place } from './model/place.js';
 
 /** What a later service, such as backups, promises for projects. */
 export interface ProjectExtension {

@@ -18,7 +18,8 @@ import type { OperationRecord } from '../../cluster/state/records.js';
 import type { ProjectDeps } from './deps.js';
 import { keepImages } from './kept-images.js';
 import { objectsOf } from '../../operations/suspension/pins.js';
-import { type Manifest, type SavedVolume, volumesWithSnapshot } from './manifest.js';
+import { type Manifest, volumesWithSnapshot } from './model/manifest.js';
+import type { SavedVolume } from './model/definition.js';
 import { completeSnapshot, holdsReplacedData, settleUnfinished } from './removal.js';
 import { replaceContainers, type RollbackStates, unchangedContainers } from './replacement.js';
 import { haveSnapshots, snapshotVolumes } from './volume-operations.js';
@@ -28,7 +29,7 @@ import { few } from '../../lib/text.js';
 import { describeExchange, PREPARED } from '../snapshots/rollbacks.js';
 import { noteEvent } from './events.js';
 import { findExchanged } from './exchanges.js';
-import { observeContainers } from './observation.js';
+import { observeContainers } from '../../docker/compose-objects.js';
 
 export const PROJECT_ROLLBACK = 'project rollback';
 
@@ -291,7 +292,7 @@ async function restoreContainers(
 
 /** The copy can take hours, and the later steps know only the containers from before it. */
 async function rejectNewContainers(ctx: Ctx, deps: ProjectDeps, kept: Manifest): Promise<void> {
-  const { containers } = await observeContainers(ctx, deps, kept.project);
+  const { containers } = await observeContainers(ctx, deps.engine, kept.project);
   const created = containers.filter(({ id }) => !kept.containers.some((one) => one.id === id));
   if (created.length === 0) return;
   const names = few(created.map(({ name }) => name));

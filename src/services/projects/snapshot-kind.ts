@@ -9,7 +9,7 @@ import { sleep } from '../../lib/sleep.js';
 import type { OperationKind, OperationStep, RunningOperation } from '../../operations/operation.js';
 import type { ProjectDeps } from './deps.js';
 import { keepImages, recordDeployment } from './kept-images.js';
-import type { Manifest } from './manifest.js';
+import type { Manifest } from './model/manifest.js';
 import { isRunning, type SavedContainer } from '../../docker/saved-container.js';
 import { completeSnapshot, settleUnfinished } from './removal.js';
 import { removeOldUpdates } from './retention.js';

@@ -14,7 +14,7 @@ import { duePeriods } from '../../lib/time-schedule.js';
 import type { DueRun, Outcome, Schedule } from '../../operations/schedules.js';
 import type { ProjectDeps } from './deps.js';
 import type { ProjectRecord } from './hosts/records.js';
-import { ownVolumeNames } from './manifest.js';
+import { ownVolumeNames } from './model/definition.js';
 import { observeProject } from './observation.js';
 import { ProjectBusyError } from './project-locks.js';
 import type { ProjectService } from './project-service.js';

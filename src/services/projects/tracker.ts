@@ -32,14 +32,16 @@ import {
   type ProjectRecords,
   type ProjectSummary,
 } from './hosts/records.js';
-import { type Definition, isProjectName, ownVolumeNames } from './manifest.js';
+import { type Definition, ownVolumeNames } from './model/definition.js';
+import { isProjectName } from './model/name.js';
 import { observeProject } from './observation.js';
 import { inDirectory } from './places/conversions.js';
 import { isBackedUpInPlace } from './places/place.js';
 import { placesOf, type ServiceLabels } from './places/places.js';
 import type { Scan, Scanner } from './places/scan.js';
-import { type PathChange, type Place, type ProjectState, projectStateShape } from './places/shapes.js';
-import type { Project } from './project.js';
+import { type PathChange, type ProjectState, projectStateShape } from './model/state.js';
+import type { Place } from './model/place.js';
+import type { Project } from './model/project.js';
 
 export interface TrackerDeps extends ProjectHostDeps {
   readonly definitions: Definitions;

@@ -11,9 +11,10 @@ import { unlessAborted } from '../../lib/sleep.js';
 import type { DeletedVolume } from '../../volumes/records/trash-records.js';
 import { restorableVolumes } from '../../volumes/trash/deleted-volumes.js';
 import type { ProjectDeps } from './deps.js';
-import { imagesOf, type Manifest, type SavedVolume } from './manifest.js';
+import { imagesOf, type SavedVolume } from './model/definition.js';
+import type { Manifest } from './model/manifest.js';
 import type { Usability } from './project-requests.js';
-import { isOwnNetwork } from './replacement.js';
+import { isOwnNetwork } from '../../docker/compose-objects.js';
 import { nameOutOfTrash } from './volume-names.js';
 import { belongsToManifest, knownVolume } from './volume-operations.js';
 

@@ -4,7 +4,8 @@ import type { Snapshot } from '../../dataplane/pools/snapshots.js';
 import type { Children } from '../../operations/operation.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import type { ProjectDeps } from './deps.js';
-import type { Manifest, SavedVolume } from './manifest.js';
+import type { Manifest } from './model/manifest.js';
+import type { SavedVolume } from './model/definition.js';
 
 /** Asks for the snapshots of some volumes of a draft. */
 export interface VolumeSnapshot {

@@ -5,7 +5,7 @@ import { type Ctx, withDeadline } from '../../context.js';
 import type { Snapshot } from '../../dataplane/pools/snapshots.js';
 import { parseSnapshotReference } from '../../lib/snapshot-names.js';
 import type { Core } from '../core.js';
-import { requireVolume } from './hosts.js';
+import { requireVolume } from '../../volumes/lookup.js';
 import { snapshotRetention } from './retention.js';
 import type { Rollbacks } from './rollbacks.js';
 import { rejectPartOfProject, type SnapshotService } from './snapshot-service.js';

@@ -18,7 +18,8 @@ import { sleep, unlessAborted } from '../../lib/sleep.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import { fileSystemBytesOf } from '../../volumes/records/growth.js';
 import type { VolumeKey } from '../../volumes/records/volume-records.js';
-import { requireVolume, keyOf, runningController, runningUser } from './hosts.js';
+import { keyOf, requireVolume } from '../../volumes/lookup.js';
+import { runningController, runningUser } from './hosts.js';
 import type { PrivateSnapshot } from './private-snapshots.js';
 import {
   type AttemptKey,

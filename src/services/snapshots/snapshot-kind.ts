@@ -16,7 +16,8 @@ import {
 } from '../../operations/operation.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import { attemptSnapshot } from './attempt.js';
-import { requireVolume, keyOf, listSnapshots, runningController } from './hosts.js';
+import { keyOf, requireVolume } from '../../volumes/lookup.js';
+import { listSnapshots, runningController } from './hosts.js';
 import { deleteRoute } from './routes.js';
 import type { SnapshotRequest } from './snapshot-service.js';
 import type { Core } from '../core.js';

@@ -11,7 +11,7 @@ import type { VolumeRecord } from '../../cluster/state/records.js';
 import { poolOf, replicaOf } from '../../volumes/records/volume.js';
 import { type ReservedSpace, ShortageError } from '../../volumes/space/snapshot-space.js';
 import { LEASE_MS } from '../../volumes/using/write-pauses.js';
-import { requireVolume } from './hosts.js';
+import { requireVolume } from '../../volumes/lookup.js';
 import {
   type AttemptKey,
   captureRoute,

@@ -7,7 +7,7 @@ import type { LinkRoutes } from '../../cluster/link/link.js';
 import { sleep } from '../../lib/sleep.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import { fileSystemBytesOf } from '../../volumes/records/growth.js';
-import { requireVolume } from './hosts.js';
+import { requireVolume } from '../../volumes/lookup.js';
 import { type AttemptKey, beginPauseRoute, flushRoute, measureDataRoute, pauseRoute } from './routes.js';
 import type { Core } from '../core.js';
 

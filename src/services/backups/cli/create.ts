@@ -6,7 +6,8 @@ import { forEachName } from '../../../cli/inspect.js';
 import { explainInterrupt, followOperation } from '../../../cli/operations.js';
 import { size, table } from '../../../cli/output/table.js';
 import { openProject } from '../../projects/cli/open-project.js';
-import { confirmSnapshotCost, UNASKED_HOLD_MS, type YesOption } from '../../snapshots/cli/cost.js';
+import { confirmSnapshotCost, UNASKED_HOLD_MS } from '../../snapshots/cli/cost.js';
+import type { YesOption } from '../../../cli/consent.js';
 
 interface CreateOptions extends YesOption {
   readonly project: string | undefined;

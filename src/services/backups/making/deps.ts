@@ -2,7 +2,7 @@ import type { Link } from '../../../cluster/link/link.js';
 import type { Operations } from '../../../operations/operations.js';
 import type { Definitions } from '../../projects/definition/definitions.js';
 import type { UserDisk } from '../../../dataplane/user-files/disk.js';
-import type { ManifestFiles } from '../../projects/manifest-files.js';
+import type { ProjectStore } from '../../projects/store.js';
 import type { ProjectReports } from '../../projects/reports.js';
 import type { ProjectTracker } from '../../projects/tracker.js';
 import type { ProjectSummaries } from '../projects/summaries.js';
@@ -35,7 +35,7 @@ export interface MakingDeps extends Pick<
   readonly snapshots: Pick<SnapshotService, 'estimate'>;
   readonly privateSnapshots: PrivateSnapshots;
   readonly engine: DockerClient;
-  readonly files: Pick<ManifestFiles, 'findDefinition' | 'findState'>;
+  readonly files: Pick<ProjectStore, 'findDefinition' | 'findState'>;
   readonly definitions: Pick<Definitions, 'withPresentFiles'>;
   readonly disk: Pick<UserDisk, 'realPathOf' | 'withMount'>;
   readonly tracker: Pick<ProjectTracker, 'change' | 'placesOf' | 'protectedProjects' | 'inspect'>;

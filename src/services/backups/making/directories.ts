@@ -10,12 +10,12 @@ import type { SavedContainer } from '../../../docker/saved-container.js';
 import { AppError } from '../../../errors.js';
 import { isWithin } from '../../../lib/paths.js';
 import { plain } from '../../../lib/text.js';
-import { observeContainers } from '../../projects/observation.js';
+import { observeContainers } from '../../../docker/compose-objects.js';
 import { UntrustedLinkError } from '../../../dataplane/user-files/open-path.js';
 import { rejectChangedPaths } from '../../projects/agreed-paths.js';
 import { describePlace } from '../../projects/places/place.js';
 import { jobMountOf } from '../../projects/places/scan.js';
-import type { Project } from '../../projects/project.js';
+import type { Project } from '../../projects/model/project.js';
 import { type Backup, type BackupIdentity, DATA_PATH, DIRECTORY_FILE, type SavedPlace } from '../format.js';
 import { parseLocation } from '../restic/location.js';
 import type { OnProgress, Repository } from '../restic/restic.js';
@@ -50,7 +50,7 @@ export async function findHold(
   project: string,
   places: readonly DirectoryPlace[],
 ): Promise<Hold> {
-  const running = (await observeContainers(ctx, deps, project)).containers.filter(
+  const running = (await observeContainers(ctx, deps.engine, project)).containers.filter(
     ({ wasRunning }) => wasRunning,
   );
   const writersOf = (some: readonly DirectoryPlace[]) =>

@@ -7,11 +7,12 @@ import { rejectChangedPaths } from '../../projects/agreed-paths.js';
 import { withCopiedFiles } from '../../projects/draft.js';
 import { volumesOf } from '../../projects/hosts/records.js';
 import { notesOnDefinition } from '../../projects/inspection.js';
-import { type Definition, isProjectName, ownVolumeNames } from '../../projects/manifest.js';
+import { type Definition, ownVolumeNames } from '../../projects/model/definition.js';
+import { isProjectName } from '../../projects/model/name.js';
 import { observeProject } from '../../projects/observation.js';
 import { describePlace, gapOf, isBackedUpInPlace } from '../../projects/places/place.js';
-import type { Place } from '../../projects/places/shapes.js';
-import type { Project } from '../../projects/project.js';
+import type { Place } from '../../projects/model/place.js';
+import type { Project } from '../../projects/model/project.js';
 import type { ProjectDescription, SavedPlace } from '../format.js';
 import type { MakingDeps } from './deps.js';
 

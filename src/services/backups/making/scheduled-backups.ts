@@ -7,7 +7,7 @@ import type { Ctx } from '../../../context.js';
 import { KeyedMutex } from '../../../lib/keyed-mutex.js';
 import type { RequestRoute } from '../../../cluster/link/link.js';
 import type { OperationKind } from '../../../operations/operation.js';
-import { requireVolume } from '../../snapshots/hosts.js';
+import { requireVolume } from '../../../volumes/lookup.js';
 import type { OperationRecord } from '../../../cluster/state/records.js';
 import { isUnavailable } from '../../../volumes/records/liveness.js';
 import type { VolumeKey } from '../../../volumes/records/volume-records.js';

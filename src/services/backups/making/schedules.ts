@@ -13,7 +13,7 @@ import type { Ctx } from '../../../context.js';
 import { AppError, hasCode } from '../../../errors.js';
 import { formatSchedule } from '../../../lib/time-schedule.js';
 import type { ScheduledAttempt, DueRun, Outcome, Schedule } from '../../../operations/schedules.js';
-import { keyOf } from '../../snapshots/hosts.js';
+import { keyOf } from '../../../volumes/lookup.js';
 import type { OperationRecord, VolumeRecord } from '../../../cluster/state/records.js';
 import { isControlledBy } from '../../../volumes/records/volume.js';
 import type { MakingDeps } from './deps.js';

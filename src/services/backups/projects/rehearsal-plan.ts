@@ -15,11 +15,11 @@ import { AppError } from '../../../errors.js';
 import { plain } from '../../../lib/text.js';
 import type { KnownVolumes } from '../../../volumes/records/known-volumes.js';
 import { rejectChangedPaths } from '../../projects/agreed-paths.js';
-import type { ManifestFiles } from '../../projects/manifest-files.js';
+import type { ProjectStore } from '../../projects/store.js';
 import { isBackedUpInPlace } from '../../projects/places/place.js';
-import type { Place } from '../../projects/places/shapes.js';
+import type { Place } from '../../projects/model/place.js';
 import type { ProjectTracker } from '../../projects/tracker.js';
-import type { Project } from '../../projects/project.js';
+import type { Project } from '../../projects/model/project.js';
 import { lineageOf } from '../backup-plan.js';
 import type { ProjectDescription, SavedPlace } from '../format.js';
 import { backupNameOf, withSecrets } from '../making/projects.js';
@@ -32,7 +32,7 @@ import { hasOwnProfile, blockerOf } from './restrictions.js';
 
 export interface PlanDeps {
   readonly engine: DockerClient;
-  readonly files: Pick<ManifestFiles, 'findState'>;
+  readonly files: Pick<ProjectStore, 'findState'>;
   readonly records: Pick<KnownVolumes, 'readableVolume'>;
   readonly restic: Pick<Restic, 'list' | 'readFile'>;
   readonly tracker: Pick<ProjectTracker, 'inspect'>;

@@ -25,7 +25,7 @@ import { few, plain } from '../../../lib/text.js';
 import type { OperationKind, RunningOperation } from '../../../operations/operation.js';
 import { mayAbandonLater, type Population } from '../../../operations/populating/populator.js';
 import type { Core } from '../../core.js';
-import { isProjectName, parseProjectName } from '../../projects/manifest.js';
+import { isProjectName, parseProjectName } from '../../projects/model/name.js';
 import type { AllowedRepositories } from '../restic/allowed-repositories.js';
 import type { Repository } from '../restic/restic.js';
 import type { Reports } from '../watch/reports.js';

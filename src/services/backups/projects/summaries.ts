@@ -5,7 +5,7 @@
 import { z } from 'zod';
 import { codec } from '../../../cluster/state/codec.js';
 import type { Ctx } from '../../../context.js';
-import { type HostListDeps, HostLists } from '../../projects/hosts/host-lists.js';
+import { type HostListDeps, HostLists } from '../../../cluster/state/host-lists.js';
 import { backupKeys } from '../records.js';
 import { failedRun, knownBackup } from '../volume-fields.js';
 

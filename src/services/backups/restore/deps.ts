@@ -4,7 +4,7 @@ import type { VolumeDeps } from '../../../volumes/deps.js';
 import type { VolumeService } from '../../../volumes/requests/volume-service.js';
 import type { DockerClient } from '../../../docker/client.js';
 import type { HostDisk } from '../../../dataplane/user-files/disk.js';
-import type { ManifestFiles } from '../../projects/manifest-files.js';
+import type { ProjectStore } from '../../projects/store.js';
 import type { ProjectTracker } from '../../projects/tracker.js';
 import type { Repositories } from '../repositories/repositories.js';
 import type { Restic } from '../restic/restic.js';
@@ -23,5 +23,5 @@ export interface RestoreDeps
   readonly disk: HostDisk;
   readonly preflight: Preflight;
   readonly tracker: ProjectTracker;
-  readonly files: ManifestFiles;
+  readonly files: ProjectStore;
 }

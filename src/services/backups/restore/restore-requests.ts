@@ -1,6 +1,6 @@
 /** What the command `backup restore` and the plugin tell each other. */
 import { z } from 'zod';
-import type { Configuration } from '../../projects/manifest.js';
+import type { Configuration } from '../../projects/model/deployment.js';
 import type { SavedNetwork } from '../../../docker/saved-container.js';
 import type { OverrideContent } from '../../projects/definition/override-text.js';
 import { type Backup, backupShape, type SavedPlace } from '../format.js';

@@ -9,7 +9,7 @@ import type { SavedImage } from '../../../docker/saved-container.js';
 import { type ImageIds, sendImages } from '../../projects/sending/images.js';
 import type { Bundle } from '../../projects/sending/bundle.js';
 import { withoutAutomaticSubnets } from '../../projects/sending/subnets.js';
-import { textIn } from '../../projects/sending/archives.js';
+import { textIn } from '../../../docker/archives.js';
 import type { StandbyBundle } from '../bundles.js';
 import type { StandbyDeps } from './deps.js';
 import { type Assessment, standbyTagOf } from './needs.js';

@@ -4,12 +4,12 @@ import type { Ctx } from '../../../context.js';
 import { textOf } from '../../../dataplane/user-files/shapes.js';
 import { readCopiedFiles } from '../../../docker/copied-files.js';
 import { copiedPathsIn } from '../../projects/definition/definitions.js';
-import type { Deployment } from '../../projects/manifest.js';
+import type { Deployment } from '../../projects/model/deployment.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';
-import { observeContainers } from '../../projects/observation.js';
+import { observeContainers } from '../../../docker/compose-objects.js';
 import { OF_EACH_HOST } from '../../projects/preflight/paths.js';
 import type { DockerClient } from '../../../docker/client.js';
-import { digestOf, namesIn } from '../../projects/sending/archives.js';
+import { digestOf, namesIn } from '../../../docker/archives.js';
 import type { FailoverDeps } from '../deps.js';
 import type { Observed } from './observation.js';
 
@@ -36,7 +36,7 @@ export async function readComposeFiles(
   deps: FailoverDeps,
   observed: Observed,
 ): Promise<ComposeFiles> {
-  const { source } = await observeContainers(ctx, deps, observed.name);
+  const { source } = await observeContainers(ctx, deps.engine, observed.name);
   const { contents, files } = await deps.definitions.readHere(ctx, {
     project: observed.name,
     source,

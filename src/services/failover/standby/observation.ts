@@ -4,7 +4,7 @@ import { nameOf } from '../../../docker/containers.js';
 import type { Container } from '../../../docker/shapes.js';
 import { labelsOf } from '../../../docker/container-labels.js';
 import { quote } from '../../../lib/text.js';
-import type { ProjectObjects } from '../../projects/manifest.js';
+import type { ProjectObjects } from '../../projects/model/definition.js';
 import { PROJECT_MOVE } from '../../projects/move/plan.js';
 import { observeObjects } from '../../projects/observation.js';
 import { PROJECT_ROLLBACK } from '../../projects/rollback-kind.js';

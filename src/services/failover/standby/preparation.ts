@@ -20,7 +20,7 @@ import { PROJECT_LABEL, SINGLE_CONTAINER } from '../../../docker/container-label
 import { asText } from '../../../lib/json.js';
 import { msToNextTick } from '../../../lib/sleep.js';
 import { WorkQueue, type WorkQueueOptions } from '../../../lib/work-queue.js';
-import { digestOf } from '../../projects/sending/archives.js';
+import { digestOf } from '../../../docker/archives.js';
 import { failoverName, type FailoverRecord } from '../failover-record.js';
 import { isUnavailable } from '../../../volumes/records/liveness.js';
 import { storingNode } from '../../../volumes/records/volume.js';

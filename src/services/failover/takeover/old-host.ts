@@ -3,7 +3,7 @@ import type { Ctx } from '../../../context.js';
 import { networksOf } from '../../../docker/container-spec.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import { stopContainers } from '../../../docker/lifecycle.js';
-import { isOwnNetwork, removeIfUnused } from '../../projects/replacement.js';
+import { isOwnNetwork, removeIfUnused } from '../../../docker/compose-objects.js';
 import {
   inDependencyOrder,
   observeNetwork,
@@ -81,5 +81,5 @@ async function removeWithNetworks(
   await failPoint('after failover has removed old containers');
   for (const key of new Set(containers.flatMap(({ spec }) => networksOf(spec))))
     for (const network of await observeNetwork(ctx, deps, key))
-      if (isOwnNetwork(name, network)) await removeIfUnused(ctx, deps, network.id);
+      if (isOwnNetwork(name, network)) await removeIfUnused(ctx, deps.engine, network.id);
 }

@@ -2,7 +2,7 @@
 import { exitCodes, Failure, printLines, type Run } from '../../../cli/command.js';
 import { requireConsent } from '../../../cli/consent.js';
 import { count, plain } from '../../../lib/text.js';
-import type { PathChange } from '../places/shapes.js';
+import type { PathChange } from '../model/state.js';
 import { openProject } from './open-project.js';
 import { CHANGE_TIMEOUT_MS } from './snapshots.js';
 

@@ -6,7 +6,7 @@ import { execFile } from 'node:child_process';
 import path from 'node:path';
 import type { ComposeSource } from '../../../docker/compose-source.js';
 import { asList, asObject, asText, type JsonObject, parseJson } from '../../../lib/json.js';
-import type { Configuration, Service } from '../manifest.js';
+import type { Configuration, Service } from '../model/deployment.js';
 import type { OpenProject } from './open-project.js';
 
 const COMPOSE_TIMEOUT_MS = 60_000;

@@ -4,7 +4,7 @@ import type { ForceOption } from '../../../cli/inspect.js';
 import type { ListOptions } from '../../../cli/output/listing.js';
 import type { WhyOption } from '../../../cli/output/why-kept.js';
 import { quote } from '../../../lib/text.js';
-import type { YesOption } from '../../snapshots/cli/cost.js';
+import type { YesOption } from '../../../cli/consent.js';
 import { withProjectHint } from './open-project.js';
 import {
   listProjectSnapshots,

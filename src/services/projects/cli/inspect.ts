@@ -4,7 +4,7 @@ import { facts, table } from '../../../cli/output/table.js';
 import { few } from '../../../lib/text.js';
 import type { ProjectInspection } from '../inspection.js';
 import { describePlace, type ProjectFinding, gapOf } from '../places/place.js';
-import type { Place } from '../places/shapes.js';
+import type { Place } from '../model/place.js';
 import { openProject } from './open-project.js';
 import { CHANGE_TIMEOUT_MS } from './snapshots.js';
 

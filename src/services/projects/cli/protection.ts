@@ -2,7 +2,7 @@
 import path from 'node:path';
 import type { InputOf } from '../../../admin/contract.js';
 import { exitCodes, Failure, type Output, printLines, type Run } from '../../../cli/command.js';
-import { requireConsent } from '../../../cli/consent.js';
+import { requireConsent, type YesOption } from '../../../cli/consent.js';
 import { followMove, followOperation } from '../../../cli/operations.js';
 import { facts, size, table } from '../../../cli/output/table.js';
 import { parseOptArguments } from '../../../cli/volume-options.js';
@@ -14,7 +14,6 @@ import { describeProject, notesOnProject, usersOf } from './inspect.js';
 import { type OpenProject, openProject } from './open-project.js';
 import { CHANGE_TIMEOUT_MS, OPERATION_TIMEOUT_MS } from './snapshots.js';
 import { describePlace, gapOf, isBackedUpInPlace } from '../places/place.js';
-import type { YesOption } from '../../snapshots/cli/cost.js';
 
 interface ProtectOptions extends YesOption {
   readonly pool: string | undefined;

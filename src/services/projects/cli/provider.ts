@@ -9,7 +9,7 @@ import { splitGlobals } from '../../../cli/command-line/docker-globals.js';
 import type { RunHidden } from '../../../cli/extension.js';
 import { asObject, asText, type JsonObject } from '../../../lib/json.js';
 import { few, plain, quote } from '../../../lib/text.js';
-import type { Service } from '../manifest.js';
+import type { Service } from '../model/deployment.js';
 import type { BegunUpdate } from '../project-requests.js';
 import { duration, type ValueType, wholeNumber } from '../../../cli/command-line/values.js';
 import {

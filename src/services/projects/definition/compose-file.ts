@@ -11,7 +11,7 @@ import {
   parseComposeFile,
   parseMount,
 } from '../../../docker/compose-model.js';
-import type { DeclaredMount } from '../manifest.js';
+import type { DeclaredMount } from '../model/deployment.js';
 import { KEY_PREFIX } from './override-text.js';
 import { interpolate, type Variables } from './variables.js';
 

@@ -18,14 +18,10 @@ import { hasCode } from '../../../errors.js';
 import { isAnonymousVolume } from '../../../lib/anonymous-volumes.js';
 import { KeyedMutex } from '../../../lib/keyed-mutex.js';
 import type { ProjectHostDeps } from '../host-deps.js';
-import {
-  type Definition,
-  type Deployment,
-  type SavedVolume,
-  type UnparsedFile,
-  unparsedFilesOf,
-} from '../manifest.js';
-import { observeContainers, observeProject, savedImageOf } from '../observation.js';
+import type { Definition, SavedVolume } from '../model/definition.js';
+import { type Deployment, type UnparsedFile, unparsedFilesOf } from '../model/deployment.js';
+import { observeContainers } from '../../../docker/compose-objects.js';
+import { observeProject, savedImageOf } from '../observation.js';
 import { readOnlyPathsOf } from '../places/places.js';
 import { mountsOf } from '../../../docker/container-spec.js';
 import { findManager } from './managers.js';
@@ -280,7 +276,7 @@ export class Definitions {
     stored: Definition | null,
     containers: readonly SavedContainer[],
   ): Promise<Deployment> {
-    const observed = await observeContainers(ctx, this.#deps, project);
+    const observed = await observeContainers(ctx, this.#deps.engine, project);
     const origin = observed.containers.length > 0 || stored === null ? observed : stored.deployment;
     const { source, home } = origin;
     // Compose has just done without a file that is missing now, unless all are gone.

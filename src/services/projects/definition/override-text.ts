@@ -1,5 +1,5 @@
 /** Writes a Compose file that replaces mounts of services. The command uses this module too. */
-import type { PlaceMount } from '../places/shapes.js';
+import type { PlaceMount } from '../model/place.js';
 
 export interface OverrideContent {
   /** Lines that begin with `#`. */

@@ -6,7 +6,7 @@ import type { Ctx } from '../../../context.js';
 import { type SavedFile, textOf } from '../../../dataplane/user-files/shapes.js';
 import type { ComposeSource } from '../../../docker/compose-source.js';
 import { hasCode } from '../../../errors.js';
-import { type Configuration, type DeclaredMount, UNTRUSTED } from '../manifest.js';
+import { type Configuration, type DeclaredMount, UNTRUSTED } from '../model/deployment.js';
 import { UntrustedLinkError } from '../../../dataplane/user-files/open-path.js';
 import { Budget } from './budget.js';
 import type { Declaration, FileGroup, Grant, References } from './compose-file.js';

@@ -5,7 +5,7 @@ import { mountsOf } from '../../../docker/container-spec.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';
 import { asList, asText } from '../../../lib/json.js';
 import { splitPair } from '../../../lib/text.js';
-import type { DeclaredMount, Deployment } from '../manifest.js';
+import type { DeclaredMount, Deployment } from '../model/deployment.js';
 import { type WrittenService, writtenServicesOf } from './compose-file.js';
 import { ALWAYS_SET } from './file-names.js';
 import { interpolate, namesIn, parseEnvFile, type Variables } from './variables.js';

@@ -1,11 +1,11 @@
 /** Finds the directories of this host in which the containers of projects could make links. */
 import { hasDockerSocket } from '../../../dataplane/user-files/writable.js';
 import { mountsOf, writablePathsOf } from '../../../docker/container-spec.js';
-import { isProjectName } from '../manifest.js';
-import type { ManifestFiles } from '../manifest-files.js';
+import { isProjectName } from '../model/name.js';
+import type { ProjectStore } from '../store.js';
 
 /** Returns the sources of the writable mounts in all definitions, because a link outlasts its container. */
-export async function findDefinedMounts(files: ManifestFiles): Promise<string[]> {
+export async function findDefinedMounts(files: ProjectStore): Promise<string[]> {
   const sources: string[] = [];
   for (const project of (await files.projects()).filter(isProjectName)) {
     const { containers = [], deployment } = (await files.findDefinition(project)) ?? {};

@@ -7,9 +7,10 @@ import type { ClusterExtension } from '../../../cluster/extension.js';
 import { codec } from '../../../cluster/state/codec.js';
 import { keys } from '../../../cluster/state/keys.js';
 import type { VolumeRecords } from '../../../volumes/records/volume-records.js';
-import { isProjectName } from '../manifest.js';
-import { placeShape, projectStateShape } from '../places/shapes.js';
-import { type HostListDeps, HostLists } from './host-lists.js';
+import { isProjectName } from '../model/name.js';
+import { placeShape } from '../model/place.js';
+import { projectStateShape } from '../model/state.js';
+import { type HostListDeps, HostLists } from '../../../cluster/state/host-lists.js';
 
 const PREFIX = `${keys.root}projects/`;
 

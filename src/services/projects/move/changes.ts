@@ -1,7 +1,7 @@
 /** Finds out what users have done to a project while its move was interrupted. */
 import type { Ctx } from '../../../context.js';
 import { labelsOf } from '../../../docker/container-labels.js';
-import { observeContainers } from '../observation.js';
+import { observeContainers } from '../../../docker/compose-objects.js';
 import { HASH_LABEL, type SavedContainer } from '../../../docker/saved-container.js';
 import type { ProjectMoveDeps, Plan } from './plan.js';
 
@@ -29,6 +29,6 @@ export async function isUpdatedThere(
   { node, bundle }: Plan,
 ): Promise<boolean> {
   const engine = deps.hosts.engineOf(node);
-  const { containers } = await observeContainers(ctx, { engine, records: deps.records }, bundle.project);
+  const { containers } = await observeContainers(ctx, engine, bundle.project);
   return isUpdated(bundle.containers, containers);
 }

@@ -7,7 +7,7 @@ import type { DockerClient } from '../../../docker/client.js';
 import { isSameImage } from '../../../docker/images.js';
 import { isAnonymousVolume } from '../../../lib/anonymous-volumes.js';
 import { few, forShell } from '../../../lib/text.js';
-import type { SavedVolume } from '../manifest.js';
+import type { SavedVolume } from '../model/definition.js';
 import type { SavedImage, SavedNetwork } from '../../../docker/saved-container.js';
 import type { SendingDeps } from '../sending/deps.js';
 import { isOnEveryHost } from '../preflight/needs.js';

@@ -26,9 +26,9 @@ import {
 } from '../../../operations/operation.js';
 import { forgetDeployments, releaseImages, releaseSentImages } from '../kept-images.js';
 import { startContainers, untilSettled } from '../../../docker/lifecycle.js';
-import { imagesOf } from '../manifest.js';
+import { imagesOf } from '../model/definition.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';
-import { observeContainers } from '../observation.js';
+import { observeContainers } from '../../../docker/compose-objects.js';
 import { sendImages, sparingNewerTags, withImageIds, withSentImages } from '../sending/images.js';
 import type { DockerClient } from '../../../docker/client.js';
 import { mountsOf } from '../../../docker/container-spec.js';
@@ -197,7 +197,7 @@ async function stop(ctx: Ctx, deps: ProjectMoveDeps, earlier: Plan, operation: R
 /** Accepts missing containers, because `docker system prune` removes those that the move has stopped. */
 async function stopHere(ctx: Ctx, deps: ProjectMoveDeps, plan: Plan, operation: Running): Promise<void> {
   const { project, containers } = plan.bundle;
-  rejectChanges(notAmong(containers, (await observeContainers(ctx, deps, project)).containers));
+  rejectChanges(notAmong(containers, (await observeContainers(ctx, deps.engine, project)).containers));
   const host = deps.records.nodeName(plan.node);
   const danger = `project ${project} may run on host ${host}. Run "docker openebs project move ${project} ${host}"`;
   await operation.containers.suspend(ctx, containers, {
@@ -229,10 +229,7 @@ async function start(ctx: Ctx, deps: ProjectMoveDeps, plan: Plan, operation: Run
   await savePlan(deps, starting);
   try {
     // A repeated step must not replace a file that a container there has mounted.
-    if (
-      (await observeContainers(ctx, { engine, records: deps.records }, bundle.project)).containers.length ===
-      0
-    )
+    if ((await observeContainers(ctx, engine, bundle.project)).containers.length === 0)
       for (const path of mountedCopies) await deps.hosts.copyPath(ctx, node, path);
     await deps.link.request(ctx, node, volumesRoute, mountedVolumesOf(bundle));
     await unpackProject(ctx, engine, await sparingNewerTags(ctx, engine, withImageIds(bundle, imageIds)));

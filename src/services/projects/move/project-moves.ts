@@ -8,8 +8,10 @@ import { few } from '../../../lib/text.js';
 import type { LinkRoutes, RequestRoute } from '../../../cluster/link/link.js';
 import type { OperationKind } from '../../../operations/operation.js';
 import type { Parent } from '../../../cluster/state/operation-record.js';
-import { parseProjectName, type Configuration } from '../manifest.js';
-import { observeContainers, observeProject } from '../observation.js';
+import { parseProjectName } from '../model/name.js';
+import type { Configuration } from '../model/deployment.js';
+import { observeContainers } from '../../../docker/compose-objects.js';
+import { observeProject } from '../observation.js';
 import type { BegunMove, ProjectMoveRequest, ProjectMoveRequests } from '../project-requests.js';
 import { type ProjectLocks, projectOf } from '../project-locks.js';
 import { packProject } from '../sending/bundle.js';
@@ -93,7 +95,7 @@ export class ProjectMoves implements ProjectMoveRequests {
   /** Like Compose, prefers a project on this host to one with the same name elsewhere. */
   async #findHost(ctx: Ctx, project: string): Promise<string> {
     const { hosts, node: own, records } = this.#deps;
-    if ((await observeContainers(ctx, this.#deps, project)).containers.length > 0) return own;
+    if ((await observeContainers(ctx, this.#deps.engine, project)).containers.length > 0) return own;
     const { nodes, failures } = await hosts.search(ctx, project);
     const [only, ...more] = nodes;
     if (only !== undefined && more.length === 0) return only;
@@ -148,7 +150,7 @@ export class ProjectMoves implements ProjectMoveRequests {
   async #findUnfinished(ctx: Ctx, { project, node }: ProjectMoveRequest): Promise<Plan | null> {
     const plan = await findPlan(this.#deps, project);
     if (plan === null || plan.phase === 'copying') return null;
-    const { containers } = await observeContainers(ctx, this.#deps, project);
+    const { containers } = await observeContainers(ctx, this.#deps.engine, project);
     if (!containers.every(({ id }) => plan.bundle.containers.some((one) => one.id === id))) return null;
     if (plan.node === node) return plan;
     const host = this.#deps.records.nodeName(plan.node);

@@ -19,7 +19,7 @@ import type { Parent } from '../../../cluster/state/operation-record.js';
 import { storingNode } from '../../../volumes/records/volume.js';
 import type { Core } from '../../core.js';
 import type { Drains } from '../../moves/drain.js';
-import { parseProjectName } from '../manifest.js';
+import { parseProjectName } from '../model/name.js';
 import type { ProjectReport, ProjectReports } from '../reports.js';
 import type { ProjectMoves } from './project-moves.js';
 

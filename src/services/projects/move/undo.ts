@@ -7,7 +7,7 @@ import type { RunningOperation } from '../../../operations/operation.js';
 import { isUnavailable } from '../../../volumes/records/liveness.js';
 import { releaseSentImages } from '../kept-images.js';
 import { isRunning, type SavedContainer } from '../../../docker/saved-container.js';
-import { observeContainers } from '../observation.js';
+import { observeContainers } from '../../../docker/compose-objects.js';
 import { mountedVolumesOf, removeProject } from '../sending/bundle.js';
 import { untilMountable } from '../sending/routes.js';
 import { isUpdated } from './changes.js';
@@ -70,7 +70,7 @@ async function clearNewHost(ctx: Ctx, deps: ProjectMoveDeps, plan: Plan): Promis
   try {
     if (deps.records.isOfCluster(node)) {
       const engine = deps.hosts.engineOf(node);
-      const { containers } = await observeContainers(ctx, { engine, records: deps.records }, bundle.project);
+      const { containers } = await observeContainers(ctx, engine, bundle.project);
       if (isUpdated(bundle.containers, containers)) return false;
       await removeProject(ctx, engine, { ...bundle, containers });
       // Another driver might delete data that both hosts share.

@@ -3,7 +3,7 @@ import type { Ctx } from '../../../context.js';
 import { COPIED } from '../../moves/moves.js';
 import type { RunningOperation } from '../../../operations/operation.js';
 import { storingNode } from '../../../volumes/records/volume.js';
-import { ownVolumeNames } from '../manifest.js';
+import { ownVolumeNames } from '../model/definition.js';
 import type { Bundle } from '../sending/bundle.js';
 import type { ProjectMoveDeps, Plan } from './plan.js';
 

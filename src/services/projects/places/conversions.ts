@@ -1,8 +1,9 @@
 /** Compares what `project protect` has converted with the Compose files as they are now. Pure functions. */
 import path from 'node:path';
 import { isWithin } from '../../../lib/paths.js';
-import type { DeclaredMount } from '../manifest.js';
-import type { Conversion, PlaceMount, Protection } from './shapes.js';
+import type { DeclaredMount } from '../model/deployment.js';
+import type { Conversion, Protection } from '../model/state.js';
+import type { PlaceMount } from '../model/place.js';
 
 export function isSameMount(one: PlaceMount, other: PlaceMount): boolean {
   return one.service === other.service && one.target === other.target;

@@ -3,7 +3,7 @@
  * imports nothing of the plugin.
  */
 import { forShell } from '../../../lib/text.js';
-import type { Place } from './shapes.js';
+import type { Place } from '../model/place.js';
 
 /** True if a backup reads the place as it is, without a snapshot. */
 export function isBackedUpInPlace({ isLeftOut, kind }: Place): boolean {

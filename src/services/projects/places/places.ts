@@ -5,15 +5,11 @@ import { isOwnDriver } from '../../../docker/containers.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';
 import { isAnonymousVolume } from '../../../lib/anonymous-volumes.js';
 import { isWithin } from '../../../lib/paths.js';
-import {
-  type DeclaredMount,
-  type Definition,
-  type SavedVolume,
-  unparsedFilesOf,
-  UNTRUSTED,
-} from '../manifest.js';
+import { type DeclaredMount, unparsedFilesOf, UNTRUSTED } from '../model/deployment.js';
+import type { Definition, SavedVolume } from '../model/definition.js';
 import { hiddenMountsOf, isSameMount } from './conversions.js';
-import type { Place, PlaceMount, ProjectState } from './shapes.js';
+import type { Place, PlaceMount } from '../model/place.js';
+import type { ProjectState } from '../model/state.js';
 
 /** What the labels of a service say about its data. */
 export interface ServiceLabels {

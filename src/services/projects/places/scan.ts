@@ -8,7 +8,7 @@ import type { UserDisk } from '../../../dataplane/user-files/disk.js';
 import { guardJobs } from '../../../dataplane/user-files/guarded-jobs.js';
 import { UntrustedLinkError } from '../../../dataplane/user-files/open-path.js';
 import { hasNoData } from './places.js';
-import type { Place } from './shapes.js';
+import type { Place } from '../model/place.js';
 
 /** What is in a place. */
 export interface Scan {

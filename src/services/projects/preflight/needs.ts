@@ -3,7 +3,7 @@ import { z } from 'zod';
 import { portsOf, resourcesOf } from '../../../docker/container-spec.js';
 import type { DockerVolumeSpec } from '../../../docker/shapes.js';
 import { asText } from '../../../lib/json.js';
-import type { ProjectObjects, SavedVolume } from '../manifest.js';
+import type { ProjectObjects, SavedVolume } from '../model/definition.js';
 import { networkNeedOf, networkNeedShape } from './networks.js';
 import { pathNeedShape, pathNeedsOf } from './paths.js';
 

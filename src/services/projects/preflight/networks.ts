@@ -11,7 +11,7 @@ import { ambiguousNetworkText } from '../../../docker/creation.js';
 import type { SavedNetwork } from '../../../docker/saved-container.js';
 import type { ContainerSpec, Network, NetworkSpec } from '../../../docker/shapes.js';
 import { asObject, asText } from '../../../lib/json.js';
-import { isOwnNetwork } from '../replacement.js';
+import { isOwnNetwork } from '../../../docker/compose-objects.js';
 import { type Blocker, blocker } from './result.js';
 
 export const networkNeedShape = z.object({

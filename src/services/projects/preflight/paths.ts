@@ -3,7 +3,7 @@ import { z } from 'zod';
 import type { Ctx } from '../../../context.js';
 import { GRAPHICS_CARD, pathsOf, writablePathsOf } from '../../../docker/container-spec.js';
 import type { ContainerSpec } from '../../../docker/shapes.js';
-import { digestOf, namesIn } from '../sending/archives.js';
+import { digestOf, namesIn } from '../../../docker/archives.js';
 import type { ProjectHosts } from '../sending/project-hosts.js';
 import { blocker, type PreflightResult } from './result.js';
 

@@ -9,8 +9,8 @@ import { Slots } from '../../../lib/slots.js';
 import { sharedPoolsOf } from '../../../volumes/records/volume.js';
 import { UntrustedLinkError } from '../../../dataplane/user-files/open-path.js';
 import type { Core } from '../../core.js';
-import type { Definition, ProjectObjects } from '../manifest.js';
-import { inspectMembers } from '../observation.js';
+import type { Definition, ProjectObjects } from '../model/definition.js';
+import { inspectMembers } from '../../../docker/compose-objects.js';
 import type { ProjectHosts } from '../sending/project-hosts.js';
 import { type Blocker, blocker, type PreflightResult } from './result.js';
 import { checkArchitecture, checkFeatures, checkNames } from './engine.js';
@@ -62,7 +62,7 @@ export class Preflight {
   /** Compares this host with the needs of a project. */
   async check(ctx: Ctx, needs: Needs): Promise<PreflightResult> {
     const { engine, node } = this.#core;
-    if ((await inspectMembers(ctx, this.#core, needs.project)).length > 0) {
+    if ((await inspectMembers(ctx, this.#core.engine, needs.project)).length > 0) {
       const text = `has a project ${needs.project} too, and a host can have only one of that name: choose another host, or remove that project's containers there, which deletes their logs and their files outside of volumes`;
       return { blockers: [blocker('project_exists', text)], absentPaths: [], differentPaths: [] };
     }

@@ -4,10 +4,11 @@ import { AppError } from '../../../errors.js';
 import { isWithin } from '../../../lib/paths.js';
 import { formatSize } from '../../../lib/size.js';
 import { few, quote } from '../../../lib/text.js';
-import type { DeclaredMount } from '../manifest.js';
+import type { DeclaredMount } from '../model/deployment.js';
 import { hiddenMountsOf, isSameMount, withDeclarations } from '../places/conversions.js';
 import { MAX_FILES, type Scan } from '../places/scan.js';
-import type { Conversion, Place, Protection } from '../places/shapes.js';
+import type { Conversion, Protection } from '../model/state.js';
+import type { Place } from '../model/place.js';
 
 /** What the user has said about places, by their keys. */
 export interface Answers {

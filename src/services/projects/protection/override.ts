@@ -11,9 +11,10 @@ import {
   OVERRIDE_FILES,
 } from '../definition/file-names.js';
 import { overrideText } from '../definition/override-text.js';
-import type { Definition } from '../manifest.js';
+import type { Definition } from '../model/definition.js';
 import { isSameMount } from '../places/conversions.js';
-import type { Conversion, PlaceMount } from '../places/shapes.js';
+import type { Conversion } from '../model/state.js';
+import type { PlaceMount } from '../model/place.js';
 import { labelsOf } from '../../../docker/container-labels.js';
 import { asText } from '../../../lib/json.js';
 

@@ -18,13 +18,15 @@ import { copiedPathsIn } from '../definition/definitions.js';
 import type { ProjectDeps } from '../deps.js';
 import type { ProjectRecord } from '../hosts/records.js';
 import { requireProject } from '../inspection.js';
-import { type Definition, ownVolumeNames, unparsedFilesOf } from '../manifest.js';
+import { type Definition, ownVolumeNames } from '../model/definition.js';
+import { unparsedFilesOf } from '../model/deployment.js';
 import { withConversions, withDeclarations } from '../places/conversions.js';
 import { hasNoData } from '../places/places.js';
-import type { Conversion, Place, ProjectState, Protection } from '../places/shapes.js';
+import type { Conversion, ProjectState, Protection } from '../model/state.js';
+import type { Place } from '../model/place.js';
 import type { ProjectReports } from '../reports.js';
 import { MAX_SCHEDULED_HOLD_MS } from '../snapshot-schedules.js';
-import type { Project } from '../project.js';
+import type { Project } from '../model/project.js';
 import {
   type Answers,
   applyAnswers,

@@ -13,7 +13,7 @@ import type { OperationKind, RunningOperation } from '../../../operations/operat
 import { importPlanShape, type Imports } from '../../imports/front.js';
 import type { Moves } from '../../moves/moves.js';
 import { withConversions } from '../places/conversions.js';
-import { conversionShape, protectionShape } from '../places/shapes.js';
+import { conversionShape, protectionShape } from '../model/state.js';
 import type { ProjectService } from '../project-service.js';
 import { snapshotParameters } from '../snapshot-kind.js';
 

@@ -4,10 +4,12 @@ import type { Ctx } from '../../../context.js';
 import type { DockerClient } from '../../../docker/client.js';
 import type { ProjectDeps } from '../deps.js';
 import { withCopiedFiles } from '../draft.js';
-import { type Configuration, type Definition, definitionShape } from '../manifest.js';
+import type { Configuration } from '../model/deployment.js';
+import { type Definition, definitionShape } from '../model/definition.js';
 import { observeProject, withImages } from '../observation.js';
 import { disableRestarts, stopContainers } from '../../../docker/lifecycle.js';
-import { createContainers, isOwnNetwork, removeIfUnused } from '../replacement.js';
+import { createContainers } from '../replacement.js';
+import { isOwnNetwork, removeIfUnused } from '../../../docker/compose-objects.js';
 import { createNetworks, removeDuplicates } from '../../../docker/creation.js';
 import { newerThanOwn } from './images.js';
 
@@ -54,7 +56,7 @@ export async function removeProject(ctx: Ctx, engine: DockerClient, bundle: Bund
   await stopContainers(ctx, engine, present);
   for (const { id } of present.toReversed()) await engine.remove(ctx, 'containers', id);
   for (const network of networks.filter((one) => isOwnNetwork(project, one)))
-    await removeIfUnused(ctx, { engine }, network.name);
+    await removeIfUnused(ctx, engine, network.name);
 }
 
 /** Returns the names of the volumes that the containers of a project mount, except local ones. */

@@ -7,7 +7,9 @@ import { failPoint } from '../../../lib/fail-points.js';
 import type { RunningOperation } from '../../../operations/operation.js';
 import { sentTagOf } from '../kept-images.js';
 import type { IsTagKept } from '../../../docker/creation.js';
-import { type Deployment, imagesOf, type Manifest } from '../manifest.js';
+import type { Deployment } from '../model/deployment.js';
+import { imagesOf } from '../model/definition.js';
+import type { Manifest } from '../model/manifest.js';
 import type { SavedImage } from '../../../docker/saved-container.js';
 import type { SendingDeps } from './deps.js';
 

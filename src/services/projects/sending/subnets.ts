@@ -6,10 +6,10 @@ import type { Ctx } from '../../../context.js';
 import { endpointsOf } from '../../../docker/container-spec.js';
 import { asText } from '../../../lib/json.js';
 import type { SavedNetwork } from '../../../docker/saved-container.js';
-import { isOwnNetwork } from '../replacement.js';
+import { isOwnNetwork } from '../../../docker/compose-objects.js';
 import type { SendingDeps } from './deps.js';
 import type { Bundle } from './bundle.js';
-import { textIn } from './archives.js';
+import { textIn } from '../../../docker/archives.js';
 
 type Deps = Pick<SendingDeps, 'hosts' | 'node'>;
 

@@ -1,11 +1,8 @@
 /** Tells users what a snapshot costs, and asks before it holds writers for long. */
 import type { SnapshotCost } from '../../../dataplane/pools/snapshots.js';
 import { type CommandContext, exitCodes, Failure } from '../../../cli/command.js';
+import type { YesOption } from '../../../cli/consent.js';
 import { size, span } from '../../../cli/output/table.js';
-
-export interface YesOption {
-  readonly yes: boolean;
-}
 
 /** Writers may wait for this long without the user's consent. */
 export const UNASKED_HOLD_MS = 5000;

@@ -15,7 +15,8 @@ import { type ListOptions, listOf } from '../../../cli/output/listing.js';
 import { type WhyOption, withWhyKept } from '../../../cli/output/why-kept.js';
 import { facts, size, span } from '../../../cli/output/table.js';
 import { findPoint } from '../../../cli/point-in-time.js';
-import { confirmSnapshotCost, type YesOption } from './cost.js';
+import { confirmSnapshotCost } from './cost.js';
+import type { YesOption } from '../../../cli/consent.js';
 
 /** A copy of a large volume takes hours. */
 const COPY_TIMEOUT_MS = 24 * 3_600_000;

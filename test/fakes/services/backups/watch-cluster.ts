@@ -7,8 +7,8 @@ import type { SavedContainer } from '../../../../src/docker/saved-container.js';
 import { projectBackupRoutes } from '../../../../src/services/backups/admin-routes.js';
 import type { NetworkDeps } from '../../../../src/services/backups/projects/rehearsal-network.js';
 import { AllowedRepositories } from '../../../../src/services/backups/restic/allowed-repositories.js';
-import type { Configuration } from '../../../../src/services/projects/manifest.js';
-import type { Project } from '../../../../src/services/projects/project.js';
+import type { Configuration } from '../../../../src/services/projects/model/deployment.js';
+import type { Project } from '../../../../src/services/projects/model/project.js';
 import { stub } from '../../../support/stub.js';
 import {
   type Backup,
@@ -36,7 +36,7 @@ import { UndoCluster } from '../snapshots/undo-cluster.js';
 import { ctx, type Extensions } from '../../volume-host.js';
 import { volumeExtension } from '../../../../src/services/backups/volume-extension.js';
 import { clusterExtension } from '../../../../src/services/backups/records.js';
-import type { PathChange } from '../../../../src/services/projects/places/shapes.js';
+import type { PathChange } from '../../../../src/services/projects/model/state.js';
 
 /** By the name of a service. */
 export type Specs = Readonly<Record<string, ContainerSpec>>;

@@ -21,8 +21,8 @@ import type { Directories } from '../../../../src/services/imports/directories.j
 import type { ExportPlan } from '../../../../src/services/imports/export.js';
 import { Imports } from '../../../../src/services/imports/imports.js';
 import type { ProjectDeps } from '../../../../src/services/projects/deps.js';
-import type { Manifest } from '../../../../src/services/projects/manifest.js';
-import type { ProjectState } from '../../../../src/services/projects/places/shapes.js';
+import type { Manifest } from '../../../../src/services/projects/model/manifest.js';
+import type { ProjectState } from '../../../../src/services/projects/model/state.js';
 import { unprotectKind } from '../../../../src/services/projects/protection/unprotect-kind.js';
 import { stub } from '../../../support/stub.js';
 import { ctx } from '../../volume-host.js';

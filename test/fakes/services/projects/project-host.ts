@@ -14,7 +14,7 @@ import type { ProjectDeps } from '../../../../src/services/projects/deps.js';
 import { FakeDisk } from '../../user-disk.js';
 import { createTracking, type Tracking } from './tracking.js';
 import { clusterExtension } from '../../../../src/services/projects/hosts/records.js';
-import type { Configuration } from '../../../../src/services/projects/manifest.js';
+import type { Configuration } from '../../../../src/services/projects/model/deployment.js';
 import { ProjectService } from '../../../../src/services/projects/project-service.js';
 import { HASH_LABEL } from '../../../../src/docker/saved-container.js';
 import type { OperationRecord } from '../../../../src/cluster/state/records.js';

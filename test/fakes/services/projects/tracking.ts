@@ -9,7 +9,7 @@ import {
   createProjectRecords,
   type ProjectRecords,
 } from '../../../../src/services/projects/hosts/records.js';
-import { ManifestFiles } from '../../../../src/services/projects/manifest-files.js';
+import { ProjectStore } from '../../../../src/services/projects/store.js';
 import type { Scan } from '../../../../src/services/projects/places/scan.js';
 import { ProjectReports } from '../../../../src/services/projects/reports.js';
 import { ProjectTracker } from '../../../../src/services/projects/tracker.js';
@@ -30,7 +30,7 @@ export interface TrackedHost {
 }
 
 export interface Tracking {
-  readonly files: ManifestFiles;
+  readonly files: ProjectStore;
   readonly definitions: Definitions;
   readonly projectRecords: ProjectRecords;
   readonly reports: ProjectReports;
@@ -40,7 +40,7 @@ export interface Tracking {
 /** The tracker gets no events, so it looks at a project only when a test or a command asks. */
 export function createTracking(ctx: Ctx, host: TrackedHost): Tracking {
   const { disk, engine, node, records, scanOf = () => ({}), sharesEngine = true, state } = host;
-  const files = new ManifestFiles(join(host.directory, 'projects'));
+  const files = new ProjectStore(join(host.directory, 'projects'));
   const definitions = new Definitions({
     engine,
     files,

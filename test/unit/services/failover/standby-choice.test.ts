@@ -24,7 +24,7 @@ import type { JsonObject } from '../../../../src/lib/json.js';
 import type { FailoverRecord } from '../../../../src/services/failover/failover-record.js';
 import type { OperationRecord } from '../../../../src/cluster/state/records.js';
 import { writeTar } from '../../../../src/docker/tar.js';
-import { digestOf } from '../../../../src/services/projects/sending/archives.js';
+import { digestOf } from '../../../../src/docker/archives.js';
 import { MemoryEngine } from '../../../fakes/memory-engine.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { stub } from '../../../support/stub.js';

@@ -3,7 +3,7 @@ import { afterEach, expect, it, vi } from 'vitest';
 import { adminClientOf } from '../../../../src/admin/client.js';
 import { type CommandContext, Failure } from '../../../../src/cli/command.js';
 import { acceptPaths } from '../../../../src/services/projects/cli/accept.js';
-import type { PathChange } from '../../../../src/services/projects/places/shapes.js';
+import type { PathChange } from '../../../../src/services/projects/model/state.js';
 import type { InspectOptions } from '../../../../src/services/projects/tracker.js';
 import { addService, DIRECTORY, startWiki } from '../../../fakes/services/projects/protected-host.js';
 import { ctx } from '../../../fakes/volume-host.js';

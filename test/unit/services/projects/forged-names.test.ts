@@ -9,7 +9,7 @@ import { keys } from '../../../../src/cluster/state/keys.js';
 import { PROJECT_LABEL } from '../../../../src/docker/container-labels.js';
 import { WorkQueue } from '../../../../src/lib/work-queue.js';
 import { projectListRecord } from '../../../../src/services/projects/hosts/records.js';
-import { ManifestFiles } from '../../../../src/services/projects/manifest-files.js';
+import { ProjectStore } from '../../../../src/services/projects/store.js';
 import { BackupCluster } from '../../../fakes/services/backups/backup-cluster.js';
 import { ctx } from '../../../fakes/volume-host.js';
 
@@ -47,7 +47,7 @@ it('copies no file of the host into a volume that the record of a project names'
 });
 
 it.each(['../volume', 'shop/', '..', ''])('has no files for a project "%s"', async (name) => {
-  const files = new ManifestFiles('/missing/projects');
+  const files = new ProjectStore('/missing/projects');
   const state = { id: 'a'.repeat(32), lineage: 'a'.repeat(32), databases: {} };
   const uses = [
     () => files.findDefinition(name),

@@ -1,7 +1,7 @@
 /** Which of several hosts with a record of one project is its host. */
 import { expect, it } from 'vitest';
 import { newestOf, ownerOf, type ProjectRecord } from '../../../../src/services/projects/hosts/records.js';
-import type { Place } from '../../../../src/services/projects/places/shapes.js';
+import type { Place } from '../../../../src/services/projects/model/place.js';
 import type { VolumeRecords } from '../../../../src/volumes/records/volume-records.js';
 import { stub } from '../../../support/stub.js';
 

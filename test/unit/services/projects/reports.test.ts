@@ -1,7 +1,8 @@
 /** Which places of a protected project are gaps. */
 import { expect, it } from 'vitest';
 import type { ProjectRecord } from '../../../../src/services/projects/hosts/records.js';
-import type { Place, Protection } from '../../../../src/services/projects/places/shapes.js';
+import type { Place } from '../../../../src/services/projects/model/place.js';
+import type { Protection } from '../../../../src/services/projects/model/state.js';
 import { type ReportDeps, ProjectReports } from '../../../../src/services/projects/reports.js';
 import { stub } from '../../../support/stub.js';
 

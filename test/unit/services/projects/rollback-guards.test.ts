@@ -4,7 +4,7 @@ import type { OperationRecord } from '../../../../src/cluster/state/records.js';
 import { AppError } from '../../../../src/errors.js';
 import type { Children, RunningOperation } from '../../../../src/operations/operation.js';
 import type { OperationContainers } from '../../../../src/operations/suspension/operation-containers.js';
-import { observeContainers } from '../../../../src/services/projects/observation.js';
+import { observeContainers } from '../../../../src/docker/compose-objects.js';
 import { prepareRollback } from '../../../../src/services/projects/rollback-checks.js';
 import {
   FILES_CHECK,
@@ -28,7 +28,7 @@ beforeEach(async () => {
 
 describe.each(['db', 'mail'])('the check before it, for volume %s,', (volume) => {
   async function outcome(): Promise<string> {
-    const now = await observeContainers(ctx, shop.deps, 'shop');
+    const now = await observeContainers(ctx, shop.deps.engine, 'shop');
     return prepareRollback(ctx, shop.deps, shop.manifests[0]!, now).then(
       () => 'passed',
       (reason: unknown) => AppError.from(reason).code,
@@ -165,7 +165,7 @@ describe('the operation, which keeps the newer state as snapshot 2,', () => {
   });
 
   it('stops nothing if a container has appeared since its beginning, beside one that it knows', async () => {
-    shop.change('2', { containers: (await observeContainers(ctx, shop.deps, 'shop')).containers });
+    shop.change('2', { containers: (await observeContainers(ctx, shop.deps.engine, 'shop')).containers });
     await shop.addContainer('worker', 'shop', 'db');
     await expect(run('stopping the containers')).rejects.toMatchObject({ code: 'conflict' });
   });

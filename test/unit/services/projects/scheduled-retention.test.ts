@@ -2,7 +2,7 @@
 import { beforeEach, describe, expect, it } from 'vitest';
 import { AppError } from '../../../../src/errors.js';
 import { parseSchedule } from '../../../../src/lib/time-schedule.js';
-import type { Manifest } from '../../../../src/services/projects/manifest.js';
+import type { Manifest } from '../../../../src/services/projects/model/manifest.js';
 import { explainRetention, removeExpired } from '../../../../src/services/projects/retention.js';
 import { UsabilityCheck } from '../../../../src/services/projects/usability.js';
 import { BareProject, namesOf } from '../../../fakes/services/projects/bare-project.js';

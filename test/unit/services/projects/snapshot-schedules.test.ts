@@ -4,7 +4,7 @@ import { AppError } from '../../../../src/errors.js';
 import type { ScheduledAttempt } from '../../../../src/operations/schedules.js';
 import type { ProjectDeps } from '../../../../src/services/projects/deps.js';
 import type { ProjectRecord } from '../../../../src/services/projects/hosts/records.js';
-import type { Protection } from '../../../../src/services/projects/places/shapes.js';
+import type { Protection } from '../../../../src/services/projects/model/state.js';
 import { ProjectBusyError, type ProjectLocks } from '../../../../src/services/projects/project-locks.js';
 import type { ProjectService } from '../../../../src/services/projects/project-service.js';
 import { ProjectSnapshotSchedules } from '../../../../src/services/projects/snapshot-schedules.js';

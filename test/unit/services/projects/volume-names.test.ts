@@ -2,7 +2,8 @@
 import { expect, it } from 'vitest';
 import { createLog } from '../../../../src/log.js';
 import type { ProjectDeps } from '../../../../src/services/projects/deps.js';
-import type { Manifest, SavedVolume } from '../../../../src/services/projects/manifest.js';
+import type { Manifest } from '../../../../src/services/projects/model/manifest.js';
+import type { SavedVolume } from '../../../../src/services/projects/model/definition.js';
 import { restoreVolumeNames, setAsideVolumes } from '../../../../src/services/projects/volume-names.js';
 import type { VolumeRecord } from '../../../../src/cluster/state/records.js';
 import { MemoryEngine } from '../../../fakes/memory-engine.js';

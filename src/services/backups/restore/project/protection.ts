@@ -1,6 +1,6 @@
 import type { Ctx } from '../../../../context.js';
 import { inDirectory } from '../../../projects/places/conversions.js';
-import { parseProjectName } from '../../../projects/manifest.js';
+import { parseProjectName } from '../../../projects/model/name.js';
 import { openBackup, readProjectDescription } from '../descriptions.js';
 import type { ProjectFilesRequest } from '../restore-requests.js';
 import type { RestoreDeps } from '../deps.js';

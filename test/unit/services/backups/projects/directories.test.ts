@@ -4,7 +4,7 @@ import { PROJECT_LABEL } from '../../../../../src/docker/container-labels.js';
 import { RepositoryError } from '../../../../../src/services/backups/restic/restic.js';
 import { UntrustedLinkError } from '../../../../../src/dataplane/user-files/open-path.js';
 import { WorkQueue } from '../../../../../src/lib/work-queue.js';
-import type { Protection } from '../../../../../src/services/projects/places/shapes.js';
+import type { Protection } from '../../../../../src/services/projects/model/state.js';
 import { BackupCluster } from '../../../../fakes/services/backups/backup-cluster.js';
 import { fakeRepository, recordRepository } from '../../../../fakes/services/backups/restic.js';
 import { ctx } from '../../../../fakes/volume-host.js';

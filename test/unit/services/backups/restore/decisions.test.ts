@@ -23,7 +23,8 @@ import type { RestoreDeps } from '../../../../../src/services/backups/restore/de
 import { planRestore } from '../../../../../src/services/backups/restore/plan.js';
 import { Restores } from '../../../../../src/services/backups/restore/restores.js';
 import type { RunningOperation } from '../../../../../src/operations/operation.js';
-import type { Place, ProjectState, Protection } from '../../../../../src/services/projects/places/shapes.js';
+import type { Place } from '../../../../../src/services/projects/model/place.js';
+import type { ProjectState, Protection } from '../../../../../src/services/projects/model/state.js';
 import type { VolumeView } from '../../../../../src/volumes/requests/volume-service.js';
 import { fakeRepositories, fakeRepository, FakeRestic } from '../../../../fakes/services/backups/restic.js';
 import { MemoryEngine } from '../../../../fakes/memory-engine.js';

@@ -3,8 +3,8 @@ import { expect, it } from 'vitest';
 import { HostDisk } from '../../../../../src/dataplane/user-files/disk.js';
 import { findWritableMounts } from '../../../../../src/dataplane/user-files/writable.js';
 import type { DockerClient } from '../../../../../src/docker/client.js';
-import type { ManifestFiles } from '../../../../../src/services/projects/manifest-files.js';
-import type { Definition } from '../../../../../src/services/projects/manifest.js';
+import type { ProjectStore } from '../../../../../src/services/projects/store.js';
+import type { Definition } from '../../../../../src/services/projects/model/definition.js';
 import { findDefinedMounts } from '../../../../../src/services/projects/definition/writable.js';
 import { ctx } from '../../../../fakes/volume-host.js';
 import { stub } from '../../../../support/stub.js';
@@ -22,7 +22,7 @@ function find(
 ) {
   const list = (_ctx: unknown, kind: string) => Promise.resolve(listed[kind] ?? []);
   const engine = stub<DockerClient>({ list: list as DockerClient['list'] });
-  const files = stub<ManifestFiles>({
+  const files = stub<ProjectStore>({
     projects: () => Promise.resolve(Object.keys(definitions)),
     findDefinition: (project) => Promise.resolve(definitions[project] ?? null),
   });

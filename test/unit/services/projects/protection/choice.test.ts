@@ -19,9 +19,11 @@ import {
 } from '../../../../../src/services/projects/protection/choice.js';
 import { withOverride, withRemounts } from '../../../../../src/services/imports/mounts.js';
 import { overrideFile, locateOverride } from '../../../../../src/services/projects/protection/override.js';
-import type { Definition, Deployment } from '../../../../../src/services/projects/manifest.js';
+import type { Definition } from '../../../../../src/services/projects/model/definition.js';
+import type { Deployment } from '../../../../../src/services/projects/model/deployment.js';
 import type { Scan } from '../../../../../src/services/projects/places/scan.js';
-import type { Conversion, Place, Protection } from '../../../../../src/services/projects/places/shapes.js';
+import type { Conversion, Protection } from '../../../../../src/services/projects/model/state.js';
+import type { Place } from '../../../../../src/services/projects/model/place.js';
 import { stub } from '../../../../support/stub.js';
 
 const TOP = '/srv/shop';

@@ -8,7 +8,7 @@ import { Imports } from '../../../../../src/services/imports/imports.js';
 import type { ProjectDeps } from '../../../../../src/services/projects/deps.js';
 import type { ProjectService } from '../../../../../src/services/projects/project-service.js';
 import { Protections } from '../../../../../src/services/projects/protection/protections.js';
-import type { Conversion, Protection } from '../../../../../src/services/projects/places/shapes.js';
+import type { Conversion, Protection } from '../../../../../src/services/projects/model/state.js';
 import { BareSteps } from '../../../../fakes/services/imports/bare-steps.js';
 import { ctx } from '../../../../fakes/volume-host.js';
 import { stub } from '../../../../support/stub.js';

@@ -5,7 +5,8 @@
 import { beforeEach, describe, expect, it } from 'vitest';
 import { AppError } from '../../../../../src/errors.js';
 import { destinationOf, type ExportPlan } from '../../../../../src/services/imports/export.js';
-import type { Manifest, SavedVolume } from '../../../../../src/services/projects/manifest.js';
+import type { Manifest } from '../../../../../src/services/projects/model/manifest.js';
+import type { SavedVolume } from '../../../../../src/services/projects/model/definition.js';
 import { BareSteps, type Steps } from '../../../../fakes/services/imports/bare-steps.js';
 import { directoryOf } from '../../../../fakes/services/imports/import-host.js';
 import { ctx } from '../../../../fakes/volume-host.js';

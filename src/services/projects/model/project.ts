@@ -1,7 +1,8 @@
-/** The model of a project. README.md in this folder says who writes each part. */
-import type { Definition } from './manifest.js';
-import type { Scan } from './places/scan.js';
-import type { Place, ProjectState } from './places/shapes.js';
+/** The model of a project. The README of this service says who writes each part. */
+import type { Definition } from './definition.js';
+import type { Scan } from '../places/scan.js';
+import type { Place } from './place.js';
+import type { ProjectState } from './state.js';
 
 /** A project of this host. Its definition contains secrets. */
 export interface Project {

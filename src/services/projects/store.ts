@@ -1,19 +1,14 @@
-/** Keeps the manifests of project snapshots on this host, in files that only root can read. */
+/** Keeps the definitions, states and manifests of this host, in files that only root can read. */
 import { mkdir, readdir, readFile, rm } from 'node:fs/promises';
 import { z } from 'zod';
 import { AppError } from '../../errors.js';
 import { childOf, readJsonFile, removeUnfinished, unlessMissing, writeFileAtomic } from '../../lib/files.js';
 import { parseJson } from '../../lib/json.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
-import {
-  type Definition,
-  definitionShape,
-  type Deployment,
-  deploymentShape,
-  type Manifest,
-  manifestShape,
-} from './manifest.js';
-import { type ProjectState, projectStateShape } from './places/shapes.js';
+import { type Definition, definitionShape } from './model/definition.js';
+import { type Manifest, manifestShape } from './model/manifest.js';
+import { type Deployment, deploymentShape } from './model/deployment.js';
+import { type ProjectState, projectStateShape } from './model/state.js';
 
 const PREFIX = 'snapshot-';
 const SUFFIX = '.json';
@@ -37,8 +32,8 @@ const interruptedShape = z.object({
 /** A rollback that has ended without its command, which restores the files. */
 export type InterruptedRollback = z.infer<typeof interruptedShape>;
 
-/** What a directory of a project holds. */
-export interface ProjectFiles {
+/** The snapshots of one project. */
+export interface StoredManifests {
   /** The oldest is first. */
   readonly manifests: readonly Manifest[];
   /** The names of snapshots whose manifest cannot be read. */
@@ -49,7 +44,7 @@ export interface ProjectFiles {
  * Reads and writes the files of all projects. The caller changes one project at a time. Each method throws
  * `invalid_argument` for a name that could lead to another directory: the plugin trusts what it reads here.
  */
-export class ManifestFiles {
+export class ProjectStore {
   readonly #directory: string;
   readonly #writes = new KeyedMutex();
 
@@ -63,7 +58,7 @@ export class ManifestFiles {
   }
 
   /** Reads all manifests of a project, in any state. */
-  async list(project: string): Promise<ProjectFiles> {
+  async list(project: string): Promise<StoredManifests> {
     const files = (await unlessMissing(readdir(this.#directoryOf(project)))) ?? [];
     const manifests: Manifest[] = [];
     const damaged: string[] = [];

@@ -1,6 +1,6 @@
 /** Reads the tar archives of the files that go to another host. */
 import { createHash } from 'node:crypto';
-import { readFilesAndLinks, readTar } from '../../../docker/tar.js';
+import { readFilesAndLinks, readTar } from './tar.js';
 
 /**
  * Returns a hash of the names, contents and links in an archive. Times, owners and modes differ between

@@ -3,12 +3,12 @@
  * record.
  */
 import { isDeepStrictEqual } from 'node:util';
-import type { RecordCache } from '../../../cluster/state/record-cache.js';
-import type { Codec } from '../../../cluster/state/codec.js';
-import type { State } from '../../../cluster/state/state.js';
-import { unchanged } from '../../../cluster/state/transaction.js';
-import type { Ctx } from '../../../context.js';
-import { KeyedMutex } from '../../../lib/keyed-mutex.js';
+import type { RecordCache } from './record-cache.js';
+import type { Codec } from './codec.js';
+import type { State } from './state.js';
+import { unchanged } from './transaction.js';
+import type { Ctx } from '../../context.js';
+import { KeyedMutex } from '../../lib/keyed-mutex.js';
 
 interface Named {
   /** Of the project. */

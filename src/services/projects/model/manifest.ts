@@ -1,0 +1,54 @@
+/**
+ * What a project snapshot keeps besides the snapshots of its volumes. It contains secrets: it never goes into
+ * shared state or a log.
+ */
+import { z } from 'zod';
+import { definitionShape, type SavedVolume, savedVolumeShape } from './definition.js';
+import { deploymentShape } from './deployment.js';
+
+export const manifestShape = definitionShape.extend({
+  schema: z.literal(1),
+  /** The snapshots of its volumes have the same name. */
+  name: z.string(),
+  /** That of the project (`ProjectState`). Without volumes, nothing else tells it from another one. */
+  lineage: z.string().optional(),
+  /** Orders the snapshots of a project, because the clock can be set back. */
+  sequence: z.int(),
+  /** update: taken by the provider service. rollback: the state that a rollback has replaced. */
+  kind: z.enum(['manual', 'update', 'schedule', 'rollback']),
+  /** Only for the kind `update`: how many such snapshots were to stay. Only lists use it. */
+  keep: z.int().optional(),
+  /** Only for the kind `schedule`: the periods for which it counts, such as `daily`. */
+  periods: z.array(z.string()).readonly().optional(),
+  /** RFC 3339. */
+  createdAt: z.string(),
+  /** Users see only complete ones. The others tell the next process what to clean up. */
+  state: z.enum(['draft', 'complete', 'removing']),
+  /**
+   * Only for the kind `rollback`: the volumes that the rollback brought back into the project, under their
+   * names at that time. They also have a snapshot of this name, but are not part of the state that this
+   * manifest describes.
+   */
+  incoming: z.array(savedVolumeShape).optional(),
+  /**
+   * Only in the kind `rollback`: the volumes whose data an earlier attempt has rolled back already. They get
+   * no snapshot.
+   */
+  finished: z.array(savedVolumeShape).optional(),
+  /** What a rollback cannot bring back, for users. */
+  notes: z.array(z.string()),
+  /** The places to which its containers write, and that keep their newer data in a rollback. */
+  leftBehind: z.array(z.string()).optional(),
+  /** Only in the draft of an update: what Compose is about to apply. */
+  next: deploymentShape.optional(),
+});
+/** A project snapshot: the definition at that time, and when and why it was taken. */
+export type Manifest = z.infer<typeof manifestShape>;
+
+/** Returns the openebs volumes that have a snapshot with the name of the manifest. */
+export function volumesWithSnapshot({
+  volumes,
+  incoming = [],
+}: Pick<Manifest, 'volumes' | 'incoming'>): SavedVolume[] {
+  return [...volumes, ...incoming].filter(({ id, lacksSnapshot }) => id !== null && lacksSnapshot !== true);
+}
