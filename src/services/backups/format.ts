@@ -17,7 +17,7 @@ import { z } from 'zod';
 import { fileSystems } from '../../config/values.js';
 import { AppError } from '../../errors.js';
 import { periods as allPeriods } from '../../lib/time-schedule.js';
-import { configurationShape } from '../projects/model/deployment.js';
+import { deploymentShape } from '../projects/model/deployment.js';
 import { definitionShape } from '../projects/model/definition.js';
 import { placeShape } from '../projects/model/place.js';
 import { projectStateShape, protectionShape } from '../projects/model/state.js';
@@ -83,7 +83,7 @@ export const projectDescriptionShape = z.object({
   name: z.string(),
   /** Name of the host on which it ran. */
   host: z.string(),
-  configuration: configurationShape,
+  configuration: deploymentShape.omit({ images: true, shellVariables: true, unparsedEdits: true }),
   images: z.array(
     z.object({ reference: z.string(), id: z.string(), digests: z.array(z.string()).optional() }),
   ),

@@ -6,7 +6,7 @@ import { z } from 'zod';
 import { AppError } from '../../errors.js';
 import { removeUnfinished, unlessMissing, writeFileAtomic } from '../../lib/files.js';
 import { parseJson } from '../../lib/json.js';
-import { bundleShape } from '../projects/sending/bundle.js';
+import { definitionShape } from '../projects/model/definition.js';
 import { failoverName, bundleVersion } from './failover-record.js';
 import { titleOf } from './records.js';
 
@@ -14,7 +14,7 @@ export const standbyBundleShape = z.object({
   name: failoverName,
   version: bundleVersion,
   /** With the IDs that its images have on the standby. Its `project` is `name`. */
-  bundle: bundleShape,
+  definition: definitionShape,
   /** The tags that keep these images on the standby. */
   tags: z.array(z.string()),
   /**

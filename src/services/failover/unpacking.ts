@@ -9,7 +9,7 @@ import type { SavedContainer } from '../../docker/saved-container.js';
 import { createContainers } from '../projects/replacement.js';
 import { createNetworks } from '../../docker/creation.js';
 import { newerThanOwn, sparingNewerTags } from '../projects/sending/images.js';
-import type { Bundle } from '../projects/sending/bundle.js';
+import type { Definition } from '../projects/model/definition.js';
 import { hasFixedAddress } from '../projects/sending/subnets.js';
 import { introduceVolumes } from '../projects/sending/volume-labels.js';
 import { digestOf, namesIn } from '../../docker/archives.js';
@@ -37,14 +37,14 @@ export async function unpackReceived(
 ): Promise<SavedContainer[]> {
   const { engine } = deps;
   const received = await deps.bundles.get({ name, version: version ?? '' });
-  const bundle = await sparingNewerTags(ctx, engine, received.bundle);
-  await requireVolumes(ctx, deps, bundle);
+  const definition = await sparingNewerTags(ctx, engine, received.definition);
+  await requireVolumes(ctx, deps, definition);
   await fileLocks.run(deps.node, ctx.signal, () => placeFiles(ctx, deps, received));
-  await introduceVolumes(ctx, deps, deps.node, bundle);
+  await introduceVolumes(ctx, deps, deps.node, definition);
   await reserveFixedSubnets(ctx, deps, name);
-  await createNetworks(ctx, deps, bundle.networks);
-  await createContainers(ctx, { engine, isTagKept: newerThanOwn(bundle) }, bundle);
-  return bundle.containers.map((one) => ({ ...one, wasRunning: running.includes(one.name) }));
+  await createNetworks(ctx, deps, definition.networks);
+  await createContainers(ctx, { engine, isTagKept: newerThanOwn(definition) }, definition);
+  return definition.containers.map((one) => ({ ...one, wasRunning: running.includes(one.name) }));
 }
 
 /**
@@ -60,13 +60,13 @@ async function reserveFixedSubnets(ctx: Ctx, deps: FailoverDeps, own: string): P
     if (name === own || version === null || running.length === 0) continue;
     const received = await bundles.find({ name, version });
     // That project reports its own failures.
-    if (received && hasFixedAddress(received.bundle))
-      await createNetworks(ctx, deps, received.bundle.networks).catch(() => undefined);
+    if (received && hasFixedAddress(received.definition))
+      await createNetworks(ctx, deps, received.definition.networks).catch(() => undefined);
   }
 }
 
 /** The engine would create an empty volume in place of a missing one. */
-async function requireVolumes(ctx: Ctx, { records }: FailoverDeps, { volumes }: Bundle): Promise<void> {
+async function requireVolumes(ctx: Ctx, { records }: FailoverDeps, { volumes }: Definition): Promise<void> {
   for (const { name, id } of volumes)
     if (id !== null && (await records.fetch(ctx, name))?.id !== id)
       throw new AppError(

@@ -7,7 +7,7 @@ import { savedFileShape } from '../../dataplane/user-files/shapes.js';
 import type { Definitions } from './definition/definitions.js';
 import { type Forwarding, routeNameShape } from './hosts/forwarding.js';
 import { acceptPaths, type InspectionDeps, inspectProject, locateProject } from './inspection.js';
-import { configurationShape as configuration } from './model/deployment.js';
+import { deploymentShape } from './model/deployment.js';
 import { pathChangeShape } from './model/state.js';
 import type { ProjectMoveRequests, ProjectRequests } from './project-requests.js';
 import { type Retirement, retirementShape } from './move/retirement.js';
@@ -83,7 +83,7 @@ export function projectRoutes({
     }),
     post('/v1/projects/read-files', {
       input: z.strictObject({
-        source: configuration.shape.source,
+        source: deploymentShape.shape.source,
         mounted: paths,
         more: paths,
         accepted: paths.optional(),
@@ -118,7 +118,7 @@ export function projectRoutes({
       input: z.strictObject({
         project,
         name: z.string().optional(),
-        configuration: configuration.optional(),
+        onDisk: deploymentShape.optional(),
         maxHoldMs: z.number().optional(),
       }),
       handle: (request) => projects.snapshot(ctx, request),
@@ -127,7 +127,7 @@ export function projectRoutes({
       hasFiles: true,
       input: z.strictObject({
         project,
-        configuration,
+        onDisk: deploymentShape,
         starts: z.array(z.string()),
         recreatesAll: z.boolean(),
         keep: z.int().positive(),
@@ -137,12 +137,12 @@ export function projectRoutes({
     }),
     post('/v1/projects/rollbacks', {
       hasFiles: true,
-      input: z.strictObject({ project, snapshot: z.string(), configuration }),
+      input: z.strictObject({ project, snapshot: z.string(), onDisk: deploymentShape }),
       handle: (request) => projects.rollBack(ctx, request),
     }),
     post('/v1/projects/outside-changes', {
       hasFiles: true,
-      input: z.strictObject({ project, snapshot: z.string(), configuration }),
+      input: z.strictObject({ project, snapshot: z.string(), onDisk: deploymentShape }),
       handle: async (request) => ({ changes: await projects.findOutsideChanges(request) }),
     }),
     post('/v1/projects/moves', {
@@ -152,7 +152,7 @@ export function projectRoutes({
         node: z.string(),
         force: z.boolean(),
         isPreview: z.boolean().optional(),
-        configuration: configuration.optional(),
+        onDisk: deploymentShape.optional(),
       }),
       handle: (request) => projectMoves.begin(ctx, request),
     }),

@@ -3,14 +3,14 @@ import { createHash } from 'node:crypto';
 import type { SavedFile } from '../../dataplane/user-files/shapes.js';
 import { CONVERTED_LABEL } from '../../docker/compose-source.js';
 import { labelsOf } from '../../docker/container-labels.js';
-import type { Configuration, Deployment, Service } from './model/deployment.js';
+import type { Deployment, Service } from './model/deployment.js';
 import { HASH_LABEL, type SavedContainer } from '../../docker/saved-container.js';
 
 /**
  * Returns the services whose containers were created from other files or variables. None if that is unknown.
  */
 export function servicesNotDescribed(
-  { services }: Configuration,
+  { services }: Deployment,
   containers: readonly SavedContainer[],
 ): string[] {
   const differing = containers
@@ -22,7 +22,7 @@ export function servicesNotDescribed(
 }
 
 /** True if the hashes in the labels of the containers show that Compose has created them from these files. */
-export function isProvenBy(files: Configuration, containers: readonly SavedContainer[]): boolean {
+export function isProvenBy(files: Deployment, containers: readonly SavedContainer[]): boolean {
   const isConverted = containers.some(({ spec }) => CONVERTED_LABEL in labelsOf(spec));
   return files.services !== null && !isConverted && servicesNotDescribed(files, containers).length === 0;
 }

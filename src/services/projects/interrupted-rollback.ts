@@ -12,7 +12,7 @@ import { few } from '../../lib/text.js';
 import { areSameContainers, differingFiles } from './comparison.js';
 import type { ProjectDeps } from './deps.js';
 import type { InterruptedRollback } from './store.js';
-import type { Configuration } from './model/deployment.js';
+import type { Deployment } from './model/deployment.js';
 import type { Manifest } from './model/manifest.js';
 import { observeContainers } from '../../docker/compose-objects.js';
 import type { RollbackStates } from './replacement.js';
@@ -56,15 +56,15 @@ export async function findRollbackToFinish(
   ctx: Ctx,
   deps: ProjectDeps,
   { name, project }: Manifest,
-  configuration: Configuration,
+  onDisk: Deployment,
 ): Promise<Interruption | null> {
   const interruption = await findInterruption(ctx, deps, project);
   if (interruption?.snapshot !== name || !interruption.lacksOnlyFiles) return null;
-  rejectEditedFiles(interruption, configuration);
+  rejectEditedFiles(interruption, onDisk);
   return interruption;
 }
 
-function rejectEditedFiles({ kept, target }: Interruption, { files }: Configuration): void {
+function rejectEditedFiles({ kept, target }: Interruption, { files }: Deployment): void {
   const overwritten = differingFiles(target.deployment.files, files);
   const present = files.filter(({ copy, path }) => copy !== null && overwritten.includes(path));
   const edited = differingFiles(present, kept.deployment.files);
@@ -85,7 +85,7 @@ export async function settleBeforeUpdate(
   ctx: Ctx,
   deps: ProjectDeps,
   project: string,
-  { files }: Configuration,
+  { files }: Deployment,
 ): Promise<void> {
   const interruption = await findInterruption(ctx, deps, project);
   if (interruption === null) return;

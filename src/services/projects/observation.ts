@@ -7,7 +7,7 @@ import type { Container, Image, Mount } from '../../docker/shapes.js';
 import { labelsOf, PROJECT_LABEL } from '../../docker/container-labels.js';
 import { AppError } from '../../errors.js';
 import type { ProjectHostDeps } from './host-deps.js';
-import type { Configuration, Deployment } from './model/deployment.js';
+import type { Deployment } from './model/deployment.js';
 import type { ProjectObjects, SavedVolume } from './model/definition.js';
 import {
   inDependencyOrder,
@@ -121,20 +121,16 @@ export function repositoryOf(reference: string): string {
     .replace(/^(docker\.io\/)?(library\/)?/, '');
 }
 
-/** Adds the images that the references of a configuration mean now. */
-export async function withImages(
-  ctx: Ctx,
-  { engine }: Deps,
-  configuration: Configuration,
-): Promise<Deployment> {
-  const references = new Set(configuration.services?.map(({ image }) => image));
+/** Adds the images that the references of a deployment mean now. */
+export async function withImages(ctx: Ctx, { engine }: Deps, onDisk: Deployment): Promise<Deployment> {
+  const references = new Set(onDisk.services?.map(({ image }) => image));
   const images = await Promise.all(
     [...references].map(async (reference) => {
       const image = await engine.inspect(ctx, 'images', reference);
       return image === null ? [] : [savedImageOf(reference, image)];
     }),
   );
-  return { ...configuration, images: images.flat() };
+  return { ...onDisk, images: images.flat() };
 }
 
 /** Compose can wait this long for a health check between two containers of an update. */

@@ -19,7 +19,7 @@ import { createParser } from './definition/parser.js';
 import type { ReadFiles, ReadRequest } from './definition/reader.js';
 import { Forwarding } from './hosts/forwarding.js';
 import { clusterExtension, createProjectRecords } from './hosts/records.js';
-import { configurationShape } from './model/deployment.js';
+import { deploymentShape } from './model/deployment.js';
 import { projectMetrics } from './metrics.js';
 import { findDefinedMounts } from './definition/writable.js';
 import { createScanner } from './places/scan.js';
@@ -172,7 +172,7 @@ export const plugin: ServicePlugin<ProjectsApi> = {
   },
 };
 
-const readFilesShape = configurationShape.pick({ source: true, files: true, contents: true });
+const readFilesShape = deploymentShape.pick({ source: true, files: true, contents: true });
 
 /** Returns null if that host may not be asked, or is known to be down. */
 async function readOnOtherHost(

@@ -7,7 +7,7 @@ import type { Ctx } from '../../context.js';
 import type { SnapshotCost } from '../../dataplane/pools/snapshots.js';
 import type { SavedFile } from '../../dataplane/user-files/shapes.js';
 import type { ComposeSource } from '../../docker/compose-source.js';
-import type { Configuration } from './model/deployment.js';
+import type { Deployment } from './model/deployment.js';
 import type { Manifest } from './model/manifest.js';
 
 /**
@@ -138,7 +138,7 @@ export interface ProjectSnapshotRequest {
   readonly project: string;
   readonly name?: string | undefined;
   /** The files as they are now. Without it, the snapshot has those of the stored definition. */
-  readonly configuration?: Configuration | undefined;
+  readonly onDisk?: Deployment | undefined;
   /** Only for a schedule. */
   readonly periods?: readonly string[] | undefined;
   /** An operation that has the lock of the project, and takes the snapshot as its child. */
@@ -156,7 +156,7 @@ export interface BegunSnapshot {
 export interface ProjectUpdateRequest {
   readonly project: string;
   /** What Compose is about to apply. */
-  readonly configuration: Configuration;
+  readonly onDisk: Deployment;
   /** The services that Compose will certainly start. Only their containers may stay stopped. */
   readonly starts: readonly string[];
   /** `--force-recreate`. */
@@ -191,7 +191,7 @@ export interface ProjectRollbackRequest {
   readonly project: string;
   readonly snapshot: string;
   /** The files as they are now, with all those of the snapshot. */
-  readonly configuration: Configuration;
+  readonly onDisk: Deployment;
 }
 
 /** A newer volume that a rollback has renamed, because a volume of the snapshot needs its name. */
@@ -254,7 +254,7 @@ export interface ProjectMoveRequest {
   /** Only checks the move, and returns its notes. */
   readonly isPreview?: boolean | undefined;
   /** The files as they are now. Without it, the plugin reads them, and cannot ask Compose. */
-  readonly configuration?: Configuration | undefined;
+  readonly onDisk?: Deployment | undefined;
 }
 
 /** The answer to a `ProjectMoveRequest`. */

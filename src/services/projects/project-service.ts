@@ -28,7 +28,7 @@ import { saveDraft } from './draft.js';
 import { findExchanged } from './exchanges.js';
 import { findRollbackToFinish, settleAtSnapshot, settleBeforeUpdate } from './interrupted-rollback.js';
 import { recordDeployment, releaseImages } from './kept-images.js';
-import { type Configuration, type Deployment, isOutside } from './model/deployment.js';
+import { type Deployment, isOutside } from './model/deployment.js';
 import {
   type Definition,
   imagesOf,
@@ -169,10 +169,10 @@ export class ProjectService implements ProjectRequests {
 
   snapshot(ctx: Ctx, request: ProjectSnapshotRequest): Promise<BegunSnapshot> {
     const deps = this.#deps;
-    const { project, name, configuration, periods, maxHoldMs, parent } = request;
+    const { project, name, onDisk, periods, maxHoldMs, parent } = request;
     const begin = async () => {
       if (name !== undefined) parseSnapshotName(name);
-      const deployment = await this.#findDeployment(ctx, project, configuration);
+      const deployment = await this.#findDeployment(ctx, project, onDisk);
       const objects = await observeProject(ctx, deps, project, { declared: deployment?.volumes ?? [] });
       if (deployment === null || objects.containers.length + objects.volumes.length === 0)
         throw missingProjectError(project);
@@ -189,11 +189,11 @@ export class ProjectService implements ProjectRequests {
 
   prepareUpdate(ctx: Ctx, request: ProjectUpdateRequest): Promise<PreparedUpdate> {
     const deps = this.#deps;
-    const { project, configuration, recreatesAll, starts, keep, maxHoldMs } = request;
+    const { project, onDisk, recreatesAll, starts, keep, maxHoldMs } = request;
     return this.#locks.run(ctx, project, async (): Promise<PreparedUpdate> => {
-      await settleBeforeUpdate(ctx, deps, project, configuration);
+      await settleBeforeUpdate(ctx, deps, project, onDisk);
       const earlier = await deps.files.deployments(project);
-      const next = await withImages(ctx, deps, configuration);
+      const next = await withImages(ctx, deps, onDisk);
       const [last = next, ...older] = earlier;
       const objects = await observeProject(ctx, deps, project, { declared: last.volumes });
       const { containers } = objects;
@@ -225,23 +225,16 @@ export class ProjectService implements ProjectRequests {
     });
   }
 
-  async findOutsideChanges({
-    project,
-    snapshot,
-    configuration,
-  }: ProjectRollbackRequest): Promise<OutsideChange[]> {
+  async findOutsideChanges({ project, snapshot, onDisk }: ProjectRollbackRequest): Promise<OutsideChange[]> {
     const { deployment } = await this.#complete(parseProjectName(project), snapshot);
     const isSame = ({ copy, path }: SavedFile) =>
-      configuration.files.some((one) => one.path === path && one.copy?.base64 === copy?.base64);
+      onDisk.files.some((one) => one.path === path && one.copy?.base64 === copy?.base64);
     return deployment.files
       .filter((file) => isOutside(file, deployment) && !isSame(file))
       .map(({ copy, path, realPath }) => ({ path, realPath, action: copy === null ? 'delete' : 'write' }));
   }
 
-  async rollBack(
-    ctx: Ctx,
-    { project, snapshot, configuration }: ProjectRollbackRequest,
-  ): Promise<BegunRollback> {
+  async rollBack(ctx: Ctx, { project, snapshot, onDisk }: ProjectRollbackRequest): Promise<BegunRollback> {
     const deps = this.#deps;
     const running = await this.#runningRollback(ctx, parseProjectName(project), snapshot);
     if (running) return running;
@@ -250,7 +243,7 @@ export class ProjectService implements ProjectRequests {
       // Docker would follow a changed link when the containers start again.
       const inspected = await deps.tracker.inspect(ctx, project);
       if (inspected) rejectChangedPaths(inspected);
-      const interruption = await findRollbackToFinish(ctx, deps, target, configuration);
+      const interruption = await findRollbackToFinish(ctx, deps, target, onDisk);
       if (interruption) {
         const { operation, firstKeptAs } = interruption;
         return { ...begunRollback(operation, interruption, firstKeptAs), lacksOnlyFiles: true };
@@ -266,7 +259,7 @@ export class ProjectService implements ProjectRequests {
         rest,
         await observeContainers(ctx, deps.engine, project),
       );
-      const kept = await this.#saveNewerState(ctx, target, configuration, finished);
+      const kept = await this.#saveNewerState(ctx, target, onDisk, finished);
       const parameters = { project, snapshot, keptAs: kept.name, firstKeptAs };
       const operation = await this.#begin(ctx, this.#rollbackKind, parameters);
       return { ...begunRollback(operation, { target, kept }, firstKeptAs), preparations };
@@ -299,7 +292,7 @@ export class ProjectService implements ProjectRequests {
   async #findDeployment(
     ctx: Ctx,
     project: string,
-    onDisk: Configuration | undefined,
+    onDisk: Deployment | undefined,
   ): Promise<Deployment | null> {
     const deps = this.#deps;
     const { containers } = await observeContainers(ctx, deps.engine, project);
@@ -357,7 +350,7 @@ export class ProjectService implements ProjectRequests {
   async #saveNewerState(
     ctx: Ctx,
     target: Manifest,
-    configuration: Configuration,
+    onDisk: Deployment,
     finished: SavedVolume[],
   ): Promise<Manifest> {
     const deps = this.#deps;
@@ -369,7 +362,7 @@ export class ProjectService implements ProjectRequests {
       const isOutside = record !== null && !volumes.some(({ id }) => id === record.id);
       return isOutside ? { ...volume, name: record.name } : [];
     });
-    const deployment = await withImages(ctx, deps, configuration);
+    const deployment = await withImages(ctx, deps, onDisk);
     const objects = { ...found, volumes };
     return saveDraft(ctx, deps, { project, kind: 'rollback', objects, deployment, incoming, finished });
   }

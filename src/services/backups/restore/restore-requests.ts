@@ -1,6 +1,6 @@
 /** What the command `backup restore` and the plugin tell each other. */
 import { z } from 'zod';
-import type { Configuration } from '../../projects/model/deployment.js';
+import type { Deployment } from '../../projects/model/deployment.js';
 import type { SavedNetwork } from '../../../docker/saved-container.js';
 import type { OverrideContent } from '../../projects/definition/override-text.js';
 import { type Backup, backupShape, type SavedPlace } from '../format.js';
@@ -73,7 +73,7 @@ export interface BegunRestore {
 }
 
 /** The files of a project as its backup has them. Their paths are untrusted. */
-export interface RestoredProject extends Pick<Configuration, 'source' | 'files'> {
+export interface RestoredProject extends Pick<Deployment, 'source' | 'files'> {
   readonly name: string;
   /** The profiles of the services that had containers. */
   readonly profiles?: readonly string[];

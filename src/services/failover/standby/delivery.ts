@@ -7,7 +7,7 @@ import { AppError } from '../../../errors.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import type { SavedImage } from '../../../docker/saved-container.js';
 import { type ImageIds, sendImages } from '../../projects/sending/images.js';
-import type { Bundle } from '../../projects/sending/bundle.js';
+import type { Definition } from '../../projects/model/definition.js';
 import { withoutAutomaticSubnets } from '../../projects/sending/subnets.js';
 import { textIn } from '../../../docker/archives.js';
 import type { StandbyBundle } from '../bundles.js';
@@ -50,12 +50,12 @@ export async function deliver(
     tagOf: standbyTagOf,
     reportProgress,
   });
-  const bundle = await bundleOf(assessment, ids);
+  const definition = await definitionOf(assessment, ids);
   const files = [...assessment.archives].map(([path, archive]) => ({
     path,
     base64: archive.toString('base64'),
   }));
-  const content = JSON.stringify([bundle, files, verdict.missingDirectories]);
+  const content = JSON.stringify([definition, files, verdict.missingDirectories]);
   const digest = createHash('sha256').update(content).digest('hex');
   if (last?.digest === digest && verdict.versions.includes(last.version)) return last;
   for (const image of images)
@@ -67,7 +67,7 @@ export async function deliver(
   const sent: StandbyBundle = {
     name,
     version: randomBytes(8).toString('hex'),
-    bundle,
+    definition,
     tags: images.map(standbyTagOf),
     files: files.toSorted((one, other) => one.path.length - other.path.length),
   };
@@ -84,7 +84,7 @@ function idThere({ id, reference }: SavedImage, ids: ImageIds): string {
   return there;
 }
 
-async function bundleOf({ observed, compose }: Assessment, ids: ImageIds): Promise<Bundle> {
+async function definitionOf({ observed, compose }: Assessment, ids: ImageIds): Promise<Definition> {
   const containers = observed.containers.map((container) => {
     const { id, reference } = container.image;
     const there = idThere(container.image, ids);

@@ -126,7 +126,7 @@ export class Standby {
     const { engine, failovers, node, bundles } = this.#deps;
     const received = await bundles.find(key);
     let isComplete = received !== null;
-    for (const { image } of received?.bundle.containers ?? [])
+    for (const { image } of received?.definition.containers ?? [])
       isComplete &&= (await engine.inspect(ctx, 'images', image.id)) !== null;
     if (!isComplete)
       await failovers.change(ctx, key.name, (now) =>

@@ -94,9 +94,9 @@ export class Activation {
   /** Otherwise a container of another project would be mistaken for one that an earlier attempt created. */
   async #rejectForeignContainers(ctx: Ctx, { name, version }: FailoverRecord): Promise<void> {
     const { engine, bundles } = this.#deps;
-    const { bundle } = await bundles.get({ name, version: version ?? '' });
+    const { definition } = await bundles.get({ name, version: version ?? '' });
     const own = await savedContainersOf(ctx, this.#deps, name);
-    for (const wanted of bundle.containers) {
+    for (const wanted of definition.containers) {
       const found = await engine.inspect(ctx, 'containers', wanted.name);
       if (found?.Name === `/${wanted.name}` && !own.some((one) => one.name === wanted.name))
         throw new AppError('conflict', `another container has the name ${wanted.name}`);

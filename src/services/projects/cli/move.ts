@@ -5,7 +5,7 @@ import { askNodes, findNode } from '../../../cli/nodes.js';
 import { namesOfNodes } from '../../../admin/host-names.js';
 import { followMove } from '../../../cli/operations.js';
 import type { BegunMove, ProjectMoveRequest } from '../project-requests.js';
-import { readConfiguration, toComposeProject } from './configuration.js';
+import { readDeployment, toComposeProject } from './deployment.js';
 import { openProject } from './open-project.js';
 import { CHANGE_TIMEOUT_MS } from './snapshots.js';
 
@@ -23,9 +23,9 @@ async function requestMove(
   const { containers, mounted } = open.view;
   const read =
     containers.length > 0 && open.isHomeHere
-      ? await readConfiguration(open, toComposeProject(open), mounted)
+      ? await readDeployment(open, toComposeProject(open), mounted)
       : undefined;
-  const body: InputOf<'POST', '/v1/projects/moves'> = { ...request, configuration: read?.configuration };
+  const body: InputOf<'POST', '/v1/projects/moves'> = { ...request, onDisk: read?.onDisk };
   return context.admin.post('/v1/projects/moves', body, CHANGE_TIMEOUT_MS);
 }
 

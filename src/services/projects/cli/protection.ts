@@ -9,7 +9,7 @@ import { parseOptArguments } from '../../../cli/volume-options.js';
 import { few, forShell, plain } from '../../../lib/text.js';
 import type { ExportPlan } from '../../imports/front.js';
 import type { PlannedPlace, ProtectionPlan } from '../protection/planner.js';
-import { readModel, findErrorWith, toComposeProject } from './configuration.js';
+import { readModel, findErrorWith, toComposeProject } from './deployment.js';
 import { describeProject, notesOnProject, usersOf } from './inspect.js';
 import { type OpenProject, openProject } from './open-project.js';
 import { CHANGE_TIMEOUT_MS, OPERATION_TIMEOUT_MS } from './snapshots.js';

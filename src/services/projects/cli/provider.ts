@@ -24,7 +24,7 @@ import { plainLines, size, span } from '../../../cli/output/table.js';
 import { openProject } from './open-project.js';
 import { CHANGE_TIMEOUT_MS, OPERATION_TIMEOUT_MS } from './snapshots.js';
 import { type ComposeCall, findCompose, readComposeCall } from './compose-call.js';
-import { readConfiguration } from './configuration.js';
+import { readDeployment } from './deployment.js';
 
 const DEFAULTS = { keep: '5', 'max-hold': '30s' };
 
@@ -155,11 +155,11 @@ async function prepareUpdate(
     program: caller ? [caller.program] : ['docker', 'compose'],
   };
   const home = { home: context.admin, isHomeHere: true };
-  const { configuration, model } = await readConfiguration(home, compose, view.mounted);
+  const { onDisk, model } = await readDeployment(home, compose, view.mounted);
   const request: InputOf<'POST', '/v1/projects/updates'> = {
     project,
-    configuration,
-    starts: startedServices(caller, configuration.services ?? []),
+    onDisk,
+    starts: startedServices(caller, onDisk.services ?? []),
     recreatesAll: caller?.command === 'up' && caller.rest.includes('--force-recreate'),
     keep,
     maxHoldMs,

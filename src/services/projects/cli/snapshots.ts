@@ -31,7 +31,7 @@ import { findPoint } from '../../../cli/point-in-time.js';
 import { confirmSnapshotCost } from '../../snapshots/cli/cost.js';
 import { requireConsent, type YesOption } from '../../../cli/consent.js';
 import { getIfAnswered } from '../../../admin/client.js';
-import { readConfiguration, toComposeProject } from './configuration.js';
+import { readDeployment, toComposeProject } from './deployment.js';
 import { type OpenProject, openProject } from './open-project.js';
 import { type RestoredFiles, restoreFiles, restoreFilesOn } from './project-files.js';
 
@@ -52,10 +52,10 @@ const RECENT_MS = 24 * 3_600_000;
 export const snapshotProject: Run<YesOption> = async ({ names: [project = '', name], options }, context) => {
   const open = await openProject(context, project);
   const { admin } = open;
-  const { configuration } = await readConfiguration(open, toComposeProject(open), open.view.mounted);
+  const { onDisk } = await readDeployment(open, toComposeProject(open), open.view.mounted);
   const cost = await admin.get('/v1/projects/:name/cost', { name: project });
   const maxHoldMs = await confirmSnapshotCost(context, `project ${project}`, cost, options);
-  const request: InputOf<'POST', '/v1/projects/snapshots'> = { project, name, configuration, maxHoldMs };
+  const request: InputOf<'POST', '/v1/projects/snapshots'> = { project, name, onDisk, maxHoldMs };
   const { operation, snapshot } = await admin.post('/v1/projects/snapshots', request, CHANGE_TIMEOUT_MS);
   await followOperation(context, operation, OPERATION_TIMEOUT_MS);
   return {
@@ -80,13 +80,13 @@ export const rollBackProject: Run<YesOption> = async ({ names: [project = '', na
       `cannot roll project ${project} back to ${snapshot.name}: ${blocker}`,
     );
   await confirmLeftBehind(context, project, snapshot, options);
-  const { configuration } = await readConfiguration(
+  const { onDisk } = await readDeployment(
     open,
     toComposeProject(open),
     open.view.mounted,
     snapshot.files.map(({ path }) => path),
   );
-  const request: ProjectRollbackRequest = { project, snapshot: snapshot.name, configuration };
+  const request: ProjectRollbackRequest = { project, snapshot: snapshot.name, onDisk };
   const forbidden = await confirmOutsideChanges(context, open, { request, snapshot }, options);
   const begun = await open.admin.post('/v1/projects/rollbacks', request, CHANGE_TIMEOUT_MS);
   const { keptAs, firstKeptAs, volumes, unchangedVolumes, skippedVolumes, setAside } = begun;

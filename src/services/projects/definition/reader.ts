@@ -6,7 +6,7 @@ import type { Ctx } from '../../../context.js';
 import { type SavedFile, textOf } from '../../../dataplane/user-files/shapes.js';
 import type { ComposeSource } from '../../../docker/compose-source.js';
 import { hasCode } from '../../../errors.js';
-import { type Configuration, type DeclaredMount, UNTRUSTED } from '../model/deployment.js';
+import { type Deployment, type DeclaredMount, UNTRUSTED } from '../model/deployment.js';
 import { UntrustedLinkError } from '../../../dataplane/user-files/open-path.js';
 import { Budget } from './budget.js';
 import type { Declaration, FileGroup, Grant, References } from './compose-file.js';
@@ -32,8 +32,8 @@ export interface ReadRequest {
   readonly accepted?: readonly string[] | undefined;
 }
 
-/** The part of a configuration that needs no Compose. */
-export type ReadFiles = Pick<Configuration, 'source' | 'files' | 'contents'>;
+/** The part of a deployment that needs no Compose. */
+export type ReadFiles = Pick<Deployment, 'source' | 'files' | 'contents'>;
 
 /** Each manifest has a copy of all files, and the plugin reads all manifests of a project at once. */
 const MAX_BYTES = 2 * 2 ** 20;

@@ -82,7 +82,7 @@ const service = z.object({
 /** A service, as Compose understands it from the files. */
 export type Service = z.infer<typeof service>;
 
-export const configurationShape = z.object({
+export const deploymentShape = z.object({
   source: z.object({
     directory: z.string(),
     files: z.array(z.string()).readonly(),
@@ -96,22 +96,7 @@ export const configurationShape = z.object({
   services: z.array(service).nullable(),
   /** Docker's names of the volumes in the files. */
   volumes: z.array(z.string()),
-});
-
-/**
- * The files of a project at one time, and what they mean. Only the command can ask Compose for the services.
- */
-export type Configuration = z.infer<typeof configurationShape>;
-
-/** True if a file is not in the directory of its project, whatever the links in its path say. */
-export function isOutside(
-  { realPath }: SavedFile,
-  { contents, source }: Pick<Configuration, 'contents' | 'source'>,
-): boolean {
-  return !isWithin(realPath, contents?.realDirectory ?? source.directory);
-}
-
-export const deploymentShape = configurationShape.extend({
+  /** What its references meant at that time. Empty until the host of the project has looked them up. */
   images: z.array(savedImageShape),
   /** The variables that only a shell has set when Compose created the containers of a service. */
   shellVariables: z.array(z.object({ service: z.string(), name: z.string() })).optional(),
@@ -119,8 +104,18 @@ export const deploymentShape = configurationShape.extend({
   unparsedEdits: z.array(unparsedFile).optional(),
 });
 
-/** A configuration, with the images to which its references resolved at that time. */
+/**
+ * The files of a project at one time, and what they mean. Only the command can ask Compose for the services.
+ */
 export type Deployment = z.infer<typeof deploymentShape>;
+
+/** True if a file is not in the directory of its project, whatever the links in its path say. */
+export function isOutside(
+  { realPath }: SavedFile,
+  { contents, source }: Pick<Deployment, 'contents' | 'source'>,
+): boolean {
+  return !isWithin(realPath, contents?.realDirectory ?? source.directory);
+}
 
 /** Returns the files of a project that exceed a limit of the parser, as of the last reading. */
 export function unparsedFilesOf({ contents, unparsedEdits = [] }: Deployment): UnparsedFile[] {

@@ -26,9 +26,9 @@ export function isUpdated(saved: readonly SavedContainer[], now: readonly SavedC
 export async function isUpdatedThere(
   ctx: Ctx,
   deps: ProjectMoveDeps,
-  { node, bundle }: Plan,
+  { node, definition }: Plan,
 ): Promise<boolean> {
   const engine = deps.hosts.engineOf(node);
-  const { containers } = await observeContainers(ctx, engine, bundle.project);
-  return isUpdated(bundle.containers, containers);
+  const { containers } = await observeContainers(ctx, engine, definition.project);
+  return isUpdated(definition.containers, containers);
 }

@@ -7,14 +7,13 @@ import type { DockerClient } from '../../../docker/client.js';
 import { isSameImage } from '../../../docker/images.js';
 import { isAnonymousVolume } from '../../../lib/anonymous-volumes.js';
 import { few, forShell } from '../../../lib/text.js';
-import type { SavedVolume } from '../model/definition.js';
+import type { Definition, SavedVolume } from '../model/definition.js';
 import type { SavedImage, SavedNetwork } from '../../../docker/saved-container.js';
 import type { SendingDeps } from '../sending/deps.js';
 import { isOnEveryHost } from '../preflight/needs.js';
 import { composeFileNeed } from '../preflight/paths.js';
 import { type PreflightFinding, loss, note, blocker } from './findings.js';
 import { keepsTag } from '../sending/images.js';
-import type { Bundle } from '../sending/bundle.js';
 import { type PathPlan, composeFilesOf, planPaths } from './paths.js';
 import { preflightRoute, type Answer } from '../sending/routes.js';
 
@@ -27,7 +26,7 @@ export interface MoveCheck extends PathPlan {
 /** A project, and the host that it is to run on. */
 interface Subject {
   readonly deps: SendingDeps;
-  readonly bundle: Bundle;
+  readonly definition: Definition;
   readonly node: string;
   /** Of that host. */
   readonly engine: DockerClient;
@@ -42,23 +41,23 @@ interface Subject {
 export async function checkHost(
   ctx: Ctx,
   deps: SendingDeps,
-  bundle: Bundle,
+  definition: Definition,
   node: string,
 ): Promise<MoveCheck> {
-  const { findings, ...copies } = await askHost(ctx, deps, bundle, node);
+  const { findings, ...copies } = await askHost(ctx, deps, definition, node);
   const subject = {
     deps,
-    bundle,
+    definition,
     node,
     engine: deps.hosts.engineOf(node),
     host: deps.records.nodeName(node),
   };
-  findings.push(...checkPinning(subject), ...checkUntrustedFiles(bundle));
-  for (const { image } of new Map(bundle.containers.map((one) => [one.image.id, one])).values())
+  findings.push(...checkPinning(subject), ...checkUntrustedFiles(definition));
+  for (const { image } of new Map(definition.containers.map((one) => [one.image.id, one])).values())
     findings.push(...(await checkTag(ctx, subject, image)));
-  for (const network of bundle.networks) findings.push(...(await checkNeighbours(ctx, subject, network)));
+  for (const network of definition.networks) findings.push(...(await checkNeighbours(ctx, subject, network)));
   const newVolumes: string[] = [];
-  for (const volume of bundle.volumes) {
+  for (const volume of definition.volumes) {
     if (volume.id !== null || (await isOurs(ctx, deps, volume))) {
       findings.push(...(await checkUsers(ctx, subject, volume)));
       if (volume.id === null)
@@ -77,14 +76,14 @@ export async function checkHost(
 }
 
 /** Finds what would keep the volumes of a project from moving to this host, on which it stays. */
-export async function checkOwnHost(ctx: Ctx, deps: SendingDeps, bundle: Bundle): Promise<MoveCheck> {
+export async function checkOwnHost(ctx: Ctx, deps: SendingDeps, definition: Definition): Promise<MoveCheck> {
   const findings: PreflightFinding[] = [];
-  for (const volume of bundle.volumes.filter(({ id }) => id !== null))
-    findings.push(...(await checkUsers(ctx, { deps, bundle }, volume)));
+  for (const volume of definition.volumes.filter(({ id }) => id !== null))
+    findings.push(...(await checkUsers(ctx, { deps, definition }, volume)));
   return { findings, newVolumes: [], mountedCopies: [], composeCopies: [] };
 }
 
-function checkUntrustedFiles({ deployment, project }: Bundle): PreflightFinding[] {
+function checkUntrustedFiles({ deployment, project }: Definition): PreflightFinding[] {
   const refused = (deployment.contents?.lacking ?? []).filter(({ isUntrusted }) => isUntrusted);
   return refused.map(({ path, reason }) =>
     loss(
@@ -95,18 +94,18 @@ function checkUntrustedFiles({ deployment, project }: Bundle): PreflightFinding[
 }
 
 /** Lets the new host run the preflight check. */
-async function askHost(ctx: Ctx, deps: SendingDeps, bundle: Bundle, node: string): Promise<PathPlan> {
-  const { project } = bundle;
+async function askHost(ctx: Ctx, deps: SendingDeps, definition: Definition, node: string): Promise<PathPlan> {
+  const { project } = definition;
   const host = deps.records.nodeName(node);
-  const { needs, problems } = await deps.preflight.readNeeds(ctx, project, bundle);
-  const composeFiles = await composeFilesOf(ctx, deps, bundle);
+  const { needs, problems } = await deps.preflight.readNeeds(ctx, project, definition);
+  const composeFiles = await composeFilesOf(ctx, deps, definition);
   const paths = [...needs.paths];
   for (const file of composeFiles.filter((one) => !needs.paths.some(({ path }) => path === one)))
     paths.push(await composeFileNeed(file, await deps.hosts.pack(ctx, file)));
   const { manifests } = await deps.files.list(project);
   const answer = await deps.link.request(ctx, node, preflightRoute, {
     needs: { ...needs, paths },
-    volumeIds: bundle.volumes.flatMap(({ id }) => id ?? []),
+    volumeIds: definition.volumes.flatMap(({ id }) => id ?? []),
     lineage: (await deps.files.findState(project))?.lineage,
     snapshots: manifests.map(({ name, createdAt }) => ({ name, createdAt })),
   });
@@ -147,8 +146,8 @@ function checkSnapshots(
   return findings;
 }
 
-function checkPinning({ bundle, node, host }: Subject): PreflightFinding[] {
-  return bundle.containers.flatMap(({ name, spec }) => {
+function checkPinning({ definition, node, host }: Subject): PreflightFinding[] {
+  return definition.containers.flatMap(({ name, spec }) => {
     const pinned = spec.Labels?.['openebs.node'] ?? '';
     if (['', node, host].includes(pinned)) return [];
     return note(`${name} has the label openebs.node=${pinned}: change it before the next update`);
@@ -171,14 +170,14 @@ async function checkTag(
 
 async function checkNeighbours(
   ctx: Ctx,
-  { deps, bundle }: Subject,
+  { deps, definition }: Subject,
   { name, spec }: SavedNetwork,
 ): Promise<PreflightFinding[]> {
   // A network such as overlay or macvlan reaches the other hosts.
   if ((spec.Driver ?? 'bridge') !== 'bridge') return [];
   const joined = Object.entries((await deps.engine.inspect(ctx, 'networks', name))?.Containers ?? {});
   const others = joined
-    .filter(([id]) => !bundle.containers.some((one) => one.id === id))
+    .filter(([id]) => !definition.containers.some((one) => one.id === id))
     .map(([, endpoint]) => endpoint.Name);
   const remedy = `to keep them connected, make it a network of all hosts: docker openebs network create ${name}`;
   return others.length === 0
@@ -194,12 +193,12 @@ async function isOurs(ctx: Ctx, { records }: SendingDeps, { name, spec }: SavedV
 /** Only one host at a time can use a volume. */
 async function checkUsers(
   ctx: Ctx,
-  { deps, bundle }: Pick<Subject, 'deps' | 'bundle'>,
+  { deps, definition }: Pick<Subject, 'deps' | 'definition'>,
   { name }: SavedVolume,
 ): Promise<PreflightFinding[]> {
   const { records } = deps;
   const users = await deps.engine.volumeUsers(ctx, name);
-  const others = users.filter((user) => !bundle.containers.some((one) => one.name === user));
+  const others = users.filter((user) => !definition.containers.some((one) => one.name === user));
   if (others.length > 0)
     return [blocker(`other containers use its volume ${name}: stop ${few(others)} first`)];
   const record = await records.fetch(ctx, name);
@@ -212,7 +211,7 @@ async function checkUsers(
 }
 
 function checkForeignVolume(
-  { bundle, host }: Subject,
+  { definition, host }: Subject,
   volume: SavedVolume,
   isThere: boolean,
 ): PreflightFinding[] {
@@ -225,7 +224,7 @@ function checkForeignVolume(
   const instead = isThere ? `that of host ${host}` : 'a new one';
   const remedy =
     Driver === 'local'
-      ? `. "docker openebs project protect ${bundle.project}" makes local volumes movable`
+      ? `. "docker openebs project protect ${definition.project}" makes local volumes movable`
       : '';
   return [loss(`volume ${shown} of the driver ${Driver ?? ''} is not copied: it gets ${instead}${remedy}`)];
 }

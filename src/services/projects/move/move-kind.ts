@@ -26,19 +26,13 @@ import {
 } from '../../../operations/operation.js';
 import { forgetDeployments, releaseImages, releaseSentImages } from '../kept-images.js';
 import { startContainers, untilSettled } from '../../../docker/lifecycle.js';
-import { imagesOf } from '../model/definition.js';
+import { type Definition, imagesOf } from '../model/definition.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';
 import { observeContainers } from '../../../docker/compose-objects.js';
 import { sendImages, sparingNewerTags, withImageIds, withSentImages } from '../sending/images.js';
 import type { DockerClient } from '../../../docker/client.js';
 import { mountsOf } from '../../../docker/container-spec.js';
-import {
-  type Bundle,
-  mountedVolumesOf,
-  packProject,
-  removeProject,
-  unpackProject,
-} from '../sending/bundle.js';
+import { mountedVolumesOf, packProject, removeProject, unpackProject } from '../sending/packing.js';
 import { introduceVolumes } from '../sending/volume-labels.js';
 import { sendHistory, volumesRoute } from '../sending/routes.js';
 import { readComposeTexts, withoutAutomaticSubnets } from '../sending/subnets.js';
@@ -162,12 +156,12 @@ function rejectIfRemoved({ records }: ProjectMoveDeps, { node }: Plan): void {
 }
 
 async function prepare(ctx: Ctx, deps: ProjectMoveDeps, plan: Plan, operation: Running): Promise<void> {
-  const { bundle, node } = plan;
-  const { project } = bundle;
-  await introduceVolumes(ctx, deps, node, bundle).catch(naming(deps, plan, 'cannot move to'));
+  const { definition, node } = plan;
+  const { project } = definition;
+  await introduceVolumes(ctx, deps, node, definition).catch(naming(deps, plan, 'cannot move to'));
   const { manifests } = await deps.files.list(project);
   const [deployed] = await deps.files.deployments(project);
-  const images = [...(deployed?.images ?? []), ...[...manifests, bundle].flatMap(imagesOf)];
+  const images = [...(deployed?.images ?? []), ...[...manifests, definition].flatMap(imagesOf)];
   const reportProgress = operation.reportProgress.bind(operation);
   await savePlan(deps, {
     ...plan,
@@ -179,24 +173,34 @@ async function prepare(ctx: Ctx, deps: ProjectMoveDeps, plan: Plan, operation: R
 async function stop(ctx: Ctx, deps: ProjectMoveDeps, earlier: Plan, operation: Running): Promise<void> {
   let plan = earlier;
   if (plan.phase === 'copying') {
-    const bundle = await packProject(ctx, deps, plan.bundle.project, plan.bundle.deployment);
-    const before = plan.bundle.containers;
-    rejectChanges([...notAmong(before, bundle.containers), ...notAmong(bundle.containers, before)]);
-    const checked = await makePlan(ctx, deps, { ...bundle, deployment: plan.bundle.deployment }, plan);
+    const definition = await packProject(ctx, deps, plan.definition.project, plan.definition.deployment);
+    const before = plan.definition.containers;
+    rejectChanges([...notAmong(before, definition.containers), ...notAmong(definition.containers, before)]);
+    const checked = await makePlan(
+      ctx,
+      deps,
+      { ...definition, deployment: plan.definition.deployment },
+      plan,
+    );
     const portable = withoutAutomaticSubnets(
-      checked.bundle,
-      await readComposeTexts(ctx, deps, checked.bundle),
+      checked.definition,
+      await readComposeTexts(ctx, deps, checked.definition),
     );
     // One move may have failed while another was copying.
     await awaitFirstPasses(ctx, deps, plan, operation);
-    plan = await savePlan(deps, { ...checked, bundle: portable, imageIds: plan.imageIds, phase: 'stopping' });
+    plan = await savePlan(deps, {
+      ...checked,
+      definition: portable,
+      imageIds: plan.imageIds,
+      phase: 'stopping',
+    });
   }
   await stopHere(ctx, deps, plan, operation);
 }
 
 /** Accepts missing containers, because `docker system prune` removes those that the move has stopped. */
 async function stopHere(ctx: Ctx, deps: ProjectMoveDeps, plan: Plan, operation: Running): Promise<void> {
-  const { project, containers } = plan.bundle;
+  const { project, containers } = plan.definition;
   rejectChanges(notAmong(containers, (await observeContainers(ctx, deps.engine, project)).containers));
   const host = deps.records.nodeName(plan.node);
   const danger = `project ${project} may run on host ${host}. Run "docker openebs project move ${project} ${host}"`;
@@ -220,7 +224,7 @@ function rejectChanges(changed: readonly SavedContainer[]): void {
 }
 
 async function start(ctx: Ctx, deps: ProjectMoveDeps, plan: Plan, operation: Running): Promise<void> {
-  const { node, bundle, imageIds, mountedCopies, troubled } = plan;
+  const { node, definition, imageIds, mountedCopies, troubled } = plan;
   const engine = deps.hosts.engineOf(node);
   if (plan.phase === 'starting' && (await isUpdatedThere(ctx, deps, plan))) return;
   // Somebody may have started a container since the stop.
@@ -229,13 +233,13 @@ async function start(ctx: Ctx, deps: ProjectMoveDeps, plan: Plan, operation: Run
   await savePlan(deps, starting);
   try {
     // A repeated step must not replace a file that a container there has mounted.
-    if ((await observeContainers(ctx, engine, bundle.project)).containers.length === 0)
+    if ((await observeContainers(ctx, engine, definition.project)).containers.length === 0)
       for (const path of mountedCopies) await deps.hosts.copyPath(ctx, node, path);
-    await deps.link.request(ctx, node, volumesRoute, mountedVolumesOf(bundle));
-    await unpackProject(ctx, engine, await sparingNewerTags(ctx, engine, withImageIds(bundle, imageIds)));
-    await startContainers(ctx, engine, bundle.containers);
-    await mountOnce(ctx, engine, bundle);
-    const expected = bundle.containers.filter(
+    await deps.link.request(ctx, node, volumesRoute, mountedVolumesOf(definition));
+    await unpackProject(ctx, engine, await sparingNewerTags(ctx, engine, withImageIds(definition, imageIds)));
+    await startContainers(ctx, engine, definition.containers);
+    await mountOnce(ctx, engine, definition);
+    const expected = definition.containers.filter(
       ({ name, wasRunning }) => wasRunning && !troubled.includes(name),
     );
     await untilSettled(ctx, engine, expected, deps.settleMs);
@@ -248,7 +252,7 @@ async function start(ctx: Ctx, deps: ProjectMoveDeps, plan: Plan, operation: Run
  * The host of a project is the last user of its volumes, also if it is stopped. The engine mounts the volumes
  * of a container to look for a file in it.
  */
-async function mountOnce(ctx: Ctx, engine: DockerClient, { containers, volumes }: Bundle): Promise<void> {
+async function mountOnce(ctx: Ctx, engine: DockerClient, { containers, volumes }: Definition): Promise<void> {
   const isOwn = ({ source }: { readonly source: string }) =>
     volumes.some(({ id, name }) => id !== null && name === source);
   const users = containers.filter(({ spec }) => mountsOf(spec).some(isOwn));
@@ -259,12 +263,12 @@ async function mountOnce(ctx: Ctx, engine: DockerClient, { containers, volumes }
 /** Adds the project and its new host to an error. */
 function naming(
   { records }: ProjectMoveDeps,
-  { bundle, node }: Plan,
+  { definition, node }: Plan,
   verb: string,
 ): (reason: unknown) => never {
   return (reason) => {
     if (!hasCode(reason, 'conflict', 'internal')) throw reason;
-    const text = `project ${bundle.project} ${verb} host ${records.nodeName(node)}: ${reason.message.trim()}`;
+    const text = `project ${definition.project} ${verb} host ${records.nodeName(node)}: ${reason.message.trim()}`;
     throw new AppError(reason.code, text, { cause: reason });
   };
 }
@@ -276,7 +280,7 @@ async function leave(ctx: Ctx, deps: ProjectMoveDeps, operation: Running): Promi
   if (plan?.node !== node) return;
   if (plan.phase !== 'moved') await savePlan(deps, { ...plan, phase: 'moved' });
   await operation.containers.handOver(ctx);
-  await removeProject(ctx, deps.engine, plan.bundle);
+  await removeProject(ctx, deps.engine, plan.definition);
   await failPoint('after project has left its host');
 }
 
@@ -361,7 +365,7 @@ async function copyComposeFiles(
 async function handOverHistory(
   ctx: Ctx,
   deps: ProjectMoveDeps,
-  { bundle: { project }, node, imageIds }: Plan,
+  { definition: { project }, node, imageIds }: Plan,
 ): Promise<void> {
   for (const manifest of (await deps.files.list(project)).manifests) {
     await sendHistory(

@@ -9,7 +9,7 @@ import type { SendingDeps } from '../sending/deps.js';
 import { OF_EACH_HOST, type PathNeed } from '../preflight/paths.js';
 import type { PreflightResult } from '../preflight/result.js';
 import { type PreflightFinding, loss, note } from './findings.js';
-import type { Bundle } from '../sending/bundle.js';
+import type { Definition } from '../model/definition.js';
 
 /** What a move does about the paths of a project. */
 export interface PathPlan {
@@ -47,7 +47,11 @@ export function planPaths(
 }
 
 /** Returns the files that Compose reads for the project, and that this host has. */
-export async function composeFilesOf(ctx: Ctx, deps: SendingDeps, { deployment }: Bundle): Promise<string[]> {
+export async function composeFilesOf(
+  ctx: Ctx,
+  deps: SendingDeps,
+  { deployment }: Definition,
+): Promise<string[]> {
   const { directory, files, envFiles } = deployment.source;
   if (files.length === 0) return [];
   const paths = new Set([

@@ -12,7 +12,7 @@ import type { Liveness } from '../../../volumes/records/liveness.js';
 import { unhealthyContainers } from '../../../docker/lifecycle.js';
 import type { SendingDeps } from '../sending/deps.js';
 import type { PreflightFinding } from './findings.js';
-import { type Bundle, bundleShape } from '../sending/bundle.js';
+import { type Definition, definitionShape } from '../model/definition.js';
 import { checkHost, checkOwnHost } from './checks.js';
 import type { ProjectDeps } from '../deps.js';
 import type { ProjectExtension } from '../reports.js';
@@ -45,7 +45,7 @@ const planShape = z.object({
   /** The new host. It is this one if only the volumes move. */
   node: z.string(),
   force: z.boolean(),
-  bundle: bundleShape,
+  definition: definitionShape,
   /** The names of the containers that already kept restarting here, or were unhealthy. */
   troubled: z.array(z.string()),
   notes: z.array(z.string()),
@@ -64,10 +64,11 @@ export type Plan = z.infer<typeof planShape>;
 export async function makePlan(
   ctx: Ctx,
   deps: ProjectMoveDeps,
-  bundle: Bundle,
+  definition: Definition,
   { node, force }: Pick<Plan, 'node' | 'force'>,
 ): Promise<Plan> {
-  const preflight = node === deps.node ? checkOwnHost(ctx, deps, bundle) : checkHost(ctx, deps, bundle, node);
+  const preflight =
+    node === deps.node ? checkOwnHost(ctx, deps, definition) : checkHost(ctx, deps, definition, node);
   const { findings, ...copies } = await preflight;
   const textsOf = (kind: PreflightFinding['kind']) =>
     findings.filter((one) => one.kind === kind).map(({ text }) => text);
@@ -75,15 +76,15 @@ export async function makePlan(
   const refused = [...textsOf('blocker'), ...(force ? [] : losses)];
   if (refused.length > 0) {
     const host = deps.records.nodeName(node);
-    const head = `cannot move project ${bundle.project} to host ${host}:`;
+    const head = `cannot move project ${definition.project} to host ${host}:`;
     // The whole command, because `cluster leave --to` shows this too, and its --force gives up volumes.
-    const forced = `docker openebs project move --force ${bundle.project} ${host}`;
+    const forced = `docker openebs project move --force ${definition.project} ${host}`;
     const remedy = force || losses.length === 0 ? [] : [`To move it without what is not copied: ${forced}`];
     throw new AppError('conflict', [head, ...refused.map((text) => `- ${text}`), ...remedy]);
   }
-  const troubled = await unhealthyContainers(ctx, deps.engine, bundle.containers);
+  const troubled = await unhealthyContainers(ctx, deps.engine, definition.containers);
   const notes = [...losses, ...textsOf('note')];
-  return { ...copies, phase: 'copying', node, force, bundle, troubled, notes, imageIds: {} };
+  return { ...copies, phase: 'copying', node, force, definition, troubled, notes, imageIds: {} };
 }
 
 /** Returns a handler that puts `situation` before the message of an error. */
@@ -101,6 +102,6 @@ export function findPlan({ files }: ProjectMoveDeps, project: string): Promise<P
 
 /** Writes a plan to the disk, and returns it. */
 export async function savePlan({ files }: ProjectMoveDeps, plan: Plan): Promise<Plan> {
-  await files.saveMove(plan.bundle.project, plan);
+  await files.saveMove(plan.definition.project, plan);
   return plan;
 }

@@ -9,12 +9,12 @@ import type { LinkRoutes, RequestRoute } from '../../../cluster/link/link.js';
 import type { OperationKind } from '../../../operations/operation.js';
 import type { Parent } from '../../../cluster/state/operation-record.js';
 import { parseProjectName } from '../model/name.js';
-import type { Configuration } from '../model/deployment.js';
+import type { Deployment } from '../model/deployment.js';
 import { observeContainers } from '../../../docker/compose-objects.js';
 import { observeProject } from '../observation.js';
 import type { BegunMove, ProjectMoveRequest, ProjectMoveRequests } from '../project-requests.js';
 import { type ProjectLocks, projectOf } from '../project-locks.js';
-import { packProject } from '../sending/bundle.js';
+import { packProject } from '../sending/packing.js';
 import { requireSharedEngine, serveReceiving } from '../sending/routes.js';
 import {
   moveParameters,
@@ -151,7 +151,7 @@ export class ProjectMoves implements ProjectMoveRequests {
     const plan = await findPlan(this.#deps, project);
     if (plan === null || plan.phase === 'copying') return null;
     const { containers } = await observeContainers(ctx, this.#deps.engine, project);
-    if (!containers.every(({ id }) => plan.bundle.containers.some((one) => one.id === id))) return null;
+    if (!containers.every(({ id }) => plan.definition.containers.some((one) => one.id === id))) return null;
     if (plan.node === node) return plan;
     const host = this.#deps.records.nodeName(plan.node);
     throw new AppError(
@@ -167,7 +167,7 @@ export class ProjectMoves implements ProjectMoveRequests {
     return (await volumesNotOn(ctx, deps, await observeProject(ctx, deps, project), node)).length === 0;
   }
 
-  async #readConfiguration(ctx: Ctx, project: string): Promise<Configuration | null> {
+  async #readDeployment(ctx: Ctx, project: string): Promise<Deployment | null> {
     const { definitions } = this.#deps;
     const definition = await definitions.capture(ctx, project);
     return definition && (await definitions.withPresentFiles(ctx, definition)).deployment;
@@ -181,13 +181,13 @@ export class ProjectMoves implements ProjectMoveRequests {
         'invalid_argument',
         `the cluster has no host ${node}: "docker openebs host ls" lists all`,
       );
-    const configuration = request.configuration ?? (await this.#readConfiguration(ctx, project));
-    const bundle = configuration && (await packProject(ctx, deps, project, configuration));
-    if (bundle === null || bundle.containers.length === 0)
+    const onDisk = request.onDisk ?? (await this.#readDeployment(ctx, project));
+    const definition = onDisk && (await packProject(ctx, deps, project, onDisk));
+    if (definition === null || definition.containers.length === 0)
       throw new AppError(
         'not_found',
         `project ${project} no longer has containers on this host: repeat the command`,
       );
-    return makePlan(ctx, deps, bundle, request);
+    return makePlan(ctx, deps, definition, request);
   }
 }

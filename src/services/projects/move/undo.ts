@@ -8,7 +8,7 @@ import { isUnavailable } from '../../../volumes/records/liveness.js';
 import { releaseSentImages } from '../kept-images.js';
 import { isRunning, type SavedContainer } from '../../../docker/saved-container.js';
 import { observeContainers } from '../../../docker/compose-objects.js';
-import { mountedVolumesOf, removeProject } from '../sending/bundle.js';
+import { mountedVolumesOf, removeProject } from '../sending/packing.js';
 import { untilMountable } from '../sending/routes.js';
 import { isUpdated } from './changes.js';
 import { findPlan, type ProjectMoveDeps, type Plan, inSituation, savePlan } from './plan.js';
@@ -65,29 +65,29 @@ export async function isUndoRetried(
  * @returns false if somebody has updated the project there, so that it must stay
  */
 async function clearNewHost(ctx: Ctx, deps: ProjectMoveDeps, plan: Plan): Promise<boolean> {
-  const { node, bundle, newVolumes } = plan;
+  const { node, definition, newVolumes } = plan;
   const host = deps.records.nodeName(node);
   try {
     if (deps.records.isOfCluster(node)) {
       const engine = deps.hosts.engineOf(node);
-      const { containers } = await observeContainers(ctx, engine, bundle.project);
-      if (isUpdated(bundle.containers, containers)) return false;
-      await removeProject(ctx, engine, { ...bundle, containers });
+      const { containers } = await observeContainers(ctx, engine, definition.project);
+      if (isUpdated(definition.containers, containers)) return false;
+      await removeProject(ctx, engine, { ...definition, containers });
       // Another driver might delete data that both hosts share.
-      const created = bundle.volumes.filter(
+      const created = definition.volumes.filter(
         ({ name, spec }) => newVolumes.includes(name) && spec.Driver === 'local',
       );
       for (const { name } of created) await engine.remove(ctx, 'volumes', name).catch(unlessRefused);
     }
   } catch (cause) {
     inSituation(
-      `project ${bundle.project} may run on host ${host}, so it stays stopped here until that host has removed it`,
+      `project ${definition.project} may run on host ${host}, so it stays stopped here until that host has removed it`,
     )(cause);
   }
   await failPoint('after project has cleared the new host');
   await savePlan(deps, { ...plan, phase: 'stopping' }).catch(
     inSituation(
-      `project ${bundle.project} stays stopped until host ${deps.records.nodeName(deps.node)} can write to its disk`,
+      `project ${definition.project} stays stopped until host ${deps.records.nodeName(deps.node)} can write to its disk`,
     ),
   );
   return true;
@@ -102,18 +102,18 @@ function unlessRefused(reason: unknown): void {
 export async function runHere(
   ctx: Ctx,
   deps: ProjectMoveDeps,
-  { bundle }: Plan,
+  { definition }: Plan,
   { containers }: RunningOperation<unknown>,
 ): Promise<string[]> {
   const stopped: SavedContainer[] = [];
-  for (const one of bundle.containers) {
+  for (const one of definition.containers) {
     const now = await deps.engine.inspect(ctx, 'containers', one.name);
     // One with another ID is a user's, or an earlier attempt has created it and it is still suspended.
     if (now === null || (now.Id === one.id && !isRunning(now))) stopped.push(one);
   }
   // An earlier move, whose record is lost, may have suspended them.
   await containers.suspend(ctx, stopped, { withoutRestart: stopped });
-  await untilMountable(ctx, deps, mountedVolumesOf(bundle));
+  await untilMountable(ctx, deps, mountedVolumesOf(definition));
   return containers.resume(ctx);
 }
 
@@ -124,16 +124,18 @@ async function returnHere(
   plan: Plan,
   operation: RunningOperation<unknown>,
 ): Promise<string[]> {
-  const { bundle, node } = plan;
-  const { project } = bundle;
+  const { definition, node } = plan;
+  const { project } = definition;
   const [here, there] = [deps.records.nodeName(deps.node), deps.records.nodeName(node)];
   const problems = await runHere(ctx, deps, plan, operation);
   const outcome =
     problems.length === 0
       ? `project ${project} runs on host ${here} again`
       : `project ${project} is on host ${here} again, but ${problems.join('. Also, ')}`;
-  const notThere = await volumesNotOn(ctx, deps, bundle, node);
-  const moved = (await volumesNotOn(ctx, deps, bundle, deps.node)).filter((name) => !notThere.includes(name));
+  const notThere = await volumesNotOn(ctx, deps, definition, node);
+  const moved = (await volumesNotOn(ctx, deps, definition, deps.node)).filter(
+    (name) => !notThere.includes(name),
+  );
   if (moved.length === 0) return [outcome];
   return [
     outcome,

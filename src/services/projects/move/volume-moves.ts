@@ -3,8 +3,7 @@ import type { Ctx } from '../../../context.js';
 import { COPIED } from '../../moves/moves.js';
 import type { RunningOperation } from '../../../operations/operation.js';
 import { storingNode } from '../../../volumes/records/volume.js';
-import { ownVolumeNames } from '../model/definition.js';
-import type { Bundle } from '../sending/bundle.js';
+import { type Definition, ownVolumeNames } from '../model/definition.js';
 import type { ProjectMoveDeps, Plan } from './plan.js';
 
 /** The step of the project's move for which the moves of its volumes wait. */
@@ -19,20 +18,20 @@ type ProjectMove = Pick<RunningOperation<unknown>, 'children'>;
 export async function volumesNotOn(
   ctx: Ctx,
   { records }: ProjectMoveDeps,
-  bundle: Pick<Bundle, 'volumes'>,
+  definition: Pick<Definition, 'volumes'>,
   node: string,
 ): Promise<string[]> {
-  const volumes = await Promise.all(ownVolumeNames(bundle).map((name) => records.fetch(ctx, name)));
+  const volumes = await Promise.all(ownVolumeNames(definition).map((name) => records.fetch(ctx, name)));
   return volumes.flatMap((volume) => (volume && (storingNode(volume) ?? node) !== node ? volume.name : []));
 }
 
 export async function beginVolumeMoves(
   ctx: Ctx,
   deps: ProjectMoveDeps,
-  { bundle, node }: Plan,
+  { definition, node }: Plan,
   { children }: ProjectMove,
 ): Promise<void> {
-  for (const volume of await volumesNotOn(ctx, deps, bundle, node))
+  for (const volume of await volumesNotOn(ctx, deps, definition, node))
     await children.begin(ctx, volume, (parent) =>
       deps.moves.begin(ctx, { volume, node, restart: false, parent: { ...parent, step: LAST_PASS } }),
     );
@@ -45,17 +44,17 @@ export async function beginVolumeMoves(
 export function awaitFirstPasses(
   ctx: Ctx,
   _deps: ProjectMoveDeps,
-  { bundle }: Plan,
+  { definition }: Plan,
   { children }: ProjectMove,
 ): Promise<void> {
-  return children.awaitSuccess(ctx, ownVolumeNames(bundle), COPIED);
+  return children.awaitSuccess(ctx, ownVolumeNames(definition), COPIED);
 }
 
 export function finishVolumes(
   ctx: Ctx,
   _deps: ProjectMoveDeps,
-  { bundle }: Plan,
+  { definition }: Plan,
   { children }: ProjectMove,
 ): Promise<void> {
-  return children.awaitSuccess(ctx, ownVolumeNames(bundle));
+  return children.awaitSuccess(ctx, ownVolumeNames(definition));
 }

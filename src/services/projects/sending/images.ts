@@ -80,7 +80,7 @@ export function withSentImages(deployment: Deployment, ids: ImageIds): Deploymen
   return { ...deployment, images: deployment.images.map((one) => ({ ...one, id: ids[one.id] ?? one.id })) };
 }
 
-/** Returns a bundle or a manifest with the IDs that its images have on the other host. */
+/** Returns a definition or a manifest with the IDs that its images have on the other host. */
 export function withImageIds<Described extends WithImages>(described: Described, ids: ImageIds): Described {
   return withImagesChanged(described, (image) => ({ ...image, id: ids[image.id] ?? image.id }));
 }

@@ -8,7 +8,7 @@ import { asText } from '../../../lib/json.js';
 import type { SavedNetwork } from '../../../docker/saved-container.js';
 import { isOwnNetwork } from '../../../docker/compose-objects.js';
 import type { SendingDeps } from './deps.js';
-import type { Bundle } from './bundle.js';
+import type { Definition } from '../model/definition.js';
 import { textIn } from '../../../docker/archives.js';
 
 type Deps = Pick<SendingDeps, 'hosts' | 'node'>;
@@ -21,14 +21,17 @@ const MAY_NAME_SUBNET = /\b(subnet|include)["']?\s*:/;
  * them.
  * @param texts those of the Compose files; undefined for one that cannot be read
  */
-export function withoutAutomaticSubnets(bundle: Bundle, texts: readonly (string | undefined)[]): Bundle {
+export function withoutAutomaticSubnets(
+  definition: Definition,
+  texts: readonly (string | undefined)[],
+): Definition {
   const isProven =
     texts.length > 0 && texts.every((text) => text !== undefined && !MAY_NAME_SUBNET.test(text));
-  if (!isProven || hasFixedAddress(bundle)) return bundle;
-  const networks = bundle.networks.map((one) =>
-    isOwnNetwork(bundle.project, one) ? withoutSubnets(one) : one,
+  if (!isProven || hasFixedAddress(definition)) return definition;
+  const networks = definition.networks.map((one) =>
+    isOwnNetwork(definition.project, one) ? withoutSubnets(one) : one,
   );
-  return { ...bundle, networks };
+  return { ...definition, networks };
 }
 
 function withoutSubnets({ spec, ...network }: SavedNetwork): SavedNetwork {
@@ -36,7 +39,7 @@ function withoutSubnets({ spec, ...network }: SavedNetwork): SavedNetwork {
 }
 
 /** True if a container asks for a certain IP address, so that its network needs its subnet. */
-export function hasFixedAddress({ containers }: Bundle): boolean {
+export function hasFixedAddress({ containers }: Definition): boolean {
   return containers
     .flatMap(({ spec }) => Object.values(endpointsOf(spec)))
     .flatMap(({ IPAMConfig }) => Object.values(IPAMConfig ?? {}))
@@ -47,10 +50,10 @@ export function hasFixedAddress({ containers }: Bundle): boolean {
 export async function readComposeTexts(
   ctx: Ctx,
   { hosts, node }: Deps,
-  bundle: Bundle,
+  definition: Definition,
 ): Promise<(string | undefined)[]> {
   const texts: (string | undefined)[] = [];
-  for (const path of bundle.deployment.source.files) {
+  for (const path of definition.deployment.source.files) {
     const isFile = (await hosts.kindOf(ctx, node, path)) === 'file';
     const archive = isFile ? await hosts.pack(ctx, path) : null;
     texts.push(await textIn(archive ?? undefined));

@@ -7,7 +7,7 @@ import { labelsOf } from '../../../docker/container-labels.js';
 import type { JsonObject } from '../../../lib/json.js';
 import type { RequestRoute } from '../../../cluster/link/link.js';
 import type { SendingDeps } from './deps.js';
-import type { Bundle } from './bundle.js';
+import type { Definition } from '../model/definition.js';
 
 /** Another client of the engine, such as the registrator, can inspect the volume and so use up a denial. */
 const RELABEL_ATTEMPTS = 3;
@@ -34,7 +34,7 @@ export async function introduceVolumes(
   ctx: Ctx,
   deps: SendingDeps,
   node: string,
-  { volumes }: Bundle,
+  { volumes }: Definition,
 ): Promise<void> {
   const isHere = node === deps.node;
   const engine = isHere ? deps.engine : deps.hosts.engineOf(node);

@@ -7,7 +7,7 @@ import type { SavedContainer } from '../../../../src/docker/saved-container.js';
 import { projectBackupRoutes } from '../../../../src/services/backups/admin-routes.js';
 import type { NetworkDeps } from '../../../../src/services/backups/projects/rehearsal-network.js';
 import { AllowedRepositories } from '../../../../src/services/backups/restic/allowed-repositories.js';
-import type { Configuration } from '../../../../src/services/projects/model/deployment.js';
+import type { Deployment } from '../../../../src/services/projects/model/deployment.js';
 import type { Project } from '../../../../src/services/projects/model/project.js';
 import { stub } from '../../../support/stub.js';
 import {
@@ -55,8 +55,14 @@ export function placeOf(
   return { kind, source, key: source, mounts: [], isLeftOut: false, stopsForBackup: false, ...more };
 }
 
-function configurationWith(files: SavedFile[]): Configuration {
-  return { source: { directory: '', files: [], envFiles: [] }, files, services: null, volumes: ['db'] };
+function configurationWith(files: SavedFile[]): Deployment {
+  return {
+    source: { directory: '', files: [], envFiles: [] },
+    files,
+    services: null,
+    volumes: ['db'],
+    images: [],
+  };
 }
 
 export class WatchCluster extends UndoCluster {

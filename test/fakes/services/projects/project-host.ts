@@ -14,7 +14,7 @@ import type { ProjectDeps } from '../../../../src/services/projects/deps.js';
 import { FakeDisk } from '../../user-disk.js';
 import { createTracking, type Tracking } from './tracking.js';
 import { clusterExtension } from '../../../../src/services/projects/hosts/records.js';
-import type { Configuration } from '../../../../src/services/projects/model/deployment.js';
+import type { Deployment } from '../../../../src/services/projects/model/deployment.js';
 import { ProjectService } from '../../../../src/services/projects/project-service.js';
 import { HASH_LABEL } from '../../../../src/docker/saved-container.js';
 import type { OperationRecord } from '../../../../src/cluster/state/records.js';
@@ -48,7 +48,7 @@ const hashOf = (value: unknown) => createHash('sha256').update(JSON.stringify(va
 const source = { directory: '/srv/shop', files: ['/srv/shop/compose.yaml'], envFiles: [] };
 
 /** What the command would read from a file with these services. */
-export function configurationOf(file: ComposeFile): Configuration {
+export function deploymentOf(file: ComposeFile): Deployment {
   const base64 = Buffer.from(JSON.stringify(file)).toString('base64');
   const path = source.files[0]!;
   const rights = { mode: 0o755, uid: 0, gid: 0 };
@@ -66,6 +66,7 @@ export function configurationOf(file: ComposeFile): Configuration {
       };
     }),
     volumes: [],
+    images: [],
   };
 }
 

@@ -157,8 +157,8 @@ async function prepare(
   const containers = [saveContainer((await one.engine.inspect(ctx, 'containers', container))!)];
   const source = { directory: '', files: [], envFiles: [] };
   const deployment = { source, files: [], services: null, volumes: [], images: [] };
-  const bundle = { project: name, containers, networks: [], volumes: [], deployment };
-  await two.bundles.save({ name, version: VERSION, bundle, tags: [], files: [] });
+  const definition = { project: name, containers, networks: [], volumes: [], deployment };
+  await two.bundles.save({ name, version: VERSION, definition, tags: [], files: [] });
   const place = { name, node: 'one', standby: 'two', version: VERSION, number: 0, running: [container] };
   const observed = { node: 'one', containers: containers.map(({ id }) => id) };
   const lists = { observed, problems: [], volumes: ['data'], nameConflicts: [] };

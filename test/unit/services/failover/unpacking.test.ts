@@ -10,7 +10,8 @@ import { readComposeFiles } from '../../../../src/services/failover/standby/file
 import type { Observed } from '../../../../src/services/failover/standby/observation.js';
 import { asText } from '../../../../src/lib/json.js';
 import { startContainers } from '../../../../src/docker/lifecycle.js';
-import { type Bundle, unpackProject } from '../../../../src/services/projects/sending/bundle.js';
+import type { Definition } from '../../../../src/services/projects/model/definition.js';
+import { unpackProject } from '../../../../src/services/projects/sending/packing.js';
 import type { FailoverRecord } from '../../../../src/services/failover/failover-record.js';
 import type { VolumeRecord } from '../../../../src/cluster/state/records.js';
 import { readTar, writeTar } from '../../../../src/docker/tar.js';
@@ -79,7 +80,7 @@ function archiveOf(path: string, contents: Readonly<Record<string, string>>): Bu
 }
 
 /** One container in the network `proxy`, whose image had the tag `app:latest`. */
-function bundleOf(name: string, imageId = 'new', volumes: Bundle['volumes'] = []): Bundle {
+function definitionOf(name: string, imageId = 'new', volumes: Definition['volumes'] = []): Definition {
   const spec = { HostConfig: { NetworkMode: 'proxy' }, NetworkingConfig: { EndpointsConfig: { proxy: {} } } };
   const image = { id: imageId, reference: 'app:latest' };
   const container = { id: name, name, service: name, image, wasRunning: true, spec, copiedFiles: [] };
@@ -89,10 +90,13 @@ function bundleOf(name: string, imageId = 'new', volumes: Bundle['volumes'] = []
   return { project: name, containers: [container], networks, volumes, deployment };
 }
 
-async function failOver(bundle: Bundle, archives: Readonly<Record<string, Buffer>> = {}): Promise<void> {
-  const { project: name } = bundle;
+async function failOver(
+  definition: Definition,
+  archives: Readonly<Record<string, Buffer>> = {},
+): Promise<void> {
+  const { project: name } = definition;
   const sent = Object.entries(archives).map(([path, one]) => ({ path, base64: one.toString('base64') }));
-  if (!received.has(name)) received.set(name, { name, version: VERSION, bundle, tags: [], files: sent });
+  if (!received.has(name)) received.set(name, { name, version: VERSION, definition, tags: [], files: sent });
   await startContainers(
     ctx,
     engine,
@@ -113,7 +117,7 @@ async function addProxy(user?: string): Promise<string> {
 
 describe('a shared network', () => {
   it('is created once', async () => {
-    await Promise.all(['a', 'b', 'c', 'd'].map((name) => failOver(bundleOf(name))));
+    await Promise.all(['a', 'b', 'c', 'd'].map((name) => failOver(definitionOf(name))));
     expect(engine.changes.filter((change) => change.endsWith(' proxy'))).toEqual(['create proxy']);
   });
 
@@ -126,24 +130,26 @@ describe('a shared network', () => {
         if (refuses) throw new AppError('conflict', 'it exists');
         await create(...request);
       });
-      await failOver(bundleOf('a'));
+      await failOver(definitionOf('a'));
       expect(networkIds()).toHaveLength(1);
       expect(engine.changes.includes('remove proxy')).toBe(!refuses);
     },
   );
 
-  it.each([failOver, (bundle: Bundle) => unpackProject(ctx, engine, bundle)])(
+  it.each([failOver, (definition: Definition) => unpackProject(ctx, engine, definition)])(
     'loses the duplicates that no container uses, in a failover and in a move',
     async (arrive) => {
       const [, used] = [await addProxy(), await addProxy('user'), await addProxy()];
-      await arrive(bundleOf('a'));
+      await arrive(definitionOf('a'));
       expect(networkIds()).toEqual([used]);
     },
   );
 
   it('keeps the duplicates that containers use, and names the remedy', async () => {
     const ids = [await addProxy('user'), await addProxy('other')];
-    await expect(failOver(bundleOf('a'))).rejects.toThrow('several networks with the name proxy: connect');
+    await expect(failOver(definitionOf('a'))).rejects.toThrow(
+      'several networks with the name proxy: connect',
+    );
     expect(networkIds()).toEqual(ids);
   });
 });
@@ -160,16 +166,16 @@ it('creates the networks with fixed addresses first, of the projects that arrive
   for (const [name, place] of Object.entries(places)) {
     records.push(stub<FailoverRecord>({ name, version: VERSION, running: [name], ...place }));
     if (name === 'a') continue;
-    const plain = bundleOf(name);
+    const plain = definitionOf(name);
     const EndpointsConfig = { [name]: { IPAMConfig: { IPv4Address: '172.18.0.10' } } };
     const containers = plain.containers.map((one) => ({
       ...one,
       spec: { NetworkingConfig: { EndpointsConfig } },
     }));
-    const bundle = { ...plain, containers, networks: [{ id: name, name, spec: {} }] };
-    received.set(name, { name, version: VERSION, bundle, tags: [], files: [] });
+    const definition = { ...plain, containers, networks: [{ id: name, name, spec: {} }] };
+    received.set(name, { name, version: VERSION, definition, tags: [], files: [] });
   }
-  await failOver(bundleOf('a'));
+  await failOver(definitionOf('a'));
   expect([...engine.networks.keys()]).toEqual(['decided', 'next', 'proxy']);
 });
 
@@ -178,19 +184,19 @@ describe('a shared tag', () => {
     ['old', 'new'],
     ['new', 'old'],
   ])('gives each project its own image, and ends at the newer one: %s, %s', async (...ids) => {
-    await Promise.all(ids.map((id) => failOver(bundleOf(`uses-${id}`, id))));
+    await Promise.all(ids.map((id) => failOver(definitionOf(`uses-${id}`, id))));
     expect(ids.map((id) => engine.containers.get(`uses-${id}`)?.imageId)).toEqual(ids);
     expect(engine.tags.get('app:latest')).toBe('new');
   });
 
-  it.each([failOver, (bundle: Bundle) => unpackProject(ctx, engine, bundle)])(
+  it.each([failOver, (definition: Definition) => unpackProject(ctx, engine, definition)])(
     'does not change the image of a container if somebody takes it at the last moment',
     async (arrive) => {
       await addProxy();
       engine.onChange = (change) => {
         if (change === 'create a') engine.tags.set('app:latest', 'new');
       };
-      await arrive(bundleOf('a', 'old'));
+      await arrive(definitionOf('a', 'old'));
       expect(engine.containers.get('a')?.imageId).toBe('old');
       expect(engine.tags.get('app:latest')).toBe('new');
     },
@@ -204,29 +210,29 @@ describe('shared files', () => {
   const file = { '/srv/conf/one': archiveOf('/srv/conf/one', one) };
 
   it('are written once', async () => {
-    await Promise.all(['a', 'b'].map((name) => failOver(bundleOf(name), file)));
+    await Promise.all(['a', 'b'].map((name) => failOver(definitionOf(name), file)));
     expect(written).toEqual(['/srv/conf/one']);
   });
 
   it('are complete if another project has created their directory, but a user can delete one afterwards', async () => {
-    await failOver(bundleOf('a'), file);
-    await failOver(bundleOf('b'), directory);
+    await failOver(definitionOf('a'), file);
+    await failOver(definitionOf('b'), directory);
     expect(Object.fromEntries(files)).toEqual(both);
     files.delete('/srv/conf/two');
-    await failOver(bundleOf('b'));
+    await failOver(definitionOf('b'));
     expect(Object.fromEntries(files)).toEqual(one);
   });
 
   it('do not replace a different file of this host', async () => {
     files.set('/srv/conf/one', 'own');
-    await failOver(bundleOf('b'), directory);
+    await failOver(definitionOf('b'), directory);
     expect(written).toEqual([]);
   });
 
   it('do not go on to the next standby if this host has kept its own version, until a user changes it', async () => {
     const path = '/srv/conf/one';
     files.set(path, 'own');
-    await failOver(bundleOf('b'), file);
+    await failOver(definitionOf('b'), file);
     const definitions = stub<FailoverDeps['definitions']>({
       readHere: (_ctx, { source }) =>
         Promise.resolve({
@@ -246,14 +252,16 @@ describe('shared files', () => {
 
 describe('a volume that the engine knows without labels', () => {
   const Labels = { 'com.docker.compose.project': 'a' };
-  const bundle = bundleOf('a', 'new', [{ name: 'data', id: 'id', isMounted: true, spec: { Labels } }]);
+  const definition = definitionOf('a', 'new', [
+    { name: 'data', id: 'id', isMounted: true, spec: { Labels } },
+  ]);
 
   beforeEach(() => engine.create(ctx, 'volumes', 'data', {}));
 
   it('gets them, once', async () => {
     const denials = vi.spyOn(deps, 'denyVolumeOnce');
-    await failOver(bundle);
-    await failOver(bundle);
+    await failOver(definition);
+    await failOver(definition);
     expect(engine.volumes.get('data')).toMatchObject({ Labels });
     expect(denials).toHaveBeenCalledOnce();
   });
@@ -262,7 +270,7 @@ describe('a volume that the engine knows without labels', () => {
     vi.spyOn(engine, 'volumeUsers').mockImplementation((_ctx, _name, which) =>
       Promise.resolve(which === 'all' ? ['stopped'] : []),
     );
-    await failOver(bundle);
+    await failOver(definition);
     expect(engine.volumes.get('data')).toEqual({ Name: 'data', Driver: 'local' });
   });
 });

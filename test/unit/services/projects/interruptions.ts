@@ -3,7 +3,7 @@ import { onTestFinished, vi } from 'vitest';
 import { ProjectCluster } from '../../../fakes/services/projects/project-cluster.js';
 import {
   type ComposeFile,
-  configurationOf,
+  deploymentOf,
   type ProjectHost,
 } from '../../../fakes/services/projects/project-host.js';
 import { ctx } from '../../../fakes/volume-host.js';
@@ -72,7 +72,7 @@ export const rows: Row[] = [
         maxHoldMs: 30_000,
       };
       return sceneOf(cluster, () =>
-        one.service.prepareUpdate(ctx, { ...update, configuration: configurationOf(second) }),
+        one.service.prepareUpdate(ctx, { ...update, onDisk: deploymentOf(second) }),
       );
     },
   },
@@ -84,14 +84,14 @@ export const rows: Row[] = [
       await one.service.snapshot(ctx, {
         project: 'shop',
         name: 'good',
-        configuration: configurationOf(first),
+        onDisk: deploymentOf(first),
       });
       await one.settled();
       one.pull('db:2', '');
       await one.up(second);
       one.contents.set('data', 'db:2');
       const rollBack = async () => {
-        const request = { project: 'shop', snapshot: 'good', configuration: configurationOf(second) };
+        const request = { project: 'shop', snapshot: 'good', onDisk: deploymentOf(second) };
         await one.service.confirmFiles(ctx, 'shop', (await one.service.rollBack(ctx, request)).operation);
       };
       return {

@@ -17,7 +17,7 @@ import { keys } from '../../../../src/cluster/state/keys.js';
 import type { OperationRecord } from '../../../../src/cluster/state/records.js';
 import { containerShape } from '../../../../src/docker/shapes.js';
 import { type Node, ProjectCluster } from '../../../fakes/services/projects/project-cluster.js';
-import { type ComposeFile, configurationOf } from '../../../fakes/services/projects/project-host.js';
+import { type ComposeFile, deploymentOf } from '../../../fakes/services/projects/project-host.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { stub } from '../../../support/stub.js';
 import { LARGE } from '../../../fakes/services/projects/preflight.js';
@@ -94,7 +94,7 @@ it('returns to a host on which a failover has left its snapshots, and puts the n
   await cluster.one.service.snapshot(ctx, {
     project: 'shop',
     name: 'new',
-    configuration: configurationOf(file),
+    onDisk: deploymentOf(file),
   });
   await cluster.one.settled();
   const [manifest] = (await cluster.one.tracking.files.list('shop')).manifests;
@@ -113,7 +113,7 @@ it('does not replace a snapshot that a failover has left, with another one of th
   await cluster.one.service.snapshot(ctx, {
     project: 'shop',
     name: 'good',
-    configuration: configurationOf(file),
+    onDisk: deploymentOf(file),
   });
   await cluster.one.settled();
   const [manifest] = (await cluster.one.tracking.files.list('shop')).manifests;
@@ -204,7 +204,7 @@ function pruneOldHost(): void {
 }
 
 async function takeSnapshot(name: string): Promise<void> {
-  await cluster.one.service.snapshot(ctx, { project: 'shop', name, configuration: configurationOf(file) });
+  await cluster.one.service.snapshot(ctx, { project: 'shop', name, onDisk: deploymentOf(file) });
   expect(await cluster.one.settled()).toMatchObject({ state: 'succeeded' });
 }
 
@@ -273,11 +273,11 @@ describe('a move', () => {
     await moved();
     const { two } = cluster;
     two.engine.prune();
-    const configuration = configurationOf(file);
+    const onDisk = deploymentOf(file);
     const { operation } = await two.service.rollBack(ctx, {
       project: 'shop',
       snapshot: 'good',
-      configuration,
+      onDisk,
     });
     await two.service.confirmFiles(ctx, 'shop', operation);
     expect(await two.settled()).toMatchObject({ kind: 'project rollback', state: 'succeeded' });
@@ -381,7 +381,7 @@ describe('before anything stops, a move', () => {
         Driver: 'local',
         Labels: { 'com.docker.compose.project': 'shop' },
       });
-      await cluster.two.service.snapshot(ctx, { project: 'shop', configuration: configurationOf(file) });
+      await cluster.two.service.snapshot(ctx, { project: 'shop', onDisk: deploymentOf(file) });
       await cluster.two.settled();
     },
     'the setting CLUSTER_API of host one is off': () => restartWithoutApi('one'),
@@ -727,7 +727,7 @@ describe('a plugin that is killed', () => {
 
 it('a container that restarts once, or whose health is not known yet, gets time', async () => {
   const { engine } = cluster.one;
-  const { containers } = await observeContainers(ctx, { engine, records: stub({}) }, 'shop');
+  const { containers } = await observeContainers(ctx, engine, 'shop');
   const states = [
     { Restarting: true },
     { Health: { Status: 'starting' } },

@@ -17,7 +17,7 @@ import { keys } from '../../../../src/cluster/state/keys.js';
 import { records } from '../../../../src/cluster/state/records.js';
 import {
   type ComposeFile,
-  configurationOf,
+  deploymentOf,
   ProjectHost,
 } from '../../../fakes/services/projects/project-host.js';
 import { createMemoryState } from '../../../fakes/memory-state.js';
@@ -59,9 +59,9 @@ afterEach(async () => {
 });
 
 const beginSnapshot = (name?: string, file = first) =>
-  shop.service.snapshot(ctx, { project: 'shop', name, configuration: configurationOf(file) });
+  shop.service.snapshot(ctx, { project: 'shop', name, onDisk: deploymentOf(file) });
 const beginWithoutFiles = (snapshot: string, file = second) =>
-  shop.service.rollBack(ctx, { project: 'shop', snapshot, configuration: configurationOf(file) });
+  shop.service.rollBack(ctx, { project: 'shop', snapshot, onDisk: deploymentOf(file) });
 async function beginRollback(snapshot: string, file = second): Promise<BegunRollback> {
   const begun = await beginWithoutFiles(snapshot, file);
   await shop.service.confirmFiles(ctx, 'shop', begun.operation);
@@ -82,7 +82,7 @@ const beginUpdate = (file: ComposeFile, more: Partial<ProjectUpdateRequest> = {}
     maxHoldMs: 30_000,
     ...more,
   };
-  return shop.service.prepareUpdate(ctx, { ...request, configuration: configurationOf(file) });
+  return shop.service.prepareUpdate(ctx, { ...request, onDisk: deploymentOf(file) });
 };
 
 async function succeeded<Begun>(begin: Promise<Begun>): Promise<Begun> {
@@ -136,7 +136,7 @@ const keptTags = () => shop.engine.tagsOf(ctx, 'openebs-kept');
 const nameOf = (prepared: PreparedUpdate) =>
   'snapshot' in prepared ? prepared.snapshot.name : prepared.skipped;
 const expectFiles = ({ files }: BegunRollback, file: ComposeFile) => {
-  expect(files).toEqual(configurationOf(file).files);
+  expect(files).toEqual(deploymentOf(file).files);
 };
 const fillPool = () => {
   shop.beforeVolumeWork = () => Promise.reject(new AppError('no_space', 'pool default is full'));
@@ -173,15 +173,15 @@ describe('a rollback', () => {
   });
 
   it('names the files outside of the project that it would change, by their real paths', async () => {
-    const configuration = configurationOf(first);
-    const [compose] = configuration.files;
+    const onDisk = deploymentOf(first);
+    const [compose] = onDisk.files;
     const at = (name: string, realPath: string, copy = compose!.copy) => ({
-      path: join(configuration.source.directory, name),
+      path: join(onDisk.source.directory, name),
       realPath,
       copy,
     });
     const same = at('same.env', '/etc/same.env');
-    const inside = at('inside.env', join(configuration.source.directory, 'real.env'));
+    const inside = at('inside.env', join(onDisk.source.directory, 'real.env'));
     const files = [
       compose!,
       same,
@@ -193,12 +193,12 @@ describe('a rollback', () => {
       shop.service.snapshot(ctx, {
         project: 'shop',
         name: 'good',
-        configuration: { ...configuration, files },
+        onDisk: { ...onDisk, files },
       }),
     );
-    const now = { ...configuration, files: [same, at('added.env', '/etc/added.env')] };
+    const now = { ...onDisk, files: [same, at('added.env', '/etc/added.env')] };
     expect(
-      await shop.service.findOutsideChanges({ project: 'shop', snapshot: 'good', configuration: now }),
+      await shop.service.findOutsideChanges({ project: 'shop', snapshot: 'good', onDisk: now }),
     ).toMatchObject([
       { realPath: '/etc/shared.env', action: 'write' },
       { realPath: '/etc/added.env', action: 'delete' },
@@ -808,7 +808,7 @@ describe('a snapshot', () => {
     const shown = JSON.stringify([entries.map(({ value }) => value), await shop.service.list(ctx)]);
     expect(shown).toContain('project rollback');
     expect(shown).not.toContain('top-secret');
-    expect(shown).not.toContain(configurationOf(first).files[0]!.copy!.base64);
+    expect(shown).not.toContain(deploymentOf(first).files[0]!.copy!.base64);
     const modeOf = (file: string) => statSync(join(shop.directory, file)).mode & 0o777;
     expect(modeOf('shop')).toBe(0o700);
     expect(modeOf('shop/snapshot-good.json')).toBe(0o600);
@@ -825,7 +825,7 @@ describe('a snapshot', () => {
     await expect(beginSnapshot('good')).rejects.toMatchObject({ code: 'conflict' });
     await expect(beginSnapshot('../x')).rejects.toMatchObject({ code: 'invalid_argument' });
     await expect(shop.service.describe(ctx, '..')).rejects.toMatchObject({ code: 'invalid_argument' });
-    const request = { project: 'other', configuration: configurationOf({}) };
+    const request = { project: 'other', onDisk: deploymentOf({}) };
     await expect(shop.service.snapshot(ctx, request)).rejects.toMatchObject({ code: 'not_found' });
     expect(readdirSync(shop.directory, { recursive: true })).toEqual(['shop', 'shop/snapshot-good.json']);
   });

@@ -1,12 +1,12 @@
 /**
- * Reads the configuration of a Compose project. Compose itself says what the files mean: only it can compute
+ * Reads the deployment of a Compose project. Compose itself says what the files mean: only it can compute
  * the hashes in its labels.
  */
 import { execFile } from 'node:child_process';
 import path from 'node:path';
 import type { ComposeSource } from '../../../docker/compose-source.js';
 import { asList, asObject, asText, type JsonObject, parseJson } from '../../../lib/json.js';
-import type { Configuration, Service } from '../model/deployment.js';
+import type { Deployment, Service } from '../model/deployment.js';
 import type { OpenProject } from './open-project.js';
 
 const COMPOSE_TIMEOUT_MS = 60_000;
@@ -23,9 +23,9 @@ export interface ComposeProject {
 /** The host that has the files of a project. */
 export type Home = Pick<OpenProject, 'home' | 'isHomeHere'>;
 
-/** A configuration, with what only the provider service needs. */
-export interface ReadConfiguration {
-  readonly configuration: Configuration;
+/** A deployment, with what only the provider service needs. */
+export interface ReadDeployment {
+  readonly onDisk: Deployment;
   /** The output of `compose config`. It contains secrets. Empty if Compose could not be asked. */
   readonly model: JsonObject;
 }
@@ -40,19 +40,19 @@ export function toComposeProject({ view: { name, source } }: Pick<OpenProject, '
  * @param mounted the paths that its containers mount read-only
  * @param more paths that are read in any case
  */
-export async function readConfiguration(
+export async function readDeployment(
   { home, isHomeHere }: Home,
   project: ComposeProject,
   mounted: readonly string[],
   more: readonly string[] = [],
-): Promise<ReadConfiguration> {
+): Promise<ReadDeployment> {
   const { source } = project;
   const [read, model] = await Promise.all([
     home.post('/v1/projects/read-files', { project: project.name, source, mounted, more }, READ_TIMEOUT_MS),
     isHomeHere && source.files.length > 0 ? readModel(project) : asObject({}),
   ]);
   const volumes = Object.values(asObject(model['volumes'])).map((volume) => asText(asObject(volume)['name']));
-  return { configuration: { ...read, services: await servicesOf(project, model), volumes }, model };
+  return { onDisk: { ...read, services: await servicesOf(project, model), volumes, images: [] }, model };
 }
 
 /**

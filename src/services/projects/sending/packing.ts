@@ -4,8 +4,8 @@ import type { Ctx } from '../../../context.js';
 import type { DockerClient } from '../../../docker/client.js';
 import type { ProjectDeps } from '../deps.js';
 import { withCopiedFiles } from '../draft.js';
-import type { Configuration } from '../model/deployment.js';
-import { type Definition, definitionShape } from '../model/definition.js';
+import type { Deployment } from '../model/deployment.js';
+import type { Definition } from '../model/definition.js';
 import { observeProject, withImages } from '../observation.js';
 import { disableRestarts, stopContainers } from '../../../docker/lifecycle.js';
 import { createContainers } from '../replacement.js';
@@ -13,21 +13,15 @@ import { isOwnNetwork, removeIfUnused } from '../../../docker/compose-objects.js
 import { createNetworks, removeDuplicates } from '../../../docker/creation.js';
 import { newerThanOwn } from './images.js';
 
-export const bundleShape = definitionShape;
-/**
- * The definition of a project on its way to another host, with what Compose has copied into its containers.
- */
-export type Bundle = Definition;
-
 /** Describes a project as it is on this host now. */
 export async function packProject(
   ctx: Ctx,
   deps: ProjectDeps,
   project: string,
-  configuration: Configuration,
-): Promise<Bundle> {
-  const objects = await observeProject(ctx, deps, project, { declared: configuration.volumes });
-  const deployment = await withImages(ctx, deps, configuration);
+  onDisk: Deployment,
+): Promise<Definition> {
+  const objects = await observeProject(ctx, deps, project, { declared: onDisk.volumes });
+  const deployment = await withImages(ctx, deps, onDisk);
   const containers = await Promise.all(
     objects.containers.map((one) => withCopiedFiles(ctx, deps, one, deployment)),
   );
@@ -37,19 +31,19 @@ export async function packProject(
 /**
  * Creates what is missing of a project, and leaves its containers stopped. No other host may use its volumes,
  * because an engine mounts them when it creates a container.
- * @param bundle with the IDs that the images have on that engine
+ * @param definition with the IDs that the images have on that engine
  */
-export async function unpackProject(ctx: Ctx, engine: DockerClient, bundle: Bundle): Promise<void> {
-  const own = bundle.networks.filter((network) => isOwnNetwork(bundle.project, network));
+export async function unpackProject(ctx: Ctx, engine: DockerClient, definition: Definition): Promise<void> {
+  const own = definition.networks.filter((network) => isOwnNetwork(definition.project, network));
   await createNetworks(ctx, { engine }, own);
-  for (const network of bundle.networks.filter((one) => !own.includes(one)))
+  for (const network of definition.networks.filter((one) => !own.includes(one)))
     await removeDuplicates(ctx, { engine }, network);
-  await createContainers(ctx, { engine, isTagKept: newerThanOwn(bundle) }, bundle);
+  await createContainers(ctx, { engine, isTagKept: newerThanOwn(definition) }, definition);
 }
 
 /** Stops the containers of a project for good, and removes them with its networks. Its volumes stay. */
-export async function removeProject(ctx: Ctx, engine: DockerClient, bundle: Bundle): Promise<void> {
-  const { project, containers, networks } = bundle;
+export async function removeProject(ctx: Ctx, engine: DockerClient, definition: Definition): Promise<void> {
+  const { project, containers, networks } = definition;
   const existing = new Set(await engine.labeledContainers(ctx, project));
   const present = containers.filter(({ id }) => existing.has(id));
   await disableRestarts(ctx, engine, present);
@@ -60,7 +54,7 @@ export async function removeProject(ctx: Ctx, engine: DockerClient, bundle: Bund
 }
 
 /** Returns the names of the volumes that the containers of a project mount, except local ones. */
-export function mountedVolumesOf({ volumes }: Bundle): string[] {
+export function mountedVolumesOf({ volumes }: Definition): string[] {
   return volumes
     .filter(({ isMounted, spec }) => isMounted && spec.Driver !== 'local')
     .map(({ name }) => name);
