@@ -1,9 +1,8 @@
 /** A Docker engine in memory. It passes contract/engine-contract.ts. */
-import { mountsOf } from '../../src/docker/container-spec.js';
+import { endpointsOf, mountsOf } from '../../src/docker/container-spec.js';
 import { createHash } from 'node:crypto';
 import type { EngineInfo } from '../../src/docker/about-engine.js';
 import { DockerClient, type Filters, type VolumeMetadata } from '../../src/docker/client.js';
-import { endpointsOf } from '../../src/docker/container-spec.js';
 import type { DockerEvent } from '../../src/docker/docker-event.js';
 import {
   type Collection,
@@ -19,7 +18,9 @@ import {
 } from '../../src/docker/shapes.js';
 import { AppError } from '../../src/errors.js';
 import { labelsOf } from '../../src/docker/container-labels.js';
+import type { Engine } from '../../src/docker/engine.js';
 import { asObject, asText, type JsonObject } from '../../src/lib/json.js';
+import { stub } from '../support/stub.js';
 
 export interface FakeContainer {
   readonly id: string;
@@ -387,4 +388,9 @@ function matches(summary: JsonObject, { driver, label = [], status }: Filters): 
       .map((pair) => pair.split('='))
       .every(([name = '', value]) => (value === undefined ? name in labels : labels[name] === value))
   );
+}
+
+/** Lets a fake of the client stand in for the engine of the core. */
+export function asEngine(client: DockerClient): Engine {
+  return stub<Engine>(client);
 }

@@ -3,6 +3,8 @@ import type { JobMount } from '../../src/dataplane/jobs/jobs.js';
 import { type SavedFile, textOf } from '../../src/dataplane/user-files/shapes.js';
 import { AppError } from '../../src/errors.js';
 import type { UserDisk } from '../../src/dataplane/user-files/disk.js';
+import type { PathKind } from '../../src/docker/host-files.js';
+import { writeTar } from '../../src/docker/tar.js';
 
 export class FakeDisk implements UserDisk {
   /** Path -> content. */
@@ -58,6 +60,14 @@ export class FakeDisk implements UserDisk {
     return use({ ...mount, source: await this.realPathOf(ctx, mount.source) });
   }
 
+  kindOf(_ctx: unknown, file: string): Promise<PathKind> {
+    return Promise.resolve(this.files.has(file) ? 'file' : 'missing');
+  }
+
+  pack(_ctx: unknown, file: string): Promise<Buffer | null> {
+    return Promise.resolve(archiveOf(this.files.get(file)!));
+  }
+
   #resolve(file: string): string {
     const [link = '', target = ''] = [...this.links].find(([one]) => `${file}/`.startsWith(`${one}/`)) ?? [];
     return target + file.slice(link.length);
@@ -72,4 +82,11 @@ export class FakeDisk implements UserDisk {
         : { mode: 0o640, uid: 5, gid: 6, base64: Buffer.from(text).toString('base64'), directory };
     return { path, realPath: this.#resolve(path), copy };
   }
+}
+
+/** These stand for the content of a path. */
+export const [LARGE, SOCKET] = ['more than 1 MiB', 'a socket'];
+
+export function archiveOf(content: string): Buffer | null {
+  return content === LARGE ? null : writeTar(content === SOCKET ? [] : [{ name: 'file', content }]);
 }

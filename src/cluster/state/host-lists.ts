@@ -24,8 +24,8 @@ interface HostList<Item> {
 export interface HostListDeps {
   /** This host. */
   readonly node: string;
-  readonly state: Pick<State, 'get' | 'transact'>;
-  readonly cache: Pick<RecordCache, 'list' | 'refresh'>;
+  readonly ownState: State;
+  readonly cache: RecordCache;
 }
 
 export class HostLists<Item extends Named> {
@@ -67,11 +67,11 @@ export class HostLists<Item extends Named> {
     name: string,
     change: (now: Item | undefined) => Item | undefined,
   ): Promise<Item | undefined> {
-    const { cache, node, state } = this.#deps;
+    const { cache, node, ownState } = this.#deps;
     const key = `${this.#prefix}${node}`;
     return this.#lock.run('', ctx.signal, async () => {
       for (;;) {
-        const entry = await state.get(ctx, key);
+        const entry = await ownState.get(ctx, key);
         const all = this.#codec.decodeToReplace(entry)?.projects ?? [];
         const former = all.find((one) => one.name === name);
         const wanted = change(former);
@@ -79,7 +79,7 @@ export class HostLists<Item extends Named> {
         const projects = [...all.filter((one) => one !== former), ...(wanted ? [wanted] : [])];
         const value = this.#codec.encode({ schema: 1, node, projects });
         const write = projects.length > 0 ? { put: key, value } : { delete: key };
-        if (!(await state.transact(ctx, { if: [unchanged(key, entry)], then: [write] })).ok) continue;
+        if (!(await ownState.transact(ctx, { if: [unchanged(key, entry)], then: [write] })).ok) continue;
         // Callers go on with `known`, which the watch updates only a moment later.
         await cache.refresh(ctx, key);
         return former;

@@ -2,7 +2,7 @@
 import path from 'node:path';
 import type { Ctx } from '../../context.js';
 import { type JobMount, MissingSourceError } from '../jobs/jobs.js';
-import type { HostFiles } from '../../docker/host-files.js';
+import type { HostFiles, PathKind } from '../../docker/host-files.js';
 import { readEntries, type TarEntry, type TarItem, writeEntries } from '../../docker/tar.js';
 import { AppError, hasCode } from '../../errors.js';
 import { resolveLinks } from '../../lib/host-root.js';
@@ -79,6 +79,11 @@ export class HostDisk implements UserDisk, UserArchives {
   /** For a service that knows the mounts of containers which do not exist now. */
   distrust(find: FindWritable): void {
     this.#finders.push(find);
+  }
+
+  /** Asks the engine, which follows each link. */
+  kindOf(ctx: Ctx, file: string): Promise<PathKind> {
+    return this.#deps.files.kindOf(ctx, file);
   }
 
   readFile(ctx: Ctx, file: string, maxBytes: number): Promise<SavedFile | null> {

@@ -4,16 +4,16 @@ import { get, post } from '../../admin/route.js';
 import { repositoryAccessShape } from './repositories/repository-record.js';
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
-import { changeBackupDefault, type DefaultsDeps, readBackupDefault } from './defaults.js';
+import { changeBackupDefault, readBackupDefault } from './defaults.js';
+import type { BackupDeps } from './deps.js';
 import { type Backup, backupShape, byTime } from './format.js';
 import type { BackupService } from './making/backup-service.js';
-import { listPlans, type PlanListDeps } from './plan-list.js';
+import { listPlans } from './plan-list.js';
 import type { Rehearsals } from './projects/rehearsal.js';
 import type { Catalog } from './repositories/catalog.js';
 import type { Integrity } from './repositories/integrity.js';
 import { chooseRepository, type Repositories } from './repositories/repositories.js';
 import type { RepositoryService } from './repositories/repository-service.js';
-import type { RestoreDeps } from './restore/deps.js';
 import { planRestore } from './restore/plan.js';
 import type { Restores } from './restore/restores.js';
 import { beginRequestShape, restoreRequestShape } from './restore/restore-requests.js';
@@ -118,11 +118,6 @@ async function listBackups(deps: RepositoryRouteDeps, name: string | undefined):
   return { backups: (await Promise.all(lists)).flat().toSorted(byTime), problems };
 }
 
-export interface BackupRunRouteDeps extends DefaultsDeps {
-  readonly ctx: Ctx;
-  readonly service: BackupService;
-}
-
 const newBackup = z.strictObject({
   type: z.enum(['volume', 'project']),
   name: z.string(),
@@ -131,8 +126,7 @@ const newBackup = z.strictObject({
   allowsMissingFiles: z.boolean().optional(),
 });
 
-export function backupRunRoutes(deps: BackupRunRouteDeps) {
-  const { ctx, service } = deps;
+export function backupRunRoutes(ctx: Ctx, deps: BackupDeps, service: BackupService) {
   return [
     post('/v1/backup-runs/cost', {
       input: newBackup,
@@ -163,17 +157,11 @@ export function backupRunRoutes(deps: BackupRunRouteDeps) {
   ];
 }
 
-export function backupPlanRoutes(deps: PlanListDeps) {
+export function backupPlanRoutes(deps: BackupDeps) {
   return [get('/v1/backup-plans', { isReadOnly: true, handle: () => listPlans(deps, new Date()) })];
 }
 
-export interface BackupWatchRouteDeps {
-  readonly ctx: Ctx;
-  readonly integrity: Pick<Integrity, 'repair'>;
-  readonly verifications: Verifications;
-}
-
-export function backupWatchRoutes({ ctx, integrity, verifications }: BackupWatchRouteDeps) {
+export function backupWatchRoutes(ctx: Ctx, integrity: Integrity, verifications: Verifications) {
   return [
     post('/v1/verifications', {
       input: z.strictObject({
@@ -191,16 +179,10 @@ export function backupWatchRoutes({ ctx, integrity, verifications }: BackupWatch
   ];
 }
 
-export interface ProjectBackupRouteDeps {
-  readonly ctx: Ctx;
-  readonly service: Pick<BackupService, 'releaseDirectories'>;
-  readonly rehearsals: Pick<Rehearsals, 'begin' | 'preview'>;
-}
-
 const rehearsedBackup = z.strictObject({ project: z.string(), repository: z.string().optional() });
 
 /** Other hosts can call these too (projects/hosts/forwarding.ts). */
-export function projectBackupRoutes({ ctx, rehearsals, service }: ProjectBackupRouteDeps) {
+export function projectBackupRoutes(ctx: Ctx, service: BackupService, rehearsals: Rehearsals) {
   return [
     post('/v1/projects/rehearsal-previews', {
       input: rehearsedBackup,
@@ -217,7 +199,7 @@ export function projectBackupRoutes({ ctx, rehearsals, service }: ProjectBackupR
   ];
 }
 
-export function restoreRoutes(ctx: Ctx, deps: RestoreDeps, restores: Restores, projects: ProjectRestores) {
+export function restoreRoutes(ctx: Ctx, deps: BackupDeps, restores: Restores, projects: ProjectRestores) {
   return [
     post('/v1/restores/plan', {
       input: restoreRequestShape,

@@ -2,27 +2,21 @@
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { quote } from '../../lib/text.js';
-import type { Entry, State } from '../../cluster/state/state.js';
+import type { Entry } from '../../cluster/state/state.js';
 import { unchanged } from '../../cluster/state/transaction.js';
 import { parseOption } from '../../config/volume-options/options.js';
-import type { Repositories } from './repositories/repositories.js';
+import type { BackupDeps } from './deps.js';
 import { backupKeys, backupDefaultRecord, type BackupDefaultRecord } from './records.js';
 import { backupOptions } from './volume-fields.js';
 
 /** Values by the names of their options. */
 export type OptionTexts = Readonly<Record<string, string>>;
 
-/** Where the default is, and what it refers to. */
-export interface DefaultsDeps {
-  readonly state: Pick<State, 'get' | 'transact'>;
-  readonly repositories: Pick<Repositories, 'get'>;
-}
-
 /** The options that the default has. */
 const FIELDS = ['backupSchedule', 'backupRepository', 'backupVerification'] as const;
 
 /** Returns the options that have a default. */
-export async function readBackupDefault(ctx: Ctx, { state }: DefaultsDeps): Promise<OptionTexts> {
+export async function readBackupDefault(ctx: Ctx, { state }: BackupDeps): Promise<OptionTexts> {
   return textsOf(decode(await state.get(ctx, backupKeys.backupDefault)));
 }
 
@@ -32,7 +26,7 @@ export async function readBackupDefault(ctx: Ctx, { state }: DefaultsDeps): Prom
  */
 export async function changeBackupDefault(
   ctx: Ctx,
-  deps: DefaultsDeps,
+  deps: BackupDeps,
   options: OptionTexts,
 ): Promise<OptionTexts> {
   const key = backupKeys.backupDefault;

@@ -3,21 +3,13 @@
  */
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import { duePeriods, formatSchedule, periods, type Schedule } from '../../lib/time-schedule.js';
-import type { KnownVolumes } from '../../volumes/records/known-volumes.js';
-import type { VolumeRecords } from '../../volumes/records/volume-records.js';
-import type { ProjectReports } from '../projects/reports.js';
 import { backupPlanOf } from './backup-plan.js';
-import { type PlanRecords, projectPlanOf, volumeRecordsOf } from './projects/plan.js';
-import { knownSummary, type ProjectBackupSummary, type ProjectSummaries } from './projects/summaries.js';
+import type { BackupDeps } from './deps.js';
+import { projectPlanOf, volumeRecordsOf } from './projects/plan.js';
+import { knownSummary, type ProjectBackupSummary } from './projects/summaries.js';
 import { knownDefault } from './records.js';
 import { type AppendOnlyRepository, knownAppendOnly } from './repositories/append-only.js';
 import { backupFields, summaryOf } from './volume-fields.js';
-
-export interface PlanListDeps {
-  readonly records: PlanRecords & Pick<KnownVolumes, 'volumes'> & Pick<VolumeRecords, 'nodeName'>;
-  readonly summaries: Pick<ProjectSummaries, 'known'>;
-  readonly projectReports: Pick<ProjectReports, 'owners'>;
-}
 
 export interface ListedPlan extends Pick<ProjectBackupSummary, 'failure' | 'last'> {
   readonly name: string;
@@ -41,7 +33,7 @@ export interface PlanList {
 
 const HOUR_MS = 3_600_000;
 
-export function listPlans({ projectReports, records, summaries }: PlanListDeps, now: Date): PlanList {
+export function listPlans({ projectReports, records, summaries }: BackupDeps, now: Date): PlanList {
   const defaults = knownDefault(records);
   const planOf = (volume: VolumeRecord): ListedPlan => {
     const { schedule } = backupPlanOf(volume, defaults);

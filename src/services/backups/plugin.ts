@@ -9,7 +9,7 @@ import { Rehearsals } from './projects/rehearsal.js';
 import { createProjectSummaries } from './projects/summaries.js';
 import type { Core } from '../core.js';
 import { plugin as projectsPlugin } from '../projects/plugin.js';
-import type { ServicePlugin } from '../service.js';
+import type { ApiOf, ServicePlugin } from '../service.js';
 import { plugin as snapshotsPlugin } from '../snapshots/plugin.js';
 import {
   backupPlanRoutes,
@@ -19,6 +19,7 @@ import {
   repositoryRoutes,
   restoreRoutes,
 } from './admin-routes.js';
+import type { BackupDeps } from './deps.js';
 import { startMaking } from './making/build.js';
 import { UPLOADS_DIRECTORY } from './making/open-uploads.js';
 import { backupMetrics, type BackupsHealth } from './metrics.js';
@@ -30,10 +31,13 @@ import { buildRestic } from './restic/build.js';
 import { ProjectRestores } from './restore/project/project-restores.js';
 import { Restores } from './restore/restores.js';
 import { maxHoldSetting } from './settings.js';
-import { buildBackupWatch } from './watch/build.js';
 import { volumeExtension } from './volume-extension.js';
 import { clusterExtension } from './records.js';
+import { Integrity } from './repositories/integrity.js';
 import { status } from './status.js';
+import { Reports } from './watch/reports.js';
+import { VerificationSchedules } from './watch/verification-schedules.js';
+import { Verifications } from './watch/verification.js';
 
 /** Lists the URLs of the repositories that root on this host has named. */
 const ALLOWED_FILE = 'allowed-repositories';
@@ -47,159 +51,75 @@ export const plugin: ServicePlugin<BackupsHealth> = {
   cluster: clusterExtension,
   metrics: [backupMetrics],
   start(ctx, core, apiOf) {
-    const { cache, config, duplicate, events, jobs, link, node, operations, paths, pools, records, state } =
-      core;
-    const { extensions, notifications, populator } = core;
-    const { privateSnapshots, snapshots } = apiOf(snapshotsPlugin);
-    const {
-      definitions,
-      disk,
-      forwarding,
-      projects,
-      reports: projectReports,
-      tracker,
-    } = apiOf(projectsPlugin);
-    const { files } = projects.deps;
-    const summaries = createProjectSummaries({ node, state: core.ownState, cache });
-    const repositories = createRepositories(state, cache);
-    const allowed = openAllowedRepositories(ctx, core, repositories);
+    const deps = collectDeps(ctx, core, apiOf);
+    const { allowed, integrity, node, records, repositories, summaries } = deps;
+    const making = startMaking(ctx, deps);
+    const restores = new Restores(deps);
+    const projectRestores = new ProjectRestores(deps, restores);
+    const verifications = new Verifications(deps);
+    const rehearsals = new Rehearsals(deps);
     const rejectUnlessAllowed = async (name: string) =>
       allowed.rejectForHostFiles(records.nodeName(node), await repositories.get(ctx, name || undefined));
-    projectReports.extensions.push(createProjectExtension({ records, summaries, rejectUnlessAllowed }));
-    const { restic, setup } = buildRestic(ctx, {
-      node,
-      cluster: core.clusterId,
-      jobs,
-      directories: allowed,
-      paths,
-      link,
-      hostName: () => records.nodeName(node),
-    });
-    const catalog = createCatalog(ctx, { node, link, restic, repositories });
-    const repositoryService = new RepositoryService({
-      node,
-      state,
-      cache,
-      records,
-      repositories,
-      setup,
-      allowed,
-      events,
-    });
-    const watch = buildBackupWatch({
-      node,
-      notifications,
-      records,
-      operations,
-      events,
-      pools,
-      populator,
-      repositories,
-      restic,
-    });
-    const { integrity, reports, verifications } = watch;
-    const making = startMaking(ctx, {
-      node,
-      duplicate,
-      state,
-      records,
-      extensions,
-      liveness: core.liveness,
-      link,
-      operations,
-      paths,
-      pools,
-      engine: core.engine,
-      restic,
-      repositories,
-      allowed,
-      integrity,
-      reports,
-      notifications,
-      snapshots,
-      privateSnapshots,
-      files,
-      definitions,
-      disk,
-      tracker,
-      projectReports,
-      summaries,
-      sharesEngine: config.clusterApi,
-      dataDirectory: config.dataDirectory,
-      maxHoldMs: settingOf(config, maxHoldSetting),
-    });
-    const restoreDeps = {
-      node,
-      records,
-      link,
-      operations,
-      pools,
-      extensions,
-      defaults: core.defaults,
-      trash: core.trash,
-      service: core.volumes,
-      engine: core.engine,
-      jobs,
-      populator,
-      users: core.users,
-      restic,
-      repositories,
-      reports,
-      notifications,
-      tracker,
-      files,
-      disk: core.userDisk,
-      preflight: apiOf(projectsPlugin).preflight,
-    };
-    const restores = new Restores(restoreDeps);
-    const projectRestores = new ProjectRestores(restoreDeps, restores);
-    const rehearsals = new Rehearsals({
-      node,
-      records,
-      operations,
-      pools,
-      populator,
-      defaults: core.defaults,
-      engine: core.engine,
-      jobs,
-      setSysctl: sysctlWriter(paths.view),
-      files,
-      tracker,
-      repositories,
-      allowed,
-      restic,
-      summaries,
-      reports,
-      settleMs: SETTLE_MS,
-    });
-    const rehearsalSchedules = new RehearsalSchedules({
-      records,
-      operations,
-      tracker,
-      summaries,
-      rehearsals,
-    });
+    deps.projectReports.extensions.push(createProjectExtension({ records, summaries, rejectUnlessAllowed }));
     return {
       api: { health: () => backupHealthOfAll(records) },
       kinds: [...making.kinds, ...restores.kinds, projectRestores.kind, verifications.kind, rehearsals.kind],
       routes: [
-        ...backupRunRoutes({ ctx, service: making.service, state, repositories }),
+        ...backupRunRoutes(ctx, deps, making.service),
         ...repositoryRoutes({
           ctx,
-          service: repositoryService,
+          service: new RepositoryService(deps),
           repositories,
-          catalog,
+          catalog: createCatalog(ctx, deps),
           backups: making.service,
         }),
-        ...backupWatchRoutes({ ctx, integrity, verifications }),
-        ...backupPlanRoutes({ records, summaries, projectReports }),
-        ...restoreRoutes(ctx, restoreDeps, restores, projectRestores),
-        ...forwarding.share(projectBackupRoutes({ ctx, service: making.service, rehearsals })),
+        ...backupWatchRoutes(ctx, integrity, verifications),
+        ...backupPlanRoutes(deps),
+        ...restoreRoutes(ctx, deps, restores, projectRestores),
+        ...apiOf(projectsPlugin).forwarding.share(projectBackupRoutes(ctx, making.service, rehearsals)),
       ],
-      schedules: [watch.schedules, making.schedules, making.projectSchedules, rehearsalSchedules],
+      schedules: [
+        new VerificationSchedules(deps, verifications),
+        making.schedules,
+        making.projectSchedules,
+        new RehearsalSchedules(deps, rehearsals),
+      ],
     };
   },
 };
+
+function collectDeps(ctx: Ctx, core: Core, apiOf: ApiOf): BackupDeps {
+  const { privateSnapshots, snapshots } = apiOf(snapshotsPlugin);
+  const { preflight, reports: projectReports, store, tracker } = apiOf(projectsPlugin);
+  const repositories = createRepositories(core.state, core.cache);
+  const allowed = openAllowedRepositories(ctx, core, repositories);
+  const { restic, setup } = buildRestic(ctx, {
+    ...core,
+    cluster: core.clusterId,
+    directories: allowed,
+    hostName: () => core.records.nodeName(core.node),
+  });
+  const reports = new Reports(core);
+  return {
+    ...core,
+    preflight,
+    projectReports,
+    store,
+    tracker,
+    snapshots,
+    privateSnapshots,
+    restic,
+    setup,
+    repositories,
+    allowed,
+    integrity: new Integrity({ restic, repositories, reports }),
+    reports,
+    summaries: createProjectSummaries(core),
+    maxHoldMs: settingOf(core.config, maxHoldSetting),
+    settleMs: SETTLE_MS,
+    setSysctl: sysctlWriter(core.paths.view),
+  };
+}
 
 function openAllowedRepositories(
   ctx: Ctx,

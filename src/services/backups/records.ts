@@ -49,7 +49,7 @@ export const appendOnlyRecord = codec('append-only', { backups: z.int() });
 
 /** This host's copy of shared state. */
 export interface CachedRecords {
-  readonly cache: Pick<RecordCache, 'get' | 'list'>;
+  readonly cache: RecordCache;
 }
 
 /** Returns the cluster's default from memory; null if no user has set one, or if it is damaged. */

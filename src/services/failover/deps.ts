@@ -1,19 +1,29 @@
-import type { DiskWatch } from '../../dataplane/disk-watch.js';
-import type { SendingDeps } from '../projects/sending/deps.js';
-import type { Liveness } from '../../volumes/records/liveness.js';
-import type { VolumeRecords } from '../../volumes/records/volume-records.js';
+import type { ProjectDeps } from '../projects/deps.js';
+import type { Ctx } from '../../context.js';
 import type { ReceivedBundles } from './bundles.js';
 import type { FailoverRecords } from './records.js';
+import type { BootHold } from './takeover/boot-hold.js';
 
-export interface FailoverDeps extends SendingDeps {
-  readonly records: VolumeRecords;
-  readonly disks: Pick<DiskWatch, 'failingMs' | 'problem' | 'require'>;
-  readonly liveness: Liveness;
+/** The core, and the objects that the parts of this service share. They write only through `ownState`. */
+export interface FailoverDeps extends ProjectDeps {
   readonly failovers: FailoverRecords;
   readonly bundles: ReceivedBundles;
+  readonly bootHold: BootHold;
   /**
    * True if `project protect` has asked for the failover of this project, whose containers mount these
    * volumes.
    */
   readonly isAskedByProtection: (name: string, volumes: readonly string[]) => boolean;
+  /**
+   * False while this host may have containers of the project that it has lost, or has not started since its
+   * boot.
+   */
+  readonly isSettled: (name: string) => boolean;
+
+  // Tests replace these probes of the host.
+  /** Resolves with true if a volume stalls, and only the other host reaches the host that stores it. */
+  readonly isCutOffFromTarget: (ctx: Ctx, volumeId: string, other: string) => Promise<boolean>;
+  /** Returns a text that changes when the engine restarts. */
+  readonly engineRun: () => string;
+  readonly freeMemoryBytes: () => number;
 }

@@ -1,7 +1,7 @@
 import type { MetricGroup } from '../../registrator/metric-group.js';
 import type { Preparation } from './standby/preparation.js';
 
-export const failoverMetrics: MetricGroup<Pick<Preparation, 'views'>> = {
+export const failoverMetrics: MetricGroup<Preparation> = {
   prefix: 'openebs_projects_',
   metrics: {
     failover_unready:

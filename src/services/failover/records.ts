@@ -27,11 +27,11 @@ export function titleOf(name: string): string {
 
 /** Reads from this host's cache, which also works without etcd, and writes to shared state. */
 export class FailoverRecords {
-  readonly #state: Pick<State, 'transact'>;
+  readonly #state: State;
   readonly #cache: RecordCache;
   readonly #listeners: ((name: string) => void)[] = [];
 
-  constructor(state: Pick<State, 'transact'>, cache: RecordCache) {
+  constructor(state: State, cache: RecordCache) {
     this.#state = state;
     this.#cache = cache;
   }

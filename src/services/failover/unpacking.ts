@@ -91,7 +91,7 @@ async function placeFiles(ctx: Ctx, deps: FailoverDeps, received: StandbyBundle)
   if (placed.size > (received.placed?.length ?? 0))
     await deps.bundles.save({ ...received, placed: [...placed] });
   for (const { path, base64 } of received.files.filter((one) => placed.has(one.path)))
-    await deps.hosts.unpack(ctx, path, Buffer.from(base64, 'base64'));
+    await deps.userDisk.unpack(ctx, path, Buffer.from(base64, 'base64'));
   // From now on, a changed file is a user's repair, which the next attempt must keep.
   if (placed.size > 0) await deps.bundles.save({ ...received, placed: [] });
 }
@@ -99,15 +99,15 @@ async function placeFiles(ctx: Ctx, deps: FailoverDeps, received: StandbyBundle)
 /** @returns `ownDigest` if this host keeps another version of the file */
 async function compareFile(
   ctx: Ctx,
-  { hosts, node, bundles }: FailoverDeps,
+  { bundles, userDisk }: FailoverDeps,
   { name, placed }: StandbyBundle,
   { path, base64 }: StandbyBundle['files'][number],
 ): Promise<{ readonly mustWrite: boolean; readonly ownDigest?: string | undefined }> {
-  if ((await hosts.kindOf(ctx, node, path)) === 'missing') return { mustWrite: true };
+  if ((await userDisk.kindOf(ctx, path)) === 'missing') return { mustWrite: true };
   const archive = Buffer.from(base64, 'base64');
   const names = await namesIn(archive);
   if (names.length === 0) return { mustWrite: false };
-  const present = await hosts.pack(ctx, path).catch((reason: unknown) => {
+  const present = await userDisk.pack(ctx, path).catch((reason: unknown) => {
     if (hasCode(reason, 'conflict')) return null;
     throw reason;
   });

@@ -30,10 +30,8 @@ export interface FailoverView {
   readonly failovers: number;
 }
 
-type Deps = Pick<FailoverDeps, 'failovers' | 'liveness' | 'records'>;
-
 /** Answers from the cache, also without etcd. */
-export function listFailovers(deps: Deps): FailoverView[] {
+export function listFailovers(deps: FailoverDeps): FailoverView[] {
   const nameOf = deps.records.nodeNames();
   // Hides the record of a removed host that had no standby, because nothing will ever update it.
   const isCurrent = ({ former, node, running, version }: FailoverRecord) =>
@@ -77,19 +75,20 @@ export function listFailovers(deps: Deps): FailoverView[] {
 }
 
 /** True if the host of a project was lost before a standby had its update. */
-export function isDown({ liveness }: Pick<Deps, 'liveness'>, record: FailoverRecord): boolean {
+export function isDown({ liveness }: FailoverDeps, record: FailoverRecord): boolean {
   const { former, node, running, takeover, version } = record;
   if (former === undefined || takeover || version !== null) return false;
   return running.length + former.running.length > 0 && isUnavailable(liveness, node);
 }
 
 function stateOf(
-  { liveness, records }: Deps,
+  deps: FailoverDeps,
   record: FailoverRecord,
 ): Pick<FailoverView, 'state' | 'problems' | 'unavailableHost'> {
+  const { liveness, records } = deps;
   const { takeover, node, problems, running, standby, version } = record;
   if (takeover) return { state: takeover.state, problems: [takeover.problem ?? []].flat() };
-  if (isDown({ liveness }, record)) return { state: 'down', problems: [] };
+  if (isDown(deps, record)) return { state: 'down', problems: [] };
   if (running.length === 0) return { state: 'stopped', problems: [] };
   if (problems.length > 0) return { state: 'unready', problems };
   const isReady = standby !== null && version !== null;

@@ -2,11 +2,10 @@
 import { z } from 'zod';
 import { get, post } from '../../admin/route.js';
 import type { Ctx } from '../../context.js';
-import type { UserDisk } from '../../dataplane/user-files/disk.js';
 import { savedFileShape } from '../../dataplane/user-files/shapes.js';
-import type { Definitions } from './definition/definitions.js';
-import { type Forwarding, routeNameShape } from './hosts/forwarding.js';
-import { acceptPaths, type InspectionDeps, inspectProject, locateProject } from './inspection.js';
+import { routeNameShape } from './hosts/forwarding.js';
+import { acceptPaths, inspectProject, locateProject } from './inspection.js';
+import type { ProjectDeps } from './deps.js';
 import { deploymentShape } from './model/deployment.js';
 import { pathChangeShape } from './model/state.js';
 import type { ProjectMoveRequests, ProjectRequests } from './project-requests.js';
@@ -20,26 +19,13 @@ declare module '../../admin/contract.js' {
   }
 }
 
-export interface ProjectRouteDeps {
-  readonly ctx: Ctx;
-  readonly projects: ProjectRequests;
-  readonly projectMoves: ProjectMoveRequests;
-  readonly definitions: Pick<Definitions, 'readHere'>;
-  readonly disk: Pick<UserDisk, 'write'>;
-  readonly inspection: InspectionDeps;
-}
-
-export interface ProjectHostRouteDeps extends Pick<ProjectRouteDeps, 'ctx' | 'inspection'> {
-  readonly forwarding: Pick<Forwarding, 'call'>;
-}
-
 const project = z.string();
 
 const paths = z.array(z.string().startsWith('/')).readonly();
 
 /** The routes about the projects of all hosts. */
-export function projectHostRoutes({ ctx, forwarding, inspection }: ProjectHostRouteDeps) {
-  const { node: self, records, reports } = inspection;
+export function projectHostRoutes(ctx: Ctx, deps: ProjectDeps) {
+  const { forwarding, node: self, records, reports } = deps;
   return [
     get('/v1/project-reports', {
       // The paths of directories, and the names of volumes.
@@ -49,7 +35,7 @@ export function projectHostRoutes({ ctx, forwarding, inspection }: ProjectHostRo
     get('/v1/project-hosts/:name', {
       input: z.strictObject({ name: project, only: z.literal('here').optional() }),
       async handle({ name, only }) {
-        const node = only === undefined ? await locateProject(ctx, inspection, name) : self;
+        const node = only === undefined ? await locateProject(ctx, deps, name) : self;
         return { node, host: records.nodeName(node), self };
       },
     }),
@@ -62,23 +48,21 @@ export function projectHostRoutes({ ctx, forwarding, inspection }: ProjectHostRo
 }
 
 /** The routes about the projects of this host. Other hosts can call them too (hosts/forwarding.ts). */
-export function projectRoutes({
-  ctx,
-  definitions,
-  disk,
-  inspection,
-  projects,
-  projectMoves,
-}: ProjectRouteDeps) {
+export function projectRoutes(
+  ctx: Ctx,
+  deps: ProjectDeps,
+  projects: ProjectRequests,
+  projectMoves: ProjectMoveRequests,
+) {
   return [
     post('/v1/projects/inspections', {
       input: z.strictObject({ project }),
-      handle: (request) => inspectProject(ctx, inspection, request.project),
+      handle: (request) => inspectProject(ctx, deps, request.project),
     }),
     post('/v1/projects/accepted-paths', {
       input: z.strictObject({ project, changes: z.array(pathChangeShape).readonly() }),
       handle: async (request) => ({
-        changes: await acceptPaths(ctx, inspection, request.project, request.changes),
+        changes: await acceptPaths(ctx, deps, request.project, request.changes),
       }),
     }),
     post('/v1/projects/read-files', {
@@ -89,12 +73,12 @@ export function projectRoutes({
         accepted: paths.optional(),
         project: project.optional(),
       }),
-      handle: (request) => definitions.readHere(ctx, request),
+      handle: (request) => deps.definitions.readHere(ctx, request),
     }),
     post('/v1/projects/write-file', {
       hasFiles: true,
       input: z.strictObject({ file: savedFileShape }),
-      handle: ({ file }) => disk.write(ctx, file),
+      handle: ({ file }) => deps.userDisk.write(ctx, file),
     }),
     get('/v1/projects', {
       // The paths of files, without their content.

@@ -19,7 +19,7 @@ const JUST_STOPPED_MS = 60_000;
  */
 export async function restartedDependants(
   ctx: Ctx,
-  { engine }: Pick<ProjectDeps, 'engine'>,
+  { engine }: ProjectDeps,
   containers: readonly SavedContainer[],
   replaced: readonly SavedContainer[],
 ): Promise<SavedContainer[]> {

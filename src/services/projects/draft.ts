@@ -12,6 +12,7 @@ import { imagesOf, type ProjectObjects, type SavedVolume } from './model/definit
 import { type Manifest, volumesWithSnapshot } from './model/manifest.js';
 import { readCopiedFiles } from '../../docker/copied-files.js';
 import type { SavedContainer } from '../../docker/saved-container.js';
+import type { Core } from '../core.js';
 import { savedImageOf } from './observation.js';
 
 /** What a new project snapshot consists of. */
@@ -43,7 +44,7 @@ export async function saveDraft(ctx: Ctx, deps: ProjectDeps, request: DraftReque
   const { project, kind, objects, periods, next, incoming = [], finished } = request;
   const deployment = withoutForeignMounts(request.deployment);
   const { containers, networks, volumes } = objects;
-  const { manifests, damaged } = await deps.files.list(project);
+  const { manifests, damaged } = await deps.store.list(project);
   const ofVolumes = await Promise.all(
     volumesWithSnapshot({ volumes, incoming }).map(({ name }) => deps.snapshots.list(ctx, name)),
   );
@@ -61,7 +62,7 @@ export async function saveDraft(ctx: Ctx, deps: ProjectDeps, request: DraftReque
     schema: 1,
     project,
     name,
-    lineage: (await deps.files.findState(project))?.lineage,
+    lineage: (await deps.store.findState(project))?.lineage,
     sequence: (manifests.at(-1)?.sequence ?? 0) + 1,
     kind,
     periods,
@@ -79,7 +80,7 @@ export async function saveDraft(ctx: Ctx, deps: ProjectDeps, request: DraftReque
     leftBehind: places.filter(isLeftBehind).map(describePlace),
     next,
   };
-  await deps.files.save(draft);
+  await deps.store.save(draft);
   return draft;
 }
 
@@ -97,7 +98,7 @@ async function findPlaces(
   deps: ProjectDeps,
   { deployment, objects, project }: DraftRequest,
 ): Promise<Place[]> {
-  const stored = await deps.files.findDefinition(project);
+  const stored = await deps.store.findDefinition(project);
   const absent = (stored?.containers ?? []).filter(
     ({ service }) => !objects.containers.some((one) => one.service === service),
   );
@@ -105,11 +106,7 @@ async function findPlaces(
   return deps.tracker.placesOf(ctx, { project, containers, volumes: objects.volumes, deployment });
 }
 
-async function withDigest(
-  ctx: Ctx,
-  { engine }: ProjectDeps,
-  container: SavedContainer,
-): Promise<SavedContainer> {
+async function withDigest(ctx: Ctx, { engine }: Core, container: SavedContainer): Promise<SavedContainer> {
   const inspected = await engine.inspect(ctx, 'images', container.image.id);
   return inspected ? { ...container, image: savedImageOf(container.image.reference, inspected) } : container;
 }
@@ -117,7 +114,7 @@ async function withDigest(
 /** Adds the secrets and configs that Compose has copied into a container. */
 export async function withCopiedFiles(
   ctx: Ctx,
-  { engine }: Pick<ProjectDeps, 'engine'>,
+  { engine }: Core,
   container: SavedContainer,
   deployment: Deployment,
 ): Promise<SavedContainer> {
@@ -159,7 +156,7 @@ function notesOnFiles({ containers }: ProjectObjects, deployment: Deployment): s
 
 async function lostImages(
   ctx: Ctx,
-  { engine }: ProjectDeps,
+  { engine }: Core,
   manifest: Pick<Manifest, 'containers' | 'deployment'>,
 ): Promise<string[]> {
   const notes = new Set<string>();

@@ -3,26 +3,15 @@ import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { few } from '../../lib/text.js';
 import { ALWAYS_SET } from './definition/file-names.js';
-import type { ProjectRecords } from './hosts/records.js';
 import type { Definition } from './model/definition.js';
 import { parseProjectName } from './model/name.js';
 import { observeContainers } from '../../docker/compose-objects.js';
 import { type ProjectFinding, gapOf } from './places/place.js';
 import type { PathChange, Protection } from './model/state.js';
 import type { Place } from './model/place.js';
-import type { ProjectReports } from './reports.js';
-import type { SendingDeps } from './sending/deps.js';
-import type { InspectOptions, ProjectTracker } from './tracker.js';
+import type { ProjectDeps } from './deps.js';
+import type { InspectOptions } from './tracker.js';
 import type { Project } from './model/project.js';
-
-export interface InspectionDeps extends Pick<
-  SendingDeps,
-  'engine' | 'files' | 'hosts' | 'node' | 'records' | 'sharesEngine'
-> {
-  readonly tracker: ProjectTracker;
-  readonly projectRecords: ProjectRecords;
-  readonly reports: ProjectReports;
-}
 
 /** A project with all its places. It has no secrets. */
 export interface ProjectInspection {
@@ -44,7 +33,7 @@ export interface ProjectInspection {
 /** @throws `not_found` if this host has never had a container of the project */
 export async function requireProject(
   ctx: Ctx,
-  { node, records, tracker }: Pick<InspectionDeps, 'node' | 'records' | 'tracker'>,
+  { node, records, tracker }: ProjectDeps,
   project: string,
   options: InspectOptions = { scans: true },
 ): Promise<Project> {
@@ -62,7 +51,7 @@ export async function requireProject(
 
 export async function inspectProject(
   ctx: Ctx,
-  deps: InspectionDeps,
+  deps: ProjectDeps,
   project: string,
 ): Promise<ProjectInspection> {
   const { node, records, reports } = deps;
@@ -91,7 +80,7 @@ export async function inspectProject(
  */
 export async function acceptPaths(
   ctx: Ctx,
-  deps: InspectionDeps,
+  deps: ProjectDeps,
   project: string,
   accepted: readonly PathChange[],
 ): Promise<readonly PathChange[]> {
@@ -137,19 +126,20 @@ export function notesOnDefinition({
  * copy.
  * @throws `conflict` if several other hosts have a project with this name
  */
-export async function locateProject(ctx: Ctx, deps: InspectionDeps, project: string): Promise<string> {
-  const { files, hosts, node, projectRecords, records, reports, sharesEngine } = deps;
-  const named = projectRecords.known().filter(({ name }) => name === parseProjectName(project));
+export async function locateProject(ctx: Ctx, deps: ProjectDeps, project: string): Promise<string> {
+  const { store, hosts, node, records, reports, config } = deps;
+  const named = reports.known().filter(({ name }) => name === parseProjectName(project));
   const own = named.find((record) => record.node === node);
   if (own) return reports.ownerOf(own)?.node ?? node;
   if ((await observeContainers(ctx, deps.engine, parseProjectName(project))).containers.length > 0)
     return node;
-  const { damaged, manifests } = await files.list(project);
+  const { damaged, manifests } = await store.list(project);
   const recorded = named
     .filter((record) => reports.ownerOf(record) === undefined)
     .map((record) => record.node);
   if (manifests.length + damaged.length > 0 && recorded.length === 0) return node;
-  const found = recorded.length > 0 || !sharesEngine ? recorded : (await hosts.search(ctx, project)).nodes;
+  const found =
+    recorded.length > 0 || !config.clusterApi ? recorded : (await hosts.search(ctx, project)).nodes;
   if (found.length <= 1) return found[0] ?? node;
   throw new AppError(
     'conflict',

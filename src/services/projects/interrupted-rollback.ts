@@ -32,10 +32,10 @@ export async function findInterruption(
   deps: ProjectDeps,
   project: string,
 ): Promise<Interruption | null> {
-  const noted = await deps.files.findInterruptedRollback(project);
+  const noted = await deps.store.findInterruptedRollback(project);
   if (!noted) return null;
-  const target = await deps.files.find(project, noted.snapshot);
-  const kept = await deps.files.find(project, noted.keptAs);
+  const target = await deps.store.find(project, noted.snapshot);
+  const kept = await deps.store.find(project, noted.keptAs);
   if (!target || !kept) return null;
   const { containers } = await observeContainers(ctx, deps.engine, project);
   return {
@@ -102,5 +102,5 @@ export async function settleBeforeUpdate(
 /** With a manual snapshot, the user accepts a project whose containers have changed since. */
 export async function settleAtSnapshot(ctx: Ctx, deps: ProjectDeps, project: string): Promise<void> {
   const interruption = await findInterruption(ctx, deps, project);
-  if (interruption && !interruption.lacksOnlyFiles) await deps.files.deleteInterruptedRollback(project);
+  if (interruption && !interruption.lacksOnlyFiles) await deps.store.deleteInterruptedRollback(project);
 }

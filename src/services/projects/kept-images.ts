@@ -3,6 +3,7 @@
  * tags back.
  */
 import type { Ctx } from '../../context.js';
+import type { DockerClient } from '../../docker/client.js';
 import { hasCode } from '../../errors.js';
 import type { ProjectDeps } from './deps.js';
 import type { Deployment } from './model/deployment.js';
@@ -10,9 +11,6 @@ import { imagesOf } from './model/definition.js';
 import type { Manifest } from './model/manifest.js';
 import type { SavedImage } from '../../docker/saved-container.js';
 import { restoreReference, type TaggingDeps } from '../../docker/creation.js';
-
-type Deps = Pick<ProjectDeps, 'engine' | 'files'>;
-type EngineDeps = Pick<ProjectDeps, 'engine'>;
 
 /** The images of snapshots. */
 const KEPT = 'openebs-kept';
@@ -38,7 +36,7 @@ function tagOf(set: TagSet, { id }: SavedImage): string {
 
 async function addTags(
   ctx: Ctx,
-  { engine }: EngineDeps,
+  engine: DockerClient,
   set: TagSet,
   images: readonly SavedImage[],
 ): Promise<void> {
@@ -49,7 +47,7 @@ async function addTags(
 /** The engine then deletes images that have no other tag. */
 async function removeOtherTags(
   ctx: Ctx,
-  { engine }: EngineDeps,
+  engine: DockerClient,
   set: TagSet,
   images: readonly SavedImage[],
 ): Promise<void> {
@@ -63,16 +61,16 @@ async function removeOtherTags(
 }
 
 /** Tags the images of a snapshot that still exist. The snapshots of a project share the tag of an image. */
-export function keepImages(ctx: Ctx, deps: Deps, manifest: Manifest): Promise<void> {
-  return addTags(ctx, deps, { repository: KEPT, project: manifest.project }, imagesOf(manifest));
+export function keepImages(ctx: Ctx, deps: ProjectDeps, manifest: Manifest): Promise<void> {
+  return addTags(ctx, deps.engine, { repository: KEPT, project: manifest.project }, imagesOf(manifest));
 }
 
 /** Removes the tags that no snapshot of the project needs. */
-export async function releaseImages(ctx: Ctx, deps: Deps, project: string): Promise<void> {
-  const { manifests, damaged } = await deps.files.list(project);
+export async function releaseImages(ctx: Ctx, deps: ProjectDeps, project: string): Promise<void> {
+  const { manifests, damaged } = await deps.store.list(project);
   if (damaged.length > 0) return;
   const needed = manifests.filter(({ state }) => state !== 'removing').flatMap(imagesOf);
-  await removeOtherTags(ctx, deps, { repository: KEPT, project }, needed);
+  await removeOtherTags(ctx, deps.engine, { repository: KEPT, project }, needed);
 }
 
 /**
@@ -82,20 +80,20 @@ export async function releaseImages(ctx: Ctx, deps: Deps, project: string): Prom
  */
 export async function recordDeployment(
   ctx: Ctx,
-  deps: Deps,
+  deps: ProjectDeps,
   project: string,
   deployment: Deployment,
 ): Promise<void> {
   const set = { repository: DEPLOYED, project };
-  await addTags(ctx, deps, set, deployment.images);
-  await deps.files.addDeployment(project, deployment);
-  await removeOtherTags(ctx, deps, set, deployment.images);
+  await addTags(ctx, deps.engine, set, deployment.images);
+  await deps.store.addDeployment(project, deployment);
+  await removeOtherTags(ctx, deps.engine, set, deployment.images);
 }
 
 /** Forgets what `compose up` has applied on this host, and removes the tags of its images. */
-export async function forgetDeployments(ctx: Ctx, deps: Deps, project: string): Promise<void> {
-  await removeOtherTags(ctx, deps, { repository: DEPLOYED, project }, []);
-  await deps.files.deleteDeployments(project);
+export async function forgetDeployments(ctx: Ctx, deps: ProjectDeps, project: string): Promise<void> {
+  await removeOtherTags(ctx, deps.engine, { repository: DEPLOYED, project }, []);
+  await deps.store.deleteDeployments(project);
 }
 
 /** Returns the tag that an image gets on the host to which it is sent. */
@@ -104,8 +102,8 @@ export function sentTagOf(project: string, image: SavedImage): string {
 }
 
 /** Removes those tags, and with them the images that nothing else needs. */
-export function releaseSentImages(ctx: Ctx, deps: EngineDeps, project: string): Promise<void> {
-  return removeOtherTags(ctx, deps, { repository: SENT, project }, []);
+export function releaseSentImages(ctx: Ctx, engine: DockerClient, project: string): Promise<void> {
+  return removeOtherTags(ctx, engine, { repository: SENT, project }, []);
 }
 
 /** Gives the images of a snapshot that still exist their tags back. */

@@ -6,7 +6,7 @@ import { isOneOff, networksOf } from '../../docker/container-spec.js';
 import type { Container, Image, Mount } from '../../docker/shapes.js';
 import { labelsOf, PROJECT_LABEL } from '../../docker/container-labels.js';
 import { AppError } from '../../errors.js';
-import type { ProjectHostDeps } from './host-deps.js';
+import type { Core } from '../core.js';
 import type { Deployment } from './model/deployment.js';
 import type { ProjectObjects, SavedVolume } from './model/definition.js';
 import {
@@ -16,8 +16,6 @@ import {
   saveContainer,
   type SavedImage,
 } from '../../docker/saved-container.js';
-
-type Deps = Pick<ProjectHostDeps, 'engine' | 'records'>;
 
 /** Names of volumes that belong to a project if they exist, even if no container or label refers to them. */
 export interface MoreVolumes {
@@ -30,14 +28,14 @@ export interface MoreVolumes {
 /** Observes the containers, networks and volumes of a project. */
 export async function observeProject(
   ctx: Ctx,
-  deps: Deps,
+  core: Core,
   project: string,
   more: MoreVolumes = {},
 ): Promise<ProjectObjects> {
   return observeObjects(
     ctx,
-    deps,
-    { project, members: await inspectMembers(ctx, deps.engine, project) },
+    core,
+    { project, members: await inspectMembers(ctx, core.engine, project) },
     more,
   );
 }
@@ -45,18 +43,18 @@ export async function observeProject(
 /** Like `observeProject`, for containers that the caller has inspected. */
 export async function observeObjects(
   ctx: Ctx,
-  deps: Deps,
+  core: Core,
   { project, members }: { readonly project: string; readonly members: readonly Container[] },
   { declared = [], required = [] }: MoreVolumes = {},
 ): Promise<ProjectObjects> {
-  const { engine } = deps;
+  const { engine } = core;
   const containers = inDependencyOrder(members.map(saveContainer));
   const networkNames = new Set(containers.flatMap(({ spec }) => networksOf(spec)));
   const endpoints = new Map(
     members.filter(isRunning).flatMap(({ NetworkSettings }) => Object.entries(NetworkSettings.Networks)),
   );
   const networks = await Promise.all(
-    [...networkNames].map((name) => observeNetwork(ctx, deps, name, endpoints.get(name)?.NetworkID ?? '')),
+    [...networkNames].map((name) => observeNetwork(ctx, core, name, endpoints.get(name)?.NetworkID ?? '')),
   );
   const mounts = members.flatMap(({ Mounts }) => Mounts);
   const mounted = mounts.map(({ Name }) => Name);
@@ -68,7 +66,7 @@ export async function observeObjects(
   ]);
   volumeNames.delete('');
   const volumes = await Promise.all(
-    [...volumeNames].toSorted().map((name) => observeVolume(ctx, deps, name, mounted.includes(name))),
+    [...volumeNames].toSorted().map((name) => observeVolume(ctx, core, name, mounted.includes(name))),
   );
   return {
     containers,
@@ -93,13 +91,13 @@ function isBorrowed(project: string, { name, spec }: SavedVolume, mounts: readon
   return own.length > 0 && own.every(({ RW }) => !RW);
 }
 
-async function observeVolume(ctx: Ctx, deps: Deps, name: string, isMounted: boolean): Promise<SavedVolume[]> {
-  const inspected = await deps.engine.inspect(ctx, 'volumes', name);
+async function observeVolume(ctx: Ctx, core: Core, name: string, isMounted: boolean): Promise<SavedVolume[]> {
+  const inspected = await core.engine.inspect(ctx, 'volumes', name);
   if (inspected === null) return [];
   const { Driver, Labels, Options } = inspected;
   // The plugin can be installed under any name, and a volume of another driver can have the name of one of
   // its own.
-  const record = Driver === 'local' ? null : await deps.records.fetch(ctx, name);
+  const record = Driver === 'local' ? null : await core.records.fetch(ctx, name);
   const isOwn = record !== null && inspected.Status.id === record.id;
   return [{ name, id: isOwn ? record.id : null, isMounted, spec: { Driver, DriverOpts: Options, Labels } }];
 }
@@ -122,7 +120,7 @@ export function repositoryOf(reference: string): string {
 }
 
 /** Adds the images that the references of a deployment mean now. */
-export async function withImages(ctx: Ctx, { engine }: Deps, onDisk: Deployment): Promise<Deployment> {
+export async function withImages(ctx: Ctx, { engine }: Core, onDisk: Deployment): Promise<Deployment> {
   const references = new Set(onDisk.services?.map(({ image }) => image));
   const images = await Promise.all(
     [...references].map(async (reference) => {
@@ -137,11 +135,7 @@ export async function withImages(ctx: Ctx, { engine }: Deps, onDisk: Deployment)
 const UPDATE_MS = 5 * 60_000;
 
 /** @throws `in_use` if a container of the project is so new that its update may still be in progress */
-export async function rejectIfJustUpdated(
-  ctx: Ctx,
-  { engine }: Pick<ProjectHostDeps, 'engine'>,
-  project: string,
-): Promise<void> {
+export async function rejectIfJustUpdated(ctx: Ctx, { engine }: Core, project: string): Promise<void> {
   const listed = await engine.list(ctx, 'containers', projectFilter(project));
   if (listed.some((one) => !isOneOff(one) && Math.abs(Date.now() - one.Created * 1000) < UPDATE_MS))
     throw new AppError('in_use', `project ${project} has just been updated`);

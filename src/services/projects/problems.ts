@@ -18,7 +18,7 @@ export async function problemsOf(
   check: UsabilityCheck,
   project: string,
 ): Promise<ProjectProblem[]> {
-  const { manifests, damaged } = await deps.files.list(project);
+  const { manifests, damaged } = await deps.store.list(project);
   const complete = manifests.filter(({ state }) => state === 'complete');
   const reliedOn = [
     complete.findLast(({ kind }) => kind !== 'rollback'),

@@ -109,9 +109,9 @@ export class ProjectService implements ProjectRequests {
   }
 
   async list(ctx: Ctx): Promise<ListedProject[]> {
-    const { engine, files } = this.#deps;
+    const { engine, store } = this.#deps;
     const running = (await engine.userContainers(ctx)).flatMap(({ project }) => project ?? []);
-    const names = [...new Set([...running, ...(await files.projects())])].filter(isProjectName).toSorted();
+    const names = [...new Set([...running, ...(await store.projects())])].filter(isProjectName).toSorted();
     const views: ProjectView[] = [];
     for (const name of names) views.push(await this.describe(ctx, name));
     const check = new UsabilityCheck(ctx, this.#deps, CHECK_MS);
@@ -124,20 +124,20 @@ export class ProjectService implements ProjectRequests {
   }
 
   async problems(ctx: Ctx): Promise<ProjectProblem[]> {
-    const projects = (await this.#deps.files.projects()).filter(isProjectName).toSorted();
+    const projects = (await this.#deps.store.projects()).filter(isProjectName).toSorted();
     const check = new UsabilityCheck(ctx, this.#deps, CHECK_MS);
     return (await Promise.all(projects.map((project) => problemsOf(ctx, this.#deps, check, project)))).flat();
   }
 
   async describe(ctx: Ctx, project: string): Promise<ProjectView> {
-    const { files, node } = this.#deps;
+    const { store, node } = this.#deps;
     const observed = await observeContainers(ctx, this.#deps.engine, parseProjectName(project));
     const { containers } = observed;
-    const { manifests, damaged } = await files.list(project);
+    const { manifests, damaged } = await store.list(project);
     const snapshots = manifests.filter(({ state }) => state === 'complete');
-    const stored = await files.findDefinition(project);
+    const stored = await store.findDefinition(project);
     const lastContainers = containers.length > 0 ? containers : (stored?.containers ?? []);
-    const last = stored?.deployment ?? (await files.deployments(project))[0] ?? snapshots.at(-1)?.deployment;
+    const last = stored?.deployment ?? (await store.deployments(project))[0] ?? snapshots.at(-1)?.deployment;
     const { source, home = node } = observed.source.files.length === 0 && last ? last : observed;
     return {
       name: project,
@@ -192,7 +192,7 @@ export class ProjectService implements ProjectRequests {
     const { project, onDisk, recreatesAll, starts, keep, maxHoldMs } = request;
     return this.#locks.run(ctx, project, async (): Promise<PreparedUpdate> => {
       await settleBeforeUpdate(ctx, deps, project, onDisk);
-      const earlier = await deps.files.deployments(project);
+      const earlier = await deps.store.deployments(project);
       const next = await withImages(ctx, deps, onDisk);
       const [last = next, ...older] = earlier;
       const objects = await observeProject(ctx, deps, project, { declared: last.volumes });
@@ -272,14 +272,14 @@ export class ProjectService implements ProjectRequests {
 
   async remove(ctx: Ctx, project: string, snapshot: string): Promise<void> {
     const deps = this.#deps;
-    const before = await deps.files.find(parseProjectName(project), parseSnapshotName(snapshot));
+    const before = await deps.store.find(parseProjectName(project), parseSnapshotName(snapshot));
     await this.#locks.run(ctx, project, async () => {
       // Taking the lock has finished a removal that was interrupted.
       if (before?.state === 'removing') return;
-      const { damaged } = await deps.files.list(project);
+      const { damaged } = await deps.store.list(project);
       if (!damaged.includes(snapshot))
         return removeSnapshot(ctx, deps, await this.#complete(project, snapshot));
-      await deps.files.delete(project, snapshot);
+      await deps.store.delete(project, snapshot);
       await releaseImages(ctx, deps, project);
     });
   }
@@ -297,7 +297,7 @@ export class ProjectService implements ProjectRequests {
     const deps = this.#deps;
     const { containers } = await observeContainers(ctx, deps.engine, project);
     const candidates =
-      onDisk && ([await withImages(ctx, deps, onDisk), ...(await deps.files.deployments(project))] as const);
+      onDisk && ([await withImages(ctx, deps, onDisk), ...(await deps.store.deployments(project))] as const);
     const best = candidates && bestDescription(candidates, containers);
     return best && isProvenBy(best, containers) ? best : this.#storedUnlessSame(ctx, project, best);
   }
@@ -324,7 +324,7 @@ export class ProjectService implements ProjectRequests {
   }
 
   async #listSnapshots(check: UsabilityCheck, project: string): Promise<ListedSnapshot[]> {
-    const { manifests } = await this.#deps.files.list(project);
+    const { manifests } = await this.#deps.store.list(project);
     const complete = manifests.filter(({ state }) => state === 'complete');
     const checked = await Promise.all(complete.map(async (one) => [one, await check.of(one)] as const));
     const whyKept = await explainRetention(this.#deps, check, project);
@@ -337,7 +337,7 @@ export class ProjectService implements ProjectRequests {
     if (running === undefined || begun?.snapshot !== snapshot) return null;
     const [target, kept] = [
       await this.#complete(project, snapshot),
-      await this.#deps.files.find(project, begun.keptAs),
+      await this.#deps.store.find(project, begun.keptAs),
     ];
     // Without that draft, the rollback has failed and is about to end.
     return kept && begunRollback(running.id, { target, kept }, begun.firstKeptAs);
@@ -375,7 +375,7 @@ export class ProjectService implements ProjectRequests {
     const { data: failed } = rollbackParameters.safeParse(newest?.parameters);
     if (failed === undefined || newest?.state === 'succeeded' || newest?.step === FILES_CHECK)
       return undefined;
-    const kept = await this.#deps.files.find(project, failed.firstKeptAs ?? failed.keptAs);
+    const kept = await this.#deps.store.find(project, failed.firstKeptAs ?? failed.keptAs);
     return kept?.name === target ? undefined : kept?.name;
   }
 
@@ -384,7 +384,7 @@ export class ProjectService implements ProjectRequests {
    * old containers with data that is migrated already, and a rollback would choose it.
    */
   async #continuesUpdate(project: string, next: Deployment, last: Deployment | undefined): Promise<boolean> {
-    const newest = (await this.#deps.files.list(project)).manifests.findLast(
+    const newest = (await this.#deps.store.list(project)).manifests.findLast(
       ({ kind }) => kind !== 'schedule',
     );
     if (newest?.kind !== 'update' || last === undefined) return false;
@@ -393,7 +393,7 @@ export class ProjectService implements ProjectRequests {
   }
 
   async #complete(project: string, snapshot: string): Promise<Manifest> {
-    const manifest = await this.#deps.files.find(project, parseSnapshotName(snapshot));
+    const manifest = await this.#deps.store.find(project, parseSnapshotName(snapshot));
     if (manifest?.state === 'complete') return manifest;
     throw new AppError(
       'not_found',

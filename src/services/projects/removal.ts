@@ -15,19 +15,19 @@ export async function removeSnapshot(ctx: Ctx, deps: ProjectDeps, manifest: Mani
   const { project, name } = manifest;
   // Finds the parts first, so that nothing changes if the host of a volume is unavailable.
   const found = await findParts(ctx, deps, manifest);
-  await deps.files.save({ ...manifest, state: 'removing' });
+  await deps.store.save({ ...manifest, state: 'removing' });
   for (const { volume } of found) {
     await deps.snapshots.remove(ctx, volume, name);
     await failPoint('after project has removed a snapshot');
   }
   await releaseImages(ctx, deps, project);
-  await deps.files.delete(project, name);
+  await deps.store.delete(project, name);
   if (manifest.state === 'complete') noteEvent(deps, 'destroy', manifest);
 }
 
 /** Makes a draft visible. */
 export async function completeSnapshot(deps: ProjectDeps, draft: Manifest): Promise<void> {
-  await deps.files.save({ ...draft, state: 'complete', next: undefined });
+  await deps.store.save({ ...draft, state: 'complete', next: undefined });
   if (draft.state !== 'complete') noteEvent(deps, 'snapshot', draft);
 }
 
@@ -50,7 +50,7 @@ async function findParts(ctx: Ctx, deps: ProjectDeps, manifest: Manifest): Promi
  * runs.
  */
 export async function settleUnfinished(ctx: Ctx, deps: ProjectDeps, project: string): Promise<void> {
-  const { manifests } = await deps.files.list(project);
+  const { manifests } = await deps.store.list(project);
   for (const manifest of manifests.filter(({ state }) => state !== 'complete')) {
     if (await holdsReplacedData(ctx, deps, manifest)) await completeSnapshot(deps, manifest);
     else await removeSnapshot(ctx, deps, manifest);

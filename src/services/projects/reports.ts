@@ -57,38 +57,35 @@ export interface ProjectReport {
   readonly problems: readonly ProjectFinding[];
 }
 
-export interface ReportDeps {
-  readonly records: Pick<VolumeRecords, 'nodeName' | 'readableVolume' | 'usedBy'>;
-  readonly projectRecords: Pick<ProjectRecords, 'known'>;
-}
-
 const KINDS_WITHOUT_UNDO = ['directory', 'local volume', 'foreign volume'];
 
 export class ProjectReports {
   readonly extensions: ProjectExtension[] = [];
-  readonly #deps: ReportDeps;
+  readonly #records: VolumeRecords;
+  readonly #projectRecords: ProjectRecords;
 
-  constructor(deps: ReportDeps) {
-    this.#deps = deps;
+  constructor(records: VolumeRecords, projectRecords: ProjectRecords) {
+    this.#records = records;
+    this.#projectRecords = projectRecords;
   }
 
   all(): ProjectReport[] {
-    return this.#deps.projectRecords.known().map((record) => this.reportOn(record));
+    return this.#projectRecords.known().map((record) => this.reportOn(record));
   }
 
   /** Returns the records of the projects of all hosts. */
   known(): readonly ProjectRecord[] {
-    return this.#deps.projectRecords.known();
+    return this.#projectRecords.known();
   }
 
   /** Returns the records of the projects that are on their own hosts, without stray copies. */
   owners(): ProjectRecord[] {
-    return this.#deps.projectRecords.known().filter((record) => this.ownerOf(record) === undefined);
+    return this.#projectRecords.known().filter((record) => this.ownerOf(record) === undefined);
   }
 
   /** Returns the record of the real project if this one is a stray copy. */
   ownerOf(record: ProjectRecord): ProjectRecord | undefined {
-    return ownerOf(this.#deps.records, record, this.#deps.projectRecords.known());
+    return ownerOf(this.#records, record, this.#projectRecords.known());
   }
 
   /** Who has asked for no protection has no gaps. */
@@ -96,7 +93,7 @@ export class ProjectReports {
     const { hasContainers, name, node, places, protection } = record;
     const known = {
       name,
-      host: this.#deps.records.nodeName(node),
+      host: this.#records.nodeName(node),
       hasContainers,
       isProtected: protection !== undefined,
       volumes: volumesOf(record),
@@ -107,7 +104,7 @@ export class ProjectReports {
     };
     const owner = this.ownerOf(record);
     if (owner) {
-      const realHost = this.#deps.records.nodeName(owner.node);
+      const realHost = this.#records.nodeName(owner.node);
       return {
         ...known,
         realHost,
@@ -152,8 +149,7 @@ export class ProjectReports {
     { hasContainers, name, node, protection }: ProjectRecord,
     owner: ProjectRecord,
   ): ProjectFinding[] {
-    const { records } = this.#deps;
-    const [here, there] = [records.nodeName(node), records.nodeName(owner.node)];
+    const [here, there] = [this.#records.nodeName(node), this.#records.nodeName(owner.node)];
     const stray = {
       what: `host ${here} has a stray copy: the project and its volumes are on host ${there}`,
       todo: `on host ${here}: docker compose -p ${name} down`,

@@ -82,7 +82,7 @@ export async function explainRetention(
     const retention =
       kind === 'update'
         ? updateRetention(automatic, newest.keep ?? automatic.all.length)
-        : scheduleRetention(automatic, snapshotScheduleOf((await deps.files.findState(project)) ?? {}));
+        : scheduleRetention(automatic, snapshotScheduleOf((await deps.store.findState(project)) ?? {}));
     for (const [{ name }, reasons] of retention) byName.set(name, reasons);
   }
   return ({ kind, name }) =>
@@ -179,7 +179,7 @@ async function adviseOnRoom(
     const keep = all.length - all.indexOf(last) - 1;
     return `Or set the option keep of the provider to ${String(keep)} or less, which deletes snapshot ${few(expendable.map(({ name }) => name))}`;
   }
-  const { manifests } = await deps.files.list(project);
+  const { manifests } = await deps.store.list(project);
   // After a rollback without room for a copy, the snapshot that it has kept is the one that takes space.
   const ofRollbacks = manifests.filter(({ kind, state }) => kind === 'rollback' && state === 'complete');
   const spared = await firstThatFree(ctx, deps, shortage, [...all.filter(isReplaceable), ...ofRollbacks]);
@@ -222,7 +222,7 @@ async function classifyAutomatic(
   project: string,
   wanted: 'update' | 'schedule',
 ): Promise<Automatic> {
-  const { manifests } = await deps.files.list(project);
+  const { manifests } = await deps.store.list(project);
   const all = manifests.filter(({ kind, state }) => kind === wanted && state === 'complete');
   const usable: Manifest[] = [];
   const irreplaceable = new Map<Manifest, readonly string[]>();

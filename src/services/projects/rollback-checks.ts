@@ -140,7 +140,7 @@ async function rejectOtherUsers(
 async function restore(ctx: Ctx, deps: ProjectDeps, target: Manifest, volume: SavedVolume): Promise<string> {
   const { id, name, spec } = volume;
   const newName = nameOutOfTrash(deps, target, volume);
-  await deps.restoreVolume(ctx, id ?? '', newName).catch((reason: unknown) => {
+  await deps.restoreVolume(id ?? '', newName).catch((reason: unknown) => {
     throw hasCode(reason, 'not_found')
       ? refusal(target, `its volume ${name} is no longer in the trash`)
       : reason;

@@ -74,7 +74,7 @@ const FILES_POLL_MS = 25;
  */
 export async function confirmFiles(
   ctx: Ctx,
-  { files, operations }: ProjectDeps,
+  { store, operations }: ProjectDeps,
   project: string,
   id: string,
 ): Promise<void> {
@@ -87,7 +87,7 @@ export async function confirmFiles(
       await operations.change(ctx, id, withRestoredFiles);
     }
   }
-  await files.deleteInterruptedRollback(project);
+  await store.deleteInterruptedRollback(project);
 }
 
 /** A rollback that has failed only for lack of the files now counts as succeeded. */
@@ -118,7 +118,7 @@ export function projectRollbackKind(deps: ProjectDeps): OperationKind<RollbackPa
     name,
     async run(ctx, operation) {
       const { project, snapshot, keptAs } = operation.parameters;
-      const [target, kept] = [await deps.files.get(project, snapshot), await deps.files.get(project, keptAs)];
+      const [target, kept] = [await deps.store.get(project, snapshot), await deps.store.get(project, keptAs)];
       await run(ctx, { target, kept }, operation);
     },
   });
@@ -126,8 +126,8 @@ export function projectRollbackKind(deps: ProjectDeps): OperationKind<RollbackPa
     await completeSnapshot(deps, kept);
     const remark = await describeLackOfRoom(ctx, deps, { kept, target });
     if (remark !== '') await operation.remark(ctx, remark);
-    await deps.files.deleteInterruptedRollback(target.project);
-    await deps.files.addDeployment(target.project, target.deployment);
+    await deps.store.deleteInterruptedRollback(target.project);
+    await deps.store.addDeployment(target.project, target.deployment);
     await awaitFiles(ctx, deps, operation.id);
   });
   return {
@@ -201,7 +201,7 @@ async function prepare(
   const { replaced } = volumesOf(rollback);
   await operation.children.begin(ctx, VOLUMES, async (parent) => {
     if (await haveSnapshots(ctx, deps, kept, replaced)) return null;
-    return deps.beginRollback(ctx, {
+    return deps.rollbacks.begin(ctx, {
       subject: `project ${project}`,
       volumes: replaced.map(({ name }) => name),
       snapshot: target.name,
@@ -248,7 +248,7 @@ async function limitSnapshots(ctx: Ctx, deps: ProjectDeps, rollback: RollbackSta
   } catch (reason) {
     if (!hasCode(reason, 'no_space')) throw reason;
     const volumes = kept.volumes.map((one) => (added.includes(one) ? { ...one, lacksSnapshot: true } : one));
-    await deps.files.save({ ...kept, volumes });
+    await deps.store.save({ ...kept, volumes });
   }
 }
 
@@ -311,7 +311,7 @@ async function checkFiles(
 ): Promise<void> {
   const { project } = target;
   if (hasRestoredFiles(await deps.operations.get(ctx, operation.id))) return;
-  await deps.files.saveInterruptedRollback(project, { ...operation.parameters, operation: operation.id });
+  await deps.store.saveInterruptedRollback(project, { ...operation.parameters, operation: operation.id });
   const files = differingFiles(target.deployment.files, kept.deployment.files);
   if (files.length > 0) throw new AppError('conflict', describeUnrestoredFiles(target, files));
 }
@@ -332,7 +332,7 @@ function askToRepeat(reason: unknown): never {
 
 async function undo(ctx: Ctx, deps: ProjectDeps, operation: Running): Promise<void> {
   const { project, keptAs } = operation.parameters;
-  const kept = await deps.files.find(project, keptAs);
+  const kept = await deps.store.find(project, keptAs);
   try {
     if (kept?.state !== 'draft') return;
     if (await holdsReplacedData(ctx, deps, kept)) {

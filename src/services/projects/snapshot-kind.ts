@@ -53,7 +53,7 @@ export function projectSnapshotKind(
     name,
     async run(ctx, operation) {
       const { project, snapshot } = operation.parameters;
-      await run(ctx, await deps.files.get(project, snapshot), operation);
+      await run(ctx, await deps.store.get(project, snapshot), operation);
     },
   });
   const saving = step('saving the snapshot', (ctx, draft, operation) => save(ctx, deps, draft, operation));

@@ -19,27 +19,19 @@ import { observeProject } from './observation.js';
 import { ProjectBusyError } from './project-locks.js';
 import type { ProjectService } from './project-service.js';
 import { removeExpired, snapshotScheduleOf } from './retention.js';
-import type { ProjectTracker } from './tracker.js';
 
 /** As long as `project snapshot` lets writers wait without a question. */
 export const MAX_SCHEDULED_HOLD_MS = 5000;
 
-export interface SnapshotScheduleDeps {
-  readonly projects: ProjectService;
-  readonly tracker: Pick<ProjectTracker, 'change' | 'protectedProjects'>;
-  /** @throws `no_space` unless a snapshot of this volume leaves its pool room for other things */
-  readonly checkRoutineSpace: (ctx: Ctx, volume: string) => Promise<void>;
-}
-
 export class ProjectSnapshotSchedules implements Schedule {
   readonly what = 'follow the snapshot schedule of a project';
   readonly slotMs = 300_000;
-  readonly #parts: SnapshotScheduleDeps;
+  readonly #service: ProjectService;
   readonly #deps: ProjectDeps;
 
-  constructor(parts: SnapshotScheduleDeps) {
-    this.#parts = parts;
-    this.#deps = parts.projects.deps;
+  constructor(service: ProjectService) {
+    this.#service = service;
+    this.#deps = service.deps;
   }
 
   subjects(): string[] {
@@ -58,15 +50,14 @@ export class ProjectSnapshotSchedules implements Schedule {
   }
 
   #scheduled(): ProjectRecord[] {
-    return this.#parts.tracker
+    return this.#deps.tracker
       .protectedProjects()
       .filter((one) => one.hasContainers && snapshotScheduleOf(one).size > 0);
   }
 
   async #run(ctx: Ctx, record: ProjectRecord): Promise<Outcome> {
-    const { projects, tracker } = this.#parts;
     const { name } = record;
-    if (await projects.locks.running(ctx, name)) return 'postponed';
+    if (await this.#service.locks.running(ctx, name)) return 'postponed';
     const error = await this.#follow(ctx, name).then(
       () => undefined,
       (reason: unknown) => AppError.from(reason),
@@ -75,32 +66,31 @@ export class ProjectSnapshotSchedules implements Schedule {
     if (error instanceof ProjectBusyError || error?.code === 'in_use') return 'postponed';
     const snapshotSkip = error && { at: new Date().toISOString(), reason: error.message };
     if (snapshotSkip ?? record.snapshotSkip)
-      await tracker.change(ctx, name, (now) => ({ ...now, snapshotSkip }));
+      await this.#deps.tracker.change(ctx, name, (now) => ({ ...now, snapshotSkip }));
     // An engine that hangs for a moment, as it does while its Swarm elects a leader, gets a second try soon.
     if (isTemporary(error) && record.snapshotSkip === undefined) return 'postponed';
     return snapshotSkip ? 'failed' : 'done';
   }
 
   async #follow(ctx: Ctx, project: string): Promise<void> {
-    const { checkRoutineSpace, projects } = this.#parts;
     const deps = this.#deps;
     // The user can change the schedule while the snapshot is taken.
-    const readSchedule = async () => snapshotScheduleOf((await deps.files.findState(project)) ?? {});
-    const { manifests } = await deps.files.list(project);
+    const readSchedule = async () => snapshotScheduleOf((await deps.store.findState(project)) ?? {});
+    const { manifests } = await deps.store.list(project);
     const taken = manifests.filter(({ kind, state }) => kind === 'schedule' && state === 'complete');
     const periods = duePeriods(await readSchedule(), taken, new Date());
     if (periods.length === 0) return;
     const objects = await observeProject(ctx, deps, project);
     if (!objects.containers.some(({ wasRunning }) => wasRunning)) return;
-    for (const volume of ownVolumeNames(objects)) await checkRoutineSpace(ctx, volume);
-    const { operation } = await projects.snapshot(ctx, {
+    for (const volume of ownVolumeNames(objects)) await deps.snapshots.checkRoutineSpace(ctx, volume);
+    const { operation } = await this.#service.snapshot(ctx, {
       project,
       periods,
       maxHoldMs: MAX_SCHEDULED_HOLD_MS,
     });
     const { state, error } = await deps.operations.awaitEnd(ctx, operation);
     if (state !== 'succeeded') throw new AppError('conflict', error || 'the snapshot was canceled');
-    await projects.locks.run(ctx, project, async () =>
+    await this.#service.locks.run(ctx, project, async () =>
       removeExpired(ctx, deps, project, await readSchedule()),
     );
   }

@@ -11,7 +11,6 @@
 import { randomBytes } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import type { Ctx } from '../../context.js';
-import type { UserDisk } from '../../dataplane/user-files/disk.js';
 import { projectFilter } from '../../docker/client.js';
 import { labelsOf, PROJECT_LABEL } from '../../docker/container-labels.js';
 import { pluginVolumesOf } from '../../docker/containers.js';
@@ -21,7 +20,7 @@ import { asText } from '../../lib/json.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { WorkQueue } from '../../lib/work-queue.js';
 import { findChanges, pathsOf, type RealPaths, realPathsOfFiles, resolvePaths } from './agreed-paths.js';
-import type { ProjectHostDeps } from './host-deps.js';
+import type { Core } from '../core.js';
 import type { Definitions } from './definition/definitions.js';
 import {
   copiesOf,
@@ -42,14 +41,13 @@ import type { Scan, Scanner } from './places/scan.js';
 import { type PathChange, type ProjectState, projectStateShape } from './model/state.js';
 import type { Place } from './model/place.js';
 import type { Project } from './model/project.js';
+import type { ProjectStore } from './store.js';
 
-export interface TrackerDeps extends ProjectHostDeps {
+export interface TrackerDeps extends Core {
   readonly definitions: Definitions;
   readonly projectRecords: ProjectRecords;
-  readonly disk: UserDisk;
+  readonly store: ProjectStore;
   readonly scan: Scanner;
-  /** The setting CLUSTER_API of this host. */
-  readonly sharesEngine: boolean;
 }
 
 export interface InspectOptions {
@@ -137,7 +135,7 @@ export class ProjectTracker {
   /** Inspects the projects with a path that leads elsewhere than before. Docker has no event for that. */
   async checkPaths(): Promise<void> {
     for (const [project, last] of this.#lastPaths) {
-      const found = await resolvePaths(this.#deps.disk, Object.keys(last));
+      const found = await resolvePaths(this.#deps.userDisk, Object.keys(last));
       if (!isDeepStrictEqual(found, last)) this.#queue.add(project);
     }
   }
@@ -178,9 +176,9 @@ export class ProjectTracker {
    * volumes needs no such call, because these show where it has come from.
    */
   async adopt(ctx: Ctx, project: string, from: string): Promise<void> {
-    const { engine, projectRecords, sharesEngine } = this.#deps;
+    const { engine, projectRecords, config } = this.#deps;
     const former = projectRecords.known().find(({ name, node }) => node === from && name === project);
-    if (!sharesEngine || former?.protection === undefined || mountsVolume(former)) return;
+    if (!config.clusterApi || former?.protection === undefined || mountsVolume(former)) return;
     if ((await engine.labeledContainers(ctx, project)).length === 0) return;
     // The sender repeats its call after a crash, and the user may have changed the protection here since.
     const isAdopted = (now: ProjectState) =>
@@ -193,7 +191,7 @@ export class ProjectTracker {
   /** Returns the places of a definition, without a change of anything. */
   async placesOf(ctx: Ctx, definition: Omit<Definition, 'networks'>, state?: ProjectState): Promise<Place[]> {
     const { databases = {}, protection } =
-      state ?? (await this.#deps.files.findState(definition.project)) ?? {};
+      state ?? (await this.#deps.store.findState(definition.project)) ?? {};
     const labels = new Map<string, ServiceLabels>();
     for (const container of definition.containers)
       labels.set(container.service, await this.#labelsOf(ctx, container));
@@ -201,11 +199,11 @@ export class ProjectTracker {
   }
 
   async #addAll(ctx: Ctx): Promise<void> {
-    const { engine, files, node, projectRecords } = this.#deps;
+    const { engine, store, node, projectRecords } = this.#deps;
     const users = (await engine.userContainers(ctx)).filter(({ volumes }) => volumes.length > 0);
     const recorded = projectRecords.known().filter((record) => record.node === node);
     const names = [...users.map(({ project = '' }) => project), ...recorded.map(({ name }) => name)];
-    for (const name of [...names, ...(await files.projects())].filter(isProjectName)) this.#queue.add(name);
+    for (const name of [...names, ...(await store.projects())].filter(isProjectName)) this.#queue.add(name);
   }
 
   async #inspect(ctx: Ctx, name: string, options: InspectOptions): Promise<Project | null> {
@@ -259,11 +257,11 @@ export class ProjectTracker {
     present: Project | null,
     accepted: readonly PathChange[] = [],
   ): Promise<ProjectState> {
-    const { disk, node } = this.#deps;
+    const { userDisk, node } = this.#deps;
     const { definition } = deployed;
-    const ofDeployed = await resolvePaths(disk, pathsOf(deployed, node));
+    const ofDeployed = await resolvePaths(userDisk, pathsOf(deployed, node));
     const edited = present ? pathsOf(present, node).filter((one) => !(one in ofDeployed)) : [];
-    const resolved = { ...ofDeployed, ...(await resolvePaths(disk, edited)) };
+    const resolved = { ...ofDeployed, ...(await resolvePaths(userDisk, edited)) };
     this.#lastPaths.set(definition.project, resolved);
 
     const state = { ...deployed.state, realPaths: { ...ofDeployed, ...deployed.state.realPaths } };
@@ -281,14 +279,14 @@ export class ProjectTracker {
   }
 
   async #readState(project: string): Promise<ProjectState | null> {
-    const state = await this.#deps.files.findState(project);
+    const state = await this.#deps.store.findState(project);
     if (state) this.#states.set(project, state);
     else this.#states.delete(project);
     return state;
   }
 
   async #saveState(project: string, state: ProjectState): Promise<void> {
-    await this.#deps.files.saveState(project, state);
+    await this.#deps.store.saveState(project, state);
     this.#states.set(project, state);
   }
 
@@ -313,9 +311,9 @@ export class ProjectTracker {
 
   /** True if the project is on another host now, which has its protection. */
   #hasLeft(record: ProjectRecord): boolean {
-    const { projectRecords, records, sharesEngine } = this.#deps;
+    const { projectRecords, records, config } = this.#deps;
     const owner = ownerOf(records, record, projectRecords.known());
-    const isTakenOver = record.protection === undefined || (sharesEngine && owner?.id === record.id);
+    const isTakenOver = record.protection === undefined || (config.clusterApi && owner?.id === record.id);
     return !record.hasContainers && owner !== undefined && isTakenOver;
   }
 
@@ -323,8 +321,8 @@ export class ProjectTracker {
    * Returns the record of the host from which the project has come, unless this one has its state already.
    */
   #predecessorOf(record: ProjectRecord): ProjectRecord | undefined {
-    const { node, projectRecords, records, sharesEngine } = this.#deps;
-    if (!sharesEngine || record.protection !== undefined) return undefined;
+    const { node, projectRecords, records, config } = this.#deps;
+    if (!config.clusterApi || record.protection !== undefined) return undefined;
     const all = [...projectRecords.known().filter((one) => one.node !== node), record];
     // A dead host keeps its record through later moves.
     return newestOf(
@@ -359,7 +357,7 @@ export class ProjectTracker {
   }
 
   async #forget(ctx: Ctx, project: string): Promise<void> {
-    await this.#deps.files.forget(project);
+    await this.#deps.store.forget(project);
     this.#states.delete(project);
     await this.#withdraw(ctx, project);
   }

@@ -77,7 +77,7 @@ export class UsabilityCheck {
 
   /** Its containers would start on the original, which has the data of the day of the conversion. */
   async #convertedSince({ containers, project, volumes }: Manifest): Promise<string[]> {
-    const { protection } = (await this.#deps.files.findState(project)) ?? {};
+    const { protection } = (await this.#deps.store.findState(project)) ?? {};
     const mounted = containers.flatMap(({ spec }) => mountsOf(spec)).map(({ source }) => source);
     return (protection?.conversions ?? [])
       .filter(

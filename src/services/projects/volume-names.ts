@@ -71,11 +71,11 @@ async function restoreName(ctx: Ctx, deps: ProjectDeps, volume: SavedVolume, asi
     throw new AppError('conflict', `somebody has removed the former volume ${name} during the rollback`);
   if (own.name === name) return;
   const holder = deps.records.volume(name);
-  if (holder !== null) await deps.renameVolume(ctx, holder, aside);
+  if (holder !== null) await deps.volumes.rename(ctx, holder, aside);
   await failPoint('after project has set a volume aside');
   // This inspection makes the engine forget the newer volume's labels, because it finds no volume. With those
   // labels, Compose would offer to delete the data.
   await deps.engine.inspect(ctx, 'volumes', name);
-  await deps.renameVolume(ctx, own, name);
+  await deps.volumes.rename(ctx, own, name);
   await failPoint('after project has renamed a volume');
 }

@@ -55,10 +55,7 @@ export async function haveSnapshots(
  * Returns the record of a saved volume under the name that it has now, from the cache. Null if it was
  * removed.
  */
-export function knownVolume(
-  { records }: Pick<ProjectDeps, 'records'>,
-  { id }: SavedVolume,
-): VolumeRecord | null {
+export function knownVolume({ records }: ProjectDeps, { id }: SavedVolume): VolumeRecord | null {
   return records.volumes().find((one) => one.id === id && one.status !== 'removing') ?? null;
 }
 

@@ -11,7 +11,7 @@ import { attemptPrivateSnapshot } from './attempt.js';
 import { keyOf, requireVolume } from '../../volumes/lookup.js';
 import { listSnapshots, runningController, runningUser } from './hosts.js';
 import type { PrivateRequest, PrivateSnapshot, PrivateSnapshots } from './private-snapshots.js';
-import { checkSpaceRoute, deleteRoute, estimateRoute, flushRoute } from './routes.js';
+import { checkRoutineSpaceRoute, checkSpaceRoute, deleteRoute, estimateRoute, flushRoute } from './routes.js';
 import { snapshotKind, type SnapshotParameters } from './snapshot-kind.js';
 import type { SnapshotRequest, SnapshotService } from './snapshot-service.js';
 import { serveController } from './storing-host.js';
@@ -38,6 +38,7 @@ export function buildSnapshots(life: Ctx, core: Core): BuiltSnapshots {
   const service: SnapshotService = {
     estimate: (ctx, volumes) => estimate(ctx, core, volumes),
     checkSpace: (ctx, volumes) => checkSpace(ctx, core, volumes),
+    checkRoutineSpace: (ctx, volume) => checkRoutineSpace(ctx, core, volume),
     begin: (ctx, request) => begin(ctx, core, kind, request),
     list: async (ctx, name) => listSnapshots(ctx, core, await requireVolume(ctx, core, { name })),
     remove: (ctx, volume, name) => remove(ctx, core, volume, name),
@@ -81,6 +82,11 @@ async function checkSpace(ctx: Ctx, core: Core, names: readonly string[]): Promi
     const shortage = await core.link.request(ctx, node, checkSpaceRoute, stored.map(keyOf));
     if (shortage) throw new ShortageError(shortage.message, shortage.pool, shortage.missingBytes);
   }
+}
+
+async function checkRoutineSpace(ctx: Ctx, core: Core, name: string): Promise<void> {
+  const volume = await requireVolume(ctx, core, { name });
+  await core.link.request(ctx, runningController(core, volume), checkRoutineSpaceRoute, keyOf(volume));
 }
 
 async function begin(

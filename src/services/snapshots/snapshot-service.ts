@@ -21,6 +21,8 @@ export interface SnapshotService {
    * @throws `no_space`, as a `ShortageError` if the missing amount is known
    */
   checkSpace(ctx: Ctx, volumes: readonly string[]): Promise<void>;
+  /** @throws `no_space` unless a snapshot of this volume leaves its pool room for other things */
+  checkRoutineSpace(ctx: Ctx, volume: string): Promise<void>;
   /**
    * Begins an operation of the kind `snapshot`, and returns before it has run. It waits until earlier
    * operations on its volumes have ended. Then all volumes get the snapshot at one point in time, or none

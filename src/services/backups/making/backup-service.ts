@@ -20,7 +20,7 @@ import { isUnavailable } from '../../../volumes/records/liveness.js';
 import type { Retention } from '../../../lib/retention.js';
 import type { Backup } from '../format.js';
 import type { Repository } from '../restic/restic.js';
-import type { MakingDeps } from './deps.js';
+import type { BackupDeps } from '../deps.js';
 import { knownRetention } from './known-retention.js';
 import type { BackupKind } from './kinds.js';
 import { findProject, type FoundProject } from './projects.js';
@@ -66,11 +66,11 @@ const projectRoute: RequestRoute<string, FoundProject> = {
 };
 
 export class BackupService {
-  readonly #deps: MakingDeps;
+  readonly #deps: BackupDeps;
   readonly #kind: BackupKind;
   readonly #locks = new KeyedMutex();
 
-  constructor(life: Ctx, deps: MakingDeps, kind: BackupKind) {
+  constructor(life: Ctx, deps: BackupDeps, kind: BackupKind) {
     this.#deps = deps;
     this.#kind = kind;
     deps.link.serveRequest(life, projectRoute, (ctx, { input }) => findProject(ctx, deps, input));
@@ -145,7 +145,7 @@ export class BackupService {
    * @throws `not_found`
    */
   async releaseDirectories(ctx: Ctx, name: string, isForGood: boolean): Promise<void> {
-    const state = await this.#deps.files.findState(parseProjectName(name));
+    const state = await this.#deps.store.findState(parseProjectName(name));
     if (state === null) throw new AppError('not_found', `project ${name} has no backups`);
     await changeSummary(ctx, this.#deps, { id: state.id, name }, ({ drops = [], releasedDrops, ...now }) => {
       const released = drops.map(
@@ -177,10 +177,10 @@ export class BackupService {
         volumes: [name],
       };
     const located = await this.#locateProject(ctx, parseProjectName(name));
-    const { node, records, sharesEngine, tracker } = this.#deps;
+    const { node, records, config, tracker } = this.#deps;
     // Only the admin socket gets here, so root on this host has named the project.
     if (located.node === node && located.hasContainers) await tracker.change(ctx, name, (state) => state);
-    if (located.node === node || located.volumes.length > 0 || located.isDefined || sharesEngine)
+    if (located.node === node || located.volumes.length > 0 || located.isDefined || config.clusterApi)
       return located;
     const text = `project ${name} has no openebs volumes, so only root on its host can ask for its files: run the command on host ${records.nodeName(located.node)}`;
     throw new AppError('conflict', text);

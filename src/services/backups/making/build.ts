@@ -3,7 +3,7 @@ import type { Ctx } from '../../../context.js';
 import type { OperationKind } from '../../../operations/operation.js';
 import { ProjectBackupSchedules } from '../projects/schedules.js';
 import { BackupService } from './backup-service.js';
-import type { MakingDeps } from './deps.js';
+import type { BackupDeps } from '../deps.js';
 import { manualBackupKind, scheduledBackupKind } from './kinds.js';
 import { serveLabeledContainers } from './labeled-containers.js';
 import { ScheduledBackups } from './scheduled-backups.js';
@@ -19,7 +19,7 @@ export interface Making {
 }
 
 /** Serves the requests of other hosts until `life` aborts. */
-export function startMaking(life: Ctx, deps: MakingDeps): Making {
+export function startMaking(life: Ctx, deps: BackupDeps): Making {
   const [manual, scheduled] = [manualBackupKind(deps), scheduledBackupKind(deps)];
   serveLabeledContainers(life, deps);
   serveUploads(life, deps);

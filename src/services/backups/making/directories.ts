@@ -19,7 +19,7 @@ import type { Project } from '../../projects/model/project.js';
 import { type Backup, type BackupIdentity, DATA_PATH, DIRECTORY_FILE, type SavedPlace } from '../format.js';
 import { parseLocation } from '../restic/location.js';
 import type { OnProgress, Repository } from '../restic/restic.js';
-import type { MakingDeps } from './deps.js';
+import type { BackupDeps } from '../deps.js';
 import { findLabeledAmong, type Labeled } from './labeled-containers.js';
 import type { ReadProject } from './projects.js';
 
@@ -46,7 +46,7 @@ export function directoriesOf({ description }: Pick<ReadProject, 'description'>)
  */
 export async function findHold(
   ctx: Ctx,
-  deps: MakingDeps,
+  deps: BackupDeps,
   project: string,
   places: readonly DirectoryPlace[],
 ): Promise<Hold> {
@@ -85,7 +85,7 @@ export interface DirectoryUpload {
 }
 
 /** @throws `not_found` if the place is gone; UntrustedLinkError; RepositoryError */
-export async function uploadDirectory(ctx: Ctx, deps: MakingDeps, upload: DirectoryUpload): Promise<Backup> {
+export async function uploadDirectory(ctx: Ctx, deps: BackupDeps, upload: DirectoryUpload): Promise<Backup> {
   const { identity, onProgress, place, repository } = upload;
   const { isFile = false, kind, source } = place;
   const gone = new AppError(
@@ -97,7 +97,7 @@ export async function uploadDirectory(ctx: Ctx, deps: MakingDeps, upload: Direct
   const content = `${JSON.stringify({ schema: 1, project: identity.project, source }, null, 2)}\n`;
   try {
     const target = isFile ? path.join(DATA_PATH, path.basename(source)) : DATA_PATH;
-    return await deps.disk.withMount(ctx, jobMountOf(place, target), async (mount) => {
+    return await deps.userDisk.withMount(ctx, jobMountOf(place, target), async (mount) => {
       if (!mount.isVolume) rejectChangedPaths(upload.project, { [source]: mount.source });
       return deps.restic.backup(ctx, repository, {
         identity,
@@ -117,7 +117,7 @@ export async function uploadDirectory(ctx: Ctx, deps: MakingDeps, upload: Direct
  */
 async function excludesOf(
   ctx: Ctx,
-  { dataDirectory, disk, paths }: MakingDeps,
+  { config, userDisk, paths }: BackupDeps,
   { place, places, repository }: DirectoryUpload,
   realPath: string,
 ): Promise<string[]> {
@@ -128,11 +128,11 @@ async function excludesOf(
     .map(({ source }) => path.join(realPath, path.relative(place.source, source)));
   const own = [
     ['the state directory', paths.state],
-    ['the data directory', dataDirectory],
+    ['the data directory', config.dataDirectory],
     [`repository ${repository.name}`, location.kind === 'directory' ? location.path : undefined],
   ] as const;
   const real = await Promise.all(
-    own.flatMap(([name, one]) => (one === undefined ? [] : realPathOfOwn(ctx, disk, name, one))),
+    own.flatMap(([name, one]) => (one === undefined ? [] : realPathOfOwn(ctx, userDisk, name, one))),
   );
   const inside = [...others, ...real].filter((other) => other !== realPath && isWithin(other, realPath));
   const literal = (other: string) =>
@@ -143,12 +143,12 @@ async function excludesOf(
 /** No Compose file names these directories, so an untrusted link needs another remedy. */
 async function realPathOfOwn(
   ctx: Ctx,
-  disk: MakingDeps['disk'],
+  userDisk: BackupDeps['userDisk'],
   name: string,
   directory: string,
 ): Promise<string> {
   try {
-    return await disk.realPathOf(ctx, directory);
+    return await userDisk.realPathOf(ctx, directory);
   } catch (reason) {
     if (!(reason instanceof UntrustedLinkError)) throw reason;
     const [link, mount] = [plain(reason.link), plain(reason.mount)];

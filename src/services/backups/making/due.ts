@@ -7,7 +7,7 @@ import type { VolumeRecord } from '../../../cluster/state/records.js';
 import { type BackupPlan, backupPlanOf } from '../backup-plan.js';
 import type { VolumeRecords } from '../../../volumes/records/volume-records.js';
 import type { Repository } from '../restic/restic.js';
-import type { MakingDeps } from './deps.js';
+import type { BackupDeps } from '../deps.js';
 import { isComplete } from './run.js';
 import { knownDefault } from '../records.js';
 import { backupFields } from '../volume-fields.js';
@@ -22,7 +22,7 @@ export function repositoryOf(repositories: Repositories, { repository }: BackupP
   return repositories.known().find(({ name }) => repository === '' || name === repository);
 }
 
-export function mayBeDue({ records, repositories }: MakingDeps, volume: VolumeRecord, now: Date): boolean {
+export function mayBeDue({ records, repositories }: BackupDeps, volume: VolumeRecord, now: Date): boolean {
   const plan = volumePlanOf(records, volume);
   if (plan.schedule.size === 0 || !isComplete(volume)) return false;
   const last = backupFields.of(volume).scheduledBackup;

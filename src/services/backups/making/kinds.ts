@@ -19,7 +19,7 @@ import type { Backup } from '../format.js';
 import { forgetExpired } from '../repositories/append-only.js';
 import { hasProblem, type Repository } from '../restic/restic.js';
 import { isRestoringFrom } from '../restore/restore-kinds.js';
-import type { MakingDeps } from './deps.js';
+import type { BackupDeps } from '../deps.js';
 import {
   dropsOf,
   dueBackup,
@@ -58,7 +58,7 @@ const common = {
 };
 
 /** Returns the kind of operation for a backup that a user has asked for. */
-export function manualBackupKind(deps: MakingDeps): BackupKind {
+export function manualBackupKind(deps: BackupDeps): BackupKind {
   const backUp = (ctx: Ctx, running: RunningBackup) =>
     new BackupRun(deps, running, 'manual').backUp(ctx, () =>
       Promise.resolve({
@@ -77,7 +77,7 @@ export function manualBackupKind(deps: MakingDeps): BackupKind {
 /**
  * Returns the kind of operation that backs up those of its volumes that are due, and applies their retention.
  */
-export function scheduledBackupKind(deps: MakingDeps): BackupKind {
+export function scheduledBackupKind(deps: BackupDeps): BackupKind {
   return {
     ...common,
     name: 'scheduled backup',
@@ -93,7 +93,7 @@ export function scheduledBackupKind(deps: MakingDeps): BackupKind {
 }
 
 /** Reads the repository first, so that no container is stopped if the repository is unusable. */
-async function backUpDue(ctx: Ctx, deps: MakingDeps, running: RunningBackup): Promise<void> {
+async function backUpDue(ctx: Ctx, deps: BackupDeps, running: RunningBackup): Promise<void> {
   const repository = await deps.repositories.get(ctx, running.parameters.repository);
   const { dueAt, project } = running.parameters;
   const now = new Date(dueAt ?? Date.now());
@@ -140,7 +140,7 @@ async function backUpDue(ctx: Ctx, deps: MakingDeps, running: RunningBackup): Pr
 }
 
 /** The backup is already saved, so a failure here does not fail the operation. The next run retries. */
-async function removeOld(ctx: Ctx, deps: MakingDeps, running: RunningBackup): Promise<void> {
+async function removeOld(ctx: Ctx, deps: BackupDeps, running: RunningBackup): Promise<void> {
   const run = new BackupRun(deps, running, 'schedule');
   let failure: string | null = null;
   try {
@@ -162,7 +162,7 @@ async function removeOld(ctx: Ctx, deps: MakingDeps, running: RunningBackup): Pr
 /** Returns false if the removal was skipped: this run made no backup, or a restore is running. */
 async function removeExpired(
   ctx: Ctx,
-  deps: MakingDeps,
+  deps: BackupDeps,
   running: RunningBackup,
   run: BackupRun,
 ): Promise<boolean> {
@@ -216,7 +216,7 @@ interface ScheduledProject {
 /** Any host can write a record, so the schedule that deletes comes from the files of this host. */
 async function scheduledProject(
   ctx: Ctx,
-  deps: MakingDeps,
+  deps: BackupDeps,
   { parameters: { project: name } }: RunningBackup,
 ): Promise<ScheduledProject | null> {
   const { node, records, summaries, tracker } = deps;
@@ -244,7 +244,7 @@ async function scheduledProject(
 /** A directory whose disk is not mounted is empty, and its backup succeeds. */
 async function reportDrops(
   ctx: Ctx,
-  deps: MakingDeps,
+  deps: BackupDeps,
   { directories, key, scheduledOf }: ScheduledProject,
   all: readonly Backup[],
 ): Promise<void> {
@@ -267,7 +267,7 @@ function isOf({ id }: RunningBackup, { run }: Backup): boolean {
 /** Reads the schedules now, because the user may have raised a number during the upload. */
 async function scheduledVolumes(
   ctx: Ctx,
-  { records, state }: MakingDeps,
+  { records, state }: BackupDeps,
   running: RunningBackup,
   repository: Repository,
 ): Promise<ScheduledVolume[]> {
@@ -288,7 +288,7 @@ async function scheduledVolumes(
 /**
  * A prune blocks all backups, so the cluster runs at most one a day. Returns true if this host may run it.
  */
-async function acquireDailyPrune(ctx: Ctx, { state }: MakingDeps, repository: Repository): Promise<boolean> {
+async function acquireDailyPrune(ctx: Ctx, { state }: BackupDeps, repository: Repository): Promise<boolean> {
   const [key, now] = [backupKeys.prune(repository.id), new Date()];
   const entry = await state.get(ctx, key);
   const last = entry && new Date(pruneRecord.decode(key, entry.value).at);
@@ -297,7 +297,7 @@ async function acquireDailyPrune(ctx: Ctx, { state }: MakingDeps, repository: Re
   return (await state.transact(ctx, { if: [unchanged(key, entry)], then: [{ put: key, value }] })).ok;
 }
 
-async function undo(ctx: Ctx, deps: MakingDeps, running: RunningBackup): Promise<void> {
+async function undo(ctx: Ctx, deps: BackupDeps, running: RunningBackup): Promise<void> {
   const run = new BackupRun(deps, running, 'manual');
   await run.cleanUp(ctx);
   await run.giveUpOpenUpload(ctx);
@@ -309,12 +309,12 @@ async function undo(ctx: Ctx, deps: MakingDeps, running: RunningBackup): Promise
 
 async function noteProjectFailure(
   ctx: Ctx,
-  deps: MakingDeps,
+  deps: BackupDeps,
   { parameters: { project } }: RunningBackup,
   reason: string,
 ): Promise<void> {
   if (project === undefined) return;
-  const state = await deps.files.findState(project).catch(() => null);
+  const state = await deps.store.findState(project).catch(() => null);
   const failure = { at: new Date().toISOString(), reason: reason.slice(0, 1000) };
   if (state) await changeSummary(ctx, deps, { id: state.id, name: project }, (now) => ({ ...now, failure }));
 }

@@ -8,7 +8,7 @@ import type { BackupPlan } from '../backup-plan.js';
 import type { Backup } from '../format.js';
 import type { Repository } from '../restic/restic.js';
 import { summaryOf } from '../volume-fields.js';
-import type { MakingDeps } from './deps.js';
+import type { BackupDeps } from '../deps.js';
 import { backupNameOf } from './projects.js';
 import { repositoryOf, volumePlanOf } from './due.js';
 import { backupRetention, isOfScheduledFiles, type Scheduled } from './retention.js';
@@ -18,7 +18,7 @@ import { backupRetention, isOfScheduledFiles, type Scheduled } from './retention
  * @param all the complete backups in the repository, the oldest first
  */
 export function knownRetention(
-  deps: MakingDeps,
+  deps: BackupDeps,
   repository: Repository,
   all: readonly Backup[],
 ): Retention<Backup> {
@@ -32,7 +32,7 @@ export function knownRetention(
 }
 
 function* subjectsOf(
-  { projectReports, records, repositories, summaries }: MakingDeps,
+  { projectReports, records, repositories, summaries }: BackupDeps,
   repository: Repository,
 ): Generator<Scheduled> {
   const applies = (plan: BackupPlan) =>

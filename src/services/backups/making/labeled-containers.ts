@@ -9,7 +9,7 @@ import { few } from '../../../lib/text.js';
 import type { RequestRoute } from '../../../cluster/link/link.js';
 import type { VolumeRecord } from '../../../cluster/state/records.js';
 import type { OperationContainers } from '../../../operations/suspension/operation-containers.js';
-import type { MakingDeps } from './deps.js';
+import type { BackupDeps } from '../deps.js';
 import { type LabeledCommand, type Phase, type BackupLabels, backupLabelsOf } from './labels.js';
 
 export const usingHostShape = z.object({ node: z.string(), volumes: z.array(z.string()).min(1) });
@@ -50,7 +50,7 @@ export interface Labeled extends BackupLabels {
 }
 
 /** Lets the backups of all hosts reach the containers of this one. */
-export function serveLabeledContainers(life: Ctx, deps: MakingDeps): void {
+export function serveLabeledContainers(life: Ctx, deps: BackupDeps): void {
   deps.link.serveRequest(life, beforeRoute, async (ctx, { input }) => {
     const users = await findLabeled(ctx, deps, input);
     for (const user of users) await runCommand(ctx, deps, user, 'pre');
@@ -71,7 +71,7 @@ export function serveLabeledContainers(life: Ctx, deps: MakingDeps): void {
 /** Returns the problems, which must not prevent the upload. */
 export async function runPostCommands(
   ctx: Ctx,
-  deps: MakingDeps,
+  deps: BackupDeps,
   users: readonly Labeled[],
 ): Promise<string[]> {
   const problems: string[] = [];
@@ -83,7 +83,7 @@ export async function runPostCommands(
 }
 
 /** Returns the hosts that have these volumes attached. */
-export function usingHostsOf({ records }: MakingDeps, volumes: readonly VolumeRecord[]): UsingHost[] {
+export function usingHostsOf({ records }: BackupDeps, volumes: readonly VolumeRecord[]): UsingHost[] {
   return [...Map.groupBy(volumes, (volume) => records.usedBy(volume))].flatMap(([node, used]) =>
     node === undefined ? [] : { node, volumes: used.map(({ name }) => name) },
   );
@@ -95,7 +95,7 @@ export function usingHostsOf({ records }: MakingDeps, volumes: readonly VolumeRe
  */
 export async function prepareContainers(
   ctx: Ctx,
-  deps: MakingDeps,
+  deps: BackupDeps,
   containers: OperationContainers,
   hosts: readonly UsingHost[],
 ): Promise<Omit<Prepared, 'stop'>> {
@@ -116,7 +116,7 @@ export async function prepareContainers(
  */
 export async function resumeContainers(
   ctx: Ctx,
-  deps: MakingDeps,
+  deps: BackupDeps,
   containers: OperationContainers,
   hosts: readonly UsingHost[],
 ): Promise<string[]> {
@@ -129,13 +129,13 @@ export async function resumeContainers(
   return problems;
 }
 
-async function findLabeled(ctx: Ctx, deps: MakingDeps, volumes: readonly string[]): Promise<Labeled[]> {
+async function findLabeled(ctx: Ctx, deps: BackupDeps, volumes: readonly string[]): Promise<Labeled[]> {
   return findLabeledAmong(ctx, deps, await deps.engine.runningUsers(ctx, volumes));
 }
 
 export async function findLabeledAmong(
   ctx: Ctx,
-  { engine }: MakingDeps,
+  { engine }: BackupDeps,
   containers: readonly Pick<Labeled, 'id' | 'name'>[],
 ): Promise<Labeled[]> {
   const labeled: Labeled[] = [];
@@ -149,7 +149,7 @@ export async function findLabeledAmong(
 }
 
 /** @throws `conflict` if the command fails */
-export async function runCommand(ctx: Ctx, deps: MakingDeps, user: Labeled, phase: Phase): Promise<void> {
+export async function runCommand(ctx: Ctx, deps: BackupDeps, user: Labeled, phase: Phase): Promise<void> {
   const command = user[phase];
   if (command === null) return;
   const limited = withDeadline(ctx, COMMAND_MS);

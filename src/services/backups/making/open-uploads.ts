@@ -28,7 +28,7 @@ const noteShape = z.object({ upload: z.string().min(1) });
 export class OpenUpload {
   readonly #file: string;
 
-  constructor(paths: Pick<HostPaths, 'state' | 'view'>, operation: string) {
+  constructor(paths: HostPaths, operation: string) {
     this.#file = childOf(paths.view(path.join(paths.state, UPLOADS_DIRECTORY)), `${operation}.json`);
   }
 

@@ -14,7 +14,7 @@ import { describePlace, gapOf, isBackedUpInPlace } from '../../projects/places/p
 import type { Place } from '../../projects/model/place.js';
 import type { Project } from '../../projects/model/project.js';
 import type { ProjectDescription, SavedPlace } from '../format.js';
-import type { MakingDeps } from './deps.js';
+import type { BackupDeps } from '../deps.js';
 
 /** A project on one host. */
 export interface FoundProject {
@@ -38,8 +38,8 @@ export interface ReadProject {
 }
 
 /** Describes a project, also one that this host does not have. */
-export async function findProject(ctx: Ctx, deps: MakingDeps, name: string): Promise<FoundProject> {
-  const { files, node, projectReports } = deps;
+export async function findProject(ctx: Ctx, deps: BackupDeps, name: string): Promise<FoundProject> {
+  const { store, node, projectReports } = deps;
   const objects = await observeProject(ctx, deps, name);
   const record = projectReports.owners().find((one) => one.name === name && one.node === node);
   // After `down`, only the record says which external volumes are its own.
@@ -48,7 +48,7 @@ export async function findProject(ctx: Ctx, deps: MakingDeps, name: string): Pro
   return {
     name,
     hasContainers: objects.containers.length > 0,
-    isDefined: (await files.findDefinition(name)) !== null,
+    isDefined: (await store.findDefinition(name)) !== null,
     volumes: [...new Set([...ownVolumeNames(objects), ...recorded])].filter((one) => !leftOut.includes(one)),
   };
 }
@@ -59,7 +59,7 @@ export async function findProject(ctx: Ctx, deps: MakingDeps, name: string): Pro
  */
 export async function projectOfVolume(
   ctx: Ctx,
-  deps: MakingDeps,
+  deps: BackupDeps,
   volume: string,
 ): Promise<FoundProject | null> {
   const { engine, node, projectReports } = deps;
@@ -77,11 +77,15 @@ export async function projectOfVolume(
 }
 
 /** Reads the definition of a project, with its files as they are now, and finds its places. */
-export async function readProject(ctx: Ctx, deps: MakingDeps, name: string): Promise<ReadProject> {
-  const { node, records, sharesEngine, tracker } = deps;
+export async function readProject(ctx: Ctx, deps: BackupDeps, name: string): Promise<ReadProject> {
+  const { node, records, config, tracker } = deps;
   const host = records.nodeName(node);
   // With CLUSTER_API=on, root on any host is root here.
-  const found = await tracker.inspect(ctx, name, { isNamed: sharesEngine, scans: true, readsFiles: true });
+  const found = await tracker.inspect(ctx, name, {
+    isNamed: config.clusterApi,
+    scans: true,
+    readsFiles: true,
+  });
   if (found === null) return withoutFiles(name, host, ownVolumeNames(await observeProject(ctx, deps, name)));
   rejectChangedPaths(found);
   const { definition, places, scans, state } = found;
@@ -149,7 +153,7 @@ function withoutFiles(name: string, host: string, volumes: string[]): ReadProjec
 /** Returns the containers with the files that Compose has copied. Those that `down` has removed have none. */
 export function withSecrets(
   ctx: Ctx,
-  deps: Pick<MakingDeps, 'engine'>,
+  deps: BackupDeps,
   { containers, deployment }: Definition,
 ): Promise<Definition['containers']> {
   return Promise.all(containers.map((container) => withCopiedFiles(ctx, deps, container, deployment)));

@@ -27,7 +27,7 @@ import { isRestoring } from '../../../volumes/records/volume.js';
 import type { Backup, BackupIdentity } from '../format.js';
 import type { Repository } from '../restic/restic.js';
 import type { VolumeBackup } from '../watch/backup-reports.js';
-import type { MakingDeps } from './deps.js';
+import type { BackupDeps } from '../deps.js';
 import { describePlace, isBackedUpInPlace } from '../../projects/places/place.js';
 import { changeSummary } from '../projects/summaries.js';
 import { directoriesOf, type DirectoryPlace, findHold, uploadDirectory } from './directories.js';
@@ -108,12 +108,12 @@ const CONSENTS = {
 
 /** The work of one operation on this host. It keeps no state of its own. */
 export class BackupRun {
-  readonly #deps: MakingDeps;
+  readonly #deps: BackupDeps;
   readonly #operation: RunningBackup;
   readonly #kind: BackupIdentity['kind'];
   readonly #openUpload: OpenUpload;
 
-  constructor(deps: MakingDeps, operation: RunningBackup, kind: BackupIdentity['kind']) {
+  constructor(deps: BackupDeps, operation: RunningBackup, kind: BackupIdentity['kind']) {
     this.#deps = deps;
     this.#operation = operation;
     this.#kind = kind;

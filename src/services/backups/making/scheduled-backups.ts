@@ -13,7 +13,7 @@ import { isUnavailable } from '../../../volumes/records/liveness.js';
 import type { VolumeKey } from '../../../volumes/records/volume-records.js';
 import { controllerOf } from '../../../volumes/records/volume.js';
 import type { Repository } from '../restic/restic.js';
-import type { MakingDeps } from './deps.js';
+import type { BackupDeps } from '../deps.js';
 import { findProject, projectOfVolume } from './projects.js';
 import type { BackupParameters } from './run.js';
 import { backupFields } from '../volume-fields.js';
@@ -43,12 +43,12 @@ export const beginRoute: RequestRoute<DueBackup, string> = {
 };
 
 export class ScheduledBackups {
-  readonly #deps: MakingDeps;
+  readonly #deps: BackupDeps;
   readonly #kind: OperationKind<BackupParameters>;
   /** The hosts that store the volumes of one project ask at the same time. */
   readonly #locks = new KeyedMutex();
 
-  constructor(deps: MakingDeps, kind: OperationKind<BackupParameters>) {
+  constructor(deps: BackupDeps, kind: OperationKind<BackupParameters>) {
     this.#deps = deps;
     this.#kind = kind;
   }
@@ -126,6 +126,6 @@ export class ScheduledBackups {
 }
 
 /** True also for a host whose plugin is restarting, because it resumes its operations. */
-export function canRunBackups({ liveness, node: self, records }: MakingDeps, node: string): boolean {
+export function canRunBackups({ liveness, node: self, records }: BackupDeps, node: string): boolean {
   return node === self || (records.isOfCluster(node) && !isUnavailable(liveness, node));
 }

@@ -16,7 +16,7 @@ import type { ScheduledAttempt, DueRun, Outcome, Schedule } from '../../../opera
 import { keyOf } from '../../../volumes/lookup.js';
 import type { OperationRecord, VolumeRecord } from '../../../cluster/state/records.js';
 import { isControlledBy } from '../../../volumes/records/volume.js';
-import type { MakingDeps } from './deps.js';
+import type { BackupDeps } from '../deps.js';
 import { mayBeDue, repositoryOf, volumePlanOf } from './due.js';
 import { beginRoute, canRunBackups } from './scheduled-backups.js';
 
@@ -25,9 +25,9 @@ export class BackupSchedules implements Schedule {
   readonly what = 'make a scheduled backup';
   /** A long upload must not delay all other volumes. */
   readonly slotMs = 30 * 60_000;
-  readonly #deps: MakingDeps;
+  readonly #deps: BackupDeps;
 
-  constructor(deps: MakingDeps) {
+  constructor(deps: BackupDeps) {
     this.#deps = deps;
   }
 

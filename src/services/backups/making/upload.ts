@@ -26,7 +26,7 @@ import {
   type VolumeDescription,
   volumeDescriptionShape,
 } from '../format.js';
-import type { MakingDeps } from './deps.js';
+import type { BackupDeps } from '../deps.js';
 import { knownDefault } from '../records.js';
 
 /** The labels and options that Docker stores for a volume. */
@@ -61,7 +61,7 @@ const labelsRoute: RequestRoute<string, DockerFacts> = {
 };
 
 /** Lets the backups of all hosts upload the copies on this one. */
-export function serveUploads(life: Ctx, deps: MakingDeps): void {
+export function serveUploads(life: Ctx, deps: BackupDeps): void {
   const { engine, link, records } = deps;
   link.serveRequest(life, uploadRoute, (ctx, { input }, reportProgress) =>
     uploadHere(ctx, deps, input, reportProgress),
@@ -81,7 +81,7 @@ export function serveUploads(life: Ctx, deps: MakingDeps): void {
  */
 export async function findDockerFacts(
   ctx: Ctx,
-  { link, liveness, records }: MakingDeps,
+  { link, liveness, records }: BackupDeps,
   volume: VolumeRecord,
 ): Promise<DockerFacts> {
   const unlabeled: DockerFacts[] = [];
@@ -98,7 +98,7 @@ export async function findDockerFacts(
 /** Asks the host that has the copy to upload it. */
 export function uploadCopy(
   ctx: Ctx,
-  { link }: MakingDeps,
+  { link }: BackupDeps,
   { key, node, ...upload }: PlacedCopy & Upload,
   progress: Progress,
 ): Promise<Backup> {
@@ -107,7 +107,7 @@ export function uploadCopy(
 
 async function uploadHere(
   caller: Ctx,
-  deps: MakingDeps,
+  deps: BackupDeps,
   upload: Upload & AttemptKey,
   onProgress: Progress,
 ): Promise<Backup> {

@@ -11,7 +11,7 @@ import { hasFiles } from '../format.js';
 import { hasProblem, type Repository, RepositoryError } from '../restic/restic.js';
 import { readProjectBackup } from '../restore/descriptions.js';
 import type { ProjectBackup } from '../restore/restore-requests.js';
-import type { MakingDeps } from './deps.js';
+import type { BackupDeps } from '../deps.js';
 import type { ReadProject } from './projects.js';
 
 type Files = Pick<ProjectBackup, 'source' | 'files' | 'places'>;
@@ -25,7 +25,7 @@ type Files = Pick<ProjectBackup, 'source' | 'files' | 'places'>;
  */
 export async function rejectVanishedFiles(
   ctx: Ctx,
-  deps: MakingDeps,
+  deps: BackupDeps,
   repository: Repository,
   project: ReadProject,
 ): Promise<string[]> {
@@ -68,7 +68,7 @@ export async function rejectVanishedFiles(
 /** A project of another host or cluster can have the same name, but not the same volumes. */
 async function readLastFiles(
   ctx: Ctx,
-  { records, restic }: MakingDeps,
+  { records, restic }: BackupDeps,
   repository: Repository,
   { description }: ReadProject,
 ): Promise<Files | null> {

@@ -9,15 +9,16 @@
  */
 import path from 'node:path';
 import type { Ctx } from '../../../context.js';
-import type { Job, JobFile, Jobs } from '../../../dataplane/jobs/jobs.js';
+import type { Job, JobFile } from '../../../dataplane/jobs/jobs.js';
 import type { SavedFile } from '../../../dataplane/user-files/shapes.js';
 import { AppError } from '../../../errors.js';
 import { isWithin } from '../../../lib/paths.js';
 import { plain } from '../../../lib/text.js';
 import type { RunningOperation } from '../../../operations/operation.js';
 import type { HoldEntry } from '../../../operations/populating/populator.js';
+import type { BackupDeps } from '../deps.js';
 import type { Backup } from '../format.js';
-import type { Repository, Restic } from '../restic/restic.js';
+import type { Repository } from '../restic/restic.js';
 
 /** A file or a directory in the temporary volume. */
 export interface Copy {
@@ -59,11 +60,6 @@ export function definedCopiesOf(sources: readonly string[], saved: readonly Save
     .filter(({ files }) => files.length > 0);
 }
 
-export interface CopyDeps {
-  readonly jobs: Jobs;
-  readonly restic: Pick<Restic, 'restore'>;
-}
-
 /** Asks for the copies of one rehearsal. */
 export interface CopyRequest extends Copies {
   readonly operation: Pick<RunningOperation<unknown>, 'id' | 'reportProgress'>;
@@ -90,7 +86,7 @@ const TAKE_FILES = `
   done`;
 
 /** @throws `conflict` if the backup of a single file has something else; RepositoryError */
-export async function writeCopies(ctx: Ctx, deps: CopyDeps, request: CopyRequest): Promise<void> {
+export async function writeCopies(ctx: Ctx, deps: BackupDeps, request: CopyRequest): Promise<void> {
   const { defined, hold, operation, repository, restored, top } = request;
   const run = (script: string, names: readonly string[], files: Job['files'] = []) =>
     runScript(ctx, deps, {
@@ -130,7 +126,7 @@ function jobFilesOf({ files, name, sources: [source = ''] }: DefinedCopy): JobFi
   });
 }
 
-async function runScript(ctx: Ctx, { jobs }: CopyDeps, job: Job): Promise<void> {
+async function runScript(ctx: Ctx, { jobs }: BackupDeps, job: Job): Promise<void> {
   const { code, errors } = await jobs.run(ctx, job);
   if (code !== 0)
     throw new AppError('conflict', `cannot write the files of the project: ${plain(errors[0] ?? '')}`);

@@ -15,7 +15,7 @@ import { knownSummary, type ProjectBackupSummary, type ProjectSummaries } from '
 
 export interface ExtensionDeps {
   readonly records: PlanRecords;
-  readonly summaries: Pick<ProjectSummaries, 'change' | 'known'>;
+  readonly summaries: ProjectSummaries;
   /** Rejects if root on this host has not allowed a repository. An empty name means the default one. */
   readonly rejectUnlessAllowed: (repository: string) => Promise<void>;
 }

@@ -1,23 +1,17 @@
 /** The network of a rehearsal. Its containers reach each other, but neither the host nor anything beyond. */
 import { writeFile } from 'node:fs/promises';
 import type { Ctx } from '../../../context.js';
-import type { DockerClient } from '../../../docker/client.js';
 import { AppError } from '../../../errors.js';
 import { unlessMissing } from '../../../lib/files.js';
+import type { BackupDeps } from '../deps.js';
 import { networkNameOf, REHEARSAL_LABEL } from './confinement.js';
-
-export interface NetworkDeps {
-  readonly engine: DockerClient;
-  /** Sets a parameter of the host's kernel, by its path below /proc/sys. */
-  readonly setSysctl: (name: string, value: string) => Promise<void>;
-}
 
 const OPTION = 'com.docker.network.bridge';
 /** Older engines reject the gateway mode `isolated`, or do not know gateway modes. */
 const FIRST_WITH_ISOLATED = 28;
 
 /** Returns `setSysctl` for a plugin that sees the host's /proc through `view`. */
-export function sysctlWriter(view: (hostPath: string) => string): NetworkDeps['setSysctl'] {
+export function sysctlWriter(view: (hostPath: string) => string): BackupDeps['setSysctl'] {
   return (name, value) => writeFile(view(`/proc/sys/${name}`), value);
 }
 
@@ -25,7 +19,7 @@ export function sysctlWriter(view: (hostPath: string) => string): NetworkDeps['s
  * Creates the network of an operation.
  * @throws `conflict` if the host cannot be closed to it
  */
-export async function createNetwork(ctx: Ctx, deps: NetworkDeps, operation: string): Promise<void> {
+export async function createNetwork(ctx: Ctx, deps: BackupDeps, operation: string): Promise<void> {
   const { engine } = deps;
   const name = networkNameOf(operation);
   const hasIsolatedMode = Number.parseInt((await engine.info(ctx)).version, 10) >= FIRST_WITH_ISOLATED;
@@ -51,7 +45,7 @@ export async function createNetwork(ctx: Ctx, deps: NetworkDeps, operation: stri
  * A bridge without an address still passes packets to the host: Linux accepts those for any of its addresses
  * on each interface, and gives each one a link-local IPv6 address. Sending them needs no capability.
  */
-async function closeBridge({ setSysctl }: NetworkDeps, bridge: string): Promise<void> {
+async function closeBridge({ setSysctl }: BackupDeps, bridge: string): Promise<void> {
   try {
     // The host has no route into this network, so the filter drops each packet from it.
     await setSysctl(`net/ipv4/conf/${bridge}/rp_filter`, '1');

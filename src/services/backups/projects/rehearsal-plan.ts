@@ -7,36 +7,25 @@
  */
 import { createHash } from 'node:crypto';
 import type { Ctx } from '../../../context.js';
-import type { DockerClient } from '../../../docker/client.js';
 import { mountsOf } from '../../../docker/container-spec.js';
 import { inDependencyOrder, type SavedContainer } from '../../../docker/saved-container.js';
 import type { ContainerSpec } from '../../../docker/shapes.js';
 import { AppError } from '../../../errors.js';
 import { plain } from '../../../lib/text.js';
-import type { KnownVolumes } from '../../../volumes/records/known-volumes.js';
 import { rejectChangedPaths } from '../../projects/agreed-paths.js';
-import type { ProjectStore } from '../../projects/store.js';
 import { isBackedUpInPlace } from '../../projects/places/place.js';
 import type { Place } from '../../projects/model/place.js';
-import type { ProjectTracker } from '../../projects/tracker.js';
 import type { Project } from '../../projects/model/project.js';
 import { lineageOf } from '../backup-plan.js';
+import type { BackupDeps } from '../deps.js';
 import type { ProjectDescription, SavedPlace } from '../format.js';
 import { backupNameOf, withSecrets } from '../making/projects.js';
-import type { Repository, Restic } from '../restic/restic.js';
+import type { Repository } from '../restic/restic.js';
 import { chooseBackups, type ChosenBackups, withoutForeignProjects } from '../restore/choice.js';
 import { readProjectDescription } from '../restore/descriptions.js';
 import { confinedSpec, networkOwnerOf } from './confinement.js';
 import { type Copies, definedCopiesOf, type RestoredCopy } from './copies.js';
 import { hasOwnProfile, blockerOf } from './restrictions.js';
-
-export interface PlanDeps {
-  readonly engine: DockerClient;
-  readonly files: Pick<ProjectStore, 'findState'>;
-  readonly records: Pick<KnownVolumes, 'readableVolume'>;
-  readonly restic: Pick<Restic, 'list' | 'readFile'>;
-  readonly tracker: Pick<ProjectTracker, 'inspect'>;
-}
 
 /** All that a rehearsal writes and runs. It contains secrets. */
 export interface RehearsalPlan extends Copies {
@@ -58,7 +47,7 @@ export interface PlanRequest {
 /** Returns null unless this host has a definition of the project with containers. */
 export async function findOwnProject(
   ctx: Ctx,
-  { tracker }: PlanDeps,
+  { tracker }: BackupDeps,
   project: string,
 ): Promise<Project | null> {
   const inspected = await tracker.inspect(ctx, project);
@@ -66,7 +55,11 @@ export async function findOwnProject(
 }
 
 /** @throws `not_found` if the repository lacks a backup that the project needs; RepositoryError */
-export async function planRehearsal(ctx: Ctx, deps: PlanDeps, request: PlanRequest): Promise<RehearsalPlan> {
+export async function planRehearsal(
+  ctx: Ctx,
+  deps: BackupDeps,
+  request: PlanRequest,
+): Promise<RehearsalPlan> {
   const { own, project, repository } = request;
   if (own) rejectChangedPaths(own);
   const chosen = await chooseLastBackups(ctx, deps, request);
@@ -94,10 +87,10 @@ export async function planRehearsal(ctx: Ctx, deps: PlanDeps, request: PlanReque
 /** Chooses as `backup restore --project` does. */
 async function chooseLastBackups(
   ctx: Ctx,
-  { files, records, restic }: PlanDeps,
+  { store, records, restic }: BackupDeps,
   { project, repository }: PlanRequest,
 ): Promise<ChosenBackups> {
-  const state = await files.findState(project);
+  const state = await store.findState(project);
   const presentOf = (name: string) => {
     const volume = records.readableVolume(name);
     return volume === null ? undefined : { lineage: lineageOf(volume), source: volume.id };
@@ -125,7 +118,7 @@ function asInBackup(project: string, place: Place, saved: readonly SavedPlace[])
 /** A service that ran at the backup counts as running: the next backup may have stopped it just now. */
 async function ownContainersOf(
   ctx: Ctx,
-  deps: PlanDeps,
+  deps: BackupDeps,
   { definition }: Project,
   { objects }: ProjectDescription,
 ): Promise<SavedContainer[]> {
@@ -161,7 +154,7 @@ function restoredCopiesOf(
 
 async function chooseContainers(
   ctx: Ctx,
-  { engine }: PlanDeps,
+  { engine }: BackupDeps,
   unordered: readonly SavedContainer[],
   { isOwn }: { readonly isOwn: boolean },
 ): Promise<Pick<RehearsalPlan, 'containers' | 'blockers'>> {
@@ -211,7 +204,7 @@ export interface RehearsalPreview {
 
 export async function previewOf(
   ctx: Ctx,
-  { engine }: PlanDeps,
+  { engine }: BackupDeps,
   plan: RehearsalPlan,
 ): Promise<RehearsalPreview> {
   const copies = [...plan.restored, ...plan.defined];

@@ -1,29 +1,22 @@
 /** Begins the rehearsals of the protected projects of this host that have the option `backup-verify`. */
 import type { Ctx } from '../../../context.js';
 import { periodNumber } from '../../../lib/time-schedule.js';
-import type { Operations } from '../../../operations/operations.js';
 import type { DueRun, Outcome, Schedule } from '../../../operations/schedules.js';
-import type { ProjectTracker } from '../../projects/tracker.js';
-import { type PlanRecords, projectPlanOf } from './plan.js';
+import type { BackupDeps } from '../deps.js';
+import { projectPlanOf } from './plan.js';
 import type { Rehearsals } from './rehearsal.js';
-import { knownSummary, type ProjectSummaries } from './summaries.js';
-
-export interface RehearsalScheduleDeps {
-  readonly records: PlanRecords;
-  readonly operations: Operations;
-  readonly tracker: Pick<ProjectTracker, 'protectedProjects'>;
-  readonly summaries: ProjectSummaries;
-  readonly rehearsals: Pick<Rehearsals, 'begin'>;
-}
+import { knownSummary } from './summaries.js';
 
 export class RehearsalSchedules implements Schedule {
   readonly what = 'rehearse the restore of a project';
   /** A rehearsal downloads the whole backup. */
   readonly maxPauseMs = 86_400_000;
-  readonly #deps: RehearsalScheduleDeps;
+  readonly #deps: BackupDeps;
+  readonly #rehearsals: Rehearsals;
 
-  constructor(deps: RehearsalScheduleDeps) {
+  constructor(deps: BackupDeps, rehearsals: Rehearsals) {
     this.#deps = deps;
+    this.#rehearsals = rehearsals;
   }
 
   subjects(): string[] {
@@ -49,8 +42,8 @@ export class RehearsalSchedules implements Schedule {
   }
 
   async #run(ctx: Ctx, project: string): Promise<Outcome> {
-    const { operations, rehearsals } = this.#deps;
-    const { id } = await rehearsals.begin(ctx, { project });
+    const { operations } = this.#deps;
+    const { id } = await this.#rehearsals.begin(ctx, { project });
     // One that a user has canceled must not begin again soon.
     return (await operations.awaitEnd(ctx, id)).state === 'failed' ? 'failed' : 'done';
   }

@@ -14,7 +14,6 @@ import { z } from 'zod';
 import type { OperationRecord } from '../../../cluster/state/records.js';
 import { poolPattern } from '../../../config/values.js';
 import { type Ctx, withDeadline } from '../../../context.js';
-import type { Jobs } from '../../../dataplane/jobs/jobs.js';
 import { startContainers } from '../../../docker/lifecycle.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';
 import { AppError } from '../../../errors.js';
@@ -24,45 +23,22 @@ import { sleep } from '../../../lib/sleep.js';
 import { few, plain } from '../../../lib/text.js';
 import type { OperationKind, RunningOperation } from '../../../operations/operation.js';
 import { mayAbandonLater, type Population } from '../../../operations/populating/populator.js';
-import type { Core } from '../../core.js';
 import { isProjectName, parseProjectName } from '../../projects/model/name.js';
-import type { AllowedRepositories } from '../restic/allowed-repositories.js';
 import type { Repository } from '../restic/restic.js';
-import type { Reports } from '../watch/reports.js';
 import { withinHalfOfPool } from '../watch/verification-space.js';
-import type { VerificationDeps } from '../watch/verification.js';
+import type { BackupDeps } from '../deps.js';
 import { type Confinement, confinedSpec, forStart, REHEARSAL_LABEL } from './confinement.js';
 import { writeCopies } from './copies.js';
-import { createNetwork, type NetworkDeps } from './rehearsal-network.js';
+import { createNetwork } from './rehearsal-network.js';
 import {
   digestOf,
   findOwnProject,
-  type PlanDeps,
   planRehearsal,
   previewOf,
   type RehearsalPlan,
   type RehearsalPreview,
 } from './rehearsal-plan.js';
-import {
-  changeSummary,
-  knownSummary,
-  type ProjectBackupSummary,
-  type ProjectSummaries,
-} from './summaries.js';
-
-export interface RehearsalDeps
-  extends
-    Omit<VerificationDeps, 'reports'>,
-    Pick<Core, 'defaults'>,
-    Pick<PlanDeps, 'files' | 'tracker'>,
-    NetworkDeps {
-  readonly jobs: Jobs;
-  readonly allowed: Pick<AllowedRepositories, 'rejectForHostFiles'>;
-  readonly summaries: ProjectSummaries;
-  readonly reports: Pick<Reports, 'rehearsed'>;
-  /** How long a container without a health check must keep running. */
-  readonly settleMs: number;
-}
+import { changeSummary, knownSummary, type ProjectBackupSummary } from './summaries.js';
 
 export interface RehearsalRequest {
   readonly project: string;
@@ -107,7 +83,7 @@ const SPARE_BYTES = 2 * 2 ** 30;
 const RETRY = { on: mayAbandonLater };
 
 export class Rehearsals {
-  readonly #deps: RehearsalDeps;
+  readonly #deps: BackupDeps;
 
   readonly kind: OperationKind<Parameters, Checkpoint> = {
     name: REHEARSAL,
@@ -125,7 +101,7 @@ export class Rehearsals {
     undoRetry: RETRY,
   };
 
-  constructor(deps: RehearsalDeps) {
+  constructor(deps: BackupDeps) {
     this.#deps = deps;
   }
 
@@ -172,8 +148,8 @@ export class Rehearsals {
 
   /** Any host can write the summary with the name, and change the URL at any time. So each use checks it. */
   async #repositoryOf(ctx: Ctx, { project, repository: name }: RehearsalRequest): Promise<Repository> {
-    const { allowed, files, node, records, repositories, summaries } = this.#deps;
-    const state = await files.findState(project);
+    const { allowed, store, node, records, repositories, summaries } = this.#deps;
+    const state = await store.findState(project);
     const last = state && knownSummary(summaries, { id: state.id, name: project, node }).last;
     const repository = await repositories.get(ctx, name ?? last?.repository);
     await allowed.rejectForHostFiles(records.nodeName(node), repository);
@@ -377,7 +353,7 @@ export class Rehearsals {
     { parameters: { project } }: Running,
     changes: Partial<ProjectBackupSummary>,
   ): Promise<void> {
-    const state = await this.#deps.files.findState(project);
+    const state = await this.#deps.store.findState(project);
     if (state)
       await changeSummary(ctx, this.#deps, { id: state.id, name: project }, (now) => ({
         ...now,

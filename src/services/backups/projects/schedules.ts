@@ -9,7 +9,7 @@ import { duePeriods, periods } from '../../../lib/time-schedule.js';
 import type { DueRun, Outcome, Schedule } from '../../../operations/schedules.js';
 import type { ProjectRecord } from '../../projects/hosts/records.js';
 import { withChangedPlan } from '../backup-health.js';
-import type { MakingDeps } from '../making/deps.js';
+import type { BackupDeps } from '../deps.js';
 import { repositoryOf } from '../making/due.js';
 import type { ScheduledBackups } from '../making/scheduled-backups.js';
 import { knownRepositoryNames } from '../records.js';
@@ -20,10 +20,10 @@ import { changeSummary, knownSummary } from './summaries.js';
 export class ProjectBackupSchedules implements Schedule {
   readonly what = 'make the scheduled backup of a project';
   readonly slotMs = 30 * 60_000;
-  readonly #deps: MakingDeps;
+  readonly #deps: BackupDeps;
   readonly #backups: ScheduledBackups;
 
-  constructor(deps: MakingDeps, backups: ScheduledBackups) {
+  constructor(deps: BackupDeps, backups: ScheduledBackups) {
     this.#deps = deps;
     this.#backups = backups;
   }

@@ -50,7 +50,7 @@ export interface ProjectKey {
 
 /** Returns what is known from memory. After a move, that is the summary of the former host at first. */
 export function knownSummary(
-  summaries: Pick<ProjectSummaries, 'known'>,
+  summaries: ProjectSummaries,
   { id, name, node }: ProjectKey & { readonly node: string },
 ): ProjectBackupSummary {
   const own = summaries.known().filter((one) => one.id === id);

@@ -2,21 +2,16 @@
  * Records which repositories refuse to remove old backups. That is by design, so it is no problem until
  * nobody else removes them either, and the repository nears `MAX_BACKUPS`.
  */
-import type { State } from '../../../cluster/state/state.js';
 import type { Ctx } from '../../../context.js';
+import type { BackupDeps } from '../deps.js';
 import { appendOnlyRecord, backupKeys, type CachedRecords } from '../records.js';
-import { hasProblem, type Repository, type Restic } from '../restic/restic.js';
+import { hasProblem, type Repository } from '../restic/restic.js';
 import { repositoryRecord } from './repository-record.js';
 
 export interface AppendOnlyRepository {
   readonly name: string;
   /** How many backups it had when it last refused a removal. */
   readonly backups: number;
-}
-
-export interface ForgetDeps {
-  readonly restic: Pick<Restic, 'forget'>;
-  readonly state: Pick<State, 'get' | 'transact'>;
 }
 
 /**
@@ -26,7 +21,7 @@ export interface ForgetDeps {
  */
 export async function forgetExpired(
   ctx: Ctx,
-  { restic, state }: ForgetDeps,
+  { restic, state }: BackupDeps,
   repository: Repository,
   { backups, ids }: { readonly backups: number; readonly ids: readonly string[] },
 ): Promise<void> {

@@ -6,20 +6,13 @@ import { Readable } from 'node:stream';
 import { json } from 'node:stream/consumers';
 import { z } from 'zod';
 import type { Ctx } from '../../../context.js';
-import type { Link, Route } from '../../../cluster/link/link.js';
+import type { Route } from '../../../cluster/link/link.js';
+import type { BackupDeps } from '../deps.js';
 import { type Backup, backupShape } from '../format.js';
-import { hasProblem, type Repository, type Restic } from '../restic/restic.js';
-import type { Repositories } from './repositories.js';
+import { hasProblem, type Repository } from '../restic/restic.js';
 
 /** A stream, because the answer can be larger than that of a request. */
 const listRoute: Route<string> = { name: 'backup-list', action: 'list the backups on', input: z.string() };
-
-export interface CatalogDeps {
-  readonly node: string;
-  readonly link: Pick<Link, 'stream' | 'serveStream'>;
-  readonly restic: Pick<Restic, 'listAll'>;
-  readonly repositories: Repositories;
-}
 
 /** Like `Restic.listAll`, but a host that does not find the repository asks the one that has added it. */
 export interface Catalog {
@@ -27,7 +20,7 @@ export interface Catalog {
 }
 
 /** The catalog serves other hosts until `process` aborts. */
-export function createCatalog(process: Ctx, { link, node, repositories, restic }: CatalogDeps): Catalog {
+export function createCatalog(process: Ctx, { link, node, repositories, restic }: BackupDeps): Catalog {
   link.serveStream(process, listRoute, async (ctx, { input }) => {
     const backups = await restic.listAll(ctx, await repositories.get(ctx, input));
     return Readable.from([Buffer.from(JSON.stringify(backups))]);

@@ -7,9 +7,9 @@ import type { BackupReports } from '../watch/backup-reports.js';
 import type { Repositories } from './repositories.js';
 
 export interface IntegrityDeps {
-  readonly restic: Pick<Restic, 'check' | 'forget' | 'listAll' | 'repair'>;
-  readonly repositories: Pick<Repositories, 'get'>;
-  readonly reports: Pick<BackupReports, 'repositoryChecked'>;
+  readonly restic: Restic;
+  readonly repositories: Repositories;
+  readonly reports: BackupReports;
 }
 
 /** A backup that lacks data. */
@@ -39,7 +39,7 @@ const SLOW_CHECK_FACTOR = 10;
  */
 export async function throwUnlessIntact(
   ctx: Ctx,
-  restic: Pick<Restic, 'check'>,
+  restic: Restic,
   repository: Repository,
   failure: unknown,
   request: Omit<CheckRequest, 'locks'>,

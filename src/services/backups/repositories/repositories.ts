@@ -20,10 +20,7 @@ export interface Repositories {
   get(ctx: Ctx, name?: string): Promise<Repository>;
 }
 
-export function createRepositories(
-  state: Pick<State, 'range'>,
-  cache: Pick<RecordCache, 'list'>,
-): Repositories {
+export function createRepositories(state: State, cache: RecordCache): Repositories {
   const list = async (ctx: Ctx) => decodeInOrder((await state.range(ctx, backupKeys.repositories)).entries);
   return {
     known: () => decodeInOrder(cache.list(backupKeys.repositories)),

@@ -1,26 +1,22 @@
 /** Adds, changes and removes the records of repositories. It never deletes anything in a repository. */
 import { createHash } from 'node:crypto';
 import type { Ctx } from '../../../context.js';
-import type { OwnEvents } from '../../../docker/own-events.js';
 import { MissingSourceError } from '../../../dataplane/jobs/jobs.js';
 import { AppError } from '../../../errors.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import { few, quote } from '../../../lib/text.js';
-import type { RecordCache, RecordedChange } from '../../../cluster/state/record-cache.js';
+import type { RecordedChange } from '../../../cluster/state/record-cache.js';
 import { repositoryNamePattern, repositoryRecord } from './repository-record.js';
-import type { Comparison, State } from '../../../cluster/state/state.js';
+import type { Comparison } from '../../../cluster/state/state.js';
 import { unchanged } from '../../../cluster/state/transaction.js';
 import { backupPlanOf } from '../backup-plan.js';
-import type { VolumeRecords } from '../../../volumes/records/volume-records.js';
 import type { RepositoryAccess } from '../restic/access.js';
-import type { AllowedRepositories } from '../restic/allowed-repositories.js';
 import { type Location, parseLocation } from '../restic/location.js';
 import { hasProblem, type Repository } from '../restic/restic.js';
-import type { RepositorySetup } from '../restic/setup.js';
 import { checkAccess } from './checks.js';
-import type { Repositories } from './repositories.js';
-import { backupKeys, knownDefault, type CachedRecords } from '../records.js';
+import { backupKeys, knownDefault } from '../records.js';
 import type { VolumeRecord } from '../../../cluster/state/records.js';
+import type { BackupDeps } from '../deps.js';
 import { withSummary, summaryOf } from '../volume-fields.js';
 
 /** A repository without its secrets. */
@@ -49,25 +45,14 @@ export type RepositoryChanges = {
   readonly [Field in Exclude<keyof RepositoryAccess, 'name'>]?: RepositoryAccess[Field] | undefined;
 };
 
-export interface RepositoryServiceDeps {
-  readonly node: string;
-  readonly state: Pick<State, 'get' | 'transact'>;
-  readonly cache: Pick<RecordCache, 'record'>;
-  readonly records: CachedRecords & Pick<VolumeRecords, 'volumes' | 'change'>;
-  readonly repositories: Repositories;
-  readonly setup: RepositorySetup;
-  readonly allowed: Pick<AllowedRepositories, 'allow' | 'isAllowed'>;
-  readonly events: Pick<OwnEvents, 'note'>;
-}
-
 /** A change of these needs no check, so it also works while the repository is unreachable. */
 const LIMITS = ['uploadLimit', 'downloadLimit'];
 
 /** Answers the commands `backup repo ...`. */
 export class RepositoryService {
-  readonly #deps: RepositoryServiceDeps;
+  readonly #deps: BackupDeps;
 
-  constructor(deps: RepositoryServiceDeps) {
+  constructor(deps: BackupDeps) {
     this.#deps = deps;
   }
 
@@ -198,7 +183,7 @@ function rejectTakenName(all: readonly Repository[], name: string): void {
 }
 
 /** Without the repository, the backups of its volumes would fail, or silently go to the next repository. */
-function rejectIfUsed(records: RepositoryServiceDeps['records'], name: string, isDefault: boolean): void {
+function rejectIfUsed(records: BackupDeps['records'], name: string, isDefault: boolean): void {
   const defaults = knownDefault(records);
   const isUsedBy = (repository: string, hasSchedule: boolean) =>
     repository === '' ? isDefault && hasSchedule : repository === name;
@@ -233,11 +218,7 @@ function viewOf(repository: Repository, isDefault: boolean): RepositoryView {
  * Clears the volumes' summaries of backups in a removed repository. The cluster can no longer restore these,
  * and an empty repository may get the same name.
  */
-async function forgetBackupsIn(
-  ctx: Ctx,
-  records: RepositoryServiceDeps['records'],
-  name: string,
-): Promise<void> {
+async function forgetBackupsIn(ctx: Ctx, records: BackupDeps['records'], name: string): Promise<void> {
   const isAffected = (volume: VolumeRecord) => summaryOf(volume).last?.repository === name;
   const forgotten = { last: undefined, verifiedAt: undefined, damage: undefined, drops: undefined };
   for (const volume of records.volumes().filter(isAffected))

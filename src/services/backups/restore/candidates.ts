@@ -23,7 +23,7 @@ export interface Candidates {
  */
 export async function findCandidates(
   ctx: Ctx,
-  restic: Pick<Restic, 'listAll' | 'readFile'>,
+  restic: Restic,
   repository: Repository,
   selection: Selection,
 ): Promise<Candidates> {

@@ -27,11 +27,11 @@ import {
 import type { Repository, Restic } from '../restic/restic.js';
 import type { ProjectBackup } from './restore-requests.js';
 import { backupOptions } from '../volume-fields.js';
-import type { RestoreDeps } from './deps.js';
+import type { BackupDeps } from '../deps.js';
 
 /** A backup, and how to read it. */
 export interface OpenBackup {
-  readonly restic: Pick<Restic, 'readFile'>;
+  readonly restic: Restic;
   readonly repository: Repository;
   readonly backup: Backup;
 }
@@ -43,7 +43,7 @@ const MAX_PROJECT_BYTES = 16 * 2 ** 20;
 
 export async function openBackup(
   ctx: Ctx,
-  { repositories, restic }: RestoreDeps,
+  { repositories, restic }: BackupDeps,
   repository: string | undefined,
   backup: Backup,
 ): Promise<OpenBackup> {

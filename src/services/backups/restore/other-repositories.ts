@@ -7,7 +7,7 @@ import type { Backup } from '../format.js';
 import type { Repository } from '../restic/restic.js';
 import { newerBackups, backupSubjectOf, wantsAll } from './choice.js';
 import type { RestoreRequest } from './restore-requests.js';
-import type { RestoreDeps } from './deps.js';
+import type { BackupDeps } from '../deps.js';
 
 /** The result of searching the other repositories for newer backups. */
 export interface NewerBackups {
@@ -26,7 +26,7 @@ const OTHER_REPOSITORY_MS = 60_000;
  */
 export async function searchOtherRepositories(
   ctx: Ctx,
-  deps: RestoreDeps,
+  deps: BackupDeps,
   request: RestoreRequest,
   used: Repository,
   backups: readonly Backup[],

@@ -18,7 +18,7 @@ import {
 import type { PlannedRestore, RestorePlan, RestoreRequest } from './restore-requests.js';
 import { knownDefault } from '../records.js';
 import { summaryOf } from '../volume-fields.js';
-import type { RestoreDeps } from './deps.js';
+import type { BackupDeps } from '../deps.js';
 import { searchOtherRepositories } from './other-repositories.js';
 import { planVolume } from './volume-plan.js';
 
@@ -26,11 +26,7 @@ import { planVolume } from './volume-plan.js';
  * Chooses the backups, and finds most reasons for a failure. Changes nothing.
  * @throws `not_found`; `invalid_argument`; `conflict` and `in_use` with the remedy; RepositoryError
  */
-export async function planRestore(
-  ctx: Ctx,
-  deps: RestoreDeps,
-  request: RestoreRequest,
-): Promise<RestorePlan> {
+export async function planRestore(ctx: Ctx, deps: BackupDeps, request: RestoreRequest): Promise<RestorePlan> {
   await rejectUnknownHostOrPool(ctx, deps, request);
   const repository = await deps.repositories.get(ctx, request.repository ?? repositoryOf(deps, request));
   const chosen = await chooseCurrentBackups(ctx, deps, request, repository);
@@ -55,14 +51,14 @@ export async function planRestore(
 /** Leaves out what has a newer backup in another repository, unless the user has named it. */
 async function chooseCurrentBackups(
   ctx: Ctx,
-  deps: RestoreDeps,
+  deps: BackupDeps,
   request: RestoreRequest,
   repository: Repository,
 ): Promise<ChosenBackups> {
-  const { files, records, restic } = deps;
+  const { store, records, restic } = deps;
   const { project } = request;
   const { backups: candidates, ids } = await findCandidates(ctx, restic, repository, request);
-  const state = project === undefined || ids.length > 0 ? null : await files.findState(project);
+  const state = project === undefined || ids.length > 0 ? null : await store.findState(project);
   const backups = withoutForeignProjects(candidates, project, state?.lineage);
 
   const complete = backups.filter(({ incomplete }) => incomplete === undefined);
@@ -98,7 +94,7 @@ function directoriesToExtract(request: RestoreRequest, { directories: [backup] }
 }
 
 /** Prefers the repository that has the last backup of an existing volume. */
-function repositoryOf(deps: RestoreDeps, { volume }: RestoreRequest): string | undefined {
+function repositoryOf(deps: BackupDeps, { volume }: RestoreRequest): string | undefined {
   const { records, repositories } = deps;
   const record = volume === undefined ? null : records.readableVolume(volume);
   const last = record && summaryOf(record).last?.repository;
@@ -112,7 +108,7 @@ function repositoryOf(deps: RestoreDeps, { volume }: RestoreRequest): string | u
  */
 async function rejectUnknownHostOrPool(
   ctx: Ctx,
-  deps: RestoreDeps,
+  deps: BackupDeps,
   { node, pool }: RestoreRequest,
 ): Promise<void> {
   const { records } = deps;
@@ -133,7 +129,7 @@ async function rejectUnknownHostOrPool(
  */
 export async function poolCheckOf(
   ctx: Ctx,
-  deps: RestoreDeps,
+  deps: BackupDeps,
   host: string,
 ): Promise<(pool: string) => boolean> {
   const { defaults, pools, records } = deps;

@@ -4,7 +4,6 @@
  */
 import { z } from 'zod';
 import type { Ctx } from '../../../context.js';
-import type { Jobs } from '../../../dataplane/jobs/jobs.js';
 import { VOLUME_ID } from '../../../dataplane/volume-id.js';
 import { AppError } from '../../../errors.js';
 import { failPoint } from '../../../lib/fail-points.js';
@@ -15,26 +14,15 @@ import type { OperationKind, RunningOperation } from '../../../operations/operat
 import {
   type PopulatingKind,
   populatingKind,
-  type PopulatingKindDeps,
   type RunningPopulation,
 } from '../../../operations/populating/populating-kind.js';
 import { rejectUnlessRoom, type RoomDeps } from '../../../operations/populating/space.js';
 import type { OperationRecord } from '../../../cluster/state/records.js';
-import type { UserDisk } from '../../../dataplane/user-files/disk.js';
+import type { BackupDeps } from '../deps.js';
 import { backupShape, DATA_PATH } from '../format.js';
-import type { Repositories } from '../repositories/repositories.js';
-import { NoRoomError, type Restic, type ResticRestoreRequest, twiceIfDamaged } from '../restic/restic.js';
-import type { BackupReports } from '../watch/backup-reports.js';
+import { NoRoomError, type ResticRestoreRequest, twiceIfDamaged } from '../restic/restic.js';
 import { backupFields } from '../volume-fields.js';
 import { recordedShape } from './project/request.js';
-
-export interface RestoreKindDeps extends PopulatingKindDeps, RoomDeps {
-  readonly jobs: Jobs;
-  readonly disk: Pick<UserDisk, 'withMount'>;
-  readonly restic: Pick<Restic, 'listAll' | 'restore'>;
-  readonly repositories: Pick<Repositories, 'get'>;
-  readonly reports: Pick<BackupReports, 'restored'>;
-}
 
 export const restoreSourceShape = z.object({
   repository: z.string(),
@@ -73,7 +61,7 @@ export function isRestoringFrom({ parameters }: OperationRecord, repository: str
 }
 
 /** Returns the kind of operation that restores into a new or an existing volume. */
-export function restoreKind(deps: RestoreKindDeps): PopulatingKind<RestoreSource> {
+export function restoreKind(deps: BackupDeps): PopulatingKind<RestoreSource> {
   const queues = new KeyedMutex();
   return populatingKind(deps, {
     name: 'restore',
@@ -106,7 +94,7 @@ export function restoreKind(deps: RestoreKindDeps): PopulatingKind<RestoreSource
 }
 
 /** Returns the kind of operation that restores into a directory of its host. */
-export function extractionKind(deps: RestoreKindDeps): OperationKind<Extraction> {
+export function extractionKind(deps: BackupDeps): OperationKind<Extraction> {
   return {
     name: 'extraction',
     parameters: z.object({ directory: z.string(), source: restoreSourceShape }),
@@ -129,7 +117,7 @@ export function extractionKind(deps: RestoreKindDeps): OperationKind<Extraction>
  */
 async function rejectUnlessOfVolume(
   ctx: Ctx,
-  { repositories, restic }: RestoreKindDeps,
+  { repositories, restic }: BackupDeps,
   { backup: { id }, repository }: RestoreSource,
 ): Promise<void> {
   const listed = await restic.listAll(ctx, await repositories.get(ctx, repository), [id]);
@@ -153,7 +141,7 @@ function checkRoom(
 /** Names a size that has room for the files even without holes. */
 async function explainNoRoom(
   ctx: Ctx,
-  { records }: RestoreKindDeps,
+  { records }: BackupDeps,
   { parameters: { source, target, volume: name } }: RunningPopulation<RestoreSource>,
 ): Promise<AppError> {
   const { wantedBytes } = (await records.fetch(ctx, name)) ?? { wantedBytes: 0 };
@@ -183,7 +171,7 @@ async function explainNoRoom(
  */
 async function empty(
   ctx: Ctx,
-  { jobs }: RestoreKindDeps,
+  { jobs }: BackupDeps,
   { id, parameters }: RunningPopulation<RestoreSource>,
   directory: string,
 ): Promise<void> {
@@ -199,16 +187,16 @@ async function empty(
 }
 
 /** A container that mounts a directory above this one could make root write its files anywhere, by a link. */
-function extract(ctx: Ctx, deps: RestoreKindDeps, operation: RunningOperation<Extraction>): Promise<void> {
+function extract(ctx: Ctx, deps: BackupDeps, operation: RunningOperation<Extraction>): Promise<void> {
   const mount = { source: operation.parameters.directory, target: DATA_PATH, isReadOnly: false };
-  return deps.disk.withMount(ctx, mount, ({ followsNoLinks, identity, source }) =>
+  return deps.userDisk.withMount(ctx, mount, ({ followsNoLinks, identity, source }) =>
     download(ctx, deps, operation, { dataDirectory: source, guards: { followsNoLinks, identity } }),
   );
 }
 
 async function download(
   ctx: Ctx,
-  { repositories, restic }: RestoreKindDeps,
+  { repositories, restic }: BackupDeps,
   operation: RunningOperation<Pick<Extraction, 'source'>>,
   destination: Pick<ResticRestoreRequest, 'dataDirectory' | 'guards'>,
 ): Promise<void> {
@@ -233,7 +221,7 @@ function continuesSeries(volume: string, { backup, paths }: RestoreSource): bool
 
 async function adoptSeries(
   ctx: Ctx,
-  { records, reports }: RestoreKindDeps,
+  { records, reports }: BackupDeps,
   { parameters: { volume: name, source } }: RunningPopulation<RestoreSource>,
 ): Promise<void> {
   const volume = await records.fetch(ctx, name);

@@ -12,7 +12,7 @@ import type { BeginRequest, BegunRestore, PlannedRestore } from './restore-reque
 import { knownDefault } from '../records.js';
 import { formattedOptionNames } from '../../../config/volume-options/options.js';
 import { backupFields } from '../volume-fields.js';
-import type { RestoreDeps } from './deps.js';
+import type { BackupDeps } from '../deps.js';
 import { findRunning, pathsOf, removedHostOf } from './volume-plan.js';
 import { poolCheckOf } from './plan.js';
 import type { Parent } from '../../../cluster/state/operation-record.js';
@@ -29,11 +29,11 @@ export interface PreparedRestore {
 /** Its kinds of operations must be given to the runner. */
 export class Restores {
   readonly kinds: readonly OperationKind[];
-  readonly #deps: RestoreDeps;
+  readonly #deps: BackupDeps;
   readonly #restore: PopulatingKind<RestoreSource>;
   readonly #extraction: OperationKind<Extraction>;
 
-  constructor(deps: RestoreDeps) {
+  constructor(deps: BackupDeps) {
     this.#deps = deps;
     this.#restore = restoreKind(deps);
     this.#extraction = extractionKind(deps);
@@ -107,12 +107,12 @@ export class Restores {
 
   /** Checks again, because its host may have joined again while the user was asked. */
   async #removeLost(ctx: Ctx, name: string): Promise<void> {
-    const { records, service } = this.#deps;
+    const { records, volumes } = this.#deps;
     const volume = await records.fetchRecord(ctx, name);
     if (volume === null) return;
     if ((await removedHostOf(ctx, this.#deps, volume)) === null)
       throw new AppError('conflict', `volume ${name} is no longer lost, and stays as it is: check its data`);
-    await service.remove(ctx, name);
+    await volumes.remove(ctx, name);
   }
 
   /**

@@ -16,7 +16,7 @@ import { wantsAll } from './choice.js';
 import { type OpenBackup, readVolumeDescription } from './descriptions.js';
 import { restoreSourceShape } from './restore-kinds.js';
 import type { PlannedRestore, RestoreRequest } from './restore-requests.js';
-import type { RestoreDeps } from './deps.js';
+import type { BackupDeps } from '../deps.js';
 
 /** What a plan knows when it decides about one volume. */
 interface Planning {
@@ -38,7 +38,7 @@ const runningShape = z.object({
  */
 export async function planVolume(
   ctx: Ctx,
-  deps: RestoreDeps,
+  deps: BackupDeps,
   planning: Planning,
   backup: Backup,
 ): Promise<PlannedRestore | null> {
@@ -64,7 +64,7 @@ export async function planVolume(
 
 /** A second operation must not be queued: it would replace what containers write after the first. */
 export function findRunning(
-  deps: RestoreDeps,
+  deps: BackupDeps,
   { operations, request }: Planning,
   backup: Backup,
   target: string,
@@ -94,7 +94,7 @@ export function pathsOf({ paths }: RestoreRequest): string[] {
 /** restic would restore nothing, and report a success. */
 async function rejectMissingPaths(
   ctx: Ctx,
-  deps: RestoreDeps,
+  deps: BackupDeps,
   { repository, backup }: OpenBackup,
   paths: readonly string[],
 ): Promise<void> {
@@ -114,19 +114,19 @@ async function rejectMissingPaths(
 /** Returns the name of the host that has the only data of the volume, if that has left the cluster. */
 export async function removedHostOf(
   ctx: Ctx,
-  deps: RestoreDeps,
+  deps: BackupDeps,
   volume: VolumeRecord,
 ): Promise<string | null> {
-  const { records, service } = deps;
+  const { records, volumes } = deps;
   const node = storingNode(volume) ?? deps.node;
   if (isShared(volume) || records.isOfCluster(node)) return null;
-  return (await service.get(ctx, volume.name)).status.state === 'lost' ? records.nodeName(node) : null;
+  return (await volumes.get(ctx, volume.name)).status.state === 'lost' ? records.nodeName(node) : null;
 }
 
-async function rejectIfLost(ctx: Ctx, deps: RestoreDeps, volume: VolumeRecord): Promise<void> {
-  const { records, service } = deps;
+async function rejectIfLost(ctx: Ctx, deps: BackupDeps, volume: VolumeRecord): Promise<void> {
+  const { records, volumes } = deps;
   const { name } = volume;
-  const { state } = (await service.get(ctx, name)).status;
+  const { state } = (await volumes.get(ctx, name)).status;
   if (state !== 'lost' && state !== 'unavailable') return;
   const node = storingNode(volume) ?? deps.node;
   const host = records.nodeName(node);
@@ -145,7 +145,7 @@ async function rejectIfLost(ctx: Ctx, deps: RestoreDeps, volume: VolumeRecord): 
 
 async function rejectUnlessReplaceable(
   ctx: Ctx,
-  deps: RestoreDeps,
+  deps: BackupDeps,
   open: OpenBackup,
   request: RestoreRequest,
   volume: VolumeRecord,

@@ -3,23 +3,15 @@
  * successes. Failures reach users as problems of `status`.
  */
 import type { Ctx } from '../../../context.js';
-import type { OwnEvents } from '../../../docker/own-events.js';
 import { hasCode } from '../../../errors.js';
 import type { Decline } from '../../../lib/sharp-drops.js';
 import { releasedUpTo } from '../backup-health.js';
-import type { VolumeKey, VolumeRecords } from '../../../volumes/records/volume-records.js';
+import type { VolumeKey } from '../../../volumes/records/volume-records.js';
+import type { Core } from '../../core.js';
 import type { Backup } from '../format.js';
 import type { Repository } from '../restic/restic.js';
 import type { BackupReports, FailedRun, RestoreReport, VolumeBackup } from './backup-reports.js';
-import type { Notifications } from '../../../cluster/notifications/notifications.js';
-import type { CachedRecords } from '../records.js';
 import { withSummary, type BackupSummary, type SizeDrop, summaryOf } from '../volume-fields.js';
-
-export interface ReportsDeps {
-  readonly records: CachedRecords & Pick<VolumeRecords, 'change' | 'volumes'>;
-  readonly notifications: Pick<Notifications, 'send'>;
-  readonly events: Pick<OwnEvents, 'note'>;
-}
 
 /**
  * Limits the size of a record: each host keeps all volume records in memory, and restic's errors can be very
@@ -30,10 +22,10 @@ const MAX_REASON_LENGTH = 1000;
 const MAX_OLD_DROPS = 4;
 
 export class Reports implements BackupReports {
-  readonly #deps: ReportsDeps;
+  readonly #core: Core;
 
-  constructor(deps: ReportsDeps) {
-    this.#deps = deps;
+  constructor(core: Core) {
+    this.#core = core;
   }
 
   async backedUp(ctx: Ctx, subject: string, backups: readonly VolumeBackup[]): Promise<void> {
@@ -62,7 +54,7 @@ export class Reports implements BackupReports {
   }
 
   async repositoryChecked(ctx: Ctx, repository: string, reason: string | null): Promise<void> {
-    const volumes = this.#deps.records.volumes();
+    const volumes = this.#core.records.volumes();
     if (reason === null) {
       for (const volume of volumes.filter((one) => summaryOf(one).damage?.repository === repository))
         await this.#change(ctx, volume, (now) => ({ ...now, damage: undefined }));
@@ -72,7 +64,7 @@ export class Reports implements BackupReports {
     for (const volume of volumes.filter((one) => summaryOf(one).last?.repository === repository))
       await this.#change(ctx, volume, (now) => ({ ...now, damage }));
     const attributes = { reason: damage.reason };
-    this.#deps.events.note({ type: 'repository', action: 'damage', actorId: repository, attributes });
+    this.#core.events.note({ type: 'repository', action: 'damage', actorId: repository, attributes });
   }
 
   async dropsFound(
@@ -81,7 +73,7 @@ export class Reports implements BackupReports {
     repository: Pick<Repository, 'id' | 'name'>,
     found: readonly Decline<Backup>[],
   ): Promise<void> {
-    const record = this.#deps.records.volumes().find(({ id }) => id === volume.id);
+    const record = this.#core.records.volumes().find(({ id }) => id === volume.id);
     const known = (record && summaryOf(record).drops) ?? [];
     if (known.length + found.length === 0) return;
     const drops = found
@@ -131,7 +123,7 @@ export class Reports implements BackupReports {
     { isSuccess, text }: { readonly isSuccess: boolean; readonly text: string },
   ): Promise<void> {
     const action = isSuccess ? 'verify' : 'verify-fail';
-    this.#deps.events.note({
+    this.#core.events.note({
       type: 'project',
       action,
       actorId: project,
@@ -141,19 +133,19 @@ export class Reports implements BackupReports {
   }
 
   #announce(ctx: Ctx, text: string): Promise<void> {
-    return this.#deps.notifications.send(ctx, { outcome: 'success', text });
+    return this.#core.notifications.send(ctx, { outcome: 'success', text });
   }
 
   async #change(ctx: Ctx, volume: VolumeKey, change: (now: BackupSummary) => BackupSummary): Promise<void> {
     try {
-      await this.#deps.records.change(ctx, volume, (now) => withSummary(now, change));
+      await this.#core.records.change(ctx, volume, (now) => withSummary(now, change));
     } catch (reason) {
       if (!hasCode(reason, 'not_found')) throw reason;
     }
   }
 
   #note(action: string, { name }: VolumeKey, attributes: Record<string, string>): void {
-    this.#deps.events.note({ type: 'backup', action, actorId: name, attributes });
+    this.#core.events.note({ type: 'backup', action, actorId: name, attributes });
   }
 }
 

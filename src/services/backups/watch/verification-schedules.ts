@@ -8,32 +8,26 @@
 import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
 import { type Period, periodNumber } from '../../../lib/time-schedule.js';
-import type { Operations } from '../../../operations/operations.js';
 import { type DueRun, type Outcome, type Schedule, SCHEDULE_BACKOFF } from '../../../operations/schedules.js';
 import type { VolumeRecord } from '../../../cluster/state/records.js';
-import type { VolumeDeps } from '../../../volumes/deps.js';
 import { backupPlanOf } from '../backup-plan.js';
 import { isControlledBy } from '../../../volumes/records/volume.js';
-import type { Reports } from './reports.js';
-import type { Verifications } from './verification.js';
+import type { BackupDeps } from '../deps.js';
 import { knownDefault } from '../records.js';
 import { summaryOf } from '../volume-fields.js';
-
-export interface VerificationSchedulesDeps extends Pick<VolumeDeps, 'node' | 'records'> {
-  readonly verifications: Verifications;
-  readonly operations: Operations;
-  readonly reports: Pick<Reports, 'verificationFailed'>;
-}
+import type { Verifications } from './verification.js';
 
 /** The schedules of the volumes that this host controls. */
 export class VerificationSchedules implements Schedule {
   readonly what = 'verify the backup of a volume';
   /** A verification downloads the whole backup. */
   readonly maxPauseMs = 86_400_000;
-  readonly #deps: VerificationSchedulesDeps;
+  readonly #deps: BackupDeps;
+  readonly #verifications: Verifications;
 
-  constructor(deps: VerificationSchedulesDeps) {
+  constructor(deps: BackupDeps, verifications: Verifications) {
     this.#deps = deps;
+    this.#verifications = verifications;
   }
 
   subjects(): string[] {
@@ -67,8 +61,8 @@ export class VerificationSchedules implements Schedule {
   }
 
   async #verify(ctx: Ctx, volume: VolumeRecord): Promise<Outcome> {
-    const { operations, reports, verifications } = this.#deps;
-    const begun = await verifications
+    const { operations, reports } = this.#deps;
+    const begun = await this.#verifications
       .begin(ctx, { volume: volume.name, readsAll: false })
       .catch((reason: unknown) => AppError.from(reason));
     ctx.signal.throwIfAborted();

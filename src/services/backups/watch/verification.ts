@@ -12,21 +12,15 @@
 import { z } from 'zod';
 import { poolPattern } from '../../../config/values.js';
 import type { Ctx } from '../../../context.js';
-import type { Pools } from '../../../dataplane/pools/pools.js';
 import { AppError } from '../../../errors.js';
 import { parseJson } from '../../../lib/json.js';
 import { formatSize } from '../../../lib/size.js';
 import type { OperationKind, RunningOperation } from '../../../operations/operation.js';
-import type { Operations } from '../../../operations/operations.js';
-import {
-  mayAbandonLater,
-  type Population,
-  type Populator,
-} from '../../../operations/populating/populator.js';
+import { mayAbandonLater, type Population } from '../../../operations/populating/populator.js';
 import type { OperationRecord, VolumeRecord } from '../../../cluster/state/records.js';
 import { backupPlanOf, lineageOf } from '../backup-plan.js';
-import type { VolumeRecords } from '../../../volumes/records/volume-records.js';
 import { activeReplica, isReachableFrom, replicaOf, storingNode } from '../../../volumes/records/volume.js';
+import type { BackupDeps } from '../deps.js';
 import {
   type Backup,
   backupShape,
@@ -35,24 +29,10 @@ import {
   volumeDescriptionShape,
 } from '../format.js';
 import { throwUnlessIntact } from '../repositories/integrity.js';
-import type { Repositories } from '../repositories/repositories.js';
-import type { Repository, Restic } from '../restic/restic.js';
-import type { Reports } from './reports.js';
+import type { Repository } from '../restic/restic.js';
 import { withinHalfOfPool } from './verification-space.js';
 import { knownDefault } from '../records.js';
 import { summaryOf } from '../volume-fields.js';
-
-export interface VerificationDeps {
-  /** This host. */
-  readonly node: string;
-  readonly records: VolumeRecords;
-  readonly operations: Operations;
-  readonly pools: Pools;
-  readonly populator: Populator;
-  readonly repositories: Pick<Repositories, 'get'>;
-  readonly restic: Pick<Restic, 'check' | 'list' | 'listFiles' | 'readFile' | 'restore'>;
-  readonly reports: Pick<Reports, 'verified' | 'verificationFailed'>;
-}
 
 export interface VerificationRequest {
   /** The name of the volume. */
@@ -99,7 +79,7 @@ type Verification = RunningOperation<Parameters, Checkpoint>;
 const RETRY = { on: mayAbandonLater };
 
 export class Verifications {
-  readonly #deps: VerificationDeps;
+  readonly #deps: BackupDeps;
 
   readonly kind: OperationKind<Parameters, Checkpoint> = {
     name: VERIFICATION,
@@ -121,7 +101,7 @@ export class Verifications {
     undoRetry: RETRY,
   };
 
-  constructor(deps: VerificationDeps) {
+  constructor(deps: BackupDeps) {
     this.#deps = deps;
   }
 

@@ -5,7 +5,7 @@ import { anywhere } from '../../../lib/placement.js';
 import type { FailoverRecord } from '../failover-record.js';
 import { isUnavailable } from '../../../volumes/records/liveness.js';
 import { type Delivered, deliver } from './delivery.js';
-import type { StandbyDeps } from './deps.js';
+import type { FailoverDeps } from '../deps.js';
 import { type Assessment, requestOf } from './needs.js';
 import type { StandbyAssignment } from './record-changes.js';
 import { type Partner, separationsOf } from './partners.js';
@@ -74,7 +74,7 @@ const MAX_PROBLEMS = 20;
 /** Tries one host after the other, and sends the bundle only to the one that it chooses. */
 export async function chooseStandby(
   ctx: Ctx,
-  deps: StandbyDeps,
+  deps: FailoverDeps,
   search: StandbySearch,
 ): Promise<StandbyChoice> {
   const { record, assessment, last } = search;
@@ -124,7 +124,7 @@ export async function chooseStandby(
  */
 async function rankCandidates(
   ctx: Ctx,
-  deps: StandbyDeps,
+  deps: FailoverDeps,
   { record, assessment, partners, unfitHosts }: StandbySearch,
 ): Promise<Candidate[]> {
   const { constraints, storingNodes } = assessment;
@@ -155,7 +155,7 @@ async function rankCandidates(
 
 async function tryHost(
   ctx: Ctx,
-  deps: StandbyDeps,
+  deps: FailoverDeps,
   search: StandbySearch,
   candidate: Candidate,
 ): Promise<Acceptance | Refusal> {
@@ -187,7 +187,7 @@ async function tryHost(
 
 async function checkAndDeliver(
   ctx: Ctx,
-  deps: StandbyDeps,
+  deps: FailoverDeps,
   search: StandbySearch,
   node: string,
 ): Promise<Acceptance | Refusal> {
@@ -208,7 +208,7 @@ async function checkAndDeliver(
 }
 
 /** A failover needs a transaction, and so a majority of etcd without this host. */
-function quorumProblems({ etcdHosts, liveness, node, records }: StandbyDeps): string[] {
+function quorumProblems({ etcdHosts, liveness, node, records }: FailoverDeps): string[] {
   const hosts = etcdHosts();
   const down = hosts.filter((one) => one !== node && isUnavailable(liveness, one));
   if (!hosts.includes(node) || hosts.length - down.length - 1 > hosts.length / 2) return [];

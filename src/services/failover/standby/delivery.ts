@@ -11,7 +11,7 @@ import type { Definition } from '../../projects/model/definition.js';
 import { withoutAutomaticSubnets } from '../../projects/sending/subnets.js';
 import { textIn } from '../../../docker/archives.js';
 import type { StandbyBundle } from '../bundles.js';
-import type { StandbyDeps } from './deps.js';
+import type { FailoverDeps } from '../deps.js';
 import { type Assessment, standbyTagOf } from './needs.js';
 import { bundleRoute, type Verdict } from './routes.js';
 
@@ -36,7 +36,7 @@ export interface DeliveryTarget {
  */
 export async function deliver(
   ctx: Ctx,
-  deps: StandbyDeps,
+  deps: FailoverDeps,
   assessment: Assessment,
   { node, verdict, last }: DeliveryTarget,
 ): Promise<Delivered> {
@@ -63,7 +63,7 @@ export async function deliver(
   for (const path of verdict.missingDirectories.filter((one) =>
     files.some((file) => file.path.startsWith(`${one}/`)),
   ))
-    files.push({ path, base64: (await deps.hosts.packEmpty(ctx, path)).toString('base64') });
+    files.push({ path, base64: (await deps.userDisk.packEmpty(ctx, path)).toString('base64') });
   const sent: StandbyBundle = {
     name,
     version: randomBytes(8).toString('hex'),

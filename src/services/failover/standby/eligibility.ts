@@ -5,7 +5,7 @@ import { posix } from 'node:path';
 import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
 import { isReplaceable } from '../archives.js';
-import type { StandbyDeps } from './deps.js';
+import type { FailoverDeps } from '../deps.js';
 import type { StandbyRequest, Verdict } from './routes.js';
 import { neighboursIn } from './partners.js';
 
@@ -15,11 +15,11 @@ const GIB = 2 ** 30;
  * Leaves `versions` empty.
  * @throws `unavailable` if its disk fails, which may be temporary
  */
-export async function judge(ctx: Ctx, deps: StandbyDeps, request: StandbyRequest): Promise<Verdict> {
+export async function judge(ctx: Ctx, deps: FailoverDeps, request: StandbyRequest): Promise<Verdict> {
   const { copies, memoryBytes, needs } = request;
   const diskProblem = deps.disks.problem();
   if (diskProblem !== null) throw new AppError('unavailable', diskProblem);
-  if (!deps.sharesEngine)
+  if (!deps.config.clusterApi)
     return verdictOf(['has the setting CLUSTER_API off: run "sudo docker openebs set CLUSTER_API=on" there']);
   if (!deps.isSettled(needs.project))
     return verdictOf(['has not removed the containers from before the last failover yet']);
@@ -67,12 +67,12 @@ function verdictOf(blockers: readonly string[]): Verdict {
 /** True if the project has left this path here, so that a takeover may replace it. */
 async function isOwnOlderVersion(
   ctx: Ctx,
-  { bundles, engine, hosts }: StandbyDeps,
+  { bundles, engine, userDisk }: FailoverDeps,
   { copies, needs }: StandbyRequest,
   path: string,
 ): Promise<boolean> {
   const copy = copies.find((one) => one.path === path);
-  const present = await hosts.pack(ctx, path);
+  const present = await userDisk.pack(ctx, path);
   if (copy === undefined || present === null) return false;
   const isInUse = (await engine.mountedPaths(ctx)).some((one) => `${one}/`.startsWith(`${path}/`));
   return !isInUse && isReplaceable(present, (await bundles.formerFiles(needs.project))[path], copy.names);
@@ -81,13 +81,13 @@ async function isOwnOlderVersion(
 /** Returns the directories above these paths that this host lacks, parents first. */
 async function missingParents(
   ctx: Ctx,
-  { hosts, node }: StandbyDeps,
+  { userDisk }: FailoverDeps,
   paths: readonly string[],
 ): Promise<string[]> {
   const parents = new Set(paths.map((path) => posix.dirname(path)));
   const missing: string[] = [];
   for (const parent of parents) {
-    if ((await hosts.kindOf(ctx, node, parent)) !== 'missing') continue;
+    if ((await userDisk.kindOf(ctx, parent)) !== 'missing') continue;
     missing.push(parent);
     parents.add(posix.dirname(parent));
   }

@@ -46,7 +46,7 @@ export async function readComposeFiles(
   const archives = new Map<string, Buffer>();
   const kept = await deps.bundles.keptFiles(observed.name);
   for (const { path } of files.filter(({ copy, path }) => copy !== null && !OF_EACH_HOST.test(path))) {
-    const archive = await deps.hosts.pack(ctx, path);
+    const archive = await deps.userDisk.pack(ctx, path);
     // A file that this host had before the project came would replace the right one on its former host.
     if (archive && kept[path] !== (await digestOf(archive))) archives.set(path, archive);
   }

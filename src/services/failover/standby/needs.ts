@@ -14,7 +14,7 @@ import { storingNode } from '../../../volumes/records/volume.js';
 import { composeFileNeed, type PathNeed } from '../../projects/preflight/paths.js';
 import { namesIn } from '../../../docker/archives.js';
 import { titleOf } from '../records.js';
-import type { StandbyDeps } from './deps.js';
+import type { FailoverDeps } from '../deps.js';
 import type { Archives, ComposeFiles } from './files.js';
 import type { Observed } from './observation.js';
 import type { StandbyRequest } from './routes.js';
@@ -46,7 +46,7 @@ export function standbyTagOf({ id }: SavedImage): string {
 /** Reads only this host and the records; it calls no other host. */
 export async function assess(
   ctx: Ctx,
-  deps: StandbyDeps,
+  deps: FailoverDeps,
   observed: Observed,
   compose: ComposeFiles,
 ): Promise<Assessment> {
@@ -98,18 +98,18 @@ function pathProblemOf({ path, type }: PathNeed): string | null {
 }
 
 /** Returns the problems that can be found from memory. */
-function ownProblemsOf(deps: StandbyDeps, observed: Observed): string[] {
+function ownProblemsOf(deps: FailoverDeps, observed: Observed): string[] {
   const { labelProblems, volumes } = observed;
   const host = deps.records.nodeName(deps.node);
   const off = `the setting CLUSTER_API of host ${host} is off: run "sudo docker openebs set CLUSTER_API=on" there`;
   return [
     ...labelProblems,
-    ...(deps.sharesEngine ? [] : [off]),
+    ...(deps.config.clusterApi ? [] : [off]),
     ...volumes.flatMap((volume) => volumeProblemOf(deps, observed, volume) ?? []),
   ];
 }
 
-function volumeProblemOf(deps: StandbyDeps, observed: Observed, volume: SavedVolume): string | null {
+function volumeProblemOf(deps: FailoverDeps, observed: Observed, volume: SavedVolume): string | null {
   const { name, id } = volume;
   if (id === null)
     return isOnEveryHost(volume)
@@ -149,7 +149,7 @@ function foreignVolumeProblemOf({ members }: Observed, { name, spec }: SavedVolu
 }
 
 /** Counts the used or reserved memory. A container's limit says little about what it needs. */
-async function memoryOf(ctx: Ctx, { engine }: StandbyDeps, { containers }: Observed): Promise<number> {
+async function memoryOf(ctx: Ctx, { engine }: FailoverDeps, { containers }: Observed): Promise<number> {
   let bytes = 0;
   for (const { id, spec } of containers.filter(({ wasRunning }) => wasRunning)) {
     const reserved = spec.HostConfig?.MemoryReservation ?? 0;
@@ -161,7 +161,7 @@ async function memoryOf(ctx: Ctx, { engine }: StandbyDeps, { containers }: Obser
 /** @param problems gets one for each invalid label */
 async function constraintsOf(
   ctx: Ctx,
-  { engine }: StandbyDeps,
+  { engine }: FailoverDeps,
   { members }: Observed,
   problems: string[],
 ): Promise<Placement['constraints']> {

@@ -27,14 +27,8 @@ export interface Observed extends ProjectObjects {
   readonly unstarted: readonly string[];
 }
 
-type Deps = Pick<FailoverDeps, 'engine' | 'isAskedByProtection' | 'records'>;
-
 /** True if the inspected containers of a project ask for failover, by a label or by its protection. */
-export function asksForFailover(
-  deps: Pick<Deps, 'isAskedByProtection'>,
-  name: string,
-  members: readonly Container[],
-): boolean {
+export function asksForFailover(deps: FailoverDeps, name: string, members: readonly Container[]): boolean {
   return members.some(hasLabel) || (members.length > 0 && deps.isAskedByProtection(name, volumesOf(members)));
 }
 
@@ -48,7 +42,7 @@ function hasLabel(container: Container): boolean {
 }
 
 /** Returns null if this host has no container of that name or project that asks for failover. */
-export async function observe(ctx: Ctx, deps: Deps, name: string): Promise<Observed | null> {
+export async function observe(ctx: Ctx, deps: FailoverDeps, name: string): Promise<Observed | null> {
   const members = await inspectContainersOf(ctx, deps, name);
   if (!asksForFailover(deps, name, members)) return null;
   // It needs all volumes that it mounts, also those of other projects.
@@ -62,7 +56,11 @@ export async function observe(ctx: Ctx, deps: Deps, name: string): Promise<Obser
 }
 
 /** The author of an image must not decide that a container and its secrets go to another host. */
-async function labelProblemsOf(ctx: Ctx, { engine }: Deps, asking: readonly Container[]): Promise<string[]> {
+async function labelProblemsOf(
+  ctx: Ctx,
+  { engine }: FailoverDeps,
+  asking: readonly Container[],
+): Promise<string[]> {
   const [invalid, inherited] = [new Set<string>(), new Set<string>()];
   let hasOwnLabel = false;
   for (const member of asking) {
@@ -90,7 +88,7 @@ async function labelProblemsOf(ctx: Ctx, { engine }: Deps, asking: readonly Cont
  */
 export async function isInterrupted(
   ctx: Ctx,
-  { liveness, operations }: Pick<FailoverDeps, 'liveness' | 'operations'>,
+  { liveness, operations }: FailoverDeps,
   { name, volumes }: Observed,
 ): Promise<boolean> {
   // The operation of a lost host may never end.

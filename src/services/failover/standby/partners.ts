@@ -6,7 +6,7 @@ import type { Ctx } from '../../../context.js';
 import { few } from '../../../lib/text.js';
 import type { NetworkNeed } from '../../projects/preflight/networks.js';
 import { titleOf } from '../records.js';
-import type { StandbyDeps } from './deps.js';
+import type { FailoverDeps } from '../deps.js';
 import type { Observed } from './observation.js';
 import type { Neighbour } from './routes.js';
 
@@ -46,7 +46,7 @@ export function connectedTo(
 /** Returns the containers of this host that run in these networks, as far as they are bridges. */
 export async function neighboursIn(
   ctx: Ctx,
-  { engine }: Pick<StandbyDeps, 'engine'>,
+  { engine }: FailoverDeps,
   networks: readonly NetworkNeed[],
 ): Promise<Neighbour[]> {
   const found: Neighbour[] = [];
@@ -66,7 +66,7 @@ export async function neighboursIn(
  * @param there the standby's neighbours. One with the same name, such as a proxy, takes the place of one here
  */
 export function separationsOf(
-  { records }: Pick<StandbyDeps, 'records'>,
+  { records }: FailoverDeps,
   {
     neighbours,
     partners,

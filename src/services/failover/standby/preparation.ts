@@ -29,7 +29,7 @@ import { type FailoverView, listFailovers } from '../view.js';
 import { adoptIfStartedByHand } from './adoption.js';
 import { chooseStandby, type FailedCopy } from './choice.js';
 import type { Delivered } from './delivery.js';
-import type { StandbyDeps } from './deps.js';
+import type { FailoverDeps } from '../deps.js';
 import { type ComposeFiles, readComposeFiles } from './files.js';
 import { assess, type Assessment } from './needs.js';
 import { FAILOVER_LABEL, isInterrupted, observe, type Observed } from './observation.js';
@@ -75,7 +75,7 @@ interface Project {
  */
 export class Preparation {
   readonly #ctx: Ctx;
-  readonly #deps: StandbyDeps;
+  readonly #deps: FailoverDeps;
   readonly #projects = new Map<string, Project>();
   readonly #searches: WorkQueue;
   readonly #recordings: WorkQueue;
@@ -84,7 +84,7 @@ export class Preparation {
   readonly #standby: Standby;
   #clusterState = '';
 
-  constructor(ctx: Ctx, deps: StandbyDeps) {
+  constructor(ctx: Ctx, deps: FailoverDeps) {
     this.#ctx = ctx;
     this.#deps = deps;
     this.#standby = new Standby(deps);
@@ -333,7 +333,7 @@ async function ownFilesOf({ archives, compose }: Assessment): Promise<Record<str
 /** Reads the running operations only if a container has stopped. */
 async function readLocalProject(
   ctx: Ctx,
-  deps: StandbyDeps,
+  deps: FailoverDeps,
   observed: Observed,
   before: FailoverRecord | null,
 ): Promise<LocalProject> {

@@ -10,10 +10,10 @@ import { AppError, hasCode } from '../../../errors.js';
 import { parseJson } from '../../../lib/json.js';
 import { KeyedMutex } from '../../../lib/keyed-mutex.js';
 import { WorkQueue } from '../../../lib/work-queue.js';
-import { requireSharedEngine } from '../../projects/sending/routes.js';
+import { requireSharedEngine } from '../../shared-engine.js';
 import type { FailoverRecord } from '../failover-record.js';
 import { type BundleKey, standbyBundleShape } from '../bundles.js';
-import type { StandbyDeps } from './deps.js';
+import type { FailoverDeps } from '../deps.js';
 import { judge } from './eligibility.js';
 import { STANDBY_IMAGES } from './needs.js';
 import { QUEUE_PACE } from './pace.js';
@@ -33,14 +33,14 @@ interface Expected {
 
 /** Serves the hosts of projects. */
 export class Standby {
-  readonly #deps: StandbyDeps;
+  readonly #deps: FailoverDeps;
   #tidying: WorkQueue | null = null;
   readonly #locks = new KeyedMutex();
   /** Version -> until when its bundle stays, although no record has named it yet. */
   readonly #unnamed = new Map<string, number>();
   readonly #expected = new Map<string, Expected>();
 
-  constructor(deps: StandbyDeps) {
+  constructor(deps: FailoverDeps) {
     this.#deps = deps;
   }
 
@@ -100,10 +100,10 @@ export class Standby {
   }
 
   async #tidy(ctx: Ctx): Promise<number | null> {
-    const { engine, bundles, sharesEngine } = this.#deps;
+    const { engine, bundles, config } = this.#deps;
     const needed = new Set<string>();
     const kept = await bundles.list();
-    if (!sharesEngine && kept.length === 0) return null;
+    if (!config.clusterApi && kept.length === 0) return null;
     for (const key of kept) {
       if (await this.#isNeeded(ctx, key)) for (const tag of await this.#verify(ctx, key)) needed.add(tag);
       else await bundles.delete(key);

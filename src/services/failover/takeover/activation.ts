@@ -11,7 +11,7 @@ import type { FailoverRecord } from '../failover-record.js';
 import { titleOf } from '../records.js';
 import { unpackReceived } from '../unpacking.js';
 import { hasBundle } from './decision.js';
-import type { TakeoverDeps } from './deps.js';
+import type { FailoverDeps } from '../deps.js';
 import { savedContainersOf } from './old-host.js';
 import { isWaiting, startWithVolumes } from './starting.js';
 
@@ -32,10 +32,10 @@ interface Failures {
 }
 
 export class Activation {
-  readonly #deps: TakeoverDeps;
+  readonly #deps: FailoverDeps;
   readonly #failures = new Map<string, Failures>();
 
-  constructor(deps: TakeoverDeps) {
+  constructor(deps: FailoverDeps) {
     this.#deps = deps;
   }
 
@@ -109,12 +109,13 @@ export class Activation {
     const attempts = before.attempts + (isWaiting(reason) ? 0 : 1);
     const containers = idsOf(await savedContainersOf(ctx, this.#deps, record.name));
     this.#failures.set(record.name, { ...before, attempts, containers });
-    const { failoverAfterMs, heartbeatMs, node, records } = this.#deps;
+    const { failoverAfterMs, config, node, records } = this.#deps;
     const host = records.nodeName(node);
     const state = attempts < MAX_ATTEMPTS ? 'starting' : 'failed';
     const remedy = `. The plugin has given up after ${String(attempts)} tries: fix the cause, then start the containers on host ${host}, or restart the plugin there`;
     const problem = message.trim().slice(0, MAX_PROBLEM_LENGTH) + (state === 'failed' ? remedy : '');
-    const isStuck = state === 'failed' || performance.now() - before.sinceMs >= failoverAfterMs + heartbeatMs;
+    const isStuck =
+      state === 'failed' || performance.now() - before.sinceMs >= failoverAfterMs + config.heartbeatMs;
     await this.#update(ctx, record, ({ takeover }) => ({
       takeover: takeover && { ...takeover, state, problem, mayReturn: isStuck && takeover.isFinal !== true },
     }));

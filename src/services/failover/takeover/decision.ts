@@ -19,7 +19,7 @@ import { isUnavailable } from '../../../volumes/records/liveness.js';
 import { isHeldExclusively, storingNode } from '../../../volumes/records/volume.js';
 import { inspectContainersOf } from '../members.js';
 import { titleOf } from '../records.js';
-import type { TakeoverDeps } from './deps.js';
+import type { FailoverDeps } from '../deps.js';
 import { evictionFrom } from './evictions.js';
 import { failoverKeys } from '../keys.js';
 
@@ -27,7 +27,7 @@ import { failoverKeys } from '../keys.js';
  * True if this host is next, and the host of the project has been unavailable for long enough, or cannot
  * start it. It answers from memory.
  */
-export function isTakeoverDue(deps: TakeoverDeps, record: FailoverRecord): boolean {
+export function isTakeoverDue(deps: FailoverDeps, record: FailoverRecord): boolean {
   const { cache, disks, failoverAfterMs, liveness, node } = deps;
   if (successorOf(record) !== node || liveness.unavailableMs(node) !== 0 || disks.problem() !== null)
     return false;
@@ -47,11 +47,11 @@ export function successorOf({ takeover, running, standby, version }: FailoverRec
 }
 
 /** A failover is useless without the volumes, and the project's host may return before they do. */
-export function areMountable(deps: TakeoverDeps, { volumes }: FailoverRecord): boolean {
+export function areMountable(deps: FailoverDeps, { volumes }: FailoverRecord): boolean {
   return volumes.every((name) => isMountable(deps, name));
 }
 
-function isMountable({ liveness, records }: TakeoverDeps, name: string): boolean {
+function isMountable({ liveness, records }: FailoverDeps, name: string): boolean {
   const volume = records.readableVolume(name);
   // A removed volume does not block the failover. Starting the project reports it.
   if (volume === null) return true;
@@ -60,7 +60,7 @@ function isMountable({ liveness, records }: TakeoverDeps, name: string): boolean
 }
 
 /** Takes the project, unless its record has changed or its host is back. */
-export async function decide(ctx: Ctx, deps: TakeoverDeps, known: FailoverRecord): Promise<void> {
+export async function decide(ctx: Ctx, deps: FailoverDeps, known: FailoverRecord): Promise<void> {
   // Refuses a project that cannot run here. Taking it would also keep it from running when its own host
   // returns.
   if (!(await canRun(ctx, deps, known)))
@@ -94,7 +94,7 @@ export interface Transfer {
  */
 export async function transfer(
   ctx: Ctx,
-  deps: TakeoverDeps,
+  deps: FailoverDeps,
   known: FailoverRecord,
   how: Transfer,
 ): Promise<void> {
@@ -128,7 +128,7 @@ function takenBy({ to: node, isFinal = false }: Transfer, record: FailoverRecord
 }
 
 /** True if this host has the bundle, or still has the containers that should run. */
-async function canRun(ctx: Ctx, deps: TakeoverDeps, record: FailoverRecord): Promise<boolean> {
+async function canRun(ctx: Ctx, deps: FailoverDeps, record: FailoverRecord): Promise<boolean> {
   if (await hasBundle(deps, record)) return true;
   const names = (await inspectContainersOf(ctx, deps, record.name)).map(({ Name }) => asText(Name).slice(1));
   return record.running.every((name) => names.includes(name));
@@ -136,7 +136,7 @@ async function canRun(ctx: Ctx, deps: TakeoverDeps, record: FailoverRecord): Pro
 
 /** True if this host has received the version of the project that its record names. */
 export async function hasBundle(
-  { bundles }: TakeoverDeps,
+  { bundles }: FailoverDeps,
   { name, version }: FailoverRecord,
 ): Promise<boolean> {
   return version !== null && (await bundles.find({ name, version })) !== null;

@@ -12,7 +12,7 @@ import { failoverKeys } from '../keys.js';
 
 export interface EvictionDeps {
   readonly node: string;
-  readonly cache: Pick<RecordCache, 'list' | 'refresh'>;
+  readonly cache: RecordCache;
 }
 
 /**

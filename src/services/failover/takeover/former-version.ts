@@ -6,14 +6,14 @@ import { SINGLE_CONTAINER } from '../../../docker/container-labels.js';
 import { withFormerVersion } from '../standby/record-changes.js';
 import { titleOf } from '../records.js';
 import { isDown } from '../view.js';
-import type { TakeoverDeps } from './deps.js';
+import type { FailoverDeps } from '../deps.js';
 
 /**
  * Changes only the record. The standby then takes over as in any other failover.
  * @param name of a project or a single container
  * @throws `conflict` unless its host was lost during an update
  */
-export async function acceptFormerVersion(ctx: Ctx, deps: TakeoverDeps, name: string): Promise<void> {
+export async function acceptFormerVersion(ctx: Ctx, deps: FailoverDeps, name: string): Promise<void> {
   const { failovers, records } = deps;
   const known = failovers
     .all()

@@ -13,16 +13,16 @@ import type { FailoverRecord } from '../failover-record.js';
 import type { AttachmentRecord, VolumeRecord } from '../../../cluster/state/records.js';
 import { hasTarget, isStoredOn, sharedPoolsOf } from '../../../volumes/records/volume.js';
 import { areMountable, successorOf, transfer } from './decision.js';
-import type { TakeoverDeps } from './deps.js';
+import type { FailoverDeps } from '../deps.js';
 import { isEvicted } from './evictions.js';
 
 /** Measures for how long the projects of this host have been cut off. */
 export class Handovers {
-  readonly #deps: TakeoverDeps;
+  readonly #deps: FailoverDeps;
   /** By project: the first of the checks in a row that have found it cut off, by the monotonic clock. */
   #cutOffSince = new Map<string, number>();
 
-  constructor(deps: TakeoverDeps) {
+  constructor(deps: FailoverDeps) {
     this.#deps = deps;
   }
 
@@ -38,13 +38,13 @@ export class Handovers {
    * FAILOVER_AFTER.
    */
   async check(ctx: Ctx): Promise<void> {
-    const { failoverAfterMs, heartbeatMs, isCutOffFromPool } = this.#deps;
+    const { failoverAfterMs, config, cephPools } = this.#deps;
     const [beganMs, before] = [performance.now(), this.#cutOffSince];
     this.#cutOffSince = new Map();
     for (const [standby, projects] of Map.groupBy(this.#candidates(), (one) => one.standby ?? '')) {
       const cutOff = new Set<string>();
       for (const pool of new Set(projects.flatMap((one) => this.#poolsOf(one))))
-        if (await isCutOffFromPool(ctx, pool, standby)) cutOff.add(pool);
+        if (await cephPools.isCutOff(ctx, pool, standby)) cutOff.add(pool);
       for (const record of projects) {
         const cause = this.#poolsOf(record).some((pool) => cutOff.has(pool))
           ? 'is cut off from Ceph'
@@ -53,7 +53,7 @@ export class Handovers {
         const sinceMs = before.get(record.name) ?? beganMs;
         this.#cutOffSince.set(record.name, sinceMs);
         // Requires two checks in a row: the network may have recovered between the answers of the two hosts.
-        if (sinceMs < beganMs && performance.now() - sinceMs >= heartbeatMs + failoverAfterMs)
+        if (sinceMs < beganMs && performance.now() - sinceMs >= config.heartbeatMs + failoverAfterMs)
           await this.#handOver(ctx, record, standby, cause);
       }
     }
@@ -90,7 +90,7 @@ export class Handovers {
 }
 
 /** Returns the host that can take a project of this one now, or null. */
-function receiverOf(deps: TakeoverDeps, record: FailoverRecord): string | null {
+function receiverOf(deps: FailoverDeps, record: FailoverRecord): string | null {
   const { liveness, node, records } = deps;
   const to = successorOf(record);
   if (record.node !== node || to === null || liveness.unavailableMs(to) !== 0) return null;
@@ -104,13 +104,13 @@ function receiverOf(deps: TakeoverDeps, record: FailoverRecord): string | null {
  * True if a disk of this host has failed for FAILOVER_AFTER, and another host can take this project. It
  * answers from memory.
  */
-export function mustLeaveDeadDisk(deps: TakeoverDeps, record: FailoverRecord): boolean {
-  const { disks, failoverAfterMs, heartbeatMs } = deps;
-  return disks.failingMs() >= heartbeatMs + failoverAfterMs && receiverOf(deps, record) !== null;
+export function mustLeaveDeadDisk(deps: FailoverDeps, record: FailoverRecord): boolean {
+  const { disks, failoverAfterMs, config } = deps;
+  return disks.failingMs() >= config.heartbeatMs + failoverAfterMs && receiverOf(deps, record) !== null;
 }
 
 /** Hands over each project for which `mustLeaveDeadDisk` holds, also one that is still starting here. */
-export async function leaveDeadDisk(ctx: Ctx, deps: TakeoverDeps): Promise<void> {
+export async function leaveDeadDisk(ctx: Ctx, deps: FailoverDeps): Promise<void> {
   // The disk may have recovered since its last test.
   await deps.disks.require(ctx).catch(() => undefined);
   for (const known of deps.failovers.all()) {
@@ -126,7 +126,7 @@ export async function leaveDeadDisk(ctx: Ctx, deps: TakeoverDeps): Promise<void>
  * from memory.
  */
 export function attachmentsLeftBehind(
-  { node, records }: TakeoverDeps,
+  { node, records }: FailoverDeps,
   record: FailoverRecord,
 ): AttachmentRecord[] {
   if (record.takeover?.from !== node) return [];
@@ -142,7 +142,7 @@ export function attachmentsLeftBehind(
  * Without its disk or its volumes, this host can neither stop the containers nor release the volumes. The new
  * host fences it instead.
  */
-export async function handOverVolumes(ctx: Ctx, deps: TakeoverDeps, name: string): Promise<void> {
+export async function handOverVolumes(ctx: Ctx, deps: FailoverDeps, name: string): Promise<void> {
   const { failovers, records } = deps;
   const record = await failovers.fetch(ctx, name);
   if (record === null || !(await isEvicted(ctx, deps, name))) return;

@@ -11,19 +11,19 @@ import type { FailoverRecord } from '../failover-record.js';
 import { keys } from '../../../cluster/state/keys.js';
 import { titleOf } from '../records.js';
 import type { HeldContainer, HoldList } from './boot-hold.js';
-import type { TakeoverDeps } from './deps.js';
+import type { FailoverDeps } from '../deps.js';
 import { evictionsOf, isEvicted } from './evictions.js';
 import { savedContainersOf } from './old-host.js';
 import { isWaiting, startWithVolumes } from './starting.js';
 
 /** Knows which projects wait since the start of the engine. */
 export class HeldProjects {
-  readonly #deps: TakeoverDeps;
+  readonly #deps: FailoverDeps;
   #list: HoldList | null = null;
   /** Null until the list is loaded. */
   #waiting: Set<string> | null = null;
 
-  constructor(deps: TakeoverDeps) {
+  constructor(deps: FailoverDeps) {
     this.#deps = deps;
   }
 
@@ -89,11 +89,11 @@ export class HeldProjects {
    * it.
    */
   async #confirm(ctx: Ctx, name: string): Promise<readonly string[] | null> {
-    const { duplicate, engine, failovers, node, records, state } = this.#deps;
+    const { duplicate, engine, failovers, node, records, ownState } = this.#deps;
     await engine.info(ctx);
     // Checks the heartbeat before reading the record, because no standby can take a project from a host with
     // a heartbeat.
-    const heartbeat = await state.get(ctx, keys.alive(node));
+    const heartbeat = await ownState.get(ctx, keys.alive(node));
     // A cloned host sees the heartbeat of its original, so the check for duplicates must have passed.
     if (heartbeat === null || !duplicate.isChecked || duplicate.host !== null)
       throw new AppError('unavailable', 'this host has no heartbeat yet');
@@ -131,9 +131,9 @@ export class HeldProjects {
   }
 
   #wanted(): Omit<HoldList, 'dataRoot'> {
-    const { engineRun, failovers, node, sharesEngine } = this.#deps;
+    const { engineRun, failovers, node, config } = this.#deps;
     const own = failovers.all().filter((one) => canFailOverFrom(node, one));
-    const records = sharesEngine ? [...own, ...evictionsOf(this.#deps)] : [];
+    const records = config.clusterApi ? [...own, ...evictionsOf(this.#deps)] : [];
     const waiting = this.names();
     return {
       projects: [...new Set([...waiting, ...records.map(({ name }) => name)])].toSorted(),

@@ -16,7 +16,6 @@ import { inspectContainersOf } from '../members.js';
 import { asksForFailover } from '../standby/observation.js';
 import { titleOf } from '../records.js';
 import { successorOf } from './decision.js';
-import type { TakeoverDeps } from './deps.js';
 import { isEvicted } from './evictions.js';
 import { failoverKeys } from '../keys.js';
 
@@ -34,9 +33,9 @@ export async function savedContainersOf(
  * new host has started the project and searched for a standby. Until then, they may be the only copy of its
  * configuration.
  */
-export async function giveUp(ctx: Ctx, deps: TakeoverDeps, eviction: ProjectEviction): Promise<void> {
+export async function giveUp(ctx: Ctx, deps: FailoverDeps, eviction: ProjectEviction): Promise<void> {
   const { name, to } = eviction;
-  const { cache, engine, events, failovers, node, state } = deps;
+  const { cache, engine, events, failovers, node, ownState } = deps;
   // In this order: if the project returns in between, its new record must not count as a reason to remove the
   // containers, which it then needs.
   const record = await failovers.fetch(ctx, name);
@@ -46,7 +45,7 @@ export async function giveUp(ctx: Ctx, deps: TakeoverDeps, eviction: ProjectEvic
   if (record && successorOf(record) === node) return;
   await removeWithNetworks(ctx, deps, name, containers);
   const then = [{ delete: failoverKeys.projectEviction(node, name) }];
-  const result = await state.transact(ctx, { if: [], then });
+  const result = await ownState.transact(ctx, { if: [], then });
   if (result.ok) await cache.record(result.revision, then);
   const attributes = { to };
   ctx.log.warn(
@@ -62,7 +61,7 @@ export async function giveUp(ctx: Ctx, deps: TakeoverDeps, eviction: ProjectEvic
  */
 async function evictedContainers(
   ctx: Ctx,
-  deps: TakeoverDeps,
+  deps: FailoverDeps,
   eviction: ProjectEviction,
 ): Promise<SavedContainer[]> {
   const members = await inspectContainersOf(ctx, deps, eviction.name);
@@ -73,7 +72,7 @@ async function evictedContainers(
 
 async function removeWithNetworks(
   ctx: Ctx,
-  deps: TakeoverDeps,
+  deps: FailoverDeps,
   name: string,
   containers: readonly SavedContainer[],
 ): Promise<void> {

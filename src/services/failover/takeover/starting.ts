@@ -5,7 +5,7 @@ import { startFailureOf } from '../../../docker/container-state.js';
 import { AppError, hasCode, isTemporary } from '../../../errors.js';
 import { startContainers } from '../../../docker/lifecycle.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';
-import type { TakeoverDeps } from './deps.js';
+import type { FailoverDeps } from '../deps.js';
 
 const MOUNT_ID = 'failover';
 
@@ -17,7 +17,7 @@ const MOUNT_ID = 'failover';
  */
 export async function startWithVolumes(
   ctx: Ctx,
-  { engine, records, volumes }: TakeoverDeps,
+  { engine, records, volumes }: FailoverDeps,
   containers: readonly SavedContainer[],
 ): Promise<void> {
   const used = containers.flatMap(({ spec, wasRunning }) => (wasRunning ? volumesOf(spec) : []));

@@ -3,12 +3,13 @@
  * at most one task at a time, and no task waits for another host. A host without any such role does not poll.
  */
 import { type Ctx, withDeadline } from '../../../context.js';
+import { settingOf } from '../../../config/config.js';
 import { msToNextTick } from '../../../lib/sleep.js';
 import { type NextRun, WorkQueue } from '../../../lib/work-queue.js';
 import { titleOf } from '../records.js';
 import { Activation } from './activation.js';
 import { decide, isTakeoverDue, successorOf } from './decision.js';
-import type { TakeoverDeps } from './deps.js';
+import type { FailoverDeps } from '../deps.js';
 import { evictionsOf } from './evictions.js';
 import {
   attachmentsLeftBehind,
@@ -20,6 +21,7 @@ import {
 import { canFailOverFrom, HeldProjects } from './held-projects.js';
 import { giveUp } from './old-host.js';
 import { failoverKeys } from '../keys.js';
+import { pauseSetting } from '../settings.js';
 
 /** How many projects may start at the same time. More would overload a host that has its own work. */
 export const MAX_CONCURRENT_STARTS = 4;
@@ -56,7 +58,7 @@ interface Task {
 /** Runs until the signal aborts. */
 export class Takeovers {
   readonly #ctx: Ctx;
-  readonly #deps: TakeoverDeps;
+  readonly #deps: FailoverDeps;
   readonly #pace: typeof PACE;
   readonly #held: HeldProjects;
   readonly #activation: Activation;
@@ -68,7 +70,7 @@ export class Takeovers {
   readonly #tasks = new Map<string, Task>();
   #onSettled: (name: string) => void = () => undefined;
 
-  constructor(ctx: Ctx, deps: TakeoverDeps, pace = PACE) {
+  constructor(ctx: Ctx, deps: FailoverDeps, pace = PACE) {
     this.#pace = pace;
     this.#ctx = { ...ctx, requestId: 'failover' };
     this.#deps = deps;
@@ -118,15 +120,19 @@ export class Takeovers {
    * Tells the standbys that this host stops on purpose. Call it after the signal has aborted. Never rejects.
    */
   async close(): Promise<void> {
-    const { disks, duplicate, failoverPauseMs, failovers, node, state } = this.#deps;
+    const { config, disks, duplicate, failovers, node, ownState } = this.#deps;
+    const pauseMs = settingOf(config, pauseSetting);
     // A host with a dead disk will not be back soon.
-    if (failoverPauseMs === 0 || duplicate.host !== null || disks.problem() !== null) return;
+    if (pauseMs === 0 || duplicate.host !== null || disks.problem() !== null) return;
     if (!failovers.all().some((record) => canFailOverFrom(node, record))) return;
     const ctx = withDeadline({ ...this.#ctx, signal: new AbortController().signal }, PAUSE_WRITE_MS);
     try {
-      const lease = await state.lease(ctx, failoverPauseMs);
+      const lease = await ownState.lease(ctx, pauseMs);
       const value = JSON.stringify({ since: new Date().toISOString() });
-      await state.transact(ctx, { if: [], then: [{ put: failoverKeys.failoverPause(node), value, lease }] });
+      await ownState.transact(ctx, {
+        if: [],
+        then: [{ put: failoverKeys.failoverPause(node), value, lease }],
+      });
     } catch (err) {
       ctx.log.warn(
         { err },
@@ -181,7 +187,7 @@ export class Takeovers {
   }
 
   *#planForHost(): Generator<Task> {
-    const { cache, liveness, node, state } = this.#deps;
+    const { cache, liveness, node, ownState } = this.#deps;
     if (this.#held.isOutdated())
       yield { kind: 'save the list', key: '/list', run: (ctx) => this.#held.save(ctx) };
     const key = failoverKeys.failoverPause(node);
@@ -190,7 +196,10 @@ export class Takeovers {
     const run = async (ctx: Ctx) => {
       // Waits for the engine, because the heartbeat may be left over from the previous process.
       await this.#deps.engine.info(ctx);
-      await state.transact(ctx, { if: [{ key, modRevision: pause.modRevision }], then: [{ delete: key }] });
+      await ownState.transact(ctx, {
+        if: [{ key, modRevision: pause.modRevision }],
+        then: [{ delete: key }],
+      });
     };
     yield { kind: 'end the pause', key, run };
   }
@@ -198,7 +207,7 @@ export class Takeovers {
   /** These have keys of their own, because the task of a project may wait for the disk or the engine. */
   *#planHandovers(): Generator<Task> {
     const deps = this.#deps;
-    if (!deps.sharesEngine) return;
+    if (!deps.config.clusterApi) return;
     const all = deps.failovers.all();
     if (this.#handovers.isNeeded())
       yield { kind: 'check the volumes', key: '/volumes', run: (ctx) => this.#handovers.check(ctx) };
@@ -216,7 +225,7 @@ export class Takeovers {
     const deps = this.#deps;
     if (this.#held.has(key)) return { key, kind: 'release', run: (ctx) => this.#held.release(ctx, key) };
     // Otherwise whoever can write to etcd could start and remove the containers of this host.
-    return deps.sharesEngine ? this.#planByRecords(key) : null;
+    return deps.config.clusterApi ? this.#planByRecords(key) : null;
   }
 
   #planByRecords(key: string): Task | null {

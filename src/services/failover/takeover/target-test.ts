@@ -2,15 +2,9 @@
 import { z } from 'zod';
 import { findPortProblem } from '../../../cluster/neighbours.js';
 import type { Ctx } from '../../../context.js';
-import type { LinkCalls, LinkRoutes, RequestRoute } from '../../../cluster/link/link.js';
-import type { VolumeRecords } from '../../../volumes/records/volume-records.js';
-import { isStalled, type VolumeUse } from '../../../volumes/space/volume-use.js';
-
-export interface TargetTestDeps {
-  readonly link: Pick<LinkCalls, 'request'> & Pick<LinkRoutes, 'serveRequest'>;
-  readonly records: Pick<VolumeRecords, 'readableTarget'>;
-  readonly use: Pick<VolumeUse, 'of'>;
-}
+import type { RequestRoute } from '../../../cluster/link/link.js';
+import { isStalled } from '../../../volumes/space/volume-use.js';
+import type { Core } from '../../core.js';
 
 /** Answers true if the host can connect to the target of the volume with this ID. */
 const targetTestRoute: RequestRoute<string, boolean> = {
@@ -21,8 +15,8 @@ const targetTestRoute: RequestRoute<string, boolean> = {
 };
 
 /** Lets other hosts ask this one, until the signal aborts. */
-export function serveTargetTest(ctx: Ctx, deps: TargetTestDeps): void {
-  deps.link.serveRequest(ctx, targetTestRoute, (_caller, { input }) => canConnect(deps, input));
+export function serveTargetTest(ctx: Ctx, core: Core): void {
+  core.link.serveRequest(ctx, targetTestRoute, (_caller, { input }) => canConnect(core, input));
 }
 
 /**
@@ -31,20 +25,20 @@ export function serveTargetTest(ctx: Ctx, deps: TargetTestDeps): void {
  */
 export async function isCutOffFromTarget(
   ctx: Ctx,
-  deps: TargetTestDeps,
+  core: Core,
   volumeId: string,
   other: string,
 ): Promise<boolean> {
-  const use = deps.use.of(volumeId);
+  const use = core.use.of(volumeId);
   if (use === null || !isStalled(use)) return false;
   const [connectsHere, connectsThere] = await Promise.all([
-    canConnect(deps, volumeId),
-    deps.link.request(ctx, other, targetTestRoute, volumeId).catch(() => false),
+    canConnect(core, volumeId),
+    core.link.request(ctx, other, targetTestRoute, volumeId).catch(() => false),
   ]);
   return !connectsHere && connectsThere;
 }
 
-async function canConnect({ records }: TargetTestDeps, volumeId: string): Promise<boolean> {
+async function canConnect({ records }: Core, volumeId: string): Promise<boolean> {
   const target = records.readableTarget(volumeId);
   return target !== null && (await findPortProblem(target.address, target.port)) === null;
 }

@@ -17,19 +17,24 @@ import type { SavedContainer } from '../../../docker/saved-container.js';
 import { hasCode } from '../../../errors.js';
 import { isAnonymousVolume } from '../../../lib/anonymous-volumes.js';
 import { KeyedMutex } from '../../../lib/keyed-mutex.js';
-import type { ProjectHostDeps } from '../host-deps.js';
+import type { Core } from '../../core.js';
 import type { Definition, SavedVolume } from '../model/definition.js';
-import { type Deployment, type UnparsedFile, unparsedFilesOf } from '../model/deployment.js';
+import { type Deployment, deploymentShape, type UnparsedFile, unparsedFilesOf } from '../model/deployment.js';
 import { observeContainers } from '../../../docker/compose-objects.js';
 import { observeProject, savedImageOf } from '../observation.js';
 import { readOnlyPathsOf } from '../places/places.js';
 import { mountsOf } from '../../../docker/container-spec.js';
+import { isUnavailable } from '../../../volumes/records/liveness.js';
+import type { Forwarding } from '../hosts/forwarding.js';
+import type { ProjectStore } from '../store.js';
 import { findManager } from './managers.js';
-import { type ReaderDeps, type ReadFiles, readProjectFiles, type ReadRequest } from './reader.js';
+import type { Parser } from './parser.js';
+import { type ReadFiles, readProjectFiles, type ReadRequest } from './reader.js';
 
-export interface DefinitionDeps extends ProjectHostDeps, ReaderDeps {
-  /** Lets another host read its files. Returns null if that host may not, or cannot, be asked. */
-  readonly readOn: (ctx: Ctx, node: string, request: ReadRequest) => Promise<ReadFiles | null>;
+export interface DefinitionDeps extends Core {
+  readonly store: ProjectStore;
+  readonly parser: Parser;
+  readonly forwarding: Forwarding;
 }
 
 /** With a project, the files that root has accepted for it on this host are read too. */
@@ -70,11 +75,11 @@ export class Definitions {
    */
   capture(ctx: Ctx, project: string): Promise<Definition | null> {
     return this.#locks.run(project, ctx.signal, async () => {
-      const { files } = this.#deps;
-      const stored = await files.findDefinition(project);
+      const { store } = this.#deps;
+      const stored = await store.findDefinition(project);
       const definition = await this.#observe(ctx, project, stored);
       if (definition && JSON.stringify(definition) !== JSON.stringify(stored))
-        await files.saveDefinition(definition);
+        await store.saveDefinition(definition);
       return definition;
     });
   }
@@ -111,11 +116,11 @@ export class Definitions {
     unparsed: UnparsedFile[],
   ): Promise<void> {
     if (JSON.stringify(unparsed) === JSON.stringify(unparsedFilesOf(deployment))) return;
-    const { files } = this.#deps;
+    const { store } = this.#deps;
     await this.#locks.run(project, ctx.signal, async () => {
-      const stored = await files.findDefinition(project);
+      const stored = await store.findDefinition(project);
       if (stored === null || !isParsed(stored.deployment)) return;
-      await files.saveDefinition({
+      await store.saveDefinition({
         ...stored,
         deployment: { ...stored.deployment, unparsedEdits: unparsed },
       });
@@ -124,7 +129,7 @@ export class Definitions {
   }
 
   async #acceptedOf(project: string): Promise<readonly string[]> {
-    const { protection } = (await this.#deps.files.findState(project)) ?? {};
+    const { protection } = (await this.#deps.store.findState(project)) ?? {};
     return (protection?.kept ?? []).filter((key) => key.startsWith('/'));
   }
 
@@ -295,10 +300,11 @@ export class Definitions {
     { source, home, files }: Origin,
     containers: readonly SavedContainer[],
   ): Promise<ReadFiles> {
-    const { node, readOn } = this.#deps;
+    const { node } = this.#deps;
     const mounted = readOnlyPathsOf(containers);
     const request = { source, mounted, more: [], accepted: await this.#acceptedOf(project) };
-    const atHome = home === undefined || home === node ? null : await readOn(ctx, home, request);
+    const atHome =
+      home === undefined || home === node ? null : await readOnOtherHost(ctx, this.#deps, home, request);
     return atHome?.files.some(({ path }) => source.files.includes(path))
       ? atHome
       : this.readHere(ctx, request, files);
@@ -361,4 +367,25 @@ export function copiedPathsIn(
 ): readonly string[] {
   const read = (contents?.copiedPaths ?? []).filter((one) => one.service === service).map(({ path }) => path);
   return services?.find(({ name }) => name === service)?.copiedPaths ?? [...new Set(read)];
+}
+
+const readFilesShape = deploymentShape.pick({ source: true, files: true, contents: true });
+
+/** Returns null if that host may not be asked, or is known to be down. */
+async function readOnOtherHost(
+  ctx: Ctx,
+  { config, forwarding, liveness, records }: DefinitionDeps,
+  home: string,
+  request: ReadRequest,
+): Promise<ReadFiles | null> {
+  if (!config.clusterApi || !records.isOfCluster(home) || isUnavailable(liveness, home)) return null;
+  try {
+    return readFilesShape.parse(
+      await forwarding.call(ctx, home, { method: 'POST', path: '/v1/projects/read-files' }, request),
+    );
+  } catch (reason) {
+    // Its setting CLUSTER_API is off now.
+    if (hasCode(reason, 'invalid_argument')) return null;
+    throw reason;
+  }
 }

@@ -17,7 +17,7 @@ import { PathTrust } from './trust.js';
 import type { Variables } from './variables.js';
 
 export interface ReaderDeps {
-  readonly disk: UserDisk;
+  readonly userDisk: UserDisk;
   readonly parser: Parser;
 }
 
@@ -91,12 +91,17 @@ class Reading {
   readonly #refused = new Set<string>();
   #leftBytes = MAX_BYTES;
 
-  constructor(ctx: Ctx, { disk, parser }: ReaderDeps, request: ReadRequest, earlier: readonly SavedFile[]) {
+  constructor(
+    ctx: Ctx,
+    { userDisk, parser }: ReaderDeps,
+    request: ReadRequest,
+    earlier: readonly SavedFile[],
+  ) {
     this.#ctx = ctx;
-    this.#disk = disk;
+    this.#disk = userDisk;
     this.#parser = parser;
     this.#request = request;
-    this.#trust = new PathTrust(ctx, disk, request.source.directory);
+    this.#trust = new PathTrust(ctx, userDisk, request.source.directory);
     this.#earlier = earlier;
   }
 

@@ -9,7 +9,7 @@ import { isWithin } from '../../../lib/paths.js';
  */
 export class PathTrust {
   readonly #ctx: Ctx;
-  readonly #disk: Pick<UserDisk, 'writablePaths'>;
+  readonly #disk: UserDisk;
   readonly #directory: string;
   /** The files that are not yet compared with the mounts. Most projects never need that. */
   readonly #parsed: string[] = [];
@@ -17,7 +17,7 @@ export class PathTrust {
   readonly #mounts = new Set<string>();
   #writable: readonly string[] | undefined;
 
-  constructor(ctx: Ctx, disk: Pick<UserDisk, 'writablePaths'>, directory: string) {
+  constructor(ctx: Ctx, disk: UserDisk, directory: string) {
     this.#ctx = ctx;
     this.#disk = disk;
     this.#directory = directory;

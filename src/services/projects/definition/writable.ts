@@ -5,10 +5,10 @@ import { isProjectName } from '../model/name.js';
 import type { ProjectStore } from '../store.js';
 
 /** Returns the sources of the writable mounts in all definitions, because a link outlasts its container. */
-export async function findDefinedMounts(files: ProjectStore): Promise<string[]> {
+export async function findDefinedMounts(store: ProjectStore): Promise<string[]> {
   const sources: string[] = [];
-  for (const project of (await files.projects()).filter(isProjectName)) {
-    const { containers = [], deployment } = (await files.findDefinition(project)) ?? {};
+  for (const project of (await store.projects()).filter(isProjectName)) {
+    const { containers = [], deployment } = (await store.findDefinition(project)) ?? {};
     for (const { spec } of containers)
       if (!hasDockerSocket(mountsOf(spec).map(({ source }) => source)))
         sources.push(...writablePathsOf(spec));

@@ -6,12 +6,12 @@ import { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { z } from 'zod';
 import type { AdminRoute } from '../../../admin/route.js';
-import type { Link, Route } from '../../../cluster/link/link.js';
+import type { Route } from '../../../cluster/link/link.js';
 import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
 import { parseJson } from '../../../lib/json.js';
-import { requireSharedEngine } from '../sending/routes.js';
-import type { SendingDeps } from '../sending/deps.js';
+import type { Core } from '../../core.js';
+import { requireSharedEngine } from '../../shared-engine.js';
 
 export const routeNameShape = z.object({ method: z.enum(['GET', 'POST', 'DELETE']), path: z.string() });
 /** The path is as the route declares it. */
@@ -24,18 +24,14 @@ const forwardRoute: Route<RouteName> = {
   input: routeNameShape,
 };
 
-export interface ForwardingDeps extends Pick<SendingDeps, 'node' | 'records' | 'sharesEngine'> {
-  readonly link: Pick<Link, 'serveStream' | 'stream'>;
-}
-
 export class Forwarding {
-  readonly #deps: ForwardingDeps;
+  readonly #core: Core;
   readonly #routes: AdminRoute[] = [];
 
-  constructor(life: Ctx, deps: ForwardingDeps) {
-    this.#deps = deps;
-    deps.link.serveStream(life, forwardRoute, async (_caller, { input, body }) => {
-      requireSharedEngine(deps);
+  constructor(life: Ctx, core: Core) {
+    this.#core = core;
+    core.link.serveStream(life, forwardRoute, async (_caller, { input, body }) => {
+      requireSharedEngine(core);
       const answer = await this.#run(input, parseJson(await text(body)));
       return Readable.from([Buffer.from(JSON.stringify(answer ?? {}))]);
     });
@@ -49,12 +45,12 @@ export class Forwarding {
 
   /** Calls a shared route on any host, and returns its answer. */
   async call(ctx: Ctx, node: string, route: RouteName, input: unknown): Promise<unknown> {
-    if (node === this.#deps.node) return this.#run(route, input);
+    if (node === this.#core.node) return this.#run(route, input);
     // The answer can name files, which the command on this host then writes.
-    requireSharedEngine(this.#deps);
+    requireSharedEngine(this.#core);
     const body = Readable.from([Buffer.from(JSON.stringify(input))]);
     return parseJson(
-      await text(await this.#deps.link.stream(ctx, node, forwardRoute, { input: route, body })),
+      await text(await this.#core.link.stream(ctx, node, forwardRoute, { input: route, body })),
     );
   }
 

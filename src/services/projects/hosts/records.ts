@@ -67,7 +67,7 @@ export function copiesOf(record: ProjectRecord, all: readonly ProjectRecord[]): 
  * the copy that has adopted the project last.
  */
 export function ownerOf(
-  records: Pick<VolumeRecords, 'readableVolume' | 'usedBy'>,
+  records: VolumeRecords,
   record: ProjectRecord,
   all: readonly ProjectRecord[],
 ): ProjectRecord | undefined {

@@ -3,7 +3,8 @@ import type { Ctx } from '../../../context.js';
 import { labelsOf } from '../../../docker/container-labels.js';
 import { observeContainers } from '../../../docker/compose-objects.js';
 import { HASH_LABEL, type SavedContainer } from '../../../docker/saved-container.js';
-import type { ProjectMoveDeps, Plan } from './plan.js';
+import type { ProjectDeps } from '../deps.js';
+import type { Plan } from './plan.js';
 
 /**
  * Unlike the ID of the image, this label stays the same on another host. Compose 1 lacks it, but its hash
@@ -25,7 +26,7 @@ export function isUpdated(saved: readonly SavedContainer[], now: readonly SavedC
 /** True if somebody has updated the project on its new host. */
 export async function isUpdatedThere(
   ctx: Ctx,
-  deps: ProjectMoveDeps,
+  deps: ProjectDeps,
   { node, definition }: Plan,
 ): Promise<boolean> {
   const engine = deps.hosts.engineOf(node);

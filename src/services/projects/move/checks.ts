@@ -9,7 +9,7 @@ import { isAnonymousVolume } from '../../../lib/anonymous-volumes.js';
 import { few, forShell } from '../../../lib/text.js';
 import type { Definition, SavedVolume } from '../model/definition.js';
 import type { SavedImage, SavedNetwork } from '../../../docker/saved-container.js';
-import type { SendingDeps } from '../sending/deps.js';
+import type { ProjectDeps } from '../deps.js';
 import { isOnEveryHost } from '../preflight/needs.js';
 import { composeFileNeed } from '../preflight/paths.js';
 import { type PreflightFinding, loss, note, blocker } from './findings.js';
@@ -25,7 +25,7 @@ export interface MoveCheck extends PathPlan {
 
 /** A project, and the host that it is to run on. */
 interface Subject {
-  readonly deps: SendingDeps;
+  readonly deps: ProjectDeps;
   readonly definition: Definition;
   readonly node: string;
   /** Of that host. */
@@ -40,7 +40,7 @@ interface Subject {
  */
 export async function checkHost(
   ctx: Ctx,
-  deps: SendingDeps,
+  deps: ProjectDeps,
   definition: Definition,
   node: string,
 ): Promise<MoveCheck> {
@@ -76,7 +76,7 @@ export async function checkHost(
 }
 
 /** Finds what would keep the volumes of a project from moving to this host, on which it stays. */
-export async function checkOwnHost(ctx: Ctx, deps: SendingDeps, definition: Definition): Promise<MoveCheck> {
+export async function checkOwnHost(ctx: Ctx, deps: ProjectDeps, definition: Definition): Promise<MoveCheck> {
   const findings: PreflightFinding[] = [];
   for (const volume of definition.volumes.filter(({ id }) => id !== null))
     findings.push(...(await checkUsers(ctx, { deps, definition }, volume)));
@@ -94,19 +94,19 @@ function checkUntrustedFiles({ deployment, project }: Definition): PreflightFind
 }
 
 /** Lets the new host run the preflight check. */
-async function askHost(ctx: Ctx, deps: SendingDeps, definition: Definition, node: string): Promise<PathPlan> {
+async function askHost(ctx: Ctx, deps: ProjectDeps, definition: Definition, node: string): Promise<PathPlan> {
   const { project } = definition;
   const host = deps.records.nodeName(node);
   const { needs, problems } = await deps.preflight.readNeeds(ctx, project, definition);
   const composeFiles = await composeFilesOf(ctx, deps, definition);
   const paths = [...needs.paths];
   for (const file of composeFiles.filter((one) => !needs.paths.some(({ path }) => path === one)))
-    paths.push(await composeFileNeed(file, await deps.hosts.pack(ctx, file)));
-  const { manifests } = await deps.files.list(project);
+    paths.push(await composeFileNeed(file, await deps.userDisk.pack(ctx, file)));
+  const { manifests } = await deps.store.list(project);
   const answer = await deps.link.request(ctx, node, preflightRoute, {
     needs: { ...needs, paths },
     volumeIds: definition.volumes.flatMap(({ id }) => id ?? []),
-    lineage: (await deps.files.findState(project))?.lineage,
+    lineage: (await deps.store.findState(project))?.lineage,
     snapshots: manifests.map(({ name, createdAt }) => ({ name, createdAt })),
   });
   const pathPlan = planPaths(paths, answer, host);
@@ -186,7 +186,7 @@ async function checkNeighbours(
 }
 
 /** True also for an openebs volume that belongs to another project. */
-async function isOurs(ctx: Ctx, { records }: SendingDeps, { name, spec }: SavedVolume): Promise<boolean> {
+async function isOurs(ctx: Ctx, { records }: ProjectDeps, { name, spec }: SavedVolume): Promise<boolean> {
   return spec.Driver !== 'local' && (await records.fetch(ctx, name)) !== null;
 }
 

@@ -39,14 +39,14 @@ import { readComposeTexts, withoutAutomaticSubnets } from '../sending/subnets.js
 import { isUpdatedThere } from './changes.js';
 import {
   findPlan,
+  inSituation,
   makePlan,
-  type ProjectMoveDeps,
   type Plan,
   PROJECT_GATHERING,
   PROJECT_MOVE,
-  inSituation,
   savePlan,
 } from './plan.js';
+import type { ProjectDeps } from '../deps.js';
 import { isUndoRetried, runHere, undoMove } from './undo.js';
 import { awaitFirstPasses, beginVolumeMoves, finishVolumes, LAST_PASS } from './volume-moves.js';
 
@@ -61,10 +61,10 @@ const checkpointShape = z.object({
 type Checkpoint = z.infer<typeof checkpointShape>;
 type Running = RunningOperation<ProjectMoveParameters, Checkpoint>;
 type Step = OperationStep<ProjectMoveParameters, Checkpoint>;
-type Work = (ctx: Ctx, deps: ProjectMoveDeps, plan: Plan, operation: Running) => Promise<void>;
+type Work = (ctx: Ctx, deps: ProjectDeps, plan: Plan, operation: Running) => Promise<void>;
 
 /** Returns a factory for steps. Each step reads the plan, and is skipped once the project has moved. */
-function stepMaker(deps: ProjectMoveDeps): (name: string, work: Work) => Step {
+function stepMaker(deps: ProjectDeps): (name: string, work: Work) => Step {
   return (name, work) => ({
     name,
     async run(ctx, operation) {
@@ -81,7 +81,7 @@ function stepMaker(deps: ProjectMoveDeps): (name: string, work: Work) => Step {
   });
 }
 
-function firstPassSteps(deps: ProjectMoveDeps): Step[] {
+function firstPassSteps(deps: ProjectDeps): Step[] {
   const step = stepMaker(deps);
   return [
     // Limits the attempts, because `unavailable` can also mean that the new host is drained or full.
@@ -91,7 +91,7 @@ function firstPassSteps(deps: ProjectMoveDeps): Step[] {
 }
 
 /** Creates the kind that moves a project to another host. */
-export function projectMoveKind(deps: ProjectMoveDeps): OperationKind<ProjectMoveParameters, Checkpoint> {
+export function projectMoveKind(deps: ProjectDeps): OperationKind<ProjectMoveParameters, Checkpoint> {
   const step = stepMaker(deps);
   return {
     name: PROJECT_MOVE,
@@ -125,9 +125,7 @@ export function projectMoveKind(deps: ProjectMoveDeps): OperationKind<ProjectMov
  * Creates the kind that moves the volumes of a project to this host, on which it runs, with one stop for all
  * of them.
  */
-export function projectGatheringKind(
-  deps: ProjectMoveDeps,
-): OperationKind<ProjectMoveParameters, Checkpoint> {
+export function projectGatheringKind(deps: ProjectDeps): OperationKind<ProjectMoveParameters, Checkpoint> {
   const step = stepMaker(deps);
   return {
     name: PROJECT_GATHERING,
@@ -138,29 +136,29 @@ export function projectGatheringKind(
       step('stopping the containers', stop),
       step(LAST_PASS, finishVolumes),
       { ...step('starting the containers', startHere), isPointOfNoReturn: true },
-      { name: 'finishing', run: (_ctx, { parameters }) => deps.files.deleteMove(parameters.project) },
+      { name: 'finishing', run: (_ctx, { parameters }) => deps.store.deleteMove(parameters.project) },
     ],
     undo: (ctx, operation) => undoMove(ctx, deps, operation.parameters.project, operation),
   };
 }
 
-async function startHere(ctx: Ctx, deps: ProjectMoveDeps, plan: Plan, operation: Running): Promise<void> {
+async function startHere(ctx: Ctx, deps: ProjectDeps, plan: Plan, operation: Running): Promise<void> {
   const problems = await runHere(ctx, deps, plan, operation);
   if (problems.length > 0) throw new AppError('conflict', problems.join('. Also, '));
 }
 
 /** Calls to a removed host would be retried forever. */
-function rejectIfRemoved({ records }: ProjectMoveDeps, { node }: Plan): void {
+function rejectIfRemoved({ records }: ProjectDeps, { node }: Plan): void {
   if (!records.isOfCluster(node))
     throw new AppError('conflict', `host ${records.nodeName(node)} was removed from the cluster`);
 }
 
-async function prepare(ctx: Ctx, deps: ProjectMoveDeps, plan: Plan, operation: Running): Promise<void> {
+async function prepare(ctx: Ctx, deps: ProjectDeps, plan: Plan, operation: Running): Promise<void> {
   const { definition, node } = plan;
   const { project } = definition;
   await introduceVolumes(ctx, deps, node, definition).catch(naming(deps, plan, 'cannot move to'));
-  const { manifests } = await deps.files.list(project);
-  const [deployed] = await deps.files.deployments(project);
+  const { manifests } = await deps.store.list(project);
+  const [deployed] = await deps.store.deployments(project);
   const images = [...(deployed?.images ?? []), ...[...manifests, definition].flatMap(imagesOf)];
   const reportProgress = operation.reportProgress.bind(operation);
   await savePlan(deps, {
@@ -170,7 +168,7 @@ async function prepare(ctx: Ctx, deps: ProjectMoveDeps, plan: Plan, operation: R
 }
 
 /** Checks everything again before the stop, because the copies can take hours. */
-async function stop(ctx: Ctx, deps: ProjectMoveDeps, earlier: Plan, operation: Running): Promise<void> {
+async function stop(ctx: Ctx, deps: ProjectDeps, earlier: Plan, operation: Running): Promise<void> {
   let plan = earlier;
   if (plan.phase === 'copying') {
     const definition = await packProject(ctx, deps, plan.definition.project, plan.definition.deployment);
@@ -199,7 +197,7 @@ async function stop(ctx: Ctx, deps: ProjectMoveDeps, earlier: Plan, operation: R
 }
 
 /** Accepts missing containers, because `docker system prune` removes those that the move has stopped. */
-async function stopHere(ctx: Ctx, deps: ProjectMoveDeps, plan: Plan, operation: Running): Promise<void> {
+async function stopHere(ctx: Ctx, deps: ProjectDeps, plan: Plan, operation: Running): Promise<void> {
   const { project, containers } = plan.definition;
   rejectChanges(notAmong(containers, (await observeContainers(ctx, deps.engine, project)).containers));
   const host = deps.records.nodeName(plan.node);
@@ -223,7 +221,7 @@ function rejectChanges(changed: readonly SavedContainer[]): void {
   );
 }
 
-async function start(ctx: Ctx, deps: ProjectMoveDeps, plan: Plan, operation: Running): Promise<void> {
+async function start(ctx: Ctx, deps: ProjectDeps, plan: Plan, operation: Running): Promise<void> {
   const { node, definition, imageIds, mountedCopies, troubled } = plan;
   const engine = deps.hosts.engineOf(node);
   if (plan.phase === 'starting' && (await isUpdatedThere(ctx, deps, plan))) return;
@@ -262,7 +260,7 @@ async function mountOnce(ctx: Ctx, engine: DockerClient, { containers, volumes }
 
 /** Adds the project and its new host to an error. */
 function naming(
-  { records }: ProjectMoveDeps,
+  { records }: ProjectDeps,
   { definition, node }: Plan,
   verb: string,
 ): (reason: unknown) => never {
@@ -274,7 +272,7 @@ function naming(
 }
 
 /** Removes the containers first, so that only one host has the project whatever fails afterwards. */
-async function leave(ctx: Ctx, deps: ProjectMoveDeps, operation: Running): Promise<void> {
+async function leave(ctx: Ctx, deps: ProjectDeps, operation: Running): Promise<void> {
   const { project, node } = operation.parameters;
   const plan = await findPlan(deps, project);
   if (plan?.node !== node) return;
@@ -284,7 +282,7 @@ async function leave(ctx: Ctx, deps: ProjectMoveDeps, operation: Running): Promi
   await failPoint('after project has left its host');
 }
 
-async function handOver(ctx: Ctx, deps: ProjectMoveDeps, operation: Running): Promise<void> {
+async function handOver(ctx: Ctx, deps: ProjectDeps, operation: Running): Promise<void> {
   const { parameters } = operation;
   const plan = await findMovedPlan(deps, parameters);
   if (plan === null) return;
@@ -299,16 +297,16 @@ async function handOver(ctx: Ctx, deps: ProjectMoveDeps, operation: Running): Pr
   await handOverHistory(ctx, deps, plan).catch(unfinished(deps, parameters));
 }
 
-async function finish(ctx: Ctx, deps: ProjectMoveDeps, operation: Running): Promise<void> {
+async function finish(ctx: Ctx, deps: ProjectDeps, operation: Running): Promise<void> {
   const { parameters } = operation;
   const { project, node } = parameters;
   const plan = await findMovedPlan(deps, parameters);
   if (plan !== null) {
     rejectIfRemoved(deps, plan);
-    await releaseSentImages(ctx, { engine: deps.hosts.engineOf(node) }, project);
+    await releaseSentImages(ctx, deps.hosts.engineOf(node), project);
     const attributes = { to: deps.records.nodeName(node) };
     deps.events.note({ type: 'project', action: 'move', actorId: project, attributes });
-    await deps.files.deleteMove(project);
+    await deps.store.deleteMove(project);
   }
   const { uncopied } = operation.checkpoint();
   if (uncopied.length === 0) return;
@@ -318,18 +316,18 @@ async function finish(ctx: Ctx, deps: ProjectMoveDeps, operation: Running): Prom
 
 /** Returns null if an earlier attempt has done everything. */
 async function findMovedPlan(
-  deps: ProjectMoveDeps,
+  deps: ProjectDeps,
   { project, node }: ProjectMoveParameters,
 ): Promise<Plan | null> {
   const plan = await findPlan(deps, project);
   return plan?.node === node && plan.phase === 'moved' ? plan : null;
 }
 
-function describeMoved({ records }: ProjectMoveDeps, { project, node }: ProjectMoveParameters): string {
+function describeMoved({ records }: ProjectDeps, { project, node }: ProjectMoveParameters): string {
   return `project ${project} runs on host ${records.nodeName(node)}`;
 }
 
-function unfinished(deps: ProjectMoveDeps, parameters: ProjectMoveParameters): (cause: unknown) => never {
+function unfinished(deps: ProjectDeps, parameters: ProjectMoveParameters): (cause: unknown) => never {
   return inSituation(`${describeMoved(deps, parameters)}, but its move cannot finish yet`);
 }
 
@@ -341,7 +339,7 @@ function unfinished(deps: ProjectMoveDeps, parameters: ProjectMoveParameters): (
  */
 async function copyComposeFiles(
   ctx: Ctx,
-  deps: ProjectMoveDeps,
+  deps: ProjectDeps,
   { composeCopies, node }: Plan,
 ): Promise<string[]> {
   const isMissing = async (host: string, path: string) =>
@@ -364,10 +362,10 @@ async function copyComposeFiles(
  */
 async function handOverHistory(
   ctx: Ctx,
-  deps: ProjectMoveDeps,
+  deps: ProjectDeps,
   { definition: { project }, node, imageIds }: Plan,
 ): Promise<void> {
-  for (const manifest of (await deps.files.list(project)).manifests) {
+  for (const manifest of (await deps.store.list(project)).manifests) {
     await sendHistory(
       ctx,
       deps,
@@ -375,12 +373,12 @@ async function handOverHistory(
       { manifests: [withImageIds(manifest, imageIds)], deployments: [] },
     );
     await failPoint('after project has sent a snapshot');
-    await deps.files.delete(project, manifest.name);
+    await deps.store.delete(project, manifest.name);
   }
-  const deployments = (await deps.files.deployments(project)).map((one) => withSentImages(one, imageIds));
+  const deployments = (await deps.store.deployments(project)).map((one) => withSentImages(one, imageIds));
   await sendHistory(ctx, deps, { project, node }, { manifests: [], deployments });
   await forgetDeployments(ctx, deps, project);
   // The tracker forgets a protected project only after the new host has adopted its protection.
-  if ((await deps.files.findState(project))?.protection === undefined) await deps.files.forget(project);
+  if ((await deps.store.findState(project))?.protection === undefined) await deps.store.forget(project);
   await releaseImages(ctx, deps, project);
 }

@@ -5,7 +5,7 @@
 import { posix } from 'node:path';
 import type { Ctx } from '../../../context.js';
 import { few } from '../../../lib/text.js';
-import type { SendingDeps } from '../sending/deps.js';
+import type { ProjectDeps } from '../deps.js';
 import { OF_EACH_HOST, type PathNeed } from '../preflight/paths.js';
 import type { PreflightResult } from '../preflight/result.js';
 import { type PreflightFinding, loss, note } from './findings.js';
@@ -49,7 +49,7 @@ export function planPaths(
 /** Returns the files that Compose reads for the project, and that this host has. */
 export async function composeFilesOf(
   ctx: Ctx,
-  deps: SendingDeps,
+  deps: ProjectDeps,
   { deployment }: Definition,
 ): Promise<string[]> {
   const { directory, files, envFiles } = deployment.source;
@@ -63,6 +63,6 @@ export async function composeFilesOf(
   ]);
   const found: string[] = [];
   for (const path of [...paths].filter((one) => !OF_EACH_HOST.test(one)))
-    if ((await deps.hosts.kindOf(ctx, deps.node, path)) === 'file') found.push(path);
+    if ((await deps.userDisk.kindOf(ctx, path)) === 'file') found.push(path);
   return found;
 }

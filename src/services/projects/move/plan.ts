@@ -4,34 +4,19 @@
  * project may run elsewhere.
  */
 import { z } from 'zod';
-import type { Notifications } from '../../../cluster/notifications/notifications.js';
 import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
-import type { Moves } from '../../moves/moves.js';
-import type { Liveness } from '../../../volumes/records/liveness.js';
 import { unhealthyContainers } from '../../../docker/lifecycle.js';
-import type { SendingDeps } from '../sending/deps.js';
+import type { ProjectDeps } from '../deps.js';
 import type { PreflightFinding } from './findings.js';
 import { type Definition, definitionShape } from '../model/definition.js';
 import { checkHost, checkOwnHost } from './checks.js';
-import type { ProjectDeps } from '../deps.js';
-import type { ProjectExtension } from '../reports.js';
 
 /** The name of the kind of operation. */
 export const PROJECT_MOVE = 'project move';
 
 /** The name of the kind that only moves the volumes of a project to the host on which it runs. */
 export const PROJECT_GATHERING = 'volume gathering';
-
-export interface ProjectMoveDeps extends ProjectDeps, SendingDeps {
-  readonly moves: Moves;
-  /** Those of the later services. */
-  readonly extensions: readonly Pick<ProjectExtension, 'takeOver'>[];
-  readonly notifications: Pick<Notifications, 'send'>;
-  readonly liveness: Pick<Liveness, 'unavailableMs'>;
-  /** How long all containers must keep running on the new host. */
-  readonly settleMs: number;
-}
 
 const planShape = z.object({
   /**
@@ -63,7 +48,7 @@ export type Plan = z.infer<typeof planShape>;
  */
 export async function makePlan(
   ctx: Ctx,
-  deps: ProjectMoveDeps,
+  deps: ProjectDeps,
   definition: Definition,
   { node, force }: Pick<Plan, 'node' | 'force'>,
 ): Promise<Plan> {
@@ -96,12 +81,12 @@ export function inSituation(situation: string): (cause: unknown) => never {
 }
 
 /** Reads the plan of a project. Returns null if it has none. */
-export function findPlan({ files }: ProjectMoveDeps, project: string): Promise<Plan | null> {
-  return files.findMove(project, planShape);
+export function findPlan({ store }: ProjectDeps, project: string): Promise<Plan | null> {
+  return store.findMove(project, planShape);
 }
 
 /** Writes a plan to the disk, and returns it. */
-export async function savePlan({ files }: ProjectMoveDeps, plan: Plan): Promise<Plan> {
-  await files.saveMove(plan.definition.project, plan);
+export async function savePlan({ store }: ProjectDeps, plan: Plan): Promise<Plan> {
+  await store.saveMove(plan.definition.project, plan);
   return plan;
 }

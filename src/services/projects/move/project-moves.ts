@@ -15,22 +15,16 @@ import { observeProject } from '../observation.js';
 import type { BegunMove, ProjectMoveRequest, ProjectMoveRequests } from '../project-requests.js';
 import { type ProjectLocks, projectOf } from '../project-locks.js';
 import { packProject } from '../sending/packing.js';
-import { requireSharedEngine, serveReceiving } from '../sending/routes.js';
+import { requireSharedEngine } from '../../shared-engine.js';
+import { serveReceiving } from '../sending/routes.js';
 import {
   moveParameters,
   type ProjectMoveParameters,
   projectGatheringKind,
   projectMoveKind,
 } from './move-kind.js';
-import {
-  findPlan,
-  makePlan,
-  type ProjectMoveDeps,
-  type Plan,
-  PROJECT_GATHERING,
-  PROJECT_MOVE,
-  savePlan,
-} from './plan.js';
+import { findPlan, makePlan, type Plan, PROJECT_GATHERING, PROJECT_MOVE, savePlan } from './plan.js';
+import type { ProjectDeps } from '../deps.js';
 import { volumesNotOn } from './volume-moves.js';
 
 const beginRoute: RequestRoute<ProjectMoveRequest, BegunMove> = {
@@ -48,19 +42,19 @@ const beginRoute: RequestRoute<ProjectMoveRequest, BegunMove> = {
 export class ProjectMoves implements ProjectMoveRequests {
   /** The kinds of operations that the runner of this host needs. */
   readonly kinds: readonly OperationKind[];
-  readonly #deps: ProjectMoveDeps;
+  readonly #deps: ProjectDeps;
   readonly #locks: ProjectLocks;
   /** Of two equal requests, the second one must find the operation of the first. */
   readonly #beginnings = new KeyedMutex();
 
-  constructor(deps: ProjectMoveDeps, locks: ProjectLocks) {
+  constructor(deps: ProjectDeps, locks: ProjectLocks) {
     this.#deps = deps;
     this.#locks = locks;
     this.kinds = [projectMoveKind(deps), projectGatheringKind(deps)];
   }
 
   /** The parts with which this host reaches the engines of the others. */
-  get deps(): ProjectMoveDeps {
+  get deps(): ProjectDeps {
     return this.#deps;
   }
 

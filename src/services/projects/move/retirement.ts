@@ -17,10 +17,10 @@ import { describeStall } from '../../../operations/children.js';
 import type { OperationKind, RunningOperation } from '../../../operations/operation.js';
 import type { Parent } from '../../../cluster/state/operation-record.js';
 import { storingNode } from '../../../volumes/records/volume.js';
-import type { Core } from '../../core.js';
 import type { Drains } from '../../moves/drain.js';
+import type { ProjectDeps } from '../deps.js';
 import { parseProjectName } from '../model/name.js';
-import type { ProjectReport, ProjectReports } from '../reports.js';
+import type { ProjectReport } from '../reports.js';
 import type { ProjectMoves } from './project-moves.js';
 
 export const retirementShape = z.strictObject({
@@ -57,18 +57,16 @@ export class Retirement {
       { name: 'moving the other data', run: (ctx, operation) => this.#moveData(ctx, operation) },
     ],
   };
-  readonly #core: Core;
+  readonly #deps: ProjectDeps;
   readonly #moves: ProjectMoves;
   readonly #drains: Drains;
-  readonly #reports: ProjectReports;
   /** Of two requests, the second one must find the operation of the first. */
   readonly #beginnings = new Slots(1);
 
-  constructor(core: Core, moves: ProjectMoves, drains: Drains, reports: ProjectReports) {
-    this.#core = core;
+  constructor(deps: ProjectDeps, moves: ProjectMoves, drains: Drains) {
+    this.#deps = deps;
     this.#moves = moves;
     this.#drains = drains;
-    this.#reports = reports;
   }
 
   /**
@@ -76,7 +74,7 @@ export class Retirement {
    * @throws `conflict` if it moves the projects to another host than `to`
    */
   async findRunning(ctx: Ctx, to: string): Promise<string | null> {
-    const { node, operations, records } = this.#core;
+    const { node, operations, records } = this.#deps;
     const running = (await operations.runningOf(ctx, this.kind)).find((one) => one.node === node);
     if (running === undefined) return null;
     if (running.parameters.to === to) return running.id;
@@ -88,7 +86,7 @@ export class Retirement {
 
   /** Returns the ID of the new operation, or of the one that runs already. */
   begin(ctx: Ctx, parameters: Parameters): Promise<string> {
-    const { node, operations, records } = this.#core;
+    const { node, operations, records } = this.#deps;
     for (const project of parameters.projects) parseProjectName(project);
     return this.#beginnings.run(ctx.signal, async () => {
       const running = await this.findRunning(ctx, parameters.to);
@@ -109,7 +107,7 @@ export class Retirement {
       moved.push(project);
       await operation.remark(
         ctx,
-        `from now on, run Compose for ${few(moved, 50)} on host ${this.#core.records.nodeName(to)}`,
+        `from now on, run Compose for ${few(moved, 50)} on host ${this.#deps.records.nodeName(to)}`,
       );
     }
   }
@@ -118,8 +116,8 @@ export class Retirement {
    * A new host reads the protection from the records of this one, which the cluster forgets when it leaves.
    */
   #requireAdoptions(): Promise<void> {
-    const host = this.#core.records.nodeName(this.#core.node);
-    const projects = this.#reports.all();
+    const host = this.#deps.records.nodeName(this.#deps.node);
+    const projects = this.#deps.reports.all();
     const given = projects.filter((one) => one.host === host && !one.hasContainers && one.isProtected);
     const isSuccessor = (other: ProjectReport) =>
       given.some(
@@ -133,7 +131,7 @@ export class Retirement {
   }
 
   async #moveData(ctx: Ctx, operation: Running): Promise<void> {
-    const { node, ownState, records } = this.#core;
+    const { node, ownState, records } = this.#deps;
     await this.#runChild(ctx, operation, 'the volumes', async (caller, parent) => {
       if (!records.volumes().some((volume) => storingNode(volume) === node)) return null;
       await changeNodeSettings(caller, ownState, node, { drained: true });
@@ -146,7 +144,7 @@ export class Retirement {
   async #runChild(ctx: Ctx, operation: Running, name: string, begin: BeginChild): Promise<void> {
     const child = await operation.children.begin(ctx, name, async (parent) => {
       const id = await begin(ctx, parent);
-      return id === null ? null : this.#core.operations.get(ctx, id);
+      return id === null ? null : this.#deps.operations.get(ctx, id);
     });
     if (child === null) return;
     const { error, remarks, state } = await operation.awaitOther(ctx, child.id, (now) => {

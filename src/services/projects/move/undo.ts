@@ -11,7 +11,8 @@ import { observeContainers } from '../../../docker/compose-objects.js';
 import { mountedVolumesOf, removeProject } from '../sending/packing.js';
 import { untilMountable } from '../sending/routes.js';
 import { isUpdated } from './changes.js';
-import { findPlan, type ProjectMoveDeps, type Plan, inSituation, savePlan } from './plan.js';
+import { findPlan, inSituation, type Plan, savePlan } from './plan.js';
+import type { ProjectDeps } from '../deps.js';
 import { volumesNotOn } from './volume-moves.js';
 
 /**
@@ -20,7 +21,7 @@ import { volumesNotOn } from './volume-moves.js';
  */
 export async function undoMove(
   ctx: Ctx,
-  deps: ProjectMoveDeps,
+  deps: ProjectDeps,
   project: string,
   operation: RunningOperation<unknown>,
 ): Promise<void> {
@@ -33,7 +34,7 @@ export async function undoMove(
       ctx,
       `project ${project} stays on host ${there}, but stopped containers, snapshots or files of it may still be on host ${here}`,
     );
-    await deps.files.deleteMove(project);
+    await deps.store.deleteMove(project);
     return;
   }
   const remarks =
@@ -42,19 +43,15 @@ export async function undoMove(
       : await returnHere(ctx, deps, plan, operation);
   await operation.remark(ctx, ...remarks);
   if (deps.records.isOfCluster(plan.node) && !isUnavailable(deps.liveness, plan.node))
-    await releaseSentImages(ctx, { engine: deps.hosts.engineOf(plan.node) }, project).catch(unlessRefused);
-  await deps.files.deleteMove(project);
+    await releaseSentImages(ctx, deps.hosts.engineOf(plan.node), project).catch(unlessRefused);
+  await deps.store.deleteMove(project);
 }
 
 /**
  * While the new host may have the project, any error is retried. Otherwise the project would stay stopped for
  * good.
  */
-export async function isUndoRetried(
-  deps: ProjectMoveDeps,
-  project: string,
-  reason: unknown,
-): Promise<boolean> {
+export async function isUndoRetried(deps: ProjectDeps, project: string, reason: unknown): Promise<boolean> {
   if (isTemporary(reason)) return true;
   const plan = await findPlan(deps, project).catch(() => null);
   return plan?.phase === 'starting';
@@ -64,7 +61,7 @@ export async function isUndoRetried(
  * Waits for a new host that is unavailable, because the project may run there.
  * @returns false if somebody has updated the project there, so that it must stay
  */
-async function clearNewHost(ctx: Ctx, deps: ProjectMoveDeps, plan: Plan): Promise<boolean> {
+async function clearNewHost(ctx: Ctx, deps: ProjectDeps, plan: Plan): Promise<boolean> {
   const { node, definition, newVolumes } = plan;
   const host = deps.records.nodeName(node);
   try {
@@ -101,7 +98,7 @@ function unlessRefused(reason: unknown): void {
 /** Resumes the project on this host. Returns a sentence for each container that does not run. */
 export async function runHere(
   ctx: Ctx,
-  deps: ProjectMoveDeps,
+  deps: ProjectDeps,
   { definition }: Plan,
   { containers }: RunningOperation<unknown>,
 ): Promise<string[]> {
@@ -120,7 +117,7 @@ export async function runHere(
 /** Returns what users must know. */
 async function returnHere(
   ctx: Ctx,
-  deps: ProjectMoveDeps,
+  deps: ProjectDeps,
   plan: Plan,
   operation: RunningOperation<unknown>,
 ): Promise<string[]> {

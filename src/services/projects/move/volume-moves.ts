@@ -4,12 +4,13 @@ import { COPIED } from '../../moves/moves.js';
 import type { RunningOperation } from '../../../operations/operation.js';
 import { storingNode } from '../../../volumes/records/volume.js';
 import { type Definition, ownVolumeNames } from '../model/definition.js';
-import type { ProjectMoveDeps, Plan } from './plan.js';
+import type { ProjectDeps } from '../deps.js';
+import type { Plan } from './plan.js';
 
 /** The step of the project's move for which the moves of its volumes wait. */
 export const LAST_PASS = 'copying the last changes';
 
-type ProjectMove = Pick<RunningOperation<unknown>, 'children'>;
+type ProjectMove = RunningOperation<unknown>;
 
 /**
  * Returns the project's volumes that are stored on a host other than `node`. Volumes in shared pools are not
@@ -17,7 +18,7 @@ type ProjectMove = Pick<RunningOperation<unknown>, 'children'>;
  */
 export async function volumesNotOn(
   ctx: Ctx,
-  { records }: ProjectMoveDeps,
+  { records }: ProjectDeps,
   definition: Pick<Definition, 'volumes'>,
   node: string,
 ): Promise<string[]> {
@@ -27,7 +28,7 @@ export async function volumesNotOn(
 
 export async function beginVolumeMoves(
   ctx: Ctx,
-  deps: ProjectMoveDeps,
+  deps: ProjectDeps,
   { definition, node }: Plan,
   { children }: ProjectMove,
 ): Promise<void> {
@@ -43,7 +44,7 @@ export async function beginVolumeMoves(
  */
 export function awaitFirstPasses(
   ctx: Ctx,
-  _deps: ProjectMoveDeps,
+  _deps: ProjectDeps,
   { definition }: Plan,
   { children }: ProjectMove,
 ): Promise<void> {
@@ -52,7 +53,7 @@ export function awaitFirstPasses(
 
 export function finishVolumes(
   ctx: Ctx,
-  _deps: ProjectMoveDeps,
+  _deps: ProjectDeps,
   { definition }: Plan,
   { children }: ProjectMove,
 ): Promise<void> {

@@ -43,7 +43,7 @@ export function jobMountOf({ kind, source }: Pick<Place, 'kind' | 'source'>, tar
   return { source, target, isReadOnly: true, ...(kind === 'local volume' && { isVolume: true }) };
 }
 
-export function createScanner(jobs: Jobs, disk: Pick<UserDisk, 'withMount'>): Scanner {
+export function createScanner(jobs: Jobs, disk: UserDisk): Scanner {
   return async (ctx, places) => {
     const scans = new Map<string, Scan>();
     const readable: Place[] = [];
@@ -61,7 +61,7 @@ const NOTHING = { bytes: 0, files: 0, isMounted: false, database: undefined };
 /** Returns what the path of a place shows without a job. */
 async function typeOfPath(
   ctx: Ctx,
-  disk: Pick<UserDisk, 'withMount'>,
+  disk: UserDisk,
   place: Place,
 ): Promise<'readable' | 'missing' | 'special' | 'untrusted link'> {
   try {

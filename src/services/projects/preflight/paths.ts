@@ -1,10 +1,10 @@
 /** The files, directories and devices of its host that a project uses, and what another host has there. */
 import { z } from 'zod';
 import type { Ctx } from '../../../context.js';
+import type { HostDisk } from '../../../dataplane/user-files/disk.js';
 import { GRAPHICS_CARD, pathsOf, writablePathsOf } from '../../../docker/container-spec.js';
 import type { ContainerSpec } from '../../../docker/shapes.js';
 import { digestOf, namesIn } from '../../../docker/archives.js';
-import type { ProjectHosts } from '../sending/project-hosts.js';
 import { blocker, type PreflightResult } from './result.js';
 
 /**
@@ -71,34 +71,29 @@ export function composeFileNeed(path: string, archive: Buffer | null): Promise<P
 /** Compares the paths of this host with what a project needs there. */
 export async function checkPaths(
   ctx: Ctx,
-  hosts: ProjectHosts,
-  node: string,
+  userDisk: HostDisk,
   needs: readonly PathNeed[],
 ): Promise<PreflightResult> {
   const result: PreflightResult = { blockers: [], absentPaths: [], differentPaths: [] };
   for (const need of needs) {
     const { path, type, isFile, digest } = need;
-    const kind = await hosts.kindOf(ctx, node, path);
+    const kind = await userDisk.kindOf(ctx, path);
     if (kind === 'missing') {
       result.absentPaths.push(path);
       if (digest === undefined) result.blockers.push(blocker('path', describeMissing(need)));
     } else if (kind === 'directory' && isFile && type !== 'compose') {
       // The engine creates a directory when it mounts a missing file.
       result.blockers.push(blocker('path', `has a directory instead of the file ${path}: remove it`));
-    } else if (await isDifferent(ctx, hosts, need)) result.differentPaths.push(path);
+    } else if (await isDifferent(ctx, userDisk, need)) result.differentPaths.push(path);
   }
   return result;
 }
 
-async function isDifferent(
-  ctx: Ctx,
-  hosts: ProjectHosts,
-  { path, type, digest }: PathNeed,
-): Promise<boolean> {
+async function isDifferent(ctx: Ctx, userDisk: HostDisk, { path, type, digest }: PathNeed): Promise<boolean> {
   // Large paths are not compared. It is enough that the path is large on both hosts.
-  if (type === 'large') return (await hosts.pack(ctx, path)) !== null;
+  if (type === 'large') return (await userDisk.pack(ctx, path)) !== null;
   if (digest === undefined) return false;
-  const archive = await hosts.pack(ctx, path);
+  const archive = await userDisk.pack(ctx, path);
   return archive === null || (await digestOf(archive)) !== digest;
 }
 

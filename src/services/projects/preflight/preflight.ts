@@ -11,7 +11,6 @@ import { UntrustedLinkError } from '../../../dataplane/user-files/open-path.js';
 import type { Core } from '../../core.js';
 import type { Definition, ProjectObjects } from '../model/definition.js';
 import { inspectMembers } from '../../../docker/compose-objects.js';
-import type { ProjectHosts } from '../sending/project-hosts.js';
 import { type Blocker, blocker, type PreflightResult } from './result.js';
 import { checkArchitecture, checkFeatures, checkNames } from './engine.js';
 import { type Needs, needsOf } from './needs.js';
@@ -30,13 +29,11 @@ export interface ProjectNeeds {
 
 export class Preflight {
   readonly #core: Core;
-  readonly #hosts: ProjectHosts;
   /** Two checks that bind the same port at once would find it in use. */
   readonly #portChecks = new Slots(1);
 
-  constructor(core: Core, hosts: ProjectHosts) {
+  constructor(core: Core) {
     this.#core = core;
-    this.#hosts = hosts;
   }
 
   /** Finds what a project of this host needs of another one. */
@@ -61,7 +58,7 @@ export class Preflight {
 
   /** Compares this host with the needs of a project. */
   async check(ctx: Ctx, needs: Needs): Promise<PreflightResult> {
-    const { engine, node } = this.#core;
+    const { engine, userDisk } = this.#core;
     if ((await inspectMembers(ctx, this.#core.engine, needs.project)).length > 0) {
       const text = `has a project ${needs.project} too, and a host can have only one of that name: choose another host, or remove that project's containers there, which deletes their logs and their files outside of volumes`;
       return { blockers: [blocker('project_exists', text)], absentPaths: [], differentPaths: [] };
@@ -74,7 +71,7 @@ export class Preflight {
       ...(await this.#checkCeph(ctx, needs)),
     ];
     for (const network of needs.networks) blockers.push(...(await checkNetwork(ctx, engine, needs, network)));
-    const paths = await checkPaths(ctx, this.#hosts, node, needs.paths);
+    const paths = await checkPaths(ctx, userDisk, needs.paths);
     return { ...paths, blockers: [...blockers, ...paths.blockers] };
   }
 
@@ -95,7 +92,7 @@ export class Preflight {
     const paths: PathNeed[] = [];
     const problems: string[] = [];
     for (const { path, type } of declared) {
-      const kind = await this.#hosts.kindOf(ctx, this.#core.node, path);
+      const kind = await this.#core.userDisk.kindOf(ctx, path);
       // The graphics card is of another make.
       if (path === NVIDIA_DEVICE && kind === 'missing') continue;
       const need = { path, type, isFile: kind === 'file' };
@@ -103,7 +100,7 @@ export class Preflight {
       else if (kind === 'missing') paths.push({ ...need, type: 'deleted' });
       else
         try {
-          const archive = await this.#hosts.pack(ctx, path);
+          const archive = await this.#core.userDisk.pack(ctx, path);
           if (archive) archives.set(path, archive);
           paths.push(await withContent(need, archive));
         } catch (reason) {

@@ -12,7 +12,6 @@ import { asText } from '../../../lib/json.js';
 import { quote } from '../../../lib/text.js';
 import { normalizeSchedule, scheduleSyntax } from '../../../lib/time-schedule.js';
 import { activeReplica } from '../../../volumes/records/volume.js';
-import type { Core } from '../../core.js';
 import { type Imports, type ImportPlan, localSource, type Source } from '../../imports/front.js';
 import { copiedPathsIn } from '../definition/definitions.js';
 import type { ProjectDeps } from '../deps.js';
@@ -24,7 +23,6 @@ import { withConversions, withDeclarations } from '../places/conversions.js';
 import { hasNoData } from '../places/places.js';
 import type { Conversion, ProjectState, Protection } from '../model/state.js';
 import type { Place } from '../model/place.js';
-import type { ProjectReports } from '../reports.js';
 import { MAX_SCHEDULED_HOLD_MS } from '../snapshot-schedules.js';
 import type { Project } from '../model/project.js';
 import {
@@ -91,15 +89,11 @@ const COMPOSE_KEY_LABEL = 'com.docker.compose.volume';
 const NO_PROTECTION: Protection = { since: '', options: {}, kept: [], excluded: [], conversions: [] };
 
 export class ProtectionPlanner {
-  readonly #core: Core;
   readonly #deps: ProjectDeps;
-  readonly #reports: ProjectReports;
   readonly #imports: Imports;
 
-  constructor(core: Core, deps: ProjectDeps, reports: ProjectReports, imports: Imports) {
-    this.#core = core;
+  constructor(deps: ProjectDeps, imports: Imports) {
     this.#deps = deps;
-    this.#reports = reports;
     this.#imports = imports;
   }
 
@@ -179,7 +173,7 @@ export class ProtectionPlanner {
   async #inspect(ctx: Ctx, project: string): Promise<Project> {
     const { definitions, records } = this.#deps;
     const inspected = await requireProject(ctx, this.#deps, project);
-    const owner = this.#reports.ownerOf(this.#recordOf(project, inspected.state, inspected.places));
+    const owner = this.#deps.reports.ownerOf(this.#recordOf(project, inspected.state, inspected.places));
     if (owner !== undefined)
       throw new AppError(
         'conflict',
@@ -231,18 +225,18 @@ export class ProtectionPlanner {
 
   /** Returns what they will do for the project. One that cannot keep its promise throws. */
   async #askLaterServices(record: ProjectRecord): Promise<ProtectionPlan['facts']> {
-    const { extensions } = this.#reports;
+    const { extensions } = this.#deps.reports;
     for (const extension of extensions) await extension.rejectIfUnable?.(record);
     return extensions.flatMap((extension) => extension.reportOn(record).facts);
   }
 
   #recordOf(project: string, state: ProjectState, places: readonly Place[]): ProjectRecord {
-    return { ...state, name: project, node: this.#core.node, hasContainers: true, places: [...places] };
+    return { ...state, name: project, node: this.#deps.node, hasContainers: true, places: [...places] };
   }
 
   /** @throws `invalid_argument`; `not_found` or `unavailable` if the pool cannot be used */
   async #optionsOfPool({ options, pool }: ProtectRequest): Promise<Record<string, string>> {
-    const { pools } = this.#core;
+    const { pools } = this.#deps;
     if (pool === undefined) return {};
     if (!poolPattern.test(pool) || (options['pool'] ?? pool) !== pool)
       throw new AppError(
@@ -252,7 +246,7 @@ export class ProtectionPlanner {
     await pools.of(pool).disk();
     if (pools.of(pool).hasHost) return {};
     return Object.fromEntries(
-      this.#reports.extensions.flatMap((one) => Object.entries(one.optionsInSharedPool ?? {})),
+      this.#deps.reports.extensions.flatMap((one) => Object.entries(one.optionsInSharedPool ?? {})),
     );
   }
 
@@ -260,7 +254,7 @@ export class ProtectionPlanner {
     if (pool === undefined) return [];
     return places
       .filter(({ isLeftOut, kind }) => kind === 'volume' && !isLeftOut)
-      .flatMap(({ source }) => this.#core.records.readableVolume(source) ?? [])
+      .flatMap(({ source }) => this.#deps.records.readableVolume(source) ?? [])
       .filter((volume) => activeReplica(volume).pool !== pool)
       .map(({ name }) => ({ volume: name, pool }));
   }
@@ -272,7 +266,7 @@ export class ProtectionPlanner {
   }: ProtectRequest): Record<'ofProject' | 'ofVolumes', Record<string, string>> {
     const readers = new Map([
       ['snapshots', readSnapshotSchedule],
-      ...this.#reports.extensions.flatMap((extension) => Object.entries(extension.options)),
+      ...this.#deps.reports.extensions.flatMap((extension) => Object.entries(extension.options)),
     ]);
     const [ofProject, ofVolumes]: [Record<string, string>, Record<string, string>] = [{}, {}];
     for (const [name, text] of Object.entries(options)) {
@@ -294,7 +288,7 @@ export class ProtectionPlanner {
       readonly moved: readonly string[];
     },
   ): Promise<string> {
-    const { defaults, pools } = this.#core;
+    const { defaults, pools } = this.#deps;
     const { snapshots } = this.#deps;
     const volumes = ownVolumeNames(definition).filter((name) => !added.moved.includes(name));
     const costs = [
@@ -335,7 +329,7 @@ export class ProtectionPlanner {
   async #realPathsOf(ctx: Ctx, paths: readonly string[]): Promise<Map<string, string>> {
     const real = new Map<string, string>();
     for (const one of new Set([...paths, ...paths.map((file) => dirname(file))]))
-      real.set(one, await this.#core.userDisk.realPathOf(ctx, one).catch(() => one));
+      real.set(one, await this.#deps.userDisk.realPathOf(ctx, one).catch(() => one));
     return real;
   }
 
@@ -344,7 +338,7 @@ export class ProtectionPlanner {
     { deployment, project }: Definition,
     choices: readonly Choice[],
   ): Promise<NewVolume[]> {
-    const { engine, records } = this.#core;
+    const { engine, records } = this.#deps;
     const all = await engine.list(ctx, 'volumes');
     const taken = new Set([...all.map(({ Name }) => Name), ...records.volumes().map(({ name }) => name)]);
     const newVolumes: NewVolume[] = [];

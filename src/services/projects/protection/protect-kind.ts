@@ -90,7 +90,7 @@ async function saveProtection(
   disk: UserDisk,
   { parameters }: Running,
 ): Promise<void> {
-  const { files, tracker } = projects.deps;
+  const { store, tracker } = projects.deps;
   const { conversions, importPlan, project } = parameters;
   const { override } = importPlan;
   const protection = { ...parameters.protection, since: new Date().toISOString() };
@@ -100,7 +100,7 @@ async function saveProtection(
     protection.override = override.file.path;
   }
   // The provider's copies of the files lack the new override file.
-  if (override) await files.deleteDeployments(project);
+  if (override) await store.deleteDeployments(project);
   await tracker.change(ctx, project, (now) => ({ ...now, protection, snapshotSkip: undefined }));
 }
 

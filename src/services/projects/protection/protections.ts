@@ -3,11 +3,8 @@ import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
 import type { OperationKind } from '../../../operations/operation.js';
 import type { OperationWith } from '../../../operations/operations.js';
-import type { Core } from '../../core.js';
 import type { Imports, ExportPlan } from '../../imports/front.js';
-import type { Moves } from '../../moves/moves.js';
 import type { ProjectService } from '../project-service.js';
-import type { ProjectReports } from '../reports.js';
 import { copiedPathsOf, ProtectionPlanner, type ProtectRequest, type ProtectionPlan } from './planner.js';
 import { protectKind, type ProtectParameters } from './protect-kind.js';
 import { unprotectKind } from './unprotect-kind.js';
@@ -20,12 +17,13 @@ export class Protections {
   readonly #protectKind: OperationKind<ProtectParameters>;
   readonly #unprotectKind: OperationKind<ExportPlan>;
 
-  constructor(core: Core, projects: ProjectService, reports: ProjectReports, imports: Imports, moves: Moves) {
+  constructor(projects: ProjectService, imports: Imports) {
+    const { deps } = projects;
     this.#projects = projects;
     this.#imports = imports;
-    this.#planner = new ProtectionPlanner(core, projects.deps, reports, imports);
-    this.#protectKind = protectKind(projects, core.userDisk, imports, moves);
-    this.#unprotectKind = unprotectKind(projects.deps, core.userDisk, imports);
+    this.#planner = new ProtectionPlanner(deps, imports);
+    this.#protectKind = protectKind(projects, deps.userDisk, imports, deps.moves);
+    this.#unprotectKind = unprotectKind(deps, deps.userDisk, imports);
     for (const { name } of this.kinds) projects.locks.include(name);
   }
 
@@ -75,10 +73,10 @@ export class Protections {
    * @throws `conflict` if the project is not protected, or if something else uses one of these volumes
    */
   async planRemoval(ctx: Ctx, project: string): Promise<ExportPlan> {
-    const { definitions, engine, files, records } = this.#projects.deps;
+    const { definitions, engine, store, records } = this.#projects.deps;
     const running = await this.#findRunning(ctx, this.#unprotectKind, project);
     if (running) return running.parameters;
-    const { protection } = (await files.findState(project)) ?? {};
+    const { protection } = (await store.findState(project)) ?? {};
     if (protection === undefined) throw new AppError('conflict', `project ${project} is not protected`);
     const stored = await definitions.capture(ctx, project);
     const conversions: ExportPlan['conversions'] = [];

@@ -58,12 +58,12 @@ async function endProtection(
   deps: ProjectDeps,
   operation: RunningOperation<ExportPlan>,
 ): Promise<void> {
-  const { files, tracker } = deps;
+  const { store, tracker } = deps;
   const { conversions, project } = operation.parameters;
   await tracker.change(ctx, project, (now) => ({ ...now, protection: undefined, snapshotSkip: undefined }));
   const problems = await operation.containers.resume(ctx);
   // The volumes have taken their parts of these snapshots into the trash.
-  for (const manifest of (await files.list(project)).manifests)
+  for (const manifest of (await store.list(project)).manifests)
     if (manifest.volumes.some(({ id }) => conversions.some((one) => one.id === id)))
       await removeSnapshot(ctx, deps, manifest);
   await forgetDeployments(ctx, deps, project);

@@ -1,13 +1,7 @@
 /** Tells the user's URLs that a project has a new host, so that DNS or the address of a cloud can follow. */
-import type { Notifications } from '../../../cluster/notifications/notifications.js';
 import type { Ctx } from '../../../context.js';
 import { SINGLE_CONTAINER } from '../../../docker/container-labels.js';
-import type { VolumeRecords } from '../../../volumes/records/volume-records.js';
-
-interface Deps {
-  readonly notifications: Pick<Notifications, 'send'>;
-  readonly records: Pick<VolumeRecords, 'nodeName' | 'nodeRecords'>;
-}
+import type { Core } from '../../core.js';
 
 export interface NewHost {
   readonly event: 'failover' | 'move';
@@ -21,7 +15,7 @@ export interface NewHost {
 /** Never rejects: `status` reports a URL that fails. */
 export async function announceNewHost(
   ctx: Ctx,
-  { notifications, records }: Deps,
+  { notifications, records }: Core,
   change: NewHost,
 ): Promise<void> {
   const { event } = change;

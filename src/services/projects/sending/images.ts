@@ -11,7 +11,7 @@ import type { Deployment } from '../model/deployment.js';
 import { imagesOf } from '../model/definition.js';
 import type { Manifest } from '../model/manifest.js';
 import type { SavedImage } from '../../../docker/saved-container.js';
-import type { SendingDeps } from './deps.js';
+import type { ProjectDeps } from '../deps.js';
 
 /**
  * The ID of an image on this host -> its ID on the other one. They differ if the engines store images in
@@ -32,7 +32,7 @@ export interface ImageDelivery extends Pick<RunningOperation<unknown>, 'reportPr
 type WithImages = Pick<Manifest, 'containers' | 'deployment'>;
 
 /** Copies the images that the other host lacks, and skips those that this host has lost. */
-export async function sendImages(ctx: Ctx, deps: SendingDeps, delivery: ImageDelivery): Promise<ImageIds> {
+export async function sendImages(ctx: Ctx, deps: ProjectDeps, delivery: ImageDelivery): Promise<ImageIds> {
   const { project, node, tagOf = (image: SavedImage) => sentTagOf(project, image) } = delivery;
   const engine = deps.hosts.engineOf(node);
   const ids: Record<string, string> = {};

@@ -5,10 +5,9 @@
 import type { PathKind } from '../../../docker/host-files.js';
 import type { Ctx } from '../../../context.js';
 import type { DockerClient } from '../../../docker/client.js';
-import type { UserArchives } from '../../../dataplane/user-files/disk.js';
 
 /** Reaches any host by its node ID. A call throws `unavailable` if that host does not answer. */
-export interface ProjectHosts extends UserArchives {
+export interface ProjectHosts {
   /** Asks all hosts for containers of a project. */
   search(ctx: Ctx, project: string): Promise<ProjectSearch>;
   engineOf(node: string): DockerClient;

@@ -11,15 +11,14 @@ import { sleep } from '../../../lib/sleep.js';
 import { parseSnapshotName } from '../../../lib/snapshot-names.js';
 import type { LinkRoutes, RequestRoute, Route } from '../../../cluster/link/link.js';
 import { isInCutover } from '../../../volumes/records/moving.js';
+import { requireSharedEngine } from '../../shared-engine.js';
 import { keepImages, recordDeployment } from '../kept-images.js';
 import { deploymentShape } from '../model/deployment.js';
 import { type Manifest, manifestShape } from '../model/manifest.js';
 import { parseProjectName } from '../model/name.js';
-import type { ProjectExtension } from '../reports.js';
-import type { ProjectTracker } from '../tracker.js';
 import { type Needs, needsShape } from '../preflight/needs.js';
 import { type PreflightResult, preflightResultShape } from '../preflight/result.js';
-import type { SendingDeps } from './deps.js';
+import type { ProjectDeps } from '../deps.js';
 import { relabelRoute, relabelVolume } from './volume-labels.js';
 
 /** Asks a host about blockers to a project. */
@@ -91,16 +90,11 @@ const POLL_MS = 100;
 /** Releasing a volume first flushes the page cache, which can be slow. */
 const RELEASE_MS = 120_000;
 
-interface ReceivingDeps extends SendingDeps {
-  readonly tracker: Pick<ProjectTracker, 'adopt' | 'lookAgain'>;
-  readonly extensions: readonly Pick<ProjectExtension, 'takeOver'>[];
-}
-
 /** Lets other hosts send projects to this one. */
-export function serveReceiving(ctx: Ctx, link: LinkRoutes, deps: ReceivingDeps): void {
+export function serveReceiving(ctx: Ctx, link: LinkRoutes, deps: ProjectDeps): void {
   link.serveRequest(ctx, preflightRoute, async (caller, { input }) => {
     requireSharedEngine(deps);
-    const present = await deps.files.list(parseProjectName(input.needs.project));
+    const present = await deps.store.list(parseProjectName(input.needs.project));
     return { ...(await deps.preflight.check(caller, input.needs)), ...snapshotsInTheWay(present, input) };
   });
   link.serveRequest(ctx, volumesRoute, (caller, { input }) =>
@@ -108,7 +102,7 @@ export function serveReceiving(ctx: Ctx, link: LinkRoutes, deps: ReceivingDeps):
   );
   link.serveStream(ctx, fileRoute, async (caller, { input, body }) => {
     requireSharedEngine(deps);
-    await deps.hosts.unpack(caller, input, await buffer(body));
+    await deps.userDisk.unpack(caller, input, await buffer(body));
     return Readable.from([]);
   });
   link.serveRequest(ctx, relabelRoute, async (caller, { input }) => {
@@ -120,7 +114,7 @@ export function serveReceiving(ctx: Ctx, link: LinkRoutes, deps: ReceivingDeps):
     requireSharedEngine(deps);
     await addHistory(caller, deps, parseProjectName(input), await text(body));
     await deps.tracker.adopt(caller, input, from);
-    for (const extension of deps.extensions) await extension.takeOver?.(caller, input, from);
+    for (const extension of deps.reports.extensions) await extension.takeOver?.(caller, input, from);
     // Its containers have come before its files, so these count as missing until now.
     deps.tracker.lookAgain(input);
     return Readable.from([]);
@@ -146,29 +140,12 @@ export function snapshotsInTheWay(
 }
 
 /**
- * Checks that this host accepts project moves. The sender decides what root runs and writes here.
- * @throws `invalid_argument` if CLUSTER_API is off
- */
-export function requireSharedEngine({
-  node,
-  records,
-  sharesEngine,
-}: Pick<SendingDeps, 'node' | 'records' | 'sharesEngine'>): void {
-  if (sharesEngine) return;
-  throw new AppError(
-    'invalid_argument',
-    `the setting CLUSTER_API of host ${records.nodeName(node)} is off: run "sudo docker openebs set CLUSTER_API=on" there. ` +
-      'Both hosts need it, and it makes root on any host root on them',
-  );
-}
-
-/**
  * Adds snapshots and deployments to those that another host has of a project, and keeps their images there.
  * It can be repeated.
  */
 export async function sendHistory(
   ctx: Ctx,
-  { link }: SendingDeps,
+  { link }: ProjectDeps,
   { project, node }: { readonly project: string; readonly node: string },
   history: ProjectHistory,
 ): Promise<void> {
@@ -176,23 +153,23 @@ export async function sendHistory(
   await text(await link.stream(ctx, node, historyRoute, { input: project, body }));
 }
 
-async function addHistory(ctx: Ctx, deps: SendingDeps, project: string, json: string): Promise<void> {
+async function addHistory(ctx: Ctx, deps: ProjectDeps, project: string, json: string): Promise<void> {
   // The error of a parser could quote a password.
   const { data: history } = historyShape.safeParse(parseJson(json));
   if (!history) throw new AppError('invalid_argument', 'it cannot read them: upgrade its plugin');
   for (const sent of history.manifests) {
     // After a failover, both hosts have numbered snapshots of their own.
-    const { manifests } = await deps.files.list(project);
+    const { manifests } = await deps.store.list(project);
     const last = manifests.findLast(
       ({ createdAt, name }) => name !== sent.name && createdAt <= sent.createdAt,
     );
     const sequence = Math.max(sent.sequence, (last?.sequence ?? 0) + 1);
     const manifest = { ...sent, project, name: parseSnapshotName(sent.name), sequence };
     await keepImages(ctx, deps, manifest);
-    await deps.files.save(manifest);
+    await deps.store.save(manifest);
   }
   const [newest, ...older] = history.deployments;
-  for (const deployment of older.toReversed()) await deps.files.addDeployment(project, deployment);
+  for (const deployment of older.toReversed()) await deps.store.addDeployment(project, deployment);
   if (newest) await recordDeployment(ctx, deps, project, newest);
 }
 
@@ -202,7 +179,7 @@ async function addHistory(ctx: Ctx, deps: SendingDeps, project: string, json: st
  */
 export async function untilMountable(
   ctx: Ctx,
-  { node, records }: SendingDeps,
+  { node, records }: ProjectDeps,
   names: readonly string[],
 ): Promise<void> {
   const end = performance.now() + RELEASE_MS;

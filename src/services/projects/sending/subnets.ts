@@ -7,11 +7,9 @@ import { endpointsOf } from '../../../docker/container-spec.js';
 import { asText } from '../../../lib/json.js';
 import type { SavedNetwork } from '../../../docker/saved-container.js';
 import { isOwnNetwork } from '../../../docker/compose-objects.js';
-import type { SendingDeps } from './deps.js';
 import type { Definition } from '../model/definition.js';
 import { textIn } from '../../../docker/archives.js';
-
-type Deps = Pick<SendingDeps, 'hosts' | 'node'>;
+import type { Core } from '../../core.js';
 
 /** The keys of a Compose file that name a subnet, or files with more networks. */
 const MAY_NAME_SUBNET = /\b(subnet|include)["']?\s*:/;
@@ -49,13 +47,13 @@ export function hasFixedAddress({ containers }: Definition): boolean {
 /** Reads the Compose files of a project of this host for `withoutAutomaticSubnets`. */
 export async function readComposeTexts(
   ctx: Ctx,
-  { hosts, node }: Deps,
+  { userDisk }: Core,
   definition: Definition,
 ): Promise<(string | undefined)[]> {
   const texts: (string | undefined)[] = [];
   for (const path of definition.deployment.source.files) {
-    const isFile = (await hosts.kindOf(ctx, node, path)) === 'file';
-    const archive = isFile ? await hosts.pack(ctx, path) : null;
+    const isFile = (await userDisk.kindOf(ctx, path)) === 'file';
+    const archive = isFile ? await userDisk.pack(ctx, path) : null;
     texts.push(await textIn(archive ?? undefined));
   }
   return texts;

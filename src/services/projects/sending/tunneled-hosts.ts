@@ -6,10 +6,9 @@ import type { Link } from '../../../cluster/link/link.js';
 import type { EngineHost } from '../../../cluster/engines/engines.js';
 import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
-import type { PathKind } from '../../../docker/host-files.js';
+import { HostFiles, type PathKind } from '../../../docker/host-files.js';
 import type { ImageCopy, ProjectHosts, ProjectSearch } from './project-hosts.js';
 import type { ApiProxy } from '../../../cluster/docker-api/api-proxy.js';
-import { HostFiles } from '../../../docker/host-files.js';
 import { copyImage } from '../../../cluster/docker-api/image-copy.js';
 import { findMembers } from '../../../cluster/docker-api/project-members.js';
 import type { DockerClient } from '../../../docker/client.js';
@@ -19,7 +18,7 @@ import { fileRoute } from './routes.js';
 export interface TunnelDeps {
   readonly proxy: ApiProxy;
   readonly disk: UserArchives;
-  readonly link: Pick<Link, 'stream'>;
+  readonly link: Link;
 }
 
 /** Implements `ProjectHosts` with the tunnels to the engines. Each plugin packs and writes its own files. */
@@ -55,27 +54,15 @@ export class TunneledProjectHosts implements ProjectHosts {
   async copyPath(ctx: Ctx, node: string, path: string): Promise<void> {
     const send = async (input: string, archive: Buffer) =>
       text(await this.#deps.link.stream(ctx, node, fileRoute, { input, body: Readable.from([archive]) }));
-    const archive = await this.pack(ctx, path);
+    const archive = await this.#deps.disk.pack(ctx, path);
     if (archive === null)
       throw new AppError('invalid_argument', `cannot copy ${path}: it is larger than 1 MiB`);
     // The owners and modes of its directories may be the only protection of a password file.
     const missing: string[] = [];
     for (let one = dirname(path); (await this.kindOf(ctx, node, one)) === 'missing'; one = dirname(one))
       missing.unshift(one);
-    for (const one of missing) await send(one, await this.packEmpty(ctx, one));
+    for (const one of missing) await send(one, await this.#deps.disk.packEmpty(ctx, one));
     await send(path, archive);
-  }
-
-  pack(ctx: Ctx, path: string): Promise<Buffer | null> {
-    return this.#deps.disk.pack(ctx, path);
-  }
-
-  packEmpty(ctx: Ctx, directory: string): Promise<Buffer> {
-    return this.#deps.disk.packEmpty(ctx, directory);
-  }
-
-  unpack(ctx: Ctx, path: string, archive: Buffer): Promise<void> {
-    return this.#deps.disk.unpack(ctx, path, archive);
   }
 
   #filesOf(host: EngineHost): HostFiles {

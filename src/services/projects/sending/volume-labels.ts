@@ -6,7 +6,7 @@ import { AppError } from '../../../errors.js';
 import { labelsOf } from '../../../docker/container-labels.js';
 import type { JsonObject } from '../../../lib/json.js';
 import type { RequestRoute } from '../../../cluster/link/link.js';
-import type { SendingDeps } from './deps.js';
+import type { ProjectDeps } from '../deps.js';
 import type { Definition } from '../model/definition.js';
 
 /** Another client of the engine, such as the registrator, can inspect the volume and so use up a denial. */
@@ -32,7 +32,7 @@ export const relabelRoute: RequestRoute<LabeledVolume, null> = {
  */
 export async function introduceVolumes(
   ctx: Ctx,
-  deps: SendingDeps,
+  deps: ProjectDeps,
   node: string,
   { volumes }: Definition,
 ): Promise<void> {
@@ -61,7 +61,7 @@ export async function introduceVolumes(
  */
 export async function relabelVolume(
   ctx: Ctx,
-  deps: SendingDeps,
+  deps: ProjectDeps,
   { name, spec }: LabeledVolume,
 ): Promise<void> {
   for (let attempt = 0; attempt < RELABEL_ATTEMPTS; attempt += 1) {

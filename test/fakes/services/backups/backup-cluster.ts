@@ -4,11 +4,10 @@
  */
 import type { BackupResult, NewBackup } from '../../../../src/services/backups/making/backup-service.js';
 import { type Making, startMaking } from '../../../../src/services/backups/making/build.js';
-import type { MakingDeps } from '../../../../src/services/backups/making/deps.js';
+import type { BackupDeps } from '../../../../src/services/backups/deps.js';
 import { Integrity } from '../../../../src/services/backups/repositories/integrity.js';
 import { AllowedRepositories } from '../../../../src/services/backups/restic/allowed-repositories.js';
 import type { BackupRequest, Repository } from '../../../../src/services/backups/restic/restic.js';
-import type { BackupReports } from '../../../../src/services/backups/watch/backup-reports.js';
 import { Notifications } from '../../../../src/cluster/notifications/notifications.js';
 import { Reports } from '../../../../src/services/backups/watch/reports.js';
 import type { Ctx } from '../../../../src/context.js';
@@ -24,6 +23,7 @@ import { FakeDisk } from '../../user-disk.js';
 import { createTracking, type Tracking } from '../projects/tracking.js';
 import type { BuiltSnapshots } from '../../../../src/services/snapshots/build.js';
 import type { OperationRecord } from '../../../../src/cluster/state/records.js';
+import type { Config } from '../../../../src/config/config.js';
 import type { DockerClient } from '../../../../src/docker/client.js';
 
 import { type Collection, parseInspection } from '../../../../src/docker/shapes.js';
@@ -35,6 +35,7 @@ import { UndoCluster } from '../snapshots/undo-cluster.js';
 import { ctx, type Extensions } from '../../volume-host.js';
 import { volumeExtension } from '../../../../src/services/backups/volume-extension.js';
 import { clusterExtension } from '../../../../src/services/backups/records.js';
+import { asEngine } from '../../memory-engine.js';
 
 type Labels = Record<string, string>;
 
@@ -126,7 +127,7 @@ export class BackupCluster extends UndoCluster {
             : { ...this.scans.get(source) },
     });
     this.trackings.set(node, tracking);
-    const summaries = createProjectSummaries({ node, state: this.memory, cache: records.cache });
+    const summaries = createProjectSummaries({ node, ownState: this.memory, cache: records.cache });
     tracking.reports.extensions.push(
       createProjectExtension({ records, summaries, rejectUnlessAllowed: () => Promise.resolve() }),
     );
@@ -134,36 +135,39 @@ export class BackupCluster extends UndoCluster {
     const repositories = fakeRepositories(this.repositories);
     const integrity = new Integrity({ restic: this.restic, repositories, reports });
     this.integrities.set(node, integrity);
-    const making = startMaking(life, {
-      ...parts,
-      state: this.memory,
-      restic: stub<MakingDeps['restic']>({
-        list: (caller, repository) => this.restic.list(caller, repository),
-        backup: (caller, repository, request) => this.restic.backup(caller, repository, this.#mount(request)),
-        forget: (caller, repository, ids) => this.restic.forget(caller, repository, ids),
-        invalidate: (caller, repository, id) => this.restic.invalidate(caller, repository, id),
-        readFile: (caller, repository, request) => this.restic.readFile(caller, repository, request),
-        prune: (caller) => this.restic.prune(caller),
+    const making = startMaking(
+      life,
+      stub({
+        ...parts,
+        state: this.memory,
+        restic: stub<BackupDeps['restic']>({
+          list: (caller, repository) => this.restic.list(caller, repository),
+          backup: (caller, repository, request) =>
+            this.restic.backup(caller, repository, this.#mount(request)),
+          forget: (caller, repository, ids) => this.restic.forget(caller, repository, ids),
+          invalidate: (caller, repository, id) => this.restic.invalidate(caller, repository, id),
+          readFile: (caller, repository, request) => this.restic.readFile(caller, repository, request),
+          prune: (caller) => this.restic.prune(caller),
+        }),
+        repositories,
+        allowed: stub({
+          rejectForHostFiles: (host, repository) => this.allowed.rejectForHostFiles(host, repository),
+        }),
+        reports,
+        integrity,
+        notifications: new Notifications(this.memory),
+        snapshots: built.service,
+        privateSnapshots: built.privateSnapshots,
+        engine: asEngine(engine),
+        store: tracking.store,
+        userDisk: stub(this.disk),
+        tracker: tracking.tracker,
+        projectReports: tracking.reports,
+        summaries,
+        config: stub<Config>({ clusterApi: this.sharesEngine }),
+        maxHoldMs: 30_000,
       }),
-      repositories,
-      allowed: {
-        rejectForHostFiles: (host, repository) => this.allowed.rejectForHostFiles(host, repository),
-      },
-      reports,
-      integrity,
-      notifications: new Notifications(this.memory),
-      snapshots: built.service,
-      privateSnapshots: built.privateSnapshots,
-      engine,
-      files: tracking.files,
-      definitions: tracking.definitions,
-      disk: this.disk,
-      tracker: tracking.tracker,
-      projectReports: tracking.reports,
-      summaries,
-      sharesEngine: this.sharesEngine,
-      maxHoldMs: 30_000,
-    });
+    );
     this.#making.set(node, making);
     return [...kinds, ...making.kinds];
   }
@@ -178,14 +182,16 @@ export class BackupCluster extends UndoCluster {
     return { ...request, dataDirectory: file };
   }
 
-  #reports({ records }: PluginParts): BackupReports {
-    const real = new Reports({
-      records,
-      notifications: { send: () => Promise.resolve() },
-      events: { note: () => undefined },
-    });
+  #reports({ records }: PluginParts): Reports {
+    const real = new Reports(
+      stub({
+        records,
+        notifications: stub({ send: () => Promise.resolve() }),
+        events: stub({ note: () => undefined }),
+      }),
+    );
     const note = (lines: readonly string[]) => Promise.resolve(void this.reported.push(...lines));
-    return stub<BackupReports>({
+    return stub<Reports>({
       backedUp: async (caller, subject, backups) => {
         await real.backedUp(caller, subject, backups);
         await note(backups.map(({ volume }) => `ok ${volume.name}`));

@@ -6,7 +6,7 @@ import type {
   RestoreTotals,
   ResticRestoreRequest,
 } from '../../../../src/services/backups/restic/restic.js';
-import type { RestoreDeps } from '../../../../src/services/backups/restore/deps.js';
+import type { BackupDeps } from '../../../../src/services/backups/deps.js';
 import { Restores } from '../../../../src/services/backups/restore/restores.js';
 import { Notifications } from '../../../../src/cluster/notifications/notifications.js';
 import { Reports } from '../../../../src/services/backups/watch/reports.js';
@@ -70,7 +70,7 @@ export class RestoreCluster extends UndoCluster {
   /** Awaited when a command asks for the state of its operation. */
   onFollow: () => unknown = () => undefined;
   /** Answers whether a project can run on a host. */
-  check: RestoreDeps['preflight']['checkDefinition'] = () => Promise.resolve([]);
+  check: BackupDeps['preflight']['checkDefinition'] = () => Promise.resolve([]);
   readonly #routes = new Map<string, AdminRoute[]>();
 
   static override start(): Promise<RestoreCluster> {
@@ -160,26 +160,29 @@ export class RestoreCluster extends UndoCluster {
       this.registered.set(name, metadata);
       return Promise.resolve();
     };
-    const deps: RestoreDeps = {
+    const deps = stub<BackupDeps>({
       ...parts,
       populator,
       users,
       jobs: { run },
-      engine: stub<RestoreDeps['engine']>({ registerVolume: register, list: () => Promise.resolve([]) }),
-      disk: this.disk,
-      preflight: stub<RestoreDeps['preflight']>({ checkDefinition: (...call) => this.check(...call) }),
-      tracker: stub<RestoreDeps['tracker']>({
+      engine: stub<BackupDeps['engine']>({ registerVolume: register, list: () => Promise.resolve([]) }),
+      userDisk: this.disk,
+      preflight: stub<BackupDeps['preflight']>({ checkDefinition: (...call) => this.check(...call) }),
+      tracker: stub<BackupDeps['tracker']>({
         change: (_ctx, project) => Promise.resolve(void this.adopted.push(project)),
       }),
-      files: stub<RestoreDeps['files']>({ findState: () => Promise.resolve(null) }),
+      store: stub<BackupDeps['store']>({ findState: () => Promise.resolve(null) }),
       restic: this.restic,
       repositories: fakeRepositories(),
       notifications: new Notifications(this.memory),
-      reports: new Reports({
-        ...parts,
-        notifications: { send: () => Promise.resolve() },
-      }),
-    };
+      reports: new Reports(
+        stub({
+          ...parts,
+          notifications: stub({ send: () => Promise.resolve() }),
+        }),
+      ),
+      volumes: parts.service,
+    });
     const restores = new Restores(deps);
     const projects = new ProjectRestores(deps, restores);
     this.#routes.set(parts.node, restoreRoutes(ctx, deps, restores, projects));

@@ -5,7 +5,7 @@ import type { AdminRoute } from '../../../../src/admin/route.js';
 import type { Job, JobFile } from '../../../../src/dataplane/jobs/jobs.js';
 import type { SavedContainer } from '../../../../src/docker/saved-container.js';
 import { projectBackupRoutes } from '../../../../src/services/backups/admin-routes.js';
-import type { NetworkDeps } from '../../../../src/services/backups/projects/rehearsal-network.js';
+import type { BackupDeps } from '../../../../src/services/backups/deps.js';
 import { AllowedRepositories } from '../../../../src/services/backups/restic/allowed-repositories.js';
 import type { Deployment } from '../../../../src/services/projects/model/deployment.js';
 import type { Project } from '../../../../src/services/projects/model/project.js';
@@ -19,9 +19,11 @@ import {
 } from '../../../../src/services/backups/format.js';
 import { Rehearsals } from '../../../../src/services/backups/projects/rehearsal.js';
 import { createProjectSummaries } from '../../../../src/services/backups/projects/summaries.js';
-import { type BackupWatch, buildBackupWatch } from '../../../../src/services/backups/watch/build.js';
 import { Notifications } from '../../../../src/cluster/notifications/notifications.js';
-import type { VerificationRequest } from '../../../../src/services/backups/watch/verification.js';
+import {
+  type VerificationRequest,
+  Verifications,
+} from '../../../../src/services/backups/watch/verification.js';
 import { backupFindings } from '../../../../src/services/backups/status.js';
 import type { Ctx } from '../../../../src/context.js';
 import type { OperationKind } from '../../../../src/operations/operation.js';
@@ -36,7 +38,10 @@ import { UndoCluster } from '../snapshots/undo-cluster.js';
 import { ctx, type Extensions } from '../../volume-host.js';
 import { volumeExtension } from '../../../../src/services/backups/volume-extension.js';
 import { clusterExtension } from '../../../../src/services/backups/records.js';
+import { Reports } from '../../../../src/services/backups/watch/reports.js';
+import { VerificationSchedules } from '../../../../src/services/backups/watch/verification-schedules.js';
 import type { PathChange } from '../../../../src/services/projects/model/state.js';
+import { asEngine } from '../../memory-engine.js';
 
 /** By the name of a service. */
 export type Specs = Readonly<Record<string, ContainerSpec>>;
@@ -65,6 +70,12 @@ function configurationWith(files: SavedFile[]): Deployment {
   };
 }
 
+interface BackupWatch {
+  readonly reports: Reports;
+  readonly verifications: Verifications;
+  readonly schedules: VerificationSchedules;
+}
+
 export class WatchCluster extends UndoCluster {
   readonly restic = new FakeRestic();
   readonly repositories = [fakeRepository()];
@@ -73,7 +84,7 @@ export class WatchCluster extends UndoCluster {
   allowed = new AllowedRepositories('/missing', true);
   /** The jobs of rehearsals. */
   readonly jobs: Job[] = [];
-  setSysctl: NetworkDeps['setSysctl'] = () => Promise.resolve();
+  setSysctl: BackupDeps['setSysctl'] = () => Promise.resolve();
   #project: Project | null = null;
   readonly #watches = new Map<string, BackupWatch>();
   #rehearsals: Rehearsals | undefined;
@@ -142,11 +153,7 @@ export class WatchCluster extends UndoCluster {
 
   /** Answers a request of the command for a rehearsal on host one. */
   callRehearsals(path: string, input: unknown): Promise<unknown> {
-    const routes: readonly AdminRoute[] = projectBackupRoutes({
-      ctx,
-      rehearsals: this.#rehearsals!,
-      service: stub({}),
-    });
+    const routes: readonly AdminRoute[] = projectBackupRoutes(ctx, stub({}), this.#rehearsals!);
     const route = routes.find((one) => one.path === path)!;
     return this.on('one', () => Promise.resolve(route.handle(route.input.parse(input))));
   }
@@ -209,20 +216,14 @@ export class WatchCluster extends UndoCluster {
     const { populator } = this.undo(parts.node === 'one' ? 'one' : 'two');
     const repositories = fakeRepositories(this.repositories);
     const { notifications, restic } = this;
-    const watch = buildBackupWatch({
+    const reports = new Reports({ ...parts, notifications });
+    const deps = stub<BackupDeps>({
       ...parts,
       populator,
       repositories,
       restic,
-      notifications,
-    });
-    const rehearsals = new Rehearsals({
-      ...parts,
-      populator,
-      repositories,
-      restic,
-      reports: watch.reports,
-      engine: this.engines[parts.node as Node],
+      reports,
+      engine: asEngine(this.engines[parts.node as Node]),
       setSysctl: (name, value) => this.setSysctl(name, value),
       jobs: {
         run: (_ctx, job) => {
@@ -230,14 +231,21 @@ export class WatchCluster extends UndoCluster {
           return Promise.resolve({ code: 0, errors: [] });
         },
       },
-      allowed: {
+      allowed: stub({
         rejectForHostFiles: (host, repository) => this.allowed.rejectForHostFiles(host, repository),
-      },
-      files: { findState: () => Promise.resolve(null) },
-      tracker: { inspect: () => Promise.resolve(this.#project) },
-      summaries: createProjectSummaries({ node: parts.node, state: this.memory, cache: parts.records.cache }),
+      }),
+      store: stub({ findState: () => Promise.resolve(null) }),
+      tracker: stub({ inspect: () => Promise.resolve(this.#project) }),
+      summaries: createProjectSummaries({
+        node: parts.node,
+        ownState: this.memory,
+        cache: parts.records.cache,
+      }),
       settleMs: 0,
     });
+    const rehearsals = new Rehearsals(deps);
+    const verifications = new Verifications(deps);
+    const watch = { reports, verifications, schedules: new VerificationSchedules(deps, verifications) };
     if (parts.node === 'one') this.#rehearsals = rehearsals;
     this.#watches.set(parts.node, watch);
     return [...kinds, watch.verifications.kind, rehearsals.kind];

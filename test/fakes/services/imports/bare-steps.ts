@@ -25,6 +25,7 @@ import type { Manifest } from '../../../../src/services/projects/model/manifest.
 import type { ProjectState } from '../../../../src/services/projects/model/state.js';
 import { unprotectKind } from '../../../../src/services/projects/protection/unprotect-kind.js';
 import { stub } from '../../../support/stub.js';
+import { asEngine } from '../../memory-engine.js';
 import { ctx } from '../../volume-host.js';
 import { readyVolume } from '../../volume.js';
 import { FakeDisk } from '../../user-disk.js';
@@ -202,13 +203,13 @@ export class BareSteps {
   /** Only what the end of a protection needs. */
   #projects(): ProjectDeps {
     return stub<ProjectDeps>({
-      engine: this.engine,
+      engine: asEngine(this.engine),
       events: new OwnEvents(),
       tracker: stub<ProjectDeps['tracker']>({
         change: (_ctx, _project, change) => Promise.resolve(void (this.state = change(this.state))),
       }),
       records: stub<ProjectDeps['records']>({ fetch: () => Promise.resolve(null), volumes: () => [] }),
-      files: stub<ProjectDeps['files']>({
+      store: stub<ProjectDeps['store']>({
         list: () => Promise.resolve({ manifests: this.manifests, damaged: [] }),
         save: () => Promise.resolve(),
         delete: (_project, name) =>

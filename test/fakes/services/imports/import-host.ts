@@ -7,7 +7,6 @@ import { type Collection, type Inspection, parseInspection } from '../../../../s
 import type { Core } from '../../../../src/services/core.js';
 import { ProjectService } from '../../../../src/services/projects/project-service.js';
 import { Protections } from '../../../../src/services/projects/protection/protections.js';
-import type { ProjectDeps } from '../../../../src/services/projects/deps.js';
 import { clusterExtension } from '../../../../src/services/projects/hosts/records.js';
 import type { Scan } from '../../../../src/services/projects/places/scan.js';
 import { stub } from '../../../support/stub.js';
@@ -19,6 +18,7 @@ import type { Directories } from '../../../../src/services/imports/directories.j
 import { Imports } from '../../../../src/services/imports/imports.js';
 import { asText, type JsonObject } from '../../../../src/lib/json.js';
 import type { OperationKind, RunningOperation } from '../../../../src/operations/operation.js';
+import type { Moves } from '../../../../src/services/moves/moves.js';
 import type { BuiltSnapshots } from '../../../../src/services/snapshots/build.js';
 import { createFakeDirectories, type DirectoryWorld } from './directories.js';
 import { type FakeContainer, MemoryEngine } from '../../memory-engine.js';
@@ -189,17 +189,6 @@ export class ImportHost extends UndoCluster {
       state: this.memory,
       directory: this.hosts.one.directory,
     });
-    const { definitions, files, reports, tracker } = this.tracking;
-    this.projects = new ProjectService(
-      stub<ProjectDeps>({
-        ...stub<Omit<PluginParts, 'restoreVolume'>>(parts),
-        engine,
-        files,
-        definitions,
-        tracker,
-        snapshots: built.service,
-      }),
-    );
     const core = stub<Core>({
       node,
       records,
@@ -218,7 +207,7 @@ export class ImportHost extends UndoCluster {
       parameters: z.string(),
       steps: [{ name: 'copying', run: (_ctx, move) => this.duringMove(move) }],
     };
-    this.protections = new Protections(core, this.projects, reports, imports, {
+    const moves: Moves = {
       begin: (ctx, { parent, pool = '', volume }) =>
         parts.operations.begin(ctx, moveKind, {
           subject: volume,
@@ -227,7 +216,11 @@ export class ImportHost extends UndoCluster {
           parameters: pool,
           parent,
         }),
-    });
+    };
+    this.projects = new ProjectService(
+      stub({ ...parts, ...core, ...this.tracking, snapshots: built.service, moves }),
+    );
+    this.protections = new Protections(this.projects, imports);
     this.#imports.set(node, imports);
     this.removeVolume = (name) => parts.service.remove(life, name);
     return [...kinds, imports.kind, moveKind, ...this.projects.kinds, ...this.protections.kinds];

@@ -10,7 +10,7 @@ import type { Manifest } from '../../../../src/services/projects/model/manifest.
 import type { SavedVolume } from '../../../../src/services/projects/model/definition.js';
 import type { ProjectState } from '../../../../src/services/projects/model/state.js';
 import { stub } from '../../../support/stub.js';
-import { MemoryEngine } from '../../memory-engine.js';
+import { asEngine, MemoryEngine } from '../../memory-engine.js';
 import { ctx } from '../../volume-host.js';
 
 const MIB = 2 ** 20;
@@ -42,7 +42,7 @@ export class BareProject {
     const find = (name: string) => this.manifests.find((one) => one.name === name) ?? null;
     this.deps = stub<ProjectDeps>({
       node: 'one',
-      engine,
+      engine: asEngine(engine),
       events: new OwnEvents(),
       liveness: stub<ProjectDeps['liveness']>({ unavailableMs: (node) => (node === 'lost' ? 60_000 : 0) }),
       records: stub<ProjectDeps['records']>({
@@ -62,7 +62,7 @@ export class BareProject {
           return Promise.resolve();
         },
       }),
-      files: stub<ProjectDeps['files']>({
+      store: stub<ProjectDeps['store']>({
         findState: () => Promise.resolve(this.state),
         list: () => Promise.resolve({ manifests: this.manifests, damaged: [] }),
         find: (_project, name) => Promise.resolve(find(name)),

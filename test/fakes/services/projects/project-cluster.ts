@@ -18,17 +18,17 @@ import { ProjectMoves } from '../../../../src/services/projects/move/project-mov
 import type { ProjectHosts } from '../../../../src/services/projects/sending/project-hosts.js';
 import { keys } from '../../../../src/cluster/state/keys.js';
 import { records, type VolumeRecord } from '../../../../src/cluster/state/records.js';
+import type { Config } from '../../../../src/config/config.js';
 import type { DockerClient } from '../../../../src/docker/client.js';
 import type { VolumeDeps } from '../../../../src/volumes/deps.js';
 import { activeReplica, storingNode } from '../../../../src/volumes/records/volume.js';
-import type { Core } from '../../../../src/services/core.js';
 import { createDrains } from '../../../../src/services/moves/drain.js';
 import { Retirement } from '../../../../src/services/projects/move/retirement.js';
+import { Preflight } from '../../../../src/services/projects/preflight/preflight.js';
 import { stub } from '../../../support/stub.js';
 import { createMemoryState } from '../../memory-state.js';
 import { ProjectHost } from './project-host.js';
 import { ctx } from '../../volume-host.js';
-import { archiveOf, preflightOf } from './preflight.js';
 
 const NODES = ['one', 'two'] as const;
 export type Node = (typeof NODES)[number];
@@ -135,7 +135,6 @@ export class ProjectCluster {
   }
 
   #kindsOf(node: Node, deps: ProjectDeps, volumes: VolumeDeps): OperationKind[] {
-    const { records: known, liveness } = volumes;
     const kind = this.#moveKind();
     const moves: Moves = {
       begin: async (caller, { volume, node: to = 'two', parent }) => {
@@ -144,26 +143,19 @@ export class ProjectCluster {
         return await deps.operations.begin(caller, kind, request);
       },
     };
-    const given = {
+    const all: ProjectDeps = {
+      ...deps,
+      moves,
+      ownState: this.memory,
+      settleMs: 0,
+      notifications: stub({ send: (_ctx, notice) => Promise.resolve(void this.notices.push(notice)) }),
       hosts: this.#hostsOf(node),
-      preflight: preflightOf({ node, engine: deps.engine, files: this.files[node], records: known }),
-      link: this.#linkOf(node),
+      preflight: new Preflight(deps),
+      link: stub(this.#linkOf(node)),
       denyVolumeOnce: (name: string, call: () => Promise<void>) => this[node].engine.forgetting(name, call),
-      sharesEngine: !this.unshared.has(node),
+      config: stub<Config>({ clusterApi: !this.unshared.has(node) }),
     };
-    const service = new ProjectMoves(
-      {
-        ...deps,
-        ...given,
-        records: known,
-        liveness,
-        moves,
-        notifications: { send: (_ctx, notice) => Promise.resolve(void this.notices.push(notice)) },
-        extensions: [],
-        settleMs: 0,
-      },
-      this[node].service.locks,
-    );
+    const service = new ProjectMoves(all, this[node].service.locks);
     const routes = new Routes();
     service.serve(ctx, routes);
     this.#routes.set(node, routes);
@@ -173,8 +165,7 @@ export class ProjectCluster {
       stub({ ...volumes, duplicate: stub(volumes.duplicate), state: this.memory, operations }),
       moves,
     );
-    const core = stub<Core>({ node, operations, records: known, ownState: this.memory });
-    const retirement = new Retirement(core, service, drains, this[node].tracking.reports);
+    const retirement = new Retirement(all, service, drains);
     this.#retirements.set(node, retirement);
     return [kind, ...service.kinds, drains.kind, retirement.kind];
   }
@@ -251,9 +242,6 @@ export class ProjectCluster {
         return copy;
       },
       kindOf: (_ctx, node, path) => Promise.resolve(filesOf(node).has(path) ? 'file' : 'missing'),
-      pack: (_ctx, path) => Promise.resolve(archiveOf(filesOf(own).get(path)!)),
-      packEmpty: () => Promise.reject(new Error('a move packs nothing')),
-      unpack: () => Promise.reject(new Error('a move unpacks nothing')),
       copyPath: (_ctx, node, path) => Promise.resolve(void filesOf(node).set(path, filesOf(own).get(path)!)),
     };
   }

@@ -21,7 +21,7 @@ import type { OperationRecord } from '../../../../src/cluster/state/records.js';
 import type { VolumeDeps } from '../../../../src/volumes/deps.js';
 import { ShortageError } from '../../../../src/volumes/space/snapshot-space.js';
 import { stub } from '../../../support/stub.js';
-import { MemoryEngine } from '../../memory-engine.js';
+import { asEngine, MemoryEngine } from '../../memory-engine.js';
 import {
   createVolumeHost,
   ctx,
@@ -301,18 +301,16 @@ export class ProjectHost {
       state: this.host.memory,
       directory: this.host.directory,
     });
-    const { definitions, files, tracker } = this.tracking;
-    return {
+    return stub<ProjectDeps>({
+      ...this.tracking,
       node,
       liveness,
       records,
       operations,
-      events: { note: (event) => void this.events.push(event) },
-      engine: this.engine,
-      files,
-      definitions,
-      tracker,
-      snapshots: {
+      events: stub({ note: (event) => void this.events.push(event) }),
+      engine: asEngine(this.engine),
+      userDisk: stub(disk),
+      snapshots: stub({
         estimate: (_ctx, { length }) =>
           Promise.resolve({ isInstant: this.isInstant, copyBytes: 0, holdMs: length * this.holdMs }),
         checkSpace: () =>
@@ -329,24 +327,25 @@ export class ProjectHost {
           );
           return Promise.resolve();
         },
-      },
-      beginRollback: (
-        caller,
-        { subject, volumes, snapshot: from, keepAs: name = '', project = '', parent },
-      ) =>
-        operations.begin(caller, kind, {
-          subject,
-          volumes,
-          node,
-          parameters: { name, project, from },
-          parent,
-        }),
-      restoreVolume: (_caller, id, name) => this.restoreVolume(id, name),
-      renameVolume: async (caller, volume, newName) => {
-        await this.process.service.rename(caller, volume, newName);
-        this.#moveData(volume.name, newName);
-        this.engine.isGone = (name) => records.volume(name) === null;
-      },
-    };
+      }),
+      rollbacks: stub({
+        begin: (caller, { subject, volumes, snapshot: from, keepAs: name = '', project = '', parent }) =>
+          operations.begin(caller, kind, {
+            subject,
+            volumes,
+            node,
+            parameters: { name, project, from },
+            parent,
+          }),
+      }),
+      restoreVolume: (id, name) => this.restoreVolume(id, name),
+      volumes: stub({
+        rename: async (caller, volume, newName) => {
+          await this.process.service.rename(caller, volume, newName);
+          this.#moveData(volume.name, newName);
+          this.engine.isGone = (name) => records.volume(name) === null;
+        },
+      }),
+    });
   }
 }

@@ -5,6 +5,7 @@ import type { Ctx } from '../../../../src/context.js';
 import type { DockerClient } from '../../../../src/docker/client.js';
 import { Definitions } from '../../../../src/services/projects/definition/definitions.js';
 import type { UserDisk } from '../../../../src/dataplane/user-files/disk.js';
+import type { Core } from '../../../../src/services/core.js';
 import {
   createProjectRecords,
   type ProjectRecords,
@@ -14,6 +15,8 @@ import type { Scan } from '../../../../src/services/projects/places/scan.js';
 import { ProjectReports } from '../../../../src/services/projects/reports.js';
 import { ProjectTracker } from '../../../../src/services/projects/tracker.js';
 import type { VolumeRecords } from '../../../../src/volumes/records/volume-records.js';
+import { asEngine } from '../../memory-engine.js';
+import { stub } from '../../../support/stub.js';
 import { parser } from './parser.js';
 
 export interface TrackedHost {
@@ -30,7 +33,7 @@ export interface TrackedHost {
 }
 
 export interface Tracking {
-  readonly files: ProjectStore;
+  readonly store: ProjectStore;
   readonly definitions: Definitions;
   readonly projectRecords: ProjectRecords;
   readonly reports: ProjectReports;
@@ -40,30 +43,34 @@ export interface Tracking {
 /** The tracker gets no events, so it looks at a project only when a test or a command asks. */
 export function createTracking(ctx: Ctx, host: TrackedHost): Tracking {
   const { disk, engine, node, records, scanOf = () => ({}), sharesEngine = true, state } = host;
-  const files = new ProjectStore(join(host.directory, 'projects'));
-  const definitions = new Definitions({
-    engine,
-    files,
+  const store = new ProjectStore(join(host.directory, 'projects'));
+  const core = stub<Core>({
     node,
     records,
-    disk,
-    parser,
-    readOn: () => Promise.resolve(null),
+    cache: records.cache,
+    ownState: state,
+    engine: asEngine(engine),
+    userDisk: stub(disk),
+    config: stub({ clusterApi: sharesEngine }),
   });
-  const projectRecords = createProjectRecords({ node, state, cache: records.cache });
-  const reports = new ProjectReports({ records, projectRecords });
+  // It reads no files of other hosts.
+  const definitions = new Definitions({
+    ...core,
+    config: stub({ clusterApi: false }),
+    store,
+    parser,
+    forwarding: stub({}),
+  });
+  const projectRecords = createProjectRecords(core);
+  const reports = new ProjectReports(records, projectRecords);
   const small: Scan = { type: 'directory', bytes: 4096, files: 1, isMounted: false, database: undefined };
   const tracker = new ProjectTracker(
     { ...ctx, signal: AbortSignal.abort() },
     {
-      engine,
-      files,
-      node,
-      records,
+      ...core,
+      store,
       definitions,
       projectRecords,
-      sharesEngine,
-      disk,
       scan: (_ctx, places) =>
         Promise.resolve(
           new Map(
@@ -75,5 +82,5 @@ export function createTracking(ctx: Ctx, host: TrackedHost): Tracking {
         ),
     },
   );
-  return { files, definitions, projectRecords, reports, tracker };
+  return { store, definitions, projectRecords, reports, tracker };
 }

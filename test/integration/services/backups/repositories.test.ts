@@ -27,6 +27,7 @@ import { runProgram } from '../../../../src/cli/run.js';
 import type { Ctx } from '../../../../src/context.js';
 import { createUnixServer } from '../../../../src/lib/unix-server.js';
 import type { Link } from '../../../../src/cluster/link/link.js';
+import type { RecordCache } from '../../../../src/cluster/state/record-cache.js';
 import { createLog } from '../../../../src/log.js';
 import type { VolumeRecord } from '../../../../src/cluster/state/records.js';
 import { repositoryRecord } from '../../../../src/services/backups/repositories/repository-record.js';
@@ -74,31 +75,33 @@ beforeEach(async () => {
   state = createMemoryState();
   restic = new FakeRestic();
   places = new Map();
-  const cache = { list: () => [], record: () => Promise.resolve() };
+  const cache = stub<RecordCache>({ list: () => [], record: () => Promise.resolve() });
   repositories = createRepositories(state, cache);
   const events = { note: () => undefined };
   volumes = [];
   defaults = null;
   const records = {
     volumes: () => volumes,
-    cache: {
+    cache: stub<RecordCache>({
       get: (key: string) =>
         defaults && { key, value: JSON.stringify(defaults), createRevision: 1, modRevision: 1 },
       list: () => [],
-    },
+    }),
     change: () => Promise.reject(new Error('no volume has a backup')),
   };
   const allowed = new AllowedRepositories(path.join(folder, 'allowed'), false);
-  const service = new RepositoryService({
-    node: 'n1',
-    state,
-    cache,
-    records,
-    repositories,
-    setup,
-    allowed,
-    events,
-  });
+  const service = new RepositoryService(
+    stub({
+      node: 'n1',
+      state,
+      cache,
+      records: stub(records),
+      repositories,
+      setup,
+      allowed,
+      events: stub(events),
+    }),
+  );
   const backups = stub<BackupService>({ retentionOf: () => new Map() });
   const routes = repositoryRoutes({ ctx, backups, service, repositories, catalog: restic });
   const server = createUnixServer(createRouter({ routes, refusal: null, log: ctx.log }));
@@ -296,8 +299,8 @@ it('lets the host that has added a directory list it for a host without it', asy
     stream: (_ctx, _node, _route, { input }) => answer(input),
   });
   const without = { listAll: () => Promise.reject(new RepositoryError('missing', 'not here')) };
-  const catalog = createCatalog(ctx, { node: 'n2', link, restic: without, repositories });
-  createCatalog(ctx, { node: repository.node, link, restic, repositories: fakeRepositories() });
+  const catalog = createCatalog(ctx, stub({ node: 'n2', link, restic: stub(without), repositories }));
+  createCatalog(ctx, stub({ node: repository.node, link, restic, repositories: fakeRepositories() }));
   expect(await catalog.listAll(ctx, repository)).toEqual([made]);
 });
 

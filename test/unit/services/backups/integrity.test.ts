@@ -24,14 +24,16 @@ function open(all: Backup[] = []) {
   const reported: (string | null)[] = [];
   const check = vi.fn<IntegrityDeps['restic']['check']>(() => Promise.resolve());
   const integrity = new Integrity({
-    restic: {
+    restic: stub({
       check,
       listAll: () => Promise.resolve(all),
       repair: () => Promise.resolve(all.map(({ id }) => id).filter((id) => id.startsWith('bad'))),
       forget: (_ctx, _repository, ids) => Promise.resolve(void forgotten.push(...ids)),
-    },
-    repositories: { get: () => Promise.resolve(repository) },
-    reports: { repositoryChecked: (_ctx, _name, problem) => Promise.resolve(void reported.push(problem)) },
+    }),
+    repositories: stub({ get: () => Promise.resolve(repository) }),
+    reports: stub({
+      repositoryChecked: (_ctx, _name, problem) => Promise.resolve(void reported.push(problem)),
+    }),
   });
   return { check, forgotten, integrity, reported };
 }

@@ -6,12 +6,13 @@ import { expect, it, onTestFinished, vi } from 'vitest';
 import { OwnEvents } from '../../../../src/docker/own-events.js';
 import { AppError } from '../../../../src/errors.js';
 import { ReceivedBundles } from '../../../../src/services/failover/bundles.js';
-import type { StandbyDeps } from '../../../../src/services/failover/standby/deps.js';
+import type { FailoverDeps } from '../../../../src/services/failover/deps.js';
 import { Preparation } from '../../../../src/services/failover/standby/preparation.js';
 import { FailoverRecords } from '../../../../src/services/failover/records.js';
 import { openRecordCache } from '../../../../src/cluster/state/record-cache.js';
+import type { Config } from '../../../../src/config/config.js';
 import { createMemoryState } from '../../../fakes/memory-state.js';
-import { MemoryEngine } from '../../../fakes/memory-engine.js';
+import { asEngine, MemoryEngine } from '../../../fakes/memory-engine.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { eventually } from '../../../support/eventually.js';
 import { stub } from '../../../support/stub.js';
@@ -43,25 +44,25 @@ async function openHost() {
   const record = { schema: 1, name: NAME, node: 'one', number: 0, observed, ...COVER, ...lists } as const;
   await failovers.change(ctx, NAME, () => record);
   const testDisks = vi.fn<() => Promise<void>>().mockRejectedValue(DEAD);
-  const deps = stub<StandbyDeps>({
+  const deps = stub<FailoverDeps>({
     node: 'one',
-    engine,
+    engine: asEngine(engine),
     failovers,
-    definitions: stub<StandbyDeps['definitions']>({
+    definitions: stub<FailoverDeps['definitions']>({
       readHere: (_ctx, { source }) => Promise.resolve({ source, files: [] }),
     }),
-    sharesEngine: true,
-    disks: stub<StandbyDeps['disks']>({ require: testDisks }),
+    config: stub<Config>({ clusterApi: true }),
+    disks: stub<FailoverDeps['disks']>({ require: testDisks }),
     events: new OwnEvents(),
     isSettled: () => true,
     preflight: preflightOf({ node: 'one', engine, files: new Map() }),
     isAskedByProtection: () => false,
     etcdHosts: () => [],
     bundles: new ReceivedBundles(join(directory, 'standby')),
-    link: stub<StandbyDeps['link']>({ serveRequest: () => undefined, serveStream: () => undefined }),
-    liveness: stub<StandbyDeps['liveness']>({ unavailableMs: () => 0 }),
-    operations: stub<StandbyDeps['operations']>({ running: () => Promise.resolve([]) }),
-    records: stub<StandbyDeps['records']>({
+    link: stub<FailoverDeps['link']>({ serveRequest: () => undefined, serveStream: () => undefined }),
+    liveness: stub<FailoverDeps['liveness']>({ unavailableMs: () => 0 }),
+    operations: stub<FailoverDeps['operations']>({ running: () => Promise.resolve([]) }),
+    records: stub<FailoverDeps['records']>({
       nodeName: (id) => id,
       nodes: () => [],
       isOfCluster: () => true,

@@ -6,11 +6,11 @@ import { beforeEach, expect, it } from 'vitest';
 import { OwnEvents } from '../../../../src/docker/own-events.js';
 import { FailoverRecords } from '../../../../src/services/failover/records.js';
 import { decide } from '../../../../src/services/failover/takeover/decision.js';
-import type { TakeoverDeps } from '../../../../src/services/failover/takeover/deps.js';
+import type { FailoverDeps } from '../../../../src/services/failover/deps.js';
 import { type FailoverRecord, failoverRecord } from '../../../../src/services/failover/failover-record.js';
 import { keys } from '../../../../src/cluster/state/keys.js';
 import { BareHost, volumeIs, type Writes } from '../../../fakes/bare-host.js';
-import { MemoryEngine } from '../../../fakes/memory-engine.js';
+import { asEngine, MemoryEngine } from '../../../fakes/memory-engine.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { readyVolumeWith } from '../../../fakes/volume.js';
 import { stub } from '../../../support/stub.js';
@@ -48,17 +48,17 @@ async function takes(diskProblem: string | null = null): Promise<boolean> {
   engine.images.set('image', {});
   await engine.create(ctx, 'containers', 'web', { Image: 'image' });
   const failovers = new FailoverRecords(state, cache);
-  const deps = stub<TakeoverDeps>({
+  const deps = stub<FailoverDeps>({
     cache,
-    disks: stub<TakeoverDeps['disks']>({ problem: () => diskProblem }),
-    engine,
+    disks: stub<FailoverDeps['disks']>({ problem: () => diskProblem }),
+    engine: asEngine(engine),
     failovers,
     node: 'one',
     records: host.records,
-    liveness: stub<TakeoverDeps['liveness']>(host.deps.liveness),
+    liveness: stub<FailoverDeps['liveness']>(host.deps.liveness),
     failoverAfterMs: 30_000,
     events: new OwnEvents(),
-    bundles: stub<TakeoverDeps['bundles']>({ find: () => Promise.resolve(null) }),
+    bundles: stub<FailoverDeps['bundles']>({ find: () => Promise.resolve(null) }),
   });
   await decide(ctx, deps, known);
   return (await failovers.fetch(ctx, NAME))?.node === 'one';

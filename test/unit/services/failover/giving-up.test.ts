@@ -2,7 +2,7 @@
 import { beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { OwnEvents } from '../../../../src/docker/own-events.js';
 import { FailoverRecords } from '../../../../src/services/failover/records.js';
-import type { TakeoverDeps } from '../../../../src/services/failover/takeover/deps.js';
+import type { FailoverDeps } from '../../../../src/services/failover/deps.js';
 import { Handovers, handOverVolumes } from '../../../../src/services/failover/takeover/handover.js';
 import { giveUp } from '../../../../src/services/failover/takeover/old-host.js';
 import {
@@ -21,7 +21,7 @@ import {
   volumeIs,
   type Writes,
 } from '../../../fakes/bare-host.js';
-import { MemoryEngine } from '../../../fakes/memory-engine.js';
+import { asEngine, MemoryEngine } from '../../../fakes/memory-engine.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { stub } from '../../../support/stub.js';
 import { failoverKeys } from '../../../../src/services/failover/keys.js';
@@ -46,25 +46,25 @@ function projectIs(changes: Partial<FailoverRecord>): Writes {
 
 let host: BareHost;
 let engine: MemoryEngine;
-let deps: TakeoverDeps;
+let deps: FailoverDeps;
 
 beforeEach(async () => {
   host = await BareHost.start();
   engine = new MemoryEngine();
   const { cache, records, state } = host;
-  deps = stub<TakeoverDeps>({
+  deps = stub<FailoverDeps>({
     isAskedByProtection: () => false,
     node: 'one',
     cache,
-    engine,
+    engine: asEngine(engine),
     records,
-    state,
-    liveness: stub<TakeoverDeps['liveness']>(host.deps.liveness),
+    ownState: state,
+    liveness: stub<FailoverDeps['liveness']>(host.deps.liveness),
     events: new OwnEvents(),
     failovers: new FailoverRecords(state, cache),
-    heartbeatMs: HEARTBEAT_MS,
+    config: stub({ heartbeatMs: HEARTBEAT_MS }),
     failoverAfterMs: FAILOVER_AFTER_MS,
-    isCutOffFromPool: () => Promise.resolve(true),
+    cephPools: stub({ isCutOff: () => Promise.resolve(true) }),
   });
   await host.write(volumeIs({ replicas }), attachmentIs(attachmentOf('one')), projectIs({}));
 });
@@ -146,7 +146,7 @@ describe('a project that is cut off from Ceph', () => {
   });
 
   it('stays after a single check, however long that takes', async () => {
-    vi.spyOn(deps, 'isCutOffFromPool').mockImplementation(() => {
+    vi.spyOn(deps.cephPools, 'isCutOff').mockImplementation(() => {
       nowMs += DUE_MS;
       return Promise.resolve(true);
     });

@@ -5,7 +5,7 @@ import { beforeEach, expect, it } from 'vitest';
 import type { Collection, Endpoint, HostConfig } from '../../../../src/docker/shapes.js';
 import type { JsonObject } from '../../../../src/lib/json.js';
 import type { Core } from '../../../../src/services/core.js';
-import type { StandbyDeps } from '../../../../src/services/failover/standby/deps.js';
+import type { FailoverDeps } from '../../../../src/services/failover/deps.js';
 import { judge } from '../../../../src/services/failover/standby/eligibility.js';
 import type { ComposeFiles } from '../../../../src/services/failover/standby/files.js';
 import { assess, requestOf } from '../../../../src/services/failover/standby/needs.js';
@@ -13,7 +13,8 @@ import { observe } from '../../../../src/services/failover/standby/observation.j
 import { checkRoute } from '../../../../src/services/failover/standby/routes.js';
 import { observeProject } from '../../../../src/services/projects/observation.js';
 import { needsOf } from '../../../../src/services/projects/preflight/needs.js';
-import { LARGE, preflightOf } from '../../../fakes/services/projects/preflight.js';
+import { LARGE } from '../../../fakes/user-disk.js';
+import { preflightOf } from '../../../fakes/services/projects/preflight.js';
 import { type Node, ProjectCluster } from '../../../fakes/services/projects/project-cluster.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { stub } from '../../../support/stub.js';
@@ -27,16 +28,10 @@ beforeEach(async () => {
   for (const device of ['/dev/nvidiactl', '/dev/ttyUSB0']) cluster.files.one.set(device, '');
 });
 
-function depsOf(node: Node): StandbyDeps {
-  const { engine, hosts, preflight, records } = cluster.moves(node).deps;
-  return stub<StandbyDeps>({
-    node,
-    engine,
-    hosts,
-    preflight,
-    records,
-    sharesEngine: true,
-    disks: stub<StandbyDeps['disks']>({ problem: () => null }),
+function depsOf(node: Node): FailoverDeps {
+  return stub<FailoverDeps>({
+    ...cluster.moves(node).deps,
+    disks: stub<FailoverDeps['disks']>({ problem: () => null }),
     isAskedByProtection: () => true,
     isSettled: () => true,
     freeMemoryBytes: () => Infinity,

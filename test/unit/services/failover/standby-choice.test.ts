@@ -8,7 +8,7 @@ import { beforeEach, describe, expect, it } from 'vitest';
 import { AppError } from '../../../../src/errors.js';
 import { isReplaceable } from '../../../../src/services/failover/archives.js';
 import { chooseStandby, type FailedCopy } from '../../../../src/services/failover/standby/choice.js';
-import type { StandbyDeps } from '../../../../src/services/failover/standby/deps.js';
+import type { FailoverDeps } from '../../../../src/services/failover/deps.js';
 import { readComposeFiles } from '../../../../src/services/failover/standby/files.js';
 import { judge } from '../../../../src/services/failover/standby/eligibility.js';
 import { assess } from '../../../../src/services/failover/standby/needs.js';
@@ -23,12 +23,14 @@ import { checkRoute, type Neighbour } from '../../../../src/services/failover/st
 import type { JsonObject } from '../../../../src/lib/json.js';
 import type { FailoverRecord } from '../../../../src/services/failover/failover-record.js';
 import type { OperationRecord } from '../../../../src/cluster/state/records.js';
+import type { Config } from '../../../../src/config/config.js';
 import { writeTar } from '../../../../src/docker/tar.js';
 import { digestOf } from '../../../../src/docker/archives.js';
-import { MemoryEngine } from '../../../fakes/memory-engine.js';
+import { asEngine, MemoryEngine } from '../../../fakes/memory-engine.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { stub } from '../../../support/stub.js';
-import { archiveOf, LARGE, preflightOf, SOCKET } from '../../../fakes/services/projects/preflight.js';
+import { FakeDisk, LARGE, SOCKET } from '../../../fakes/user-disk.js';
+import { preflightOf } from '../../../fakes/services/projects/preflight.js';
 
 const NODES = ['one', 'two', 'three'] as const;
 const NAME = 'container.web';
@@ -55,11 +57,9 @@ let failedCopies: Map<string, FailedCopy>;
 let partners: Partner[];
 let neighbours: Neighbour[];
 
-function filesOf(own: string): StandbyDeps['hosts'] {
-  return stub<StandbyDeps['hosts']>({
+function connectHosts(): FailoverDeps['hosts'] {
+  return stub<FailoverDeps['hosts']>({
     engineOf: (node) => hosts[node]!.engine,
-    kindOf: (_ctx, node, path) => Promise.resolve(hosts[node]!.files.has(path) ? 'file' : 'missing'),
-    pack: (_ctx, path) => Promise.resolve(archiveOf(hosts[own]!.files.get(path)!)),
     copyImage: (_ctx, { id, node }) => {
       const host = hosts[node]!;
       host.copies += 1;
@@ -70,7 +70,7 @@ function filesOf(own: string): StandbyDeps['hosts'] {
   });
 }
 
-const link = stub<StandbyDeps['link']>({
+const link = stub<FailoverDeps['link']>({
   request: async (caller, node, route, input) => {
     const verdict = await judge(caller, depsOf(node), checkRoute.input.parse(input));
     return route.output.parse({ ...verdict, missingDirectories: [] });
@@ -81,30 +81,31 @@ const link = stub<StandbyDeps['link']>({
   },
 });
 
-function depsOf(node: string): StandbyDeps {
-  return stub<StandbyDeps>({
+function depsOf(node: string): FailoverDeps {
+  return stub<FailoverDeps>({
     node,
     link,
-    engine: hosts[node]!.engine,
-    hosts: filesOf(node),
+    engine: asEngine(hosts[node]!.engine),
+    hosts: connectHosts(),
+    userDisk: stub(new FakeDisk(hosts[node]!.files)),
     preflight: preflightOf({ node, engine: hosts[node]!.engine, files: hosts[node]!.files }),
-    definitions: stub<StandbyDeps['definitions']>({
+    definitions: stub<FailoverDeps['definitions']>({
       readHere: (_ctx, { source }) => Promise.resolve({ source, files: [] }),
     }),
-    sharesEngine: true,
-    disks: stub<StandbyDeps['disks']>({ problem: () => hosts[node]!.diskProblem }),
+    config: stub<Config>({ clusterApi: true }),
+    disks: stub<FailoverDeps['disks']>({ problem: () => hosts[node]!.diskProblem }),
     isSettled: () => true,
     isAskedByProtection: () => false,
     etcdHosts: () => etcdHosts,
     freeMemoryBytes: () => 2 ** 30,
-    scheduling: stub<StandbyDeps['scheduling']>({}),
-    bundles: stub<StandbyDeps['bundles']>({
+    scheduling: stub<FailoverDeps['scheduling']>({}),
+    bundles: stub<FailoverDeps['bundles']>({
       formerFiles: () => Promise.resolve(hosts[node]!.former),
       keptFiles: () => Promise.resolve({}),
     }),
-    failovers: stub<StandbyDeps['failovers']>({ all: () => [] }),
-    liveness: stub<StandbyDeps['liveness']>({ unavailableMs: (other) => Number(hosts[other]!.isAway) }),
-    records: stub<StandbyDeps['records']>({
+    failovers: stub<FailoverDeps['failovers']>({ all: () => [] }),
+    liveness: stub<FailoverDeps['liveness']>({ unavailableMs: (other) => Number(hosts[other]!.isAway) }),
+    records: stub<FailoverDeps['records']>({
       nodeName: (id) => id,
       nodes: () => [...NODES],
       isDrained: (other) => hosts[other]!.isDrained,
@@ -275,7 +276,7 @@ describe('a container that has stopped', () => {
     const all = running.map((fields) =>
       stub<OperationRecord>({ state: 'running', node: 'one', volumes: [], ...fields }),
     );
-    const operations = stub<StandbyDeps['operations']>({ running: () => Promise.resolve(all) });
+    const operations = stub<FailoverDeps['operations']>({ running: () => Promise.resolve(all) });
     const observed = stub<Observed>({
       name: 'shop',
       volumes: [{ name: 'data', id: '1', isMounted: true, spec: {} }],

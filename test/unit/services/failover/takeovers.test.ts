@@ -11,7 +11,7 @@ import { ReceivedBundles } from '../../../../src/services/failover/bundles.js';
 import { FailoverRecords } from '../../../../src/services/failover/records.js';
 import { MAX_ATTEMPTS } from '../../../../src/services/failover/takeover/activation.js';
 import type { HoldList } from '../../../../src/services/failover/takeover/boot-hold.js';
-import type { TakeoverDeps } from '../../../../src/services/failover/takeover/deps.js';
+import type { FailoverDeps } from '../../../../src/services/failover/deps.js';
 import { evictionsOf, rejectIfFailedOver } from '../../../../src/services/failover/takeover/evictions.js';
 import { MAX_CONCURRENT_STARTS, Takeovers } from '../../../../src/services/failover/takeover/takeovers.js';
 import { saveContainer } from '../../../../src/docker/saved-container.js';
@@ -20,10 +20,11 @@ import { keys } from '../../../../src/cluster/state/keys.js';
 import { openRecordCache } from '../../../../src/cluster/state/record-cache.js';
 import type { AttachmentRecord, NodeRecord, VolumeRecord } from '../../../../src/cluster/state/records.js';
 import type { State } from '../../../../src/cluster/state/state.js';
+import type { Config } from '../../../../src/config/config.js';
 import { writeTar } from '../../../../src/docker/tar.js';
 import { Liveness } from '../../../../src/volumes/records/liveness.js';
 import { createMemoryState } from '../../../fakes/memory-state.js';
-import { MemoryEngine } from '../../../fakes/memory-engine.js';
+import { asEngine, MemoryEngine } from '../../../fakes/memory-engine.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { eventually } from '../../../support/eventually.js';
 import { stub } from '../../../support/stub.js';
@@ -43,13 +44,16 @@ let three: Host;
 const put = (key: string, value: string) => state.transact(ctx, { if: [], then: [{ put: key, value }] });
 const drop = (key: string) => state.transact(ctx, { if: [], then: [{ delete: key }] });
 
-function recordsWith(more: Partial<TakeoverDeps['records']>): TakeoverDeps['records'] {
+const configWith = (more: Partial<Config>) =>
+  stub<Config>({ clusterApi: true, heartbeatMs: 3_600_000, ofServices: { FAILOVER_PAUSE: 60_000 }, ...more });
+
+function recordsWith(more: Partial<FailoverDeps['records']>): FailoverDeps['records'] {
   const recordOf = ({ diskFailingMs, node }: Host) =>
     stub<NodeRecord>({
       id: node,
       problems: { since: '', volumes: {}, ...(diskFailingMs > 0 && { disk: 'fails' }) },
     });
-  return stub<TakeoverDeps['records']>({
+  return stub<FailoverDeps['records']>({
     nodeName: (id) => id,
     nodeRecords: () => [one, two, three].map(recordOf),
     readableVolume: () => null,
@@ -66,7 +70,7 @@ class Host {
   /** For how long its disk has failed. */
   diskFailingMs = 0;
   readonly pace = { pollMs: 4, slotMs: Infinity };
-  deps!: TakeoverDeps;
+  deps!: FailoverDeps;
   takeovers!: Takeovers;
   #boots = 0;
   #stop = () => Promise.resolve();
@@ -77,7 +81,7 @@ class Host {
     this.engine.images.set('image', {});
   }
 
-  async boot(more: Partial<TakeoverDeps> = {}): Promise<void> {
+  async boot(more: Partial<FailoverDeps> = {}): Promise<void> {
     const { engine, node, bundles } = this;
     const run = String(++this.#boots);
     const prefixes = [failoverKeys.failovers, failoverKeys.failoverPauses, failoverKeys.projectEvictions];
@@ -90,36 +94,34 @@ class Host {
     const liveness = new Liveness(state);
     const stopping = new AbortController();
     const held = () => [...engine.containers.values()].map(({ id }) => ({ id, isManuallyStopped: false }));
-    this.deps = stub<TakeoverDeps>({
+    this.deps = stub<FailoverDeps>({
       isAskedByProtection: () => false,
-      notifications: { send: () => Promise.resolve() },
-      tracker: { adopt: () => Promise.resolve() },
+      notifications: stub({ send: () => Promise.resolve() }),
+      tracker: stub({ adopt: () => Promise.resolve() }),
       cache,
-      engine,
+      engine: asEngine(engine),
       liveness,
       node,
       bundles,
-      state,
+      ownState: state,
       events: new OwnEvents(),
       duplicate: { host: null, isChecked: true },
       failoverAfterMs: 1,
-      failoverPauseMs: 60_000,
       failovers: new FailoverRecords(state, cache),
       records: recordsWith({}),
-      disks: {
+      disks: stub({
         failingMs: () => this.diskFailingMs,
         problem: () => (this.diskFailingMs > 0 ? 'the disk fails' : null),
         require: () => Promise.resolve(),
-      },
-      bootHold: {
+      }),
+      bootHold: stub({
         read: () => Promise.resolve(this.list),
         save: (list) => Promise.resolve(void (this.list = list)),
         held: () => Promise.resolve(held()),
-      },
+      }),
       engineRun: () => run,
       isCutOffFromTarget: () => Promise.resolve(false),
-      sharesEngine: true,
-      heartbeatMs: 3_600_000,
+      config: configWith({}),
       ...more,
     });
     this.takeovers = new Takeovers({ ...ctx, signal: stopping.signal }, this.deps, this.pace);
@@ -130,7 +132,7 @@ class Host {
     };
   }
 
-  async start(more: Partial<TakeoverDeps> = {}): Promise<void> {
+  async start(more: Partial<FailoverDeps> = {}): Promise<void> {
     await put(keys.alive(this.node), '{}');
     await this.boot(more);
   }
@@ -204,7 +206,7 @@ describe('the decision', () => {
   it('trap 4: is made once, also by two processes of the standby, and no other host starts anything', async () => {
     await prepare('web');
     const twin = new Host('two');
-    await twin.boot({ engine: two.engine });
+    await twin.boot({ engine: asEngine(two.engine) });
     await one.fail();
     await untilRunsOn(two);
     await twin.fail();
@@ -264,7 +266,7 @@ describe('a host with a project in Ceph', () => {
   const attachment = stub<AttachmentRecord>({ node: 'one' });
 
   /** Returns the spy on the handover of its volume. */
-  async function useCeph(isCutOffFromPool: TakeoverDeps['isCutOffFromPool']) {
+  async function useCeph(isCutOff: FailoverDeps['cephPools']['isCutOff']) {
     const handOver = vi.fn(() => Promise.resolve(true));
     const records = recordsWith({
       readableVolume: () => volume,
@@ -273,7 +275,7 @@ describe('a host with a project in Ceph', () => {
       handOver,
     });
     await one.fail();
-    await one.start({ records, isCutOffFromPool, heartbeatMs: 1 });
+    await one.start({ records, cephPools: stub({ isCutOff }), config: configWith({ heartbeatMs: 1 }) });
     failStarts(two, "error while mounting volume 'data'");
     await prepare('web');
     return handOver;
@@ -284,7 +286,7 @@ describe('a host with a project in Ceph', () => {
     const unmount = vi.fn(() => Promise.resolve());
     await two.fail();
     const records = recordsWith({ readableVolume: () => volume });
-    await two.start({ records, volumes: { mount, unmount } });
+    await two.start({ records, volumes: stub({ mount, unmount }) });
     await prepare('web', {}, { HostConfig: { Binds: ['data:/data'] } });
     await one.fail();
     await eventually(() => {
@@ -317,14 +319,14 @@ describe('a host with a project in Ceph', () => {
 
 describe('a host with a project whose volume is on a third host', () => {
   /** Returns the spy on the handover of its volume. */
-  async function useTarget(isCutOffFromTarget: TakeoverDeps['isCutOffFromTarget']) {
+  async function useTarget(isCutOffFromTarget: FailoverDeps['isCutOffFromTarget']) {
     const replica = stub<VolumeRecord['replicas'][0]>({ node: 'three', pool: 'default' });
     const volume = stub<VolumeRecord>({ id: 'id', name: 'data', replicas: [replica] });
     const handOver = vi.fn(() => Promise.resolve(true));
     const attachment = () => stub<AttachmentRecord>({ node: 'one' });
     const records = recordsWith({ readableVolume: () => volume, attachment, handOver });
     await one.fail();
-    await one.start({ records, isCutOffFromTarget, heartbeatMs: 1 });
+    await one.start({ records, isCutOffFromTarget, config: configWith({ heartbeatMs: 1 }) });
     failStarts(two, "error while mounting volume 'data'");
     await prepare('web');
     return handOver;
@@ -358,13 +360,13 @@ describe('a host whose disk fails', () => {
     const replica = stub<VolumeRecord['replicas'][0]>({ node: storingNode, pool: 'pool' });
     const volume = stub<VolumeRecord>({ id: 'id', replicas: [replica] });
     let attachment = stub<AttachmentRecord>({ node: 'one' });
-    const handOver = vi.fn<TakeoverDeps['records']['handOver']>((_ctx, _from, node) => {
+    const handOver = vi.fn<FailoverDeps['records']['handOver']>((_ctx, _from, node) => {
       attachment = { ...attachment, node };
       return Promise.resolve(true);
     });
     const records = recordsWith({ readableVolume: () => volume, attachment: () => attachment, handOver });
     await one.fail();
-    await one.start({ records, isCutOffFromPool: never });
+    await one.start({ records, cephPools: stub({ isCutOff: never }) });
     await prepare('web');
     return handOver;
   }
@@ -460,7 +462,7 @@ describe('a host whose disk fails', () => {
       expect(starts).toHaveBeenCalled();
     });
     // Without this setting, the host does nothing by itself that could take the mocked call.
-    await one.start({ sharesEngine: false });
+    await one.start({ config: configWith({ clusterApi: false }) });
     await quiet();
     const [eviction] = evictionsOf(one.deps);
     vi.spyOn(one.deps.failovers, 'fetch').mockImplementationOnce(async () => {
@@ -506,13 +508,13 @@ describe('the new host', () => {
   it('keeps what a user changes in a file between two tries', async () => {
     const fileWith = (content: string) => writeTar([{ name: '.env', content }]);
     let present: Buffer | null = null;
-    const hosts = stub<TakeoverDeps['hosts']>({
+    const userDisk = stub<FailoverDeps['userDisk']>({
       kindOf: () => Promise.resolve(present ? 'file' : 'missing'),
       pack: () => Promise.resolve(present),
       unpack: (_ctx, _path, archive) => Promise.resolve(void (present = archive)),
     });
     await two.fail();
-    await two.start({ hosts });
+    await two.start({ userDisk });
     await prepare('web');
     const bundle = await two.bundles.get({ name: 'container.web', version: VERSION });
     await two.bundles.save({
@@ -526,7 +528,7 @@ describe('the new host', () => {
     present = repaired;
     starts.mockRestore();
     await two.fail();
-    await two.start({ hosts });
+    await two.start({ userDisk });
     await untilRunsOn(two);
     expect(present.equals(repaired)).toBe(true);
   });
@@ -598,14 +600,14 @@ describe('the old host', () => {
     async (message) => {
       for (const host of [one, two]) {
         await host.fail();
-        await host.start({ heartbeatMs: 1 });
+        await host.start({ config: configWith({ heartbeatMs: 1 }) });
       }
       await prepare('web');
       failStarts(two, message);
       await one.fail();
       await untilTakeover({ mayReturn: true });
       const starts = failStarts(one, "error while mounting volume 'data'");
-      await one.start({ heartbeatMs: 1 });
+      await one.start({ config: configWith({ heartbeatMs: 1 }) });
       await untilTakeover({ from: 'two', mayReturn: false });
       await quiet();
       starts.mockRestore();
@@ -684,7 +686,7 @@ describe('the old host', () => {
 
   it('obeys no record if it does not share its engine', async () => {
     await one.fail();
-    await one.start({ sharesEngine: false });
+    await one.start({ config: configWith({ clusterApi: false }) });
     await one.engine.create(ctx, 'containers', 'vault', { Image: 'image' });
     const eviction = { schema: 1, name: 'container.vault', to: 'two', volumes: [] };
     await put(failoverKeys.projectEviction('one', eviction.name), JSON.stringify(eviction));

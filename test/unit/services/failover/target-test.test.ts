@@ -9,8 +9,8 @@ import { AppError } from '../../../../src/errors.js';
 import {
   isCutOffFromTarget,
   serveTargetTest,
-  type TargetTestDeps,
 } from '../../../../src/services/failover/takeover/target-test.js';
+import type { Core } from '../../../../src/services/core.js';
 import type { TargetRecord } from '../../../../src/cluster/state/records.js';
 import type { Use } from '../../../../src/volumes/space/volume-use.js';
 import { ctx } from '../../../fakes/volume-host.js';
@@ -26,18 +26,18 @@ async function isCutOff(situation: Partial<typeof CUT_OFF>): Promise<boolean> {
   await once(server, 'listening');
   let answer: (input: unknown) => unknown;
   // The casts: one handler loses the types of the routes.
-  const link: TargetTestDeps['link'] = {
+  const link = stub<Core['link']>({
     serveRequest: (_life, _route, handler) => {
       answer = (input) => handler(ctx, { input } as never, () => undefined);
     },
     request: (_ctx, _node, _route, input) =>
       isStandbyAway ? Promise.reject(new AppError('unavailable', 'no answer')) : (answer(input) as never),
-  };
-  const hostThat = (connects: boolean): TargetTestDeps => {
+  });
+  const hostThat = (connects: boolean): Core => {
     const port = connects ? (server.address() as AddressInfo).port : CLOSED_PORT;
     const target = stub<TargetRecord>({ address: '127.0.0.1', port });
     const records = { readableTarget: (id: string) => (id === 'id' ? target : null) };
-    return { link, records, use: { of: () => stub<Use>({ stalledMs }) } };
+    return stub({ link, records: stub(records), use: stub({ of: () => stub<Use>({ stalledMs }) }) });
   };
   serveTargetTest(ctx, hostThat(connectsThere));
   return isCutOffFromTarget(ctx, hostThat(connectsHere), 'id', 'two');

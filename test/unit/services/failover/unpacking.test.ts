@@ -15,7 +15,7 @@ import { unpackProject } from '../../../../src/services/projects/sending/packing
 import type { FailoverRecord } from '../../../../src/services/failover/failover-record.js';
 import type { VolumeRecord } from '../../../../src/cluster/state/records.js';
 import { readTar, writeTar } from '../../../../src/docker/tar.js';
-import { MemoryEngine } from '../../../fakes/memory-engine.js';
+import { asEngine, MemoryEngine } from '../../../fakes/memory-engine.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { stub } from '../../../support/stub.js';
 
@@ -45,7 +45,7 @@ beforeEach(() => {
   engine.statusOf = () => ({ id: 'id' });
   deps = stub<FailoverDeps>({
     node: 'two',
-    engine,
+    engine: asEngine(engine),
     denyVolumeOnce: (name, call) => engine.forgetting(name, call),
     records: stub<FailoverDeps['records']>({
       fetch: () => Promise.resolve(stub<VolumeRecord>({ id: 'id' })),
@@ -62,8 +62,8 @@ beforeEach(() => {
       keptFiles: () => Promise.resolve(kept),
       noteKeptFiles: (_name, digests) => Promise.resolve(void (kept = digests)),
     }),
-    hosts: stub<FailoverDeps['hosts']>({
-      kindOf: (_ctx, _node, path) => Promise.resolve(filesAt(path).length > 0 ? 'file' : 'missing'),
+    userDisk: stub<FailoverDeps['userDisk']>({
+      kindOf: (_ctx, path) => Promise.resolve(filesAt(path).length > 0 ? 'file' : 'missing'),
       pack: (_ctx, path) => Promise.resolve(archiveOf(path, Object.fromEntries(filesAt(path)))),
       unpack: async (_ctx, path, archive) => {
         for (const { name, content } of await readTar(archive))

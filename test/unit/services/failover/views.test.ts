@@ -23,15 +23,17 @@ const shop: FailoverRecord = {
 const row = { name: 'shop', containers: '1', snapshots: '0', newest: '' };
 
 function messageOf(...changes: Partial<FailoverRecord>[]) {
-  const failovers = listFailovers({
-    failovers: stub<FailoverDeps['failovers']>({ all: () => changes.map((one) => ({ ...shop, ...one })) }),
-    liveness: stub<FailoverDeps['liveness']>({ unavailableMs: (node) => Number(node === 'away') }),
-    records: stub<FailoverDeps['records']>({
-      nodeName: (id) => id,
-      nodeNames: () => (id) => id,
-      isOfCluster: (node) => node !== 'removed',
+  const failovers = listFailovers(
+    stub({
+      failovers: stub<FailoverDeps['failovers']>({ all: () => changes.map((one) => ({ ...shop, ...one })) }),
+      liveness: stub<FailoverDeps['liveness']>({ unavailableMs: (node) => Number(node === 'away') }),
+      records: stub<FailoverDeps['records']>({
+        nodeName: (id) => id,
+        nodeNames: () => (id) => id,
+        isOfCluster: (node) => node !== 'removed',
+      }),
     }),
-  });
+  );
   return { host: 'one', failovers };
 }
 

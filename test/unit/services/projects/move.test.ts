@@ -20,7 +20,7 @@ import { type Node, ProjectCluster } from '../../../fakes/services/projects/proj
 import { type ComposeFile, deploymentOf } from '../../../fakes/services/projects/project-host.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { stub } from '../../../support/stub.js';
-import { LARGE } from '../../../fakes/services/projects/preflight.js';
+import { LARGE } from '../../../fakes/user-disk.js';
 
 const COMPOSE_FILE = '/srv/shop/compose.yaml';
 const db = { image: 'db:1', binds: ['data:/data'], password: 'top-secret' };
@@ -83,10 +83,10 @@ it('takes along the protection of a project without volumes, there and back', as
   ] as const) {
     await expect.poll(() => cluster[to].tracking.reports.owners().map(({ node }) => node)).toEqual([from]);
     expect(await ended(begin({ node: to }, from))).toMatchObject({ state: 'succeeded', error: '' });
-    expect(await cluster[to].tracking.files.findState('shop')).toMatchObject({ protection });
+    expect(await cluster[to].tracking.store.findState('shop')).toMatchObject({ protection });
     await expect.poll(() => cluster[from].tracking.reports.owners().map(({ node }) => node)).toEqual([to]);
     await cluster[from].tracking.tracker.inspect(ctx, 'shop');
-    expect(await cluster[from].tracking.files.findState('shop')).toBeNull();
+    expect(await cluster[from].tracking.store.findState('shop')).toBeNull();
   }
 });
 
@@ -97,15 +97,15 @@ it('returns to a host on which a failover has left its snapshots, and puts the n
     onDisk: deploymentOf(file),
   });
   await cluster.one.settled();
-  const [manifest] = (await cluster.one.tracking.files.list('shop')).manifests;
-  await cluster.two.tracking.files.save({
+  const [manifest] = (await cluster.one.tracking.store.list('shop')).manifests;
+  await cluster.two.tracking.store.save({
     ...manifest!,
     name: 'old',
     sequence: 5,
     createdAt: '2020-01-01T00:00:00.000Z',
   });
   await moved();
-  const { manifests } = await cluster.two.tracking.files.list('shop');
+  const { manifests } = await cluster.two.tracking.store.list('shop');
   expect(manifests.map(({ name }) => name)).toEqual(['old', 'new']);
 });
 
@@ -116,8 +116,8 @@ it('does not replace a snapshot that a failover has left, with another one of th
     onDisk: deploymentOf(file),
   });
   await cluster.one.settled();
-  const [manifest] = (await cluster.one.tracking.files.list('shop')).manifests;
-  await cluster.two.tracking.files.save({ ...manifest!, createdAt: '2020-01-01T00:00:00.000Z' });
+  const [manifest] = (await cluster.one.tracking.store.list('shop')).manifests;
+  await cluster.two.tracking.store.save({ ...manifest!, createdAt: '2020-01-01T00:00:00.000Z' });
   await expect(begin()).rejects.toThrow('has other snapshots of this project with the same names');
 });
 

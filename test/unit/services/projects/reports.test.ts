@@ -3,7 +3,7 @@ import { expect, it } from 'vitest';
 import type { ProjectRecord } from '../../../../src/services/projects/hosts/records.js';
 import type { Place } from '../../../../src/services/projects/model/place.js';
 import type { Protection } from '../../../../src/services/projects/model/state.js';
-import { type ReportDeps, ProjectReports } from '../../../../src/services/projects/reports.js';
+import { ProjectReports } from '../../../../src/services/projects/reports.js';
 import { stub } from '../../../support/stub.js';
 
 const protection = stub<Protection>({ options: {}, conversions: [], override: '' });
@@ -37,9 +37,9 @@ it.each<[string, Place, ProjectRecord[], string[]]>([
   ['a volume of another driver', { ...borrowed, kind: 'foreign volume' }, [], ['no backup has volume data']],
 ])('reports on %s', (_, place, others, expected) => {
   const shop = recordOf('shop', place);
-  const reports = new ProjectReports({
-    records: stub<ReportDeps['records']>({ nodeName: (node) => node }),
-    projectRecords: { known: () => [shop, ...others] },
-  });
+  const reports = new ProjectReports(
+    stub({ nodeName: (node) => node }),
+    stub({ known: () => [shop, ...others] }),
+  );
   expect(reports.reportOn(shop).gaps.map(({ what }) => what.split(',')[0])).toEqual(expected);
 });

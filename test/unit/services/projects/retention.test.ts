@@ -8,7 +8,7 @@ import { createLog } from '../../../../src/log.js';
 import type { ProjectDeps } from '../../../../src/services/projects/deps.js';
 import type { Manifest } from '../../../../src/services/projects/model/manifest.js';
 import { removeOldUpdates } from '../../../../src/services/projects/retention.js';
-import { MemoryEngine } from '../../../fakes/memory-engine.js';
+import { asEngine, MemoryEngine } from '../../../fakes/memory-engine.js';
 import { stub } from '../../../support/stub.js';
 
 const ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
@@ -35,13 +35,13 @@ it.each<[string, number, Manifest[], string[]]>([
   ['none for one that is being removed', 1, [at(0), at(10, { state: 'removing' })], []],
 ])('removes %s', async (_which, keep, manifests, expected) => {
   const removed: string[] = [];
-  const files = stub<ProjectDeps['files']>({
+  const store = stub<ProjectDeps['store']>({
     findState: () => Promise.resolve(null),
     list: () => Promise.resolve({ manifests, damaged: [] }),
     save: () => Promise.resolve(),
     delete: (_project, name) => Promise.resolve(void removed.push(name)),
   });
-  const deps = stub<ProjectDeps>({ files, engine: new MemoryEngine(), events: new OwnEvents() });
+  const deps = stub<ProjectDeps>({ store, engine: asEngine(new MemoryEngine()), events: new OwnEvents() });
   await removeOldUpdates(ctx, deps, 'shop', keep);
   expect(removed).toEqual(expected);
 });

@@ -76,8 +76,10 @@ describe('the operation, which keeps the newer state as snapshot 2,', () => {
     shop.take(BOTH);
     shop.change('2', { kind: 'rollback', state: 'draft' });
     Object.assign(shop.deps, {
-      beginRollback: (_ctx: unknown, { volumes }: { volumes: string[] }) =>
-        Promise.resolve(void begun.push(volumes)),
+      rollbacks: {
+        begin: (_ctx: unknown, { volumes }: { volumes: string[] }) =>
+          Promise.resolve(void begun.push(volumes)),
+      },
     });
   });
 
@@ -173,7 +175,7 @@ describe('the operation, which keeps the newer state as snapshot 2,', () => {
   it('pins the older images, and lets its child start no container on the older data', async () => {
     switchOnly();
     const pin = vi.spyOn(operation.containers, 'pin');
-    const beginRollback = vi.spyOn(shop.deps, 'beginRollback');
+    const beginRollback = vi.spyOn(shop.deps.rollbacks, 'begin');
     await run('preparing the data');
     expect(pin).toHaveBeenCalledOnce();
     expect(beginRollback.mock.lastCall?.[1]).toMatchObject({ restart: false });

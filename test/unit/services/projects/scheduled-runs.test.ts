@@ -54,27 +54,30 @@ beforeEach(async () => {
   const operations = stub<ProjectDeps['operations']>({
     awaitEnd: () => Promise.resolve(stub<OperationRecord>({ state: takeSnapshot(), error: '' })),
   });
-  schedules = new ProjectSnapshotSchedules({
-    projects: stub<ProjectService>({
-      deps: stub<ProjectService['deps']>({ ...shop.deps, operations }),
+  const tracker = stub<ProjectDeps['tracker']>({
+    protectedProjects: () => [
+      recordOf('down', { hasContainers: false }),
+      recordOf('without', { protection: protectionOf('none') }),
+      recordOf('wiki'),
+      recordOf('shop', shop.state),
+    ],
+    change: (_ctx, _name, change) => Promise.resolve(void (shop.state = change(shop.state))),
+  });
+  const snapshots = stub<ProjectDeps['snapshots']>({
+    ...stub<object>(shop.deps.snapshots),
+    checkRoutineSpace: (_ctx, volume) =>
+      volume === full ? Promise.reject(new AppError('no_space', 'the pool is full')) : Promise.resolve(),
+  });
+  schedules = new ProjectSnapshotSchedules(
+    stub<ProjectService>({
+      deps: stub<ProjectService['deps']>({ ...shop.deps, operations, tracker, snapshots }),
       locks: stub<ProjectLocks>({
         running: () => Promise.resolve(running),
         run: (_ctx, _name, work) => work(),
       }),
       snapshot: () => Promise.resolve(stub<BegunSnapshot>({ operation: 'id' })),
     }),
-    tracker: {
-      protectedProjects: () => [
-        recordOf('down', { hasContainers: false }),
-        recordOf('without', { protection: protectionOf('none') }),
-        recordOf('wiki'),
-        recordOf('shop', shop.state),
-      ],
-      change: (_ctx, _name, change) => Promise.resolve(void (shop.state = change(shop.state))),
-    },
-    checkRoutineSpace: (_ctx, volume) =>
-      volume === full ? Promise.reject(new AppError('no_space', 'the pool is full')) : Promise.resolve(),
-  });
+  );
 });
 
 /** Returns the outcome, and the snapshots after the run. */

@@ -32,18 +32,17 @@ it.each([
   ['a full pool', new AppError('no_space', 'the pool is full'), 'failed', ['shop']],
 ])('handles %s', async (_, error, outcome, reported) => {
   const changed: string[] = [];
-  const files = stub<ProjectDeps['files']>({ list: () => Promise.reject(error) });
-  const schedules = new ProjectSnapshotSchedules({
-    projects: stub<ProjectService>({
-      deps: stub<ProjectService['deps']>({ node: 'one', files }),
+  const store = stub<ProjectDeps['store']>({ list: () => Promise.reject(error) });
+  const tracker = stub<ProjectDeps['tracker']>({
+    protectedProjects: () => [shop],
+    change: (_ctx, name) => Promise.resolve(void changed.push(name)),
+  });
+  const schedules = new ProjectSnapshotSchedules(
+    stub<ProjectService>({
+      deps: stub<ProjectService['deps']>({ node: 'one', store, tracker }),
       locks: stub<ProjectLocks>({ running: () => Promise.resolve(undefined) }),
     }),
-    tracker: {
-      protectedProjects: () => [shop],
-      change: (_ctx, name) => Promise.resolve(void changed.push(name)),
-    },
-    checkRoutineSpace: () => Promise.resolve(),
-  });
+  );
   expect(await schedules.dueRun('shop')?.run(ctx, stub<ScheduledAttempt>({}))).toBe(outcome);
   expect(changed).toEqual(reported);
 });

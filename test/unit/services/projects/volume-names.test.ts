@@ -6,7 +6,7 @@ import type { Manifest } from '../../../../src/services/projects/model/manifest.
 import type { SavedVolume } from '../../../../src/services/projects/model/definition.js';
 import { restoreVolumeNames, setAsideVolumes } from '../../../../src/services/projects/volume-names.js';
 import type { VolumeRecord } from '../../../../src/cluster/state/records.js';
-import { MemoryEngine } from '../../../fakes/memory-engine.js';
+import { asEngine, MemoryEngine } from '../../../fakes/memory-engine.js';
 import { stub } from '../../../support/stub.js';
 
 const ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
@@ -28,12 +28,14 @@ function restoreNames(names: Record<string, string>): Promise<void> {
       volumes,
       fetch: (_ctx, name) => Promise.resolve(volume(name)),
     }),
-    engine: new MemoryEngine(),
-    renameVolume(_ctx, { id }, name) {
-      if (volume(name) !== null) return Promise.reject(new Error(`volume ${name} already exists`));
-      names[id] = name;
-      return Promise.resolve();
-    },
+    engine: asEngine(new MemoryEngine()),
+    volumes: stub({
+      rename(_ctx, { id }, name) {
+        if (volume(name) !== null) return Promise.reject(new Error(`volume ${name} already exists`));
+        names[id] = name;
+        return Promise.resolve();
+      },
+    }),
   });
   return restoreVolumeNames(ctx, deps, { target, kept });
 }

@@ -12,7 +12,7 @@ import { few, plain } from '../../../../lib/text.js';
 import type { RunningOperation } from '../../../../operations/operation.js';
 import { type Backup, DATA_PATH } from '../../format.js';
 import { twiceIfDamaged } from '../../restic/restic.js';
-import type { RestoreDeps } from '../deps.js';
+import type { BackupDeps } from '../../deps.js';
 import { openBackup, readProjectDescription } from '../descriptions.js';
 import type { ProjectFilesRequest } from '../restore-requests.js';
 import type { AgreedDirectory, Outcome, ProjectRestore } from './request.js';
@@ -25,7 +25,7 @@ const MOVE_BACK_MS = 60_000;
 /** If it is interrupted, the next call goes on. */
 export async function restoreDirectory(
   ctx: Ctx,
-  deps: RestoreDeps,
+  deps: BackupDeps,
   operation: Running,
   directory: AgreedDirectory,
 ): Promise<Outcome> {
@@ -59,7 +59,7 @@ export async function restoreDirectory(
 /** Call it only when `restoreDirectory` will not be repeated, which would then begin anew. */
 export async function removeStagingOf(
   ctx: Ctx,
-  deps: RestoreDeps,
+  deps: BackupDeps,
   operation: Running,
   directory: AgreedDirectory,
 ): Promise<void> {
@@ -70,13 +70,13 @@ export async function removeStagingOf(
 
 async function stagingFor(
   ctx: Ctx,
-  deps: RestoreDeps,
+  deps: BackupDeps,
   { id, parameters }: Running,
   { backup, kind, project, spared, target }: AgreedDirectory,
 ): Promise<Staging> {
   const { agreedAt, request, writablePaths } = parameters;
   const volume = { repository: request.repository, backup: project, name: target };
-  return Staging.locate(ctx, deps.disk, {
+  return Staging.locate(ctx, deps.userDisk, {
     operation: id,
     agreedAt,
     backup,
@@ -90,31 +90,35 @@ async function stagingFor(
 /** restic does not sync what it writes. A job does that, because it can take long, or hang. */
 async function downloadDurably(
   ctx: Ctx,
-  { disk, jobs, repositories, restic }: RestoreDeps,
+  { userDisk, jobs, repositories, restic }: BackupDeps,
   operation: Running,
   { backup, directory }: { readonly backup: Backup; readonly directory: string },
 ): Promise<void> {
   const repository = await repositories.get(ctx, operation.parameters.request.repository);
-  await disk.withMount(ctx, { source: directory, target: DATA_PATH, isReadOnly: false }, async (mount) => {
-    const { followsNoLinks, identity, source } = mount;
-    if (source !== directory) throw changedLinkError(directory);
-    await restic.restore(ctx, repository, {
-      id: backup.id,
-      dataDirectory: source,
-      guards: { followsNoLinks, identity },
-      onProgress(doneBytes, totalBytes) {
-        operation.reportProgress(doneBytes, totalBytes, `restoring ${backup.name}`);
-      },
-    });
-    const { code, errors } = await jobs.run(ctx, {
-      name: `sync-${operation.id}`,
-      command: ['sync', '--file-system', DATA_PATH],
-      mounts: [{ ...mount, isReadOnly: true }],
-      capabilities: ['DAC_OVERRIDE'],
-    });
-    if (code !== 0)
-      throw new AppError('conflict', `cannot write ${directory} to its disk: ${plain(errors[0] ?? '')}`);
-  });
+  await userDisk.withMount(
+    ctx,
+    { source: directory, target: DATA_PATH, isReadOnly: false },
+    async (mount) => {
+      const { followsNoLinks, identity, source } = mount;
+      if (source !== directory) throw changedLinkError(directory);
+      await restic.restore(ctx, repository, {
+        id: backup.id,
+        dataDirectory: source,
+        guards: { followsNoLinks, identity },
+        onProgress(doneBytes, totalBytes) {
+          operation.reportProgress(doneBytes, totalBytes, `restoring ${backup.name}`);
+        },
+      });
+      const { code, errors } = await jobs.run(ctx, {
+        name: `sync-${operation.id}`,
+        command: ['sync', '--file-system', DATA_PATH],
+        mounts: [{ ...mount, isReadOnly: true }],
+        capabilities: ['DAC_OVERRIDE'],
+      });
+      if (code !== 0)
+        throw new AppError('conflict', `cannot write ${directory} to its disk: ${plain(errors[0] ?? '')}`);
+    },
+  );
 }
 
 /**
@@ -123,7 +127,7 @@ async function downloadDurably(
  */
 export async function rejectIfUsed(
   ctx: Ctx,
-  { disk, engine }: RestoreDeps,
+  { userDisk, engine }: BackupDeps,
   project: string,
   targets: readonly string[],
 ): Promise<void> {
@@ -134,7 +138,7 @@ export async function rejectIfUsed(
     if (!['running', 'paused', 'restarting'].includes(State) || name.startsWith('openebs-job-')) continue;
     const sources: string[] = [];
     for (const { Source, Type } of Mounts)
-      if (Type === 'bind') sources.push((await disk.targetOf(Source)) ?? Source);
+      if (Type === 'bind') sources.push((await userDisk.targetOf(Source)) ?? Source);
     const isMounted = (target: string) =>
       Mounts.some(({ Name }) => Name === target) || sources.some((source) => isWithin(source, target));
     if (targets.some(isMounted)) users.push(name);
@@ -152,7 +156,7 @@ export async function rejectIfUsed(
  */
 export async function provideLocalVolume(
   ctx: Ctx,
-  deps: RestoreDeps,
+  deps: BackupDeps,
   { backup, name, repository }: ProjectFilesRequest & { readonly name: string },
 ): Promise<string> {
   const { engine } = deps;

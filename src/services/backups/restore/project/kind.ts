@@ -10,7 +10,7 @@ import { KeyedMutex } from '../../../../lib/keyed-mutex.js';
 import { splitLines } from '../../../../lib/text.js';
 import { describeStall } from '../../../../operations/children.js';
 import type { OperationKind, RunningOperation } from '../../../../operations/operation.js';
-import type { RestoreDeps } from '../deps.js';
+import type { BackupDeps } from '../../deps.js';
 import { openBackup, readProjectBackup } from '../descriptions.js';
 import type { PlannedRestore } from '../restore-requests.js';
 import type { Restores } from '../restores.js';
@@ -33,7 +33,7 @@ export const LAST_STEP = 'finishing';
 /** After a boot, the engine and the other hosts need some time. */
 const BEGIN_MS = 5 * 60_000;
 
-export function projectRestoreKind(deps: RestoreDeps, restores: Restores): ProjectRestoreKind {
+export function projectRestoreKind(deps: BackupDeps, restores: Restores): ProjectRestoreKind {
   const steps = new Steps(deps, restores);
   return {
     name: 'project restore',
@@ -76,12 +76,12 @@ interface Part {
 }
 
 class Steps {
-  readonly #deps: RestoreDeps;
+  readonly #deps: BackupDeps;
   readonly #restores: Restores;
   /** Volumes end side by side, and each adds to the result. */
   readonly #results = new KeyedMutex();
 
-  constructor(deps: RestoreDeps, restores: Restores) {
+  constructor(deps: BackupDeps, restores: Restores) {
     this.#deps = deps;
     this.#restores = restores;
   }
@@ -145,7 +145,7 @@ class Steps {
   }
 
   async writeFiles(ctx: Ctx, operation: Running): Promise<void> {
-    const { disk } = this.#deps;
+    const { userDisk } = this.#deps;
     const { projects, request } = operation.parameters;
     for (const { backup, files, links } of projects) {
       const { name } = backup;
@@ -156,8 +156,8 @@ class Steps {
           ctx,
           await openBackup(ctx, this.#deps, request.repository, backup),
         );
-        const notes = await writeProjectFiles(ctx, disk, project, files);
-        await writeGuardLinks(ctx, disk, links);
+        const notes = await writeProjectFiles(ctx, userDisk, project, files);
+        await writeGuardLinks(ctx, userDisk, links);
         return { projects: [name], notes };
       });
     }

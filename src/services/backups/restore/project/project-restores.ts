@@ -3,7 +3,7 @@ import type { Ctx } from '../../../../context.js';
 import { AppError } from '../../../../errors.js';
 import { KeyedMutex } from '../../../../lib/keyed-mutex.js';
 import { checkpointOf } from '../../../../operations/operation.js';
-import type { RestoreDeps } from '../deps.js';
+import type { BackupDeps } from '../../deps.js';
 import { openBackup, projectBackupOf, readProjectDescription } from '../descriptions.js';
 import type { ProjectBackup, ProjectFilesRequest } from '../restore-requests.js';
 import type { Restores } from '../restores.js';
@@ -22,10 +22,10 @@ const EXPECTED: readonly Blocker['code'][] = ['project_exists', 'bridge_missing'
 
 export class ProjectRestores {
   readonly kind: ProjectRestoreKind;
-  readonly #deps: RestoreDeps;
+  readonly #deps: BackupDeps;
   readonly #beginning = new KeyedMutex();
 
-  constructor(deps: RestoreDeps, restores: Restores) {
+  constructor(deps: BackupDeps, restores: Restores) {
     this.#deps = deps;
     this.kind = projectRestoreKind(deps, restores);
   }
@@ -37,7 +37,7 @@ export class ProjectRestores {
     const project = projectBackupOf(backup, description);
     return {
       ...project,
-      writablePaths: await this.#deps.disk.writablePaths(ctx),
+      writablePaths: await this.#deps.userDisk.writablePaths(ctx),
       warnings: await this.#checkHost(ctx, project.name, description),
     };
   }

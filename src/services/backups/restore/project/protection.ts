@@ -3,7 +3,7 @@ import { inDirectory } from '../../../projects/places/conversions.js';
 import { parseProjectName } from '../../../projects/model/name.js';
 import { openBackup, readProjectDescription } from '../descriptions.js';
 import type { ProjectFilesRequest } from '../restore-requests.js';
-import type { RestoreDeps } from '../deps.js';
+import type { BackupDeps } from '../../deps.js';
 
 /**
  * Gives a restored project its schedules and the answers of its user back, unless this host has a protection
@@ -12,7 +12,7 @@ import type { RestoreDeps } from '../deps.js';
  */
 export async function adoptProject(
   ctx: Ctx,
-  deps: RestoreDeps,
+  deps: BackupDeps,
   request: ProjectFilesRequest & { readonly directory: string },
 ): Promise<void> {
   const open = await openBackup(ctx, deps, request.repository, request.backup);

@@ -10,13 +10,13 @@ import { withOwnWritablePaths } from '../../../../../src/services/backups/cli/re
 import { planDirectories } from '../../../../../src/services/backups/cli/restore/project-directories.js';
 import { stub } from '../../../../support/stub.js';
 import type { RunningOperation } from '../../../../../src/operations/operation.js';
-import type { RestoreDeps } from '../../../../../src/services/backups/restore/deps.js';
+import type { BackupDeps } from '../../../../../src/services/backups/deps.js';
 import { restoreDirectory } from '../../../../../src/services/backups/restore/project/directories.js';
 import type {
   AgreedDirectory,
   ProjectRestore,
 } from '../../../../../src/services/backups/restore/project/request.js';
-import { MemoryEngine } from '../../../../fakes/memory-engine.js';
+import { asEngine, MemoryEngine } from '../../../../fakes/memory-engine.js';
 import { fakeRepositories } from '../../../../fakes/services/backups/restic.js';
 import { realDisk } from '../../../../fakes/real-disk.js';
 import { ctx } from '../../../../fakes/volume-host.js';
@@ -49,11 +49,11 @@ const read = (file: string) => fs.readFileSync(join(top, file), 'utf8');
 
 /** As for the plugin, the root directory of the host is not `/`: it is `top`. */
 function restoreWith(fields: Partial<AgreedDirectory>, fill: (directory: string) => void) {
-  const deps = stub<RestoreDeps>({
-    disk: realDisk(top),
-    engine: new MemoryEngine(),
+  const deps = stub<BackupDeps>({
+    userDisk: realDisk(top),
+    engine: asEngine(new MemoryEngine()),
     repositories: fakeRepositories(),
-    restic: stub<RestoreDeps['restic']>({
+    restic: stub<BackupDeps['restic']>({
       restore(_ctx, _repository, { dataDirectory }) {
         fill(join(top, dataDirectory));
         return Promise.resolve({ fileCount: 1, sizeBytes: 1 });

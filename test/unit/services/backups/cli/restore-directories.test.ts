@@ -18,7 +18,7 @@ import type {
 import { stub } from '../../../../support/stub.js';
 import { parseInspection, parseList } from '../../../../../src/docker/shapes.js';
 import type { RunningOperation } from '../../../../../src/operations/operation.js';
-import type { RestoreDeps } from '../../../../../src/services/backups/restore/deps.js';
+import type { BackupDeps } from '../../../../../src/services/backups/deps.js';
 import { rejectIfUsed } from '../../../../../src/services/backups/restore/project/directories.js';
 import { projectRestoreKind } from '../../../../../src/services/backups/restore/project/kind.js';
 import {
@@ -94,7 +94,7 @@ function addProject(name: string, places: SavedPlace[], names: string[] = []): v
   });
 }
 
-const restic = stub<RestoreDeps['restic']>({
+const restic = stub<BackupDeps['restic']>({
   restore(_ctx, _repository, { dataDirectory, id }) {
     fs.writeFileSync(join(dataDirectory, 'file'), id);
     afterDownload(id, dataDirectory);
@@ -110,15 +110,15 @@ const restic = stub<RestoreDeps['restic']>({
   },
 });
 
-const deps = stub<RestoreDeps>({
+const deps = stub<BackupDeps>({
   restic,
-  disk: realDisk(),
+  userDisk: realDisk(),
   repositories: fakeRepositories(),
   jobs: { run: () => Promise.resolve({ code: 0, errors: [] }) },
-  tracker: stub<RestoreDeps['tracker']>({
+  tracker: stub<BackupDeps['tracker']>({
     change: (_ctx, project) => Promise.resolve(void adopted.push(project)),
   }),
-  engine: stub<RestoreDeps['engine']>({
+  engine: stub<BackupDeps['engine']>({
     list: (_ctx, collection) =>
       Promise.resolve(
         parseList(

@@ -329,7 +329,7 @@ it('goes on after the user has accepted that all files of a project are gone', a
   cluster.files.set('/srv/shop/compose.yml', 'services: {}');
   await backUp();
   cluster.files.clear();
-  await cluster.trackings.get('two')!.files.forget('shop');
+  await cluster.trackings.get('two')!.store.forget('shop');
   await expect(backUp()).rejects.toThrow('backup create --project shop --repo main --allow-missing-files');
   await backUp(true);
   await backUp();

@@ -10,6 +10,7 @@ import type { AdminClient } from '../../../../../src/admin/client.js';
 import type { CommandContext } from '../../../../../src/cli/command.js';
 import { PROJECT_LABEL } from '../../../../../src/docker/container-labels.js';
 import { backupHealthOf } from '../../../../../src/services/backups/backup-health.js';
+import type { BackupDeps } from '../../../../../src/services/backups/deps.js';
 import { updateVolume } from '../../../../../src/volumes/requests/update.js';
 import { BackupCluster } from '../../../../fakes/services/backups/backup-cluster.js';
 import {
@@ -246,7 +247,7 @@ it('counts a backup once that a crash has made it repeat', async () => {
 
 it("follows the cluster's default, unless the volume has an option of its own", async () => {
   const cluster = await start('default');
-  const deps = { state: cluster.memory, repositories: fakeRepositories() };
+  const deps = stub<BackupDeps>({ state: cluster.memory, repositories: fakeRepositories() });
   await checkOn(cluster, '2026-03-01');
   for (const wrong of [{ backup: 'often' }, { size: '1G' }, { 'backup-repo': 'other' }])
     await expect(changeBackupDefault(ctx, deps, wrong)).rejects.toThrow(/often|size|other/);

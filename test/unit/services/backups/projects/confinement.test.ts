@@ -5,8 +5,9 @@ import { asObject } from '../../../../../src/lib/json.js';
 import { confinedSpec } from '../../../../../src/services/backups/projects/confinement.js';
 import { createNetwork } from '../../../../../src/services/backups/projects/rehearsal-network.js';
 import { blockerOf } from '../../../../../src/services/backups/projects/restrictions.js';
-import { MemoryEngine } from '../../../../fakes/memory-engine.js';
+import { asEngine, MemoryEngine } from '../../../../fakes/memory-engine.js';
 import { ctx } from '../../../../fakes/volume-host.js';
+import { stub } from '../../../../support/stub.js';
 
 function copyOf(spec: ContainerSpec): ContainerSpec {
   const image = { reference: 'shop:1', id: 'sha256:5' };
@@ -131,7 +132,7 @@ it.each([
     const missing = Object.assign(new Error('no such file'), { code: 'ENOENT' });
     return name.startsWith('net/ipv6/') ? Promise.reject(missing) : Promise.resolve();
   };
-  await createNetwork(ctx, { engine, setSysctl }, 'op');
+  await createNetwork(ctx, stub({ engine: asEngine(engine), setSysctl }), 'op');
   const { Id, Internal, Options } = engine.networks.get('openebs-rehearsal-op')!;
   const bridge = `br-${String(Id).slice(0, 12)}`;
   expect(Internal).toBe(true);

@@ -4,7 +4,6 @@ import type { Operations } from '../../../../../src/operations/operations.js';
 import type { ScheduledAttempt } from '../../../../../src/operations/schedules.js';
 import type { OperationRecord } from '../../../../../src/cluster/state/records.js';
 import { createProjectExtension } from '../../../../../src/services/backups/projects/extension.js';
-import type { PlanRecords } from '../../../../../src/services/backups/projects/plan.js';
 import { RehearsalSchedules } from '../../../../../src/services/backups/projects/rehearsal-schedules.js';
 import type { RehearsalRequest } from '../../../../../src/services/backups/projects/rehearsal.js';
 import type {
@@ -13,6 +12,7 @@ import type {
 } from '../../../../../src/services/backups/projects/summaries.js';
 import { projectsLine } from '../../../../../src/services/backups/status.js';
 import type { ProjectRecord } from '../../../../../src/services/projects/hosts/records.js';
+import type { VolumeRecords } from '../../../../../src/volumes/records/volume-records.js';
 import { ctx } from '../../../../fakes/volume-host.js';
 import { stub } from '../../../../support/stub.js';
 
@@ -38,8 +38,8 @@ const shop: ProjectRecord = {
 
 function depsWith(summary: Partial<ProjectBackupSummary>) {
   return {
-    records: stub<PlanRecords>({
-      cache: stub<PlanRecords['cache']>({ get: () => null, list: () => [] }),
+    records: stub<VolumeRecords>({
+      cache: stub<VolumeRecords['cache']>({ get: () => null, list: () => [] }),
     }),
     summaries: stub<ProjectSummaries>({ known: () => [{ node: 'one', name: 'shop', id: 'id', ...summary }] }),
     rejectUnlessAllowed: () => Promise.resolve(),
@@ -61,17 +61,19 @@ it.each<[string, Partial<ProjectBackupSummary>, boolean, RegExp]>([
   const deps = depsWith(summary);
   const begun: RehearsalRequest[] = [];
   const operation = stub<OperationRecord>({ id: 'op', state: 'succeeded' });
-  const schedules = new RehearsalSchedules({
-    ...deps,
-    tracker: { protectedProjects: () => [shop] },
-    operations: stub<Operations>({ awaitEnd: () => Promise.resolve(operation) }),
-    rehearsals: {
+  const schedules = new RehearsalSchedules(
+    stub({
+      ...deps,
+      tracker: stub({ protectedProjects: () => [shop] }),
+      operations: stub<Operations>({ awaitEnd: () => Promise.resolve(operation) }),
+    }),
+    stub({
       begin(_ctx, request) {
         begun.push(request);
         return Promise.resolve(operation);
       },
-    },
-  });
+    }),
+  );
   for (const name of schedules.subjects()) await schedules.dueRun(name)?.run(ctx, stub<ScheduledAttempt>({}));
   expect(begun).toEqual(isDue ? [{ project: 'shop' }] : []);
   const { problems } = createProjectExtension(deps).reportOn(shop);
@@ -87,7 +89,7 @@ it.each([
   let own: ProjectBackupSummary | undefined =
     at === undefined ? at : { name: 'shop', id: 'id', last: { ...last, at } };
   const change: ProjectSummaries['change'] = (_ctx, _name, changed) => Promise.resolve((own = changed(own)));
-  const summaries = { known: () => deps.summaries.known(), change };
+  const summaries = stub<ProjectSummaries>({ known: () => deps.summaries.known(), change });
   await createProjectExtension({ ...deps, summaries }).takeOver?.(ctx, 'shop', 'one');
   expect(own?.last?.at).toBe(expected);
 });

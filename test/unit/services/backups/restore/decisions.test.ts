@@ -16,10 +16,9 @@ import {
   type Extraction,
   extractionKind,
   isRestoringFrom,
-  type RestoreKindDeps,
 } from '../../../../../src/services/backups/restore/restore-kinds.js';
+import type { BackupDeps } from '../../../../../src/services/backups/deps.js';
 import type { RestoreRequest } from '../../../../../src/services/backups/restore/restore-requests.js';
-import type { RestoreDeps } from '../../../../../src/services/backups/restore/deps.js';
 import { planRestore } from '../../../../../src/services/backups/restore/plan.js';
 import { Restores } from '../../../../../src/services/backups/restore/restores.js';
 import type { RunningOperation } from '../../../../../src/operations/operation.js';
@@ -27,7 +26,7 @@ import type { Place } from '../../../../../src/services/projects/model/place.js'
 import type { ProjectState, Protection } from '../../../../../src/services/projects/model/state.js';
 import type { VolumeView } from '../../../../../src/volumes/requests/volume-service.js';
 import { fakeRepositories, fakeRepository, FakeRestic } from '../../../../fakes/services/backups/restic.js';
-import { MemoryEngine } from '../../../../fakes/memory-engine.js';
+import { asEngine, MemoryEngine } from '../../../../fakes/memory-engine.js';
 import { ctx } from '../../../../fakes/volume-host.js';
 import { readyVolumeWith } from '../../../../fakes/volume.js';
 import { FakeDisk } from '../../../../fakes/user-disk.js';
@@ -44,7 +43,7 @@ let hosts: string[];
 /** The volumes whose data is lost. */
 let lost: string[];
 let state: ProjectState;
-let deps: RestoreDeps;
+let deps: BackupDeps;
 let restores: Restores;
 
 beforeEach(() => {
@@ -60,35 +59,35 @@ beforeEach(() => {
     stub<VolumeView>({
       status: stub<VolumeView['status']>({ state: lost.includes(name) ? 'lost' : 'ready' }),
     });
-  deps = stub<RestoreDeps>({
+  deps = stub<BackupDeps>({
     node: 'one',
     restic,
-    engine,
+    engine: asEngine(engine),
     repositories: fakeRepositories([fakeRepository('main'), fakeRepository('other', { rank: 1 })]),
-    records: stub<RestoreDeps['records']>({
+    records: stub<BackupDeps['records']>({
       readableVolume: volumeOf,
       fetchRecord: (_ctx, name) => Promise.resolve(volumeOf(name)),
       isOfCluster: (node) => hosts.includes(node),
       nodeName: (node) => node,
       nodeRecords: () => [],
-      cache: stub<RestoreDeps['records']['cache']>({ get: () => null }),
+      cache: stub<BackupDeps['records']['cache']>({ get: () => null }),
     }),
-    extensions: stub<RestoreDeps['extensions']>({ options: {} }),
-    operations: stub<RestoreDeps['operations']>({
+    extensions: stub<BackupDeps['extensions']>({ options: {} }),
+    operations: stub<BackupDeps['operations']>({
       running: () => Promise.resolve(running),
       begin: () => Promise.resolve(stub<OperationRecord>({ id: 'new' })),
     }),
-    populator: stub<RestoreDeps['populator']>({
+    populator: stub<BackupDeps['populator']>({
       check: () => Promise.resolve(),
       chooseHost: () => Promise.resolve('one'),
     }),
-    service: stub<RestoreDeps['service']>({
+    volumes: stub<BackupDeps['volumes']>({
       get: (_ctx, name) => Promise.resolve(viewOf(name)),
       remove: (_ctx, name) => Promise.resolve(void volumes.delete(name)),
     }),
-    users: stub<RestoreDeps['users']>({ check: () => Promise.resolve() }),
-    files: stub<RestoreDeps['files']>({ findState: () => Promise.resolve(state) }),
-    tracker: stub<RestoreDeps['tracker']>({
+    users: stub<BackupDeps['users']>({ check: () => Promise.resolve() }),
+    store: stub<BackupDeps['store']>({ findState: () => Promise.resolve(state) }),
+    tracker: stub<BackupDeps['tracker']>({
       change: (_ctx, _project, change) => Promise.resolve(void (state = change(state))),
     }),
   });
@@ -197,7 +196,7 @@ describe('with the volumes db and mail in the repository', () => {
 
   it('writes only the files that the user has named', async () => {
     const kind = extractionKind(
-      stub<RestoreKindDeps>({ disk: new FakeDisk(), restic, repositories: fakeRepositories() }),
+      stub<BackupDeps>({ userDisk: stub(new FakeDisk()), restic, repositories: fakeRepositories() }),
     );
     const source = { repository: 'main', backup: db, paths: ['/file'], queue: '' };
     const parameters = { directory: '/restored', source };

@@ -26,6 +26,7 @@ import { LINEAGE, RestoreCluster } from '../../../../fakes/services/backups/rest
 import { DISK_BYTES } from '../../../../fakes/pool.js';
 import { ctx } from '../../../../fakes/volume-host.js';
 import { backupFields } from '../../../../../src/services/backups/volume-fields.js';
+import { stub } from '../../../../support/stub.js';
 
 const POLLING = { timeout: 20_000, interval: 5 };
 
@@ -104,11 +105,9 @@ describe('a volume that is missing', () => {
     expect(await notifications.list(ctx)).toEqual([{ kind: 'ntfy', isForFailuresOnly: false }]);
     await notifications.send(ctx, { outcome: 'warning', text: '' });
     await notifications.remove(ctx, 'ntfy');
-    await changeBackupDefault(
-      ctx,
-      { state: cluster.memory, repositories: fakeRepositories() },
-      { backup: 'none' },
-    );
+    await changeBackupDefault(ctx, stub({ state: cluster.memory, repositories: fakeRepositories() }), {
+      backup: 'none',
+    });
     await vi.waitFor(async () => {
       expect(await findings()).toEqual([]);
     }, POLLING);

@@ -182,7 +182,7 @@ it('reads a project without the files behind untrusted links, and tells which ot
   const source = { directory: '/srv/wiki', files: ['/srv/wiki/compose.yaml'], envFiles: [] };
   const found = await readProjectFiles(
     ctx,
-    { disk, parser },
+    { userDisk: disk, parser },
     { source, mounted: [`${CONFIG}/sub`], more: [] },
   );
   expect(found.contents?.lacking.map(({ path }) => path)).toEqual([`${CONFIG}/app.env`, `${CONFIG}/sub`]);

@@ -22,7 +22,7 @@ async function read(
   const disk = new FakeDisk(new Map(Object.entries(files).map(([name, text]) => [absolute(name), text])));
   const found = await readProjectFiles(
     ctx,
-    { disk, parser },
+    { userDisk: disk, parser },
     { source, mounted: mounted.map(absolute), more: [] },
     earlier,
   );
@@ -180,7 +180,11 @@ it('parses no further file once the files of a project have used up their time',
       return parser.call(caller, name, args);
     },
   };
-  const { contents } = await readProjectFiles(ctx, { disk, parser: slow }, { source, mounted: [], more: [] });
+  const { contents } = await readProjectFiles(
+    ctx,
+    { userDisk: disk, parser: slow },
+    { source, mounted: [], more: [] },
+  );
   expect(contents?.unparsed?.map(({ path }) => path)).toEqual([absolute('b.yaml')]);
 });
 

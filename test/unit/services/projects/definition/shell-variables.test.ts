@@ -17,7 +17,7 @@ async function findIn(files: Record<string, string>, spec: ContainerSpec): Promi
   );
   const named = ['compose.yaml', 'override.yaml'].filter((name) => name in files);
   const source = { directory: '/srv/shop', files: named.map((name) => `/srv/shop/${name}`), envFiles: [] };
-  const read = await readProjectFiles(ctx, { disk, parser }, { source, mounted: [], more: [] }, []);
+  const read = await readProjectFiles(ctx, { userDisk: disk, parser }, { source, mounted: [], more: [] }, []);
   const image = { reference: spec.Image ?? 'shop', id: 'sha256:1' };
   const app = { id: '1', name: 'app', service: 'app', image, wasRunning: true, spec, copiedFiles: [] };
   return variablesFromShell([app], read).map(({ name }) => name);

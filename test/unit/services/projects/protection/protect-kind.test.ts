@@ -25,9 +25,9 @@ async function startWithVolumes(): Promise<ImportHost> {
   return host;
 }
 
-async function outcomeOf({ tracking: { files } }: ImportHost) {
-  const { conversions = [], override } = (await files.findState('wiki'))?.protection ?? {};
-  const { manifests } = await files.list('wiki');
+async function outcomeOf({ tracking: { store } }: ImportHost) {
+  const { conversions = [], override } = (await store.findState('wiki'))?.protection ?? {};
+  const { manifests } = await store.list('wiki');
   return {
     converted: conversions.map(({ volume }) => volume),
     override,
@@ -137,7 +137,7 @@ it('takes no snapshot without a volume, and adds later conversions to the earlie
 it('takes the snapshot after a temporary error, and forgets the files without the override', async () => {
   const host = await startWiki();
   vi.spyOn(host.projects, 'estimate').mockRejectedValueOnce(new AppError('unavailable', 'the engine starts'));
-  const forget = vi.spyOn(host.tracking.files, 'deleteDeployments');
+  const forget = vi.spyOn(host.tracking.store, 'deleteDeployments');
   await protect(host, ONLY_DATA);
   expect(await outcomeOf(host)).toEqual({ ...converted, snapshots: ['complete'] });
   expect(forget).toHaveBeenCalledWith('wiki');

@@ -111,7 +111,7 @@ it('gives a new service the volume of a directory that it has converted before',
   expect(overrideOf(host)).toMatchObject({
     services: { worker: { volumes: [{ source: 'openebs-wiki_data', target: '/work' }] } },
   });
-  const { conversions } = (await host.tracking.files.findState('wiki'))!.protection!;
+  const { conversions } = (await host.tracking.store.findState('wiki'))!.protection!;
   expect(conversions.find(({ source }) => source === DATA)?.mounts).toMatchObject([
     { service: 'app' },
     { service: 'worker' },
@@ -282,7 +282,7 @@ it('remembers what the user keeps and leaves out, and rejects bad input without 
     { options: { colour: 'red' } },
   ])
     await expect(protect(host, bad)).rejects.toMatchObject({ code: 'invalid_argument' });
-  expect((await host.tracking.files.findState('wiki'))?.protection).toBeUndefined();
+  expect((await host.tracking.store.findState('wiki'))?.protection).toBeUndefined();
   await protect(host, { keep: ['./data'], exclude: ['cache'], options: { snapshots: 'daily:3' } });
   const { isNew, protection } = await planOf(host);
   expect({ isNew, ...protection }).toMatchObject({

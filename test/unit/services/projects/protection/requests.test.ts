@@ -41,16 +41,13 @@ beforeEach(() => {
   const projects = stub<ProjectService>({
     locks: stub<ProjectService['locks']>({ include: () => undefined, run: (_ctx, _project, work) => work() }),
     deps: stub<ProjectDeps>({
-      engine,
-      node: core.node,
-      operations: core.operations,
-      records: core.records,
-      files: stub<ProjectDeps['files']>({ findState: () => Promise.resolve(host.state) }),
+      ...core,
+      store: stub<ProjectDeps['store']>({ findState: () => Promise.resolve(host.state) }),
       definitions: stub<ProjectDeps['definitions']>({ capture: () => Promise.resolve(null) }),
     }),
   });
   imports = new Imports(core, () => stub({}));
-  protections = new Protections(core, projects, stub({}), imports, stub({}));
+  protections = new Protections(projects, imports);
 });
 
 function protect(...conversions: [volume: string, from: Conversion['from']][]): void {

@@ -47,12 +47,12 @@ beforeEach(() => {
       hosts: () => [stub<EngineHost>({ node: 'one' }), stub<EngineHost>({ node: 'two' })],
       engineOf: () => stub<HttpDockerClient>({}),
     }),
-    link: {
+    link: stub({
       async stream(caller, node, _route, { body, input }) {
         await diskOf(node).unpack(caller, String(input), await buffer(body));
         return Readable.from([]);
       },
-    },
+    }),
   });
 });
 
@@ -75,7 +75,7 @@ it("reads through no container's link, and says so in the preflight check", asyn
   fs.writeFileSync(at('one', '/etc/private/key'), 'secret');
   fs.rmSync(at('one', '/srv/shop'), { recursive: true });
   fs.symlinkSync('../etc', at('one', '/srv/shop'));
-  await expect(hosts.pack(ctx, FILE)).rejects.toThrow(UntrustedLinkError);
+  await expect(diskOf('one').pack(ctx, FILE)).rejects.toThrow(UntrustedLinkError);
   await expect(hosts.copyPath(ctx, 'two', FILE)).rejects.toThrow(UntrustedLinkError);
   expect(fs.readdirSync(at('two', '/srv'))).toEqual([]);
 });

@@ -1,0 +1,38 @@
+import type { ProjectStore } from '../projects/store.js';
+import type { Core } from '../core.js';
+import type { Preflight } from '../projects/preflight/preflight.js';
+import type { ProjectReports } from '../projects/reports.js';
+import type { ProjectTracker } from '../projects/tracker.js';
+import type { ProjectSummaries } from './projects/summaries.js';
+import type { PrivateSnapshots } from '../snapshots/private-snapshots.js';
+import type { SnapshotService } from '../snapshots/snapshot-service.js';
+
+import type { Integrity } from './repositories/integrity.js';
+import type { Repositories } from './repositories/repositories.js';
+import type { AllowedRepositories } from './restic/allowed-repositories.js';
+import type { Restic } from './restic/restic.js';
+import type { RepositorySetup } from './restic/setup.js';
+import type { Reports } from './watch/reports.js';
+
+/** The core, and the objects that the parts of this service share. */
+export interface BackupDeps extends Core {
+  readonly store: ProjectStore;
+  readonly tracker: ProjectTracker;
+  readonly projectReports: ProjectReports;
+  readonly preflight: Preflight;
+  readonly snapshots: SnapshotService;
+  readonly privateSnapshots: PrivateSnapshots;
+  readonly restic: Restic;
+  readonly setup: RepositorySetup;
+  readonly repositories: Repositories;
+  readonly allowed: AllowedRepositories;
+  readonly integrity: Integrity;
+  readonly reports: Reports;
+  readonly summaries: ProjectSummaries;
+  /** For how long a scheduled backup may hold writers. */
+  readonly maxHoldMs: number;
+  /** How long a container without a health check must keep running in a rehearsal. */
+  readonly settleMs: number;
+  /** Sets a parameter of the host's kernel, by its path below /proc/sys. */
+  readonly setSysctl: (name: string, value: string) => Promise<void>;
+}
