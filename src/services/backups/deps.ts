@@ -1,8 +1,5 @@
-import type { ProjectStore } from '../projects/store.js';
 import type { Core } from '../core.js';
-import type { Preflight } from '../projects/preflight/preflight.js';
-import type { ProjectReports } from '../projects/reports.js';
-import type { ProjectTracker } from '../projects/tracker.js';
+import type { Projects } from '../projects/projects.js';
 import type { ProjectSummaries } from './projects/summaries.js';
 import type { PrivateSnapshots } from '../snapshots/private-snapshots.js';
 import type { SnapshotService } from '../snapshots/snapshot-service.js';
@@ -16,10 +13,7 @@ import type { Reports } from './watch/reports.js';
 
 /** The core, and the objects that the parts of this service share. */
 export interface BackupDeps extends Core {
-  readonly store: ProjectStore;
-  readonly tracker: ProjectTracker;
-  readonly projectReports: ProjectReports;
-  readonly preflight: Preflight;
+  readonly projects: Projects;
   readonly snapshots: SnapshotService;
   readonly privateSnapshots: PrivateSnapshots;
   readonly restic: Restic;

@@ -33,7 +33,7 @@ export interface PlanList {
 
 const HOUR_MS = 3_600_000;
 
-export function listPlans({ projectReports, records, summaries }: BackupDeps, now: Date): PlanList {
+export function listPlans({ projects, records, summaries }: BackupDeps, now: Date): PlanList {
   const defaults = knownDefault(records);
   const planOf = (volume: VolumeRecord): ListedPlan => {
     const { schedule } = backupPlanOf(volume, defaults);
@@ -41,7 +41,7 @@ export function listPlans({ projectReports, records, summaries }: BackupDeps, no
     const nextAt = nextRunOf(schedule, backupFields.of(volume).scheduledBackup?.at, now);
     return { name: volume.name, schedule: formatSchedule(schedule), nextAt, last, failure };
   };
-  const projects = projectReports.owners().map((project): ListedProjectPlan => {
+  const plans = projects.owners().map((project): ListedProjectPlan => {
     const { schedule } = projectPlanOf(records, project);
     const { failure, last, rehearsal, rehearsalFailure, scheduled } = knownSummary(summaries, project);
     // The schedules of its volumes start the backups of a project that is not protected.
@@ -59,7 +59,7 @@ export function listPlans({ projectReports, records, summaries }: BackupDeps, no
       rehearsalFailure,
     };
   });
-  return { projects, volumes: records.volumes().map(planOf), appendOnly: knownAppendOnly(records) };
+  return { projects: plans, volumes: records.volumes().map(planOf), appendOnly: knownAppendOnly(records) };
 }
 
 /**

@@ -60,7 +60,11 @@ export const plugin: ServicePlugin<BackupsHealth> = {
     const rehearsals = new Rehearsals(deps);
     const rejectUnlessAllowed = async (name: string) =>
       allowed.rejectForHostFiles(records.nodeName(node), await repositories.get(ctx, name || undefined));
-    deps.projectReports.extensions.push(createProjectExtension({ records, summaries, rejectUnlessAllowed }));
+    const projectRoutes = projectBackupRoutes(ctx, making.service, rehearsals);
+    deps.projects.extend({
+      ...createProjectExtension({ records, summaries, rejectUnlessAllowed }),
+      routes: projectRoutes,
+    });
     return {
       api: { health: () => backupHealthOfAll(records) },
       kinds: [...making.kinds, ...restores.kinds, projectRestores.kind, verifications.kind, rehearsals.kind],
@@ -76,7 +80,7 @@ export const plugin: ServicePlugin<BackupsHealth> = {
         ...backupWatchRoutes(ctx, integrity, verifications),
         ...backupPlanRoutes(deps),
         ...restoreRoutes(ctx, deps, restores, projectRestores),
-        ...apiOf(projectsPlugin).forwarding.share(projectBackupRoutes(ctx, making.service, rehearsals)),
+        ...projectRoutes,
       ],
       schedules: [
         new VerificationSchedules(deps, verifications),
@@ -90,7 +94,6 @@ export const plugin: ServicePlugin<BackupsHealth> = {
 
 function collectDeps(ctx: Ctx, core: Core, apiOf: ApiOf): BackupDeps {
   const { privateSnapshots, snapshots } = apiOf(snapshotsPlugin);
-  const { preflight, reports: projectReports, store, tracker } = apiOf(projectsPlugin);
   const repositories = createRepositories(core.state, core.cache);
   const allowed = openAllowedRepositories(ctx, core, repositories);
   const { restic, setup } = buildRestic(ctx, {
@@ -102,10 +105,7 @@ function collectDeps(ctx: Ctx, core: Core, apiOf: ApiOf): BackupDeps {
   const reports = new Reports(core);
   return {
     ...core,
-    preflight,
-    projectReports,
-    store,
-    tracker,
+    projects: apiOf(projectsPlugin),
     snapshots,
     privateSnapshots,
     restic,

@@ -1,11 +1,13 @@
-import type { ProjectDeps } from '../projects/deps.js';
 import type { Ctx } from '../../context.js';
+import type { Core } from '../core.js';
+import type { Projects } from '../projects/projects.js';
 import type { ReceivedBundles } from './bundles.js';
 import type { FailoverRecords } from './records.js';
 import type { BootHold } from './takeover/boot-hold.js';
 
 /** The core, and the objects that the parts of this service share. They write only through `ownState`. */
-export interface FailoverDeps extends ProjectDeps {
+export interface FailoverDeps extends Core {
+  readonly projects: Projects;
   readonly failovers: FailoverRecords;
   readonly bundles: ReceivedBundles;
   readonly bootHold: BootHold;

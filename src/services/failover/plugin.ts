@@ -1,6 +1,7 @@
 import path from 'node:path';
 import { freemem } from 'node:os';
 import { identifyEngineRun } from '../../docker/engine-run.js';
+import type { ProjectRecord } from '../projects/hosts/records.js';
 import { plugin as projectsPlugin } from '../projects/plugin.js';
 import type { ServicePlugin } from '../service.js';
 import { failoverRoutes } from './admin-routes.js';
@@ -33,11 +34,12 @@ export const plugin: ServicePlugin<Preparation> = {
   metrics: [failoverMetrics],
   start(ctx, core, apiOf) {
     const { cache, config, node, paths } = core;
-    const { reports, tracker } = apiOf(projectsPlugin);
+    const projects = apiOf(projectsPlugin);
     // With CLUSTER_API=on, whoever can write a record is root here anyway.
-    const trustedProjects = () => (config.clusterApi ? reports.known() : tracker.protectedProjects());
+    const trustedProjects = () => (config.clusterApi ? projects.known() : projects.protectedHere());
     const deps: FailoverDeps = {
-      ...apiOf(projectsPlugin),
+      ...core,
+      projects,
       failovers: new FailoverRecords(core.ownState, cache),
       bundles: new ReceivedBundles(paths.view(path.join(paths.state, STANDBY_DIRECTORY))),
       isAskedByProtection: (name, volumes) => isAskedByProtection(trustedProjects(), { name, node, volumes }),
@@ -53,18 +55,18 @@ export const plugin: ServicePlugin<Preparation> = {
     takeovers.onSettled((name) => {
       preparation.check(name);
     });
-    tracker.onRecord((name) => {
-      preparation.checkIfConcerned(name);
+    const viewOf = ({ name, node: own }: ProjectRecord) =>
+      preparation
+        .views()
+        .find(
+          (one) => one.kind === 'project' && one.name === name && one.host === core.records.nodeName(own),
+        );
+    projects.extend({
+      ...createProjectExtension(viewOf),
+      onRecord(name) {
+        preparation.checkIfConcerned(name);
+      },
     });
-    reports.extensions.push(
-      createProjectExtension(({ name, node: own }) =>
-        preparation
-          .views()
-          .find(
-            (one) => one.kind === 'project' && one.name === name && one.host === core.records.nodeName(own),
-          ),
-      ),
-    );
     return {
       api: preparation,
       routes: failoverRoutes(

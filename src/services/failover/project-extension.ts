@@ -2,7 +2,7 @@
 import { AppError } from '../../errors.js';
 import { quote } from '../../lib/text.js';
 import { type ProjectRecord, volumesOf } from '../projects/hosts/records.js';
-import type { ProjectExtension } from '../projects/reports.js';
+import type { ProjectExtension } from '../projects/extension.js';
 import { standbyOf } from './standby-text.js';
 import type { FailoverView } from './view.js';
 

@@ -6,12 +6,9 @@ import type { Ctx } from '../../context.js';
 import { AppError, hasCode } from '../../errors.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import type { SavedContainer } from '../../docker/saved-container.js';
-import { createContainers } from '../projects/replacement.js';
 import { createNetworks } from '../../docker/creation.js';
-import { newerThanOwn, sparingNewerTags } from '../projects/sending/images.js';
 import type { Definition } from '../projects/model/definition.js';
 import { hasFixedAddress } from '../projects/sending/subnets.js';
-import { introduceVolumes } from '../projects/sending/volume-labels.js';
 import { digestOf, namesIn } from '../../docker/archives.js';
 import type { FailoverRecord } from './failover-record.js';
 import { isArchiveSubset, isReplaceable } from './archives.js';
@@ -27,7 +24,7 @@ const fileLocks = new KeyedMutex();
 
 /**
  * Creates what is missing of the files, networks and containers, and leaves the containers stopped. It can be
- * repeated. Returns the containers for `startContainers`: those that should run have `wasRunning`.
+ * repeated. Returns the containers for `Projects.start`: those that should run have `wasRunning`.
  * @throws `not_found` if the bundle or a volume is missing; `conflict` if the engine refuses
  */
 export async function unpackReceived(
@@ -35,15 +32,12 @@ export async function unpackReceived(
   deps: FailoverDeps,
   { name, version, running }: Pick<FailoverRecord, 'name' | 'version' | 'running'>,
 ): Promise<SavedContainer[]> {
-  const { engine } = deps;
   const received = await deps.bundles.get({ name, version: version ?? '' });
-  const definition = await sparingNewerTags(ctx, engine, received.definition);
+  const { definition } = received;
   await requireVolumes(ctx, deps, definition);
   await fileLocks.run(deps.node, ctx.signal, () => placeFiles(ctx, deps, received));
-  await introduceVolumes(ctx, deps, deps.node, definition);
   await reserveFixedSubnets(ctx, deps, name);
-  await createNetworks(ctx, deps, definition.networks);
-  await createContainers(ctx, { engine, isTagKept: newerThanOwn(definition) }, definition);
+  await deps.projects.create(ctx, definition);
   return definition.containers.map((one) => ({ ...one, wasRunning: running.includes(one.name) }));
 }
 

@@ -66,7 +66,7 @@ export async function inspectProject(
     home: { host: records.nodeName(home), directory: source.directory },
     files: files.filter(({ copy, mount }) => copy !== null && mount === undefined).map(({ path }) => path),
     protection: state.protection ?? null,
-    facts: reports.extensions.flatMap((extension) => extension.reportOn(record).facts),
+    facts: reports.extensions.flatMap((extension) => extension.reportOn?.(record).facts ?? []),
     places,
     gaps: isPromised ? gaps : places.flatMap((place) => gapOf(project, place) ?? []),
     problems,

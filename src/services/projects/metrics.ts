@@ -1,7 +1,7 @@
 import type { MetricGroup } from '../../registrator/metric-group.js';
-import type { ProjectReports } from './reports.js';
+import type { Projects } from './projects.js';
 
-export const projectMetrics: MetricGroup<{ readonly reports: Pick<ProjectReports, 'all'> }> = {
+export const projectMetrics: MetricGroup<Projects> = {
   prefix: 'openebs_project_',
   label: 'project',
   metrics: {
@@ -9,9 +9,9 @@ export const projectMetrics: MetricGroup<{ readonly reports: Pick<ProjectReports
     problems:
       'Other problems, such as a failed backup of its directories. `docker openebs status` names them.',
   },
-  read({ reports }) {
+  read(projects) {
     // Several hosts can have a project with the same name.
-    const byName = Map.groupBy(reports.all(), ({ name }) => name);
+    const byName = Map.groupBy(projects.reports(), ({ name }) => name);
     return Object.fromEntries(
       Array.from(byName, ([name, same]) => [
         name,

@@ -8,6 +8,7 @@ import { plugin as movesPlugin } from '../moves/plugin.js';
 import type { ServicePlugin } from '../service.js';
 import { plugin as snapshotsPlugin } from '../snapshots/plugin.js';
 import { projectHostRoutes, projectRoutes, retirementRoutes } from './admin-routes.js';
+import { buildProjects } from './build.js';
 import { Definitions } from './definition/definitions.js';
 import { createParser } from './definition/parser.js';
 import { Forwarding } from './hosts/forwarding.js';
@@ -29,18 +30,15 @@ import { TunneledProjectHosts } from './sending/tunneled-hosts.js';
 import { status } from './status.js';
 import { Preflight } from './preflight/preflight.js';
 import { Retirement } from './move/retirement.js';
+import type { Projects } from './projects.js';
 
 /** Most programs that lack something on their host exit within this time. */
 const SETTLE_MS = 5000;
 
-export interface ProjectsApi extends ProjectDeps {
-  readonly retirement: Retirement;
-}
-
 /** Has a directory for each Compose project, with its definition and the manifests of its snapshots. */
 const PROJECTS_DIRECTORY = 'projects';
 
-export const plugin: ServicePlugin<ProjectsApi> = {
+export const plugin: ServicePlugin<Projects> = {
   status,
   files: [PROJECTS_DIRECTORY],
   cluster: clusterExtension,
@@ -81,7 +79,7 @@ export const plugin: ServicePlugin<ProjectsApi> = {
       await tracker.checkPaths();
     };
     return {
-      api: { ...deps, retirement },
+      api: buildProjects(deps, service),
       kinds: [...service.kinds, ...projectMoves.kinds, ...protections.kinds, retirement.kind],
       routes: [
         ...forwarding.share(projectRoutes(ctx, deps, service, projectMoves)),

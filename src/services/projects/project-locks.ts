@@ -4,7 +4,10 @@ import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import type { OperationRecord } from '../../cluster/state/records.js';
+import { isUnavailable } from '../../volumes/records/liveness.js';
+import type { Core } from '../core.js';
 import type { ProjectDeps } from './deps.js';
+import type { ProjectObjects } from './model/definition.js';
 import { parseProjectName } from './model/name.js';
 import { PROJECT_GATHERING, PROJECT_MOVE } from './move/plan.js';
 import { settleUnfinished } from './removal.js';
@@ -90,4 +93,22 @@ export class ProjectLocks {
       this.#awaited.delete(id);
     }
   }
+}
+
+/**
+ * True while an operation, such as a backup, may have stopped the project's containers temporarily. False
+ * during a move or a rollback of the project: these replace the containers.
+ */
+export async function isInterrupted(
+  ctx: Ctx,
+  { liveness, operations }: Core,
+  name: string,
+  { volumes }: ProjectObjects,
+): Promise<boolean> {
+  // The operation of a lost host may never end.
+  const running = (await operations.running(ctx)).filter(({ node }) => !isUnavailable(liveness, node));
+  const kinds = running.filter((operation) => projectOf(operation) === name).map(({ kind }) => kind);
+  if (kinds.includes(PROJECT_MOVE) || kinds.includes(PROJECT_ROLLBACK)) return false;
+  const reserved = running.flatMap((operation) => operation.volumes.map(({ id }) => id));
+  return kinds.length > 0 || volumes.some(({ id }) => id !== null && reserved.includes(id));
 }

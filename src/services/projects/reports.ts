@@ -2,40 +2,12 @@
  * Says for the projects of all hosts what was promised, and where that is not kept. It reads only from
  * memory, so any host can report a project whose host is down.
  */
-import type { Ctx } from '../../context.js';
 import type { VolumeRecords } from '../../volumes/records/volume-records.js';
 import { describeChanges } from './agreed-paths.js';
+import type { ProjectExtension } from './extension.js';
 import { ownerOf, type ProjectRecord, type ProjectRecords, volumesOf } from './hosts/records.js';
 import { type ProjectFinding, gapOf, isLeftBehind } from './places/place.js';
 import type { Place } from './model/place.js';
-
-/** What a later service, such as backups, promises for projects. */
-export interface ProjectExtension {
-  /**
-   * The options that `project protect -o` takes for it. Each returns the value to store, or throws
-   * `invalid_argument`.
-   */
-  readonly options: Readonly<Record<string, (text: string) => string>>;
-  /** Those that `project protect --pool` sets for a pool of all hosts, unless the user gives them. */
-  readonly optionsInSharedPool?: Readonly<Record<string, string>>;
-  /** Rejects with the remedy if this host could not keep what `project protect` is about to promise. */
-  rejectIfUnable?(project: ProjectRecord): Promise<void>;
-  /** True if a schedule of this openebs volume keeps its data. */
-  keepsVolume?(name: string): boolean;
-  /** Takes over what it knows about a project that has moved here from this node, which may leave soon. */
-  takeOver?(ctx: Ctx, project: string, from: string): Promise<void>;
-  reportOn(project: ProjectRecord): ExtensionReport;
-}
-
-export interface ExtensionReport {
-  /** True if it runs for the project by a schedule. */
-  readonly isPromised: boolean;
-  /** Lines for `project inspect`. */
-  readonly facts: readonly (readonly [name: string, value: string])[];
-  readonly gaps: readonly ProjectFinding[];
-  /** Its other problems, such as a run that has failed. */
-  readonly problems: readonly ProjectFinding[];
-}
 
 /** One project of any host, for `status`. */
 export interface ProjectReport {
@@ -113,7 +85,7 @@ export class ProjectReports {
         problems: this.#problemsOfCopy(record, owner),
       };
     }
-    const reports = this.extensions.map((extension) => extension.reportOn(record));
+    const reports = this.extensions.flatMap((extension) => extension.reportOn?.(record) ?? []);
     const isPromised = protection !== undefined || reports.some((report) => report.isPromised);
     const gaps = [
       ...places.flatMap((place) => gapOf(name, place) ?? []),

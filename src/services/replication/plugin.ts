@@ -46,15 +46,17 @@ export const plugin: ServicePlugin<Pick<PoolWatch, 'lastView'>> = {
     };
     const requests = new PoolRequests(deps);
     const watch = new PoolWatch(ctx, deps);
-    apiOf(projectsPlugin).retirement.extensions.set(
-      'the copy of the replicated pool',
-      async (caller, parent) => {
-        const record = await pool.fetch(caller);
-        return record?.members.some((one) => isOfNode(one, node))
-          ? requests.leave(caller, record.name, parent)
-          : null;
+    apiOf(projectsPlugin).extend({
+      retirement: {
+        name: 'the copy of the replicated pool',
+        async begin(caller, parent) {
+          const record = await pool.fetch(caller);
+          return record?.members.some((one) => isOfNode(one, node))
+            ? requests.leave(caller, record.name, parent)
+            : null;
+        },
       },
-    );
+    });
     return {
       api: watch,
       kinds: requests.kinds,

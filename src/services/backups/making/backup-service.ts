@@ -145,7 +145,7 @@ export class BackupService {
    * @throws `not_found`
    */
   async releaseDirectories(ctx: Ctx, name: string, isForGood: boolean): Promise<void> {
-    const state = await this.#deps.store.findState(parseProjectName(name));
+    const state = await this.#deps.projects.findState(parseProjectName(name));
     if (state === null) throw new AppError('not_found', `project ${name} has no backups`);
     await changeSummary(ctx, this.#deps, { id: state.id, name }, ({ drops = [], releasedDrops, ...now }) => {
       const released = drops.map(
@@ -177,9 +177,10 @@ export class BackupService {
         volumes: [name],
       };
     const located = await this.#locateProject(ctx, parseProjectName(name));
-    const { node, records, config, tracker } = this.#deps;
+    const { node, records, config, projects } = this.#deps;
     // Only the admin socket gets here, so root on this host has named the project.
-    if (located.node === node && located.hasContainers) await tracker.change(ctx, name, (state) => state);
+    if (located.node === node && located.hasContainers)
+      await projects.changeState(ctx, name, (state) => state);
     if (located.node === node || located.volumes.length > 0 || located.isDefined || config.clusterApi)
       return located;
     const text = `project ${name} has no openebs volumes, so only root on its host can ask for its files: run the command on host ${records.nodeName(located.node)}`;
@@ -194,7 +195,7 @@ export class BackupService {
     const { link, liveness, node: self, records } = this.#deps;
     const ask = async (node: string) => ({ node, ...(await link.request(ctx, node, projectRoute, name)) });
     // A stray copy has containers too.
-    const owners = this.#deps.projectReports.owners().filter((one) => one.name === name && one.hasContainers);
+    const owners = this.#deps.projects.owners().filter((one) => one.name === name && one.hasContainers);
     const here = await ask(self);
     const [owner] = owners.filter((one) => here.volumes.some((volume) => volumesOf(one).includes(volume)));
     if (owner && owner.node !== self && !isUnavailable(liveness, owner.node)) return ask(owner.node);
@@ -229,7 +230,7 @@ export class BackupService {
       );
       names.add((await repositories.get(ctx, request.repository ?? repository)).name);
     }
-    const project = this.#deps.projectReports.owners().find(({ name }) => name === request.name);
+    const project = this.#deps.projects.owners().find(({ name }) => name === request.name);
     const planned =
       (project && projectPlanOf(records, project).repository) ?? knownDefault(records)?.backupRepository;
     if (names.size === 0) names.add((await repositories.get(ctx, request.repository ?? planned)).name);

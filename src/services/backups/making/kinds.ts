@@ -219,9 +219,9 @@ async function scheduledProject(
   deps: BackupDeps,
   { parameters: { project: name } }: RunningBackup,
 ): Promise<ScheduledProject | null> {
-  const { node, records, summaries, tracker } = deps;
+  const { node, records, summaries, projects } = deps;
   // A project whose files cannot be read must not keep its volumes from their backups. The run reports that.
-  const inspected = name === undefined ? null : await tracker.inspect(ctx, name).catch(() => null);
+  const inspected = name === undefined ? null : await projects.inspect(ctx, name).catch(() => null);
   if (name === undefined || inspected === null) return null;
   const { places, state } = inspected;
   const { id, lineage, protection } = state;
@@ -314,7 +314,7 @@ async function noteProjectFailure(
   reason: string,
 ): Promise<void> {
   if (project === undefined) return;
-  const state = await deps.store.findState(project).catch(() => null);
+  const state = await deps.projects.findState(project).catch(() => null);
   const failure = { at: new Date().toISOString(), reason: reason.slice(0, 1000) };
   if (state) await changeSummary(ctx, deps, { id: state.id, name: project }, (now) => ({ ...now, failure }));
 }

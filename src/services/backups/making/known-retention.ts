@@ -22,7 +22,7 @@ export function knownRetention(
   repository: Repository,
   all: readonly Backup[],
 ): Retention<Backup> {
-  const projects = deps.projectReports.owners();
+  const projects = deps.projects.owners();
   const newestFiles = new Map(all.filter(isOfScheduledFiles).map((files) => [files.name, files]));
   const lastRuns = Array.from(newestFiles.values(), ({ run, source }) => ({
     id: run,
@@ -32,7 +32,7 @@ export function knownRetention(
 }
 
 function* subjectsOf(
-  { projectReports, records, repositories, summaries }: BackupDeps,
+  { projects, records, repositories, summaries }: BackupDeps,
   repository: Repository,
 ): Generator<Scheduled> {
   const applies = (plan: BackupPlan) =>
@@ -42,7 +42,7 @@ function* subjectsOf(
     if (!applies(plan)) continue;
     yield { volume, schedule: plan.schedule, releasedUpTo: releasedUpTo(summaryOf(volume), repository.id) };
   }
-  for (const project of projectReports.owners()) {
+  for (const project of projects.owners()) {
     const plan = projectPlanOf(records, project);
     if (!applies(plan)) continue;
     const summary = knownSummary(summaries, project);

@@ -4,12 +4,10 @@ import path from 'node:path';
 import type { Ctx } from '../../../context.js';
 import { PROJECT_LABEL } from '../../../docker/container-labels.js';
 import { rejectChangedPaths } from '../../projects/agreed-paths.js';
-import { withCopiedFiles } from '../../projects/draft.js';
 import { volumesOf } from '../../projects/hosts/records.js';
 import { notesOnDefinition } from '../../projects/inspection.js';
-import { type Definition, ownVolumeNames } from '../../projects/model/definition.js';
+import { ownVolumeNames } from '../../projects/model/definition.js';
 import { isProjectName } from '../../projects/model/name.js';
-import { observeProject } from '../../projects/observation.js';
 import { describePlace, gapOf, isBackedUpInPlace } from '../../projects/places/place.js';
 import type { Place } from '../../projects/model/place.js';
 import type { Project } from '../../projects/model/project.js';
@@ -39,16 +37,16 @@ export interface ReadProject {
 
 /** Describes a project, also one that this host does not have. */
 export async function findProject(ctx: Ctx, deps: BackupDeps, name: string): Promise<FoundProject> {
-  const { store, node, projectReports } = deps;
-  const objects = await observeProject(ctx, deps, name);
-  const record = projectReports.owners().find((one) => one.name === name && one.node === node);
+  const { projects, node } = deps;
+  const objects = await projects.observe(ctx, name);
+  const record = projects.owners().find((one) => one.name === name && one.node === node);
   // After `down`, only the record says which external volumes are its own.
   const recorded = record ? volumesOf(record).filter((volume) => deps.records.readableVolume(volume)) : [];
   const leftOut = (record?.places ?? []).filter(({ isLeftOut }) => isLeftOut).map(({ source }) => source);
   return {
     name,
     hasContainers: objects.containers.length > 0,
-    isDefined: (await store.findDefinition(name)) !== null,
+    isDefined: await projects.isDefined(name),
     volumes: [...new Set([...ownVolumeNames(objects), ...recorded])].filter((one) => !leftOut.includes(one)),
   };
 }
@@ -62,12 +60,10 @@ export async function projectOfVolume(
   deps: BackupDeps,
   volume: string,
 ): Promise<FoundProject | null> {
-  const { engine, node, projectReports } = deps;
+  const { engine, node, projects } = deps;
   const labeled = (await engine.inspect(ctx, 'volumes', volume))?.Labels[PROJECT_LABEL] ?? '';
   const users = (await engine.userContainers(ctx)).filter(({ volumes }) => volumes.includes(volume));
-  const recorded = projectReports
-    .owners()
-    .filter((one) => one.node === node && volumesOf(one).includes(volume));
+  const recorded = projects.owners().filter((one) => one.node === node && volumesOf(one).includes(volume));
   const names = [labeled, ...users.map(({ project = '' }) => project), ...recorded.map(({ name }) => name)];
   for (const name of new Set(names.filter(isProjectName))) {
     const project = await findProject(ctx, deps, name);
@@ -78,15 +74,15 @@ export async function projectOfVolume(
 
 /** Reads the definition of a project, with its files as they are now, and finds its places. */
 export async function readProject(ctx: Ctx, deps: BackupDeps, name: string): Promise<ReadProject> {
-  const { node, records, config, tracker } = deps;
+  const { node, records, config, projects } = deps;
   const host = records.nodeName(node);
   // With CLUSTER_API=on, root on any host is root here.
-  const found = await tracker.inspect(ctx, name, {
+  const found = await projects.inspect(ctx, name, {
     isNamed: config.clusterApi,
     scans: true,
     readsFiles: true,
   });
-  if (found === null) return withoutFiles(name, host, ownVolumeNames(await observeProject(ctx, deps, name)));
+  if (found === null) return withoutFiles(name, host, ownVolumeNames(await projects.observe(ctx, name)));
   rejectChangedPaths(found);
   const { definition, places, scans, state } = found;
   const { deployment, networks, volumes } = definition;
@@ -118,7 +114,7 @@ export async function readProject(ctx: Ctx, deps: BackupDeps, name: string): Pro
         id,
         digests: digest === undefined ? [] : [digest],
       })),
-      objects: { containers: await withSecrets(ctx, deps, definition), networks, volumes },
+      objects: { containers: await deps.projects.withSecrets(ctx, definition), networks, volumes },
       places: saved,
       lineage: state.lineage,
       protection: state.protection,
@@ -148,15 +144,6 @@ function withoutFiles(name: string, host: string, volumes: string[]): ReadProjec
     unreadFiles: [],
     notes: ['not kept: the Compose files, which no container names while the project uses an openebs volume'],
   };
-}
-
-/** Returns the containers with the files that Compose has copied. Those that `down` has removed have none. */
-export function withSecrets(
-  ctx: Ctx,
-  deps: BackupDeps,
-  { containers, deployment }: Definition,
-): Promise<Definition['containers']> {
-  return Promise.all(containers.map((container) => withCopiedFiles(ctx, deps, container, deployment)));
 }
 
 function noteOn(project: string, place: Place): string[] {

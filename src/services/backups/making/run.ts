@@ -415,7 +415,7 @@ export class BackupRun {
     const { project } = this.#operation.parameters;
     if (!this.#saved.holdsDirectories || project === undefined) return;
     const problems = await this.#operation.containers.resume(ctx);
-    const inspected = await deps.tracker.inspect(ctx, project);
+    const inspected = await deps.projects.inspect(ctx, project);
     const places = (inspected?.places ?? [])
       .filter(isBackedUpInPlace)
       .map((place) => ({ ...place, backup: '' }));

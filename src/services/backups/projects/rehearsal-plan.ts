@@ -19,7 +19,7 @@ import type { Project } from '../../projects/model/project.js';
 import { lineageOf } from '../backup-plan.js';
 import type { BackupDeps } from '../deps.js';
 import type { ProjectDescription, SavedPlace } from '../format.js';
-import { backupNameOf, withSecrets } from '../making/projects.js';
+import { backupNameOf } from '../making/projects.js';
 import type { Repository } from '../restic/restic.js';
 import { chooseBackups, type ChosenBackups, withoutForeignProjects } from '../restore/choice.js';
 import { readProjectDescription } from '../restore/descriptions.js';
@@ -47,10 +47,10 @@ export interface PlanRequest {
 /** Returns null unless this host has a definition of the project with containers. */
 export async function findOwnProject(
   ctx: Ctx,
-  { tracker }: BackupDeps,
+  { projects }: BackupDeps,
   project: string,
 ): Promise<Project | null> {
-  const inspected = await tracker.inspect(ctx, project);
+  const inspected = await projects.inspect(ctx, project);
   return inspected && inspected.definition.containers.length > 0 ? inspected : null;
 }
 
@@ -87,10 +87,10 @@ export async function planRehearsal(
 /** Chooses as `backup restore --project` does. */
 async function chooseLastBackups(
   ctx: Ctx,
-  { store, records, restic }: BackupDeps,
+  { projects, records, restic }: BackupDeps,
   { project, repository }: PlanRequest,
 ): Promise<ChosenBackups> {
-  const state = await store.findState(project);
+  const state = await projects.findState(project);
   const presentOf = (name: string) => {
     const volume = records.readableVolume(name);
     return volume === null ? undefined : { lineage: lineageOf(volume), source: volume.id };
@@ -124,7 +124,7 @@ async function ownContainersOf(
 ): Promise<SavedContainer[]> {
   const hasRun = (service: string) =>
     objects?.containers.some((one) => one.service === service && one.wasRunning) === true;
-  return (await withSecrets(ctx, deps, definition)).map((container) => ({
+  return (await deps.projects.withSecrets(ctx, definition)).map((container) => ({
     ...container,
     wasRunning: container.wasRunning || hasRun(container.service),
   }));

@@ -20,12 +20,12 @@ export class RehearsalSchedules implements Schedule {
   }
 
   subjects(): string[] {
-    return this.#deps.tracker.protectedProjects().map(({ name }) => name);
+    return this.#deps.projects.protectedHere().map(({ name }) => name);
   }
 
   dueRun(name: string): DueRun | null {
-    const { records, summaries, tracker } = this.#deps;
-    const project = tracker.protectedProjects().find((one) => one.name === name);
+    const { records, summaries, projects } = this.#deps;
+    const project = projects.protectedHere().find((one) => one.name === name);
     if (project === undefined) return null;
     const { verification: period } = projectPlanOf(records, project);
     const { last, rehearsal, rehearsalFailure } = knownSummary(summaries, project);

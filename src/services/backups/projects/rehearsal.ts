@@ -148,8 +148,8 @@ export class Rehearsals {
 
   /** Any host can write the summary with the name, and change the URL at any time. So each use checks it. */
   async #repositoryOf(ctx: Ctx, { project, repository: name }: RehearsalRequest): Promise<Repository> {
-    const { allowed, store, node, records, repositories, summaries } = this.#deps;
-    const state = await store.findState(project);
+    const { allowed, projects, node, records, repositories, summaries } = this.#deps;
+    const state = await projects.findState(project);
     const last = state && knownSummary(summaries, { id: state.id, name: project, node }).last;
     const repository = await repositories.get(ctx, name ?? last?.repository);
     await allowed.rejectForHostFiles(records.nodeName(node), repository);
@@ -353,7 +353,7 @@ export class Rehearsals {
     { parameters: { project } }: Running,
     changes: Partial<ProjectBackupSummary>,
   ): Promise<void> {
-    const state = await this.#deps.store.findState(project);
+    const state = await this.#deps.projects.findState(project);
     if (state)
       await changeSummary(ctx, this.#deps, { id: state.id, name: project }, (now) => ({
         ...now,

@@ -52,8 +52,8 @@ export class ProjectBackupSchedules implements Schedule {
   }
 
   #protected(): ProjectRecord[] {
-    const { records, tracker } = this.#deps;
-    return knownRepositoryNames(records).length > 0 ? tracker.protectedProjects() : [];
+    const { records, projects } = this.#deps;
+    return knownRepositoryNames(records).length > 0 ? projects.protectedHere() : [];
   }
 
   #repositoryIdOf(project: ProjectRecord): string | undefined {

@@ -55,10 +55,10 @@ async function chooseCurrentBackups(
   request: RestoreRequest,
   repository: Repository,
 ): Promise<ChosenBackups> {
-  const { store, records, restic } = deps;
+  const { projects, records, restic } = deps;
   const { project } = request;
   const { backups: candidates, ids } = await findCandidates(ctx, restic, repository, request);
-  const state = project === undefined || ids.length > 0 ? null : await store.findState(project);
+  const state = project === undefined || ids.length > 0 ? null : await projects.findState(project);
   const backups = withoutForeignProjects(candidates, project, state?.lineage);
 
   const complete = backups.filter(({ incomplete }) => incomplete === undefined);

@@ -24,7 +24,7 @@ export async function judge(ctx: Ctx, deps: FailoverDeps, request: StandbyReques
   if (!deps.isSettled(needs.project))
     return verdictOf(['has not removed the containers from before the last failover yet']);
 
-  const result = await deps.preflight.check(ctx, needs);
+  const result = await deps.projects.checkHost(ctx, needs);
   // The takeover creates a missing bridge.
   const blockers = result.blockers.filter(({ code }) => code !== 'bridge_missing').map(({ text }) => text);
   if (memoryBytes > deps.freeMemoryBytes())

@@ -11,11 +11,10 @@ import type { SavedImage } from '../../../docker/saved-container.js';
 import { ownLabelsOf } from '../../../docker/compose-objects.js';
 import { isOnEveryHost, type Needs } from '../../projects/preflight/needs.js';
 import { storingNode } from '../../../volumes/records/volume.js';
-import { composeFileNeed, type PathNeed } from '../../projects/preflight/paths.js';
-import { namesIn } from '../../../docker/archives.js';
+import { digestOf, namesIn } from '../../../docker/archives.js';
 import { titleOf } from '../records.js';
 import type { FailoverDeps } from '../deps.js';
-import type { Archives, ComposeFiles } from './files.js';
+import type { ComposeFiles } from '../../projects/sending/compose-files.js';
 import type { Observed } from './observation.js';
 import type { StandbyRequest } from './routes.js';
 
@@ -27,7 +26,7 @@ const CONSTRAINT_LABEL = 'openebs.constraint';
 export interface Assessment {
   readonly observed: Observed;
   readonly compose: ComposeFiles;
-  readonly archives: Archives;
+  readonly archives: ComposeFiles['archives'];
   readonly needs: Needs;
   readonly memoryBytes: number;
   /** The conditions in the labels of its containers. */
@@ -43,6 +42,20 @@ export function standbyTagOf({ id }: SavedImage): string {
   return `${STANDBY_IMAGES}:${id.replace('sha256:', '').slice(0, 12)}`;
 }
 
+/** Packs the files of Compose for a standby. */
+export async function readComposeFiles(
+  ctx: Ctx,
+  { bundles, projects }: FailoverDeps,
+  { containers, name }: Observed,
+): Promise<ComposeFiles> {
+  const files = await projects.packFiles(ctx, name, containers);
+  const kept = await bundles.keptFiles(name);
+  const archives = new Map(files.archives);
+  // A file that this host had before the project came would replace the right one on its former host.
+  for (const [path, archive] of archives) if (kept[path] === (await digestOf(archive))) archives.delete(path);
+  return { ...files, archives };
+}
+
 /** Reads only this host and the records; it calls no other host. */
 export async function assess(
   ctx: Ctx,
@@ -50,21 +63,18 @@ export async function assess(
   observed: Observed,
   compose: ComposeFiles,
 ): Promise<Assessment> {
-  const read = await deps.preflight.readNeeds(ctx, observed.name, observed);
+  const read = await deps.projects.readNeeds(ctx, observed.name, observed, compose);
   const problems = [
     ...ownProblemsOf(deps, observed),
     ...read.problems,
     ...read.needs.paths.flatMap((need) => pathProblemOf(need) ?? []),
   ];
-  const paths = [...read.needs.paths];
-  for (const [path, archive] of compose.archives)
-    if (!read.archives.has(path)) paths.push(await composeFileNeed(path, archive));
   const records = ownVolumeNames(observed).flatMap((one) => deps.records.volume(one) ?? []);
   return {
     observed,
     compose,
     archives: new Map([...compose.archives, ...read.archives]),
-    needs: { ...read.needs, paths },
+    needs: read.needs,
     memoryBytes: await memoryOf(ctx, deps, observed),
     constraints: await constraintsOf(ctx, deps, observed, problems),
     storingNodes: records.flatMap((one) => storingNode(one) ?? []),
@@ -87,7 +97,7 @@ export async function requestOf(
 }
 
 /** Unlike a move, a failover can ask nobody whether the other host's version of a path will do. */
-function pathProblemOf({ path, type }: PathNeed): string | null {
+function pathProblemOf({ path, type }: Needs['paths'][number]): string | null {
   if (type === 'disk')
     return `it uses ${path}, which has other data on another host: put its data into an openebs volume`;
   if (type === 'writable')

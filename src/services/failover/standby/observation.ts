@@ -5,13 +5,8 @@ import type { Container } from '../../../docker/shapes.js';
 import { labelsOf } from '../../../docker/container-labels.js';
 import { quote } from '../../../lib/text.js';
 import type { ProjectObjects } from '../../projects/model/definition.js';
-import { PROJECT_MOVE } from '../../projects/move/plan.js';
-import { observeObjects } from '../../projects/observation.js';
-import { PROJECT_ROLLBACK } from '../../projects/rollback-kind.js';
-import { isUnavailable } from '../../../volumes/records/liveness.js';
 import type { FailoverDeps } from '../deps.js';
 import { inspectContainersOf } from '../members.js';
-import { projectOf } from '../../projects/project-locks.js';
 
 /** One container with the value `true` asks for the failover of its whole project. */
 export const FAILOVER_LABEL = 'openebs.failover';
@@ -45,11 +40,9 @@ function hasLabel(container: Container): boolean {
 export async function observe(ctx: Ctx, deps: FailoverDeps, name: string): Promise<Observed | null> {
   const members = await inspectContainersOf(ctx, deps, name);
   if (!asksForFailover(deps, name, members)) return null;
-  // It needs all volumes that it mounts, also those of other projects.
-  const required = volumesOf(members);
-  const labeled = deps.isAskedByProtection(name, required) ? [] : members.filter(hasLabel);
+  const labeled = deps.isAskedByProtection(name, volumesOf(members)) ? [] : members.filter(hasLabel);
   const labelProblems = await labelProblemsOf(ctx, deps, labeled);
-  const objects = await observeObjects(ctx, deps, { project: name, members }, { required });
+  const objects = await deps.projects.observe(ctx, name, members);
   const unstarted = members.filter(({ State }) => State.Error !== '').map(nameOf);
   const volumes = objects.volumes.filter(({ isMounted }) => isMounted);
   return { ...objects, volumes, name, members, labelProblems, unstarted };
@@ -79,22 +72,4 @@ async function labelProblemsOf(
         `the label ${FAILOVER_LABEL} does not count, because the image ${image} has it too: build the image without it, or give the container the value false`,
     ),
   ];
-}
-
-/**
- * True while an operation, such as a backup, may have stopped the project's containers temporarily. False
- * during a move or a rollback of the project: these replace the containers, so the standby's bundle is
- * outdated.
- */
-export async function isInterrupted(
-  ctx: Ctx,
-  { liveness, operations }: FailoverDeps,
-  { name, volumes }: Observed,
-): Promise<boolean> {
-  // The operation of a lost host may never end.
-  const running = (await operations.running(ctx)).filter(({ node }) => !isUnavailable(liveness, node));
-  const kinds = running.filter((operation) => projectOf(operation) === name).map(({ kind }) => kind);
-  if (kinds.includes(PROJECT_MOVE) || kinds.includes(PROJECT_ROLLBACK)) return false;
-  const reserved = running.flatMap((operation) => operation.volumes.map(({ id }) => id));
-  return kinds.length > 0 || volumes.some(({ id }) => id !== null && reserved.includes(id));
 }

@@ -4,7 +4,7 @@
  */
 import type { Ctx } from '../../../context.js';
 import { few } from '../../../lib/text.js';
-import type { NetworkNeed } from '../../projects/preflight/networks.js';
+import type { Needs } from '../../projects/preflight/needs.js';
 import { titleOf } from '../records.js';
 import type { FailoverDeps } from '../deps.js';
 import type { Observed } from './observation.js';
@@ -47,7 +47,7 @@ export function connectedTo(
 export async function neighboursIn(
   ctx: Ctx,
   { engine }: FailoverDeps,
-  networks: readonly NetworkNeed[],
+  networks: Needs['networks'],
 ): Promise<Neighbour[]> {
   const found: Neighbour[] = [];
   for (const { name: network } of networks.filter(({ driver }) => driver === 'bridge')) {

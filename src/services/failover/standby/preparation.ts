@@ -30,9 +30,9 @@ import { adoptIfStartedByHand } from './adoption.js';
 import { chooseStandby, type FailedCopy } from './choice.js';
 import type { Delivered } from './delivery.js';
 import type { FailoverDeps } from '../deps.js';
-import { type ComposeFiles, readComposeFiles } from './files.js';
-import { assess, type Assessment } from './needs.js';
-import { FAILOVER_LABEL, isInterrupted, observe, type Observed } from './observation.js';
+import type { ComposeFiles } from '../../projects/sending/compose-files.js';
+import { assess, type Assessment, readComposeFiles } from './needs.js';
+import { FAILOVER_LABEL, observe, type Observed } from './observation.js';
 import { QUEUE_PACE } from './pace.js';
 import {
   type StandbyAssignment,
@@ -340,7 +340,10 @@ async function readLocalProject(
   const local = localProjectOf(observed);
   const hasStopped =
     before?.node === deps.node && before.running.some((name) => !local.running.includes(name));
-  return { ...local, isInterrupted: hasStopped && (await isInterrupted(ctx, deps, observed)) };
+  return {
+    ...local,
+    isInterrupted: hasStopped && (await deps.projects.isInterrupted(ctx, observed.name, observed)),
+  };
 }
 
 /**

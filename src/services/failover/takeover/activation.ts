@@ -6,14 +6,13 @@ import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';
-import { announceNewHost } from '../../projects/sending/announcement.js';
 import type { FailoverRecord } from '../failover-record.js';
 import { titleOf } from '../records.js';
 import { unpackReceived } from '../unpacking.js';
 import { hasBundle } from './decision.js';
 import type { FailoverDeps } from '../deps.js';
 import { savedContainersOf } from './old-host.js';
-import { isWaiting, startWithVolumes } from './starting.js';
+import { isWaiting } from './starting.js';
 
 /** Counts only failures of the project itself. Waiting for its volumes, etcd or the engine has no limit. */
 export const MAX_ATTEMPTS = 5;
@@ -58,10 +57,10 @@ export class Activation {
     await failPoint('after failover has started a project');
     // Before the record changes, so that a crash repeats the call rather than loses it.
     const { from = '' } = record.takeover ?? {};
-    await this.#deps.tracker.adopt(ctx, name, from);
+    await this.#deps.projects.adopt(ctx, name, from);
     // The user may have removed the containers, to run them elsewhere.
     if ((await savedContainersOf(ctx, this.#deps, name)).length > 0)
-      await announceNewHost(ctx, this.#deps, { event: 'failover', name, from, to: record.node });
+      await this.#deps.projects.announce(ctx, { event: 'failover', name, from, to: record.node });
     await this.#update(ctx, record, failures.attempts < MAX_ATTEMPTS ? activated : () => TAKEN_BY_USER);
     this.#failures.delete(name);
     ctx.log.info({ project: titleOf(name) }, 'the failover has ended');
@@ -76,7 +75,7 @@ export class Activation {
   }
 
   async #start(ctx: Ctx, record: FailoverRecord): Promise<void> {
-    await startWithVolumes(ctx, this.#deps, await this.#create(ctx, record));
+    await this.#deps.projects.start(ctx, await this.#create(ctx, record));
   }
 
   async #create(ctx: Ctx, record: FailoverRecord): Promise<SavedContainer[]> {

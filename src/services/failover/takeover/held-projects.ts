@@ -14,7 +14,7 @@ import type { HeldContainer, HoldList } from './boot-hold.js';
 import type { FailoverDeps } from '../deps.js';
 import { evictionsOf, isEvicted } from './evictions.js';
 import { savedContainersOf } from './old-host.js';
-import { isWaiting, startWithVolumes } from './starting.js';
+import { isWaiting } from './starting.js';
 
 /** Knows which projects wait since the start of the engine. */
 export class HeldProjects {
@@ -77,7 +77,7 @@ export class HeldProjects {
     // Tries once, like the engine, but retries if a volume is unavailable: after a power failure, Ceph may
     // start later than this host.
     if (running !== null)
-      await startWithVolumes(ctx, this.#deps, members.map(asWanted)).catch((err: unknown) => {
+      await this.#deps.projects.start(ctx, members.map(asWanted)).catch((err: unknown) => {
         if (isWaiting(err)) throw err;
         warn(err);
       });

@@ -1,15 +1,6 @@
 /** What a host does about a project that has failed over to another one while it was unavailable. */
 import type { Ctx } from '../../../context.js';
-import { networksOf } from '../../../docker/container-spec.js';
-import { failPoint } from '../../../lib/fail-points.js';
-import { stopContainers } from '../../../docker/lifecycle.js';
-import { isOwnNetwork, removeIfUnused } from '../../../docker/compose-objects.js';
-import {
-  inDependencyOrder,
-  observeNetwork,
-  saveContainer,
-  type SavedContainer,
-} from '../../../docker/saved-container.js';
+import { inDependencyOrder, saveContainer, type SavedContainer } from '../../../docker/saved-container.js';
 import type { ProjectEviction } from '../failover-record.js';
 import type { FailoverDeps } from '../deps.js';
 import { inspectContainersOf } from '../members.js';
@@ -35,15 +26,15 @@ export async function savedContainersOf(
  */
 export async function giveUp(ctx: Ctx, deps: FailoverDeps, eviction: ProjectEviction): Promise<void> {
   const { name, to } = eviction;
-  const { cache, engine, events, failovers, node, ownState } = deps;
+  const { cache, events, failovers, node, ownState, projects } = deps;
   // In this order: if the project returns in between, its new record must not count as a reason to remove the
   // containers, which it then needs.
   const record = await failovers.fetch(ctx, name);
   if (!(await isEvicted(ctx, deps, name))) return;
   const containers = await evictedContainers(ctx, deps, eviction);
-  if (containers.some(({ wasRunning }) => wasRunning)) await stopContainers(ctx, engine, containers);
+  if (containers.some(({ wasRunning }) => wasRunning)) await projects.stop(ctx, containers);
   if (record && successorOf(record) === node) return;
-  await removeWithNetworks(ctx, deps, name, containers);
+  await projects.remove(ctx, name, containers);
   const then = [{ delete: failoverKeys.projectEviction(node, name) }];
   const result = await ownState.transact(ctx, { if: [], then });
   if (result.ok) await cache.record(result.revision, then);
@@ -68,17 +59,4 @@ async function evictedContainers(
   const containers = inDependencyOrder(members.map(saveContainer));
   const isRecorded = containers.some(({ id }) => eviction.containers?.includes(id) ?? true);
   return isRecorded || asksForFailover(deps, eviction.name, members) ? containers : [];
-}
-
-async function removeWithNetworks(
-  ctx: Ctx,
-  deps: FailoverDeps,
-  name: string,
-  containers: readonly SavedContainer[],
-): Promise<void> {
-  for (const { id } of containers.toReversed()) await deps.engine.remove(ctx, 'containers', id);
-  await failPoint('after failover has removed old containers');
-  for (const key of new Set(containers.flatMap(({ spec }) => networksOf(spec))))
-    for (const network of await observeNetwork(ctx, deps, key))
-      if (isOwnNetwork(name, network)) await removeIfUnused(ctx, deps.engine, network.id);
 }

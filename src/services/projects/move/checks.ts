@@ -11,7 +11,6 @@ import type { Definition, SavedVolume } from '../model/definition.js';
 import type { SavedImage, SavedNetwork } from '../../../docker/saved-container.js';
 import type { ProjectDeps } from '../deps.js';
 import { isOnEveryHost } from '../preflight/needs.js';
-import { composeFileNeed } from '../preflight/paths.js';
 import { type PreflightFinding, loss, note, blocker } from './findings.js';
 import { keepsTag } from '../sending/images.js';
 import { type PathPlan, composeFilesOf, planPaths } from './paths.js';
@@ -97,26 +96,25 @@ function checkUntrustedFiles({ deployment, project }: Definition): PreflightFind
 async function askHost(ctx: Ctx, deps: ProjectDeps, definition: Definition, node: string): Promise<PathPlan> {
   const { project } = definition;
   const host = deps.records.nodeName(node);
-  const { needs, problems } = await deps.preflight.readNeeds(ctx, project, definition);
-  const composeFiles = await composeFilesOf(ctx, deps, definition);
-  const paths = [...needs.paths];
-  for (const file of composeFiles.filter((one) => !needs.paths.some(({ path }) => path === one)))
-    paths.push(await composeFileNeed(file, await deps.userDisk.pack(ctx, file)));
+  const composeFiles = new Map<string, Buffer | null>();
+  for (const file of await composeFilesOf(ctx, deps, definition))
+    composeFiles.set(file, await deps.userDisk.pack(ctx, file));
+  const { needs, problems } = await deps.preflight.readNeeds(ctx, project, definition, composeFiles);
   const { manifests } = await deps.store.list(project);
   const answer = await deps.link.request(ctx, node, preflightRoute, {
-    needs: { ...needs, paths },
+    needs,
     volumeIds: definition.volumes.flatMap(({ id }) => id ?? []),
     lineage: (await deps.store.findState(project))?.lineage,
     snapshots: manifests.map(({ name, createdAt }) => ({ name, createdAt })),
   });
-  const pathPlan = planPaths(paths, answer, host);
+  const pathPlan = planPaths(needs.paths, answer, host);
   const findings = [
     ...problems.map(blocker),
     ...answer.blockers.map(({ text }) => blocker(`host ${host} ${text}`)),
     ...checkSnapshots(project, host, answer),
     ...pathPlan.findings,
   ];
-  if (composeFiles.length === 0)
+  if (composeFiles.size === 0)
     findings.push(
       note(`its Compose files are not on host ${deps.records.nodeName(deps.node)}, so they are not copied`),
     );

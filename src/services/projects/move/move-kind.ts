@@ -29,7 +29,7 @@ import { startContainers, untilSettled } from '../../../docker/lifecycle.js';
 import { type Definition, imagesOf } from '../model/definition.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';
 import { observeContainers } from '../../../docker/compose-objects.js';
-import { sendImages, sparingNewerTags, withImageIds, withSentImages } from '../sending/images.js';
+import { sendImages, withImageIds, withSentImages } from '../sending/images.js';
 import type { DockerClient } from '../../../docker/client.js';
 import { mountsOf } from '../../../docker/container-spec.js';
 import { mountedVolumesOf, packProject, removeProject, unpackProject } from '../sending/packing.js';
@@ -234,7 +234,7 @@ async function start(ctx: Ctx, deps: ProjectDeps, plan: Plan, operation: Running
     if ((await observeContainers(ctx, engine, definition.project)).containers.length === 0)
       for (const path of mountedCopies) await deps.hosts.copyPath(ctx, node, path);
     await deps.link.request(ctx, node, volumesRoute, mountedVolumesOf(definition));
-    await unpackProject(ctx, engine, await sparingNewerTags(ctx, engine, withImageIds(definition, imageIds)));
+    await unpackProject(ctx, engine, withImageIds(definition, imageIds));
     await startContainers(ctx, engine, definition.containers);
     await mountOnce(ctx, engine, definition);
     const expected = definition.containers.filter(

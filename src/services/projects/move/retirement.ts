@@ -15,10 +15,10 @@ import { Slots } from '../../../lib/slots.js';
 import { few, splitLines, withoutRepeats } from '../../../lib/text.js';
 import { describeStall } from '../../../operations/children.js';
 import type { OperationKind, RunningOperation } from '../../../operations/operation.js';
-import type { Parent } from '../../../cluster/state/operation-record.js';
 import { storingNode } from '../../../volumes/records/volume.js';
 import type { Drains } from '../../moves/drain.js';
 import type { ProjectDeps } from '../deps.js';
+import type { BeginChild } from '../extension.js';
 import { parseProjectName } from '../model/name.js';
 import type { ProjectReport } from '../reports.js';
 import type { ProjectMoves } from './project-moves.js';
@@ -31,15 +31,10 @@ export const retirementShape = z.strictObject({
 type Parameters = z.infer<typeof retirementShape>;
 type Running = RunningOperation<Parameters>;
 
-/** Returns the ID of the operation that does the work, or null if there is none to do. */
-type BeginChild = (ctx: Ctx, parent: Parent) => Promise<string | null>;
-
 /** A host takes over the protection of a project within seconds after its containers have come. */
 const ADOPTION_MS = 60_000;
 
 export class Retirement {
-  /** What later services move away after the volumes, by a name that follows "moving". */
-  readonly extensions = new Map<string, BeginChild>();
   readonly kind: OperationKind<Parameters> = {
     name: 'retirement',
     parameters: retirementShape,
@@ -137,7 +132,8 @@ export class Retirement {
       await changeNodeSettings(caller, ownState, node, { drained: true });
       return (await this.#drains.begin(caller, { node, restart: true, parent })).id;
     });
-    for (const [name, begin] of this.extensions) await this.#runChild(ctx, operation, name, begin);
+    for (const { retirement } of this.#deps.reports.extensions)
+      if (retirement) await this.#runChild(ctx, operation, retirement.name, retirement.begin);
   }
 
   /** `begin` can also return an operation that a user has begun. That is awaited too, but never canceled. */

@@ -63,11 +63,6 @@ export async function withContent(need: PathNeed, archive: Buffer | null): Promi
   return { ...need, digest: await digestOf(archive) };
 }
 
-/** @param archive null if the file is too large */
-export function composeFileNeed(path: string, archive: Buffer | null): Promise<PathNeed> {
-  return withContent({ path, type: 'compose', isFile: true }, archive);
-}
-
 /** Compares the paths of this host with what a project needs there. */
 export async function checkPaths(
   ctx: Ctx,

@@ -36,11 +36,22 @@ export class Preflight {
     this.#core = core;
   }
 
-  /** Finds what a project of this host needs of another one. */
-  async readNeeds(ctx: Ctx, project: string, objects: ProjectObjects): Promise<ProjectNeeds> {
+  /**
+   * Finds what a project of this host needs of another one.
+   * @param composeFiles their archives, by path; null for one that is too large
+   */
+  async readNeeds(
+    ctx: Ctx,
+    project: string,
+    objects: ProjectObjects,
+    composeFiles: ReadonlyMap<string, Buffer | null>,
+  ): Promise<ProjectNeeds> {
     const { engine, records } = this.#core;
     const declared = needsOf(project, objects);
     const { archives, paths, problems } = await this.#readPaths(ctx, declared.paths);
+    for (const [path, archive] of composeFiles)
+      if (!paths.some((one) => one.path === path))
+        paths.push(await withContent({ path, type: 'compose', isFile: true }, archive));
     problems.push(...findOutsideContainers(objects));
     const images: Needs['images'] = [];
     for (const [id, reference] of new Map(

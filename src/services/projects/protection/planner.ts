@@ -227,7 +227,7 @@ export class ProtectionPlanner {
   async #askLaterServices(record: ProjectRecord): Promise<ProtectionPlan['facts']> {
     const { extensions } = this.#deps.reports;
     for (const extension of extensions) await extension.rejectIfUnable?.(record);
-    return extensions.flatMap((extension) => extension.reportOn(record).facts);
+    return extensions.flatMap((extension) => extension.reportOn?.(record).facts ?? []);
   }
 
   #recordOf(project: string, state: ProjectState, places: readonly Place[]): ProjectRecord {
@@ -266,7 +266,7 @@ export class ProtectionPlanner {
   }: ProtectRequest): Record<'ofProject' | 'ofVolumes', Record<string, string>> {
     const readers = new Map([
       ['snapshots', readSnapshotSchedule],
-      ...this.#deps.reports.extensions.flatMap((extension) => Object.entries(extension.options)),
+      ...this.#deps.reports.extensions.flatMap((extension) => Object.entries(extension.options ?? {})),
     ]);
     const [ofProject, ofVolumes]: [Record<string, string>, Record<string, string>] = [{}, {}];
     for (const [name, text] of Object.entries(options)) {

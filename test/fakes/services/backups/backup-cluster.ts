@@ -36,6 +36,7 @@ import { ctx, type Extensions } from '../../volume-host.js';
 import { volumeExtension } from '../../../../src/services/backups/volume-extension.js';
 import { clusterExtension } from '../../../../src/services/backups/records.js';
 import { asEngine } from '../../memory-engine.js';
+import { projectsOf } from '../projects/projects.js';
 
 type Labels = Record<string, string>;
 
@@ -159,10 +160,8 @@ export class BackupCluster extends UndoCluster {
         snapshots: built.service,
         privateSnapshots: built.privateSnapshots,
         engine: asEngine(engine),
-        store: tracking.store,
         userDisk: stub(this.disk),
-        tracker: tracking.tracker,
-        projectReports: tracking.reports,
+        projects: projectsOf({ ...parts, engine: asEngine(engine) }, tracking),
         summaries,
         config: stub<Config>({ clusterApi: this.sharesEngine }),
         maxHoldMs: 30_000,

@@ -30,6 +30,7 @@ import { realDisk } from '../../real-disk.js';
 import type { AdminRoute } from '../../../../src/admin/route.js';
 import { restoreRoutes } from '../../../../src/services/backups/admin-routes.js';
 import { ProjectRestores } from '../../../../src/services/backups/restore/project/project-restores.js';
+import type { Projects } from '../../../../src/services/projects/projects.js';
 
 /** The series of all backups, unless a test names another. */
 export const LINEAGE = 'vformer123';
@@ -70,7 +71,7 @@ export class RestoreCluster extends UndoCluster {
   /** Awaited when a command asks for the state of its operation. */
   onFollow: () => unknown = () => undefined;
   /** Answers whether a project can run on a host. */
-  check: BackupDeps['preflight']['checkDefinition'] = () => Promise.resolve([]);
+  check: Projects['checkDefinition'] = () => Promise.resolve([]);
   readonly #routes = new Map<string, AdminRoute[]>();
 
   static override start(): Promise<RestoreCluster> {
@@ -167,11 +168,11 @@ export class RestoreCluster extends UndoCluster {
       jobs: { run },
       engine: stub<BackupDeps['engine']>({ registerVolume: register, list: () => Promise.resolve([]) }),
       userDisk: this.disk,
-      preflight: stub<BackupDeps['preflight']>({ checkDefinition: (...call) => this.check(...call) }),
-      tracker: stub<BackupDeps['tracker']>({
-        change: (_ctx, project) => Promise.resolve(void this.adopted.push(project)),
+      projects: stub({
+        checkDefinition: (...call) => this.check(...call),
+        changeState: (_ctx, project) => Promise.resolve(void this.adopted.push(project)),
+        findState: () => Promise.resolve(null),
       }),
-      store: stub<BackupDeps['store']>({ findState: () => Promise.resolve(null) }),
       restic: this.restic,
       repositories: fakeRepositories(),
       notifications: new Notifications(this.memory),

@@ -42,6 +42,7 @@ import { Reports } from '../../../../src/services/backups/watch/reports.js';
 import { VerificationSchedules } from '../../../../src/services/backups/watch/verification-schedules.js';
 import type { PathChange } from '../../../../src/services/projects/model/state.js';
 import { asEngine } from '../../memory-engine.js';
+import { projectsOf } from '../projects/projects.js';
 
 /** By the name of a service. */
 export type Specs = Readonly<Record<string, ContainerSpec>>;
@@ -234,8 +235,13 @@ export class WatchCluster extends UndoCluster {
       allowed: stub({
         rejectForHostFiles: (host, repository) => this.allowed.rejectForHostFiles(host, repository),
       }),
-      store: stub({ findState: () => Promise.resolve(null) }),
-      tracker: stub({ inspect: () => Promise.resolve(this.#project) }),
+      projects: projectsOf(
+        { ...parts, engine: asEngine(this.engines[parts.node as Node]) },
+        {
+          store: stub({ findState: () => Promise.resolve(null) }),
+          tracker: stub({ inspect: () => Promise.resolve(this.#project) }),
+        },
+      ),
       summaries: createProjectSummaries({
         node: parts.node,
         ownState: this.memory,

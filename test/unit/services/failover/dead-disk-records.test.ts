@@ -17,7 +17,7 @@ import { ctx } from '../../../fakes/volume-host.js';
 import { eventually } from '../../../support/eventually.js';
 import { stub } from '../../../support/stub.js';
 import { failoverKeys } from '../../../../src/services/failover/keys.js';
-import { preflightOf } from '../../../fakes/services/projects/preflight.js';
+import { withProjects } from '../../../fakes/services/projects/projects.js';
 
 const NAME = 'container.web';
 const COVER = { standby: 'two', version: '0123456789abcdef' };
@@ -44,18 +44,14 @@ async function openHost() {
   const record = { schema: 1, name: NAME, node: 'one', number: 0, observed, ...COVER, ...lists } as const;
   await failovers.change(ctx, NAME, () => record);
   const testDisks = vi.fn<() => Promise<void>>().mockRejectedValue(DEAD);
-  const deps = stub<FailoverDeps>({
+  const deps = withProjects<FailoverDeps>({
     node: 'one',
     engine: asEngine(engine),
     failovers,
-    definitions: stub<FailoverDeps['definitions']>({
-      readHere: (_ctx, { source }) => Promise.resolve({ source, files: [] }),
-    }),
     config: stub<Config>({ clusterApi: true }),
     disks: stub<FailoverDeps['disks']>({ require: testDisks }),
     events: new OwnEvents(),
     isSettled: () => true,
-    preflight: preflightOf({ node: 'one', engine, files: new Map() }),
     isAskedByProtection: () => false,
     etcdHosts: () => [],
     bundles: new ReceivedBundles(join(directory, 'standby')),

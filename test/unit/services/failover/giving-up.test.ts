@@ -25,6 +25,7 @@ import { asEngine, MemoryEngine } from '../../../fakes/memory-engine.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { stub } from '../../../support/stub.js';
 import { failoverKeys } from '../../../../src/services/failover/keys.js';
+import { withProjects } from '../../../fakes/services/projects/projects.js';
 
 const NAME = 'container.web';
 const HEARTBEAT_MS = 5000;
@@ -52,7 +53,7 @@ beforeEach(async () => {
   host = await BareHost.start();
   engine = new MemoryEngine();
   const { cache, records, state } = host;
-  deps = stub<FailoverDeps>({
+  deps = withProjects<FailoverDeps>({
     isAskedByProtection: () => false,
     node: 'one',
     cache,

@@ -7,15 +7,17 @@ import type { JsonObject } from '../../../../src/lib/json.js';
 import type { Core } from '../../../../src/services/core.js';
 import type { FailoverDeps } from '../../../../src/services/failover/deps.js';
 import { judge } from '../../../../src/services/failover/standby/eligibility.js';
-import type { ComposeFiles } from '../../../../src/services/failover/standby/files.js';
+import type { ComposeFiles } from '../../../../src/services/projects/sending/compose-files.js';
 import { assess, requestOf } from '../../../../src/services/failover/standby/needs.js';
 import { observe } from '../../../../src/services/failover/standby/observation.js';
 import { checkRoute } from '../../../../src/services/failover/standby/routes.js';
+import { buildProjects } from '../../../../src/services/projects/build.js';
 import { observeProject } from '../../../../src/services/projects/observation.js';
 import { needsOf } from '../../../../src/services/projects/preflight/needs.js';
+import { asEngine } from '../../../fakes/memory-engine.js';
 import { LARGE } from '../../../fakes/user-disk.js';
-import { preflightOf } from '../../../fakes/services/projects/preflight.js';
 import { type Node, ProjectCluster } from '../../../fakes/services/projects/project-cluster.js';
+import { projectsOf } from '../../../fakes/services/projects/projects.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { stub } from '../../../support/stub.js';
 
@@ -31,6 +33,7 @@ beforeEach(async () => {
 function depsOf(node: Node): FailoverDeps {
   return stub<FailoverDeps>({
     ...cluster.moves(node).deps,
+    projects: buildProjects(cluster.moves(node).deps, cluster[node].service),
     disks: stub<FailoverDeps['disks']>({ problem: () => null }),
     isAskedByProtection: () => true,
     isSettled: () => true,
@@ -63,7 +66,7 @@ async function askStandby() {
 
 async function askRestore() {
   const objects = await observeProject(ctx, depsOf('one'), 'shop');
-  const blockers = await depsOf('two').preflight.checkDefinition(ctx, { ...objects, project: 'shop' });
+  const blockers = await depsOf('two').projects.checkDefinition(ctx, { ...objects, project: 'shop' });
   return blockers.map(({ text }) => text);
 }
 
@@ -165,7 +168,7 @@ it('a Ceph that does not answer is inconclusive for a standby, unless there is a
   const cephPools = stub<Core['cephPools']>({ isReachable: (_ctx, pool) => Promise.resolve(pool === 'up') });
   const deps = {
     ...depsOf('two'),
-    preflight: preflightOf({ node: 'two', engine, files: new Map(), cephPools }),
+    projects: projectsOf({ ...depsOf('two'), engine: asEngine(engine), cephPools }),
   };
   const needs = {
     ...needsOf('shop', { containers: [], networks: [], volumes: [] }),

@@ -9,14 +9,9 @@ import { AppError } from '../../../../src/errors.js';
 import { isReplaceable } from '../../../../src/services/failover/archives.js';
 import { chooseStandby, type FailedCopy } from '../../../../src/services/failover/standby/choice.js';
 import type { FailoverDeps } from '../../../../src/services/failover/deps.js';
-import { readComposeFiles } from '../../../../src/services/failover/standby/files.js';
+import { assess, readComposeFiles } from '../../../../src/services/failover/standby/needs.js';
 import { judge } from '../../../../src/services/failover/standby/eligibility.js';
-import { assess } from '../../../../src/services/failover/standby/needs.js';
-import {
-  isInterrupted,
-  observe,
-  type Observed,
-} from '../../../../src/services/failover/standby/observation.js';
+import { observe, type Observed } from '../../../../src/services/failover/standby/observation.js';
 import type { StandbyAssignment } from '../../../../src/services/failover/standby/record-changes.js';
 import { connectedTo, type Partner } from '../../../../src/services/failover/standby/partners.js';
 import { checkRoute, type Neighbour } from '../../../../src/services/failover/standby/routes.js';
@@ -26,11 +21,12 @@ import type { OperationRecord } from '../../../../src/cluster/state/records.js';
 import type { Config } from '../../../../src/config/config.js';
 import { writeTar } from '../../../../src/docker/tar.js';
 import { digestOf } from '../../../../src/docker/archives.js';
+import type { ProjectDeps } from '../../../../src/services/projects/deps.js';
 import { asEngine, MemoryEngine } from '../../../fakes/memory-engine.js';
+import { projectsOf, withProjects } from '../../../fakes/services/projects/projects.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { stub } from '../../../support/stub.js';
 import { FakeDisk, LARGE, SOCKET } from '../../../fakes/user-disk.js';
-import { preflightOf } from '../../../fakes/services/projects/preflight.js';
 
 const NODES = ['one', 'two', 'three'] as const;
 const NAME = 'container.web';
@@ -57,8 +53,8 @@ let failedCopies: Map<string, FailedCopy>;
 let partners: Partner[];
 let neighbours: Neighbour[];
 
-function connectHosts(): FailoverDeps['hosts'] {
-  return stub<FailoverDeps['hosts']>({
+function connectHosts(): ProjectDeps['hosts'] {
+  return stub<ProjectDeps['hosts']>({
     engineOf: (node) => hosts[node]!.engine,
     copyImage: (_ctx, { id, node }) => {
       const host = hosts[node]!;
@@ -82,35 +78,33 @@ const link = stub<FailoverDeps['link']>({
 });
 
 function depsOf(node: string): FailoverDeps {
-  return stub<FailoverDeps>({
-    node,
-    link,
-    engine: asEngine(hosts[node]!.engine),
-    hosts: connectHosts(),
-    userDisk: stub(new FakeDisk(hosts[node]!.files)),
-    preflight: preflightOf({ node, engine: hosts[node]!.engine, files: hosts[node]!.files }),
-    definitions: stub<FailoverDeps['definitions']>({
-      readHere: (_ctx, { source }) => Promise.resolve({ source, files: [] }),
-    }),
-    config: stub<Config>({ clusterApi: true }),
-    disks: stub<FailoverDeps['disks']>({ problem: () => hosts[node]!.diskProblem }),
-    isSettled: () => true,
-    isAskedByProtection: () => false,
-    etcdHosts: () => etcdHosts,
-    freeMemoryBytes: () => 2 ** 30,
-    scheduling: stub<FailoverDeps['scheduling']>({}),
-    bundles: stub<FailoverDeps['bundles']>({
-      formerFiles: () => Promise.resolve(hosts[node]!.former),
-      keptFiles: () => Promise.resolve({}),
-    }),
-    failovers: stub<FailoverDeps['failovers']>({ all: () => [] }),
-    liveness: stub<FailoverDeps['liveness']>({ unavailableMs: (other) => Number(hosts[other]!.isAway) }),
-    records: stub<FailoverDeps['records']>({
-      nodeName: (id) => id,
-      nodes: () => [...NODES],
-      isDrained: (other) => hosts[other]!.isDrained,
-    }),
-  });
+  return withProjects<FailoverDeps>(
+    {
+      node,
+      link,
+      engine: asEngine(hosts[node]!.engine),
+      userDisk: stub(new FakeDisk(hosts[node]!.files)),
+      config: stub<Config>({ clusterApi: true }),
+      disks: stub<FailoverDeps['disks']>({ problem: () => hosts[node]!.diskProblem }),
+      isSettled: () => true,
+      isAskedByProtection: () => false,
+      etcdHosts: () => etcdHosts,
+      freeMemoryBytes: () => 2 ** 30,
+      scheduling: stub<FailoverDeps['scheduling']>({}),
+      bundles: stub<FailoverDeps['bundles']>({
+        formerFiles: () => Promise.resolve(hosts[node]!.former),
+        keptFiles: () => Promise.resolve({}),
+      }),
+      failovers: stub<FailoverDeps['failovers']>({ all: () => [] }),
+      liveness: stub<FailoverDeps['liveness']>({ unavailableMs: (other) => Number(hosts[other]!.isAway) }),
+      records: stub<FailoverDeps['records']>({
+        nodeName: (id) => id,
+        nodes: () => [...NODES],
+        isDrained: (other) => hosts[other]!.isDrained,
+      }),
+    },
+    { hosts: connectHosts() },
+  );
 }
 
 /** Starts the container with these settings, and looks for its standby. */
@@ -281,7 +275,9 @@ describe('a container that has stopped', () => {
       name: 'shop',
       volumes: [{ name: 'data', id: '1', isMounted: true, spec: {} }],
     });
-    expect(await isInterrupted(ctx, { ...depsOf('one'), operations }, observed)).toBe(shouldRun);
+    expect(
+      await projectsOf({ ...depsOf('one'), operations }).isInterrupted(ctx, observed.name, observed),
+    ).toBe(shouldRun);
   });
 });
 

@@ -30,6 +30,7 @@ import { eventually } from '../../../support/eventually.js';
 import { stub } from '../../../support/stub.js';
 import { giveUp } from '../../../../src/services/failover/takeover/old-host.js';
 import { failoverKeys } from '../../../../src/services/failover/keys.js';
+import { withProjects } from '../../../fakes/services/projects/projects.js';
 
 const VERSION = '0123456789abcdef';
 /** Many polls: time enough for what must not happen. */
@@ -94,10 +95,9 @@ class Host {
     const liveness = new Liveness(state);
     const stopping = new AbortController();
     const held = () => [...engine.containers.values()].map(({ id }) => ({ id, isManuallyStopped: false }));
-    this.deps = stub<FailoverDeps>({
+    this.deps = withProjects<FailoverDeps>({
       isAskedByProtection: () => false,
       notifications: stub({ send: () => Promise.resolve() }),
-      tracker: stub({ adopt: () => Promise.resolve() }),
       cache,
       engine: asEngine(engine),
       liveness,

@@ -6,7 +6,7 @@ import { AppError } from '../../../../src/errors.js';
 import type { FailoverDeps } from '../../../../src/services/failover/deps.js';
 import type { Digests, StandbyBundle } from '../../../../src/services/failover/bundles.js';
 import { unpackReceived } from '../../../../src/services/failover/unpacking.js';
-import { readComposeFiles } from '../../../../src/services/failover/standby/files.js';
+import { readComposeFiles } from '../../../../src/services/failover/standby/needs.js';
 import type { Observed } from '../../../../src/services/failover/standby/observation.js';
 import { asText } from '../../../../src/lib/json.js';
 import { startContainers } from '../../../../src/docker/lifecycle.js';
@@ -15,7 +15,9 @@ import { unpackProject } from '../../../../src/services/projects/sending/packing
 import type { FailoverRecord } from '../../../../src/services/failover/failover-record.js';
 import type { VolumeRecord } from '../../../../src/cluster/state/records.js';
 import { readTar, writeTar } from '../../../../src/docker/tar.js';
+import type { ProjectDeps } from '../../../../src/services/projects/deps.js';
 import { asEngine, MemoryEngine } from '../../../fakes/memory-engine.js';
+import { withProjects } from '../../../fakes/services/projects/projects.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { stub } from '../../../support/stub.js';
 
@@ -43,7 +45,7 @@ beforeEach(() => {
     engine.imageFacts.set(id, { Created });
   }
   engine.statusOf = () => ({ id: 'id' });
-  deps = stub<FailoverDeps>({
+  deps = withProjects<FailoverDeps>({
     node: 'two',
     engine: asEngine(engine),
     denyVolumeOnce: (name, call) => engine.forgetting(name, call),
@@ -233,7 +235,7 @@ describe('shared files', () => {
     const path = '/srv/conf/one';
     files.set(path, 'own');
     await failOver(definitionOf('b'), file);
-    const definitions = stub<FailoverDeps['definitions']>({
+    const definitions = stub<ProjectDeps['definitions']>({
       readHere: (_ctx, { source }) =>
         Promise.resolve({
           source,
@@ -242,7 +244,9 @@ describe('shared files', () => {
     });
     const sentPaths = async () => {
       const observed = stub<Observed>({ name: 'b', containers: [], members: [] });
-      return [...(await readComposeFiles(ctx, { ...deps, definitions }, observed)).archives.keys()];
+      return [
+        ...(await readComposeFiles(ctx, withProjects(deps, { definitions }), observed)).archives.keys(),
+      ];
     };
     expect(await sentPaths()).toEqual([]);
     files.set(path, 'repaired');
@@ -259,7 +263,7 @@ describe('a volume that the engine knows without labels', () => {
   beforeEach(() => engine.create(ctx, 'volumes', 'data', {}));
 
   it('gets them, once', async () => {
-    const denials = vi.spyOn(deps, 'denyVolumeOnce');
+    const denials = vi.spyOn(engine, 'forgetting');
     await failOver(definition);
     await failOver(definition);
     expect(engine.volumes.get('data')).toMatchObject({ Labels });

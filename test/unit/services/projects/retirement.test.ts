@@ -1,6 +1,7 @@
 /** Host one retires. It has the project `shop` with the volume `data`, and the volume `spare`. */
 import { once } from 'node:events';
 import { beforeEach, expect, it, vi } from 'vitest';
+import { buildProjects } from '../../../../src/services/projects/build.js';
 import type { ProjectReport } from '../../../../src/services/projects/reports.js';
 import { ProjectCluster } from '../../../fakes/services/projects/project-cluster.js';
 import { ctx } from '../../../fakes/volume-host.js';
@@ -22,9 +23,14 @@ const storingHosts = async () => [await cluster.storedOn('data'), await cluster.
 
 it('moves the projects, then the volumes, then what other services keep', async () => {
   const seen: unknown[] = [];
-  cluster.retirement('one').extensions.set('a copy', async () => {
-    seen.push(await storingHosts());
-    return null;
+  buildProjects(cluster.moves('one').deps, cluster.one.service).extend({
+    retirement: {
+      name: 'a copy',
+      async begin() {
+        seen.push(await storingHosts());
+        return null;
+      },
+    },
   });
   expect(await ended(await begin())).toMatchObject({
     state: 'succeeded',

@@ -46,7 +46,7 @@ export class ProjectRestores {
   async #checkHost(ctx: Ctx, project: string, { objects }: ProjectDescription): Promise<string[]> {
     if (objects === undefined) return [];
     try {
-      const blockers = await this.#deps.preflight.checkDefinition(ctx, { ...objects, project });
+      const blockers = await this.#deps.projects.checkDefinition(ctx, { ...objects, project });
       return blockers
         .filter(({ code }) => !EXPECTED.includes(code))
         .map(({ text }) => `project ${project} can be restored, but cannot run here yet: this host ${text}`);

@@ -25,7 +25,7 @@ export async function adoptProject(
   const repository = protection?.options['backup-repo'];
   if (protection && repository && !deps.repositories.known().some(({ name }) => name === repository))
     protection.options = { ...protection.options, 'backup-repo': request.repository };
-  await deps.tracker.change(ctx, parseProjectName(request.backup.name), (now) =>
+  await deps.projects.changeState(ctx, parseProjectName(request.backup.name), (now) =>
     now.protection ? now : { ...now, lineage, protection },
   );
 }

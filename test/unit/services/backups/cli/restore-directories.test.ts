@@ -115,9 +115,7 @@ const deps = stub<BackupDeps>({
   userDisk: realDisk(),
   repositories: fakeRepositories(),
   jobs: { run: () => Promise.resolve({ code: 0, errors: [] }) },
-  tracker: stub<BackupDeps['tracker']>({
-    change: (_ctx, project) => Promise.resolve(void adopted.push(project)),
-  }),
+  projects: stub({ changeState: (_ctx, project) => Promise.resolve(void adopted.push(project)) }),
   engine: stub<BackupDeps['engine']>({
     list: (_ctx, collection) =>
       Promise.resolve(

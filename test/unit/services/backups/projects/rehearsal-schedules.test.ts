@@ -64,7 +64,7 @@ it.each<[string, Partial<ProjectBackupSummary>, boolean, RegExp]>([
   const schedules = new RehearsalSchedules(
     stub({
       ...deps,
-      tracker: stub({ protectedProjects: () => [shop] }),
+      projects: stub({ protectedHere: () => [shop] }),
       operations: stub<Operations>({ awaitEnd: () => Promise.resolve(operation) }),
     }),
     stub({
@@ -76,7 +76,7 @@ it.each<[string, Partial<ProjectBackupSummary>, boolean, RegExp]>([
   );
   for (const name of schedules.subjects()) await schedules.dueRun(name)?.run(ctx, stub<ScheduledAttempt>({}));
   expect(begun).toEqual(isDue ? [{ project: 'shop' }] : []);
-  const { problems } = createProjectExtension(deps).reportOn(shop);
+  const { problems } = createProjectExtension(deps).reportOn!(shop);
   expect(problems.map(({ what }) => what).join('\n')).toMatch(problem);
 });
 
@@ -96,7 +96,7 @@ it.each([
 
 it('says which projects were not rehearsed whole', () => {
   const partial = { last, rehearsal: { ...rehearsal, skipped: ['db'] } };
-  const { facts } = createProjectExtension(depsWith(partial)).reportOn(shop);
+  const { facts } = createProjectExtension(depsWith(partial)).reportOn!(shop);
   expect(Object.fromEntries(facts)['last rehearsal']).toMatch(/after 20 s, without db$/);
   expect(
     projectsLine([

@@ -86,9 +86,9 @@ beforeEach(() => {
       remove: (_ctx, name) => Promise.resolve(void volumes.delete(name)),
     }),
     users: stub<BackupDeps['users']>({ check: () => Promise.resolve() }),
-    store: stub<BackupDeps['store']>({ findState: () => Promise.resolve(state) }),
-    tracker: stub<BackupDeps['tracker']>({
-      change: (_ctx, _project, change) => Promise.resolve(void (state = change(state))),
+    projects: stub({
+      findState: () => Promise.resolve(state),
+      changeState: (_ctx, _project, change) => Promise.resolve(void (state = change(state))),
     }),
   });
   restores = new Restores(deps);

@@ -1,17 +1,16 @@
-/** Collects the files of Compose that go to the standby. */
+/** Collects the files of Compose that go to a standby. */
 import { posix } from 'node:path';
 import type { Ctx } from '../../../context.js';
 import { textOf } from '../../../dataplane/user-files/shapes.js';
 import { readCopiedFiles } from '../../../docker/copied-files.js';
-import { copiedPathsIn } from '../../projects/definition/definitions.js';
-import type { Deployment } from '../../projects/model/deployment.js';
+import { copiedPathsIn } from '../definition/definitions.js';
+import type { Deployment } from '../model/deployment.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';
 import { observeContainers } from '../../../docker/compose-objects.js';
-import { OF_EACH_HOST } from '../../projects/preflight/paths.js';
+import { OF_EACH_HOST } from '../preflight/paths.js';
 import type { DockerClient } from '../../../docker/client.js';
-import { digestOf, namesIn } from '../../../docker/archives.js';
-import type { FailoverDeps } from '../deps.js';
-import type { Observed } from './observation.js';
+import { namesIn } from '../../../docker/archives.js';
+import type { ProjectDeps } from '../deps.js';
 
 /** Path -> its tar archive. */
 export type Archives = ReadonlyMap<string, Buffer>;
@@ -31,35 +30,34 @@ const SECRETS = '/run/secrets';
  * Reads the files that the labels of the containers name, and those that these name. A single container has
  * none.
  */
-export async function readComposeFiles(
+export async function packComposeFiles(
   ctx: Ctx,
-  deps: FailoverDeps,
-  observed: Observed,
+  deps: ProjectDeps,
+  project: string,
+  containers: readonly SavedContainer[],
 ): Promise<ComposeFiles> {
-  const { source } = await observeContainers(ctx, deps.engine, observed.name);
+  const { source } = await observeContainers(ctx, deps.engine, project);
   const { contents, files } = await deps.definitions.readHere(ctx, {
-    project: observed.name,
+    project,
     source,
     mounted: [],
     more: [],
   });
   const archives = new Map<string, Buffer>();
-  const kept = await deps.bundles.keptFiles(observed.name);
   for (const { path } of files.filter(({ copy, path }) => copy !== null && !OF_EACH_HOST.test(path))) {
     const archive = await deps.userDisk.pack(ctx, path);
-    // A file that this host had before the project came would replace the right one on its former host.
-    if (archive && kept[path] !== (await digestOf(archive))) archives.set(path, archive);
+    if (archive) archives.set(path, archive);
   }
   const texts = (contents?.composeFiles ?? []).map((file) => textOf(files.find(({ path }) => path === file)));
   // Compose may have run on another machine, or its files were deleted since.
   const isComplete = texts.length > 0 && !texts.includes('') && (contents?.unparsed ?? []).length === 0;
-  return { source, archives, copied: await copiedFilesOf(ctx, deps, observed, { contents, isComplete }) };
+  return { source, archives, copied: await copiedFilesOf(ctx, deps, containers, { contents, isComplete }) };
 }
 
 async function copiedFilesOf(
   ctx: Ctx,
-  { engine }: FailoverDeps,
-  { containers }: Observed,
+  { engine }: ProjectDeps,
+  containers: readonly SavedContainer[],
   { contents, isComplete }: Pick<Deployment, 'contents'> & { readonly isComplete: boolean },
 ): Promise<ComposeFiles['copied']> {
   const copied = new Map<string, SavedContainer['copiedFiles']>();

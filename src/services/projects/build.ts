@@ -1,0 +1,60 @@
+/** Connects the interface `Projects` to the parts of this service. */
+import { stopContainers } from '../../docker/lifecycle.js';
+import type { ProjectDeps } from './deps.js';
+import { observeObjects, observeProject } from './observation.js';
+import { isInterrupted } from './project-locks.js';
+import type { ProjectRequests } from './project-requests.js';
+import type { Projects } from './projects.js';
+import { announceNewHost } from './sending/announcement.js';
+import { packComposeFiles } from './sending/compose-files.js';
+import { removeStopped, unpackProject, withSecrets } from './sending/packing.js';
+import { sendProject } from './sending/shipment.js';
+import { startWithVolumes } from './sending/starting.js';
+import { introduceVolumes } from './sending/volume-labels.js';
+
+export function buildProjects(deps: ProjectDeps, requests: ProjectRequests): Projects {
+  const { engine, forwarding, node, preflight, reports, store, tracker } = deps;
+  return {
+    known: () => reports.known(),
+    owners: () => reports.owners(),
+    protectedHere: () => tracker.protectedProjects(),
+    reports: () => reports.all(),
+
+    inspect: (ctx, name, options) => tracker.inspect(ctx, name, options),
+    observe(ctx, project, members) {
+      if (members === undefined) return observeProject(ctx, deps, project);
+      const required = members.flatMap(({ Mounts }) => Mounts.map(({ Name }) => Name));
+      return observeObjects(ctx, deps, { project, members }, { required });
+    },
+    withSecrets: (ctx, definition) => withSecrets(ctx, deps, definition),
+    isDefined: async (name) => (await store.findDefinition(name)) !== null,
+    findState: (name) => store.findState(name),
+    changeState: (ctx, name, change) => tracker.change(ctx, name, change),
+    isInterrupted: (ctx, name, objects) => isInterrupted(ctx, deps, name, objects),
+
+    packFiles: (ctx, name, containers) => packComposeFiles(ctx, deps, name, containers),
+    readNeeds: (ctx, name, objects, { archives }) => preflight.readNeeds(ctx, name, objects, archives),
+    checkHost: (ctx, needs) => preflight.check(ctx, needs),
+    checkDefinition: (ctx, definition) => preflight.checkDefinition(ctx, definition),
+    send: (ctx, shipment) => sendProject(ctx, deps, shipment),
+
+    async create(ctx, definition) {
+      await introduceVolumes(ctx, deps, node, definition);
+      await unpackProject(ctx, engine, definition, definition.networks);
+    },
+    start: (ctx, containers) => startWithVolumes(ctx, deps, containers),
+    stop: (ctx, containers) => stopContainers(ctx, engine, containers),
+    remove: (ctx, project, containers) => removeStopped(ctx, engine, { project, containers }),
+    adopt: (ctx, name, from) => tracker.adopt(ctx, name, from),
+    announce: (ctx, change) => announceNewHost(ctx, deps, change),
+
+    snapshot: (ctx, request) => requests.snapshot(ctx, request),
+    rollBack: (ctx, request) => requests.rollBack(ctx, request),
+
+    extend(extension) {
+      reports.extensions.push(extension);
+      if (extension.onRecord) tracker.onRecord(extension.onRecord);
+      if (extension.routes) forwarding.share(extension.routes);
+    },
+  };
+}

@@ -1,0 +1,43 @@
+/** The one way in which a later service takes part in projects. */
+import type { Ctx } from '../../context.js';
+import type { AdminRoute } from '../../admin/route.js';
+import type { Parent } from '../../cluster/state/operation-record.js';
+import type { ProjectRecord } from './hosts/records.js';
+import type { ProjectFinding } from './places/place.js';
+
+/** What a later service, such as backups, adds to projects. */
+export interface ProjectExtension {
+  /**
+   * The options that `project protect -o` takes for it. Each returns the value to store, or throws
+   * `invalid_argument`.
+   */
+  readonly options?: Readonly<Record<string, (text: string) => string>>;
+  /** Those that `project protect --pool` sets for a pool of all hosts, unless the user gives them. */
+  readonly optionsInSharedPool?: Readonly<Record<string, string>>;
+  /** Rejects with the remedy if this host could not keep what `project protect` is about to promise. */
+  rejectIfUnable?(project: ProjectRecord): Promise<void>;
+  /** True if a schedule of this openebs volume keeps its data. */
+  keepsVolume?(name: string): boolean;
+  /** Takes over what it knows about a project that has moved here from this node, which may leave soon. */
+  takeOver?(ctx: Ctx, project: string, from: string): Promise<void>;
+  reportOn?(project: ProjectRecord): ExtensionReport;
+  /** Called when this host has recorded a project, or has withdrawn its record. */
+  readonly onRecord?: (project: string) => void;
+  /** Those of its routes that a command on another host may call for a project of this one. */
+  readonly routes?: readonly AdminRoute[];
+  /** What it moves away after the volumes when this host is retired. The name follows "moving". */
+  readonly retirement?: { readonly name: string; readonly begin: BeginChild };
+}
+
+export interface ExtensionReport {
+  /** True if it runs for the project by a schedule. */
+  readonly isPromised: boolean;
+  /** Lines for `project inspect`. */
+  readonly facts: readonly (readonly [name: string, value: string])[];
+  readonly gaps: readonly ProjectFinding[];
+  /** Its other problems, such as a run that has failed. */
+  readonly problems: readonly ProjectFinding[];
+}
+
+/** Returns the ID of the operation that does the work, or null if there is none to do. */
+export type BeginChild = (ctx: Ctx, parent: Parent) => Promise<string | null>;
