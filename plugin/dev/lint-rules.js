@@ -41,6 +41,7 @@ const source = path.join(import.meta.dirname, '../../src');
 const nameOf = (file) => path.relative(source, file).replace(/\.[jt]sx?$/, '');
 const roomOf = (file) => nameOf(file).split(path.sep)[0];
 const serviceOf = (file) => /^services\/([^/]+)\//.exec(nameOf(file))?.[1];
+const isFront = (file) => /^services\/[^/]+\/(cli\/)?front$/.test(nameOf(file));
 const serviceList = path.join(source, 'services/list.ts');
 /**
  * The command is bundled into one file, and must start within 0.1 s. So it loads no package but commander.
@@ -72,9 +73,9 @@ function problemOfService(file, target) {
   if (from === undefined) return 'only services/list.ts may name a service';
   if (optionalServices.includes(to)) return `no service may import ${to}`;
   const order = importsOf(serviceList).map(serviceOf);
-  return order.indexOf(to) < order.indexOf(from)
-    ? null
-    : `${from} may import only the services before it in services/list.ts`;
+  if (order.indexOf(to) >= order.indexOf(from))
+    return `${from} may import only the services before it in services/list.ts`;
+  return isFront(target) ? null : `other services import only ${to}/front.ts and ${to}/cli/front.ts`;
 }
 
 /** Finds the imports that remain after compiling. `import { type X }` does, but `import type` does not. */
@@ -132,6 +133,7 @@ function onEachImport(check) {
   return {
     ImportDeclaration: listener,
     ImportExpression: listener,
+    TSImportType: listener,
     ExportNamedDeclaration: listener,
     ExportAllDeclaration: listener,
   };
@@ -142,7 +144,7 @@ const imports = {
   create(context) {
     const from = roomOf(context.filename);
     const check = (node, name) => {
-      const isType = (node.importKind ?? node.exportKind) === 'type';
+      const isType = node.type === 'TSImportType' || (node.importKind ?? node.exportKind) === 'type';
       const message = problemOfImport(context.filename, name, isType);
       if (message) context.report({ node, message });
     };

@@ -1,8 +1,7 @@
 import type { Core } from '../core.js';
-import type { Projects } from '../projects/projects.js';
+import type { Projects } from '../projects/front.js';
 import type { ProjectSummaries } from './projects/summaries.js';
-import type { PrivateSnapshots } from '../snapshots/private-snapshots.js';
-import type { SnapshotService } from '../snapshots/snapshot-service.js';
+import type { PrivateSnapshots, SnapshotService } from '../snapshots/front.js';
 
 import type { Integrity } from './repositories/integrity.js';
 import type { Repositories } from './repositories/repositories.js';

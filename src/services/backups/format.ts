@@ -17,10 +17,13 @@ import { z } from 'zod';
 import { fileSystems } from '../../config/values.js';
 import { AppError } from '../../errors.js';
 import { periods as allPeriods } from '../../lib/time-schedule.js';
-import { deploymentShape } from '../projects/model/deployment.js';
-import { definitionShape } from '../projects/model/definition.js';
-import { placeShape } from '../projects/model/place.js';
-import { projectStateShape, protectionShape } from '../projects/model/state.js';
+import {
+  definitionShape,
+  deploymentShape,
+  placeShape,
+  projectStateShape,
+  protectionShape,
+} from '../projects/front.js';
 
 /** Where a backup has the files of its volume. */
 export const DATA_PATH = '/data';

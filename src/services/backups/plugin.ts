@@ -8,9 +8,9 @@ import { RehearsalSchedules } from './projects/rehearsal-schedules.js';
 import { Rehearsals } from './projects/rehearsal.js';
 import { createProjectSummaries } from './projects/summaries.js';
 import type { Core } from '../core.js';
-import { plugin as projectsPlugin } from '../projects/plugin.js';
+import { projectsPlugin } from '../projects/front.js';
 import type { ApiOf, ServicePlugin } from '../service.js';
-import { plugin as snapshotsPlugin } from '../snapshots/plugin.js';
+import { snapshotsPlugin } from '../snapshots/front.js';
 import {
   backupPlanRoutes,
   backupRunRoutes,

@@ -6,7 +6,7 @@ import { z } from 'zod';
 import { AppError } from '../../errors.js';
 import { removeUnfinished, unlessMissing, writeFileAtomic } from '../../lib/files.js';
 import { parseJson } from '../../lib/json.js';
-import { definitionShape } from '../projects/model/definition.js';
+import { definitionShape } from '../projects/front.js';
 import { failoverName, bundleVersion } from './failover-record.js';
 import { titleOf } from './records.js';
 

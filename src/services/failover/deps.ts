@@ -1,6 +1,6 @@
 import type { Ctx } from '../../context.js';
 import type { Core } from '../core.js';
-import type { Projects } from '../projects/projects.js';
+import type { Projects } from '../projects/front.js';
 import type { ReceivedBundles } from './bundles.js';
 import type { FailoverRecords } from './records.js';
 import type { BootHold } from './takeover/boot-hold.js';

@@ -1,8 +1,7 @@
 import path from 'node:path';
 import { freemem } from 'node:os';
 import { identifyEngineRun } from '../../docker/engine-run.js';
-import type { ProjectRecord } from '../projects/hosts/records.js';
-import { plugin as projectsPlugin } from '../projects/plugin.js';
+import { projectsPlugin, type ProjectRecord } from '../projects/front.js';
 import type { ServicePlugin } from '../service.js';
 import { failoverRoutes } from './admin-routes.js';
 import { ReceivedBundles } from './bundles.js';

@@ -1,8 +1,7 @@
 /** The option `failover` of `project protect`, which asks for a failover without a label. */
 import { AppError } from '../../errors.js';
 import { quote } from '../../lib/text.js';
-import { type ProjectRecord, volumesOf } from '../projects/hosts/records.js';
-import type { ProjectExtension } from '../projects/extension.js';
+import { type ProjectExtension, type ProjectRecord, volumesOf } from '../projects/front.js';
 import { standbyOf } from './standby-text.js';
 import type { FailoverView } from './view.js';
 

@@ -8,7 +8,7 @@ import type { RunningOperation } from '../../operations/operation.js';
 import type { Population } from '../../operations/populating/populator.js';
 import { rejectUnlessRoom } from '../../operations/populating/space.js';
 import type { Core } from '../core.js';
-import { checkScheduleOfNewVolume } from '../snapshots/schedule-limits.js';
+import { checkScheduleOfNewVolume } from '../snapshots/front.js';
 import { poolOf } from '../../volumes/records/volume.js';
 import type { Comparison, CopyPair, Directories, Equality } from './directories.js';
 import { keptDirectoryOf, type Original, type Originals } from './originals.js';

@@ -9,7 +9,7 @@ import type { Progress } from '../../dataplane/pools/snapshots.js';
 import type { Offer } from '../../dataplane/pools/transfers.js';
 import { AppError } from '../../errors.js';
 import type { RequestRoute } from '../../cluster/link/link.js';
-import { checkScheduleOfMove } from '../snapshots/schedule-limits.js';
+import { checkScheduleOfMove } from '../snapshots/front.js';
 import { isAt, withCutoverReplica } from '../../volumes/records/moving.js';
 import { replicaOf, storingNode } from '../../volumes/records/volume.js';
 import { ownLocation } from '../../volumes/storing/cutover.js';

@@ -1,13 +1,12 @@
-import type { SnapshotService } from '../snapshots/snapshot-service.js';
+import type { Rollbacks, SnapshotService } from '../snapshots/front.js';
 import type { Definitions } from './definition/definitions.js';
 import type { Core } from '../core.js';
-import type { Moves } from '../moves/moves.js';
+import type { Moves } from '../moves/front.js';
 import type { Forwarding } from './hosts/forwarding.js';
 import type { Preflight } from './preflight/preflight.js';
 import type { ProjectReports } from './reports.js';
 import type { ProjectHosts } from './sending/project-hosts.js';
 import type { ProjectStore } from './store.js';
-import type { Rollbacks } from '../snapshots/rollbacks.js';
 import type { ProjectTracker } from './tracker.js';
 
 /** The core, and the objects that the parts of this service share. No other service gets them. */

@@ -26,7 +26,7 @@ import { haveSnapshots, snapshotVolumes } from './volume-operations.js';
 import { restoreVolumeNames } from './volume-names.js';
 import { differingFiles } from './comparison.js';
 import { few } from '../../lib/text.js';
-import { describeExchange, PREPARED } from '../snapshots/rollbacks.js';
+import { describeExchange, PREPARED } from '../snapshots/front.js';
 import { noteEvent } from './events.js';
 import { findExchanged } from './exchanges.js';
 import { observeContainers } from '../../docker/compose-objects.js';

@@ -2,7 +2,7 @@ import path from 'node:path';
 import { clockRoute } from '../../cluster/link/clock.js';
 import type { CephPool } from '../../dataplane/pools/ceph/client/ceph.js';
 import type { ServicePlugin } from '../service.js';
-import { plugin as projectsPlugin } from '../projects/plugin.js';
+import { projectsPlugin } from '../projects/front.js';
 import { replicationRoutes } from './admin-routes.js';
 import { HostCephAdmin, HostCephTools } from './ceph/admin.js';
 import { clusterExtension } from './cluster-extension.js';

@@ -5,8 +5,8 @@ import { exitCodes, Failure, type Run } from '../../../cli/command.js';
 import { forEachName } from '../../../cli/inspect.js';
 import { explainInterrupt, followOperation } from '../../../cli/operations.js';
 import { size, table } from '../../../cli/output/table.js';
-import { openProject } from '../../projects/cli/open-project.js';
-import { confirmSnapshotCost, UNASKED_HOLD_MS } from '../../snapshots/cli/cost.js';
+import { openProject } from '../../projects/cli/front.js';
+import { confirmSnapshotCost, UNASKED_HOLD_MS } from '../../snapshots/cli/front.js';
 import type { YesOption } from '../../../cli/consent.js';
 
 interface CreateOptions extends YesOption {

@@ -1,6 +1,6 @@
 /** The command `backup verify`. */
 import { type CommandContext, exitCodes, Failure, type Output, type Run } from '../../../cli/command.js';
-import { openProject } from '../../projects/cli/open-project.js';
+import { openProject } from '../../projects/cli/front.js';
 import { forEachName } from '../../../cli/inspect.js';
 import { followOperation } from '../../../cli/operations.js';
 import { confirmContainers } from './rehearsal-consent.js';

@@ -7,7 +7,7 @@ import { AppError, hasCode } from '../../../errors.js';
 import { expiredOf } from '../../../lib/retention.js';
 import { roundSize } from '../../../lib/size.js';
 import { duePeriods, periodNumber, periods, type Schedule } from '../../../lib/time-schedule.js';
-import { isBackedUpInPlace } from '../../projects/places/place.js';
+import { isBackedUpInPlace } from '../../projects/front.js';
 import { projectPlanOf } from '../projects/plan.js';
 import { changeSummary, knownSummary, type ProjectKey } from '../projects/summaries.js';
 import { backupNameOf } from './projects.js';

@@ -1,6 +1,6 @@
 /** Applies the rules of retention.ts to a whole repository, with the schedules that the records have. */
 import type { Retention } from '../../../lib/retention.js';
-import { isBackedUpInPlace } from '../../projects/places/place.js';
+import { isBackedUpInPlace } from '../../projects/front.js';
 import { projectPlanOf } from '../projects/plan.js';
 import { knownSummary } from '../projects/summaries.js';
 import { releasedUpTo } from '../backup-health.js';

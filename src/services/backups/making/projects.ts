@@ -3,14 +3,18 @@ import { createHash } from 'node:crypto';
 import path from 'node:path';
 import type { Ctx } from '../../../context.js';
 import { PROJECT_LABEL } from '../../../docker/container-labels.js';
-import { rejectChangedPaths } from '../../projects/agreed-paths.js';
-import { volumesOf } from '../../projects/hosts/records.js';
-import { notesOnDefinition } from '../../projects/inspection.js';
-import { ownVolumeNames } from '../../projects/model/definition.js';
-import { isProjectName } from '../../projects/model/name.js';
-import { describePlace, gapOf, isBackedUpInPlace } from '../../projects/places/place.js';
-import type { Place } from '../../projects/model/place.js';
-import type { Project } from '../../projects/model/project.js';
+import {
+  describePlace,
+  gapOf,
+  isBackedUpInPlace,
+  isProjectName,
+  notesOnDefinition,
+  ownVolumeNames,
+  type Place,
+  type Project,
+  rejectChangedPaths,
+  volumesOf,
+} from '../../projects/front.js';
 import type { ProjectDescription, SavedPlace } from '../format.js';
 import type { BackupDeps } from '../deps.js';
 

@@ -11,7 +11,7 @@ import type { SavedContainer } from '../../../docker/saved-container.js';
 import type { ContainerSpec } from '../../../docker/shapes.js';
 import { asObject, type JsonObject } from '../../../lib/json.js';
 import { isWithin } from '../../../lib/paths.js';
-import { hasNoData } from '../../projects/places/places.js';
+import { hasNoData } from '../../projects/front.js';
 import type { Copy } from './copies.js';
 import { only, restrictionsOf } from './restrictions.js';
 

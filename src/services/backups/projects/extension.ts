@@ -2,9 +2,13 @@
 import { AppError } from '../../../errors.js';
 import { few, quote } from '../../../lib/text.js';
 import { formatSchedule, periods, scheduleSyntax } from '../../../lib/time-schedule.js';
-import type { ProjectRecord } from '../../projects/hosts/records.js';
-import { type ProjectFinding, isBackedUpInPlace } from '../../projects/places/place.js';
-import type { ExtensionReport, ProjectExtension } from '../../projects/extension.js';
+import {
+  type ExtensionReport,
+  isBackedUpInPlace,
+  type ProjectExtension,
+  type ProjectFinding,
+  type ProjectRecord,
+} from '../../projects/front.js';
 import { describeLast, isOverdue } from '../backup-health.js';
 import { type BackupPlan, backupPlanOf, checkRepositoryOption } from '../backup-plan.js';
 import { backupKeys, knownDefault, knownRepositoryNames } from '../records.js';

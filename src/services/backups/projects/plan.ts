@@ -2,12 +2,12 @@
 import type { VolumeRecord } from '../../../cluster/state/records.js';
 import { formatSchedule, parseSchedule, type Period, periods } from '../../../lib/time-schedule.js';
 import type { KnownVolumes } from '../../../volumes/records/known-volumes.js';
-import type { ProjectSummary } from '../../projects/hosts/records.js';
+import type { ProjectRecord } from '../../projects/front.js';
 import { type BackupPlan, backupPlanOf } from '../backup-plan.js';
 import { type CachedRecords, knownDefault, knownRepositoryNames } from '../records.js';
 
 export type PlanRecords = CachedRecords & Pick<KnownVolumes, 'readableVolume'>;
-export type PlannedProject = Pick<ProjectSummary, 'places' | 'protection'>;
+export type PlannedProject = Pick<ProjectRecord, 'places' | 'protection'>;
 
 /** For a protected project, unless the user or the cluster's default says something else. */
 const DEFAULT_SCHEDULE = 'daily:7,weekly:4';

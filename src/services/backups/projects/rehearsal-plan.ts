@@ -12,10 +12,7 @@ import { inDependencyOrder, type SavedContainer } from '../../../docker/saved-co
 import type { ContainerSpec } from '../../../docker/shapes.js';
 import { AppError } from '../../../errors.js';
 import { plain } from '../../../lib/text.js';
-import { rejectChangedPaths } from '../../projects/agreed-paths.js';
-import { isBackedUpInPlace } from '../../projects/places/place.js';
-import type { Place } from '../../projects/model/place.js';
-import type { Project } from '../../projects/model/project.js';
+import { isBackedUpInPlace, type Place, type Project, rejectChangedPaths } from '../../projects/front.js';
 import { lineageOf } from '../backup-plan.js';
 import type { BackupDeps } from '../deps.js';
 import type { ProjectDescription, SavedPlace } from '../format.js';

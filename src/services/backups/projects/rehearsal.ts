@@ -23,7 +23,7 @@ import { sleep } from '../../../lib/sleep.js';
 import { few, plain } from '../../../lib/text.js';
 import type { OperationKind, RunningOperation } from '../../../operations/operation.js';
 import { mayAbandonLater, type Population } from '../../../operations/populating/populator.js';
-import { isProjectName, parseProjectName } from '../../projects/model/name.js';
+import { isProjectName, parseProjectName } from '../../projects/front.js';
 import type { Repository } from '../restic/restic.js';
 import { withinHalfOfPool } from '../watch/verification-space.js';
 import type { BackupDeps } from '../deps.js';

@@ -7,7 +7,7 @@ import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
 import { duePeriods, periods } from '../../../lib/time-schedule.js';
 import type { DueRun, Outcome, Schedule } from '../../../operations/schedules.js';
-import type { ProjectRecord } from '../../projects/hosts/records.js';
+import type { ProjectRecord } from '../../projects/front.js';
 import { withChangedPlan } from '../backup-health.js';
 import type { BackupDeps } from '../deps.js';
 import { repositoryOf } from '../making/due.js';

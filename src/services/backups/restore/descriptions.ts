@@ -7,10 +7,13 @@ import { parseJson } from '../../../lib/json.js';
 import { quote } from '../../../lib/text.js';
 import { labelsOf, PROJECT_LABEL } from '../../../docker/container-labels.js';
 import { isAnonymousVolume } from '../../../lib/anonymous-volumes.js';
-import type { OverrideContent } from '../../projects/definition/override-text.js';
-import { notesOnDefinition } from '../../projects/inspection.js';
-import { parseProjectName } from '../../projects/model/name.js';
-import { describePlace, gapOf } from '../../projects/places/place.js';
+import {
+  describePlace,
+  gapOf,
+  notesOnDefinition,
+  type OverrideContent,
+  parseProjectName,
+} from '../../projects/front.js';
 import { isOwnNetwork } from '../../../docker/compose-objects.js';
 import { volumeOptions } from '../../../config/volume-options/options.js';
 import {

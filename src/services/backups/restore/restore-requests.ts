@@ -1,8 +1,7 @@
 /** What the command `backup restore` and the plugin tell each other. */
 import { z } from 'zod';
-import type { Deployment } from '../../projects/model/deployment.js';
+import type { Deployment, OverrideContent } from '../../projects/front.js';
 import type { SavedNetwork } from '../../../docker/saved-container.js';
-import type { OverrideContent } from '../../projects/definition/override-text.js';
 import { type Backup, backupShape, type SavedPlace } from '../format.js';
 
 export const restoreRequestShape = z.strictObject({

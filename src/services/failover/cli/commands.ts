@@ -1,6 +1,6 @@
 import { type Command, flag, withOptions } from '../../../cli/command-line/declaration.js';
 import { listOptions } from '../../../cli/commands/shared.js';
-import { projectName } from '../../projects/cli/commands.js';
+import { projectName } from '../../projects/cli/front.js';
 
 export const projectFailover: Command = withOptions({
   name: 'project failover',

@@ -1,5 +1,5 @@
 /** Shows for each project its standby, or why it has none. */
-import type { ProjectItem } from '../../projects/cli/snapshots.js';
+import type { ProjectItem } from '../../projects/cli/front.js';
 import type { FailoversMessage } from '../admin-routes.js';
 import { standbyOf } from '../standby-text.js';
 import type { FailoverView } from '../view.js';

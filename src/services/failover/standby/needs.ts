@@ -6,15 +6,19 @@ import { AppError } from '../../../errors.js';
 import { isAnonymousVolume } from '../../../lib/anonymous-volumes.js';
 import { labelsOf } from '../../../docker/container-labels.js';
 import type { Placement } from '../../../lib/placement.js';
-import { ownVolumeNames, type SavedVolume } from '../../projects/model/definition.js';
+import {
+  type ComposeFiles,
+  isOnEveryHost,
+  type Needs,
+  ownVolumeNames,
+  type SavedVolume,
+} from '../../projects/front.js';
 import type { SavedImage } from '../../../docker/saved-container.js';
 import { ownLabelsOf } from '../../../docker/compose-objects.js';
-import { isOnEveryHost, type Needs } from '../../projects/preflight/needs.js';
 import { storingNode } from '../../../volumes/records/volume.js';
 import { digestOf, namesIn } from '../../../docker/archives.js';
 import { titleOf } from '../records.js';
 import type { FailoverDeps } from '../deps.js';
-import type { ComposeFiles } from '../../projects/sending/compose-files.js';
 import type { Observed } from './observation.js';
 import type { StandbyRequest } from './routes.js';
 

@@ -4,7 +4,7 @@ import { nameOf } from '../../../docker/containers.js';
 import type { Container } from '../../../docker/shapes.js';
 import { labelsOf } from '../../../docker/container-labels.js';
 import { quote } from '../../../lib/text.js';
-import type { ProjectObjects } from '../../projects/model/definition.js';
+import type { ProjectObjects } from '../../projects/front.js';
 import type { FailoverDeps } from '../deps.js';
 import { inspectContainersOf } from '../members.js';
 

@@ -4,7 +4,7 @@
  */
 import type { Ctx } from '../../../context.js';
 import { few } from '../../../lib/text.js';
-import type { Needs } from '../../projects/preflight/needs.js';
+import type { Needs } from '../../projects/front.js';
 import { titleOf } from '../records.js';
 import type { FailoverDeps } from '../deps.js';
 import type { Observed } from './observation.js';

@@ -30,7 +30,7 @@ import { adoptIfStartedByHand } from './adoption.js';
 import { chooseStandby, type FailedCopy } from './choice.js';
 import type { Delivered } from './delivery.js';
 import type { FailoverDeps } from '../deps.js';
-import type { ComposeFiles } from '../../projects/sending/compose-files.js';
+import type { ComposeFiles } from '../../projects/front.js';
 import { assess, type Assessment, readComposeFiles } from './needs.js';
 import { FAILOVER_LABEL, observe, type Observed } from './observation.js';
 import { QUEUE_PACE } from './pace.js';

@@ -1,6 +1,6 @@
 /** Pure functions that compute how the host of a project changes its failover record. */
 import { isDeepStrictEqual } from 'node:util';
-import { ownVolumeNames } from '../../projects/model/definition.js';
+import { ownVolumeNames } from '../../projects/front.js';
 import type { FailoverRecord } from '../failover-record.js';
 import type { Observed } from './observation.js';
 

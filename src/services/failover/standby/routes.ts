@@ -1,7 +1,7 @@
 /** The calls from the host of a project to its standby. */
 import { z } from 'zod';
 import type { RequestRoute, Route } from '../../../cluster/link/link.js';
-import { needsShape } from '../../projects/preflight/needs.js';
+import { needsShape } from '../../projects/front.js';
 import { failoverName } from '../failover-record.js';
 
 const texts = z.array(z.string()).readonly();

@@ -8,7 +8,7 @@ import {
 } from '../../../cli/command-line/declaration.js';
 import { text } from '../../../cli/command-line/values.js';
 import { hostName, listOptions } from '../../../cli/commands/shared.js';
-import { snapshotCommands, volume } from '../../snapshots/cli/commands.js';
+import { snapshotCommands, volume } from '../../snapshots/cli/front.js';
 
 export const projectName = text('PROJECT', async (admin) => {
   const { projects } = await admin.get('/v1/projects');
@@ -121,7 +121,7 @@ export const projectCommands: readonly Command[] = [
     examples: ['project ls'],
     options: listOptions('names'),
     isReadOnly: true,
-    load: async () => (await import('./snapshots.js')).listProjects,
+    load: async () => (await import('./list.js')).listProjects,
   }),
 ];
 
@@ -158,7 +158,7 @@ export const projectProtect: Command = withOptions({
     dryRun: flag('Only show the plan'),
     yes: flag('Do not ask', 'y'),
   },
-  load: async () => (await import('../../projects/cli/protection.js')).protectProject,
+  load: async () => (await import('./protection.js')).protectProject,
 });
 
 export const projectUnprotect: Command = withOptions({
@@ -169,5 +169,5 @@ export const projectUnprotect: Command = withOptions({
     'Copies the present data back, deletes the override file, and ends the schedules. Its backups stay.',
   arguments: [{ type: projectName }],
   options: { yes: flag('Do not ask', 'y') },
-  load: async () => (await import('../../projects/cli/protection.js')).unprotectProject,
+  load: async () => (await import('./protection.js')).unprotectProject,
 });

@@ -14,7 +14,7 @@ import {
   volumesIn,
 } from '../../../cli/dashboard/part.js';
 import { few } from '../../../lib/text.js';
-import { costOf, maxHoldMsOf, readSnapshots, UNDO, undoOf } from '../../snapshots/cli/dashboard.js';
+import { costOf, maxHoldMsOf, readSnapshots, UNDO, undoOf } from '../../snapshots/cli/front.js';
 import type { ListedProject, ListedSnapshot } from '../project-requests.js';
 import type { ProjectReport } from '../reports.js';
 import { forwardingTo } from './open-project.js';

@@ -1,5 +1,4 @@
 /** The commands that take, list, restore and remove the snapshots of Compose projects. */
-import { existsSync } from 'node:fs';
 import type { InputOf } from '../../../admin/contract.js';
 
 import { isWithin } from '../../../lib/paths.js';
@@ -26,12 +25,12 @@ import { type ForceOption, notFound, removeEach } from '../../../cli/inspect.js'
 import { followOperation } from '../../../cli/operations.js';
 import { type ListOptions, listOf } from '../../../cli/output/listing.js';
 import { type WhyOption, withWhyKept } from '../../../cli/output/why-kept.js';
-import { span, table } from '../../../cli/output/table.js';
+import { table } from '../../../cli/output/table.js';
 import { findPoint } from '../../../cli/point-in-time.js';
-import { confirmSnapshotCost } from '../../snapshots/cli/cost.js';
+import { confirmSnapshotCost } from '../../snapshots/cli/front.js';
 import { requireConsent, type YesOption } from '../../../cli/consent.js';
-import { getIfAnswered } from '../../../admin/client.js';
 import { readDeployment, toComposeProject } from './deployment.js';
+import { ageOf, missingPaths, readProjects } from './list.js';
 import { type OpenProject, openProject } from './open-project.js';
 import { type RestoredFiles, restoreFiles, restoreFilesOn } from './project-files.js';
 
@@ -238,24 +237,6 @@ function waysBack(project: string, { keptAs, firstKeptAs }: BegunRollback): stri
 }
 
 /**
- * Checks bind mounts here, because the plugin cannot see these paths. Docker would refuse the container or
- * mount an empty directory, but only after the newer containers were removed.
- */
-function missingPaths({ boundPaths, files }: ProjectSnapshotView): string[] {
-  const missing = boundPaths.filter(
-    (path) => !files.some((file) => isWithin(file.path, path)) && !existsSync(path),
-  );
-  return missing.length === 0
-    ? []
-    : [`its containers mount ${few(missing)}, which no longer exists: put it back`];
-}
-
-function withMissingPaths(snapshot: ListedSnapshot): ListedSnapshot {
-  const blockers = [...snapshot.blockers, ...missingPaths(snapshot)];
-  return blockers.length === 0 ? snapshot : { ...snapshot, usable: 'no', blockers };
-}
-
-/**
  * Returns the snapshot for a rollback without a name: the newest one that no rollback has made. After a
  * recent update, it skips the scheduled snapshots of the updated project. So a repeated command picks the
  * same one.
@@ -307,14 +288,6 @@ function damagedNote(project: string, damaged: readonly string[]): string {
   return `the file of snapshot ${few(damaged)} in /var/lib/openebs/projects/${project} is damaged: delete it with "docker openebs snapshot rm -p ${project} ${damaged.join(' ')}", which leaves the snapshots of its volumes`;
 }
 
-export const listProjects: Run<ListOptions> = async ({ options }, context) => {
-  const items = (await readProjects(context)).map(projectItemOf);
-  return {
-    ...listOf({ items, heads: projectHeads, rowOf: projectRow }, options),
-    notes: options.quiet ? [] : await notesOnOtherHosts(context),
-  };
-};
-
 export const listProjectSnapshots: Run<ListOptions & WhyOption> = async (
   { names: [project = ''], options },
   context,
@@ -334,48 +307,6 @@ async function findElsewhere(context: CommandContext, project: string): Promise<
   if (!context.isRoot) return undefined;
   const { admin, isHere } = await openProject(context, project);
   return isHere ? undefined : (await admin.get('/v1/projects')).projects.find(({ name }) => name === project);
-}
-
-/** Names the projects of the other hosts that have an openebs volume, or are protected. */
-export async function notesOnOtherHosts(
-  { admin }: CommandContext,
-  isListed: (name: string) => boolean = () => false,
-): Promise<string[]> {
-  const { host, projects = [] } = (await getIfAnswered(admin, '/v1/project-reports')) ?? {};
-  const others = projects
-    .filter((one) => one.host !== host && !isListed(one.name))
-    .map((one) => `${one.name} (${one.host})`);
-  return others.length === 0 ? [] : [`on other hosts: ${few(others.toSorted(), 50)}`];
-}
-
-/** Returns the projects of this host. */
-export async function readProjects({ admin }: CommandContext): Promise<ListedProject[]> {
-  const { projects } = await admin.get('/v1/projects');
-  return projects.map((one) => ({ ...one, snapshots: one.snapshots.map(withMissingPaths) }));
-}
-
-export const projectHeads = ['PROJECT', 'CONTAINERS', 'SNAPSHOTS', 'NEWEST'];
-
-/** A line of `project ls`. */
-export interface ProjectItem {
-  readonly name: string;
-  readonly containers: string;
-  readonly snapshots: string;
-  readonly newest: string;
-}
-
-export function projectItemOf(project: ListedProject): ProjectItem {
-  const newest = project.snapshots.at(-1);
-  return {
-    name: project.name,
-    containers: String(project.containers.length),
-    snapshots: countSnapshots(project),
-    newest: newest ? ageOf(newest) : '',
-  };
-}
-
-export function projectRow({ name, containers, snapshots, newest }: ProjectItem): readonly string[] {
-  return [name, containers, snapshots, newest];
 }
 
 function listSnapshots(
@@ -406,12 +337,6 @@ function notesOnUsability(snapshot: ListedSnapshot): string[] {
   return [...blockers, onData, ...warnings].filter(Boolean).map((text) => `${name}: ${text}`);
 }
 
-function countSnapshots({ snapshots, damaged }: ListedProject): string {
-  const unusable = snapshots.filter(({ usable }) => usable === 'no').length + damaged.length;
-  const all = String(snapshots.length + damaged.length);
-  return unusable === 0 ? all : `${all} (${String(unusable)} unusable)`;
-}
-
 export const removeProjectSnapshots: Run<ForceOption> = async (
   { names: [project = '', ...names], options },
   context,
@@ -421,7 +346,3 @@ export const removeProjectSnapshots: Run<ForceOption> = async (
     admin.post('/v1/projects/remove', { project, snapshot }, CHANGE_TIMEOUT_MS),
   );
 };
-
-function ageOf({ createdAt }: ProjectSnapshotView): string {
-  return `${span(Math.max(0, Date.now() - Date.parse(createdAt)) / 1000)} ago`;
-}

@@ -16,7 +16,7 @@ import { few, splitLines, withoutRepeats } from '../../../lib/text.js';
 import { describeStall } from '../../../operations/children.js';
 import type { OperationKind, RunningOperation } from '../../../operations/operation.js';
 import { storingNode } from '../../../volumes/records/volume.js';
-import type { Drains } from '../../moves/drain.js';
+import type { Drains } from '../../moves/front.js';
 import type { ProjectDeps } from '../deps.js';
 import type { BeginChild } from '../extension.js';
 import { parseProjectName } from '../model/name.js';

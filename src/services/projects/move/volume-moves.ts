@@ -1,6 +1,6 @@
 /** Moves the volumes of a project, each in a child that has the name of its volume. */
 import type { Ctx } from '../../../context.js';
-import { COPIED } from '../../moves/moves.js';
+import { COPIED } from '../../moves/front.js';
 import type { RunningOperation } from '../../../operations/operation.js';
 import { storingNode } from '../../../volumes/records/volume.js';
 import { type Definition, ownVolumeNames } from '../model/definition.js';

@@ -11,7 +11,7 @@ import { AppError, isTemporary } from '../../../errors.js';
 import { describeStall, rejectIfFailed } from '../../../operations/children.js';
 import type { OperationKind, RunningOperation } from '../../../operations/operation.js';
 import { importPlanShape, type Imports } from '../../imports/front.js';
-import type { Moves } from '../../moves/moves.js';
+import type { Moves } from '../../moves/front.js';
 import { withConversions } from '../places/conversions.js';
 import { conversionShape, protectionShape } from '../model/state.js';
 import type { ProjectService } from '../project-service.js';

@@ -12,8 +12,8 @@ import { hostCommands } from '../../../cli/commands/hosts.js';
 import { membershipCommands } from '../../../cli/commands/membership.js';
 import { poolCommands as ofCore } from '../../../cli/commands/pools.js';
 import { hostName } from '../../../cli/commands/shared.js';
-import { nodeDrain } from '../../moves/cli/commands.js';
-import { leaveWithMoves } from '../../projects/cli/commands.js';
+import { nodeDrain } from '../../moves/cli/front.js';
+import { leaveWithMoves } from '../../projects/cli/front.js';
 
 const poolName = text('NAME', async (admin) => {
   const { name } = await admin.get('/v1/replicated-pool/name');

@@ -1,5 +1,5 @@
 import { type Command, flag, optional, withOptions } from '../../../../cli/command-line/declaration.js';
-import { projectName } from '../../../projects/cli/commands.js';
+import { projectName } from '../../../projects/cli/front.js';
 import { backupRunCommands } from './runs.js';
 import { backupWatchCommands } from './watch.js';
 import { repositoryCommands, repositoryName } from './repositories.js';

@@ -7,7 +7,7 @@ import {
 } from '../../../../cli/command-line/declaration.js';
 import { oneOf, text } from '../../../../cli/command-line/values.js';
 import { repositoryName } from './repositories.js';
-import { projectName } from '../../../projects/cli/commands.js';
+import { projectName, withProjectHint } from '../../../projects/cli/front.js';
 import { ABOUT_POINT, hostName, point, volumeName } from '../../../../cli/commands/shared.js';
 
 export const restoreCommand: Command = withOptions({
@@ -45,8 +45,5 @@ export const restoreCommand: Command = withOptions({
     yes: flag('Do not ask before writing files where the backup says, or replacing lost volumes', 'y'),
     dryRun: flag('Only show what would be restored'),
   },
-  async load() {
-    const { withProjectHint } = await import('../../../projects/cli/open-project.js');
-    return withProjectHint((await import('../restore/restore.js')).restoreBackups);
-  },
+  load: async () => withProjectHint((await import('../restore/restore.js')).restoreBackups),
 });

@@ -1,6 +1,6 @@
 import { type Command, flag, optional, withOptions } from '../../../../cli/command-line/declaration.js';
 import { text } from '../../../../cli/command-line/values.js';
-import { projectName } from '../../../projects/cli/commands.js';
+import { projectName, withProjectHint } from '../../../projects/cli/front.js';
 import { repositoryName } from './repositories.js';
 import { volumeName } from '../../../../cli/commands/shared.js';
 
@@ -23,10 +23,7 @@ export const backupRunCommands: readonly Command[] = [
       allowMissingFiles: flag('With --project: accept that files are gone which its last backup has'),
       yes: flag('Do not ask, however long writers will wait for the snapshot', 'y'),
     },
-    async load() {
-      const { withProjectHint } = await import('../../../projects/cli/open-project.js');
-      return withProjectHint((await import('../create.js')).createBackup);
-    },
+    load: async () => withProjectHint((await import('../create.js')).createBackup),
   }),
   withOptions({
     name: 'backup release',

@@ -1,6 +1,6 @@
 import { type Command, flag, optional, withOptions } from '../../../../cli/command-line/declaration.js';
 import { text } from '../../../../cli/command-line/values.js';
-import { projectName } from '../../../projects/cli/commands.js';
+import { projectName } from '../../../projects/cli/front.js';
 import { hostName, volumeName } from '../../../../cli/commands/shared.js';
 
 import { repositoryName } from './repositories.js';

@@ -12,7 +12,7 @@ import {
 import { type DashboardPart, type OverviewPart, SLOW_MS, volumesIn } from '../../../../cli/dashboard/part.js';
 import type { Documents } from '../../../../admin/status/finding.js';
 import { shareCalls } from '../../../../lib/shared-calls.js';
-import { costOf, maxHoldMsOf } from '../../../snapshots/cli/dashboard.js';
+import { costOf, maxHoldMsOf } from '../../../snapshots/cli/front.js';
 import type { BackupsMessage } from '../../admin-routes.js';
 import { type FallbackKind, fallbackKindOf } from '../fallback.js';
 import { BACKUP_KINDS, historyOf, listRuns } from './history.js';
@@ -138,7 +138,8 @@ async function readOverview(admin: AdminClient, documents: Documents): Promise<O
       if (!plans) return { disabled };
       const plan = plans.projects.find((one) => kind === 'project' && one.name === name && one.host === host);
       // The plugin would back up the project of this host.
-      const nameConflict = host !== self && isOnThisHost(name) && `host ${self} has a project with the same name`;
+      const nameConflict =
+        host !== self && isOnThisHost(name) && `host ${self} has a project with the same name`;
       return {
         safeguards: {
           [BACKUPS]: backupsOf(plan, volumes, plans.volumes),

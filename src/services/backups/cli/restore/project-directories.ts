@@ -10,7 +10,7 @@ import { asList, asObject, asText } from '../../../../lib/json.js';
 import { isWithin } from '../../../../lib/paths.js';
 import { forShell } from '../../../../lib/text.js';
 import { localRules, realPathOf } from '../../../../dataplane/user-files/open-path.js';
-import { describePlace } from '../../../projects/places/place.js';
+import { describePlace } from '../../../projects/cli/front.js';
 import type { Backup, SavedPlace } from '../../format.js';
 import type { ProjectBackup } from '../../restore/restore-requests.js';
 import { destinationOf, type FileChoices } from './compose-files.js';

@@ -15,7 +15,7 @@ import {
   type RestoreCommand,
 } from './request.js';
 import type { ProjectDescription } from '../../format.js';
-import type { Blocker } from '../../../projects/preflight/result.js';
+import type { Blocker } from '../../../projects/front.js';
 
 /** A project is often restored over itself, and the command that starts it creates its external networks. */
 const EXPECTED: readonly Blocker['code'][] = ['project_exists', 'bridge_missing', 'network_missing'];

@@ -1,6 +1,5 @@
 import type { Ctx } from '../../../../context.js';
-import { inDirectory } from '../../../projects/places/conversions.js';
-import { parseProjectName } from '../../../projects/model/name.js';
+import { inDirectory, parseProjectName } from '../../../projects/front.js';
 import { openBackup, readProjectDescription } from '../descriptions.js';
 import type { ProjectFilesRequest } from '../restore-requests.js';
 import type { BackupDeps } from '../../deps.js';

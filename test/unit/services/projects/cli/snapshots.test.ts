@@ -7,10 +7,10 @@ import { adminClientOf } from '../../../../../src/admin/client.js';
 import { type CommandContext, exitCodes } from '../../../../../src/cli/command.js';
 import {
   defaultSnapshot,
-  listProjects,
   listProjectSnapshots,
   rollBackProject,
 } from '../../../../../src/services/projects/cli/snapshots.js';
+import { listProjects } from '../../../../../src/services/projects/cli/list.js';
 import type {
   BegunRollback,
   ListedSnapshot,

@@ -1,0 +1,35 @@
+/** All that other services may use of projects. */
+export type { ExtensionReport, ProjectExtension } from './extension.js';
+export { plugin as projectsPlugin } from './plugin.js';
+export type { Projects } from './projects.js';
+
+// The model.
+export { type ProjectRecord, volumesOf } from './hosts/records.js';
+export {
+  type Definition,
+  definitionShape,
+  ownVolumeNames,
+  type ProjectObjects,
+  type SavedVolume,
+} from './model/definition.js';
+export { type Deployment, deploymentShape } from './model/deployment.js';
+export { isProjectName, parseProjectName } from './model/name.js';
+export { type Place, placeShape } from './model/place.js';
+export type { Project } from './model/project.js';
+export { projectStateShape, protectionShape } from './model/state.js';
+export { isOnEveryHost, type Needs, needsShape } from './preflight/needs.js';
+export type { Blocker } from './preflight/result.js';
+export type { ComposeFiles } from './sending/compose-files.js';
+
+// Pure functions of the model.
+export { rejectChangedPaths } from './agreed-paths.js';
+export { notesOnDefinition } from './inspection.js';
+export { inDirectory } from './places/conversions.js';
+export { describePlace, gapOf, isBackedUpInPlace, type ProjectFinding } from './places/place.js';
+export { hasNoData } from './places/places.js';
+export { jobMountOf } from './places/scan.js';
+export { hasFixedAddress } from './sending/subnets.js';
+
+// For the override file that a restore writes.
+export { defaultOverrideOf, hasDefaultName } from './definition/file-names.js';
+export { type OverrideContent, overrideText } from './definition/override-text.js';

@@ -1,0 +1,8 @@
+/** All that other services may use of snapshots. */
+export { runningController } from './hosts.js';
+export { plugin as snapshotsPlugin } from './plugin.js';
+export type { PlacedCopy, PrivateSnapshot, PrivateSnapshots } from './private-snapshots.js';
+export { describeExchange, PREPARED, type Rollbacks } from './rollbacks.js';
+export { type AttemptKey, attemptKey } from './routes.js';
+export { checkScheduleOfMove, checkScheduleOfNewVolume } from './schedule-limits.js';
+export type { SnapshotService } from './snapshot-service.js';
