@@ -2,7 +2,7 @@
 import type { JobMount } from '../../src/dataplane/jobs/jobs.js';
 import { type SavedFile, textOf } from '../../src/dataplane/user-files/shapes.js';
 import { AppError } from '../../src/errors.js';
-import type { UserDisk } from '../../src/dataplane/user-files/disk.js';
+import type { PackedPath, UserDisk } from '../../src/dataplane/user-files/disk.js';
 import type { PathKind } from '../../src/docker/host-files.js';
 import { writeTar } from '../../src/docker/tar.js';
 
@@ -66,6 +66,19 @@ export class FakeDisk implements UserDisk {
 
   pack(_ctx: unknown, file: string): Promise<Buffer | null> {
     return Promise.resolve(archiveOf(this.files.get(file)!));
+  }
+
+  packWithPath(_ctx: unknown, file: string): Promise<PackedPath> {
+    return Promise.resolve({ archive: archiveOf(this.files.get(file)!), realPath: this.#resolve(file) });
+  }
+
+  /** Makes a link that exists only while its path is packed. */
+  linkWhilePacking(link: string, target: string): void {
+    const pack = this.packWithPath.bind(this);
+    this.packWithPath = async (ctx, file) => ({
+      ...(await pack(ctx, file)),
+      ...(file === link && { realPath: target }),
+    });
   }
 
   #resolve(file: string): string {

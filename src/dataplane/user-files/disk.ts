@@ -43,10 +43,17 @@ export interface UserDisk {
   withMount<T>(ctx: Ctx, mount: JobMount, use: (mount: JobMount) => Promise<T>): Promise<T>;
 }
 
+export interface PackedPath {
+  readonly archive: Buffer | null;
+  readonly realPath: string;
+}
+
 /** Archives of small files and directories, for other hosts. They throw as `UserDisk` does. */
 export interface UserArchives {
   /** Returns a tar archive of a file or directory, with owners and modes. Null if it has more than 1 MiB. */
   pack(ctx: Ctx, path: string): Promise<Buffer | null>;
+  /** Like `pack`, with the real path of what it has opened. A link can change before any other call. */
+  packWithPath(ctx: Ctx, path: string): Promise<PackedPath>;
   /** Like `pack`, for a directory without its content. */
   packEmpty(ctx: Ctx, directory: string): Promise<Buffer>;
   /** Writes what another host has packed at this path, durably. */
@@ -150,12 +157,17 @@ export class HostDisk implements UserDisk, UserArchives {
     });
   }
 
-  pack(ctx: Ctx, file: string): Promise<Buffer | null> {
+  async pack(ctx: Ctx, file: string): Promise<Buffer | null> {
+    return (await this.packWithPath(ctx, file)).archive;
+  }
+
+  packWithPath(ctx: Ctx, file: string): Promise<PackedPath> {
     return this.access(ctx, 'read', file, async (rules) => {
       await using opened = await openPath(file, rules);
       if (opened.found === null) throw new AppError('conflict', `cannot read ${file}: it does not exist`);
       const items = await readTree(opened.found, path.basename(file), MAX_ARCHIVE_BYTES);
-      return items && writeEntries(items.filter(({ entry }) => entry.type !== 'special'));
+      const archive = items && writeEntries(items.filter(({ entry }) => entry.type !== 'special'));
+      return { archive, realPath: opened.realPath };
     });
   }
 

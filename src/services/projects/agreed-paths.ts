@@ -9,6 +9,7 @@ import path from 'node:path';
 import type { UserDisk } from '../../dataplane/user-files/disk.js';
 import { GUARD_PREFIX } from '../../dataplane/user-files/open-path.js';
 import type { SavedFile } from '../../dataplane/user-files/shapes.js';
+import { pathsOf as hostPathsOf } from '../../docker/container-spec.js';
 import { AppError } from '../../errors.js';
 import { isWithin } from '../../lib/paths.js';
 import { few, plain } from '../../lib/text.js';
@@ -24,9 +25,9 @@ export type RealPaths = Readonly<Record<string, string>>;
 
 type Described = Pick<Project, 'definition' | 'places'>;
 
-const KINDS_WITH_PATH: readonly Place['kind'][] = ['directory', 'definition', 'project files'];
+const KINDS_WITH_PATH: readonly Place['kind'][] = ['directory', 'definition', 'project files', 'read-only'];
 
-/** Returns the paths of this node that snapshots, backups and standbys read for a project. */
+/** Returns the paths of this node that snapshots, backups, moves and standbys read for a project. */
 export function pathsOf({ definition, places }: Described, node: string): string[] {
   const files = filesOn(node, definition).filter(({ mount }) => mount === undefined);
   const read = places.filter(({ isLeftOut, kind }) => !isLeftOut && KINDS_WITH_PATH.includes(kind));
@@ -36,6 +37,17 @@ export function pathsOf({ definition, places }: Described, node: string): string
     ...read.map(({ source }) => source),
   ];
   return [...new Set(all)].filter((one) => path.isAbsolute(one) && !hasNoData(one));
+}
+
+/**
+ * True for those paths, and for a file that the Compose files have named since. False where `project accept`
+ * would not ask: for a mount that is left out, a file of the system, and the files of another home.
+ */
+export function needsAgreement(project: Described, node: string, named: string): boolean {
+  if (pathsOf(project, node).includes(named)) return true;
+  const { definition } = project;
+  const isMounted = definition.containers.some(({ spec }) => hostPathsOf(spec).includes(named));
+  return !isMounted && !hasNoData(named) && filesOn(node, definition).length > 0;
 }
 
 /** Returns where the files of a definition were when this node read them. */

@@ -7,6 +7,7 @@ import type { ProjectRequests } from './project-requests.js';
 import type { Projects } from './projects.js';
 import { announceNewHost } from './sending/announcement.js';
 import { packComposeFiles } from './sending/compose-files.js';
+import { Packer } from './sending/packer.js';
 import { removeStopped, unpackProject, withSecrets } from './sending/packing.js';
 import { sendProject } from './sending/shipment.js';
 import { startWithVolumes } from './sending/starting.js';
@@ -33,7 +34,8 @@ export function buildProjects(deps: ProjectDeps, requests: ProjectRequests): Pro
     isInterrupted: (ctx, name, objects) => isInterrupted(ctx, deps, name, objects),
 
     packFiles: (ctx, name, containers) => packComposeFiles(ctx, deps, name, containers),
-    readNeeds: (ctx, name, objects, { archives }) => preflight.readNeeds(ctx, name, objects, archives),
+    readNeeds: async (ctx, name, objects, { archives }) =>
+      preflight.readNeeds(ctx, await Packer.open(ctx, deps, tracker, name), objects, archives),
     checkHost: (ctx, needs) => preflight.check(ctx, needs),
     checkDefinition: (ctx, definition) => preflight.checkDefinition(ctx, definition),
     send: (ctx, shipment) => sendProject(ctx, deps, shipment),

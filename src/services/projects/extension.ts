@@ -21,7 +21,7 @@ export interface ProjectExtension {
   /** Takes over what it knows about a project that has moved here from this node, which may leave soon. */
   takeOver?(ctx: Ctx, project: string, from: string): Promise<void>;
   reportOn?(project: ProjectRecord): ExtensionReport;
-  /** Called when this host has recorded a project, or has withdrawn its record. */
+  /** Called when this host has changed or withdrawn the record of a project. */
   readonly onRecord?: (project: string) => void;
   /** Those of its routes that a command on another host may call for a project of this one. */
   readonly routes?: readonly AdminRoute[];

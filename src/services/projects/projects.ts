@@ -53,7 +53,7 @@ export interface Projects {
   /** True while an operation may have stopped its containers, and will start the same ones again. */
   isInterrupted(ctx: Ctx, name: string, objects: ProjectObjects): Promise<boolean>;
 
-  // Check a host, and send.
+  // Check a host, and send. Those that pack throw `conflict` if a path is not where root has agreed to.
   /** Packs the files that Compose reads. */
   packFiles(ctx: Ctx, name: string, containers: readonly SavedContainer[]): Promise<ComposeFiles>;
   /** Finds what the project needs of another host, and packs the small files that it mounts. */

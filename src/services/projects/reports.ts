@@ -157,7 +157,9 @@ function formerPlacesInUse({ name, places, protection }: ProjectRecord): Project
 function changedPathsOf({ changedPaths, name }: ProjectRecord): ProjectFinding[] {
   if (changedPaths === undefined) return [];
   const { todo, what } = describeChanges(name, changedPaths);
-  return [{ what: `its rollbacks and the backups of its files have stopped, because ${what}`, todo }];
+  return [
+    { what: `its rollbacks, its moves and the backups of its files have stopped, because ${what}`, todo },
+  ];
 }
 
 function skippedSnapshot({ name, protection, snapshotSkip }: ProjectRecord): ProjectFinding[] {

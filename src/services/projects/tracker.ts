@@ -80,8 +80,8 @@ export class ProjectTracker {
   readonly #deps: TrackerDeps;
   readonly #queue: WorkQueue;
   readonly #locks = new KeyedMutex();
-  /** The projects for which this process has written a record. */
-  readonly #published = new Set<string>();
+  /** By project: the record that this process has written last. */
+  readonly #published = new Map<string, string>();
   /** By project: what its state file has. Schedules ask each minute, and read only memory. */
   readonly #states = new Map<string, ProjectState>();
   /** By project: where its paths led at its last inspection. */
@@ -111,7 +111,7 @@ export class ProjectTracker {
     if (['create', 'destroy'].includes(action) && isProjectName(project)) this.#queue.add(project);
   }
 
-  /** Calls the listener whenever this host has recorded a project, or has withdrawn its record. */
+  /** Calls the listener when this host has changed or withdrawn the record of a project. */
   onRecord(listener: (project: string) => void): void {
     this.#listeners.push(listener);
   }
@@ -126,7 +126,8 @@ export class ProjectTracker {
     const { node, projectRecords } = this.#deps;
     const all = projectRecords.known();
     const own = all.filter((record) => record.node === node);
-    for (const name of this.#published) if (!own.some((one) => one.name === name)) this.#queue.add(name);
+    for (const name of this.#published.keys())
+      if (!own.some((one) => one.name === name)) this.#queue.add(name);
     for (const record of own)
       if (this.#hasLeft(record) || this.#predecessorOf(record) || this.#hasLostVolume(record))
         this.#queue.add(record.name);
@@ -342,8 +343,11 @@ export class ProjectTracker {
   }
 
   async #publish(ctx: Ctx, summary: ProjectSummary): Promise<void> {
-    await this.#deps.projectRecords.change(ctx, summary.name, () => summary);
-    this.#published.add(summary.name);
+    const former = await this.#deps.projectRecords.change(ctx, summary.name, () => summary);
+    const text = JSON.stringify(summary);
+    // A listener may inspect the project, which must not call it again.
+    if (former !== undefined && this.#published.get(summary.name) === text) return;
+    this.#published.set(summary.name, text);
     for (const listener of this.#listeners) listener(summary.name);
   }
 

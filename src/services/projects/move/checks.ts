@@ -9,10 +9,12 @@ import { isAnonymousVolume } from '../../../lib/anonymous-volumes.js';
 import { few, forShell } from '../../../lib/text.js';
 import type { Definition, SavedVolume } from '../model/definition.js';
 import type { SavedImage, SavedNetwork } from '../../../docker/saved-container.js';
+import type { RealPaths } from '../agreed-paths.js';
 import type { ProjectDeps } from '../deps.js';
 import { isOnEveryHost } from '../preflight/needs.js';
 import { type PreflightFinding, loss, note, blocker } from './findings.js';
 import { keepsTag } from '../sending/images.js';
+import { Packer } from '../sending/packer.js';
 import { type PathPlan, composeFilesOf, planPaths } from './paths.js';
 import { preflightRoute, type Answer } from '../sending/routes.js';
 
@@ -20,6 +22,7 @@ import { preflightRoute, type Answer } from '../sending/routes.js';
 export interface MoveCheck extends PathPlan {
   /** The volumes of other drivers that its containers would create there. */
   readonly newVolumes: string[];
+  readonly realPaths: RealPaths;
 }
 
 /** A project, and the host that it is to run on. */
@@ -79,7 +82,7 @@ export async function checkOwnHost(ctx: Ctx, deps: ProjectDeps, definition: Defi
   const findings: PreflightFinding[] = [];
   for (const volume of definition.volumes.filter(({ id }) => id !== null))
     findings.push(...(await checkUsers(ctx, { deps, definition }, volume)));
-  return { findings, newVolumes: [], mountedCopies: [], composeCopies: [] };
+  return { findings, newVolumes: [], mountedCopies: [], composeCopies: [], realPaths: {} };
 }
 
 function checkUntrustedFiles({ deployment, project }: Definition): PreflightFinding[] {
@@ -93,13 +96,19 @@ function checkUntrustedFiles({ deployment, project }: Definition): PreflightFind
 }
 
 /** Lets the new host run the preflight check. */
-async function askHost(ctx: Ctx, deps: ProjectDeps, definition: Definition, node: string): Promise<PathPlan> {
+async function askHost(
+  ctx: Ctx,
+  deps: ProjectDeps,
+  definition: Definition,
+  node: string,
+): Promise<Omit<MoveCheck, 'newVolumes'>> {
   const { project } = definition;
   const host = deps.records.nodeName(node);
+  const packer = await Packer.open(ctx, deps, deps.tracker, project);
   const composeFiles = new Map<string, Buffer | null>();
   for (const file of await composeFilesOf(ctx, deps, definition))
-    composeFiles.set(file, await deps.userDisk.pack(ctx, file));
-  const { needs, problems } = await deps.preflight.readNeeds(ctx, project, definition, composeFiles);
+    composeFiles.set(file, await packer.pack(ctx, file));
+  const { needs, problems } = await deps.preflight.readNeeds(ctx, packer, definition, composeFiles);
   const { manifests } = await deps.store.list(project);
   const answer = await deps.link.request(ctx, node, preflightRoute, {
     needs,
@@ -118,7 +127,7 @@ async function askHost(ctx: Ctx, deps: ProjectDeps, definition: Definition, node
     findings.push(
       note(`its Compose files are not on host ${deps.records.nodeName(deps.node)}, so they are not copied`),
     );
-  return { ...pathPlan, findings };
+  return { ...pathPlan, findings, realPaths: packer.realPaths };
 }
 
 function checkSnapshots(

@@ -222,7 +222,7 @@ function rejectChanges(changed: readonly SavedContainer[]): void {
 }
 
 async function start(ctx: Ctx, deps: ProjectDeps, plan: Plan, operation: Running): Promise<void> {
-  const { node, definition, imageIds, mountedCopies, troubled } = plan;
+  const { node, definition, imageIds, mountedCopies, realPaths, troubled } = plan;
   const engine = deps.hosts.engineOf(node);
   if (plan.phase === 'starting' && (await isUpdatedThere(ctx, deps, plan))) return;
   // Somebody may have started a container since the stop.
@@ -232,7 +232,7 @@ async function start(ctx: Ctx, deps: ProjectDeps, plan: Plan, operation: Running
   try {
     // A repeated step must not replace a file that a container there has mounted.
     if ((await observeContainers(ctx, engine, definition.project)).containers.length === 0)
-      for (const path of mountedCopies) await deps.hosts.copyPath(ctx, node, path);
+      for (const path of mountedCopies) await deps.hosts.copyPath(ctx, node, path, realPaths);
     await deps.link.request(ctx, node, volumesRoute, mountedVolumesOf(definition));
     await unpackProject(ctx, engine, withImageIds(definition, imageIds));
     await startContainers(ctx, engine, definition.containers);
@@ -340,7 +340,7 @@ function unfinished(deps: ProjectDeps, parameters: ProjectMoveParameters): (caus
 async function copyComposeFiles(
   ctx: Ctx,
   deps: ProjectDeps,
-  { composeCopies, node }: Plan,
+  { composeCopies, node, realPaths }: Plan,
 ): Promise<string[]> {
   const isMissing = async (host: string, path: string) =>
     (await deps.hosts.kindOf(ctx, host, path)) === 'missing';
@@ -348,7 +348,7 @@ async function copyComposeFiles(
   for (const path of composeCopies)
     try {
       if ((await isMissing(node, path)) && !(await isMissing(deps.node, path)))
-        await deps.hosts.copyPath(ctx, node, path);
+        await deps.hosts.copyPath(ctx, node, path, realPaths);
     } catch (reason) {
       if (ctx.signal.aborted || isTemporary(reason)) throw reason;
       problems.push(`${path} (${AppError.from(reason).message.trim()})`);

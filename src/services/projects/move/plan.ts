@@ -36,6 +36,8 @@ const planShape = z.object({
   notes: z.array(z.string()),
   mountedCopies: z.array(z.string()),
   composeCopies: z.array(z.string()),
+  /** Where the check has found them. This host may forget the project before it has copied the last one. */
+  realPaths: z.record(z.string(), z.string()).readonly(),
   newVolumes: z.array(z.string()),
   imageIds: z.record(z.string(), z.string()).readonly(),
 });

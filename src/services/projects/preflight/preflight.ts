@@ -11,6 +11,7 @@ import { UntrustedLinkError } from '../../../dataplane/user-files/open-path.js';
 import type { Core } from '../../core.js';
 import type { Definition, ProjectObjects } from '../model/definition.js';
 import { inspectMembers } from '../../../docker/compose-objects.js';
+import type { Packer } from '../sending/packer.js';
 import { type Blocker, blocker, type PreflightResult } from './result.js';
 import { checkArchitecture, checkFeatures, checkNames } from './engine.js';
 import { type Needs, needsOf } from './needs.js';
@@ -42,13 +43,13 @@ export class Preflight {
    */
   async readNeeds(
     ctx: Ctx,
-    project: string,
+    packer: Packer,
     objects: ProjectObjects,
     composeFiles: ReadonlyMap<string, Buffer | null>,
   ): Promise<ProjectNeeds> {
     const { engine, records } = this.#core;
-    const declared = needsOf(project, objects);
-    const { archives, paths, problems } = await this.#readPaths(ctx, declared.paths);
+    const declared = needsOf(packer.name, objects);
+    const { archives, paths, problems } = await this.#readPaths(ctx, packer, declared.paths);
     for (const [path, archive] of composeFiles)
       if (!paths.some((one) => one.path === path))
         paths.push(await withContent({ path, type: 'compose', isFile: true }, archive));
@@ -98,7 +99,7 @@ export class Preflight {
     return (await this.check(ctx, { ...needs, paths, swarmManagers })).blockers;
   }
 
-  async #readPaths(ctx: Ctx, declared: readonly PathNeed[]) {
+  async #readPaths(ctx: Ctx, packer: Packer, declared: readonly PathNeed[]) {
     const archives = new Map<string, Buffer>();
     const paths: PathNeed[] = [];
     const problems: string[] = [];
@@ -111,7 +112,7 @@ export class Preflight {
       else if (kind === 'missing') paths.push({ ...need, type: 'deleted' });
       else
         try {
-          const archive = await this.#core.userDisk.pack(ctx, path);
+          const archive = await packer.pack(ctx, path);
           if (archive) archives.set(path, archive);
           paths.push(await withContent(need, archive));
         } catch (reason) {

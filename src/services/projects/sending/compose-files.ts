@@ -11,6 +11,7 @@ import { OF_EACH_HOST } from '../preflight/paths.js';
 import type { DockerClient } from '../../../docker/client.js';
 import { namesIn } from '../../../docker/archives.js';
 import type { ProjectDeps } from '../deps.js';
+import { Packer } from './packer.js';
 
 /** Path -> its tar archive. */
 export type Archives = ReadonlyMap<string, Buffer>;
@@ -36,6 +37,7 @@ export async function packComposeFiles(
   project: string,
   containers: readonly SavedContainer[],
 ): Promise<ComposeFiles> {
+  const packer = await Packer.open(ctx, deps, deps.tracker, project);
   const { source } = await observeContainers(ctx, deps.engine, project);
   const { contents, files } = await deps.definitions.readHere(ctx, {
     project,
@@ -45,7 +47,7 @@ export async function packComposeFiles(
   });
   const archives = new Map<string, Buffer>();
   for (const { path } of files.filter(({ copy, path }) => copy !== null && !OF_EACH_HOST.test(path))) {
-    const archive = await deps.userDisk.pack(ctx, path);
+    const archive = await packer.pack(ctx, path);
     if (archive) archives.set(path, archive);
   }
   const texts = (contents?.composeFiles ?? []).map((file) => textOf(files.find(({ path }) => path === file)));

@@ -5,6 +5,7 @@
 import type { PathKind } from '../../../docker/host-files.js';
 import type { Ctx } from '../../../context.js';
 import type { DockerClient } from '../../../docker/client.js';
+import type { RealPaths } from '../agreed-paths.js';
 
 /** Reaches any host by its node ID. A call throws `unavailable` if that host does not answer. */
 export interface ProjectHosts {
@@ -15,10 +16,11 @@ export interface ProjectHosts {
   copyImage(ctx: Ctx, copy: ImageCopy): Promise<string>;
   kindOf(ctx: Ctx, node: string, path: string): Promise<PathKind>;
   /**
-   * Copies what `pack` can return from this host to the same path of another one, with owners, modes and
+   * Copies a small path from this host to the same path of another one, with owners, modes and
    * missing parents. Resolves when its disk has them.
+   * @throws `conflict` unless it finds the path where a `Packer` has
    */
-  copyPath(ctx: Ctx, node: string, path: string): Promise<void>;
+  copyPath(ctx: Ctx, node: string, path: string, checked: RealPaths): Promise<void>;
 }
 
 /** Where a project is. */

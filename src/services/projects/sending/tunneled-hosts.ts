@@ -13,6 +13,8 @@ import { copyImage } from '../../../cluster/docker-api/image-copy.js';
 import { findMembers } from '../../../cluster/docker-api/project-members.js';
 import type { DockerClient } from '../../../docker/client.js';
 import type { UserArchives } from '../../../dataplane/user-files/disk.js';
+import { plain } from '../../../lib/text.js';
+import type { RealPaths } from '../agreed-paths.js';
 import { fileRoute } from './routes.js';
 
 export interface TunnelDeps {
@@ -51,10 +53,15 @@ export class TunneledProjectHosts implements ProjectHosts {
     return this.#filesOf(this.#hostOf(node)).kindOf(ctx, path);
   }
 
-  async copyPath(ctx: Ctx, node: string, path: string): Promise<void> {
+  async copyPath(ctx: Ctx, node: string, path: string, checked: RealPaths): Promise<void> {
     const send = async (input: string, archive: Buffer) =>
       text(await this.#deps.link.stream(ctx, node, fileRoute, { input, body: Readable.from([archive]) }));
-    const archive = await this.#deps.disk.pack(ctx, path);
+    const { archive, realPath } = await this.#deps.disk.packWithPath(ctx, path);
+    if (realPath !== checked[path])
+      throw new AppError(
+        'conflict',
+        `cannot copy ${path}: since the check of the move, it leads to ${plain(realPath)}`,
+      );
     if (archive === null)
       throw new AppError('invalid_argument', `cannot copy ${path}: it is larger than 1 MiB`);
     // The owners and modes of its directories may be the only protection of a password file.

@@ -242,7 +242,11 @@ export class ProjectCluster {
         return copy;
       },
       kindOf: (_ctx, node, path) => Promise.resolve(filesOf(node).has(path) ? 'file' : 'missing'),
-      copyPath: (_ctx, node, path) => Promise.resolve(void filesOf(node).set(path, filesOf(own).get(path)!)),
+      copyPath: async (caller, node, path, checked) => {
+        if (checked[path] !== (await this[own].disk.realPathOf(caller, path)))
+          throw new AppError('conflict', `${path} has changed`);
+        filesOf(node).set(path, filesOf(own).get(path)!);
+      },
     };
   }
 }

@@ -67,6 +67,10 @@ beforeEach(() => {
     userDisk: stub<FailoverDeps['userDisk']>({
       kindOf: (_ctx, path) => Promise.resolve(filesAt(path).length > 0 ? 'file' : 'missing'),
       pack: (_ctx, path) => Promise.resolve(archiveOf(path, Object.fromEntries(filesAt(path)))),
+      packWithPath: async (caller, realPath) => ({
+        archive: await deps.userDisk.pack(caller, realPath),
+        realPath,
+      }),
       unpack: async (_ctx, path, archive) => {
         for (const { name, content } of await readTar(archive))
           files.set(`${dirname(path)}/${name}`, content);

@@ -401,7 +401,9 @@ describe('before anything stops, a move', () => {
     cluster.history.length = 0;
     await expect(begin({ force: true })).rejects.toThrow(text);
     expect(cluster.history).toEqual([]);
-    expect(projectFiles('one').filter((name) => name !== 'definition.json')).toEqual([]);
+    expect(projectFiles('one').filter((name) => !['definition.json', 'state.json'].includes(name))).toEqual(
+      [],
+    );
   });
 
   const losses: Record<string, () => unknown> = {
@@ -738,4 +740,32 @@ it('a container that restarts once, or whose health is not known yet, gets time'
   );
   await untilSettled(ctx, engine, containers.slice(0, 1), 0);
   expect(states).toEqual([]);
+});
+
+describe.each(['/srv/shop/.env', '/srv/shop/web.conf'])('if %s leads elsewhere', (path) => {
+  const REFUSAL = /now leads to \/etc\/other.*project accept shop/;
+  beforeEach(async () => {
+    await cluster.one.tracking.tracker.inspect(ctx, 'shop', { isNamed: true });
+  });
+
+  it('moves only after root has accepted that', async () => {
+    cluster.one.disk.links.set(path, '/etc/other');
+    await expect(begin({ force: true })).rejects.toThrow(REFUSAL);
+    await cluster.one.tracking.tracker.inspect(ctx, 'shop', {
+      accepted: [{ path, agreed: path, now: '/etc/other' }],
+    });
+    await moved();
+    expect(cluster.files.two.has(path)).toBe(true);
+  });
+
+  it('notices it in the file that it has opened', async () => {
+    cluster.one.disk.linkWhilePacking(path, '/etc/other');
+    await expect(begin()).rejects.toThrow(REFUSAL);
+  });
+
+  it('does not copy it if that happens after the last check', async () => {
+    cluster.inPass = (pass) => pass === 'last' && cluster.one.disk.links.set(path, '/etc/other');
+    expect((await ended(begin())).error).toContain(path);
+    expect(cluster.files.two.has(path)).toBe(false);
+  });
 });

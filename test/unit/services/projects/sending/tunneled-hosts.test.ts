@@ -16,6 +16,7 @@ import { ctx } from '../../../../fakes/volume-host.js';
 import { stub } from '../../../../support/stub.js';
 
 const FILE = '/srv/shop/private/key';
+const CHECKED = { [FILE]: FILE };
 
 let top: string;
 let hosts: TunneledProjectHosts;
@@ -63,7 +64,7 @@ afterEach(() => {
 it('gives the file and its missing directories their modes', async () => {
   fs.chmodSync(at('one', '/srv/shop'), 0o751);
   fs.chmodSync(at('one', '/srv/shop/private'), 0o700);
-  await hosts.copyPath(ctx, 'two', FILE);
+  await hosts.copyPath(ctx, 'two', FILE, CHECKED);
   const modes = ['/srv/shop', '/srv/shop/private', FILE].map(
     (one) => fs.statSync(at('two', one)).mode & 0o777,
   );
@@ -76,12 +77,21 @@ it("reads through no container's link, and says so in the preflight check", asyn
   fs.rmSync(at('one', '/srv/shop'), { recursive: true });
   fs.symlinkSync('../etc', at('one', '/srv/shop'));
   await expect(diskOf('one').pack(ctx, FILE)).rejects.toThrow(UntrustedLinkError);
-  await expect(hosts.copyPath(ctx, 'two', FILE)).rejects.toThrow(UntrustedLinkError);
+  await expect(hosts.copyPath(ctx, 'two', FILE, CHECKED)).rejects.toThrow(UntrustedLinkError);
   expect(fs.readdirSync(at('two', '/srv'))).toEqual([]);
 });
 
 it("writes through no container's link on the other host", async () => {
   fs.symlinkSync('../etc', at('two', '/srv/shop'));
-  await expect(hosts.copyPath(ctx, 'two', FILE)).rejects.toThrow(UntrustedLinkError);
+  await expect(hosts.copyPath(ctx, 'two', FILE, CHECKED)).rejects.toThrow(UntrustedLinkError);
   expect(fs.readdirSync(at('two', '/etc/private'))).toEqual([]);
+});
+
+it('copies through a link only to where the check has found it', async () => {
+  fs.renameSync(at('one', FILE), at('one', '/srv/shop/other'));
+  fs.symlinkSync('../other', at('one', FILE));
+  await expect(hosts.copyPath(ctx, 'two', FILE, CHECKED)).rejects.toThrow('leads to /srv/shop/other');
+  expect(fs.readdirSync(at('two', '/srv'))).toEqual([]);
+  await hosts.copyPath(ctx, 'two', FILE, { [FILE]: '/srv/shop/other' });
+  expect(fs.readFileSync(at('two', FILE), 'utf8')).toBe('own');
 });
