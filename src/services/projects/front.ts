@@ -29,7 +29,3 @@ export { describePlace, gapOf, isBackedUpInPlace, type ProjectFinding } from './
 export { hasNoData } from './places/places.js';
 export { jobMountOf } from './places/scan.js';
 export { hasFixedAddress } from './sending/subnets.js';
-
-// For the override file that a restore writes.
-export { defaultOverrideOf, hasDefaultName } from './definition/file-names.js';
-export { type OverrideContent, overrideText } from './definition/override-text.js';

@@ -2,7 +2,7 @@
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { few } from '../../lib/text.js';
-import { ALWAYS_SET } from './definition/file-names.js';
+import { ALWAYS_SET } from '../../docker/compose-names.js';
 import type { Definition } from './model/definition.js';
 import { parseProjectName } from './model/name.js';
 import { observeContainers } from '../../docker/compose-objects.js';

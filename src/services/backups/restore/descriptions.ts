@@ -7,13 +7,8 @@ import { parseJson } from '../../../lib/json.js';
 import { quote } from '../../../lib/text.js';
 import { labelsOf, PROJECT_LABEL } from '../../../docker/container-labels.js';
 import { isAnonymousVolume } from '../../../lib/anonymous-volumes.js';
-import {
-  describePlace,
-  gapOf,
-  notesOnDefinition,
-  type OverrideContent,
-  parseProjectName,
-} from '../../projects/front.js';
+import { describePlace, gapOf, notesOnDefinition, parseProjectName } from '../../projects/front.js';
+import type { OverrideContent } from '../../../docker/compose-override.js';
 import { isOwnNetwork } from '../../../docker/compose-objects.js';
 import { volumeOptions } from '../../../config/volume-options/options.js';
 import {

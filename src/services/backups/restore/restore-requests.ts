@@ -1,6 +1,7 @@
 /** What the command `backup restore` and the plugin tell each other. */
 import { z } from 'zod';
-import type { Deployment, OverrideContent } from '../../projects/front.js';
+import type { Deployment } from '../../projects/front.js';
+import type { OverrideContent } from '../../../docker/compose-override.js';
 import type { SavedNetwork } from '../../../docker/saved-container.js';
 import { type Backup, backupShape, type SavedPlace } from '../format.js';
 

@@ -7,7 +7,7 @@ import { readFile, readlink } from 'node:fs/promises';
 import path from 'node:path';
 import { parseArgs } from 'node:util';
 import type { ComposeSource } from '../../../docker/compose-source.js';
-import { DEFAULT_FILES, OVERRIDE_FILES } from '../definition/file-names.js';
+import { DEFAULT_FILES, OVERRIDE_FILES } from '../../../docker/compose-names.js';
 
 /** A process of Compose. */
 export interface ComposeProcess {

@@ -2,7 +2,6 @@
 export { leaveWithMoves, projectName } from './commands.js';
 export type { ProjectItem } from './list.js';
 export { openProject, withProjectHint } from './open-project.js';
-export { DEFAULT_FILES, OVERRIDE_FILES } from '../definition/file-names.js';
 export { describePlace } from '../places/place.js';
 
 export const loadProjectList = () => import('./list.js');

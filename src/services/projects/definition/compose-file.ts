@@ -12,7 +12,7 @@ import {
   parseMount,
 } from '../../../docker/compose-model.js';
 import type { DeclaredMount } from '../model/deployment.js';
-import { KEY_PREFIX } from './override-text.js';
+import { KEY_PREFIX } from '../../../docker/compose-override.js';
 import { interpolate, type Variables } from './variables.js';
 
 /** Compose files that are read together. All paths are absolute. */

@@ -11,7 +11,7 @@ import { UntrustedLinkError } from '../../../dataplane/user-files/open-path.js';
 import { Budget } from './budget.js';
 import type { Declaration, FileGroup, Grant, References } from './compose-file.js';
 import type { UserDisk } from '../../../dataplane/user-files/disk.js';
-import { defaultPathsOf } from './file-names.js';
+import { defaultPathsOf } from '../../../docker/compose-names.js';
 import type { Parser } from './parser.js';
 import { PathTrust } from './trust.js';
 import type { Variables } from './variables.js';

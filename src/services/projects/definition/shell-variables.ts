@@ -7,7 +7,7 @@ import { asList, asText } from '../../../lib/json.js';
 import { splitPair } from '../../../lib/text.js';
 import type { DeclaredMount, Deployment } from '../model/deployment.js';
 import { type WrittenService, writtenServicesOf } from './compose-file.js';
-import { ALWAYS_SET } from './file-names.js';
+import { ALWAYS_SET } from '../../../docker/compose-names.js';
 import { interpolate, namesIn, parseEnvFile, type Variables } from './variables.js';
 
 /** Each one becomes a gap in the shared record of the project. */

@@ -9,8 +9,8 @@ import {
   defaultPathsOf,
   hasDefaultName,
   OVERRIDE_FILES,
-} from '../definition/file-names.js';
-import { overrideText } from '../definition/override-text.js';
+} from '../../../docker/compose-names.js';
+import { overrideText } from '../../../docker/compose-override.js';
 import type { Definition } from '../model/definition.js';
 import { isSameMount } from '../places/conversions.js';
 import type { Conversion } from '../model/state.js';

@@ -15,7 +15,7 @@ import { isWithin } from '../../../../lib/paths.js';
 import { few, forShell, plain, quote } from '../../../../lib/text.js';
 import type { ProjectBackup, RestoredProject } from '../../restore/restore-requests.js';
 import { exitCodes, Failure } from '../../../../cli/command.js';
-import { DEFAULT_FILES, OVERRIDE_FILES } from '../../../projects/cli/front.js';
+import { DEFAULT_FILES, OVERRIDE_FILES } from '../../../../docker/compose-names.js';
 import {
   localRules,
   openPath,

@@ -1,6 +1,6 @@
 /** The names under which Compose looks for files and variables. The command uses this module too. */
 import path from 'node:path';
-import type { ComposeSource } from '../../../docker/compose-source.js';
+import type { ComposeSource } from './compose-source.js';
 
 /** The names that Compose looks for without `--file`, in its order. */
 export const DEFAULT_FILES = ['compose.yaml', 'compose.yml', 'docker-compose.yml', 'docker-compose.yaml'];

@@ -1,11 +1,16 @@
 /** Writes a Compose file that replaces mounts of services. The command uses this module too. */
-import type { PlaceMount } from '../model/place.js';
+
+interface ServiceMount {
+  readonly service: string;
+  readonly target: string;
+  readonly isReadOnly: boolean;
+}
 
 export interface OverrideContent {
   /** Lines that begin with `#`. */
   readonly comment: readonly string[];
   /** The volumes that take the place of other mounts. They are external, so `down --volumes` leaves them. */
-  readonly mounted: readonly { readonly volume: string; readonly mounts: readonly PlaceMount[] }[];
+  readonly mounted: readonly { readonly volume: string; readonly mounts: readonly ServiceMount[] }[];
   /** The names in the Compose file of the volumes that get the driver openebs. */
   readonly withDriver: readonly string[];
   /** With it, a copy of the project under another name finds no volume, and not those of this project. */
