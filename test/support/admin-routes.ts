@@ -9,7 +9,7 @@ const DECLARES_ROUTES = /^import \{[^}]*\b(get|post|remove)\b[^}]*\} from '[./]+
 /** Stands for all dependencies. The handlers fail with it, but the declarations are complete. */
 const anything = new Proxy({}, { get: () => ({}) });
 
-type RouteGroup = (deps: unknown) => AdminRoute[];
+type RouteGroup = (...deps: unknown[]) => AdminRoute[];
 
 /** A route, with the folder of its service or `core`. */
 export interface OwnedRoute {
@@ -27,7 +27,9 @@ export async function findAllRoutes(): Promise<OwnedRoute[]> {
     // The cast: such a file exports only functions that return routes.
     const groups = (await import(join(source, file))) as Record<string, RouteGroup>;
     for (const group of Object.values(groups))
-      found.push(...group(anything).map((route) => ({ owner, route })));
+      found.push(
+        ...group(...Array.from({ length: group.length }, () => anything)).map((route) => ({ owner, route })),
+      );
   }
   return found;
 }

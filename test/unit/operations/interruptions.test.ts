@@ -224,8 +224,12 @@ it('has a row for each kind of operation', async () => {
   const directory = mkdtempSync(join(tmpdir(), 'kinds-'));
   onTestFinished(() => rm(directory, { recursive: true, maxRetries: 5 }));
   const paths = { ...createHostPaths(directory, directory), view: () => directory };
-  const host = new Proxy({}, { get: (_target, key) => (key === 'paths' ? paths : anything) });
-  const parts = new Proxy({}, { get: (_target, key) => (key === 'host' ? host : anything) });
+  const anythingWith = (own: Record<string | symbol, unknown>) =>
+    new Proxy({}, { get: (_target, key) => own[key] ?? anything });
+  // The core spreads this object, so it needs real keys.
+  const used = 'node records link liveness engine pools extensions waiting work'.split(' ');
+  const deps = { ...Object.fromEntries(used.map((key) => [key, anything])), paths };
+  const parts = anythingWith({ host: anythingWith({ paths }), volumes: anythingWith({ deps }) });
   const stopped = { ...ctx, signal: AbortSignal.abort() };
   const { kinds } = startServices(stopped, buildCore(parts as CoreParts), await loadPlugins());
   const names = [resizeKind(anything as never), ...kinds].map(({ name }) => name);
