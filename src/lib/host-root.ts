@@ -35,6 +35,11 @@ export async function findHostRoot(view: View): Promise<string> {
  * links is left unresolved.
  */
 export async function resolveLinks(root: string, file: string): Promise<string> {
+  return (await followLinks(root, file)) ?? path.join('/', file);
+}
+
+/** Like `resolveLinks`, but returns null for a loop of links, or a chain that is too long. */
+export async function followLinks(root: string, file: string): Promise<string | null> {
   const names = file.split('/');
   let real = '/';
   for (let count = 0; count < MAX_NAMES && names.length > 0; count += 1) {
@@ -45,7 +50,7 @@ export async function resolveLinks(root: string, file: string): Promise<string> 
     else names.unshift(...target.split('/'));
     if (target?.startsWith('/')) real = '/';
   }
-  return path.join(real, ...names);
+  return names.length === 0 ? real : null;
 }
 
 export interface HostFile {

@@ -5,7 +5,7 @@ import { type JobMount, MissingSourceError } from '../jobs/jobs.js';
 import type { HostFiles, PathKind } from '../../docker/host-files.js';
 import { readEntries, type TarEntry, type TarItem, writeEntries } from '../../docker/tar.js';
 import { AppError, hasCode } from '../../errors.js';
-import { resolveLinks } from '../../lib/host-root.js';
+import { followLinks } from '../../lib/host-root.js';
 import { onDisk } from '../../lib/on-disk.js';
 import { openPath, type PathRules, realPathOf, UntrustedLinkError } from './open-path.js';
 import { readSavedFile, realNameOf, writeSavedFile } from './saved-files.js';
@@ -125,7 +125,9 @@ export class HostDisk implements UserDisk, UserArchives {
     const root = await this.#deps.findRoot();
     // The hung share of one container must stop no other project, and take only one thread.
     const share = file.split('/', 3).join('/');
-    return onDisk(share, () => resolveLinks(root, file)).catch(() => null);
+    // Linux follows longer chains, so such a path must equal no real one.
+    const follow = async () => (await followLinks(root, file)) ?? 'a chain of too many links';
+    return onDisk(share, follow).catch(() => null);
   }
 
   write(ctx: Ctx, file: SavedFile): Promise<void> {

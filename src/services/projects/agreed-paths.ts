@@ -9,7 +9,7 @@ import path from 'node:path';
 import type { UserDisk } from '../../dataplane/user-files/disk.js';
 import { GUARD_PREFIX } from '../../dataplane/user-files/open-path.js';
 import type { SavedFile } from '../../dataplane/user-files/shapes.js';
-import { pathsOf as hostPathsOf } from '../../docker/container-spec.js';
+import { boundPathsOf, pathsOf as hostPathsOf } from '../../docker/container-spec.js';
 import { AppError } from '../../errors.js';
 import { isWithin } from '../../lib/paths.js';
 import { few, plain } from '../../lib/text.js';
@@ -29,11 +29,11 @@ const KINDS_WITH_PATH: readonly Place['kind'][] = ['directory', 'definition', 'p
 
 /** Returns the paths of this node that snapshots, backups, moves and standbys read for a project. */
 export function pathsOf({ definition, places }: Described, node: string): string[] {
-  const files = filesOn(node, definition).filter(({ mount }) => mount === undefined);
+  const files = filesOn(node, definition);
   const read = places.filter(({ isLeftOut, kind }) => !isLeftOut && KINDS_WITH_PATH.includes(kind));
   const all = [
-    ...(files.length > 0 ? [definition.deployment.source.directory] : []),
-    ...files.map((file) => file.path),
+    ...(files.some(({ mount }) => mount === undefined) ? [definition.deployment.source.directory] : []),
+    ...files.map((file) => file.mount ?? file.path),
     ...read.map(({ source }) => source),
   ];
   return [...new Set(all)].filter((one) => path.isAbsolute(one) && !hasNoData(one));
@@ -72,6 +72,27 @@ export async function resolvePaths(disk: UserDisk, paths: readonly string[]): Pr
   return found;
 }
 
+/**
+ * Returns the agreed paths of a project, with those that are new in its stored definition.
+ * @param found where the paths of that definition lead now
+ */
+export async function withNewPaths(
+  disk: UserDisk,
+  { definition, state }: Project,
+  found: RealPaths,
+): Promise<RealPaths> {
+  const { realPaths: agreed = {} } = state;
+  // Each mount counts, because a large or empty one can become a small one that backups read.
+  const mounted = definition.containers
+    .flatMap(({ spec }) => boundPathsOf(spec))
+    .filter((one) => !(one in agreed) && !hasNoData(one));
+  // No container shows that root wants a new link such as `.env`: whoever owns the directory can make it.
+  const withoutNewLink = Object.entries(found).filter(
+    ([named, now]) => (realPathBy(agreed, named) ?? now) === now,
+  );
+  return { ...Object.fromEntries(withoutNewLink), ...(await resolvePaths(disk, mounted)), ...agreed };
+}
+
 /** Returns the paths that lead elsewhere than agreed, without those below another one that moved alike. */
 export function findChanges(project: Pick<Project, 'definition' | 'state'>, found: RealPaths): PathChange[] {
   const changes = Object.entries(found)
@@ -93,12 +114,14 @@ function explains(outer: PathChange, inner: PathChange): boolean {
   return outer !== inner && realPathBy({ [outer.path]: outer.now }, inner.path) === inner.now;
 }
 
-/** Certbot points the link of a mounted certificate at a new file beside the former one. */
+/** Certbot points the link of a mounted certificate from `cert1.pem` to `cert2.pem`. */
 function isRenewal({ deployment }: Definition, { agreed, now, path: named }: PathChange): boolean {
-  const isFile = deployment.files.some((file) => file.path === named);
-  const wasLink = agreed !== null && path.dirname(agreed) !== path.dirname(named);
-  const isBorrowed = !isWithin(named, deployment.source.directory);
-  return isFile && isBorrowed && wasLink && path.dirname(agreed) === path.dirname(now);
+  const isMountedFile = deployment.files.some((file) => file.path === named && file.mount === named);
+  if (!isMountedFile || agreed === null) return false;
+  const isBorrowed = !isWithin(agreed, deployment.contents?.realDirectory ?? deployment.source.directory);
+  const withoutNumbers = (real: string) =>
+    path.join(path.dirname(real), path.basename(real).replaceAll(/\d+/g, '0'));
+  return isBorrowed && withoutNumbers(agreed) === withoutNumbers(now);
 }
 
 /**

@@ -19,7 +19,14 @@ import type { SavedContainer } from '../../docker/saved-container.js';
 import { asText } from '../../lib/json.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { WorkQueue } from '../../lib/work-queue.js';
-import { findChanges, pathsOf, type RealPaths, realPathsOfFiles, resolvePaths } from './agreed-paths.js';
+import {
+  findChanges,
+  pathsOf,
+  type RealPaths,
+  realPathsOfFiles,
+  resolvePaths,
+  withNewPaths,
+} from './agreed-paths.js';
 import type { Core } from '../core.js';
 import type { Definitions } from './definition/definitions.js';
 import {
@@ -265,7 +272,7 @@ export class ProjectTracker {
     const resolved = { ...ofDeployed, ...(await resolvePaths(userDisk, edited)) };
     this.#lastPaths.set(definition.project, resolved);
 
-    const state = { ...deployed.state, realPaths: { ...ofDeployed, ...deployed.state.realPaths } };
+    const state = { ...deployed.state, realPaths: await withNewPaths(userDisk, deployed, ofDeployed) };
     const found = { ...resolved, ...(present && realPathsOfFiles(present.definition, node)) };
     const changes = findChanges({ definition, state }, found);
     if (changes.length === 0) return { ...state, changedPaths: undefined };

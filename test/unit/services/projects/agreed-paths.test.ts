@@ -37,6 +37,12 @@ it.each([
   ['a file that became a link', ENV_FILE, ENV_FILE, `${DIRECTORY}/other.env`],
   ["the project's directory, only once", DIRECTORY, DIRECTORY, '/mnt/wiki'],
   ['a certificate from elsewhere', CERTIFICATE, '/etc/letsencrypt/archive/wiki/cert1.pem', '/etc/shadow'],
+  [
+    'the key beside a certificate',
+    CERTIFICATE,
+    '/etc/letsencrypt/archive/wiki/cert1.pem',
+    '/etc/letsencrypt/archive/wiki/privkey1.pem',
+  ],
 ])('reports %s, also after the next up, until root accepts it', async (_name, path, agreed, now) => {
   const { changes, disk, host } = await start();
   disk.links.set(path, now);
@@ -66,6 +72,23 @@ it('takes a new file of the project at once, and one outside of it after the nex
   expect(await changes()).toHaveLength(1);
   await addService(host, 'added', []);
   expect(await changes()).toEqual([]);
+});
+
+it('lets an update agree to a new link only if a container mounts it', async () => {
+  const { changes, disk, host } = await start();
+  const override = `${DIRECTORY}/compose.override.yaml`;
+  disk.files.set(override, 'services: {}');
+  disk.links.set(override, '/etc/shadow').set(`${DIRECTORY}/films`, '/mnt/films');
+  await addService(host, 'added', [`${DIRECTORY}/films:/films`]);
+  expect(await changes()).toMatchObject([{ path: override }]);
+});
+
+it('does not report a read-only mount that was empty, and has a file now', async () => {
+  const { changes, disk, host } = await start();
+  await addService(host, 'added', ['/srv/import:/import:ro']);
+  await changes();
+  disk.files.set('/srv/import/list', 'one');
+  expect(await changes({ readsFiles: true })).toEqual([]);
 });
 
 it('notices a link that existed only while the file was read', async () => {

@@ -63,6 +63,15 @@ beforeEach(() => {
   });
 });
 
+it('does not take a long chain of links for the path at which it begins', async () => {
+  expect(await disk.targetOf(`${CONFIG}/sub`)).toBe(`${REAL_CONFIG}/sub`);
+  fs.mkdirSync(at(`${CONFIG}/a/b`), { recursive: true });
+  link(`${CONFIG}/hop`, 'a/b');
+  link(`${CONFIG}/a/sub`, dirname(SECRET));
+  link(`${CONFIG}/sub`, `${'./'.repeat(260)}hop/../sub`);
+  expect([null, `${REAL_CONFIG}/sub`]).not.toContain(await disk.targetOf(`${CONFIG}/sub`));
+});
+
 describe('a file', () => {
   it('has the real path of its content, also if `..` follows a link', async () => {
     write(`${CONFIG}/a${SECRET}`, 'own');
