@@ -52,6 +52,7 @@ describe.skipIf(whyNoConda !== null)('project protect', () => {
     await wiki.run(
       'mkdir /srv/backups; docker openebs backup repo add nas /srv/backups; docker openebs backup create --project wiki',
     );
+    expect(await wiki.run('docker openebs backup ls --why')).toMatch(/manual .* never expires/);
     expect(await wiki.run('docker openebs backup verify --project wiki')).toContain(
       'started, without a health check: app',
     );

@@ -50,6 +50,7 @@ test('in a pool that shares blocks, a snapshot of a volume in use is instant, an
   expect(await inSnapshot(host, 'db@first', 'cat note')).toBe('before');
 
   expect(await snapshotOk(host, 'ls')).toMatch(/^SNAPSHOT .*\ndb@first +\d+ \w+ ago +manual +1 GiB +shared$/);
+  expect(await snapshotOk(host, 'ls --why')).toMatch(/WHY KEPT\ndb@first .* never expires$/);
   expect(JSON.parse(await snapshotOk(host, 'inspect db@first'))).toMatchObject([
     { name: 'first', isCopy: false },
   ]);

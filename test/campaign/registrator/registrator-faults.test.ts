@@ -388,7 +388,7 @@ describe.concurrent('while nothing changes in the engine', () => {
     await second.ready();
 
     const expectKeptWithout = async (instance: string) => {
-      await waitFor(`${instance} proposals nothing`, async () => !(await proposes(etcd, instance)));
+      await waitFor(`${instance} proposes nothing`, async () => !(await proposes(etcd, instance)));
       await sleep(1_000);
       expect((await keyIn(etcd, SHARED))?.value).toBe('same');
     };

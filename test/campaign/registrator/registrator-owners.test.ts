@@ -59,7 +59,7 @@ async function createdAt(etcd: TestEtcd): Promise<PermanentKeys> {
 }
 
 async function proposes(etcd: TestEtcd, name: Name, expected: 'all' | 'nothing'): Promise<void> {
-  await waitFor(`${name} proposals ${expected}`, async () => {
+  await waitFor(`${name} proposes ${expected}`, async () => {
     const found = await keysIn(etcd);
     return [SAME, DIFFERENT].every(
       (key) => found.has(proposalOf(key, ownerOf(name))) === (expected === 'all'),
