@@ -61,6 +61,7 @@ export const plugin: ServicePlugin<BackupsHealth> = {
     const rejectUnlessAllowed = async (name: string) =>
       allowed.rejectForHostFiles(records.nodeName(node), await repositories.get(ctx, name || undefined));
     const projectRoutes = projectBackupRoutes(ctx, making.service, rehearsals);
+    deps.projects.lockDuring(projectRestores.kind.name);
     deps.projects.extend({
       ...createProjectExtension({ records, summaries, rejectUnlessAllowed }),
       routes: projectRoutes,

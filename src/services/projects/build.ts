@@ -3,7 +3,7 @@ import { stopContainers } from '../../docker/lifecycle.js';
 import type { ProjectDeps } from './deps.js';
 import { observeObjects, observeProject } from './observation.js';
 import { isInterrupted } from './project-locks.js';
-import type { ProjectRequests } from './project-requests.js';
+import type { ProjectService } from './project-service.js';
 import type { Projects } from './projects.js';
 import { announceNewHost } from './sending/announcement.js';
 import { packComposeFiles } from './sending/compose-files.js';
@@ -13,7 +13,7 @@ import { sendProject } from './sending/shipment.js';
 import { startWithVolumes } from './sending/starting.js';
 import { introduceVolumes } from './sending/volume-labels.js';
 
-export function buildProjects(deps: ProjectDeps, requests: ProjectRequests): Projects {
+export function buildProjects(deps: ProjectDeps, requests: ProjectService): Projects {
   const { engine, forwarding, node, preflight, reports, store, tracker } = deps;
   return {
     known: () => reports.known(),
@@ -52,6 +52,11 @@ export function buildProjects(deps: ProjectDeps, requests: ProjectRequests): Pro
 
     snapshot: (ctx, request) => requests.snapshot(ctx, request),
     rollBack: (ctx, request) => requests.rollBack(ctx, request),
+
+    withLock: (ctx, name, change) => requests.locks.run(ctx, name, change),
+    lockDuring(kind) {
+      requests.locks.include(kind);
+    },
 
     extend(extension) {
       reports.extensions.push(extension);

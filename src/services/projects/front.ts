@@ -28,4 +28,5 @@ export { inDirectory } from './places/conversions.js';
 export { describePlace, gapOf, isBackedUpInPlace, type ProjectFinding } from './places/place.js';
 export { hasNoData } from './places/places.js';
 export { jobMountOf } from './places/scan.js';
+export { isForProject } from './project-locks.js';
 export { hasFixedAddress } from './sending/subnets.js';

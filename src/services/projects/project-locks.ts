@@ -22,10 +22,17 @@ const WAIT_TIMEOUT_MS = 20_000;
 
 const KINDS = [PROJECT_SNAPSHOT, PROJECT_ROLLBACK, PROJECT_MOVE, PROJECT_GATHERING];
 const withProject = z.object({ project: z.string() });
+const withProjects = z.object({ projects: z.array(z.string()) });
 
 /** Returns the project for which an operation of any kind works, if its parameters name one. */
 export function projectOf({ parameters }: OperationRecord): string | undefined {
   return withProject.safeParse(parameters).data?.project;
+}
+
+/** True if the parameters of an operation name this project, as `project` or among `projects`. */
+export function isForProject(operation: OperationRecord, project: string): boolean {
+  const { projects = [] } = withProjects.safeParse(operation.parameters).data ?? {};
+  return projectOf(operation) === project || projects.includes(project);
 }
 
 /** Another operation of the project has not ended in time. */
@@ -77,7 +84,7 @@ export class ProjectLocks {
 
   #changes(operation: OperationRecord, project: string): boolean {
     const { kind, node } = operation;
-    return this.#kinds.includes(kind) && node === this.#deps.node && projectOf(operation) === project;
+    return this.#kinds.includes(kind) && node === this.#deps.node && isForProject(operation, project);
   }
 
   async #awaitEnd(ctx: Ctx, { id, kind, subject }: OperationRecord): Promise<void> {

@@ -86,6 +86,12 @@ export interface Projects {
   /** It does not write the files: the command does. */
   rollBack(ctx: Ctx, request: ProjectRollbackRequest): Promise<BegunRollback>;
 
+  // Lock.
+  /** @throws `conflict` if an operation that changes the project does not end soon */
+  withLock<Result>(ctx: Ctx, name: string, change: () => Promise<Result>): Promise<Result>;
+  /** Lets each operation of this kind lock the projects that its parameters name. */
+  lockDuring(kind: string): void;
+
   /** Call it while the service starts. */
   extend(extension: ProjectExtension): void;
 }

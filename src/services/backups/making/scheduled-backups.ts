@@ -13,7 +13,9 @@ import { isUnavailable } from '../../../volumes/records/liveness.js';
 import type { VolumeKey } from '../../../volumes/records/volume-records.js';
 import { controllerOf } from '../../../volumes/records/volume.js';
 import type { Repository } from '../restic/restic.js';
+import { isForProject } from '../../projects/front.js';
 import type { BackupDeps } from '../deps.js';
+import { PROJECT_RESTORE } from '../restore/project/request.js';
 import { findProject, projectOfVolume } from './projects.js';
 import type { BackupParameters } from './run.js';
 import { backupFields } from '../volume-fields.js';
@@ -93,6 +95,9 @@ export class ScheduledBackups {
     // Two runs would read the directories of the project at the same time.
     const ofProject = project && (await this.#runningFor(ctx, project.name));
     if (ofProject) return ofProject;
+    // The run would save directories that are half restored. The schedule waits, and asks again.
+    const restore = project && (await this.#runningRestoreOf(ctx, project.name));
+    if (restore) return restore;
     const others = isAlone
       ? []
       : (project?.volumes ?? []).filter((name) =>
@@ -110,6 +115,13 @@ export class ScheduledBackups {
     const { node, operations } = this.#deps;
     return (await operations.runningOf(ctx, this.#kind)).find(
       (one) => one.node === node && one.parameters.project === project,
+    );
+  }
+
+  async #runningRestoreOf(ctx: Ctx, project: string): Promise<OperationRecord | undefined> {
+    const { node, operations } = this.#deps;
+    return (await operations.running(ctx)).find(
+      (one) => one.kind === PROJECT_RESTORE && one.node === node && isForProject(one, project),
     );
   }
 

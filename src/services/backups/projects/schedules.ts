@@ -7,7 +7,7 @@ import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
 import { duePeriods, periods } from '../../../lib/time-schedule.js';
 import type { DueRun, Outcome, Schedule } from '../../../operations/schedules.js';
-import type { ProjectRecord } from '../../projects/front.js';
+import { isForProject, type ProjectRecord } from '../../projects/front.js';
 import { withChangedPlan } from '../backup-health.js';
 import type { BackupDeps } from '../deps.js';
 import { repositoryOf } from '../making/due.js';
@@ -97,9 +97,9 @@ export class ProjectBackupSchedules implements Schedule {
           withSummary(backupFields.with(now, changes), (summary) => withChangedPlan(summary, changes)),
         );
       if (!this.#isDue(project)) return 'done';
-      // The schedule begins with `project protect`, which may still be converting the places.
+      // `project protect` may still be converting the places, or a restore filling them.
       const running = await deps.operations.running(ctx);
-      if (running.some(({ node, subject }) => node === deps.node && subject === project.name))
+      if (running.some((one) => one.node === deps.node && isForProject(one, project.name)))
         return 'postponed';
       const { id } = await this.#backups.beginForProject(
         ctx,

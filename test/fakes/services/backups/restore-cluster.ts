@@ -68,6 +68,8 @@ export class RestoreCluster extends UndoCluster {
   readonly listed = { name: 'main', kind: 'directory', url: '/mnt/nas', isDefault: true, isAllowed: true };
   /** The projects that have got their protection back. */
   readonly adopted: string[] = [];
+  /** The projects whose lock a restore has taken. */
+  readonly locked: string[] = [];
   /** Awaited when a command asks for the state of its operation. */
   onFollow: () => unknown = () => undefined;
   /** Answers whether a project can run on a host. */
@@ -171,6 +173,10 @@ export class RestoreCluster extends UndoCluster {
       projects: stub({
         checkDefinition: (...call) => this.check(...call),
         changeState: (_ctx, project) => Promise.resolve(void this.adopted.push(project)),
+        withLock: (_ctx, project, change) => {
+          this.locked.push(project);
+          return change();
+        },
         findState: () => Promise.resolve(null),
       }),
       restic: this.restic,

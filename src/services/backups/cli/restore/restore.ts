@@ -37,6 +37,7 @@ import {
 } from './project-directories.js';
 import { prepareDirectory } from './directory.js';
 import { commandOf, type RestoreOptions, requestOf } from './request.js';
+import { findMountpoints } from '../../restore/project/mountpoints.js';
 import type { AgreedDirectory, ProjectRestore } from '../../restore/project/request.js';
 
 /** The plugin has its own, shorter limits for a repository that does not answer. */
@@ -179,6 +180,10 @@ class Restore {
   async beginProjects(projects: readonly PlannedProject[], options: RestoreOptions): Promise<string> {
     const directories = inRestoreOrder(projects);
     const targets = directories.map(({ target }) => target);
+    const paths = [
+      ...directories.filter(({ kind }) => kind !== 'local volume').map(({ target }) => target),
+      ...projects.flatMap(({ files }) => [files.directory, ...files.files.map(({ target }) => target)]),
+    ];
     const agreed: ProjectRestore = {
       command: commandOf(options),
       request: { ...this.#request, repository: this.#plan.repository },
@@ -191,9 +196,10 @@ class Restore {
         links: guardLinksOf(backup, files),
       })),
       writablePaths: [...new Set(projects.flatMap(({ backup }) => backup.writablePaths ?? []))],
+      mountpoints: await findMountpoints(paths),
       agreedAt: new Date().toISOString(),
     };
-    return (await this.#context.admin.post('/v1/project-restores', agreed)).operation;
+    return (await this.#context.admin.post('/v1/project-restores', agreed, READ_TIMEOUT_MS)).operation;
   }
 
   async followProjects(operation: string, projects: readonly PlannedProject[]): Promise<Output> {

@@ -15,10 +15,15 @@ import { twiceIfDamaged } from '../../restic/restic.js';
 import type { BackupDeps } from '../../deps.js';
 import { openBackup, readProjectDescription } from '../descriptions.js';
 import type { ProjectFilesRequest } from '../restore-requests.js';
+import { rejectIfUnmounted } from './mountpoints.js';
 import type { AgreedDirectory, Outcome, ProjectRestore } from './request.js';
 import { Staging } from './staging.js';
 
 type Running = RunningOperation<ProjectRestore>;
+
+interface Observed {
+  readonly onProgress?: ((doneBytes: number) => void) | undefined;
+}
 
 const MOVE_BACK_MS = 60_000;
 
@@ -27,21 +32,22 @@ export async function restoreDirectory(
   ctx: Ctx,
   deps: BackupDeps,
   operation: Running,
-  directory: AgreedDirectory,
+  directory: AgreedDirectory & Observed,
 ): Promise<Outcome> {
-  const { backup, kind, project, target } = directory;
+  const { backup, kind, onProgress, project, target } = directory;
   const staging = await stagingFor(ctx, deps, operation, directory);
   const progress = await staging.prepare(ctx);
   if (progress === 'downloading') {
     // This check and the next are for containers that a boot or a user has started since the plan.
     await rejectIfUsed(ctx, deps, project.name, [target]);
-    await twiceIfDamaged(() => downloadDurably(ctx, deps, operation, { backup, directory: staging.data }));
+    await twiceIfDamaged(() =>
+      downloadDurably(ctx, deps, operation, { backup, directory: staging.data, onProgress }),
+    );
     await failPoint('after directory download');
     await staging.markComplete(ctx);
   }
   if (progress !== 'swapped') {
-    await rejectIfUsed(ctx, deps, project.name, [target]);
-    await staging.swap(ctx);
+    await swapUnlessUsed(ctx, deps, staging, directory);
     await failPoint('after directory swap');
   }
   // A cancellation must not leave the spared places in the former directory.
@@ -54,6 +60,26 @@ export async function restoreDirectory(
   if (stranded.length === 0) return { restored: [target], notes: [done] };
   const problem = `${done}, and so is ${few(stranded)}, which no backup replaces: move or mount that back`;
   return { restored: [target], problems: [problem] };
+}
+
+/** An earlier attempt may have set the target aside. No later restore looks there, so the error names it. */
+async function swapUnlessUsed(
+  ctx: Ctx,
+  deps: BackupDeps,
+  staging: Staging,
+  { project, spared, target }: AgreedDirectory,
+): Promise<void> {
+  try {
+    await rejectIfUsed(ctx, deps, project.name, [target]);
+    await staging.swap(ctx);
+  } catch (cause) {
+    const kept = ctx.signal.aborted ? [] : await staging.findKept(ctx);
+    if (kept.length === 0) throw cause;
+    const { code, message } = AppError.from(cause);
+    const advice =
+      spared.length > 0 ? `, and so is ${few(spared)}, which no backup replaces: move that back` : '';
+    throw new AppError(code, `${message}. The former files are kept in ${few(kept)}${advice}`, { cause });
+  }
 }
 
 /** Call it only when `restoreDirectory` will not be repeated, which would then begin anew. */
@@ -74,7 +100,8 @@ async function stagingFor(
   { id, parameters }: Running,
   { backup, kind, project, spared, target }: AgreedDirectory,
 ): Promise<Staging> {
-  const { agreedAt, request, writablePaths } = parameters;
+  const { agreedAt, mountpoints, request, writablePaths } = parameters;
+  await rejectIfUnmounted(ctx, deps.userDisk, mountpoints, target);
   const volume = { repository: request.repository, backup: project, name: target };
   return Staging.locate(ctx, deps.userDisk, {
     operation: id,
@@ -92,7 +119,7 @@ async function downloadDurably(
   ctx: Ctx,
   { userDisk, jobs, repositories, restic }: BackupDeps,
   operation: Running,
-  { backup, directory }: { readonly backup: Backup; readonly directory: string },
+  { backup, directory, onProgress }: Observed & { readonly backup: Backup; readonly directory: string },
 ): Promise<void> {
   const repository = await repositories.get(ctx, operation.parameters.request.repository);
   await userDisk.withMount(
@@ -106,6 +133,7 @@ async function downloadDurably(
         dataDirectory: source,
         guards: { followsNoLinks, identity },
         onProgress(doneBytes, totalBytes) {
+          onProgress?.(doneBytes);
           operation.reportProgress(doneBytes, totalBytes, `restoring ${backup.name}`);
         },
       });

@@ -5,20 +5,24 @@
  */
 import { childId } from '../../../../cluster/state/operation-record.js';
 import type { Ctx } from '../../../../context.js';
-import { AppError, isTemporary } from '../../../../errors.js';
+import { AppError } from '../../../../errors.js';
 import { KeyedMutex } from '../../../../lib/keyed-mutex.js';
 import { splitLines } from '../../../../lib/text.js';
 import { describeStall } from '../../../../operations/children.js';
-import type { OperationKind, RunningOperation } from '../../../../operations/operation.js';
+import type { OperationKind, Retry, RunningOperation } from '../../../../operations/operation.js';
+import { Attempts } from '../../../../operations/retries.js';
+import { isProjectName } from '../../../projects/front.js';
 import type { BackupDeps } from '../../deps.js';
 import { openBackup, readProjectBackup } from '../descriptions.js';
 import type { PlannedRestore } from '../restore-requests.js';
 import type { Restores } from '../restores.js';
 import { removeStagingOf, restoreDirectory } from './directories.js';
 import { writeGuardLinks, writeProjectFiles } from './files.js';
+import { rejectIfUnmounted } from './mountpoints.js';
 import { adoptProject } from './protection.js';
 import {
   type Outcome,
+  PROJECT_RESTORE,
   type ProjectRestore,
   type ProjectRestoreResult,
   projectRestoreShape,
@@ -30,22 +34,22 @@ type Running = RunningOperation<ProjectRestore, ProjectRestoreResult>;
 
 /** Its error only repeats the problems of the result. */
 export const LAST_STEP = 'finishing';
-/** After a boot, the engine and the other hosts need some time. */
-const BEGIN_MS = 5 * 60_000;
+/** After a boot, the engine, the disks and the other hosts need some time. */
+const PART_RETRY: Retry = { forMs: 5 * 60_000 };
 
 export function projectRestoreKind(deps: BackupDeps, restores: Restores): ProjectRestoreKind {
   const steps = new Steps(deps, restores);
   return {
-    name: 'project restore',
+    name: PROJECT_RESTORE,
     parameters: projectRestoreShape,
-    recordedParameters: ({ command, request }) => ({ command, repository: request.repository }),
+    recordedParameters: (parameters) => ({
+      command: parameters.command,
+      repository: parameters.request.repository,
+      projects: projectNamesOf(parameters),
+    }),
     checkpoint: resultShape,
     steps: [
-      {
-        name: 'preparing the volumes',
-        retry: { forMs: BEGIN_MS },
-        run: (ctx, operation) => steps.beginVolumes(ctx, operation),
-      },
+      { name: 'preparing the volumes', run: (ctx, operation) => steps.beginVolumes(ctx, operation) },
       { name: 'restoring the volumes', run: (ctx, operation) => steps.awaitVolumes(ctx, operation) },
       {
         name: 'restoring the directories',
@@ -58,14 +62,28 @@ export function projectRestoreKind(deps: BackupDeps, restores: Restores): Projec
         isPointOfNoReturn: true,
         run: (ctx, operation) => steps.protect(ctx, operation),
       },
-      { name: LAST_STEP, run: (_ctx, operation) => rejectIfIncomplete(operation) },
+      {
+        name: LAST_STEP,
+        run(_ctx, operation) {
+          steps.forgetAttempts(operation);
+          return rejectIfIncomplete(operation);
+        },
+      },
     ],
-    undo: (ctx, operation) =>
-      operation.remark(
+    undo: (ctx, operation) => {
+      steps.forgetAttempts(operation);
+      return operation.remark(
         ctx,
         'only a part of the data may be restored: repeat the command before you start a project',
-      ),
+      );
+    },
   };
+}
+
+/** Returns the names of the projects that a restore locks. */
+export function projectNamesOf({ command, projects }: ProjectRestore): string[] {
+  const names = [command.project ?? '', ...projects.map(({ backup }) => backup.name)];
+  return [...new Set(names)].filter(isProjectName);
 }
 
 /** Work that runs to its end only once. */
@@ -73,6 +91,7 @@ interface Part {
   readonly key: string;
   /** What users read before the cause, if it fails. */
   readonly failure: string;
+  readonly retry?: Retry;
 }
 
 class Steps {
@@ -80,6 +99,8 @@ class Steps {
   readonly #restores: Restores;
   /** Volumes end side by side, and each adds to the result. */
   readonly #results = new KeyedMutex();
+  /** By the ID of the operation, and the key of the part. */
+  readonly #attempts = new Map<string, Map<string, Attempts>>();
 
   constructor(deps: BackupDeps, restores: Restores) {
     this.#deps = deps;
@@ -120,8 +141,9 @@ class Steps {
       if (state === 'succeeded') return { restored: [target], notes: remarks };
       throw new AppError('conflict', [...splitLines(error || 'it was canceled'), ...remarks]);
     };
+    // A child goes on by itself, so the wait for it has no limit.
     const waits = volumes.map((one) =>
-      this.#once(ctx, operation, restoreOf('volume', one.target), () => awaitOne(one)),
+      this.#once(ctx, operation, { ...restoreOf('volume', one.target), retry: {} }, () => awaitOne(one)),
     );
     // No wait may outlast this attempt of the step.
     await Promise.allSettled(waits);
@@ -131,8 +153,13 @@ class Steps {
   async restoreDirectories(ctx: Ctx, operation: Running): Promise<void> {
     for (const directory of operation.parameters.directories) {
       const { target } = directory;
-      await this.#once(ctx, operation, restoreOf('directory', target), () =>
-        restoreDirectory(ctx, this.#deps, operation, directory),
+      await this.#once(ctx, operation, restoreOf('directory', target), (attempts) =>
+        restoreDirectory(ctx, this.#deps, operation, {
+          ...directory,
+          onProgress(doneBytes) {
+            attempts.noteProgress(doneBytes);
+          },
+        }),
       );
       // After a failure, the next restore continues the download.
       if (!operation.checkpoint().restored.includes(target)) continue;
@@ -146,7 +173,7 @@ class Steps {
 
   async writeFiles(ctx: Ctx, operation: Running): Promise<void> {
     const { userDisk } = this.#deps;
-    const { projects, request } = operation.parameters;
+    const { mountpoints, projects, request } = operation.parameters;
     for (const { backup, files, links } of projects) {
       const { name } = backup;
       const part = { key: `files ${name}`, failure: `the files of project ${name} are not restored` };
@@ -156,6 +183,8 @@ class Steps {
           ctx,
           await openBackup(ctx, this.#deps, request.repository, backup),
         );
+        for (const { target } of [...files, ...links])
+          await rejectIfUnmounted(ctx, userDisk, mountpoints, target);
         const notes = await writeProjectFiles(ctx, userDisk, project, files);
         await writeGuardLinks(ctx, userDisk, links);
         return { projects: [name], notes };
@@ -164,29 +193,45 @@ class Steps {
   }
 
   async protect(ctx: Ctx, operation: Running): Promise<void> {
-    const { projects, request } = operation.parameters;
+    const { directories, projects, request } = operation.parameters;
+    const agreed = directories.map(({ target }) => target);
     for (const { backup, directory } of projects) {
       if (!operation.checkpoint().projects.includes(backup.name)) continue;
       await this.#once(ctx, operation, restoreOf('protection', `the schedules of ${backup.name}`), () =>
-        adoptProject(ctx, this.#deps, { repository: request.repository, backup, directory }),
+        adoptProject(ctx, this.#deps, { repository: request.repository, backup, directory }, agreed),
       );
     }
   }
 
-  /** Adds the outcome of a part to the result. A temporary error is left to the runner, which retries. */
+  forgetAttempts({ id }: Running): void {
+    this.#attempts.delete(id);
+  }
+
+  #attemptsOf({ id }: Running, { key, retry = PART_RETRY }: Part): Attempts {
+    const ofParts = this.#attempts.get(id) ?? new Map<string, Attempts>();
+    const attempts = ofParts.get(key) ?? new Attempts(key, retry);
+    ofParts.set(key, attempts);
+    this.#attempts.set(id, ofParts);
+    return attempts;
+  }
+
+  /** Adds the outcome of a part to the result. The runner retries temporary errors, up to a limit. */
   async #once(
     ctx: Ctx,
     operation: Running,
-    { key, failure }: Part,
-    work: () => Promise<Outcome> | Promise<void>,
+    part: Part,
+    work: (attempts: Attempts) => Promise<Outcome> | Promise<void>,
   ): Promise<void> {
+    const { key, failure } = part;
     if (operation.checkpoint().ended.includes(key)) return;
+    const attempts = this.#attemptsOf(operation, part);
     let outcome: Outcome;
     try {
-      outcome = (await work()) ?? {};
+      outcome = (await work(attempts)) ?? {};
     } catch (reason) {
-      if (ctx.signal.aborted || isTemporary(reason)) throw reason;
-      outcome = { problems: [`${failure}: ${AppError.from(reason).message}`] };
+      const { isFinal, message } = await attempts.judge(AppError.from(reason), operation);
+      if (ctx.signal.aborted || !isFinal) throw reason;
+      outcome = { problems: [`${failure}: ${message}`] };
     }
     await this.#results.run(operation.id, ctx.signal, () =>
       operation.saveCheckpoint(ctx, withOutcome(operation.checkpoint(), key, outcome)),

@@ -7,7 +7,7 @@ import type { BackupDeps } from '../../deps.js';
 import { openBackup, projectBackupOf, readProjectDescription } from '../descriptions.js';
 import type { ProjectBackup, ProjectFilesRequest } from '../restore-requests.js';
 import type { Restores } from '../restores.js';
-import { LAST_STEP, type ProjectRestoreKind, projectRestoreKind } from './kind.js';
+import { LAST_STEP, projectNamesOf, type ProjectRestoreKind, projectRestoreKind } from './kind.js';
 import {
   type ProjectRestore,
   type ProjectRestoreResult,
@@ -73,7 +73,7 @@ export class ProjectRestores {
 
   /**
    * Returns the ID of the operation.
-   * @throws as `findRunning`
+   * @throws as `findRunning`, and `conflict` if another operation is changing one of the projects
    */
   begin(ctx: Ctx, parameters: ProjectRestore): Promise<string> {
     const { node, operations } = this.#deps;
@@ -81,8 +81,14 @@ export class ProjectRestores {
     const request = { subject: command.project ?? 'all projects', volumes: [], node, parameters };
     return this.#beginning.run(node, ctx.signal, async () => {
       const running = await this.findRunning(ctx, command);
-      return running ?? (await operations.begin(ctx, this.kind, request)).id;
+      const begin = async () => (await operations.begin(ctx, this.kind, request)).id;
+      return running ?? this.#withLocks(ctx, projectNamesOf(parameters), begin);
     });
+  }
+
+  #withLocks(ctx: Ctx, [name, ...others]: readonly string[], begin: () => Promise<string>): Promise<string> {
+    if (name === undefined) return begin();
+    return this.#deps.projects.withLock(ctx, name, () => this.#withLocks(ctx, others, begin));
   }
 
   /**

@@ -1,22 +1,27 @@
 import type { Ctx } from '../../../../context.js';
+import { few, plain } from '../../../../lib/text.js';
 import { inDirectory, parseProjectName } from '../../../projects/front.js';
 import { openBackup, readProjectDescription } from '../descriptions.js';
 import type { ProjectFilesRequest } from '../restore-requests.js';
 import type { BackupDeps } from '../../deps.js';
+import type { Outcome } from './request.js';
 
 /**
  * Gives a restored project its schedules and the answers of its user back, unless this host has a protection
  * for it.
  * @param request `directory` is where its files are now
+ * @param agreed the paths that root has agreed to restore. To keep a path also accepts it, so a backup
+ * may keep no other one
  */
 export async function adoptProject(
   ctx: Ctx,
   deps: BackupDeps,
   request: ProjectFilesRequest & { readonly directory: string },
-): Promise<void> {
+  agreed: readonly string[] = [],
+): Promise<Outcome> {
   const open = await openBackup(ctx, deps, request.repository, request.backup);
   const { configuration, lineage, protection: former } = await readProjectDescription(ctx, open);
-  if (lineage === undefined) return;
+  if (lineage === undefined) return {};
   const protection = former && {
     ...inDirectory({ ...former, directory: configuration.source.directory }, request.directory),
     since: new Date().toISOString(),
@@ -24,7 +29,27 @@ export async function adoptProject(
   const repository = protection?.options['backup-repo'];
   if (protection && repository && !deps.repositories.known().some(({ name }) => name === repository))
     protection.options = { ...protection.options, 'backup-repo': request.repository };
-  await deps.projects.changeState(ctx, parseProjectName(request.backup.name), (now) =>
-    now.protection ? now : { ...now, lineage, protection },
-  );
+  const { excluded = [], kept = [] } = protection ?? {};
+  const dropped = kept.filter((key) => key.startsWith('/') && !agreed.includes(key));
+  if (protection) protection.kept = kept.filter((key) => !dropped.includes(key));
+
+  const name = parseProjectName(request.backup.name);
+  let notes: string[] = [];
+  await deps.projects.changeState(ctx, name, (now) => {
+    if (now.protection) return now;
+    notes = notesOn(name, excluded, dropped);
+    return { ...now, lineage, protection };
+  });
+  return { notes };
+}
+
+function notesOn(project: string, excluded: readonly string[], dropped: readonly string[]): string[] {
+  const notes: string[] = [];
+  if (excluded.length > 0)
+    notes.push(`as its backup says, the protection of project ${project} leaves out ${few(excluded)}`);
+  if (dropped.length > 0)
+    notes.push(
+      `the answer "--keep" is not restored for ${few(dropped)}: if it was yours, repeat it with "docker openebs project protect ${project}"`,
+    );
+  return notes.map((note) => plain(note));
 }

@@ -3,6 +3,8 @@ import { z } from 'zod';
 import { backupShape } from '../../format.js';
 import { plannedRestoreShape, restoreRequestShape } from '../restore-requests.js';
 
+export const PROJECT_RESTORE = 'project restore';
+
 const realPath = z.string().startsWith('/');
 
 const fileShape = z.strictObject({
@@ -57,13 +59,15 @@ export const projectRestoreShape = z.strictObject({
   projects: z.array(projectShape),
   /** The directories to which containers can write. No staging directory goes there. */
   writablePaths: z.array(z.string()),
+  /** Where the disks of the targets were mounted when root agreed. */
+  mountpoints: z.array(realPath),
   /** The time in the names of the directories that are set aside. */
   agreedAt: z.iso.datetime(),
 });
 /** The parameters of the operation. They stay in a file of its host. */
 export type ProjectRestore = z.infer<typeof projectRestoreShape>;
 
-/** All that the record of the operation has of its parameters. */
+/** What the record of the operation has of its parameters, besides the names of its `projects`. */
 export const recordedShape = z.object({ command: commandShape, repository: z.string() });
 
 const texts = z.array(z.string()).readonly().default([]);

@@ -130,20 +130,24 @@ export class Staging {
    * @returns the paths of what was set aside, and the spared places that are still there
    */
   moveSparedBack(ctx: Ctx): Promise<{ kept: string[]; stranded: string[] }> {
-    const { agreedAt, spared, target } = this.#request;
+    const { spared, target } = this.#request;
     return this.#access(ctx, async ({ parent, root }) => {
       await syncPath(pathIn(parent));
-      const prefix = keptNameOf(path.basename(target), new Date(agreedAt));
-      const names = (await readdir(pathIn(parent))).filter((name) => name.startsWith(prefix));
-      const kept = names.map((name) => path.join(path.dirname(target), name));
+      const kept = await this.#keptIn(parent);
       const stranded: string[] = [];
+      // An outer place comes first, and brings those in it.
       for (const former of kept)
-        for (const one of spared)
+        for (const one of spared.toSorted())
           await moveBack(root, path.join(former, one), path.join(target, one)).catch(() =>
             stranded.push(one),
           );
       return { kept, stranded };
     });
+  }
+
+  /** Returns the paths of what this operation has set aside. */
+  findKept(ctx: Ctx): Promise<string[]> {
+    return this.#access(ctx, ({ parent }) => this.#keptIn(parent));
   }
 
   /** Removes only empty directories. */
@@ -156,6 +160,13 @@ export class Staging {
       await rmdir(own);
       await syncPath(pathIn(home));
     });
+  }
+
+  async #keptIn(parent: FileHandle): Promise<string[]> {
+    const { agreedAt, target } = this.#request;
+    const prefix = keptNameOf(path.basename(target), new Date(agreedAt));
+    const names = (await readdir(pathIn(parent))).filter((name) => name.startsWith(prefix));
+    return names.map((name) => path.join(path.dirname(target), name));
   }
 
   #access<T>(ctx: Ctx, use: (directories: OpenDirectories) => Promise<T>): Promise<T> {
@@ -207,10 +218,17 @@ function keptNameOf(name: string, time: Date, taken: readonly string[] = []): st
 
 /** Moves through no link on either side. */
 async function moveBack(root: string, from: string, to: string): Promise<void> {
-  if (!(await hasEntry(path.join(root, from))) || (await hasEntry(path.join(root, to)))) return;
+  if (!(await hasEntry(path.join(root, from)))) return;
   await using source = await openDirectory(path.dirname(from), undefined, root);
   await using destination = await openDirectory(path.dirname(to), undefined, root);
-  await rename(pathIn(source, path.basename(from)), pathIn(destination, path.basename(to)));
+  const former = pathIn(source, path.basename(from));
+  const live = pathIn(destination, path.basename(to));
+  if (await hasEntry(live)) {
+    if (await isEmptyDirectory(former)) return;
+    // Docker creates an empty directory for a mount that is missing. For anything else, this fails.
+    await rmdir(live);
+  }
+  await rename(former, live);
   await syncPath(pathIn(destination));
 }
 

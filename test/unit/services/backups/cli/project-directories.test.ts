@@ -16,6 +16,7 @@ import type {
   AgreedDirectory,
   ProjectRestore,
 } from '../../../../../src/services/backups/restore/project/request.js';
+import { findMountpoints } from '../../../../../src/services/backups/restore/project/mountpoints.js';
 import { asEngine, MemoryEngine } from '../../../../fakes/memory-engine.js';
 import { fakeRepositories } from '../../../../fakes/services/backups/restic.js';
 import { realDisk } from '../../../../fakes/real-disk.js';
@@ -23,6 +24,7 @@ import { ctx } from '../../../../fakes/volume-host.js';
 
 let top: string;
 let shop: string;
+let mountpoints: string[];
 let writablePaths: string[];
 /** Returns the exit code of the job that syncs a directory. */
 let sync: (directory: string) => number;
@@ -36,6 +38,7 @@ beforeEach(() => {
   });
   shop = join(top, 'shop');
   writablePaths = [];
+  mountpoints = [];
   sync = () => 0;
   write('shop/data/file', 'present');
 });
@@ -69,6 +72,7 @@ function restoreWith(fields: Partial<AgreedDirectory>, fill: (directory: string)
   const parameters = stub<ProjectRestore>({
     request: stub({}),
     writablePaths,
+    mountpoints,
     agreedAt: new Date().toISOString(),
   });
   const operation = stub<RunningOperation<ProjectRestore>>({ id: 'own', parameters });
@@ -90,6 +94,27 @@ it('keeps the former files, and leaves the places in it that the backup does not
   const [, kept = ''] = /kept in (.*)/.exec(notes.join()) ?? [];
   expect([read('shop/data/file'), read('shop/data/cache/file')]).toEqual(['saved', 'cached']);
   expect(fs.readFileSync(join(top, kept, 'file'), 'utf8')).toBe('present');
+});
+
+it('moves a spared place over an empty directory, and reports one whose path has files', async () => {
+  for (const name of ['cache', 'logs']) write(`shop/data/${name}/file`, 'spared');
+  const { problems } = await restore(['cache', 'logs'], (directory) => {
+    for (const name of ['cache', 'logs']) fs.mkdirSync(join(directory, name));
+    fs.writeFileSync(join(directory, 'logs/file'), 'new');
+  });
+  expect([read('shop/data/cache/file'), read('shop/data/logs/file')]).toEqual(['spared', 'new']);
+  expect(problems?.join()).toContain('and so is logs,');
+});
+
+it('writes nothing where its own disk is no longer mounted', async () => {
+  expect(await findMountpoints(['/proc/missing/data', '/missing'])).toEqual(['/proc']);
+  mountpoints = ['/disk'];
+  await expect(restoreWith({ target: '/disk/shop/data' }, () => undefined)).rejects.toMatchObject({
+    code: 'unavailable',
+  });
+  expect(fs.readdirSync(top)).toEqual(['shop']);
+  await restore([]);
+  expect(read('shop/data/file')).toBe('saved');
 });
 
 it('syncs the complete download before it changes the directory, and changes nothing if that fails', async () => {

@@ -5,7 +5,7 @@
 import * as fs from 'node:fs';
 import { tmpdir, userInfo } from 'node:os';
 import { basename, dirname, join } from 'node:path';
-import { beforeEach, describe, expect, it, onTestFinished } from 'vitest';
+import { beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { adminClientOf } from '../../../../../src/admin/client.js';
 import { type CommandContext, exitCodes, type Output } from '../../../../../src/cli/command.js';
 import type { RestoreOptions } from '../../../../../src/services/backups/cli/restore/request.js';
@@ -15,6 +15,7 @@ import type {
   ProjectBackup,
   ProjectFilesRequest,
 } from '../../../../../src/services/backups/restore/restore-requests.js';
+import { AppError } from '../../../../../src/errors.js';
 import { stub } from '../../../../support/stub.js';
 import { parseInspection, parseList } from '../../../../../src/docker/shapes.js';
 import type { RunningOperation } from '../../../../../src/operations/operation.js';
@@ -138,7 +139,9 @@ async function runSteps(parameters: ProjectRestore): Promise<ProjectRestoreResul
     checkpoint: () => result,
     saveCheckpoint: (_ctx, changes) => Promise.resolve(void Object.assign(result, changes)),
   });
-  for (const step of projectRestoreKind(deps, stub({})).steps.slice(0, -1)) await step.run(ctx, operation);
+  // As the runner does, it repeats a step that has failed.
+  for (const step of projectRestoreKind(deps, stub({})).steps.slice(0, -1))
+    await step.run(ctx, operation).catch(() => step.run(ctx, operation));
   return result;
 }
 
@@ -287,6 +290,22 @@ describe('a project with two directories and two local volumes, of which one eac
     failing = 'mail';
     expect(await restore()).toMatchObject({ exitCode: exitCodes.failed });
     expect(tree()).toMatchObject({ ...MISSING, 'shop/mail/file': 'present', 'volumes/logs/file': 'logs' });
+  });
+
+  it('gives up the place that has not answered for five minutes, and gets the others', async () => {
+    let nowMs = 0;
+    const clock = vi.spyOn(performance, 'now').mockImplementation(() => nowMs);
+    onTestFinished(() => {
+      clock.mockRestore();
+    });
+    afterDownload = (backup) => {
+      if (backup !== 'logs') return;
+      nowMs += 5 * 60_000;
+      throw new AppError('unavailable', 'no answer');
+    };
+    expect(await restore()).toMatchObject({ exitCode: exitCodes.failed });
+    expect(nowMs).toBe(10 * 60_000);
+    expect(tree()).toMatchObject({ ...MISSING, 'shop/mail/file': 'mail', 'volumes/logs/file': 'present' });
   });
 
   it('gives a place without a backup none of another one, and fails', async () => {

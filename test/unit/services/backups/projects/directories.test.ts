@@ -1,5 +1,6 @@
 /** The directories of a project in its backups. Host one has the project `shop`, with the volume `db`. */
 import { afterEach, beforeEach, expect, it, onTestFinished, vi } from 'vitest';
+import type { OperationRecord } from '../../../../../src/cluster/state/records.js';
 import { PROJECT_LABEL } from '../../../../../src/docker/container-labels.js';
 import { RepositoryError } from '../../../../../src/services/backups/restic/restic.js';
 import { UntrustedLinkError } from '../../../../../src/dataplane/user-files/open-path.js';
@@ -9,6 +10,7 @@ import { BackupCluster } from '../../../../fakes/services/backups/backup-cluster
 import { fakeRepository, recordRepository } from '../../../../fakes/services/backups/restic.js';
 import { ctx } from '../../../../fakes/volume-host.js';
 import { eventually } from '../../../../support/eventually.js';
+import { stub } from '../../../../support/stub.js';
 
 const LIBRARY = '/srv/shop/library';
 const PHOTOS = 'x'.repeat(20 * 2 ** 20);
@@ -300,4 +302,25 @@ it('tells any host why the backups stay, in the repository of the schedule and i
     'belongs to a backup of data',
     'newest, belongs to a backup of data',
   ]);
+});
+
+it.each([
+  ['shop', []],
+  ['blog', ['01']],
+])('during a restore of %s, makes the scheduled backups %j', async (project, days) => {
+  const cluster = await start({ backup: 'daily:2' });
+  await protect(cluster);
+  const { operations } = cluster.plugin('one');
+  const restore = stub<OperationRecord>({
+    id: 'restore',
+    kind: 'project restore',
+    node: 'one',
+    volumes: [],
+    parameters: { projects: [project] },
+  });
+  const [running, awaitEnd] = [operations.running.bind(operations), operations.awaitEnd.bind(operations)];
+  operations.running = async (caller) => [...(await running(caller)), restore];
+  operations.awaitEnd = (caller, id) => (id === restore.id ? Promise.resolve(restore) : awaitEnd(caller, id));
+  await checkOn(cluster, '2026-03-01');
+  expect(daysOf(cluster, 'directory')).toEqual(days);
 });

@@ -364,6 +364,15 @@ describe('a project', () => {
     expect(state.protection?.excluded).toEqual(['/opt/shop/cache', '/mnt/media']);
   });
 
+  it('accepts only the paths that root has agreed to, and names what it drops or leaves out', async () => {
+    const kept = ['logs', '/srv/shop/data', '/etc/shadow'];
+    const protection = { ...protectionOf({}), kept, excluded: ['rows'] };
+    const request = await backUpShop({ lineage: OWN, protection });
+    const { notes } = await adoptProject(ctx, deps, request, ['/srv/shop/data']);
+    expect(state.protection?.kept).toEqual(['logs', '/srv/shop/data']);
+    expect(notes?.join()).toMatch(/leaves out rows.*shadow/);
+  });
+
   it('gets its own directory, not the newer one of a project with its name on another host', async () => {
     const identity = { type: 'directory', name: 'shop_data', project: 'shop' } as const;
     const own = await backUp('main', { ...identity, lineage: OWN });

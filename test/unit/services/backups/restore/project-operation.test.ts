@@ -2,6 +2,9 @@
 import { beforeEach, expect, it } from 'vitest';
 import { AppError } from '../../../../../src/errors.js';
 import { isRestoringFrom } from '../../../../../src/services/backups/restore/restore-kinds.js';
+import type { ProjectDeps } from '../../../../../src/services/projects/deps.js';
+import { ProjectLocks } from '../../../../../src/services/projects/project-locks.js';
+import { stub } from '../../../../support/stub.js';
 import { RestoreCluster } from '../../../../fakes/services/backups/restore-cluster.js';
 import {
   filesIn,
@@ -93,4 +96,25 @@ it('is planned although this host cannot be checked', async () => {
   cluster.check = () => Promise.reject(new AppError('unavailable', 'no answer'));
   expect(await cluster.restore(`${RESTORE_SHOP} --dry-run`)).toMatchObject({ exitCode: 0 });
   expect(cluster.printed.join('')).toContain('no answer');
+});
+
+it('locks the projects that it restores with --all, and no other', async () => {
+  const { operation, release } = await beginAndHold('--all --files replace --yes');
+  const { operations } = cluster.plugin('one');
+  const locks = new ProjectLocks(stub<ProjectDeps>({ node: operation.node, operations }));
+  locks.include(operation.kind);
+  expect(cluster.locked).toEqual(['shop']);
+  expect(await locks.running(ctx, 'shop')).toMatchObject({ id: operation.id });
+  expect(await locks.running(ctx, 'blog')).toBeUndefined();
+  release();
+  await cluster.ended(operation);
+});
+
+it('says where the spared places are if it fails between its two renames', async () => {
+  cluster.hosts.one.duringPoint = (point) =>
+    point === 'before directory swap'
+      ? Promise.reject(new AppError('conflict', 'failed'))
+      : Promise.resolve();
+  const { notes } = await cluster.restore(RESTORE_SHOP);
+  expect(notes?.join()).toMatch(/data\.before-restore-\S+ and so is cache/);
 });
