@@ -97,7 +97,7 @@ export class ProjectBackupSchedules implements Schedule {
           withSummary(backupFields.with(now, changes), (summary) => withChangedPlan(summary, changes)),
         );
       if (!this.#isDue(project)) return 'done';
-      // `project protect` may still be converting the places, or a restore filling them.
+      // `project protect` may still be converting the places, or a restore replacing them.
       const running = await deps.operations.running(ctx);
       if (running.some((one) => one.node === deps.node && isForProject(one, project.name)))
         return 'postponed';
