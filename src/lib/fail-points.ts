@@ -22,7 +22,7 @@ type Hook = (point: FailPoint) => Promise<void> | undefined;
 let hook: Hook | null = null;
 
 /**
- * Marks a place where a test can kill or fail the process. Returns undefined if the points are not armed, so
+ * Marks a point where a test can kill or fail the process. Returns undefined if the points are not armed, so
  * that callers do not wait.
  */
 export function failPoint(point: FailPoint): Promise<void> | undefined {

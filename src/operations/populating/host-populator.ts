@@ -67,7 +67,7 @@ export class HostPopulator implements Populator {
       const others = now.volumes.filter((one) => one.name !== name);
       return { ...now, volumes: [...others, { name, id: volume.id }] };
     });
-    await this.#hold(ctx, population, volume, 'none');
+    await this.#reserve(ctx, population, volume, 'none');
   }
 
   async reuse(ctx: Ctx, population: Population): Promise<string> {
@@ -93,7 +93,7 @@ export class HostPopulator implements Populator {
     const { fileSystems, paths } = this.#deps;
     const volume = await this.#require(ctx, population);
     if (!(await this.#permits.has(population))) throw lostError(population);
-    await this.#hold(ctx, population, volume, 'mounted');
+    await this.#reserve(ctx, population, volume, 'mounted');
     await this.#deps.work.lockAndConverge(ctx, volume.name);
     const mountpoint = paths.mountpoint(volume.id);
     const result = await this.#withDataDirectory(mountpoint, work);
@@ -162,7 +162,7 @@ export class HostPopulator implements Populator {
     const { pools, snapshotSpace, snapshotChanges, targets } = this.#deps;
     const replica = replicaOf(volume);
     const pool = pools.of(replica.pool);
-    const operation = firstSnapshotOf(population);
+    const operation = formerDataLabelOf(population);
     const snapshots = await pool.snapshots.list(replica);
     const taken = snapshots.find((one) => one.operation === operation);
     if (taken !== undefined) return taken.name;
@@ -204,7 +204,7 @@ export class HostPopulator implements Populator {
     const { operation } = population;
     const rollback = { operation, volume: volume.name, snapshot, keepAs: `incomplete-${operation}` };
     if (!isHeldExclusively(volume)) await this.#unmount(ctx, population, volume);
-    await this.#hold(ctx, population, volume, 'exclusive');
+    await this.#reserve(ctx, population, volume, 'exclusive');
     await replicas.prepare(ctx, rollback, ignoreProgress).catch(async (reason: unknown) => {
       if (!hasCode(reason, 'no_space')) throw reason;
       // The incomplete files may be what has filled the pool.
@@ -224,7 +224,7 @@ export class HostPopulator implements Populator {
     const replica = replicaOf(volume);
     const { snapshots } = pools.of(replica.pool);
     for (const { name, operation } of await snapshots.list(replica))
-      if ([population.operation, firstSnapshotOf(population)].includes(operation))
+      if ([population.operation, formerDataLabelOf(population)].includes(operation))
         await snapshots.delete(ctx, replica, name);
     snapshotSpace.released(replica.pool);
     await snapshotChanges.note(ctx, volume);
@@ -233,14 +233,14 @@ export class HostPopulator implements Populator {
 
   /** The volume stays reserved. */
   async #unmount(ctx: Ctx, population: Population, volume: VolumeRecord): Promise<void> {
-    await this.#hold(ctx, population, volume, 'none');
+    await this.#reserve(ctx, population, volume, 'none');
     await this.#deps.work.lockAndConverge(ctx, volume.name).catch((err: unknown) => {
       ctx.log.info({ volume: volume.name, err }, 'cannot unmount the populated volume yet: retrying');
     });
   }
 
   /** Reserves the volume, or changes how its reservation holds it. */
-  #hold(
+  #reserve(
     ctx: Ctx,
     { operation, kind }: Population,
     volume: VolumeRecord,
@@ -267,7 +267,7 @@ export class HostPopulator implements Populator {
  * Returns the operation ID for the label of the snapshot of the former data. With the plain ID, a rollback
  * would mistake that snapshot for its own.
  */
-function firstSnapshotOf({ operation }: Population): string {
+function formerDataLabelOf({ operation }: Population): string {
   return `${operation}-before`;
 }
 

@@ -65,8 +65,8 @@ export async function findRollbackToFinish(
 }
 
 function rejectEditedFiles({ kept, target }: Interruption, { files }: Deployment): void {
-  const overwritten = differingFiles(target.deployment.files, files);
-  const present = files.filter(({ copy, path }) => copy !== null && overwritten.includes(path));
+  const toOverwrite = differingFiles(target.deployment.files, files);
+  const present = files.filter(({ copy, path }) => copy !== null && toOverwrite.includes(path));
   const edited = differingFiles(present, kept.deployment.files);
   if (edited.length === 0) return;
   throw new AppError(

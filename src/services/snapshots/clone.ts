@@ -62,7 +62,7 @@ export function cloneKind(core: Core, snapshots: SnapshotService): OperationKind
   };
 }
 
-/** The record of a clone that has no data yet, and the place of its origin. */
+/** The record of a clone that has no data yet, and the location of its origin. */
 interface PendingClone {
   readonly volume: VolumeRecord;
   readonly origin: ReplicaKey;

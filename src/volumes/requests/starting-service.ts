@@ -32,6 +32,7 @@ interface Started {
  * waiting for.
  */
 export class StartingService implements VolumeService {
+  /** Paused while the host joins or leaves a cluster. */
   readonly gate = new CallGate();
   /** Null until `ready`, which also resolves `#whenStarted`. */
   #started: Started | null = null;

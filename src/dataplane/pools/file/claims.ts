@@ -166,7 +166,7 @@ export class FileClaims implements Claims {
     return { ...data, allocatedBytes: Math.max(0, data.allocatedBytes - sharedBytes) };
   }
 
-  /** Drops the claim of a replica that has left its place in the pool. */
+  /** Stops counting the claim of a replica that has left its directory, for example for the trash. */
   async forget({ pool, volumeId }: ReplicaKey): Promise<void> {
     const open = await this.#open(pool).catch(() => null);
     open?.ledger.forget(volumeId);

@@ -105,9 +105,9 @@ export class BackupSchedules implements Schedule {
   async #requestBackup(ctx: Ctx, volume: VolumeRecord, isAlone: boolean): Promise<string> {
     const { link, maxHoldMs, node } = this.#deps;
     const due = { volume: keyOf(volume), isAlone, maxHoldMs, dueAt: new Date().toISOString() };
-    const user = volume.lastUse?.node ?? node;
+    const usingNode = volume.lastUse?.node ?? node;
     return link
-      .request(ctx, canRunBackups(this.#deps, user) ? user : node, beginRoute, due)
+      .request(ctx, canRunBackups(this.#deps, usingNode) ? usingNode : node, beginRoute, due)
       .catch((reason: unknown) => {
         // A backup without the files of its project is better than none.
         if (!hasCode(reason, 'unavailable')) throw reason;

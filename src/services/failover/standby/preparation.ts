@@ -59,7 +59,7 @@ const POLL_MS = 1000;
 const ACTIONS = new Set(['start', 'die', 'destroy', 'rename', 'update', 'kill']);
 
 /** What this process remembers about a project of this host. */
-interface Project {
+interface FollowedProject {
   observed: Observed;
   compose?: { readonly containers: string; readonly files: ComposeFiles };
   delivered?: Delivered | null;
@@ -76,7 +76,7 @@ interface Project {
 export class Preparation {
   readonly #ctx: Ctx;
   readonly #deps: FailoverDeps;
-  readonly #projects = new Map<string, Project>();
+  readonly #projects = new Map<string, FollowedProject>();
   readonly #searches: WorkQueue;
   readonly #recordings: WorkQueue;
   readonly #preparations: WorkQueue;
@@ -115,7 +115,7 @@ export class Preparation {
     return listFailovers(this.#deps);
   }
 
-  /** Follows Docker's events. The stream begins with a gap. */
+  /** Follows Docker's events. The stream begins with a dropout. */
   onEvent(item: StreamItem): void {
     this.#standby.onEvent(item);
     if (item.kind === 'event') this.#onDockerEvent(item.event);
@@ -231,7 +231,7 @@ export class Preparation {
     return assignment.problems.length > 0 ? UNREADY_MS : null;
   }
 
-  async #findStandby(project: Project, record: FailoverRecord): Promise<StandbyAssignment> {
+  async #findStandby(project: FollowedProject, record: FailoverRecord): Promise<StandbyAssignment> {
     const [ctx, deps, { observed }] = [this.#ctx, this.#deps, project];
     const containers = observed.containers.map(({ id, wasRunning }) => [id, wasRunning]).join();
     // Reads the Compose files only when the containers change. Later edits do not describe the running

@@ -43,7 +43,7 @@ export function localProjectOf(observed: Observed): LocalProject {
 
 /**
  * Returns the record after a host has inspected its containers; the same object if nothing changes.
- * @param presence null if the host has no such project
+ * @param local null if the host has no such project
  */
 export function withLocalProject(
   record: FailoverRecord | null,

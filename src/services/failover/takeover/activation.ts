@@ -12,7 +12,7 @@ import { unpackReceived } from '../unpacking.js';
 import { hasBundle } from './decision.js';
 import type { FailoverDeps } from '../deps.js';
 import { savedContainersOf } from './old-host.js';
-import { isWaiting } from './starting.js';
+import { isWaiting } from './waiting.js';
 
 /** Counts only failures of the project itself. Waiting for its volumes, etcd or the engine has no limit. */
 export const MAX_ATTEMPTS = 5;

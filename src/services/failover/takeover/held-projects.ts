@@ -14,7 +14,7 @@ import type { HeldContainer, HoldList } from './boot-hold.js';
 import type { FailoverDeps } from '../deps.js';
 import { evictionsOf, isEvicted } from './evictions.js';
 import { savedContainersOf } from './old-host.js';
-import { isWaiting } from './starting.js';
+import { isWaiting } from './waiting.js';
 
 /** Knows which projects wait since the start of the engine. */
 export class HeldProjects {
