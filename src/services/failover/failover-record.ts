@@ -35,7 +35,7 @@ export const failoverRecord = codec('failover', {
   differentFiles: texts.optional(),
   /** From whom a failover would separate it, with the remedies. It fails over all the same. */
   separations: texts.optional(),
-  /** Why it cannot fail over now, with the remedies. */
+  /** Why it is unready, with the remedies. They stop no takeover: `standby` and `version` decide that. */
   problems: texts,
   /** The names of the containers that should run. A shutdown of the host does not change them. */
   running: texts,

@@ -37,13 +37,7 @@ function* findingsOn(failover: FailoverView): Generator<Finding> {
   const { differentFiles = [], kind, name, host, separations = [], standby, state, problems } = failover;
   const object = `${kind} ${name}`;
   const cause = problems.map((problem) => `: ${problem}`).join('');
-  if (state === 'unready')
-    yield wrong(
-      object,
-      `cannot fail over from host ${host}: ${problems.join('; ')}`,
-      `fix the cause that is named above, or remove the label openebs.failover${kind === 'project' ? ` (without one: docker openebs project protect ${name} -o failover=false)` : ''}`,
-      'it stops if that host is lost. The plugin checks again every 15 s',
-    );
+  if (state === 'unready') yield unreadyFinding(failover);
   if (state === 'down')
     yield wrong(
       object,
@@ -78,4 +72,17 @@ function* findingsOn(failover: FailoverView): Generator<Finding> {
   if (state === 'starting') yield note(object, `is failing over to host ${host}${cause}`);
   if (state === 'preparing')
     yield note(object, `cannot fail over yet: host ${host} is preparing its standby`);
+}
+
+function unreadyFinding({ hasLastVersion, host, kind, name, problems, standby }: FailoverView): Finding {
+  const what = hasLastVersion ? 'is not ready for a failover' : 'cannot fail over';
+  const effect = hasLastVersion
+    ? `if that host is lost and etcd keeps its majority, host ${standby ?? ''} takes over with the last version that it has`
+    : 'it stops if that host is lost';
+  return wrong(
+    `${kind} ${name}`,
+    `${what} from host ${host}: ${problems.join('; ')}`,
+    `fix the cause that is named above, or remove the label openebs.failover${kind === 'project' ? ` (without one: docker openebs project protect ${name} -o failover=false)` : ''}`,
+    `${effect}. The plugin checks again every 15 s`,
+  );
 }

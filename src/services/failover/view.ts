@@ -12,7 +12,7 @@ export interface FailoverView {
   /**
    * - `ready`: its standby has all that it needs.
    * - `preparing`: its host is choosing a standby, or sending images.
-   * - `unready`: it cannot fail over now.
+   * - `unready`: it cannot fail over now, or only with what its standby already has (`hasLastVersion`).
    * - `down`: its host was lost during an update. The standby has only the version from before.
    * - `stopped`: none of its containers should run.
    * - `starting`, `failed`: `host` has taken it over, and it does not run there yet.
@@ -21,6 +21,8 @@ export interface FailoverView {
   readonly standby: string | null;
   /** Why it is unready or does not start, with the remedies. */
   readonly problems: readonly string[];
+  /** Set if it is unready, but its standby is alive and keeps a version that it may start. */
+  readonly hasLastVersion?: boolean;
   /** The host whose loss has left it unready. In the state `ready`, its own host. */
   readonly unavailableHost?: string;
   /** The files of Compose of which its standby has another version. */
@@ -70,7 +72,8 @@ export function listFailovers(deps: FailoverDeps): FailoverView[] {
       }));
     const { differentFiles, separations } = record;
     const warnings = { ...(differentFiles && { differentFiles }), ...(separations && { separations }) };
-    return [{ ...view, ...warnings }, ...nameConflicts];
+    const fallback = view.state === 'unready' && hasLastVersion(deps, record) && { hasLastVersion: true };
+    return [{ ...view, ...warnings, ...fallback }, ...nameConflicts];
   });
 }
 
@@ -79,6 +82,10 @@ export function isDown({ liveness }: FailoverDeps, record: FailoverRecord): bool
   const { former, node, running, takeover, version } = record;
   if (former === undefined || takeover || version !== null) return false;
   return running.length + former.running.length > 0 && isUnavailable(liveness, node);
+}
+
+function hasLastVersion({ liveness }: FailoverDeps, { standby, version }: FailoverRecord): boolean {
+  return standby !== null && version !== null && !isUnavailable(liveness, standby);
 }
 
 function stateOf(

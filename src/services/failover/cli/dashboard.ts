@@ -23,11 +23,15 @@ export const dashboard: DashboardPart = {
 };
 
 /** The problems of the first screen give the causes. */
-function standbyOf({ standby, state }: FailoverView): Cell {
+function standbyOf({ hasLastVersion, standby, state }: FailoverView): Cell {
   const cells: Record<FailoverView['state'], Cell> = {
     ready: { text: standby ?? '', tone: 'good' },
     preparing: { text: 'in preparation', tone: 'busy' },
-    unready: { text: standby ?? 'none', tone: 'bad', detail: 'cannot fail over' },
+    unready: {
+      text: standby ?? 'none',
+      tone: 'bad',
+      detail: hasLastVersion ? 'not ready' : 'cannot fail over',
+    },
     down: { text: standby ?? 'none', tone: 'bad', detail: 'has an older version' },
     stopped: { text: 'none', tone: 'absent', detail: 'while it is stopped' },
     starting: { text: 'failing over', tone: 'busy' },

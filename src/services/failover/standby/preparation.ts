@@ -215,6 +215,7 @@ export class Preparation {
     const assignment = await this.#findStandby(project, record).catch((reason: unknown) => {
       // An engine that stops or restarts changes nothing about the standby.
       if (hasCode(reason, 'unavailable', 'canceled')) throw reason;
+      // After any other error, such as a changed path, the standby keeps the version that it has.
       return { standby: record.standby, version: record.version, problems: [AppError.from(reason).message] };
     });
     await this.#deps.disks.require(this.#ctx);
@@ -289,12 +290,13 @@ export class Preparation {
     );
   }
 
-  #report(name: string, { standby, problems }: StandbyAssignment): void {
+  #report(name: string, { standby, problems, version }: StandbyAssignment): void {
     const { events, records } = this.#deps;
     const [log, reason] = [this.#ctx.log, problems.join('; ')];
     const attributes = reason === '' ? { standby: records.nodeName(standby ?? '') } : { reason };
     if (reason === '') log.info(attributes, `${titleOf(name)} can fail over`);
-    else log.warn(attributes, `${titleOf(name)} cannot fail over`);
+    else if (version === null) log.warn(attributes, `${titleOf(name)} cannot fail over`);
+    else log.warn(attributes, `${titleOf(name)} is not ready for a failover`);
     events.note({
       type: 'project',
       action: reason === '' ? 'failover-ready' : 'failover-unready',

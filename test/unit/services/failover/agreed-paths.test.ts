@@ -11,7 +11,9 @@ import { FailoverRecords } from '../../../../src/services/failover/records.js';
 import { observe } from '../../../../src/services/failover/standby/observation.js';
 import { assess, readComposeFiles } from '../../../../src/services/failover/standby/needs.js';
 import { Preparation } from '../../../../src/services/failover/standby/preparation.js';
+import { failoverFindings } from '../../../../src/services/failover/status.js';
 import { successorOf } from '../../../../src/services/failover/takeover/decision.js';
+import { listFailovers } from '../../../../src/services/failover/view.js';
 import { buildProjects } from '../../../../src/services/projects/build.js';
 import { ProjectCluster } from '../../../fakes/services/projects/project-cluster.js';
 import { ctx } from '../../../fakes/volume-host.js';
@@ -22,6 +24,11 @@ const CONF = '/srv/shop/web.conf';
 /** Too large for the definition, but the fake packs it. */
 const LIBRARY = '/srv/library';
 const REFUSAL = /now leads to \/etc\/other.*project accept shop/;
+
+function statusOf(deps: FailoverDeps, record: FailoverRecord): string {
+  const failovers = stub<FailoverRecords>({ all: () => [record] });
+  return JSON.stringify([...failoverFindings(listFailovers({ ...deps, failovers }))]);
+}
 
 async function start() {
   const cluster = await ProjectCluster.start();
@@ -103,6 +110,8 @@ it('keeps its last version, and gets a new one after root has accepted the chang
   const stopped = await checkUntil(({ problems }) => problems.length > 0);
   expect(stopped).toMatchObject({ version: ready.version, problems: [expect.stringMatching(REFUSAL)] });
   expect(successorOf(stopped)).toBe('two');
+  expect(statusOf(deps, stopped)).toMatch(/is not ready for a failover.*takes over with the last version/);
+  expect(statusOf(deps, { ...stopped, version: null })).toMatch(/cannot fail over.*it stops/);
   expect(sendBundle).not.toHaveBeenCalled();
 
   await tracker.inspect(ctx, 'shop', { accepted: [{ path: CONF, agreed: CONF, now: '/etc/other' }] });
