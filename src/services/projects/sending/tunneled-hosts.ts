@@ -64,7 +64,7 @@ export class TunneledProjectHosts implements ProjectHosts {
       );
     if (archive === null)
       throw new AppError('invalid_argument', `cannot copy ${path}: it is larger than 1 MiB`);
-    // The owners and modes of its directories may be the only protection of a password file.
+    // The owners and modes of its directories may be all that guards a password file.
     const missing: string[] = [];
     for (let one = dirname(path); (await this.kindOf(ctx, node, one)) === 'missing'; one = dirname(one))
       missing.unshift(one);
