@@ -66,7 +66,7 @@ export async function openClusterState(
   const ownState = rejectWritesOfClone(state, duplicate, self);
   const records = new VolumeRecords(ownState, cache);
   const localRequests = new LocalRequests(paths.view(paths.operations));
-  const operations = new Operations({ state: ownState, records, localRequests });
+  const operations = new Operations({ node, state: ownState, records, localRequests });
   const liveness = new Liveness(state);
   const inventory = createInventory(state);
   const { link, linkRecord } = await openLink(ctx, { node, config, cache, cluster: shared.cluster });

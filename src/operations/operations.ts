@@ -13,11 +13,10 @@ import { type OperationRecord, records } from '../cluster/state/records.js';
 import { changesOf, type Comparison, type Entry, type State } from '../cluster/state/state.js';
 import { unchanged } from '../cluster/state/transaction.js';
 import type { VolumeRecords, VolumeKey } from '../volumes/records/volume-records.js';
-import type { LocalRequests } from './local-requests.js';
+import { type LocalRequests, UnrequestedError } from './local-requests.js';
 import {
   isAdvancing,
   isUnfinished,
-  type KindShapes,
   type OnChange,
   type OperationKind,
   type OperationRequest,
@@ -25,6 +24,8 @@ import {
 import { ResultExpiry } from './results.js';
 
 export interface OperationsDeps {
+  /** This host. */
+  readonly node: string;
   readonly state: State;
   readonly records: VolumeRecords;
   readonly localRequests: LocalRequests;
@@ -90,16 +91,29 @@ export class Operations {
     return (await this.#unfinished(ctx)).filter(({ state }) => state === 'running');
   }
 
-  /** Returns the running operations of one kind, so that a repeated command can follow the existing one. */
+  /**
+   * Returns the running operations of one kind, so that a repeated command can follow the existing one. That
+   * skips its questions. So an operation of this host counts only if the runner would run it, and has the
+   * parameters that its steps get.
+   */
   async runningOf<Parameters>(
     ctx: Ctx,
-    kind: Pick<KindShapes<Parameters>, 'name' | 'parameters'>,
+    kind: Pick<OperationKind<Parameters>, 'name' | 'parameters' | 'isForAnyHost'>,
   ): Promise<OperationWith<Parameters>[]> {
-    return (await this.running(ctx)).flatMap((operation) => {
-      if (operation.kind !== kind.name) return [];
-      const parsed = kind.parameters.safeParse(operation.parameters);
-      return parsed.success ? { ...operation, parameters: parsed.data } : [];
-    });
+    const { localRequests, node } = this.#deps;
+    const found: OperationWith<Parameters>[] = [];
+    for (const operation of await this.running(ctx)) {
+      if (operation.kind !== kind.name) continue;
+      const needsRequest = operation.node === node && !kind.isForAnyHost;
+      try {
+        const parameters = needsRequest ? await localRequests.parametersOf(operation) : operation.parameters;
+        const parsed = kind.parameters.safeParse(parameters);
+        if (parsed.success) found.push({ ...operation, parameters: parsed.data });
+      } catch (reason) {
+        if (!(reason instanceof UnrequestedError)) throw reason;
+      }
+    }
+    return found;
   }
 
   async runningChildren(ctx: Ctx, id: string): Promise<OperationRecord[]> {

@@ -357,7 +357,7 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
       });
       const connected = connectVolumes(deps);
       const localRequests = new LocalRequests(deps.paths.view(deps.paths.operations));
-      const operations = new Operations({ state, records: volumeRecords, localRequests });
+      const operations = new Operations({ node: deps.node, state, records: volumeRecords, localRequests });
       const stopping = new AbortController();
       closing.push(() => {
         stopping.abort();

@@ -156,7 +156,8 @@ async function findRunning(
   { volume: name, parent }: MoveRequest,
   requested: RequestedLocation,
 ): Promise<OperationRecord | undefined> {
-  const running = (await operations.runningOf(ctx, { name: MOVE, parameters: moveShape })).find(
+  const moveKind = { name: MOVE, parameters: moveShape, isForAnyHost: true };
+  const running = (await operations.runningOf(ctx, moveKind)).find(
     ({ volumes, ending }) => volumes[0]?.name === name && (ending ?? 'succeeded') === 'succeeded',
   );
   // An operation on a host that was removed never ends by itself.

@@ -114,7 +114,8 @@ async function findRunning(
   request: RollbackRequest,
 ): Promise<OperationRecord | undefined> {
   const names = new Set(request.volumes);
-  for (const operation of await operations.runningOf(ctx, { name: KIND, parameters: parametersShape })) {
+  const kind = { name: KIND, parameters: parametersShape, isForAnyHost: true };
+  for (const operation of await operations.runningOf(ctx, kind)) {
     const { id, kind, node, volumes } = operation;
     const shared = volumes.find(({ name }) => names.has(name));
     if (shared === undefined || (operation.ending ?? 'succeeded') !== 'succeeded') continue;

@@ -1,7 +1,9 @@
 import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterEach, beforeEach, expect, it } from 'vitest';
+import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { z } from 'zod';
+import { Operations } from '../../../src/operations/operations.js';
 import { LocalRequests, UnrequestedError } from '../../../src/operations/local-requests.js';
 import type { OperationRecord } from '../../../src/cluster/state/records.js';
 import { stub } from '../../support/stub.js';
@@ -32,4 +34,20 @@ it('keeps the requests of unfinished operations, and one whose record is not wri
   await requests.add(operation('new'));
   await requests.removeAllExcept(['unfinished']);
   expect(readdirSync(directory).toSorted()).toEqual(['new.json', 'unfinished.json']);
+});
+
+it('lets a repeated command find only what this host has begun, with the parameters of then', async () => {
+  const localRequests = new LocalRequests(directory);
+  await localRequests.add(operation('mine'));
+  const operations = new Operations(stub({ node: 'one', localRequests }));
+  const hosts = Object.entries({ forged: 'one', mine: 'one', theirs: 'two' });
+  vi.spyOn(operations, 'running').mockResolvedValue(
+    hosts.map(([id, node]) => ({ ...operation(id), node, parameters: '/etc' })),
+  );
+  const kind = { name: 'backup', parameters: z.string() };
+  expect(await operations.runningOf(stub({}), kind)).toMatchObject([
+    { id: 'mine', parameters: '/srv' },
+    { id: 'theirs', parameters: '/etc' },
+  ]);
+  expect(await operations.runningOf(stub({}), { ...kind, isForAnyHost: true })).toHaveLength(3);
 });

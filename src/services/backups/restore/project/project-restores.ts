@@ -8,12 +8,7 @@ import { openBackup, projectBackupOf, readProjectDescription } from '../descript
 import type { ProjectBackup, ProjectFilesRequest } from '../restore-requests.js';
 import type { Restores } from '../restores.js';
 import { LAST_STEP, projectNamesOf, type ProjectRestoreKind, projectRestoreKind } from './kind.js';
-import {
-  type ProjectRestore,
-  type ProjectRestoreResult,
-  recordedShape,
-  type RestoreCommand,
-} from './request.js';
+import { type ProjectRestore, type ProjectRestoreResult, type RestoreCommand } from './request.js';
 import type { ProjectDescription } from '../../format.js';
 import type { Blocker } from '../../../projects/front.js';
 
@@ -63,7 +58,7 @@ export class ProjectRestores {
     const { node, operations } = this.#deps;
     const overlaps = (other: RestoreCommand) =>
       project === undefined || other.project === undefined || other.project === project;
-    const all = await operations.runningOf(ctx, { name: this.kind.name, parameters: recordedShape });
+    const all = await operations.runningOf(ctx, this.kind);
     const running = all.find((one) => one.node === node && overlaps(one.parameters.command));
     if (running === undefined) return null;
     if (running.parameters.command.fingerprint === fingerprint) return running.id;
