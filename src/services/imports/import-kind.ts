@@ -46,7 +46,13 @@ const checkpointShape = z.object({
 
 type Checkpoint = z.infer<typeof checkpointShape>;
 
-export function importKind(core: Core, directoriesOf: DirectoriesOf): OperationKind<ImportPlan, Checkpoint> {
+export type ReplaceHook = (ctx: Ctx, plan: ImportPlan) => Promise<void>;
+
+export function importKind(
+  core: Core,
+  directoriesOf: DirectoriesOf,
+  hooks: readonly ReplaceHook[],
+): OperationKind<ImportPlan, Checkpoint> {
   const of = (operation: RunningOperation<ImportPlan, Checkpoint>) =>
     new Import(core, directoriesOf(operation.id), operation);
   return {
@@ -66,7 +72,10 @@ export function importKind(core: Core, directoriesOf: DirectoriesOf): OperationK
         isPointOfNoReturn: true,
         // Stopped or removed containers come back only if the import goes on.
         retry: RETRY_ALWAYS,
-        run: (ctx, operation) => of(operation).replace(ctx),
+        async run(ctx, operation) {
+          await of(operation).replace(ctx);
+          for (const hook of hooks) await hook(ctx, operation.parameters);
+        },
       },
       { name: 'opening the volumes', retry: RETRY_ALWAYS, run: (ctx, operation) => of(operation).open(ctx) },
       { name: 'finishing', run: (ctx, operation) => of(operation).finish(ctx) },

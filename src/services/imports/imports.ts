@@ -11,7 +11,7 @@ import { parseVolumeName } from '../../volumes/records/volume.js';
 import type { Core } from '../core.js';
 import type { DirectoriesOf } from './directories.js';
 import { Export, type ExportPlan } from './export.js';
-import { importKind } from './import-kind.js';
+import { importKind, type ReplaceHook } from './import-kind.js';
 import { directorySource, type ImportPlan, localSource, rejectUnfitOptions, type Source } from './plan.js';
 import { findUsers } from './users.js';
 
@@ -39,11 +39,17 @@ export class Imports {
   readonly kind: OperationKind<ImportPlan>;
   readonly #core: Core;
   readonly #directoriesOf: DirectoriesOf;
+  readonly #hooks: ReplaceHook[] = [];
 
   constructor(core: Core, directoriesOf: DirectoriesOf) {
     this.#core = core;
     this.#directoriesOf = directoriesOf;
-    this.kind = importKind(core, directoriesOf);
+    this.kind = importKind(core, directoriesOf, this.#hooks);
+  }
+
+  /** Each import repeats the hook until it succeeds, before any container can write to the new volumes. */
+  onReplace(hook: ReplaceHook): void {
+    this.#hooks.push(hook);
   }
 
   /**

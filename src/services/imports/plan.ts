@@ -52,6 +52,8 @@ export const importPlanShape = z.object({
   recreate: z.boolean(),
   /** The Compose file that names the new volumes, and whether Compose will read it. It has no secret. */
   override: z.object({ file: savedFileShape, isRead: z.boolean() }).optional(),
+  /** What the project must remember. The import only passes it on: see `Imports.onReplace`. */
+  conversions: z.array(z.unknown()).optional(),
 });
 
 export type ImportPlan = z.infer<typeof importPlanShape>;

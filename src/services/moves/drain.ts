@@ -11,7 +11,7 @@ import { z } from 'zod';
 import type { Ctx } from '../../context.js';
 import { AppError, hasCode } from '../../errors.js';
 import { few, indentRest, splitLines, withoutRepeats } from '../../lib/text.js';
-import type { OperationKind, RunningOperation } from '../../operations/operation.js';
+import type { Children, OperationKind, RunningOperation } from '../../operations/operation.js';
 import { unlessOver } from '../../operations/operations.js';
 import { describeStall } from '../../operations/children.js';
 import { keys } from '../../cluster/state/keys.js';
@@ -68,14 +68,7 @@ function drainKind(core: Core, moves: Moves): OperationKind<Parameters> {
       { name: 'moving the volumes', run: (ctx, drain) => new DrainAttempt(core, moves, drain).run(ctx) },
     ],
     awaitsChildrenItself: true,
-    async undo(ctx, drain) {
-      // A move that can no longer be canceled may be waiting for a host that is lost.
-      await drain.children
-        .awaitEnd(ctx, ({ node }) => {
-          rejectIfLost(core, node);
-        })
-        .catch(unlessOver);
-    },
+    undo: (ctx, drain) => awaitMoves(ctx, core, drain.children),
   };
 }
 
@@ -115,8 +108,17 @@ async function rejectUnlessDrained(ctx: Ctx, { records, state }: Core, node: str
   throw new AppError('conflict', `host ${host} is not drained, so its remaining volumes stay on it`);
 }
 
-/** @throws `conflict` */
-function rejectIfLost({ failoverAfterMs, liveness, node, records }: Core, other: string): void {
+/** For the `undo` of a parent of moves. It does not wait for a move whose host is lost. */
+export async function awaitMoves(ctx: Ctx, core: Core, children: Children): Promise<void> {
+  await children
+    .awaitEnd(ctx, ({ node }) => {
+      rejectIfLost(core, node);
+    })
+    .catch(unlessOver);
+}
+
+/** @throws `conflict` if the host that runs a move is lost */
+export function rejectIfLost({ failoverAfterMs, liveness, node, records }: Core, other: string): void {
   if (other === node || !isUnavailable(liveness, other, failoverAfterMs)) return;
   const host = records.nodeName(other);
   const text = `its move waits for host ${host}, which is unavailable: bring it back. If it is permanently lost, run "docker openebs host rm ${host}"`;

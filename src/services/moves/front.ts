@@ -1,4 +1,4 @@
 /** All that other services may use of moves. */
-export type { Drains } from './drain.js';
+export { awaitMoves, type Drains, rejectIfLost } from './drain.js';
 export { COPIED, type Moves } from './moves.js';
 export { plugin as movesPlugin } from './plugin.js';

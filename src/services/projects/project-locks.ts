@@ -43,15 +43,16 @@ export class ProjectLocks {
   readonly #deps: ProjectDeps;
   readonly #mutex = new KeyedMutex();
   readonly #awaited = new Set<string>();
-  readonly #kinds = [...KINDS];
+  /** Kind -> the steps in which it does not have the lock. */
+  readonly #kinds = new Map<string, readonly string[]>(KINDS.map((kind) => [kind, []]));
 
   constructor(deps: ProjectDeps) {
     this.#deps = deps;
   }
 
   /** Counts the operations of another kind as changes of the project that their parameters name. */
-  include(kind: string): void {
-    this.#kinds.push(kind);
+  include(kind: string, unlockedSteps: readonly string[] = []): void {
+    this.#kinds.set(kind, unlockedSteps);
   }
 
   /** True while a request waits for the end of this operation. */
@@ -61,7 +62,8 @@ export class ProjectLocks {
 
   /** Returns the operation that changes a project of this host now: of a parent and its child, the parent. */
   async running(ctx: Ctx, project: string): Promise<OperationRecord | undefined> {
-    return (await this.#deps.operations.running(ctx)).find((one) => this.#changes(one, project));
+    const changes = (await this.#deps.operations.running(ctx)).filter((one) => this.#changes(one, project));
+    return changes.find((one) => this.#hasLock(one));
   }
 
   /** Like `running`, but also finds one that has ended. */
@@ -76,7 +78,7 @@ export class ProjectLocks {
   run<Result>(ctx: Ctx, project: string, change: () => Promise<Result>): Promise<Result> {
     return this.#mutex.run(parseProjectName(project), ctx.signal, async () => {
       const running = await this.running(ctx, project);
-      if (running) await this.#awaitEnd(ctx, running);
+      if (running) await this.#awaitRelease(ctx, running);
       await settleUnfinished(ctx, this.#deps, project);
       return change();
     });
@@ -84,15 +86,24 @@ export class ProjectLocks {
 
   #changes(operation: OperationRecord, project: string): boolean {
     const { kind, node } = operation;
-    return this.#kinds.includes(kind) && node === this.#deps.node && isForProject(operation, project);
+    return this.#kinds.has(kind) && node === this.#deps.node && isForProject(operation, project);
   }
 
-  async #awaitEnd(ctx: Ctx, { id, kind, subject }: OperationRecord): Promise<void> {
+  #hasLock({ kind, step }: OperationRecord): boolean {
+    return !this.#kinds.get(kind)?.includes(step);
+  }
+
+  async #awaitRelease(ctx: Ctx, { id, kind, subject }: OperationRecord): Promise<void> {
     const limited = withDeadline(ctx, WAIT_TIMEOUT_MS);
     this.#awaited.add(id);
+    const unlocked = new AbortController();
+    const waiting = { ...limited, signal: AbortSignal.any([limited.signal, unlocked.signal]) };
     try {
-      await this.#deps.operations.awaitEnd(limited, id);
+      await this.#deps.operations.awaitEnd(waiting, id, (now) => {
+        if (!this.#hasLock(now)) unlocked.abort();
+      });
     } catch (cause) {
+      if (unlocked.signal.aborted) return;
       if (!limited.signal.aborted) throw cause;
       const text = `the ${kind} of ${subject} is still running: wait until "docker openebs operation ls" shows its end`;
       throw new ProjectBusyError('conflict', text, { cause });

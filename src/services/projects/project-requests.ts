@@ -141,7 +141,7 @@ export interface ProjectSnapshotRequest {
   readonly onDisk?: Deployment | undefined;
   /** Only for a schedule. */
   readonly periods?: readonly string[] | undefined;
-  /** An operation that has the lock of the project, and takes the snapshot as its child. */
+  /** An operation that takes the snapshot as its child. */
   readonly parent?: Parent | undefined;
   readonly maxHoldMs?: number | undefined;
 }

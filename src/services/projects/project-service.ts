@@ -57,7 +57,7 @@ import type {
 } from './project-requests.js';
 import { problemsOf } from './problems.js';
 import { ProjectLocks } from './project-locks.js';
-import { removeSnapshot, settleUnfinished } from './removal.js';
+import { removeSnapshot } from './removal.js';
 import type { RollbackStates } from './replacement.js';
 import { prepareRollback } from './rollback-checks.js';
 import {
@@ -170,7 +170,7 @@ export class ProjectService implements ProjectRequests {
   snapshot(ctx: Ctx, request: ProjectSnapshotRequest): Promise<BegunSnapshot> {
     const deps = this.#deps;
     const { project, name, onDisk, periods, maxHoldMs, parent } = request;
-    const begin = async () => {
+    return this.#locks.run(ctx, project, async () => {
       if (name !== undefined) parseSnapshotName(name);
       const deployment = await this.#findDeployment(ctx, project, onDisk);
       const objects = await observeProject(ctx, deps, project, { declared: deployment?.volumes ?? [] });
@@ -181,10 +181,7 @@ export class ProjectService implements ProjectRequests {
       const draft = await saveDraft(ctx, deps, { project, kind, name, periods, objects, deployment });
       if (kind === 'manual') await settleAtSnapshot(ctx, deps, project);
       return this.#beginSnapshot(ctx, draft, { stop: [], keep: null, maxHoldMs }, parent);
-    };
-    if (parent === undefined) return this.#locks.run(ctx, project, begin);
-    // An earlier attempt of the parent may have left a draft.
-    return settleUnfinished(ctx, deps, project).then(begin);
+    });
   }
 
   prepareUpdate(ctx: Ctx, request: ProjectUpdateRequest): Promise<PreparedUpdate> {

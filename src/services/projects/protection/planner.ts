@@ -161,12 +161,13 @@ export class ProtectionPlanner {
       project,
       copiedPaths: copiedPathsOf(definition),
       recreate: false,
+      conversions: newConversions,
     };
     if (override) {
       const file = overrideFile(definition, override.path, override.text);
       importPlan.override = { file, isRead: override.isReadByItself || hasExtraFile };
     }
-    return { shown, parameters: { project, protection, conversions: newConversions, importPlan, moves } };
+    return { shown, parameters: { project, protection, importPlan, moves } };
   }
 
   /** Returns the project with its files as they are now. */

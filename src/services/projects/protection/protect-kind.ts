@@ -10,8 +10,8 @@ import type { UserDisk } from '../../../dataplane/user-files/disk.js';
 import { AppError, isTemporary } from '../../../errors.js';
 import { describeStall, rejectIfFailed } from '../../../operations/children.js';
 import type { OperationKind, RunningOperation } from '../../../operations/operation.js';
-import { importPlanShape, type Imports } from '../../imports/front.js';
-import type { Moves } from '../../moves/front.js';
+import { type ImportPlan, importPlanShape, type Imports } from '../../imports/front.js';
+import { awaitMoves, type Moves, rejectIfLost } from '../../moves/front.js';
 import { withConversions } from '../places/conversions.js';
 import { conversionShape, protectionShape } from '../model/state.js';
 import type { ProjectService } from '../project-service.js';
@@ -21,13 +21,16 @@ const parametersShape = z.object({
   project: z.string(),
   /** All that root has agreed to, without the conversions that are still to come. */
   protection: protectionShape,
-  /** What the import adds to the protection. */
-  conversions: z.array(conversionShape),
   importPlan: importPlanShape,
   moves: z.array(z.object({ volume: z.string(), pool: z.string() })),
 });
 export type ProtectParameters = z.infer<typeof parametersShape>;
 type Running = RunningOperation<ProtectParameters>;
+
+const MOVING = 'moving the volumes';
+const TAKING_SNAPSHOT = 'taking the first snapshot';
+/** Moves can take days, in which the project must accept updates. The snapshot takes the lock itself. */
+export const UNLOCKED_STEPS = [MOVING, TAKING_SNAPSHOT];
 
 /** The names of the children. */
 const IMPORT = 'import';
@@ -36,7 +39,7 @@ const moveOf = (volume: string) => `move ${volume}`;
 
 /** Nobody has agreed that writers wait any longer for the first snapshot. */
 const MAX_HOLD_MS = 5000;
-/** Outlasts the start of a host. A full pool or a lost host must not keep the project locked. */
+/** Outlasts the start of a host. A full pool or a lost host must not keep the operation running. */
 const RETRY_MS = 60_000;
 
 export function protectKind(
@@ -55,12 +58,12 @@ export function protectKind(
       },
       { name: 'converting the places', run: (ctx, operation) => convert(ctx, projects, imports, operation) },
       {
-        name: 'moving the volumes',
+        name: MOVING,
         retry: { forMs: RETRY_MS },
-        run: (ctx, operation) => moveVolumes(ctx, moves, operation),
+        run: (ctx, operation) => moveVolumes(ctx, projects, moves, operation),
       },
       {
-        name: 'taking the first snapshot',
+        name: TAKING_SNAPSHOT,
         retry: {
           forMs: RETRY_MS,
           describeGivingUp: ({ message }) =>
@@ -75,10 +78,9 @@ export function protectKind(
         },
       },
     ],
+    awaitsChildrenItself: true,
     async undo(ctx, operation) {
-      // Past its point of no return, an import replaces the places however it ends.
-      const imported = await operation.children.find(ctx, IMPORT);
-      if (imported?.canCancel === false) await saveConversions(ctx, projects, operation);
+      await awaitMoves(ctx, projects.deps, operation.children);
       await operation.remark(ctx, ...(await remarksOfChildren(ctx, operation)));
     },
   };
@@ -91,11 +93,11 @@ async function saveProtection(
   { parameters }: Running,
 ): Promise<void> {
   const { store, tracker } = projects.deps;
-  const { conversions, importPlan, project } = parameters;
+  const { importPlan, project } = parameters;
   const { override } = importPlan;
   const protection = { ...parameters.protection, since: new Date().toISOString() };
   // With conversions, the import writes the file when their volumes are ready.
-  if (override && conversions.length === 0) {
+  if (override && importPlan.sources.length === 0) {
     await disk.write(ctx, override.file);
     protection.override = override.file.path;
   }
@@ -110,18 +112,24 @@ async function convert(
   imports: Imports,
   operation: Running,
 ): Promise<void> {
-  const { conversions, importPlan, project } = operation.parameters;
-  if (conversions.length === 0) return;
+  const { importPlan, project } = operation.parameters;
+  if (importPlan.sources.length === 0) return;
   const child = await operation.children.begin(ctx, IMPORT, (parent) =>
     imports.begin(ctx, project, importPlan, parent),
   );
-  await follow(ctx, operation, child);
-  await saveConversions(ctx, projects, operation);
+  await follow(ctx, projects, operation, child);
 }
 
-function saveConversions(ctx: Ctx, projects: ProjectService, { parameters }: Running): Promise<void> {
-  const { conversions, importPlan, project } = parameters;
-  return projects.deps.tracker.change(ctx, project, ({ protection, ...state }) => ({
+/** A part of the import, so that the protection knows where the data is, whatever happens to the parent. */
+export async function saveConversions(
+  ctx: Ctx,
+  projects: ProjectService,
+  importPlan: ImportPlan,
+): Promise<void> {
+  const { project } = importPlan;
+  if (project === undefined || importPlan.conversions === undefined) return;
+  const conversions = z.array(conversionShape).parse(importPlan.conversions);
+  await projects.deps.tracker.change(ctx, project, ({ protection, ...state }) => ({
     ...state,
     protection: protection && {
       ...protection,
@@ -132,12 +140,17 @@ function saveConversions(ctx: Ctx, projects: ProjectService, { parameters }: Run
 }
 
 /** One at a time, because each move stops and starts the containers of its volume. */
-async function moveVolumes(ctx: Ctx, moves: Moves, operation: Running): Promise<void> {
+async function moveVolumes(
+  ctx: Ctx,
+  projects: ProjectService,
+  moves: Moves,
+  operation: Running,
+): Promise<void> {
   for (const { pool, volume } of operation.parameters.moves) {
     const child = await operation.children.begin(ctx, moveOf(volume), (parent) =>
       moves.begin(ctx, { volume, pool, restart: true, parent }),
     );
-    await follow(ctx, operation, child);
+    await follow(ctx, projects, operation, child);
   }
 }
 
@@ -157,7 +170,7 @@ async function takeFirstSnapshot(ctx: Ctx, projects: ProjectService, operation: 
     return operations.get(ctx, begun.operation);
   });
   if (child === null) return [];
-  await follow(ctx, operation, child);
+  await follow(ctx, projects, operation, child);
   const { snapshot } = snapshotParameters.parse(child.parameters);
   return [
     `took snapshot ${snapshot}; to undo the next update: docker openebs snapshot rollback -p ${project}`,
@@ -165,9 +178,15 @@ async function takeFirstSnapshot(ctx: Ctx, projects: ProjectService, operation: 
 }
 
 /** Waits for the success of a child, and shows its steps meanwhile. */
-async function follow(ctx: Ctx, operation: Running, child: OperationRecord | null): Promise<void> {
+async function follow(
+  ctx: Ctx,
+  projects: ProjectService,
+  operation: Running,
+  child: OperationRecord | null,
+): Promise<void> {
   if (child === null) return;
   const ended = await operation.awaitOther(ctx, child.id, (now) => {
+    rejectIfLost(projects.deps, now.node);
     const { activity = now.step || 'starting', doneBytes = 0, totalBytes = 0 } = now.progress ?? {};
     operation.reportProgress(doneBytes, totalBytes, describeStall(now) ?? `${now.subject}: ${activity}`);
   });

@@ -6,7 +6,7 @@ import type { OperationWith } from '../../../operations/operations.js';
 import type { Imports, ExportPlan } from '../../imports/front.js';
 import type { ProjectService } from '../project-service.js';
 import { copiedPathsOf, ProtectionPlanner, type ProtectRequest, type ProtectionPlan } from './planner.js';
-import { protectKind, type ProtectParameters } from './protect-kind.js';
+import { protectKind, type ProtectParameters, saveConversions, UNLOCKED_STEPS } from './protect-kind.js';
 import { unprotectKind } from './unprotect-kind.js';
 
 /** A request for what is running already returns that operation. */
@@ -24,7 +24,9 @@ export class Protections {
     this.#planner = new ProtectionPlanner(deps, imports);
     this.#protectKind = protectKind(projects, deps.userDisk, imports, deps.moves);
     this.#unprotectKind = unprotectKind(deps, deps.userDisk, imports);
-    for (const { name } of this.kinds) projects.locks.include(name);
+    projects.locks.include(this.#protectKind.name, UNLOCKED_STEPS);
+    projects.locks.include(this.#unprotectKind.name);
+    imports.onReplace((ctx, plan) => saveConversions(ctx, projects, plan));
   }
 
   /** For the runner. */
@@ -57,7 +59,7 @@ export class Protections {
           `project ${project} has changed since its plan was shown: repeat the command`,
         );
       if (!shown.isNew) return null;
-      if (parameters.conversions.length > 0) await this.#imports.check(ctx, parameters.importPlan);
+      if (parameters.importPlan.sources.length > 0) await this.#imports.check(ctx, parameters.importPlan);
       const { id } = await operations.begin(ctx, this.#protectKind, {
         subject: project,
         volumes: [],

@@ -63,16 +63,17 @@ it.each<FailPoint>([
   expect(await outcomeOf(host)).toEqual({ ...converted, snapshots: ['complete'] });
 });
 
-it('has the lock of the project during each child, and a repeated command follows it', async () => {
+it('locks the project except during the moves, and a repeated command follows it', async () => {
   const host = await startWithVolumes();
   const points = ['after import: finishing', 'after move: copying', 'after project snapshot: finishing'];
   const seen: unknown[] = [];
   host.hosts.one.duringPoint = async (point) => {
     if (points.includes(point))
-      seen.push([await beginProtection(host), (await host.projects.locks.running(ctx, 'wiki'))?.id]);
+      seen.push([await beginProtection(host), (await host.projects.locks.running(ctx, 'wiki'))?.kind]);
   };
   const { id } = (await protect(host, WITH_POOL))!;
-  expect(seen).toEqual(Array(4).fill([id, id]));
+  const holders = ['project protect', undefined, undefined, 'project snapshot'];
+  expect(seen).toEqual(holders.map((kind) => [id, kind]));
 });
 
 it.each([
@@ -141,4 +142,39 @@ it('takes the snapshot after a temporary error, and forgets the files without th
   await protect(host, ONLY_DATA);
   expect(await outcomeOf(host)).toEqual({ ...converted, snapshots: ['complete'] });
   expect(forget).toHaveBeenCalledWith('wiki');
+});
+
+it('lets a request that waits for the import go before the snapshot', async () => {
+  const host = await startWiki();
+  let waiting: Promise<unknown> | undefined;
+  host.hosts.one.duringPoint = async (point) => {
+    if (point === 'after import: finishing')
+      waiting = host.projects.locks.run(ctx, 'wiki', () => outcomeOf(host));
+  };
+  await protect(host, ONLY_DATA);
+  expect(await waiting).toEqual(converted);
+});
+
+it('saves its conversions before containers can write, also after a full disk', async () => {
+  const host = await startWiki();
+  let saved: unknown;
+  host.hosts.one.duringPoint = async (point) => {
+    if (point === 'after import: setting the originals aside')
+      vi.spyOn(host.tracking.tracker, 'change').mockRejectedValueOnce(failure);
+    if (point === 'before import: opening the volumes') saved = await outcomeOf(host);
+  };
+  expect(await protect(host, ONLY_DATA)).toMatchObject({ state: 'succeeded' });
+  expect(saved).toEqual(converted);
+});
+
+it('fails if the host of a move is lost', async () => {
+  const host = await startWithVolumes();
+  const { deps } = host.projects;
+  const begin = deps.operations.begin.bind(deps.operations);
+  vi.spyOn(deps.operations, 'begin').mockImplementation((caller, kind, request) =>
+    begin(caller, kind, kind.name === 'move' ? { ...request, node: 'lost' } : request),
+  );
+  vi.spyOn(deps.records, 'isOfCluster').mockReturnValue(true);
+  Object.assign(deps, { failoverAfterMs: 1000, liveness: { unavailableMs: () => 1000 } });
+  expect((await protect(host, WITH_POOL))!.error).toContain('which is unavailable');
 });
