@@ -33,13 +33,19 @@ type Running = RunningOperation<Parameters>;
 
 /** A host takes over the protection of a project within seconds after its containers have come. */
 const ADOPTION_MS = 60_000;
+/** Outlasts a reboot of the new host. Days later, nobody expects that a project stops. */
+const RETRY_MS = 5 * 60_000;
 
 export class Retirement {
   readonly kind: OperationKind<Parameters> = {
     name: 'retirement',
     parameters: retirementShape,
     steps: [
-      { name: 'moving the projects', run: (ctx, operation) => this.#moveProjects(ctx, operation) },
+      {
+        name: 'moving the projects',
+        retry: { forMs: RETRY_MS },
+        run: (ctx, operation) => this.#moveProjects(ctx, operation),
+      },
       {
         name: 'handing over their protection',
         retry: {

@@ -1,6 +1,7 @@
 /** Host one retires. It has the project `shop` with the volume `data`, and the volume `spare`. */
 import { once } from 'node:events';
-import { beforeEach, expect, it, vi } from 'vitest';
+import { beforeEach, expect, it, onTestFinished, vi } from 'vitest';
+import { AppError } from '../../../../src/errors.js';
 import { buildProjects } from '../../../../src/services/projects/build.js';
 import type { ProjectReport } from '../../../../src/services/projects/reports.js';
 import { ProjectCluster } from '../../../fakes/services/projects/project-cluster.js';
@@ -104,4 +105,20 @@ it('takes along a file that the Compose file has named since the last update', a
     .set('/srv/shop/new.env', 'A=1');
   await ended(await begin());
   expect(cluster.files.two).toEqual(cluster.files.one);
+});
+
+it('gives up if the new host stays down', async () => {
+  const down = new AppError('unavailable', 'host two is down');
+  const clock = vi.spyOn(performance, 'now');
+  onTestFinished(() => {
+    clock.mockRestore();
+  });
+  vi.spyOn(cluster.moves('one'), 'beginHere')
+    .mockRejectedValueOnce(down)
+    .mockImplementationOnce(() => {
+      clock.mockReturnValue(performance.now() + 3_600_000);
+      return Promise.reject(down);
+    });
+  expect(await ended(await begin())).toMatchObject({ state: 'failed', error: down.message });
+  expect(cluster.running('one')).toEqual(['shop-db']);
 });
