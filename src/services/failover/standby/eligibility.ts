@@ -25,8 +25,10 @@ export async function judge(ctx: Ctx, deps: FailoverDeps, request: StandbyReques
     return verdictOf(['has not removed the containers from before the last failover yet']);
 
   const result = await deps.projects.checkHost(ctx, needs);
-  // The takeover creates a missing bridge.
-  const blockers = result.blockers.filter(({ code }) => code !== 'bridge_missing').map(({ text }) => text);
+  // The takeover creates a missing bridge, and does not run Compose.
+  const blockers = result.blockers
+    .filter(({ code }) => code !== 'bridge_missing' && code !== 'compose_path')
+    .map(({ text }) => text);
   if (memoryBytes > deps.freeMemoryBytes())
     blockers.push(
       `has less free memory than the ${(memoryBytes / GIB).toFixed(1)} GiB that it would have to take over`,

@@ -78,7 +78,8 @@ export async function assess(
     observed,
     compose,
     archives: new Map([...compose.archives, ...read.archives]),
-    needs: read.needs,
+    // The project does without these here, so they must not cost it its standby.
+    needs: { ...read.needs, paths: read.needs.paths.filter(({ type }) => type !== 'unplugged') },
     memoryBytes: await memoryOf(ctx, deps, observed),
     constraints: await constraintsOf(ctx, deps, observed, problems),
     storingNodes: records.flatMap((one) => storingNode(one) ?? []),

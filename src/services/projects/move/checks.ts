@@ -4,6 +4,7 @@
  */
 import type { Ctx } from '../../../context.js';
 import type { DockerClient } from '../../../docker/client.js';
+import { GRAPHICS_CARD, pathsOf } from '../../../docker/container-spec.js';
 import { isSameImage } from '../../../docker/images.js';
 import { isAnonymousVolume } from '../../../lib/anonymous-volumes.js';
 import { few, forShell } from '../../../lib/text.js';
@@ -15,7 +16,7 @@ import { isOnEveryHost } from '../preflight/needs.js';
 import { type PreflightFinding, loss, note, blocker } from './findings.js';
 import { keepsTag } from '../sending/images.js';
 import { Packer } from '../sending/packer.js';
-import { type PathPlan, composeFilesOf, planPaths } from './paths.js';
+import { type PathPlan, composeFilesOf, planPaths, withSystemFiles } from './paths.js';
 import { preflightRoute, type Answer } from '../sending/routes.js';
 
 /** What a project would find on another host. */
@@ -54,7 +55,7 @@ export async function checkHost(
     engine: deps.hosts.engineOf(node),
     host: deps.records.nodeName(node),
   };
-  findings.push(...checkPinning(subject), ...checkUntrustedFiles(definition));
+  findings.push(...checkPinning(subject), ...checkGraphicsCard(subject), ...checkUntrustedFiles(definition));
   for (const { image } of new Map(definition.containers.map((one) => [one.image.id, one])).values())
     findings.push(...(await checkTag(ctx, subject, image)));
   for (const network of definition.networks) findings.push(...(await checkNeighbours(ctx, subject, network)));
@@ -109,17 +110,20 @@ async function askHost(
   for (const file of await composeFilesOf(ctx, deps, definition))
     composeFiles.set(file, await packer.pack(ctx, file));
   const { needs, problems } = await deps.preflight.readNeeds(ctx, packer, definition, composeFiles);
+  const paths = await withSystemFiles(ctx, packer, definition, needs.paths);
   const { manifests } = await deps.store.list(project);
   const answer = await deps.link.request(ctx, node, preflightRoute, {
-    needs,
+    needs: { ...needs, paths },
     volumeIds: definition.volumes.flatMap(({ id }) => id ?? []),
     lineage: (await deps.store.findState(project))?.lineage,
     snapshots: manifests.map(({ name, createdAt }) => ({ name, createdAt })),
   });
-  const pathPlan = planPaths(needs.paths, answer, host);
+  const pathPlan = planPaths(paths, answer, host);
   const findings = [
     ...problems.map(blocker),
-    ...answer.blockers.map(({ text }) => blocker(`host ${host} ${text}`)),
+    ...answer.blockers.map(({ code, text }) =>
+      (code === 'other_volume' ? loss : blocker)(`host ${host} ${text}`),
+    ),
     ...checkSnapshots(project, host, answer),
     ...pathPlan.findings,
   ];
@@ -151,6 +155,12 @@ function checkSnapshots(
       ),
     );
   return findings;
+}
+
+/** The engine does not say whether it can hand a card to a container. */
+function checkGraphicsCard({ definition, host }: Subject): PreflightFinding[] {
+  if (!definition.containers.some(({ spec }) => pathsOf(spec).includes(GRAPHICS_CARD))) return [];
+  return [note(`it uses a graphics card, so host ${host} needs one too, with its container toolkit`)];
 }
 
 function checkPinning({ definition, node, host }: Subject): PreflightFinding[] {

@@ -4,10 +4,12 @@
  */
 import { posix } from 'node:path';
 import type { Ctx } from '../../../context.js';
+import { writablePathsOf } from '../../../docker/container-spec.js';
 import { few } from '../../../lib/text.js';
 import type { ProjectDeps } from '../deps.js';
-import { OF_EACH_HOST, type PathNeed } from '../preflight/paths.js';
+import { OF_EACH_HOST, type PathNeed, SYSTEM_FILES, withContent } from '../preflight/paths.js';
 import type { PreflightResult } from '../preflight/result.js';
+import type { Packer } from '../sending/packer.js';
 import { type PreflightFinding, loss, note } from './findings.js';
 import type { Definition } from '../model/definition.js';
 
@@ -18,6 +20,23 @@ export interface PathPlan {
   readonly mountedCopies: string[];
   /** The files of Compose that the other host lacks. */
   readonly composeCopies: string[];
+}
+
+/** Treats files such as /etc/passwd like any other mount. Unlike a failover, a move can ask the user. */
+export async function withSystemFiles(
+  ctx: Ctx,
+  packer: Packer,
+  { containers }: Definition,
+  needs: readonly PathNeed[],
+): Promise<PathNeed[]> {
+  const writable = containers.flatMap(({ spec }) => writablePathsOf(spec));
+  const paths: PathNeed[] = [];
+  for (const need of needs) {
+    if (need.type !== 'system' || !SYSTEM_FILES.test(need.path)) paths.push(need);
+    else if (writable.includes(need.path)) paths.push({ ...need, type: 'writable' });
+    else paths.push(await withContent({ ...need, type: 'small' }, await packer.pack(ctx, need.path)));
+  }
+  return paths;
 }
 
 /** Never overwrites what the other host has: it may belong to something else. */
@@ -33,6 +52,7 @@ export function planPaths(
     if (type === 'disk') return loss(`the data of ${path} is not copied: ${instead}`);
     if (type === 'large') return loss(`${path} is too large to compare: ${instead}`);
     if (!differentPaths.includes(path)) return [];
+    if (SYSTEM_FILES.test(path)) return loss(`${path} is different there: ${instead}`);
     return loss(
       `${path} is different on host ${host}, and is not overwritten: remove it there to get a copy`,
     );

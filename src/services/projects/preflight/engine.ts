@@ -4,12 +4,13 @@ import type { Ctx } from '../../../context.js';
 import type { EngineInfo } from '../../../docker/about-engine.js';
 import type { DockerClient } from '../../../docker/client.js';
 import { runsOn } from '../../../docker/images.js';
+import type { Core } from '../../core.js';
 import { type Blocker, blocker } from './result.js';
 import { type Needs, originOf } from './needs.js';
 
 export async function checkNames(
   ctx: Ctx,
-  engine: DockerClient,
+  { engine, records }: Core,
   { containers, volumes }: Needs,
 ): Promise<Blocker[]> {
   const blockers: Blocker[] = [];
@@ -19,9 +20,13 @@ export async function checkNames(
   // Lists the volumes, because inspecting an openebs volume would register it in the engine without its
   // labels.
   const local = volumes.length === 0 ? [] : await engine.list(ctx, 'volumes', { driver: ['local'] });
-  for (const { Name, Options } of local)
-    if (volumes.some(({ name, origin }) => name === Name && origin !== originOf(Options)))
-      blockers.push(blocker('name', `has a local volume with the name ${Name}: remove that one`));
+  for (const { Name, Options } of local) {
+    const needed = volumes.find(({ name }) => name === Name);
+    if (needed === undefined || needed.origin === originOf(Options)) continue;
+    const hidesOurs = needed.origin === null && (await records.fetch(ctx, Name)) !== null;
+    const text = `has a local volume with the name ${Name}, which the project would get instead of its own: remove that one only if nobody needs its data`;
+    blockers.push(blocker(hidesOurs ? 'name' : 'other_volume', text));
+  }
   return blockers;
 }
 

@@ -14,8 +14,8 @@ import { blocker, type PreflightResult } from './result.js';
 export const OF_EACH_HOST =
   /^\/($|(dev|run|var\/run|var\/log|var\/lib\/docker|lib\/modules|etc\/(hostname|machine-id|os-release))(\/|$))/;
 
-/** Each host has its own version of these files. They are neither copied nor compared. */
-const SYSTEM_FILES = /^\/etc\/(passwd|group|shadow|hosts|resolv\.conf|nsswitch\.conf)$/;
+/** Each host has its own version of these files. Only a move compares them. */
+export const SYSTEM_FILES = /^\/etc\/(passwd|group|shadow|hosts|resolv\.conf|nsswitch\.conf)$/;
 /** Disks, and local volumes. Another host can have the same path, with the data of something else. */
 const HOST_DATA =
   /^\/(dev\/([shv]d[a-z]|xvd|nvme|mmcblk|md|dm-|zd|zvol\/|rbd|loop\d|mapper\/|disk\/)|var\/lib\/docker\/volumes\/.)/;
@@ -31,11 +31,12 @@ export const pathNeedShape = z.object({
    *
    * The other host needs its own of these:
    * - `system`: it belongs to the host, such as a device or Docker's socket.
+   * - `unplugged`: the same, but the project's own host lacks it too.
    * - `disk`: a disk, or the directory of a local volume.
    * - `writable`: a container can write to it.
    * - `large`, `socket`, `deleted`: it is mounted read-only, but cannot be copied.
    */
-  type: z.enum(['small', 'compose', 'system', 'disk', 'writable', 'large', 'socket', 'deleted']),
+  type: z.enum(['small', 'compose', 'system', 'unplugged', 'disk', 'writable', 'large', 'socket', 'deleted']),
   isFile: z.boolean(),
   /** Of the copy. */
   digest: z.string().optional(),
@@ -76,9 +77,11 @@ export async function checkPaths(
     if (kind === 'missing') {
       result.absentPaths.push(path);
       if (digest === undefined) result.blockers.push(blocker('path', describeMissing(need)));
-    } else if (kind === 'directory' && isFile && type !== 'compose') {
+    } else if (kind === 'directory' && isFile) {
       // The engine creates a directory when it mounts a missing file.
-      result.blockers.push(blocker('path', `has a directory instead of the file ${path}: remove it`));
+      const code = type === 'compose' ? 'compose_path' : 'path';
+      result.blockers.push(blocker(code, `has a directory instead of the file ${path}: remove it`));
+      if (type === 'compose') result.differentPaths.push(path);
     } else if (await isDifferent(ctx, userDisk, need)) result.differentPaths.push(path);
   }
   return result;

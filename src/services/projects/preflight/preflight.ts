@@ -76,7 +76,7 @@ export class Preflight {
       return { blockers: [blocker('project_exists', text)], absentPaths: [], differentPaths: [] };
     }
     const blockers = [
-      ...(await checkNames(ctx, engine, needs)),
+      ...(await checkNames(ctx, this.#core, needs)),
       ...(await checkArchitecture(ctx, engine, needs)),
       ...(await checkFeatures(ctx, engine, needs)),
       ...(await this.#portChecks.run(ctx.signal, () => checkPorts(needs.ports))),
@@ -108,7 +108,8 @@ export class Preflight {
       // The graphics card is of another make.
       if (path === NVIDIA_DEVICE && kind === 'missing') continue;
       const need = { path, type, isFile: kind === 'file' };
-      if (type !== 'small') paths.push(need);
+      if (type === 'system' && kind === 'missing') paths.push({ ...need, type: 'unplugged' });
+      else if (type !== 'small') paths.push(need);
       else if (kind === 'missing') paths.push({ ...need, type: 'deleted' });
       else
         try {

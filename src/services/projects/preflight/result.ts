@@ -5,11 +5,14 @@ const blockerShape = z.object({
    * Callers decide by the code what they can remedy themselves.
    * - `project_exists`: the host has containers of a project with this name. Nothing else is checked then.
    * - `bridge_missing`, `network_missing`: it lacks an external network. Any host can create a bridge.
+   * - `other_volume`: a local volume would replace one that is not an openebs volume. Users can want that.
+   * - `compose_path`: the containers can run, but Compose cannot read one of its files.
    * - `pool_unreachable`: a Ceph does not answer, which may be the same for all hosts.
    */
   code: z.enum([
     'project_exists',
     'name',
+    'other_volume',
     'port',
     'architecture',
     'runtime',
@@ -19,6 +22,7 @@ const blockerShape = z.object({
     'bridge_missing',
     'network_missing',
     'path',
+    'compose_path',
     'ceph',
     'pool_unreachable',
   ]),

@@ -117,10 +117,6 @@ const cases: Record<string, () => unknown> = {
   'project shop too': () => createThere('containers', 'other', { Labels }),
   'container with the name shop-web': () => createThere('containers', 'shop-web'),
   'network with the name shop_default': () => createThere('networks', 'shop_default'),
-  'volume with the name files': async () => {
-    await mount({ Driver: 'local', Options: { type: 'nfs', device: ':/export' } });
-    await createThere('volumes', 'files', { Driver: 'local' });
-  },
 };
 
 it.each(Object.entries(cases))('all callers name the blocker: %s', async (text, prepare) => {
@@ -155,6 +151,18 @@ it('a restore needs neither the architecture nor the files of the old host', asy
   expect(await askMove()).toEqual([expect.stringContaining('arm64'), expect.stringContaining('/srv/media')]);
   expect(await askStandby()).toEqual(await askMove());
   expect(await askRestore()).toEqual([]);
+});
+
+it('only a move can be forced to use another local volume', async () => {
+  await mount({ Driver: 'local', Options: { type: 'nfs', device: ':/export' } });
+  await createThere('volumes', 'files', { Driver: 'local' });
+  const named = [expect.stringContaining('volume with the name files')];
+  expect([await askMove(), await askStandby(), await askRestore()]).toEqual([[], named, named]);
+});
+
+it('a standby needs no device that the host of the project lacks too', async () => {
+  configure({ Devices: [{ PathOnHost: '/dev/ttyUSB0' }, { PathOnHost: '/dev/ttyUSB1' }] });
+  expect(await askStandby()).toEqual(['lacks /dev/ttyUSB0']);
 });
 
 it('only a standby creates an external bridge itself', async () => {

@@ -334,6 +334,10 @@ describe('before anything stops, a move', () => {
     'host two lacks /dev/ttyUSB0': () => {
       changeHostConfig('shop-db', { Devices: [{ PathOnHost: '/dev/ttyUSB0' }] });
     },
+    [`host two has a directory instead of the file ${COMPOSE_FILE}`]: () =>
+      vi
+        .spyOn(cluster.moves('two').deps.userDisk, 'kindOf')
+        .mockImplementation((_ctx, path) => Promise.resolve(path === COMPOSE_FILE ? 'directory' : 'missing')),
     '/tcp is in use': async () => {
       const server = createServer().listen(0, '127.0.0.1');
       onTestFinished(() => void server.close());
@@ -415,6 +419,22 @@ describe('before anything stops, a move', () => {
       mount('/srv/uploads:/uploads');
       for (const files of Object.values(cluster.files)) files.set('/srv/uploads', '');
     },
+    'host two has a local volume with the name logs': async () => {
+      mount('logs:/logs');
+      await cluster.one.engine.create(ctx, 'volumes', 'logs', {
+        Driver: 'local',
+        Options: { device: ':/a' },
+      });
+      await cluster.two.engine.create(ctx, 'volumes', 'logs', { Driver: 'local' });
+    },
+    '/etc/passwd is different there': () => {
+      mount('/etc/passwd:/etc/passwd:ro');
+      for (const [node, files] of Object.entries(cluster.files)) files.set('/etc/passwd', node);
+    },
+    'it can write to /etc/hosts': () => {
+      mount('/etc/hosts:/hosts');
+      for (const files of Object.values(cluster.files)) files.set('/etc/hosts', '');
+    },
     'the data of /dev/sdb is not copied': () => {
       changeHostConfig('shop-db', { Devices: [{ PathOnHost: '/dev/sdb' }] });
       for (const files of Object.values(cluster.files)) files.set('/dev/sdb', '');
@@ -445,6 +465,13 @@ describe('before anything stops, a move', () => {
     };
     expect(await moved()).toContain('shop-db has the label openebs.node=one');
     expect(cluster.two.engine.volumes.get('nfs')).toMatchObject({ DriverOpts: { device: ':/export' } });
+  });
+
+  it('accepts an equal system file, and says what a graphics card needs', async () => {
+    mount('/etc/group:/etc/group:ro');
+    for (const files of Object.values(cluster.files)) files.set('/etc/group', 'same');
+    changeHostConfig('shop-web', { DeviceRequests: [{ Count: -1 }] });
+    expect((await begin({ isPreview: true })).notes.join()).toContain('container toolkit');
   });
 
   const meanwhile: Record<string, () => unknown> = {
