@@ -147,9 +147,10 @@ it('takes the snapshot after a temporary error, and forgets the files without th
 it('lets a request that waits for the import go before the snapshot', async () => {
   const host = await startWiki();
   let waiting: Promise<unknown> | undefined;
-  host.hosts.one.duringPoint = async (point) => {
+  host.hosts.one.duringPoint = (point) => {
     if (point === 'after import: finishing')
       waiting = host.projects.locks.run(ctx, 'wiki', () => outcomeOf(host));
+    return Promise.resolve();
   };
   await protect(host, ONLY_DATA);
   expect(await waiting).toEqual(converted);
