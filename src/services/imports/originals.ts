@@ -118,11 +118,10 @@ export class Originals {
       await failPoint('after import has set the original aside');
     }
     if (keptAs === undefined) return;
+    // Somebody may have removed that volume since, with or without the original in it.
+    await this.prepare(ctx, original);
     if (!(await this.isKept(ctx, original)))
-      throw new AppError(
-        'conflict',
-        `the original needs the name ${keptAs}, but its volume was removed, or another volume has it now`,
-      );
+      throw new AppError('conflict', `the original needs the name ${keptAs}, but another volume has it now`);
     await this.#moveInto(ctx, from, keptAs);
     await failPoint('after import has set the original aside');
   }

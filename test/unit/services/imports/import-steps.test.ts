@@ -248,6 +248,14 @@ it('neither moves nor deletes late files in a layout that it does not know', asy
   expect(host.engine.directories.get('/docker/v2/cache/files')).toBe('late');
 });
 
+it('creates the volume for an original again, unless the original was removed with it', async () => {
+  await steps.run('preparing the switch');
+  await host.engine.remove(ctx, 'volumes', 'logs-original');
+  await steps.run(SET_ASIDE);
+  await host.engine.remove(ctx, 'volumes', 'logs-original');
+  await expect(steps.repeat(SET_ASIDE)).rejects.toMatchObject({ code: 'not_found' });
+});
+
 describe('the undo', () => {
   it.each(['finding the originals', COPY, COMPARE, 'preparing the switch', SET_ASIDE])(
     'leaves everything as it was after %s',
