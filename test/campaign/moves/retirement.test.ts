@@ -24,7 +24,7 @@ afterAll(() => closeAll([old, stays]));
 
 test('it checks all projects first, and empties the host without its command', async () => {
   for (const name of [...PROJECTS, 'spare']) {
-    await createVolume(old, name, { size: '64M', host: 'old' });
+    await createVolume(old, name, { size: '64M' });
     await runOn(old, name, `echo ${name} > /data/note`);
   }
   await old.shellOk('echo setting > /var/lib/conf');
