@@ -26,11 +26,11 @@ it.skipIf(whyNoConda !== null)(
       single: '',
     });
     await shop.run('docker compose up -d');
-    await shop.inside('app', `echo saved | tee ${FILES}`);
+    await shop.inside('app', `for file in ${FILES}; do echo saved >$file; done`);
     await shop.run(
       'mkdir /srv/backups; docker openebs backup repo add nas /srv/backups; docker openebs backup create --project shop --yes',
     );
-    await shop.inside('app', `echo newer | tee ${FILES}`);
+    await shop.inside('app', `for file in ${FILES}; do echo newer >$file; done`);
     await shop.run('docker compose down; echo broken >compose.yaml; sync -f /var/lib');
 
     // The local volume is swapped first, and then the directory.
