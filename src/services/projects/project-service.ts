@@ -329,9 +329,12 @@ export class ProjectService implements ProjectRequests {
   }
 
   async #runningRollback(ctx: Ctx, project: string, snapshot: string): Promise<BegunRollback | null> {
-    const running = await this.#locks.running(ctx, project);
-    const { data: begun } = rollbackParameters.safeParse(running?.parameters);
-    if (running === undefined || begun?.snapshot !== snapshot) return null;
+    const { node, operations } = this.#deps;
+    const running = (await operations.runningOf(ctx, this.#rollbackKind)).find(
+      (one) => one.node === node && one.parameters.project === project,
+    );
+    if (running?.parameters.snapshot !== snapshot) return null;
+    const begun = running.parameters;
     const [target, kept] = [
       await this.#complete(project, snapshot),
       await this.#deps.store.find(project, begun.keptAs),

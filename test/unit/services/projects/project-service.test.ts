@@ -143,6 +143,15 @@ const fillPool = () => {
 };
 
 describe('a rollback', () => {
+  it('follows no running one that only a record claims', async () => {
+    await succeeded(beginSnapshot('good'));
+    const real = (await shop.settled())!;
+    const parameters = { project: 'shop', snapshot: 'good', keptAs: 'good' };
+    const forged = { ...real, id: 'f'.repeat(real.id.length), kind: 'project rollback', parameters };
+    vi.spyOn(shop.process.operations, 'running').mockResolvedValueOnce([{ ...forged, state: 'running' }]);
+    expect((await succeeded(beginRollback('good', first))).operation).not.toBe(forged.id);
+  });
+
   it('does not begin while a path leads elsewhere than root has agreed', async () => {
     shop.disk.files.set('/srv/shop/compose.yaml', 'services: { db: {}, web: {} }');
     await shop.tracking.tracker.inspect(ctx, 'shop', { isNamed: true });
