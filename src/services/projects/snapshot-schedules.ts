@@ -15,8 +15,8 @@ import type { DueRun, Outcome, Schedule } from '../../operations/schedules.js';
 import type { ProjectDeps } from './deps.js';
 import type { ProjectRecord } from './hosts/records.js';
 import { ownVolumeNames } from './model/definition.js';
-import { observeProject } from './observation.js';
-import { ProjectBusyError } from './project-locks.js';
+import { observeProject, rejectIfJustUpdated } from './observation.js';
+import { isInterrupted, ProjectBusyError } from './project-locks.js';
 import type { ProjectService } from './project-service.js';
 import { removeExpired, snapshotScheduleOf } from './retention.js';
 
@@ -81,7 +81,12 @@ export class ProjectSnapshotSchedules implements Schedule {
     const periods = duePeriods(await readSchedule(), taken, new Date());
     if (periods.length === 0) return;
     const objects = await observeProject(ctx, deps, project);
-    if (!objects.containers.some(({ wasRunning }) => wasRunning)) return;
+    if (!objects.containers.some(({ wasRunning }) => wasRunning)) {
+      // An update or a backup stops them only for a moment, which must not cost the snapshot of this hour.
+      await rejectIfJustUpdated(ctx, deps, project);
+      if (!(await isInterrupted(ctx, deps, project, objects))) return;
+      throw new AppError('in_use', `an operation has stopped project ${project}`);
+    }
     for (const volume of ownVolumeNames(objects)) await deps.snapshots.checkRoutineSpace(ctx, volume);
     const { operation } = await this.#service.snapshot(ctx, {
       project,

@@ -199,9 +199,15 @@ it('protects, rolls back and restores projects of many shapes', { timeout: 1_800
   expect(await vault.run('docker openebs status')).toContain('All is well');
   await vault.run('docker openebs backup verify --project drill');
   // The schedule waits for five minutes after the last update.
-  const isScheduled = async () =>
-    (await vault.run('docker openebs snapshot ls -p photos')).includes('scheduled-');
-  await waitFor('the schedule has taken a snapshot', isScheduled, { timeoutMs: 480_000, everyMs: 5000 });
+  const isScheduled = async () => {
+    // The inspection says why a snapshot was skipped.
+    const { stdout } = await vault.try(
+      'docker openebs snapshot ls -p photos; docker openebs project inspect photos',
+    );
+    expect(stdout).toContain('scheduled-');
+    return true;
+  };
+  await waitFor('the schedule has taken a snapshot', isScheduled, { timeoutMs: 480_000, everyMs: 15_000 });
   await host.powerOff();
 
   const printed = await new Application(fresh, 'admin').run(

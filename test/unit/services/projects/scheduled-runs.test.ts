@@ -1,5 +1,5 @@
 /** When the schedule of a project takes a snapshot. Its snapshots 1 and 2 are old, and it keeps two. */
-import { beforeEach, expect, it } from 'vitest';
+import { beforeEach, expect, it, vi } from 'vitest';
 import type { OperationRecord } from '../../../../src/cluster/state/records.js';
 import { AppError } from '../../../../src/errors.js';
 import type { ScheduledAttempt } from '../../../../src/operations/schedules.js';
@@ -21,6 +21,7 @@ let shop: BareProject;
 let schedules: ProjectSnapshotSchedules;
 /** The operation of the project that runs. */
 let running: OperationRecord | undefined;
+let backups: OperationRecord[];
 /** The volume whose pool has no room. */
 let full: string;
 /** Stands for the operation that takes the snapshot. */
@@ -45,6 +46,7 @@ function succeed(): OperationRecord['state'] {
 beforeEach(async () => {
   shop = new BareProject();
   [running, full, takeSnapshot] = [undefined, '', succeed];
+  backups = [];
   shop.take(BOTH, BOTH);
   shop.state = { ...shop.state, protection: protectionOf('daily:2') };
   await shop.addContainer('app', 'shop', 'db', 'mail');
@@ -52,6 +54,7 @@ beforeEach(async () => {
   await shop.engine.stopContainer(ctx, 'done');
   await shop.addContainer('other', 'blog');
   const operations = stub<ProjectDeps['operations']>({
+    running: () => Promise.resolve(backups),
     awaitEnd: () => Promise.resolve(stub<OperationRecord>({ state: takeSnapshot(), error: '' })),
   });
   const tracker = stub<ProjectDeps['tracker']>({
@@ -132,6 +135,21 @@ it.each([
     throw new AppError(code, 'not now');
   };
   expect([await run(), await run()]).toEqual(outcomes.map((outcome) => `${outcome}: 1 2`));
+});
+
+it('tries again soon if a backup or an update has stopped the project', async () => {
+  const backupOf = (project: string) =>
+    stub<OperationRecord>({ node: 'one', parameters: { project }, volumes: [] });
+  await shop.engine.stopContainer(ctx, 'app');
+  backups = [backupOf('shop')];
+  expect(await run()).toBe('postponed: 1 2');
+  backups = [backupOf('blog')];
+  expect(await run()).toBe('done: 1 2');
+  const listed = await shop.engine.list(ctx, 'containers');
+  vi.spyOn(shop.engine, 'list').mockResolvedValue(
+    listed.map((one) => ({ ...one, Created: Date.now() / 1000 })),
+  );
+  expect(await run()).toBe('postponed: 1 2');
 });
 
 it('reports a skipped snapshot until one succeeds', async () => {
