@@ -185,16 +185,20 @@ export function declaresDependencies({ spec }: SavedContainer): boolean {
   return spec.Labels?.[DEPENDS_ON_LABEL] !== undefined;
 }
 
+/** True if a container shares a namespace or the volumes of another one, or has a link to it. */
+export function uses({ spec }: SavedContainer, { id, name }: SavedContainer): boolean {
+  return usedContainersOf(spec).some((key) => [id, name, `/${name}`].includes(key));
+}
+
 /** Returns the containers among `others` that a container depends on. */
-export function dependenciesOf({ spec }: SavedContainer, others: readonly SavedContainer[]): Dependency[] {
-  const entries = (spec.Labels?.[DEPENDS_ON_LABEL] ?? '')
+export function dependenciesOf(dependant: SavedContainer, others: readonly SavedContainer[]): Dependency[] {
+  const entries = (dependant.spec.Labels?.[DEPENDS_ON_LABEL] ?? '')
     .split(',')
     .filter((entry) => entry !== '')
     .map((entry) => entry.split(':'));
-  const used = usedContainersOf(spec).map((key) => key.replace(/^\//, ''));
   return others.flatMap((container) => {
     const entry = entries.find(([service]) => service === container.service);
-    if (!entry && !used.includes(container.id) && !used.includes(container.name)) return [];
+    if (!entry && !uses(dependant, container)) return [];
     return {
       container,
       mustBeHealthy: entry?.[1] === 'service_healthy',

@@ -5,6 +5,7 @@ import type { Ctx } from '../../../context.js';
 import { FILES_LABEL } from '../../../docker/compose-source.js';
 import { isOwnContainer, labelsOf, PROJECT_LABEL } from '../../../docker/container-labels.js';
 import { nameOf } from '../../../docker/containers.js';
+import { type SavedContainer, uses } from '../../../docker/saved-container.js';
 import type { Volume } from '../../../docker/shapes.js';
 import { AppError } from '../../../errors.js';
 import { isWithin } from '../../../lib/paths.js';
@@ -393,10 +394,16 @@ function fromLocalVolume(
   };
 }
 
-/** Returns the names of the containers that mount one of these places. */
+/** Returns the names of the containers that mount one of these places, and of those that use them. */
 function containersWith({ containers }: Definition, conversions: readonly Conversion[]): string[] {
   const services = conversions.flatMap(({ mounts }) => mounts).map(({ service }) => service);
-  return containers.filter(({ service }) => services.includes(service)).map(({ name }) => name);
+  const mounting = containers.filter(({ service }) => services.includes(service));
+  return withDependants(mounting, containers).map(({ name }) => name);
+}
+
+function withDependants(some: SavedContainer[], all: readonly SavedContainer[]): SavedContainer[] {
+  const more = all.filter((one) => !some.includes(one) && some.some((other) => uses(one, other)));
+  return more.length === 0 ? some : withDependants([...some, ...more], all);
 }
 
 /** Returns for each service where Compose has copied secrets and configs into its containers. */

@@ -372,6 +372,16 @@ it('gives each of two directories with one name its own volume, and keeps an ear
   expect(host.engine.directories.get(`${DATA}.before-openebs`)).toBe('earlier');
 });
 
+it('also names the containers that it replaces because they use the network of another', async () => {
+  const host = await startWiki();
+  await addService(host, 'web', []);
+  for (const [name, used] of Object.entries({ loader: 'app', exporter: 'loader', shipper: 'web' })) {
+    await addService(host, name, []);
+    host.engine.containers.get(name)!.spec['HostConfig'] = { NetworkMode: `container:${used}` };
+  }
+  expect((await planOf(host)).recreated).toEqual(['app', 'loader', 'exporter']);
+});
+
 it('names the containers that it replaces, and replaces none outside of the project', async () => {
   const host = await startWiki();
   await addService(host, 'web', []);
