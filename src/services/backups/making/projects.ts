@@ -33,8 +33,8 @@ export interface ReadProject {
   readonly description: Omit<ProjectDescription, 'volumes'>;
   /** Null if this host may not read its files. */
   readonly inspected: Project | null;
-  /** The paths that the project names or may have, and that are missing, too large, or no regular files. */
-  readonly unreadFiles: readonly string[];
+  /** The paths that the project names or may have, and that have no copy. One without a reason is gone. */
+  readonly unreadFiles: readonly { readonly path: string; readonly reason?: string }[];
   /** What the backup does not have, for users. */
   readonly notes: readonly string[];
 }
@@ -127,7 +127,7 @@ export async function readProject(ctx: Ctx, deps: BackupDeps, name: string): Pro
     unreadFiles: [
       ...files.filter(({ copy }) => copy === null),
       ...(contents?.lacking ?? []).filter(({ isUntrusted }) => !isUntrusted),
-    ].map((file) => file.path),
+    ],
     notes: [
       ...places.flatMap((place) => noteOn(name, place)),
       ...notesOnDefinition({ ...definition, deployment: { ...deployment, images: [] } }),

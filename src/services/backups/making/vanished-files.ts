@@ -53,12 +53,19 @@ export async function rejectVanishedFiles(
   const lacking = last.files
     .map((file) => placesNow(file.path))
     .filter((places) => !configuration.files.some((file) => places.includes(file.path)));
-  const vanished = project.unreadFiles.filter((file) => lacking.some((places) => places.includes(file)));
-  if (vanished.length > 0)
+  const vanished = project.unreadFiles.filter((file) => lacking.some((places) => places.includes(file.path)));
+  const gone = vanished.filter(({ reason }) => reason === undefined).map((file) => file.path);
+  if (gone.length > 0)
     throw new AppError(
       'conflict',
-      `${few(vanished)} is gone or too large, and its last backup has it. Put it back, or run "docker compose up -d --force-recreate" ` +
+      `${few(gone)} is gone, and its last backup has it. Put it back, or run "docker compose up -d --force-recreate" ` +
         `in the project's new directory. ${consent}`,
+    );
+  const [refused] = vanished;
+  if (refused?.reason !== undefined)
+    throw new AppError(
+      'conflict',
+      `its last backup has ${plain(refused.path)}, which cannot be copied now, because ${refused.reason}. ${consent}`,
     );
   return lacking.map(
     ([file = '']) => `no longer kept: ${quote(file, 200)}, which the project does not name now`,

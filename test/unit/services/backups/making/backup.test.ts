@@ -322,6 +322,16 @@ it('reads for another host no file of a project that mounts no openebs volume, e
   expect(Object.keys(cluster.restic.stored.at(-1)!.files)).toEqual(['/openebs/project.json']);
 });
 
+it('says why it cannot copy a file that the last backup has, and that still exists', async () => {
+  const cluster = await start({ [PROJECT_LABEL]: 'shop' });
+  const backUp = () => cluster.backUp('shop', { type: 'project' });
+  cluster.files.set('/srv/shop/compose.yml', 'services: {}');
+  cluster.files.set('/srv/shop/.env', 'A=1');
+  await backUp();
+  cluster.files.set('/srv/shop/.env', '#'.repeat(3_000_000));
+  await expect(backUp()).rejects.toThrow(/\.env, which cannot be copied now, because .* 2 MiB together/);
+});
+
 it('goes on after the user has accepted that all files of a project are gone', async () => {
   const cluster = await start({ [PROJECT_LABEL]: 'shop' });
   const backUp = (allowsMissingFiles = false) =>
