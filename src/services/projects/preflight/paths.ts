@@ -100,6 +100,6 @@ function describeMissing({ path, type }: PathNeed): string {
   if (type === 'large') return `lacks ${path}, which has more than 1 MiB: copy it there`;
   if (type === 'deleted') return `lacks ${path}, which no longer exists on the project's host: put it back`;
   if (type === 'writable')
-    return `lacks ${path}, to which the project can write: mount it read-only, or turn it into a volume ("docker openebs project protect")`;
+    return `lacks ${path}, to which the project can write: mount it read-only, or turn it into a volume ("docker openebs project protect" with --convert)`;
   return `lacks ${path}`;
 }

@@ -324,9 +324,10 @@ describe('before anything stops, a move', () => {
     cluster[node].engine.create(ctx, 'containers', name, { Image: cluster[node].pull('other', ''), ...spec });
 
   const blockers: Record<string, () => unknown> = {
-    'host two lacks /srv/uploads, to which the project can write': () => {
-      mount('/srv/uploads:/uploads');
-    },
+    'host two lacks /srv/uploads, to which the project can write: mount it read-only, or turn it into a volume ("docker openebs project protect" with --convert)':
+      () => {
+        mount('/srv/uploads:/uploads');
+      },
     'host two lacks /srv/site, which has more than 1 MiB': () => {
       mount('/srv/site:/site:ro');
       cluster.files.one.set('/srv/site', LARGE);
