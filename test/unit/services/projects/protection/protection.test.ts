@@ -377,7 +377,7 @@ it('also names the containers that it replaces because they use the network of a
   await addService(host, 'web', []);
   for (const [name, used] of Object.entries({ loader: 'app', exporter: 'loader', shipper: 'web' })) {
     await addService(host, name, []);
-    host.engine.containers.get(name)!.spec['HostConfig'] = { NetworkMode: `container:${used}` };
+    host.engine.containers.get(name)!.spec.HostConfig = { NetworkMode: `container:${used}` };
   }
   expect((await planOf(host)).recreated).toEqual(['app', 'loader', 'exporter']);
 });
