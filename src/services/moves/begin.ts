@@ -14,8 +14,8 @@ import { isAt, type ReplicaLocation } from '../../volumes/records/moving.js';
 import { activeReplica, isShared, replicaOf, storingNode } from '../../volumes/records/volume.js';
 import { queryHostPools } from '../../volumes/space/pool-query.js';
 import { reservedError } from '../../volumes/volume-errors.js';
-import { type MoveParameters, moveShape } from './move.js';
-import { MOVE, type MoveRequest } from './moves.js';
+import { MOVE_KIND, type MoveParameters } from './move.js';
+import type { MoveRequest } from './moves.js';
 import { settleRoute } from './leftovers.js';
 import type { OperationKind } from '../../operations/operation.js';
 import type { Core } from '../core.js';
@@ -156,8 +156,7 @@ async function findRunning(
   { volume: name, parent }: MoveRequest,
   requested: RequestedLocation,
 ): Promise<OperationRecord | undefined> {
-  const moveKind = { name: MOVE, parameters: moveShape, isForAnyHost: true };
-  const running = (await operations.runningOf(ctx, moveKind)).find(
+  const running = (await operations.runningOf(ctx, MOVE_KIND)).find(
     ({ volumes, ending }) => volumes[0]?.name === name && (ending ?? 'succeeded') === 'succeeded',
   );
   // An operation on a host that was removed never ends by itself.

@@ -56,11 +56,12 @@ const FIRST_PASS_TIMEOUT_MS = 15 * 60_000;
 /** The new host has not accepted the data yet. */
 class CutoverError extends AppError {}
 
+/** The kind without its steps, which is enough to find a running move. */
+export const MOVE_KIND = { name: MOVE, isForAnyHost: true, parameters: moveShape };
+
 export function moveKind(core: Core, sender: MoveSender): OperationKind<MoveParameters> {
   return {
-    name: MOVE,
-    isForAnyHost: true,
-    parameters: moveShape,
+    ...MOVE_KIND,
     queuesWhenBusy: true,
     steps: [
       {
