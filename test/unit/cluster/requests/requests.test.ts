@@ -95,7 +95,7 @@ function actions(advertise: string | null, others: Partial<RequestDeps> = {}) {
     volumes: () => [],
     formation: advertise === null ? null : formation,
     hostname: () => Promise.resolve('host-a'),
-    pause: service.gate.pause.bind(service),
+    pause: service.gate.pause.bind(service.gate),
     discover: () => Promise.resolve([]),
     restart: () => (restarts += 1),
     extensions: [],
