@@ -21,6 +21,7 @@ const withoutHosts = {
   isolate: false,
   // The longest ones compute for 15 s, and for much longer on a busy machine.
   testTimeout: 90_000,
+  hookTimeout: 60_000,
 };
 
 // One project for each kind of test: see test/README.md.
@@ -43,7 +44,6 @@ export default defineConfig({
           ...withoutHosts,
           name: 'contract',
           include: ['test/contract/**/*.test.ts'],
-          hookTimeout: 60_000,
         },
       },
       {
@@ -51,7 +51,6 @@ export default defineConfig({
           ...withoutHosts,
           name: 'integration',
           include: ['test/integration/**/*.test.ts'],
-          hookTimeout: 60_000,
         },
       },
       {

@@ -6,3 +6,7 @@ import { vi } from 'vitest';
  */
 export const eventually = <T>(holds: () => T | Promise<T>, timeoutMs = 10_000): Promise<T> =>
   vi.waitFor(holds, timeoutMs);
+
+/** Like `eventually`, for a condition. An error ends the wait. */
+export const untilTrue = (holds: () => boolean | Promise<boolean>): Promise<boolean> =>
+  vi.waitUntil(holds, 10_000);

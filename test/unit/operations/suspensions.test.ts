@@ -12,7 +12,7 @@ import type { OperationKind } from '../../../src/operations/operation.js';
 import type { OperationContainers } from '../../../src/operations/suspension/operation-containers.js';
 import type { MemoryEngine } from '../../fakes/memory-engine.js';
 import { createVolumeHost, ctx, type VolumeHost, type VolumeProcess } from '../../fakes/volume-host.js';
-import { eventually } from '../../support/eventually.js';
+import { eventually, untilTrue } from '../../support/eventually.js';
 
 const COMPOSE = 'com.docker.compose';
 const DIRECTORY = 'var/lib/openebs/suspensions';
@@ -262,7 +262,7 @@ describe('a container that its user has', () => {
       for (const name of ['web', 'migrate', 'db']) await engine.remove(ctx, 'containers', name);
       await engine.remove(ctx, 'networks', 'back');
       engine.pruneAll();
-      await vi.waitUntil(() => host.ownEvents.filter(({ action }) => action === 'drop').length === 2);
+      await untilTrue(() => host.ownEvents.filter(({ action }) => action === 'drop').length === 2);
       engine.events.length = 0;
     });
     expect({ state, containers: engine.containers.size, networks: engine.networks.size }).toEqual({

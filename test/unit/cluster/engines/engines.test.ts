@@ -21,7 +21,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { buffer, text } from 'node:stream/consumers';
 import { connect as connectTls } from 'node:tls';
-import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, onTestFinished } from 'vitest';
 import { type Certificates, ensureCertificates } from '../../../../src/cluster/certificates/certificates.js';
 import { Engines } from '../../../../src/cluster/engines/engines.js';
 import { serveHostSockets } from '../../../../src/cluster/engines/host-sockets.js';
@@ -32,6 +32,7 @@ import { type PeerRecord, records } from '../../../../src/cluster/state/records.
 import { freePort } from '../../../support/free-ports.js';
 import { peerAt, startAuthorityLink } from '../../../support/link.js';
 import { OPEN_MS, serveEngine } from '../../../../src/cluster/engines/own-engine.js';
+import { eventually } from '../../../support/eventually.js';
 import { stub } from '../../../support/stub.js';
 
 const directory = mkdtempSync(join(tmpdir(), 'engines-'));
@@ -101,7 +102,7 @@ beforeAll(async () => {
   });
   serving = serveHostSockets(ctx, { directory: sockets, engines });
   // The socket that the killed process left refuses connections.
-  await vi.waitFor(async () => {
+  await eventually(async () => {
     const probe = connect(join(sockets, 'two.sock'));
     await once(probe, 'connect');
     probe.destroy();
@@ -120,7 +121,7 @@ afterEach(async () => {
   for (const server of others.splice(0)) server.close();
   // No tunnel may be left without its client.
   for (const client of clients.splice(0)) client.destroy();
-  await vi.waitFor(() => {
+  await eventually(() => {
     expect(links()).toEqual([]);
   });
 });

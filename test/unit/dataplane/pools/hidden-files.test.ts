@@ -10,6 +10,7 @@ import { identifyBacking } from '../../../../src/dataplane/pools/file/identity.j
 import { backingDirectory, backingFile } from '../../../../src/dataplane/pools/file/layout.js';
 import { AppError } from '../../../../src/errors.js';
 import { createLog } from '../../../../src/log.js';
+import { untilTrue } from '../../../support/eventually.js';
 
 const replica = { pool: 'default', volumeId: 'v111111111' };
 const ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
@@ -76,7 +77,7 @@ it('stops nobody if the mounts cannot be read, and searches again', async () => 
 it('reports a hidden file after a change of the mounts, without a check of its volume', async () => {
   const listener = vi.fn();
   start().watch(listener);
-  await vi.waitUntil(() => table.emit('data'));
+  await untilTrue(() => table.emit('data'));
   await vi.waitUntil(() => listener.mock.calls.length > 0, { timeout: 10_000 });
   expect(listener).toHaveBeenCalledWith('v111111111');
 });

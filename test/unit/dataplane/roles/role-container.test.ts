@@ -11,7 +11,7 @@ import {
 import net from 'node:net';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
-import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { Ctx } from '../../../../src/context.js';
 import { createHostPaths } from '../../../../src/dataplane/host-paths.js';
 import { createRoleContainers, type RoleContainer } from '../../../../src/dataplane/roles/role-container.js';
@@ -20,6 +20,7 @@ import { specHashOf } from '../../../../src/dataplane/roles/role-directory.js';
 import type { Engine } from '../../../../src/docker/engine.js';
 import { AppError } from '../../../../src/errors.js';
 import { createLog } from '../../../../src/log.js';
+import { untilTrue } from '../../../support/eventually.js';
 import { stub } from '../../../support/stub.js';
 
 const NAME = 'openebs-target-v1';
@@ -279,7 +280,7 @@ describe('a role', () => {
       },
     };
     const ready = over(booting).ensure(within(20_000), wanted(1));
-    await vi.waitUntil(() => role.commands.length > 0);
+    await untilTrue(() => role.commands.length > 0);
     role.delays = {};
     await expect(ready).resolves.toMatchObject({ state: 'ready' });
   });

@@ -21,6 +21,7 @@ import { MoveCluster } from '../../../fakes/services/moves/move-cluster.js';
 import type { PluginParts } from '../../../fakes/services/snapshots/snapshot-cluster.js';
 import { UndoCluster } from '../../../fakes/services/snapshots/undo-cluster.js';
 import { ctx } from '../../../fakes/volume-host.js';
+import { untilTrue } from '../../../support/eventually.js';
 import { stub } from '../../../support/stub.js';
 
 const VOLUMES = ['db', 'mail', 'wiki'];
@@ -234,7 +235,7 @@ it('waits after a crash for a move whose volume has left already', async () => {
   });
   await cluster.restart('one');
   const { operations } = cluster.plugin('two');
-  await vi.waitUntil(async () => {
+  await untilTrue(async () => {
     const { state } = await operations.get(ctx, begun.id);
     return state !== 'running' || waits.mock.calls.length > 0;
   });

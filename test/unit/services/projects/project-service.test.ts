@@ -23,6 +23,7 @@ import {
 import { createMemoryState } from '../../../fakes/memory-state.js';
 import { ctx, type SharedCluster } from '../../../fakes/volume-host.js';
 import { VolumeRecords } from '../../../../src/volumes/records/volume-records.js';
+import { untilTrue } from '../../../support/eventually.js';
 import { isInSample } from '../../../support/exhaustive.js';
 
 const db = { image: 'db:1', binds: ['data:/data'], password: 'top-secret' };
@@ -384,7 +385,7 @@ describe('a rollback', () => {
     shop.whileCopying = async () => {
       await nameHost(node, ownName);
       await nameHost('second', otherName);
-      await vi.waitUntil(() => known.nodeName(node) !== 'web');
+      await untilTrue(() => known.nodeName(node) !== 'web');
     };
     await succeeded(beginRollback('good'));
     expect(stateOf()).toEqual(before);

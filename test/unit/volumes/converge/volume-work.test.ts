@@ -1,5 +1,6 @@
-import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { afterEach, beforeEach, expect, it } from 'vitest';
 import { createVolumeHost, ctx, type VolumeHost } from '../../../fakes/volume-host.js';
+import { eventually } from '../../../support/eventually.js';
 
 let host: VolumeHost;
 
@@ -22,7 +23,7 @@ it('upkeep begins to watch the files of a volume after a driver call, without a 
   plugin.upkeep.follow(ctx);
   await plugin.service.create(ctx, 'db', {});
   const { id } = (await plugin.service.get(ctx, 'db')).status;
-  await vi.waitFor(() => {
+  await eventually(() => {
     expect(watched).toContain(id);
   });
 });

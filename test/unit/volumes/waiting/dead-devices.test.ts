@@ -8,6 +8,7 @@ import { withActiveReplica } from '../../../../src/volumes/records/volume.js';
 import { fakeDevice } from '../../../fakes/data-plane.js';
 import { StartingEngine } from '../../../fakes/starting-engine.js';
 import { createVolumeHost, ctx, type VolumeHost, type VolumeProcess } from '../../../fakes/volume-host.js';
+import { eventually } from '../../../support/eventually.js';
 
 /** Devices that containers have mounted. */
 const mounted = new Set<string>();
@@ -103,7 +104,7 @@ it('a host reports its dead device to the others, also if it neither stores nor 
     if: [],
     then: [{ put: key, value }, { delete: keys.attachment(volume.id) }],
   });
-  await vi.waitFor(() => {
+  await eventually(() => {
     expect(plugin.service.inspectAll()[0]?.status.attachedTo).toBe('');
   });
   expect(plugin.service.problems()).toEqual({ db: dead.error });
