@@ -3,7 +3,7 @@ import { askToLeave, type LeaveOptions } from '../../../cli/cluster/membership.j
 import { type CommandContext, exitCodes, Failure, type Run, printLines } from '../../../cli/command.js';
 import { type FoundNode, resolveNode } from '../../../cli/node-settings.js';
 import { followMove, explainInterrupt } from '../../../cli/operations.js';
-import { few } from '../../../lib/text.js';
+import { few, splitLines } from '../../../lib/text.js';
 import type { ProjectReport } from '../reports.js';
 import { CHANGE_TIMEOUT_MS } from './snapshots.js';
 
@@ -64,7 +64,7 @@ async function askAndBegin(
   const plan = describePlan(belongings, to.shown);
   for (const service of context.services)
     plan.push(...((await service.notesOnLeaving?.(context.admin, node)) ?? []));
-  for (const project of projects) plan.push(...(await previewMove(context, project, to)));
+  plan.push(...(await previewMoves(context, projects, to)));
   await askToLeave(context, options, plan);
   return (await context.admin.post('/v1/retirement', { to: to.node.id, projects })).id;
 }
@@ -127,14 +127,28 @@ function describePlan({ projects, staying, volumes }: Belongings, host: string):
   ];
 }
 
-/** Returns the notes on a move, and changes nothing. */
-async function previewMove(context: CommandContext, project: string, to: FoundNode): Promise<string[]> {
-  try {
-    const request = { project, node: to.node.id, force: false, isPreview: true };
-    const { notes } = await context.admin.post('/v1/projects/moves', request, CHANGE_TIMEOUT_MS);
-    return notes.map((note) => `project ${project}: ${note}`);
-  } catch (reason) {
-    if (!(reason instanceof Failure)) throw reason;
-    throw new Failure(reason.exitCode, `${NOT_LEFT}: ${reason.message}`, { cause: reason });
-  }
+/**
+ * Returns the notes on the moves, and changes nothing.
+ * @throws Failure with the reason of each project that cannot move
+ */
+async function previewMoves(
+  context: CommandContext,
+  projects: readonly string[],
+  to: FoundNode,
+): Promise<string[]> {
+  const all: string[] = [];
+  const failures: Failure[] = [];
+  for (const project of projects)
+    try {
+      const request = { project, node: to.node.id, force: false, isPreview: true };
+      const { notes } = await context.admin.post('/v1/projects/moves', request, CHANGE_TIMEOUT_MS);
+      all.push(...notes.map((note) => `project ${project}: ${note}`));
+    } catch (reason) {
+      if (!(reason instanceof Failure)) throw reason;
+      failures.push(reason);
+    }
+  const [first] = failures;
+  if (first === undefined) return all;
+  const reasons = [...new Set(failures.map(({ message }) => `${NOT_LEFT}: ${message}`))];
+  throw new Failure(first.exitCode, reasons.flatMap(splitLines), { cause: first });
 }

@@ -20,6 +20,7 @@ interface Situation {
   readonly error?: string;
   readonly refusal?: string;
   readonly realHost?: string;
+  readonly more?: readonly object[];
 }
 
 /** web2 has the projects `shop`, `old` and `plain`, and the container `single` with the volume `db`. */
@@ -27,6 +28,7 @@ function retire({
   error = '',
   isRunning = false,
   isSingleRunning = false,
+  more = [],
   options,
   realHost,
   refusal,
@@ -56,7 +58,7 @@ function retire({
         { name: 'db', status: { node: 'B', attachedTo: isSingleRunning ? 'B' : '' } },
       ],
     },
-    '/v1/project-reports': { host: 'web2', projects: [old, { ...shop, realHost }] },
+    '/v1/project-reports': { host: 'web2', projects: [old, { ...shop, realHost }, ...more] },
     '/v1/retirement': { id: isRunning ? 'op' : null },
     '/v1/operations': {
       operations: [{ id: 'op', state: error ? 'failed' : 'succeeded', error, remarks: [], progress: null }],
@@ -64,7 +66,10 @@ function retire({
   };
   const admin = adminClientOf(({ input, method, path }) => {
     if (path === '/v1/projects/moves') {
-      if (refusal) return Promise.reject(new Failure(exitCodes.failed, refusal));
+      if (refusal)
+        return Promise.reject(
+          new Failure(exitCodes.failed, refusal.replace('NAME', input['project'] as string)),
+        );
       if ('isPreview' in input) return Promise.resolve({ operation: null, notes: ['a note'] });
     }
     if (method !== 'POST') return Promise.resolve(answers[path]);
@@ -114,6 +119,11 @@ it.each<[string, Situation, RegExp]>([
   ['if it names itself', { options: { to: 'web2' } }, /web2 is this host/],
   ['while a single container uses a volume', { isSingleRunning: true }, /has not left.*single/],
   ['if it has a stray copy', { realHost: 'web3' }, /stray copy.*compose -p shop down/],
+  [
+    'and names each blocked project',
+    { refusal: 'NAME is blocked', more: [{ ...shop, name: 'wiki' }] },
+    /shop is blocked\n.*wiki is blocked/,
+  ],
   [
     'if a project would lose data',
     { refusal: 'a file is not copied' },
