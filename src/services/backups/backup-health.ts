@@ -31,6 +31,8 @@ export interface BackupProblem {
     | 'retention failed';
   /** Completes a message that starts with "volume db: ". */
   readonly text: string;
+  /** For `failed`: the project, if its whole backup has failed. */
+  readonly project?: string;
 }
 
 /** What is known about the backups of a volume now. */
@@ -133,7 +135,11 @@ function problemsOf(
     ['verification overdue', describeLateVerification(volume, plan, nowMs)],
     ['retention failed', describeFailedRetention(volume, plan)],
   ];
-  return texts.flatMap(([kind, text]) => (text === undefined ? [] : [{ kind, text }]));
+  const project = failure?.project;
+  return texts.flatMap(([kind, text]): BackupProblem[] => {
+    if (text === undefined) return [];
+    return [kind === 'failed' && project !== undefined ? { kind, text, project } : { kind, text }];
+  });
 }
 
 function describe({ at, reason }: { readonly at: string; readonly reason: string }): string {

@@ -1,7 +1,7 @@
 /** What `status` says about the backups of volumes and projects. */
 import { getIfAnswered } from '../../admin/client.js';
 import type { VolumeMessage } from '../../admin/messages.js';
-import { count, few } from '../../lib/text.js';
+import { count, few, forShell } from '../../lib/text.js';
 import { span } from '../../lib/duration.js';
 import {
   about,
@@ -60,7 +60,7 @@ export function* backupFindings(volumes: readonly VolumeMessage[]): Generator<Fi
     const affected = all.filter(({ text }) => text === cause);
     const [first] = affected;
     if (first === undefined) continue;
-    const { kind, status } = first;
+    const { kind, project, status } = first;
     const names = affected.map(({ name }) => name);
     const isSingle = names.length === 1;
     const last =
@@ -70,7 +70,9 @@ export function* backupFindings(volumes: readonly VolumeMessage[]): Generator<Fi
     const finding = wrong(
       `${isSingle ? 'volume' : 'volumes'} ${few(names)}`,
       cause,
-      remedies[kind](isSingle ? first.name : 'VOLUME'),
+      project === undefined
+        ? remedies[kind](isSingle ? first.name : 'VOLUME')
+        : `remove the cause, then: docker openebs backup create --project ${forShell(project)}`,
       kind === 'failed' && isSingle ? last : '',
     );
     const causedBy =

@@ -96,7 +96,7 @@ const backupSummary = z.object({
   /** The last one that succeeded, or the one from which the volume was restored. */
   last: knownBackup.optional(),
   /** Missing once a backup has succeeded again. */
-  failure: failedRun.optional(),
+  failure: failedRun.extend({ project: z.string().optional() }).optional(),
   /** When a backup was last restored and compared without a difference, RFC 3339. */
   verifiedAt: z.string().optional(),
   /**

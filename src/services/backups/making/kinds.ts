@@ -304,7 +304,7 @@ async function undo(ctx: Ctx, deps: BackupDeps, running: RunningBackup): Promise
   const { failure, volumes } = running;
   if (failure === null) return;
   await noteProjectFailure(ctx, deps, running, failure);
-  await deps.reports.backupFailed(ctx, { volumes, reason: failure });
+  await deps.reports.backupFailed(ctx, { volumes, reason: failure, project: running.parameters.project });
 }
 
 async function noteProjectFailure(

@@ -55,4 +55,6 @@ export interface FailedRun {
   readonly volumes: readonly VolumeKey[];
   /** For users, with the remedy, and without secrets. */
   readonly reason: string;
+  /** Set if it was the backup of a whole project. */
+  readonly project?: string | undefined;
 }

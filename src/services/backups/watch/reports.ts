@@ -36,8 +36,8 @@ export class Reports implements BackupReports {
     await this.#announce(ctx, `The backup of ${subject} has succeeded.`);
   }
 
-  async backupFailed(ctx: Ctx, { volumes, reason }: FailedRun): Promise<void> {
-    const failure = failureOf(reason);
+  async backupFailed(ctx: Ctx, { volumes, reason, project }: FailedRun): Promise<void> {
+    const failure = { ...failureOf(reason), project };
     for (const volume of volumes) {
       await this.#change(ctx, volume, (now) => ({ ...now, failure }));
       this.#note('fail', volume, { reason: failure.reason });

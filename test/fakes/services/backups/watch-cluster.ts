@@ -175,8 +175,8 @@ export class WatchCluster extends UndoCluster {
   }
 
   /** Reports that a backup of a volume has failed. */
-  async failBackup(reason: string, name = 'db'): Promise<void> {
-    const run = { subject: name, volumes: [(await this.read(name))!], reason };
+  async failBackup(reason: string, name = 'db', project?: string): Promise<void> {
+    const run = { subject: name, volumes: [(await this.read(name))!], reason, project };
     await this.on('one', () => this.watch('one').reports.backupFailed(ctx, run));
   }
 

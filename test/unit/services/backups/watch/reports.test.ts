@@ -3,7 +3,7 @@
  * without the data.
  */
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { backupsLine } from '../../../../../src/services/backups/status.js';
+import { backupFindings, backupsLine } from '../../../../../src/services/backups/status.js';
 import type { EventStreamStats } from '../../../../../src/docker/event-stream.js';
 import { createMetrics } from '../../../../../src/registrator/metrics.js';
 import { backupHealthOfAll } from '../../../../../src/services/backups/backup-health.js';
@@ -97,6 +97,17 @@ it('does not trust a backup from the future', async () => {
   setClock('31T00:00');
   await cluster.backUp();
   expect(await findingsAt(cluster, '03T00:00')).toEqual([expect.stringContaining('a clock is or was wrong')]);
+});
+
+it.each([
+  [undefined, 'backup create db'],
+  ['shop', 'backup create --project shop'],
+])('after a failure with the project %s, advises %s', async (project, command) => {
+  const cluster = await WatchCluster.withVolume();
+  await cluster.failBackup('the repository is full', 'db', project);
+  expect(await cluster.findings()).toHaveLength(1);
+  const [finding] = backupFindings(cluster.plugin('two').service.inspectAll());
+  expect(finding?.todo).toContain(command);
 });
 
 it('reports a failure until a backup succeeds, or the user ends the schedule', async () => {
