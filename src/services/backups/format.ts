@@ -77,6 +77,8 @@ const savedPlaceShape = placeShape.extend({
     .optional(),
   /** Its backup has only this file, in `/data`. */
   isFile: z.boolean().optional(),
+  /** It is a symbolic link. The backup of the directory around it has the link and its target. */
+  isLink: z.boolean().optional(),
 });
 /** A place of a project at the time of its backup. */
 export type SavedPlace = z.infer<typeof savedPlaceShape>;

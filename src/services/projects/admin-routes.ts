@@ -61,9 +61,7 @@ export function projectRoutes(
     }),
     post('/v1/projects/accepted-paths', {
       input: z.strictObject({ project, changes: z.array(pathChangeShape).readonly() }),
-      handle: async (request) => ({
-        changes: await acceptPaths(ctx, deps, request.project, request.changes),
-      }),
+      handle: (request) => acceptPaths(ctx, deps, request.project, request.changes),
     }),
     post('/v1/projects/read-files', {
       input: z.strictObject({

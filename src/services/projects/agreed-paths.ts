@@ -94,10 +94,10 @@ export async function withNewPaths(
 }
 
 /** Returns the paths that lead elsewhere than agreed, without those below another one that moved alike. */
-export function findChanges(project: Pick<Project, 'definition' | 'state'>, found: RealPaths): PathChange[] {
+export function findChanges(project: Project, found: RealPaths): PathChange[] {
   const changes = Object.entries(found)
     .map(([named, now]) => ({ path: named, agreed: realPathBy(project.state.realPaths ?? {}, named), now }))
-    .filter((change) => change.agreed !== change.now && !isRenewal(project.definition, change));
+    .filter((change) => change.agreed !== change.now && !isRenewal(project, change));
   return changes.filter((inner) => !changes.some((outer) => explains(outer, inner)));
 }
 
@@ -115,13 +115,37 @@ function explains(outer: PathChange, inner: PathChange): boolean {
 }
 
 /** Certbot points the link of a mounted certificate from `cert1.pem` to `cert2.pem`. */
-function isRenewal({ deployment }: Definition, { agreed, now, path: named }: PathChange): boolean {
+function isRenewal(project: Project, { agreed, now, path: named }: PathChange): boolean {
+  if (agreed === null) return false;
+  const { deployment } = project.definition;
   const isMountedFile = deployment.files.some((file) => file.path === named && file.mount === named);
-  if (!isMountedFile || agreed === null) return false;
   const isBorrowed = !isWithin(agreed, deployment.contents?.realDirectory ?? deployment.source.directory);
   const withoutNumbers = (real: string) =>
     path.join(path.dirname(real), path.basename(real).replaceAll(/\d+/g, '0'));
-  return isBorrowed && withoutNumbers(agreed) === withoutNumbers(now);
+  // No rollback writes to either.
+  const isOnlyRead = (isMountedFile && isBorrowed) || isInnerLink(project, named, agreed);
+  return isOnlyRead && withoutNumbers(agreed) === withoutNumbers(now);
+}
+
+/** True for a read-only mount of a link that lies in a directory of the project, and stays in it. */
+function isInnerLink({ places, state }: Project, named: string, target: string): boolean {
+  const place = places.find(({ source }) => source === named);
+  if (place?.kind !== 'project files' && place?.kind !== 'read-only') return false;
+  return places.some(({ kind, source }) => {
+    const real = state.realPaths?.[source];
+    if (kind !== 'directory' || real === undefined || !isWithin(named, source)) return false;
+    return isWithin(path.dirname(target), real) && target !== realPathBy({ [source]: real }, named);
+  });
+}
+
+/** True if the backup of a directory has both this link and its target, so that nothing has to follow it. */
+export function isLinkInBackup(project: Project, named: string): boolean {
+  const { changedPaths = [], realPaths = {} } = project.state;
+  const target = changedPaths.find((change) => change.path === named)?.now ?? realPaths[named];
+  if (target === undefined || !isInnerLink(project, named, target)) return false;
+  return project.places
+    .filter(({ isLeftOut, source }) => isLeftOut && path.isAbsolute(source))
+    .every(({ source }) => !isWithin(named, source) && !isWithin(target, realPaths[source] ?? source));
 }
 
 /**

@@ -22,7 +22,7 @@ export type { Blocker } from './preflight/result.js';
 export type { ComposeFiles } from './sending/compose-files.js';
 
 // Pure functions of the model.
-export { rejectChangedPaths } from './agreed-paths.js';
+export { isLinkInBackup, rejectChangedPaths } from './agreed-paths.js';
 export { notesOnDefinition } from './inspection.js';
 export { inDirectory } from './places/conversions.js';
 export { describePlace, gapOf, isBackedUpInPlace, type ProjectFinding } from './places/place.js';

@@ -1,12 +1,15 @@
 /** Answers `project inspect`, and finds the host of a project. */
 import type { Ctx } from '../../context.js';
+import { UntrustedLinkError } from '../../dataplane/user-files/open-path.js';
 import { AppError } from '../../errors.js';
-import { few } from '../../lib/text.js';
+import { few, plain } from '../../lib/text.js';
 import { ALWAYS_SET } from '../../docker/compose-names.js';
+import { isLinkInBackup } from './agreed-paths.js';
 import type { Definition } from './model/definition.js';
 import { parseProjectName } from './model/name.js';
 import { observeContainers } from '../../docker/compose-objects.js';
-import { type ProjectFinding, gapOf } from './places/place.js';
+import { type ProjectFinding, gapOf, isBackedUpInPlace } from './places/place.js';
+import { jobMountOf } from './places/scan.js';
 import type { PathChange, Protection } from './model/state.js';
 import type { Place } from './model/place.js';
 import type { ProjectDeps } from './deps.js';
@@ -83,9 +86,25 @@ export async function acceptPaths(
   deps: ProjectDeps,
   project: string,
   accepted: readonly PathChange[],
-): Promise<readonly PathChange[]> {
-  const { state } = await requireProject(ctx, deps, project, { readsFiles: true, accepted });
-  return state.changedPaths ?? [];
+): Promise<{ readonly changes: readonly PathChange[]; readonly refusals: readonly string[] }> {
+  const found = await requireProject(ctx, deps, project, { readsFiles: true, accepted });
+  return { changes: found.state.changedPaths ?? [], refusals: await findRefusals(ctx, deps, found) };
+}
+
+/** Opens the paths as a backup does, and describes each link that it refuses whatever root accepts. */
+async function findRefusals(ctx: Ctx, { userDisk }: ProjectDeps, project: Project): Promise<string[]> {
+  const { places, state } = project;
+  const refusals = new Map<string, string>();
+  const note = (path: string) => (reason: unknown) => {
+    if (reason instanceof UntrustedLinkError) refusals.set(path, reason.message);
+  };
+  for (const place of places.filter((one) => isBackedUpInPlace(one) && !isLinkInBackup(project, one.source)))
+    await userDisk.withMount(ctx, jobMountOf(place, '/'), () => Promise.resolve()).catch(note(place.source));
+  for (const { path } of state.changedPaths ?? []) await userDisk.realPathOf(ctx, path).catch(note(path));
+  return Array.from(
+    refusals,
+    ([path, why]) => `backups refuse ${plain(path)} even if it is accepted, because ${why}`,
+  );
 }
 
 /** Returns what an empty host needs besides the backup, as far as the definition shows it. */

@@ -240,11 +240,14 @@ export class ProjectTracker {
     const deployed = { definition, state, places, scans };
 
     // A change can be in a file that the user has edited, so only a new reading shows its end.
-    const present =
-      options.readsFiles || state.changedPaths ? await this.#withPresentFiles(ctx, deployed) : null;
-    const project = options.readsFiles && present ? present : deployed;
+    const isEdited = state.changedPaths !== undefined || state.hasUntrustedEdits === true;
+    const present = options.readsFiles || isEdited ? await this.#withPresentFiles(ctx, deployed) : null;
+    const untrusted = present ? untrustedEditsOf(deployed, present) : [];
+    places = [...places, ...untrusted];
+    const project = options.readsFiles && present ? present : { ...deployed, places };
     if (!isFollowed) return project;
     state = await this.#comparePaths(deployed, present, options.accepted);
+    state = { ...state, hasUntrustedEdits: untrusted.length > 0 ? true : undefined };
 
     if (JSON.stringify(projectStateShape.parse(state)) !== JSON.stringify(stored))
       await this.#saveState(name, state);
@@ -272,9 +275,12 @@ export class ProjectTracker {
     const resolved = { ...ofDeployed, ...(await resolvePaths(userDisk, edited)) };
     this.#lastPaths.set(definition.project, resolved);
 
-    const state = { ...deployed.state, realPaths: await withNewPaths(userDisk, deployed, ofDeployed) };
+    // Root has named these with `protect --keep`.
+    const kept = Object.entries(resolved).filter(([one]) => deployed.state.protection?.kept.includes(one));
+    const wanted = { ...ofDeployed, ...Object.fromEntries(kept) };
+    const state = { ...deployed.state, realPaths: await withNewPaths(userDisk, deployed, wanted) };
     const found = { ...resolved, ...(present && realPathsOfFiles(present.definition, node)) };
-    const changes = findChanges({ definition, state }, found);
+    const changes = findChanges({ ...deployed, state }, found);
     if (changes.length === 0) return { ...state, changedPaths: undefined };
     if (!isDeepStrictEqual(changes, accepted)) return { ...state, changedPaths: changes };
     // Only what was compared is accepted, and a reading can differ from the walk before it.
@@ -387,6 +393,14 @@ export class ProjectTracker {
       stopsForBackup: !['', 'false'].includes(own(STOP_LABEL)),
     };
   }
+}
+
+/** An edit for which Compose creates no container never reaches the stored definition. */
+function untrustedEditsOf(deployed: Project, present: Project): Place[] {
+  return present.places
+    .filter(({ isLeftOut, kind }) => kind === 'untrusted path' && !isLeftOut)
+    .filter(({ key }) => !deployed.places.some((one) => one.key === key))
+    .slice(0, MAX_RECORDED_CHANGES);
 }
 
 function newState(): ProjectState {

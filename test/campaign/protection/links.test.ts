@@ -101,6 +101,34 @@ describe.skipIf(whyNoConda !== null)('the links of a container', () => {
     expect(await status()).not.toContain('/srv/photos');
   }, 600_000);
 
+  it('may renew a certificate that another one mounts, but not from outside of their directory', async () => {
+    const site = new Application(host, 'site');
+    const services = {
+      certbot: confined({ volumes: ['./tls:/tls', 'db:/db'] }),
+      web: confined({ volumes: ['./tls/live/key.pem:/key.pem:ro'] }),
+    };
+    const volumes = { db: { driver: 'openebs', driver_opts: { size: '64M' } } };
+    await site.write({ 'compose.yaml': { services, volumes }, 'tls/archive/key1.pem': 'first' });
+    await site.run(`mkdir tls/live /srv/sites; ln -s ../archive/key1.pem tls/live/key.pem; docker compose up -d
+      echo password-of-the-test | docker openebs backup repo add sites /srv/sites --password-file - --create
+      docker openebs snapshot create -p site good --yes; docker openebs project inspect site`);
+
+    await site.inside('certbot', `ln -sf ${MARKER}/crontab /tls/live/key.pem`);
+    const rollback = await site.try('docker openebs snapshot rollback -p site --at good --yes');
+    expect(rollback, rollback.stdout).toMatchObject({ code: 1 });
+    expect(rollback.stdout).toContain(`now leads to ${MARKER}/crontab`);
+
+    await site.inside(
+      'certbot',
+      'cd /tls; echo second >archive/key2.pem; ln -sf ../archive/key2.pem live/key.pem',
+    );
+    await site.run(`docker openebs backup create --project site --repo sites --yes
+      docker compose down --volumes; rm -r tls
+      docker openebs backup restore --project site --repo sites --yes; docker compose up -d`);
+    expect(await site.run('readlink tls/live/key.pem')).toBe('../archive/key2.pem');
+    expect(await site.inside('web', 'cat /key.pem')).toBe('second');
+  }, 600_000);
+
   it('lead no copy of unprotect to a directory of the host', async () => {
     const shop = new Application(host, 'shop');
     const app = confined({ volumes: ['./state/db:/db'] });

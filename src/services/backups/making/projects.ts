@@ -7,6 +7,7 @@ import {
   describePlace,
   gapOf,
   isBackedUpInPlace,
+  isLinkInBackup,
   isProjectName,
   notesOnDefinition,
   ownVolumeNames,
@@ -94,6 +95,8 @@ export async function readProject(ctx: Ctx, deps: BackupDeps, name: string): Pro
   const saved = places.map((place): SavedPlace => {
     const type = scans.get(place.source)?.type;
     if (!isBackedUpInPlace(place)) return place;
+    if (type === 'untrusted link' && isLinkInBackup(found, place.source))
+      return { ...place, kind: 'no data', isLink: true };
     if (
       type === 'special' ||
       (type === undefined && (place.kind === 'project files' || place.isOnlyDeclared))

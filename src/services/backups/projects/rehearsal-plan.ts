@@ -71,7 +71,8 @@ export async function planRehearsal(
   const saved = description.places ?? [];
   const places = own ? own.places.map((place) => asInBackup(project, place, saved)) : saved;
   const all = own ? await ownContainersOf(ctx, deps, own, description) : description.objects.containers;
-  const { containers, blockers } = await chooseContainers(ctx, deps, all, { isOwn: own !== null });
+  const links = saved.filter(({ isLink }) => isLink).map(({ source }) => source);
+  const { containers, blockers } = await chooseContainers(ctx, deps, all, { isOwn: own !== null, links });
   const restored = restoredCopiesOf(request, places, chosen);
   const otherPaths = containers
     .flatMap(({ spec }) => mountsOf(spec))
@@ -153,7 +154,7 @@ async function chooseContainers(
   ctx: Ctx,
   { engine }: BackupDeps,
   unordered: readonly SavedContainer[],
-  { isOwn }: { readonly isOwn: boolean },
+  { isOwn, links }: { readonly isOwn: boolean; readonly links: readonly string[] },
 ): Promise<Pick<RehearsalPlan, 'containers' | 'blockers'>> {
   const all = inDependencyOrder(unordered);
   // A job that has ended, such as a migration, has done its work in the data.
@@ -166,7 +167,9 @@ async function chooseContainers(
     const image =
       (await engine.inspect(ctx, 'images', id)) ?? (await engine.inspect(ctx, 'images', digest ?? reference));
     const blocker = blockerOf(container.spec);
+    const link = mountsOf(container.spec).find(({ source }) => links.includes(source));
     if (blocker !== null) skip(container, blocker);
+    else if (link) skip(container, `it mounts ${link.source}, and a rehearsal follows no link of a backup`);
     else if (!isOwn && hasOwnProfile(container.spec))
       skip(container, 'only the backup has its security profile, which may allow more than that of Docker');
     else if (networkOwnerOf(container, containers) === undefined)

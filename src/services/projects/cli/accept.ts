@@ -12,18 +12,20 @@ export const acceptPaths: Run<{ readonly yes: boolean }> = async (
   context,
 ) => {
   const { admin } = await openProject(context, project);
-  const accept = async (changes: readonly PathChange[]) =>
-    (await admin.post('/v1/projects/accepted-paths', { project, changes }, CHANGE_TIMEOUT_MS)).changes;
-  const changes = await accept([]);
-  const output = { document: { project, changes }, text: `${project}\n` };
-  if (changes.length === 0) return { ...output, notes: [`no path of project ${project} has changed`] };
+  const accept = (changes: readonly PathChange[]) =>
+    admin.post('/v1/projects/accepted-paths', { project, changes }, CHANGE_TIMEOUT_MS);
+  const { changes, refusals } = await accept([]);
+  const warnings = refusals.map((text) => `${text}. Then run "docker compose up -d", and this command again`);
+  const output = { document: { project, changes, refusals }, text: `${project}\n` };
+  if (changes.length === 0)
+    return { ...output, notes: [`no path of project ${project} has changed`, ...warnings] };
 
-  printLines(context, changes.flatMap(linesOf));
+  printLines(context, [...changes.flatMap(linesOf), ...warnings]);
   await requireConsent(context, options, {
     question: `Let backups read and rollbacks write ${count(changes.length, 'new path')}?`,
     outcome: 'nothing was accepted',
   });
-  if ((await accept(changes)).length === 0) return output;
+  if ((await accept(changes)).changes.length === 0) return output;
   throw new Failure(
     exitCodes.failed,
     `nothing was accepted, because the paths of project ${project} have changed again: repeat the command`,

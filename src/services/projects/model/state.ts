@@ -63,6 +63,8 @@ export const projectStateShape = z.object({
   realPaths: z.record(z.string(), z.string()).optional(),
   /** Where reality differs from these, as of the last inspection. Never empty. */
   changedPaths: z.array(pathChangeShape).optional(),
+  /** At their last reading, its files named an untrusted path that the stored definition does not have. */
+  hasUntrustedEdits: z.literal(true).optional(),
   /** The source of a place -> a file that shows that it has a database, as of the last scan. */
   databases: z.record(z.string(), z.string()),
   /** When (RFC 3339) and why the last scheduled snapshot was not taken. */

@@ -199,8 +199,17 @@ export class ProtectionPlanner {
     const { definition, scans, state } = inspected;
     const { contents, files, home = node, source } = definition.deployment;
     const { directory } = source;
+    // A backup names the gaps of the files as they are now.
+    const edited = (await tracker.placesOf(ctx, definition, state)).filter(
+      ({ key }) => !inspected.places.some((one) => one.key === key),
+    );
     const { protection, wanted } = applyAnswers(
-      { directory, places: inspected.places, project, protection: state.protection ?? NO_PROTECTION },
+      {
+        directory,
+        places: [...inspected.places, ...edited],
+        project,
+        protection: state.protection ?? NO_PROTECTION,
+      },
       request,
     );
     // An answer can leave a place out, or accept a path.

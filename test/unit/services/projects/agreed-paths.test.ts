@@ -2,7 +2,11 @@
 import { afterEach, expect, it, vi } from 'vitest';
 import { adminClientOf } from '../../../../src/admin/client.js';
 import { type CommandContext, Failure } from '../../../../src/cli/command.js';
+import { UntrustedLinkError } from '../../../../src/dataplane/user-files/open-path.js';
+import { isLinkInBackup } from '../../../../src/services/projects/agreed-paths.js';
 import { acceptPaths } from '../../../../src/services/projects/cli/accept.js';
+import type { ProjectDeps } from '../../../../src/services/projects/deps.js';
+import { acceptPaths as acceptInPlugin } from '../../../../src/services/projects/inspection.js';
 import type { PathChange } from '../../../../src/services/projects/model/state.js';
 import type { InspectOptions } from '../../../../src/services/projects/tracker.js';
 import { addService, DIRECTORY, startWiki } from '../../../fakes/services/projects/protected-host.js';
@@ -104,7 +108,9 @@ it('notices a link that existed only while the file was read', async () => {
 it('accepts nothing if a link changes while the command asks', async () => {
   const { changes, disk } = await start();
   const admin = adminClientOf(async ({ method, input }) =>
-    method === 'POST' ? { changes: await changes({ accepted: input['changes'] as PathChange[] }) } : {},
+    method === 'POST'
+      ? { changes: await changes({ accepted: input['changes'] as PathChange[] }), refusals: [] }
+      : {},
   );
   const printed: string[] = [];
   const accept = (answer: string, target: string) => {
@@ -126,4 +132,57 @@ it('accepts nothing if a link changes while the command asks', async () => {
   expect(await changes()).toEqual([{ path: DATA, agreed: DATA, now: '/mnt/hidden' }]);
   await accept('y', '/mnt/hidden');
   expect(await changes()).toEqual([]);
+});
+
+it('leaves a mounted link to the backup of its directory, while that has its target', async () => {
+  const { changes, disk, host } = await start();
+  const [key, archive] = [`${DATA}/live/key.pem`, `${DATA}/archive`];
+  const isInBackup = async (excluded = '') => {
+    const project = (await host.tracking.tracker.inspect(ctx, 'wiki'))!;
+    const places = project.places.map((place) => ({ ...place, isLeftOut: place.source === excluded }));
+    return isLinkInBackup({ ...project, places }, key);
+  };
+  disk.links.set(key, `${archive}/key1.pem`);
+  await addService(host, 'proxy', [`${key}:/key.pem:ro`, `${archive}:/archive:ro`]);
+  await changes();
+  disk.links.set(key, `${archive}/key2.pem`);
+  expect(await changes()).toEqual([]);
+  expect(await isInBackup('/srv/media')).toBe(true);
+  expect(await isInBackup(DATA)).toBe(false);
+  expect(await isInBackup(archive)).toBe(false);
+
+  disk.links.set(key, '/etc/key2.pem');
+  const accepted = await changes();
+  expect(accepted).toMatchObject([{ path: key }]);
+  await changes({ accepted });
+  expect(await isInBackup()).toBe(false);
+});
+
+it('says which link backups refuse, before and after it is accepted', async () => {
+  const { disk, host } = await start();
+  disk.links.set(DATA, '/mnt/data').set('/srv/media', '/mnt/two');
+  const refusal = new UntrustedLinkError({ link: DATA, mount: DIRECTORY, owner: 0n });
+  vi.spyOn(disk, 'withMount').mockImplementation((_ctx, mount, use) =>
+    mount.source === DATA ? Promise.reject(refusal) : use(mount),
+  );
+  const deps = stub<ProjectDeps>({
+    node: 'one',
+    records: stub<ProjectDeps['records']>({}),
+    tracker: host.tracking.tracker,
+    userDisk: stub<ProjectDeps['userDisk']>({
+      withMount: disk.withMount.bind(disk),
+      realPathOf: disk.realPathOf.bind(disk),
+    }),
+  });
+  const admin = adminClientOf(async ({ method, input }) =>
+    method === 'POST' ? acceptInPlugin(ctx, deps, 'wiki', input['changes'] as PathChange[]) : {},
+  );
+  const printed: string[] = [];
+  const context = stub<CommandContext>({ admin, printError: (text) => printed.push(text) });
+  const accept = () => acceptPaths(stub({ names: ['wiki'], options: { yes: true } }), context);
+  await accept();
+  expect(printed.filter((line) => line.includes('refuse'))).toEqual([
+    expect.stringContaining(refusal.message),
+  ]);
+  expect((await accept()).notes?.join()).toContain(refusal.message);
 });

@@ -132,6 +132,18 @@ describe('a project of this host', () => {
     });
   });
 
+  it('says why it does not start a service that mounts a link', async () => {
+    const { cluster, started } = await start();
+    const key = '/srv/shop/tls/key.pem';
+    const specs = { web: {}, proxy: { HostConfig: { Binds: [`${key}:/key.pem:ro`] } } };
+    cluster.defineProject(specs, { places: [placeOf('project files', key)] });
+    await cluster.backUpProject(specs, { places: [{ ...placeOf('no data', key), isLink: true }] });
+    expect((await rehearse(cluster)).remarks.join()).toContain(
+      `not started: proxy, because it mounts ${key}`,
+    );
+    expect(started).toHaveLength(1);
+  });
+
   it('names the services that it does not start', async () => {
     const { cluster, started } = await start();
     const specs = {

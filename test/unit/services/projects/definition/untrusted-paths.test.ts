@@ -91,3 +91,21 @@ it('takes what a container mounts, and only as that container mounts it', async 
   expect(taken).not.toContain('/home');
   expect(gaps).toEqual(['/home']);
 });
+
+it.each(['keep', 'exclude'])('reports the gap that a backup finds in an edit, until --%s', async (answer) => {
+  const host = await start(withService({}));
+  const { tracker } = host.tracking;
+  const published = () => tracker.protectedProjects().flatMap(({ places }) => places.map(({ key }) => key));
+  await protect(host, { keep: OWN_PLACES });
+  host.disk.files.set(COMPOSE_FILE, JSON.stringify(withService({ env_file: SECRET })));
+  await tracker.inspect(ctx, 'wiki', { readsFiles: true });
+  expect((await pathsOf(host)).gaps).toEqual([SECRET]);
+  await expect.poll(published).toContain(SECRET);
+
+  await protect(host, { [answer]: [SECRET] });
+  const { gaps, taken } = await pathsOf(host);
+  expect(gaps).toEqual([]);
+  expect(taken.includes(SECRET)).toBe(answer === 'keep');
+  expect((await tracker.inspect(ctx, 'wiki', { readsFiles: true }))!.state.changedPaths).toBeUndefined();
+  await protect(host, { [answer]: [SECRET] });
+});
