@@ -26,9 +26,17 @@ const LONGEST = [
   'quick/snapshots.test.ts',
   'quick/data.test.ts',
   'quick/cli.test.ts',
-  'unit/volumes/requests/creation.test.ts',
+  'unit/volumes/requests/local-service.test.ts',
   'unit/volumes/crash-model.test.ts',
   'unit/services/projects/project-service.test.ts',
+  // These wait for real timers, so the processors would be idle if they came last.
+  'unit/dataplane/roles/role-container.test.ts',
+  'unit/cluster/docker-api/lookup.test.ts',
+  'unit/cluster/engines/engines.test.ts',
+  'unit/operations/interruptions.test.ts',
+  'unit/operations/resize.test.ts',
+  'unit/registrator/restart.test.ts',
+  'unit/registrator/policies/sandbox.test.ts',
 ];
 
 function rankOf({ moduleId }: TestSpecification): number {
