@@ -239,7 +239,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, job: openebs }
             exp_annotations:
-              summary: A project cannot fail over
+              summary: A project is not ready for a failover
               description: Run "docker openebs project ls".
 
   - interval: 1m

@@ -120,7 +120,7 @@ groups:
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: 'A project cannot fail over'
+          summary: 'A project is not ready for a failover'
           description: Run "docker openebs project ls".
 
       - alert: OpenEBSTaskFailing
