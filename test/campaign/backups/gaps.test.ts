@@ -101,7 +101,11 @@ test('a backup that lacks a file names it, and the repository alone says that it
   const failing = expectFailure('backup create deep --yes', 'cannot read "/tree/000');
   await waitFor('restic has saved', () => Promise.resolve(hasFired(host)));
   expect(await repository.run('restic snapshots --host deep --json')).toContain('"hostname":"deep"');
-  expect(await openebsOk(host, 'backup ls -q deep')).toBe('');
+  expect(await openebs(host, 'backup ls -q deep')).toMatchObject({
+    code: 0,
+    stdout: '',
+    stderr: expect.stringContaining('1 incomplete backup') as string,
+  });
   await expectFailure('backup restore deep --dry-run', 'has no backup of volume "deep"');
   disarm(host);
   await failing;
