@@ -38,6 +38,6 @@ testUntrustedFields({
     'scheduled backup': 'repository dueAt node volumes notes failures name id',
     verification: 'name id repository time',
     volume:
-      'backupSchedule backupRepository kept formerSchedules at reason repository verifiedAt plannedAt lineage repositoryId scheduleOfProject',
+      'backupSchedule backupRepository kept formerSchedules at reason repository verifiedAt plannedAt lineage repositoryId scheduleOfProject project',
   },
 });
