@@ -104,7 +104,11 @@ test.skipIf(whyNoConda !== null)(
     // Each of the two runs has left a backup. The killed one has left no mark: only its number of files shows
     // that it is incomplete.
     expect(await host.shellOk(`ls ${server.directory}/cluster/snapshots | wc -l`)).toBe('3');
-    expect(await openebsOk(host, 'backup ls -q --repo vault')).toBe('');
+    expect(await openebs(host, 'backup ls -q --repo vault')).toMatchObject({
+      code: 0,
+      stdout: '',
+      stderr: expect.stringContaining('2 incomplete backups') as string,
+    });
     await openebsOk(host, 'backup repo rm vault');
     await server.stop();
   },
