@@ -53,8 +53,7 @@ it('an entry stays open too, unless it is a link', async () => {
   await using _directory = await fileSystems.holdData(mountpoint, 'directory');
   await using _file = await fileSystems.holdData(mountpoint, 'file');
   await expect(fileSystems.holdData(mountpoint, 'link')).rejects.toMatchObject({ code: 'conflict' });
-  expect(openFiles().filter((file) => file?.startsWith(data))).toEqual([
-    join(data, 'directory'),
-    join(data, 'file'),
-  ]);
+  // The order depends on which descriptors earlier test files have left free.
+  const held = openFiles().filter((file) => file?.startsWith(data));
+  expect(held.toSorted()).toEqual([join(data, 'directory'), join(data, 'file')]);
 });
