@@ -106,7 +106,7 @@ test('a backup that lacks a file names it, and the repository alone says that it
     stdout: '',
     stderr: expect.stringContaining('1 incomplete backup') as string,
   });
-  await expectFailure('backup restore deep --dry-run', 'has no backup of volume "deep"');
+  await expectFailure('backup restore deep --dry-run', 'has only incomplete or marked backups');
   disarm(host);
   await failing;
   await host.ok('volume', 'rm', 'deep');
