@@ -108,6 +108,8 @@ test('each query of the dashboard and each metric of the rules returns data', as
     .flatMap(({ targets }) => targets)
     .map(({ expr }) => expr.replaceAll('$job', 'openebs').replaceAll('$__rate_interval', '1m'));
   const metrics = new Set((readFileSync(rules, 'utf8') + dashboard).match(/openebs_\w+/g));
+  // That pool needs three hosts. replication/faults.test.ts reads its metric.
+  metrics.delete('openebs_replicated_pool_copies');
   expect(Math.min(queries.length, metrics.size)).toBeGreaterThan(15);
   for (const expression of [...queries, ...metrics]) await untilData(expression);
 });
