@@ -167,7 +167,8 @@ it('finds what another repository has of a later time, or has alone', () => {
 describe('two projects with one name', () => {
   const directory = (at: number, lineage: string) =>
     backup('shop_data', at, { type: 'directory', project: 'shop', lineage });
-  const restore = (all: Backup[]) => choose([...withoutForeignProjects(all, 'shop', 'own')], { project: 'shop' });
+  const restore = (all: Backup[]) =>
+    choose([...withoutForeignProjects(all, 'shop', 'own')], { project: 'shop' });
 
   it('each get their own backups if they run side by side', () => {
     const all = [directory(1, 'other'), directory(2, 'own'), directory(3, 'other')];
