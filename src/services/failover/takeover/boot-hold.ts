@@ -1,23 +1,14 @@
 /**
  * Keeps a starting engine from starting the containers of projects with failover, which may run on another
- * host by now.
- *
- * The engine waits for the plugin's socket before it loads its containers, and it restarts only containers
- * that it has started before. So the plugin clears that flag in the engine's files before it listens. The
- * engine sets it again at the next start of the container, and the restart policy stays as it is. This file
- * imports no package, because the engine does not wait long.
- *
- * These files are private to Docker. The plugin reads and changes only those whose format it knows.
+ * host by now. This file imports no package, because the engine does not wait long.
  */
-import { type FileHandle, mkdir, open, readdir, rm } from 'node:fs/promises';
+import { mkdir, rm } from 'node:fs/promises';
 import path from 'node:path';
-import { isDeepStrictEqual } from 'node:util';
-import { AppError } from '../../../errors.js';
-import { readJsonFile, unlessMissing, writeFileAtomic } from '../../../lib/files.js';
+import { findHeldContainers, type HeldContainer, holdContainers } from '../../../docker/boot-hold.js';
 import { labelsOf, PROJECT_LABEL, SINGLE_CONTAINER } from '../../../docker/container-labels.js';
-import { asObject, asText, type JsonObject, parseJson } from '../../../lib/json.js';
-import { findHostRoot, locateOnHost } from '../../../lib/host-root.js';
-import { few } from '../../../lib/text.js';
+import { readJsonFile, writeFileAtomic } from '../../../lib/files.js';
+import { locateOnHost } from '../../../lib/host-root.js';
+import { asObject, asText, type JsonObject } from '../../../lib/json.js';
 
 /** What to hold when the engine starts again. */
 export interface HoldList {
@@ -40,20 +31,7 @@ const listShape = {
   },
 };
 
-/** A container that the engine has not started because of the hold. */
-export interface HeldContainer {
-  readonly id: string;
-  readonly isManuallyStopped: boolean;
-}
-
 const FILE = '/var/lib/openebs/boot-hold.json';
-const CONFIG_FILE = 'config.v2.json';
-const FLAG = '"HasBeenStartedBefore":';
-/**
- * The engine reads this as false. It is as long as `true`, so the change is one small write, which also works
- * on a full disk.
- */
-const CLEARED = 'null';
 
 /** Reads and changes the list, and the files of the engine. */
 export class BootHold {
@@ -88,80 +66,18 @@ export class BootHold {
     // The plugin does not follow the host's mounts yet, and may just have mounted the data directory there.
     const list = await readList((await locateOnHost(this.#view, FILE)).inPlugin);
     if (list === null || list.engineRun === engineRun) return;
-    const skipped: string[] = [];
-    for await (const { id, file } of this.#containers(list, 'r+')) {
-      if (file === null) skipped.push(id);
-      else if (
-        file.config['HasBeenStartedBefore'] === true &&
-        list.projects.some((one) => belongsTo(file.config, one))
-      ) {
-        const at = positionOfFlag(file);
-        if (at === null) skipped.push(id);
-        else await file.handle.write(CLEARED, at);
-      }
-    }
-    if (skipped.length > 0)
-      throw new AppError(
-        'internal',
-        `${CONFIG_FILE} of these containers is missing or has an unknown format, so the plugin has left them to Docker: ${few(skipped)}`,
-      );
+    const includes = (config: JsonObject) => list.projects.some((one) => belongsTo(config, one));
+    await holdContainers({ view: this.#view, dataRoot: list.dataRoot, includes });
   }
 
   /** Returns the containers that were held at this or an earlier boot, and have not started since. */
-  async held(list: HoldList, project: string): Promise<HeldContainer[]> {
-    const found: HeldContainer[] = [];
-    for await (const { id, file } of this.#containers(list, 'r')) {
-      if (file === null) continue;
-      const { config } = file;
-      const hasRun = Date.parse(asText(asObject(config['State'])['StartedAt'])) > 0;
-      if (hasRun && config['HasBeenStartedBefore'] !== true && belongsTo(config, project))
-        found.push({ id, isManuallyStopped: config['HasBeenManuallyStopped'] === true });
-    }
-    return found;
+  held({ dataRoot }: HoldList, project: string): Promise<HeldContainer[]> {
+    return findHeldContainers({
+      view: this.#view,
+      dataRoot,
+      includes: (config) => belongsTo(config, project),
+    });
   }
-
-  /** `file` is null if it is missing, or has an unknown format. */
-  async *#containers(
-    { dataRoot }: HoldList,
-    flags: 'r' | 'r+',
-  ): AsyncGenerator<{ readonly id: string; readonly file: ConfigFile | null }> {
-    // Docker's data directory can be outside of what config.json mounts.
-    const directory = path.join(await findHostRoot(this.#view), dataRoot, 'containers');
-    for (const id of (await unlessMissing(readdir(directory))) ?? []) {
-      await using handle = await unlessMissing(open(path.join(directory, id, CONFIG_FILE), flags));
-      const content = (await handle?.readFile()) ?? Buffer.alloc(0);
-      const config = asObject(parseJson(content.toString()));
-      yield { id, file: handle && hasKnownFormat(config, id) ? { handle, content, config } : null };
-    }
-  }
-}
-
-/** Docker's open file for one container. */
-interface ConfigFile {
-  readonly handle: FileHandle;
-  readonly content: Buffer;
-  readonly config: JsonObject;
-}
-
-/**
- * Without the flags, a container that a user has stopped would count as held, and the plugin would start it.
- */
-function hasKnownFormat(
-  { ID, HasBeenStartedBefore, HasBeenManuallyStopped }: JsonObject,
-  id: string,
-): boolean {
-  const hasFlag = typeof HasBeenStartedBefore === 'boolean' || HasBeenStartedBefore === null;
-  return ID === id && hasFlag && typeof HasBeenManuallyStopped === 'boolean';
-}
-
-/** Returns where to write `CLEARED`. Null unless that clears the flag, and changes nothing else. */
-function positionOfFlag({ content, config }: ConfigFile): number | null {
-  const found = content.indexOf(`${FLAG}true`);
-  if (found < 0) return null;
-  const changed = Buffer.from(content);
-  changed.write(CLEARED, found + FLAG.length);
-  const isRight = isDeepStrictEqual(parseJson(changed.toString()), { ...config, HasBeenStartedBefore: null });
-  return isRight ? found + FLAG.length : null;
 }
 
 function readList(file: string): Promise<HoldList | null> {

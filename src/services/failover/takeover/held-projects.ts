@@ -5,12 +5,13 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
+import { wouldHaveStarted } from '../../../docker/boot-hold.js';
 import { startContainers } from '../../../docker/lifecycle.js';
 import { saveContainer, type SavedContainer } from '../../../docker/saved-container.js';
 import type { FailoverRecord } from '../failover-record.js';
 import { keys } from '../../../cluster/state/keys.js';
 import { titleOf } from '../records.js';
-import type { HeldContainer, HoldList } from './boot-hold.js';
+import type { HoldList } from './boot-hold.js';
 import type { FailoverDeps } from '../deps.js';
 import { evictionsOf, isEvicted } from './evictions.js';
 import { savedContainersOf } from './old-host.js';
@@ -61,7 +62,7 @@ export class HeldProjects {
       ...one,
       wasRunning:
         running?.includes(one.name) === true ||
-        held.some((state) => state.id === one.id && restarts(one, state)),
+        held.some((state) => state.id === one.id && wouldHaveStarted(one.spec, state)),
     });
     const warn = (err: unknown) => {
       ctx.log.error(
@@ -145,10 +146,4 @@ export class HeldProjects {
 /** True if another host would take the project if this one were lost. */
 export function canFailOverFrom(node: string, record: FailoverRecord): boolean {
   return record.node === node && (record.standby !== null || record.takeover !== undefined);
-}
-
-/** True if the engine would have started the container. */
-function restarts({ spec }: SavedContainer, held: HeldContainer): boolean {
-  const policy = spec.HostConfig?.RestartPolicy?.Name;
-  return policy === 'always' || (policy === 'unless-stopped' && !held.isManuallyStopped);
 }
