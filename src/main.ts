@@ -13,7 +13,9 @@ import { sleep } from './lib/sleep.js';
 import { registerCommand, unregisterCommand } from './app/startup/command.js';
 import { mountDataDirectory } from './app/startup/data-directory.js';
 import { loadPlugins, loadServices, loadSettings } from './services/list.js';
+import type { BootTask } from './services/service.js';
 import { createVolumeDriver } from './volumes/driver/server.js';
+import { pathBootTask } from './volumes/paths/boot.js';
 
 /**
  * dockerd kills a plugin 10 s after SIGTERM. Running calls get the first 3 s (volumes/driver/server.ts). The
@@ -80,7 +82,8 @@ for (const signal of ['SIGTERM', 'SIGINT'] as const) {
 }
 
 const services = await loadServices();
-const bootTasks = await Promise.all(services.flatMap((service) => service.boot?.() ?? []));
+const bootsOfServices = await Promise.all(services.flatMap((service) => service.boot?.() ?? []));
+const bootTasks: BootTask[] = [pathBootTask, ...bootsOfServices.map(({ boot }) => boot)];
 
 // New settings are checked before the socket listens, so that an invalid one makes `docker plugin enable`
 // fail.
@@ -91,7 +94,7 @@ const { dataDirectory, dockerSocket, registersCommand } = accepted ?? (await rea
 void noteRejectedSettings(view, null).catch(() => undefined);
 // The start repeats this, and reports a failure.
 const mounting = mountDataDirectory(view, dataDirectory).catch(() => undefined);
-const booting = bootTasks.map(({ boot }) => ({
+const booting = bootTasks.map((boot) => ({
   purpose: boot.purpose,
   done: mounting.then(() => boot.run(view, dockerSocket)),
 }));

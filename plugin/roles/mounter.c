@@ -27,6 +27,7 @@
  *   count-blocks FILE                     answers with its written, unwritten and shared bytes (sharing.h)
  *   unshare-single-blocks FILE            see sharing.h
  *   cut DEVICE IDENTITY                   lets all reads and writes of a loop device fail, if it still uses that file (see `file`)
+ *   abandon DEVICE IDENTITY               the same, and the device no longer counts as that of a volume (direct-access.ts)
  *   mount DEVICE DIRECTORY TYPE OPTIONS
  *   publish STAGING PIN DIRECTORY         binds `data` of STAGING to PIN, then moves STAGING to DIRECTORY (mountpoints.ts)
  *   guard FILE                            like attach, but the device is read-only and has only the first block (other-devices.ts)
@@ -47,7 +48,9 @@
  *   file DEVICE                           answers with the device and inode numbers of the file that a loop device uses, and with
  *                                         the name that the file's directory had at `attach`: the ID of the volume
  *   read DEVICE                           answers with the first bytes of the device, in hexadecimal
- *   shutdown DIRECTORY                    ends the file system that is mounted there: even reads of cached files fail then
+ *   shutdown DIRECTORY sync|drop          ends the file system that is mounted there: even reads of cached files fail then. With
+ *                                         `sync` it first writes all changes to the device
+ *   path VERB NAMESPACE PATH PIN          see path-mount.c
  * The answer is one line: "0 RESULT" or "1 REASON". Instead of 1 it has 3 if another program has locked the file, 4 if the file cannot
  * be opened for writing, and 5 if the host has no loop devices.
  *
@@ -93,6 +96,7 @@
 #include "copy.h"
 #include "freeze.h"
 #include "grow.h"
+#include "path-mount.h"
 #include "pool.h"
 #include "read.h"
 #include "sharing.h"
@@ -104,7 +108,7 @@ enum { SECTOR_BYTES = 512, TRIES = 100, MAX_FIELDS = 5, REQUEST_BYTES = 16384, H
 enum { KEEPER_SECONDS = 2 };
 /* The first bytes cover the superblocks of the usual file systems. The plugin needs only some of them. */
 enum { HEAD_BYTES = 128 * 1024, ANSWERED_BYTES = 4096 };
-enum { MIN_STEP_BYTES = 1024 * 1024, GUARD_BYTES = 4096 };
+enum { MIN_STEP_BYTES = 1024 * 1024, GUARD_BYTES = 4096, ABANDONED_BYTES = 1024 };
 /* The size limit of a volume's device. No file reaches it, so the device can grow: a change of the limit would wait for the disk. */
 static const off_t UNREACHED_BYTES = (off_t)1 << 62;
 
@@ -650,7 +654,7 @@ static int answer_blocks(int connection, const char *name)
  * The kernel cannot take the file from a loop device that is mounted. So the device shrinks to one sector, which is smaller than any
  * block of a file system. The limit 0 would mean no limit.
  */
-static int cut_off(int connection, const char *device, const char *identity)
+static int cut_off(int connection, const char *device, const char *identity, int bytes)
 {
     struct loop_info64 info;
     char found[64];
@@ -660,7 +664,7 @@ static int cut_off(int connection, const char *device, const char *identity)
     snprintf(found, sizeof found, "%llu:%llu", (unsigned long long)info.lo_device, (unsigned long long)info.lo_inode);
     if (strcmp(found, identity) != 0)
         return answer(connection, FAILED, "the device has another file now");
-    info.lo_sizelimit = SECTOR_BYTES;
+    info.lo_sizelimit = bytes;
     return ioctl(file, LOOP_SET_STATUS64, &info) < 0 ? fail(connection, "cut off", device) : answer(connection, 0, "");
 }
 
@@ -694,9 +698,9 @@ static int read_head(int connection, const char *device)
 }
 
 /* ext4 and xfs have the same request. Other file systems may have none. */
-static int shut_down(int connection, const char *directory)
+static int shut_down(int connection, const char *directory, int syncs)
 {
-    const unsigned int without_writing = 2;
+    const unsigned int after_a_freeze = 0, without_writing = 2;
     struct stat here, parent;
     const int file = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (file < 0 || fstat(file, &here) < 0 || fstatat(file, "..", &parent, 0) < 0)
@@ -704,7 +708,10 @@ static int shut_down(int connection, const char *directory)
     /* Otherwise this would end a file system of the host. */
     if (here.st_dev == parent.st_dev)
         return answer(connection, FAILED, "nothing is mounted there");
-    if (ioctl(file, _IOR('X', 125, unsigned int), &without_writing) < 0)
+    /* The shutdown reports no failed write. EIO: an earlier attempt has shut it down, or nothing can be written any more. */
+    if (syncs && syncfs(file) < 0 && errno != EIO)
+        return fail(connection, "sync the file system at", directory);
+    if (ioctl(file, _IOR('X', 125, unsigned int), syncs ? &after_a_freeze : &without_writing) < 0)
         return fail(connection, "shut down the file system at", directory);
     return answer(connection, 0, "");
 }
@@ -882,13 +889,17 @@ static int serve(int connection)
     if (count == 2 && strcmp(fields[0], "mounts") == 0)
         return watch_mounts(connection, fields[1]);
     if (count == 3 && strcmp(fields[0], "cut") == 0)
-        return cut_off(connection, fields[1], fields[2]);
+        return cut_off(connection, fields[1], fields[2], SECTOR_BYTES);
+    if (count == 3 && strcmp(fields[0], "abandon") == 0)
+        return cut_off(connection, fields[1], fields[2], ABANDONED_BYTES);
     if (count == 2 && strcmp(fields[0], "file") == 0)
         return answer_file(connection, fields[1]);
     if (count == 2 && strcmp(fields[0], "read") == 0)
         return read_head(connection, fields[1]);
-    if (count == 2 && strcmp(fields[0], "shutdown") == 0)
-        return shut_down(connection, fields[1]);
+    if (count == 3 && strcmp(fields[0], "shutdown") == 0)
+        return shut_down(connection, fields[1], strcmp(fields[2], "sync") == 0);
+    if (count == 5 && strcmp(fields[0], "path") == 0)
+        return change_path(fields[1], fields[2], fields[3], fields[4]) < 0 ? answer(connection, FAILED, strerror(errno)) : answer(connection, 0, "");
     return answer(connection, FAILED, "openebs-mounter does not support this request");
 }
 

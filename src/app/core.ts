@@ -70,6 +70,7 @@ export function buildCore({ cluster, driver, host, trashRequests, volumes }: Cor
     isAlone: cluster.isAlone,
 
     volumes: volumes.service,
+    pathMounts: volumes.pathMounts,
     snapshotChanges,
     rollbackReplicas,
     populator,

@@ -52,10 +52,10 @@ export function startOperations(
 
 function startSuspensions(
   ctx: Ctx,
-  { clusterId, engine, events, link, operations, paths, records }: Core,
+  { clusterId, engine, events, link, operations, pathMounts, paths, records }: Core,
 ): Suspensions {
   const pins = new ContainerPins({ engine, paths, cluster: clusterId });
-  const suspensions = new Suspensions(ctx, { engine, records, operations, events, paths, pins });
+  const suspensions = new Suspensions(ctx, { engine, records, operations, events, pathMounts, paths, pins });
   serveSuspensions(ctx, link, suspensions);
   serveVolumeUsers(ctx, link, engine);
   return suspensions;

@@ -97,6 +97,8 @@ const ERRNO_TEXTS = {
   EIO: 'Input/output error',
   ENOENT: 'No such file',
   ENOSPC: 'No space left',
+  ENOTDIR: 'Not a directory',
+  ENOTEMPTY: 'Directory not empty',
   EOPNOTSUPP: 'Operation not supported',
 } as const;
 

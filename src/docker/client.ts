@@ -31,6 +31,7 @@ import type {
   ContainerSummary,
   Endpoint,
   Inspection,
+  Mount,
   RestartPolicy,
   Summary,
   TextMap,
@@ -60,6 +61,12 @@ export interface EventQuery {
   readonly filters?: Filters;
 }
 
+/** Finds the mount of a volume at a path: by the source of a bind mount, or by the name of the volume. */
+export interface VolumesAtPaths {
+  at(source: string): { readonly volume: string } | undefined;
+  of(volume: string): object | undefined;
+}
+
 /**
  * The states of a container that has its volumes mounted. One that waits for a restart has unmounted them.
  */
@@ -76,6 +83,9 @@ const ACTIVE = [...MOUNTING, 'restarting'];
  * The engine would also treat a name such as `db` as an ID prefix. This client never does.
  */
 export abstract class DockerClient {
+  /** The volumes that are mounted at paths of its host. A container that binds such a path is their user. */
+  pathMounts: VolumesAtPaths = { at: () => undefined, of: () => undefined };
+
   abstract info(ctx: Ctx): Promise<EngineInfo>;
 
   /** Returns a word such as `amd64`. It is much cheaper than `info`, for which the engine starts programs. */
@@ -113,6 +123,9 @@ export abstract class DockerClient {
   /** Stops a container with its own signal and time limit. Succeeds if it is gone. */
   abstract stopContainer(ctx: Ctx, container: string): Promise<void>;
 
+  /** Unlike a stop and a start, it ends also if the caller is gone. Succeeds if the container is gone. */
+  abstract restartContainer(ctx: Ctx, container: string): Promise<void>;
+
   abstract setRestartPolicy(ctx: Ctx, containerId: string, policy: RestartPolicy): Promise<void>;
 
   abstract connect(ctx: Ctx, network: string, container: string, endpoint: Endpoint): Promise<void>;
@@ -146,6 +159,12 @@ export abstract class DockerClient {
    */
   abstract registerVolume(ctx: Ctx, name: string, metadata: VolumeMetadata): Promise<void>;
 
+  /** Like `pluginVolumesOf`, with the volumes at the paths that the container binds. */
+  volumesOf(container: Pick<Container, 'Mounts'>): string[] {
+    const bound = container.Mounts.flatMap((mount) => volumeBoundBy(this, mount) ?? []);
+    return [...new Set([...pluginVolumesOf(container), ...bound])].toSorted();
+  }
+
   /** All containers, also stopped ones. Leaves out the plugin's own: a host can have hundreds. */
   async userContainers(ctx: Ctx): Promise<ListedContainer[]> {
     const inspectImage = inspectEachImageOnce(ctx, this);
@@ -158,7 +177,7 @@ export abstract class DockerClient {
         id: container.Id,
         name: nameOf(container),
         image: container.Image,
-        volumes: pluginVolumesOf(container),
+        volumes: this.volumesOf(container),
         ...(project !== '' && { project }),
         ...(['running', 'paused'].includes(container.State) && { isRunning: true }),
         ...(oneTime.has(container.Id) && { isOneTime: true }),
@@ -199,24 +218,32 @@ export abstract class DockerClient {
   /**
    * The names of the containers that have this volume of a plugin; by default, of those that have mounted it.
    * One that mounts it at two paths appears twice, because the engine mounts it twice.
+   * @param which `by name`: the running ones for which the engine has asked the driver
    */
-  async volumeUsers(ctx: Ctx, volume: string, which: 'running' | 'all' = 'running'): Promise<string[]> {
-    const status = which === 'all' ? [...MOUNTING, ...STOPPED] : MOUNTING;
-    const found = await this.list(ctx, 'containers', { volume: [volume], status });
-    // The engine's filter also finds similar names, paths in the container, and local volumes.
-    return found.flatMap((container) =>
-      container.Mounts.filter(({ Name, Driver }) => Name === volume && Driver !== 'local').map(() =>
-        nameOf(container),
-      ),
+  async volumeUsers(
+    ctx: Ctx,
+    volume: string,
+    which: 'running' | 'by name' | 'all' = 'running',
+  ): Promise<string[]> {
+    const found = await possibleUsers(
+      ctx,
+      this,
+      [volume],
+      which === 'all' ? [...MOUNTING, ...STOPPED] : MOUNTING,
     );
+    // The engine's filter also finds similar names, paths in the container, and local volumes.
+    const isUse = (mount: Mount) =>
+      (mount.Name === volume && mount.Driver !== 'local') ||
+      (which !== 'by name' && volumeBoundBy(this, mount) === volume);
+    return found.flatMap((container) => container.Mounts.filter(isUse).map(() => nameOf(container)));
   }
 
   /**
    * The containers that have one of these volumes mounted, or that the engine is about to restart with one.
    */
   async runningUsers(ctx: Ctx, volumes: readonly string[]): Promise<RunningContainer[]> {
-    const found = await this.list(ctx, 'containers', { volume: volumes, status: ACTIVE });
-    const users = found.filter((one) => pluginVolumesOf(one).some((name) => volumes.includes(name)));
+    const found = await possibleUsers(ctx, this, volumes, ACTIVE);
+    const users = found.filter((one) => this.volumesOf(one).some((name) => volumes.includes(name)));
     return (await inspectRunning(ctx, this, users)).map(runningContainerOf);
   }
 
@@ -307,4 +334,19 @@ async function inspectRunning(
 ): Promise<Container[]> {
   const inspected = await Promise.all(listed.map(({ Id }) => client.inspect(ctx, 'containers', Id)));
   return inspected.flatMap((one) => (one?.State.Running === true ? [one] : []));
+}
+
+function volumeBoundBy({ pathMounts }: DockerClient, { Source, Type }: Mount): string | undefined {
+  return Type === 'bind' ? pathMounts.at(Source)?.volume : undefined;
+}
+
+/** The engine's filter knows nothing of paths. */
+function possibleUsers(
+  ctx: Ctx,
+  engine: DockerClient,
+  volumes: readonly string[],
+  status: readonly string[],
+): Promise<ContainerSummary[]> {
+  const hasPath = volumes.some((name) => engine.pathMounts.of(name) !== undefined);
+  return engine.list(ctx, 'containers', hasPath ? { status } : { volume: volumes, status });
 }

@@ -121,15 +121,23 @@ export class HttpDockerClient extends DockerClient {
     return this.#post(ctx, `start container ${container}`, `${pathOf('containers', container)}/start`);
   }
 
-  async stopContainer(ctx: Ctx, container: string): Promise<void> {
+  stopContainer(ctx: Ctx, container: string): Promise<void> {
+    return this.#stop(ctx, container, 'stop');
+  }
+
+  restartContainer(ctx: Ctx, container: string): Promise<void> {
+    return this.#stop(ctx, container, 'restart');
+  }
+
+  async #stop(ctx: Ctx, container: string, verb: 'stop' | 'restart'): Promise<void> {
     const inspected = await this.inspect(ctx, 'containers', container);
     if (inspected === null) return;
     const seconds = inspected.Config.StopTimeout ?? DEFAULT_STOP_SECONDS;
     const graceMs = (seconds < 0 ? UNLIMITED_STOP_SECONDS : seconds) * 1000;
-    const path = `${pathOf('containers', container)}/stop`;
+    const path = `${pathOf('containers', container)}/${verb}`;
     const stop = (signal: AbortSignal) =>
       orAbsent(() => request(this.#docker, path, signal, { method: 'POST' }), null);
-    await call(ctx, `stop container ${container}`, stop, graceMs + CHANGE_TIMEOUT_MS);
+    await call(ctx, `${verb} container ${container}`, stop, graceMs + CHANGE_TIMEOUT_MS);
   }
 
   setRestartPolicy(ctx: Ctx, container: string, policy: RestartPolicy): Promise<void> {

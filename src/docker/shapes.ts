@@ -33,7 +33,7 @@ const optionalNumber = optional(z.number());
 const optionalFlag = optional(z.boolean());
 const optionalTexts = optional(z.array(text));
 
-const restartPolicy = z.looseObject({ Name: optionalText });
+const restartPolicy = z.looseObject({ Name: optionalText, MaximumRetryCount: optionalNumber });
 export type RestartPolicy = z.infer<typeof restartPolicy>;
 
 const hostConfigFields = {
@@ -54,6 +54,7 @@ const hostConfigFields = {
         Source: optionalText,
         Target: optionalText,
         ReadOnly: optionalFlag,
+        BindOptions: optional(z.looseObject({})),
         VolumeOptions: optional(z.looseObject({})),
       }),
     ),
@@ -130,6 +131,8 @@ export const containerShape = objectOf({
     Restarting: flag,
     Error: text,
     ExitCode: number,
+    /** Of its first process, on the host; 0 unless it runs. */
+    Pid: number,
     StartedAt: text,
     FinishedAt: text,
     /** The status is empty without a health check. */

@@ -1,8 +1,8 @@
 /** Gives an operation exclusive use of its volumes: finds their containers on any host, and suspends them. */
 import { z } from 'zod';
 import type { Ctx } from '../context.js';
+import type { DockerClient } from '../docker/client.js';
 import { restartBlockers, type RunningContainer } from '../docker/container-state.js';
-import type { Engine } from '../docker/engine.js';
 import { AppError, hasCode } from '../errors.js';
 import { sleep } from '../lib/sleep.js';
 import { few } from '../lib/text.js';
@@ -13,24 +13,37 @@ import type { RunningOperation } from './operation.js';
 import { rejectUnlessRestartable } from './suspension/suspensions.js';
 import type { ConnectedVolumes } from '../volumes/build.js';
 
-const usersRoute: RequestRoute<readonly string[], RunningContainer[]> = {
+/** What uses some volumes on one host. */
+interface Users {
+  readonly containers: readonly RunningContainer[];
+  /** One of the volumes has a path there, which holds it also without a container. */
+  readonly hasPath: boolean;
+}
+
+const usersRoute: RequestRoute<readonly string[], Users> = {
   name: 'volume-users',
   action: 'list the containers on',
   input: z.array(z.string()).min(1),
-  output: z.array(
-    z.object({
-      id: z.string(),
-      name: z.string(),
-      startedAtMs: z.number(),
-      blocker: z.enum(restartBlockers).nullable(),
-    }),
-  ),
+  output: z.object({
+    hasPath: z.boolean(),
+    containers: z.array(
+      z.object({
+        id: z.string(),
+        name: z.string(),
+        startedAtMs: z.number(),
+        blocker: z.enum(restartBlockers).nullable(),
+      }),
+    ),
+  }),
   timeoutMs: 10_000,
 };
 
 /** Lets other hosts list the containers of this one. */
-export function serveVolumeUsers(ctx: Ctx, link: LinkRoutes, engine: Pick<Engine, 'runningUsers'>): void {
-  link.serveRequest(ctx, usersRoute, (caller, { input }) => engine.runningUsers(caller, input));
+export function serveVolumeUsers(ctx: Ctx, link: LinkRoutes, engine: DockerClient): void {
+  link.serveRequest(ctx, usersRoute, async (caller, { input }) => ({
+    containers: await engine.runningUsers(caller, input),
+    hasPath: input.some((volume) => engine.pathMounts.of(volume) !== undefined),
+  }));
 }
 
 /** What an operation does about containers that use its volumes. */
@@ -41,11 +54,9 @@ export interface TakeVolumesOptions {
   readonly offersRestart?: boolean;
 }
 
-/** The containers that use volumes on one host. */
-interface UsersOnHost {
+interface UsersOnHost extends Users {
   readonly node: string;
   readonly volumes: readonly string[];
-  readonly containers: readonly RunningContainer[];
 }
 
 const POLL_MS = 200;
@@ -80,6 +91,7 @@ export class VolumeUsers {
     options: TakeVolumesOptions,
   ): Promise<void> {
     const { restart, offersRestart = true } = options;
+    const asked = new Set<string>();
     let stops = 0;
     let deadline = performance.now() + RELEASE_MS;
     for (;;) {
@@ -87,9 +99,15 @@ export class VolumeUsers {
       const found = await this.#find(ctx, volumes);
       for (const users of found)
         this.#rejectUnlessStoppable(users, restart && stops < MAX_STOPS, offersRestart && !restart);
-      for (const { node, volumes: names } of found)
-        await operation.containers.suspendUsers(ctx, node, { volumes: names });
-      if (found.length > 0) [stops, deadline] = [stops + 1, performance.now() + RELEASE_MS];
+      // A path stays unmounted, so its host needs only one request.
+      const due = found.filter(({ containers, node }) => containers.length > 0 || !asked.has(node));
+      for (const { containers, node, volumes: names } of due) {
+        // Nobody has agreed to stop a container that has started since the search.
+        const only = containers.length === 0 ? [] : undefined;
+        await operation.containers.suspendUsers(ctx, node, { volumes: names, only, isExclusive: true });
+        asked.add(node);
+      }
+      if (due.length > 0) [stops, deadline] = [stops + 1, performance.now() + RELEASE_MS];
       for (const volume of volumes) await this.#volumes.releaseFromUnavailableHost(ctx, volume);
       if (await tryToHold(ctx, operation, performance.now() > deadline)) return;
       await sleep(POLL_MS, ctx.signal);
@@ -112,8 +130,10 @@ export class VolumeUsers {
     const found = Array.from(byNode, async ([node, used]): Promise<UsersOnHost[]> => {
       if (node === undefined || isUnavailable(liveness, node)) return [];
       const names = used.map(({ name }) => name);
-      const containers = await link.request(ctx, node, usersRoute, names).catch(() => []);
-      return containers.length === 0 ? [] : [{ node, volumes: names, containers }];
+      const users = await link.request(ctx, node, usersRoute, names).catch(() => null);
+      return users && (users.hasPath || users.containers.length > 0)
+        ? [{ ...users, node, volumes: names }]
+        : [];
     });
     return (await Promise.all(found)).flat();
   }
@@ -124,7 +144,7 @@ export class VolumeUsers {
     offersRestart = true,
   ): void {
     const where = ` on host ${this.#volumes.deps.records.nodeName(node)}`;
-    if (restart) {
+    if (restart || containers.length === 0) {
       rejectUnlessRestartable(containers, where);
       return;
     }

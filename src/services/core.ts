@@ -11,6 +11,7 @@ import type { HostDisk } from '../dataplane/user-files/disk.js';
 import type { OwnEvents } from '../docker/own-events.js';
 import type { Operations } from '../operations/operations.js';
 import type { VolumeUsers } from '../operations/volume-users.js';
+import type { PathMounts } from '../volumes/paths/path-mounts.js';
 import type { CephPools } from '../volumes/pools/ceph-pools.js';
 import type { LocalVolumeService } from '../volumes/requests/local-service.js';
 import type { Scheduling } from '../volumes/scheduling.js';
@@ -52,6 +53,7 @@ export interface Core extends ConnectedDeps {
 
   // The volumes.
   readonly volumes: LocalVolumeService;
+  readonly pathMounts: PathMounts;
   readonly snapshotChanges: SnapshotChanges;
   readonly rollbackReplicas: RollbackReplicas;
   readonly populator: Populator;

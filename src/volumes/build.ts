@@ -18,6 +18,7 @@ import type { Jobs } from '../dataplane/jobs/jobs.js';
 import { followHostMounts } from '../dataplane/mounts/host-mounts.js';
 import type { HostMounts } from '../dataplane/mounts/host-view.js';
 import { createMounter, type Mounter } from '../dataplane/mounts/mounter.js';
+import { HostPathMounter } from '../dataplane/mounts/path-mounter.js';
 import type { PoolMounts } from '../dataplane/pools/file/disks/pool-mounts.js';
 import type { RoleContainers } from '../dataplane/roles/role-container.js';
 import { createSensors } from '../dataplane/sensors.js';
@@ -43,6 +44,8 @@ import { loadMountCounts } from './using/mount-counts.js';
 import { serveMountCounts } from './using/remote-release.js';
 import { VolumeWork } from './converge/volume-work.js';
 import type { VolumeDeps } from './deps.js';
+import { PATH_LIST_FILE, PathList, readPathList } from './paths/list.js';
+import { PathMounts } from './paths/path-mounts.js';
 import { followMonitors } from './pools/ceph-monitors.js';
 import { CephPools } from './pools/ceph-pools.js';
 import { type ImageImport, importImage } from './pools/image-import.js';
@@ -104,6 +107,7 @@ export interface ConnectedVolumes {
   /** For the layers that build on volumes. */
   readonly deps: ConnectedDeps;
   readonly service: LocalVolumeService;
+  readonly pathMounts: PathMounts;
   readonly trashService: TrashService;
   readonly upkeep: Upkeep;
   readonly spaces: SpaceReports;
@@ -137,12 +141,22 @@ type DataPlane = Pick<
   | 'fileSystems'
   | 'grower'
   | 'hostPathOf'
+  | 'pathMounter'
 > & { readonly freezer: Freezer; readonly ceph: CephClient };
 
 /** The parts that use the data plane, but do not converge volumes. */
 type Helpers = Pick<
   VolumeDeps,
-  'trash' | 'balloons' | 'snapshotSpace' | 'use' | 'hidden' | 'scheduler' | 'counts' | 'pauses' | 'stopping'
+  | 'trash'
+  | 'balloons'
+  | 'snapshotSpace'
+  | 'use'
+  | 'hidden'
+  | 'scheduler'
+  | 'counts'
+  | 'pathList'
+  | 'pauses'
+  | 'stopping'
 >;
 
 /** Builds all parts that manage volumes, from the data plane upwards. `ctx` lives as long as the process. */
@@ -225,6 +239,7 @@ function buildDataPlane(ctx: Ctx, parts: VolumesParts, bootId: string): DataPlan
     fileSystems,
     grower: createGrower({ engine, paths, hostPathOf, cluster }),
     hostPathOf,
+    pathMounter: new HostPathMounter(mounter, paths),
     freezer: createFreezer(ctx, { paths, mounter }),
   };
 }
@@ -286,6 +301,9 @@ async function buildHelpers(
   const counts = await loadMountCounts(paths.view(path.join(paths.run, 'mounts.json')), bootId, ctx.log, () =>
     identifyEngineRun(paths.view, config.dockerSocket),
   );
+  const pathFile = paths.view(PATH_LIST_FILE);
+  const pathList = new PathList(pathFile, await readPathList(pathFile));
+  engine.pathMounts = pathList;
   const trash = new Trash({
     node,
     paths,
@@ -299,6 +317,7 @@ async function buildHelpers(
   const stopping = new StoppingContainers(engine);
   return {
     counts,
+    pathList,
     stopping,
     pauses: new WritePauses({ access, fileSystems, freezer, isDeviceInUse, paths, stopping, targets }),
     trash,
@@ -348,9 +367,11 @@ export function connectVolumes(deps: VolumeDeps): ConnectedVolumes {
   const spaces = new SpaceReports(deps);
   const waiting = new WaitingContainers({ ...deps, converger, work });
   const connected: ConnectedDeps = { ...deps, converger, work, spaces, waiting };
+  const service = new LocalVolumeService(connected);
   return {
     deps: connected,
-    service: new LocalVolumeService(connected),
+    service,
+    pathMounts: new PathMounts(connected, service),
     trashService: new TrashService(connected),
     upkeep: new Upkeep(connected),
     spaces,

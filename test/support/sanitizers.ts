@@ -63,6 +63,7 @@ const sourcesOf = {
     'mounter.c',
     'watcher.c',
     'host-mount.c',
+    'path-mount.c',
     'grow.c',
     'sharing.c',
     'copy.c',

@@ -77,6 +77,7 @@ export function startReporter(ctx: Ctx, parts: BackgroundParts, callbacks: Repor
     metrics.event(item, Date.now());
     parts.volumes.upkeep.onEvent(item);
     parts.volumes.waiting.onEvent(item);
+    parts.volumes.pathMounts.onEvent(item);
     parts.services.onDockerEvent(item);
     if (item.kind === 'event' && isEtcdRemoved(item.event)) callbacks.onEtcdRemoved();
   });

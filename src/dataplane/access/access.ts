@@ -73,6 +73,11 @@ export interface DetachOptions {
    * `detach` or `attach` finds it unused.
    */
   readonly force?: boolean;
+  /**
+   * With `force`: a direct device no longer counts as that of its volume. It still has the lock of its file,
+   * so the volume needs another one (`Snapshots.renewFile`).
+   */
+  readonly abandons?: boolean;
 }
 
 /** A host with a later epoch has used the data in a shared pool, and no longer uses it. */

@@ -27,7 +27,7 @@ import {
 } from './access.js';
 
 export interface DirectAccessOptions {
-  readonly mounter: Pick<Mounter, 'attach' | 'cutOff' | 'fileOf' | 'growDevice'>;
+  readonly mounter: Pick<Mounter, 'attach' | 'abandon' | 'cutOff' | 'fileOf' | 'growDevice'>;
   readonly paths: PoolPaths;
   /** Returns the pool in which a mount hides this file of the volume, if there is one. */
   readonly findHiddenPool?: (volumeId: string, file: string) => Promise<string | undefined>;
@@ -43,6 +43,8 @@ const BACKING = /\/([a-z0-9-]+)\/([a-z0-9-]+\.img)( \(deleted\))?$/;
 const GONE = new Set(['ENOENT', 'ENODEV', 'ENXIO']);
 /** The size limit of a device that was cut off from its file (mounter.c). */
 const CUT_OFF_BYTES = 512;
+/** That of a device which the plugin has abandoned. */
+const ABANDONED_BYTES = 1024;
 const GONE_MS = 5000;
 const POLL_MS = 5;
 
@@ -76,10 +78,12 @@ export function createDirectAccess(options: DirectAccessOptions): Access {
       const found = await devices.find(spec.volumeId);
       await growDevice(found?.device ?? null, spec, (device) => options.mounter.growDevice(ctx, device));
     },
-    async detach(ctx, volumeId, { timeoutMs, force = false } = {}) {
+    async detach(ctx, volumeId, { timeoutMs, force = false, abandons = false } = {}) {
       const found = force ? await devices.find(volumeId) : null;
       if (found === null) return remove(ctx, volumeId, timeoutMs);
-      return options.mounter.cutOff(ctx, found.device, found.file ?? '');
+      if (!abandons) return options.mounter.cutOff(ctx, found.device, found.file ?? '');
+      await options.mounter.abandon(ctx, found.device, found.file ?? '');
+      return remove(ctx, volumeId);
     },
     list: (isQuick) => devices.list(isQuick),
     isInitiatorRemoved: () => Promise.resolve(false),
@@ -293,7 +297,7 @@ function readLoopState(device: string): LoopState {
     }
   };
   const limit = Number(read('sizelimit'));
-  const isOther = limit === 0 || limit === GUARD_BYTES;
+  const isOther = [0, GUARD_BYTES, ABANDONED_BYTES].includes(limit);
   return { backing: isOther ? '' : read('backing_file'), isCutOff: limit === CUT_OFF_BYTES };
 }
 

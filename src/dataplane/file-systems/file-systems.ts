@@ -33,7 +33,15 @@ import { type DeviceFormatter, makeBeforeFirstMount, createFormatter } from './m
 
 type Mounter = Omit<
   AnyMounter,
-  'guard' | 'cutOff' | 'letKeeperWrite' | 'connectWatcher' | 'watchMounts' | 'connectFreeze' | 'thawLeftover'
+  | 'guard'
+  | 'cutOff'
+  | 'abandon'
+  | 'changePath'
+  | 'letKeeperWrite'
+  | 'connectWatcher'
+  | 'watchMounts'
+  | 'connectFreeze'
+  | 'thawLeftover'
 >;
 
 /** The state of a mounted file system. */
@@ -96,9 +104,15 @@ export interface FileSystems extends DeviceFormatter, Omit<Ext4Tools, 'check'> {
    * Shuts down a file system whose device is gone: even reads of cached files fail then in the containers
    * that still have it mounted. With `dead`, it also works if only they have mounted it, for example after a
    * restart of the plugin. The caller unmounts it.
+   * @param changes `sync` writes them first, for a device that still works
    * @throws `internal` if nothing is mounted there, or if the file system cannot do this
    */
-  readonly shutDown: (ctx: Ctx, mountpoint: string, dead?: DeadFileSystem) => Promise<void>;
+  readonly shutDown: (
+    ctx: Ctx,
+    mountpoint: string,
+    dead?: DeadFileSystem,
+    changes?: 'sync' | 'drop',
+  ) => Promise<void>;
   /** Returns the state of the mount, or null if nothing is mounted there. */
   readonly observe: (mountpoint: string, isImported?: boolean) => Promise<MountObservation | null>;
   readonly measure: typeof measure;
@@ -153,10 +167,10 @@ export function createFileSystems(
     flush: (ctx: Ctx, mountpoint: string) => flush(ctx, mounter, mountpoint),
     unmount: (ctx: Ctx, mountpoint: string) =>
       locks.run(mountpoint, ctx.signal, () => unmount(ctx, mounter, mountpoint)),
-    shutDown: (ctx: Ctx, mountpoint: string, dead?: DeadFileSystem) =>
+    shutDown: (ctx, mountpoint, dead, changes) =>
       locks.run(mountpoint, ctx.signal, async () => {
         if (dead && !(await entryOf(mountpoint))) await mountDead(ctx, mounter, mountpoint, dead);
-        await mounter.shutDown(ctx, mountpoint);
+        await mounter.shutDown(ctx, mountpoint, changes);
       }),
     async observe(mountpoint: string, isImported = false): Promise<MountObservation | null> {
       const entry = await anyEntryOf(mountpoint);

@@ -43,6 +43,15 @@ interface FileBlocks {
   readonly shared: number;
 }
 
+export interface PathRequest {
+  readonly verb: 'check' | 'guard' | 'unguard' | 'bind' | 'unbind';
+  /** The file of the host's mount namespace. */
+  readonly namespace: string;
+  readonly directory: string;
+  /** Only for `bind`. */
+  readonly pin?: string | undefined;
+}
+
 interface Mounted {
   readonly device: string;
   readonly directory: string;
@@ -77,13 +86,16 @@ interface DeviceRequests {
   readonly growDevice: (ctx: Ctx, device: string) => Promise<void>;
   /** Lets all reads and writes of a loop device fail, if it still uses the file with this identity. */
   readonly cutOff: (ctx: Ctx, device: string, identity: string) => Promise<void>;
+  /** Like `cutOff`, and the device no longer counts as that of a volume. */
+  readonly abandon: (ctx: Ctx, device: string, identity: string) => Promise<void>;
   /** Makes a read-only loop device from the first block of the file (file/other-devices.ts). */
   readonly guard: (ctx: Ctx, file: string) => Promise<OpenDevice>;
   /**
    * Shuts down a file system whose device is gone: containers that have it mounted cannot even read cached
    * files any more.
+   * @param changes `sync` writes them first, for a device that still works
    */
-  readonly shutDown: (ctx: Ctx, directory: string) => Promise<void>;
+  readonly shutDown: (ctx: Ctx, directory: string, changes?: 'sync' | 'drop') => Promise<void>;
   /** Returns the file that a loop device uses. */
   readonly fileOf: (device: string) => Promise<LoopFile>;
   /** Returns the first bytes of the device. */
@@ -151,6 +163,8 @@ export interface Mounter extends DeviceRequests, CopyRequests {
    * `data` is a link.
    */
   readonly publish: (ctx: Ctx, mountPaths: MountPaths) => Promise<void>;
+  /** Sends a request of plugin/roles/path-mount.c. Its error has only the kernel's message. */
+  readonly changePath: (ctx: Ctx, change: PathRequest) => Promise<void>;
   /**
    * Waits until the disk has completed a new write and all earlier ones. The file system stays mounted.
    * Returns early if the signal aborts.
@@ -220,6 +234,8 @@ export function createMounter(life: Ctx, paths: Pick<HostPaths, 'view' | 'contai
       }
     },
     publish: (ctx, { mountpoint, pin, staging }) => ask(ctx, ['publish', staging, pin, mountpoint], done),
+    changePath: (ctx, { directory, namespace, pin = '', verb }) =>
+      ask(ctx, ['path', verb, namespace, directory, pin], done),
     flush: (ctx: Ctx, directory: string) =>
       flush(ctx, () => connect(['flush', directory, ...holdersOf(directory)])),
     async unmount(ctx: Ctx, { device, directory }: Omit<Mounted, 'type'>, pin = ''): Promise<void> {
@@ -298,8 +314,9 @@ function deviceRequests(life: Ctx, ask: Ask): DeviceRequests {
     trimFile: (ctx: Ctx, file: string): Promise<void> => ask(ctx, ['trim-file', file], done),
     growDevice: (ctx: Ctx, device: string): Promise<void> => ask(ctx, ['grow-device', device], done),
     cutOff: (ctx: Ctx, device: string, identity: string) => ask(ctx, ['cut', device, identity], done),
+    abandon: (ctx: Ctx, device: string, identity: string) => ask(ctx, ['abandon', device, identity], done),
     guard: (ctx: Ctx, file: string) => ask(ctx, ['guard', file], openDevice),
-    shutDown: (ctx: Ctx, directory: string): Promise<void> => ask(ctx, ['shutdown', directory], done),
+    shutDown: (ctx, directory, changes = 'drop') => ask(ctx, ['shutdown', directory, changes], done),
     fileOf: (device: string) => ask(life, ['file', device], toLoopFile),
     readHead: (ctx: Ctx, device: string) => ask(ctx, ['read', device], (text) => Buffer.from(text, 'hex')),
   };

@@ -89,6 +89,13 @@ export interface Snapshots {
    * @throws `in_use` while a device or a target has the data open
    */
   wipe?(ctx: Ctx, replica: Replica): Promise<void>;
+  /**
+   * Puts a copy of the data in its place, for a device that keeps the lock of its file although it can no
+   * longer write. Only a pool of files needs that.
+   * @param abandonDevice runs when the copy is complete
+   * @throws `no_space`
+   */
+  renewFile?(ctx: Ctx, replica: Replica, abandonDevice: () => Promise<void>): Promise<void>;
   /** Deletes what `prepareRollBack` has built, if it is still there. */
   discardRollBack(replica: ReplicaKey): Promise<void>;
   /**

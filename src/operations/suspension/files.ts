@@ -39,6 +39,8 @@ export type SuspendedContainer = z.infer<typeof containerShape>;
 const recordShape = z.object({
   /** The volumes that the operation had reserved when it suspended their users. */
   volumes: z.array(z.string()).readonly(),
+  /** The volumes that it keeps from their paths on this host. */
+  unmounted: z.array(z.string()).readonly(),
   /** Each comes after those that it depends on. */
   containers: z.array(containerShape).readonly(),
   networks: z.array(savedNetworkShape).readonly(),
@@ -54,6 +56,7 @@ export type SuspensionRecord = z.infer<typeof recordShape>;
 
 export const EMPTY_RECORD: SuspensionRecord = {
   volumes: [],
+  unmounted: [],
   containers: [],
   networks: [],
   isStopping: false,

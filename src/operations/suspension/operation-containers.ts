@@ -17,6 +17,7 @@ const suspendRoute: RequestRoute<UsersRequest, null> = {
     operation: z.string(),
     volumes: z.array(z.string()).min(1),
     only: z.array(z.string()).optional(),
+    isExclusive: z.boolean().optional(),
   }),
   output: z.null(),
 };
@@ -92,6 +93,15 @@ export class OperationContainers {
   ): Promise<void> {
     await this.#addNode(ctx, this.#deps.node);
     await this.#deps.suspensions.suspend(ctx, this.#id, containers, options);
+  }
+
+  /**
+   * Keeps those of these volumes that have a path on this host from it, until `resume`.
+   * @throws `in_use` while a container runs with such a path
+   */
+  async unmountPaths(ctx: Ctx, volumes: readonly string[]): Promise<void> {
+    await this.#addNode(ctx, this.#deps.node);
+    await this.#deps.suspensions.use(this.#id, (suspension) => suspension.unmountPaths(ctx, volumes));
   }
 
   /**

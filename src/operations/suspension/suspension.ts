@@ -25,9 +25,11 @@ import {
   withNewIds,
 } from '../../docker/saved-container.js';
 import { AppError, isTemporary } from '../../errors.js';
+import { forEachConcurrently } from '../../lib/concurrently.js';
 import { failPoint } from '../../lib/fail-points.js';
 import { sleep } from '../../lib/sleep.js';
 import { few } from '../../lib/text.js';
+import type { PathMounts } from '../../volumes/paths/path-mounts.js';
 import type { VolumeRecords } from '../../volumes/records/volume-records.js';
 import {
   EMPTY_RECORD,
@@ -45,6 +47,7 @@ export interface SuspensionDeps {
   readonly events: OwnEvents;
   readonly files: SuspensionFiles;
   readonly pins: Pins;
+  readonly pathMounts: PathMounts;
 }
 
 export interface SuspendOptions {
@@ -73,6 +76,7 @@ const MAX_FAILED_STARTS = 60;
 const MAX_PRUNED_STARTS = 5;
 const UNDECIDED_POLL_MS = 200;
 const FETCH_MS = 3000;
+const UNMOUNTS_AT_ONCE = 8;
 
 /** Its caller lets only one method run at a time. */
 export class Suspension {
@@ -159,6 +163,18 @@ export class Suspension {
     ctx.log.info({ operation: this.#operation, containers: names }, 'suspended containers for an operation');
   }
 
+  /**
+   * Keeps volumes from their paths on this host until `resume`. Their containers must have stopped.
+   * @throws `in_use`
+   */
+  async unmountPaths(ctx: Ctx, volumes: readonly string[]): Promise<void> {
+    const { engine, pathMounts } = this.#deps;
+    const withPath = volumes.filter((volume) => engine.pathMounts.of(volume) !== undefined);
+    if (withPath.length === 0) return;
+    await this.#commit({ unmounted: [...new Set([...this.#record.unmounted, ...withPath])] });
+    await forEachConcurrently(withPath, UNMOUNTS_AT_ONCE, (volume) => pathMounts.unmount(ctx, volume));
+  }
+
   async pin(ctx: Ctx, objects: DockerObjects): Promise<void> {
     // Without a record, nobody would remove the pins after a crash.
     if (!this.#hasFile) await this.#commit({});
@@ -241,6 +257,7 @@ export class Suspension {
   async resume(ctx: Ctx): Promise<Resumption> {
     await this.#finishStops(ctx);
     await this.#fetchVolumes(ctx);
+    if (this.#record.danger === null) await this.#mountPaths(ctx);
     const retried = new Map<string, string>();
     const givenUp = new Set<string>();
     for (;;) {
@@ -265,11 +282,23 @@ export class Suspension {
   /** Removes the pins and the record, and leaves the containers as they are. */
   async end(ctx: Ctx): Promise<void> {
     if (!this.#hasFile) return;
-    const { files, pins } = this.#deps;
+    const { files, pathMounts, pins } = this.#deps;
+    const { unmounted } = this.#record;
     await pins.removeAll(ctx, this.#operation);
     await files.remove(this.#operation);
     this.#record = EMPTY_RECORD;
     this.#hasFile = false;
+    for (const volume of unmounted) pathMounts.check(volume);
+  }
+
+  /** The plugin retries a mount that fails, and the start of a container reports it. */
+  async #mountPaths(ctx: Ctx): Promise<void> {
+    const { unmounted } = this.#record;
+    if (unmounted.length === 0) return;
+    await this.#update(ctx, { unmounted: [] });
+    await this.#deps.pathMounts.mount(ctx, unmounted).catch((err: unknown) => {
+      ctx.log.warn({ operation: this.#operation, err }, 'cannot mount a volume at its path yet');
+    });
   }
 
   /**
@@ -288,7 +317,10 @@ export class Suspension {
   /** Refreshes the cache, because a mount fails while it still shows the operation's exclusive hold. */
   async #fetchVolumes(caller: Ctx): Promise<void> {
     const ctx = withDeadline(caller, FETCH_MS);
-    await Promise.allSettled(this.#record.volumes.map((name) => this.#deps.records.fetch(ctx, name)));
+    const { unmounted, volumes } = this.#record;
+    await Promise.allSettled(
+      [...new Set([...volumes, ...unmounted])].map((name) => this.#deps.records.fetch(ctx, name)),
+    );
   }
 
   /** Drops the containers that a user has removed, or has started after the plugin gave up. */
@@ -357,14 +389,17 @@ export class Suspension {
 
   /** Leaves the container stopped, but ready to start. */
   async #prepare(ctx: Ctx, name: string): Promise<void> {
-    const { engine } = this.#deps;
+    const { engine, pathMounts } = this.#deps;
     // The creation of another container may have changed its spec.
     const container = this.#record.containers.find((one) => one.name === name);
     if (container === undefined) return;
     if (container.state !== 'kept' && (await engine.inspect(ctx, 'containers', container.id)) === null)
-      return this.#create(ctx, container);
-    await restoreRestartPolicy(ctx, engine, container);
-    await reconnect(ctx, engine, container, this.#networksOf([container]));
+      await this.#create(ctx, container);
+    else {
+      await restoreRestartPolicy(ctx, engine, container);
+      await reconnect(ctx, engine, container, this.#networksOf([container]));
+    }
+    if (container.wasRunning) await pathMounts.mountFor(ctx, [container.spec]);
   }
 
   async #create(ctx: Ctx, container: SuspendedContainer): Promise<void> {

@@ -18,6 +18,7 @@ import { saveContainer, type SavedContainer } from '../../docker/saved-container
 import { AppError, hasCode } from '../../errors.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { type NextRun, WorkQueue } from '../../lib/work-queue.js';
+import type { PathMounts } from '../../volumes/paths/path-mounts.js';
 import type { VolumeRecords } from '../../volumes/records/volume-records.js';
 import { EMPTY_RECORD, type SuspendedContainer, SuspensionFiles } from './files.js';
 import type { Pins } from './pins.js';
@@ -30,6 +31,7 @@ export interface SuspensionsDeps {
   readonly events: OwnEvents;
   readonly paths: HostPaths;
   readonly pins: Pins;
+  readonly pathMounts: PathMounts;
   /** The pause between two checks of a suspension, and so between two attempts to start a container. */
   readonly checkMs?: number;
 }
@@ -41,6 +43,8 @@ export interface UsersRequest {
   readonly volumes: readonly string[];
   /** The IDs of those to stop. By default, all. */
   readonly only?: readonly string[] | undefined;
+  /** Also unmounts the volumes from their paths, because the operation needs them for itself. */
+  readonly isExclusive?: boolean | undefined;
 }
 
 const CHECK_MS = 5000;
@@ -79,17 +83,21 @@ export class Suspensions {
 
   /** Works until the signal of `life` aborts. */
   constructor(life: Ctx, deps: SuspensionsDeps) {
-    const { checkMs = CHECK_MS, engine, events, paths, pins, records } = deps;
+    const { checkMs = CHECK_MS, engine, events, pathMounts, paths, pins, records } = deps;
     this.#life = life;
     this.#deps = deps;
-    this.#parts = { engine, events, files: new SuspensionFiles(paths), pins, records };
+    this.#parts = { engine, events, files: new SuspensionFiles(paths), pathMounts, pins, records };
     this.#checkMs = checkMs;
     this.#queue = new WorkQueue(life, {
       what: 'check the containers that an operation has suspended',
       run: (operation) => this.#check(operation),
       backoff: { minMs: checkMs, maxMs: checkMs },
     });
-    this.#loaded = this.#load();
+    this.#loaded = this.#load().then(() => {
+      pathMounts.start((volume) =>
+        [...this.#suspensions.values()].some(({ record }) => record.unmounted.includes(volume)),
+      );
+    });
   }
 
   /** Names the containers that the plugin has given up on, for `status`. */
@@ -157,7 +165,7 @@ export class Suspensions {
     return this.#requests.run(operation, this.#life.signal, () => this.use(operation, resume));
   }
 
-  async #suspendUsers({ only, operation, volumes }: UsersRequest): Promise<void> {
+  async #suspendUsers({ isExclusive, only, operation, volumes }: UsersRequest): Promise<void> {
     const ctx = this.#life;
     const { engine, records } = this.#deps;
     for (const name of volumes)
@@ -172,6 +180,7 @@ export class Suspensions {
       if (inspected !== null) containers.push(saveContainer(inspected));
     }
     await this.suspend(ctx, operation, containers, { volumes });
+    if (isExclusive) await this.use(operation, (suspension) => suspension.unmountPaths(ctx, volumes));
   }
 
   #check(operation: string): Promise<NextRun> {

@@ -120,8 +120,14 @@ export class VolumeWork {
    * does not answer
    */
   async dropStaleCounts(ctx: Ctx, volume: VolumeRecord): Promise<void> {
-    const { counts, engine } = this.#deps;
+    const { counts, engine, pathList } = this.#deps;
     const { id, name } = volume;
+    const mount = counts.hasPathMount(id) ? pathList.of(name) : undefined;
+    if (mount)
+      throw new AppError(
+        'in_use',
+        `volume ${name} is mounted at ${mount.path}: first run "docker openebs project unprotect ${mount.project}"`,
+      );
     const users = await engine.volumeUsers(ctx, name);
     if (users.length > 0) {
       const names = [...new Set(users)].join(', ');
@@ -150,7 +156,7 @@ export class VolumeWork {
       { volume: name },
       'no container uses the volume any more: resetting the recorded number of its containers',
     );
-    await this.#deps.counts.clear(id);
+    await this.#deps.counts.clearOfDocker(id);
   }
 
   /** Compares the mount counts with the number of containers that use the volume. */

@@ -62,19 +62,19 @@ export async function correctCounts(
  */
 async function recount(ctx: Ctx, deps: ConnectedDeps, volume: VolumeRecord): Promise<CountState> {
   const { records, counts, engine, node, work } = deps;
-  const isCounted = counts.total(volume.id) > 0;
+  const isCounted = counts.ofDocker(volume.id) > 0;
   if (!isCounted && records.usedBy(volume) !== node) return 'counted';
   // This is read before the list: an engine that restarts after it may have containers that the list lacks.
   const origin = counts.originOf(volume.id);
   // A starting engine is not asked: it answers only after it has mounted the volumes of its containers, and
   // these mounts would wait for the volume's lock, which the caller holds.
   const users = (await engine.answers(ctx))
-    ? await engine.volumeUsers(ctx, volume.name).catch(() => null)
+    ? await engine.volumeUsers(ctx, volume.name, 'by name').catch(() => null)
     : null;
-  if (users === null) return isCounted ? 'uncertain' : 'unknown';
+  if (users === null) return counts.total(volume.id) > 0 ? 'uncertain' : 'unknown';
   if (users.length > 0) work.countHolders(volume, await holdersAmong(ctx, deps, volume, users));
   else if (isCounted && (await isStale(ctx, deps, volume, origin))) await work.clearStaleCounts(ctx, volume);
-  return users.length === counts.total(volume.id) ? 'counted' : 'uncertain';
+  return users.length === counts.ofDocker(volume.id) ? 'counted' : 'uncertain';
 }
 
 /**
@@ -89,7 +89,7 @@ async function holdersAmong(
   { id }: VolumeRecord,
   users: readonly string[],
 ): Promise<number> {
-  const counted = counts.total(id);
+  const counted = counts.ofDocker(id);
   if (counted === 0 || users.length <= counted) return users.length;
   const limited = withDeadline(ctx, INSPECT_MS);
   const mayRun = (name: string) =>

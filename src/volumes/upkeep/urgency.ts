@@ -27,7 +27,7 @@ export function urgentAfter(item: StreamItem, deps: VolumeDeps): string[] {
 
 /** The engine sends no Unmount for a container that has ended while the engine did not run. */
 function mayLackUnmount({ id }: VolumeRecord, { counts }: VolumeDeps): boolean {
-  return counts.total(id) > 0 && counts.originOf(id) === 'container';
+  return counts.ofDocker(id) > 0 && counts.originOf(id) === 'container';
 }
 
 /**

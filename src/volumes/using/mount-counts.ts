@@ -29,6 +29,12 @@ type Mounts = ReadonlyMap<string, number>;
  */
 const UNSEEN = '';
 
+/**
+ * The mount id of a path of the host (paths/path-mounts.ts). It is never saved: each process asks for that
+ * mount again. Docker's ids have no space.
+ */
+export const PATH_MOUNT_ID = 'at its path';
+
 /** Where the counts are saved, and how to tell that the engine has restarted. */
 interface CountsOptions {
   readonly file: string;
@@ -75,6 +81,20 @@ export class MountCounts {
   /** Returns the number of the volume's mounts. */
   total(volumeId: string): number {
     return sum(this.#mountsOf(volumeId).values());
+  }
+
+  hasPathMount(volumeId: string): boolean {
+    return this.#mountsOf(volumeId).has(PATH_MOUNT_ID);
+  }
+
+  /** Returns the number of the mounts that Docker has asked for. */
+  ofDocker(volumeId: string): number {
+    return sum(withoutPath(this.#mountsOf(volumeId)).values());
+  }
+
+  /** Removes the counts of Docker's mounts. */
+  clearOfDocker(volumeId: string): Promise<void> {
+    return this.clear(volumeId, this.hasPathMount(volumeId) ? PATH_MOUNT_ID : undefined);
   }
 
   /** Returns where the newest of the volume's mounts comes from. */
@@ -138,7 +158,7 @@ export class MountCounts {
    */
   adopt(volumeId: string, holders: number, isQuiet = true): void {
     const unseen = this.#countOf(volumeId, UNSEEN);
-    const missing = Math.max(0, holders - (this.total(volumeId) - unseen));
+    const missing = Math.max(0, holders - (this.ofDocker(volumeId) - unseen));
     if (missing === unseen || (missing < unseen && !isQuiet)) return;
     this.#set(volumeId, UNSEEN, missing);
     // If this fails, the next process corrects the number again.
@@ -190,7 +210,7 @@ class MountOrigins {
 
   of(volumeId: string): MountOrigin {
     this.followEngine();
-    const ids = [...(this.#volumes.get(volumeId)?.keys() ?? [])];
+    const ids = [...withoutPath(this.#volumes.get(volumeId) ?? new Map()).keys()];
     if (ids.some((id) => id !== UNSEEN)) return 'this process';
     return this.#inherited.has(volumeId) ? 'earlier process' : 'container';
   }
@@ -202,13 +222,24 @@ class MountOrigins {
     this.engineRun = now;
     if (before === '') return;
     this.#inherited.clear();
-    for (const [id, mounts] of this.#volumes) this.#volumes.set(id, asUnseen(mounts.values()));
+    for (const [id, mounts] of this.#volumes) {
+      const ofDocker = withoutPath(mounts);
+      const ofPath = [...mounts].filter(([mountId]) => mountId === PATH_MOUNT_ID);
+      if (ofDocker.size > 0) this.#volumes.set(id, new Map([...ofPath, ...asUnseen(ofDocker.values())]));
+    }
   }
 }
 
 function textOf(bootId: string, { engineRun, volumes }: Stored): string {
-  const counted = Object.fromEntries([...volumes].map(([id, mounts]) => [id, Object.fromEntries(mounts)]));
+  const ofDocker = [...volumes].map(([id, mounts]) => [id, withoutPath(mounts)] as const);
+  const counted = Object.fromEntries(
+    ofDocker.filter(([, mounts]) => mounts.size > 0).map(([id, mounts]) => [id, Object.fromEntries(mounts)]),
+  );
   return JSON.stringify({ bootId, engineRun, volumes: counted });
+}
+
+function withoutPath(mounts: Mounts): Mounts {
+  return new Map([...mounts].filter(([id]) => id !== PATH_MOUNT_ID));
 }
 
 function asUnseen(counts: Iterable<number>): Mounts {

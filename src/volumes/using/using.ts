@@ -51,6 +51,8 @@ const ABSENT: Device = { kind: 'iscsi', state: 'absent', path: null, epoch: null
 /** Observes the device and the mount of a volume, and has one function for each step of using. */
 export class Using {
   readonly deadDevices: DeadDevices;
+  /** Is called with the name of a volume that has lost its mount at a path of the host. It must not throw. */
+  onPathUnmounted: (volume: string, isDeviceStopping: boolean) => void = () => undefined;
   readonly #deps: VolumeDeps;
   /** Volume id -> how its device was attached at the last observation. */
   readonly #accessKinds = new Map<string, AccessKind>();
@@ -250,8 +252,13 @@ export class Using {
     });
   }
 
-  async #unmount(ctx: Ctx, { wanted, device, mountedOn }: ConvergeSituation): Promise<void> {
-    const { fileSystems, paths, balloons } = this.#deps;
+  async #unmount(ctx: Ctx, { wanted, observed, device, mountedOn }: ConvergeSituation): Promise<void> {
+    const { fileSystems, paths, pathList, pathMounter, balloons } = this.#deps;
+    const atPath = pathList.all().find(({ id }) => id === wanted.volume.id);
+    if (atPath) {
+      await pathMounter.unbind(ctx, atPath.path);
+      this.onPathUnmounted(atPath.volume, observed.device.draining);
+    }
     // An incomplete mount is replaced too, for example after a restart of the plugin. Its device still works.
     const isOnFormerDevice = mountedOn !== null && device !== null && device !== mountedOn;
     if (wanted.mounted && isOnFormerDevice) this.deadDevices.note(wanted.volume.id, mountedOn);

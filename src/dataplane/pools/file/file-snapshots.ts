@@ -31,6 +31,7 @@ import {
   buildNextData,
   dropPendingRollbacks,
   exchangeClaim,
+  renewFile,
   rollBack,
   type RollbackParts,
   wipe,
@@ -266,6 +267,12 @@ export class FileSnapshots implements Snapshots {
 
   async wipe(ctx: Ctx, replica: Replica): Promise<void> {
     await this.#locks.run(replica.volumeId, ctx.signal, () => wipe(ctx, this.#parts, replica));
+    await this.#claims.count(replica);
+  }
+
+  async renewFile(ctx: Ctx, replica: Replica, abandonDevice: () => Promise<void>): Promise<void> {
+    const renew = () => renewFile(ctx, this.#parts, replica, abandonDevice);
+    await this.#locks.run(replica.volumeId, ctx.signal, renew);
     await this.#claims.count(replica);
   }
 

@@ -150,6 +150,34 @@ export async function wipe(ctx: Ctx, { paths, mounter }: RollbackParts, replica:
   await writeToPool(paths, replica.pool, free, 'sync');
 }
 
+/** Replaces the backing file with a copy (`Snapshots.renewFile`). A crash leaves one of the two. */
+export async function renewFile(
+  ctx: Ctx,
+  { paths, staging }: RollbackParts,
+  replica: Replica,
+  abandonDevice: () => Promise<void>,
+): Promise<void> {
+  const { pool, isThick, sizeBytes: minBytes } = replica;
+  await requirePoolOf(paths, replica);
+  const source = paths.view(backingFile(paths, replica));
+  await using staged = await staging.open(replica);
+  const { directory } = staged;
+  const mode = isThick ? 'thick' : 'share';
+  await (await copyFile(ctx, paths, { pool, source, directory, mode, minBytes })).synced(ctx);
+  await abandonDevice();
+  await removeSecondName(paths, replica);
+  const replace = async () => {
+    await using former = await openUntrusted(source, constants.O_WRONLY);
+    await rename(path.join(directory, BACKING_FILE), source);
+    await syncPath(path.dirname(source));
+    // The device would keep these blocks for as long as a program has its file system.
+    if ((await former.stat()).nlink === 0) await former.truncate(0);
+  };
+  await writeToPool(paths, pool, replace, 'sync');
+  // A target takes a new file of the same generation for a replaced one.
+  await raiseGeneration(paths, replica);
+}
+
 interface Switch extends ReplicaRollback {
   /** The generation of the data that is replaced. */
   readonly generation: number;
