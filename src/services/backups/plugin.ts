@@ -61,10 +61,10 @@ export const plugin: ServicePlugin<BackupsHealth> = {
     const rejectUnlessAllowed = async (name: string) =>
       allowed.rejectForHostFiles(records.nodeName(node), await repositories.get(ctx, name || undefined));
     const projectRoutes = projectBackupRoutes(ctx, making.service, rehearsals);
-    deps.projects.lockDuring(projectRestores.kind.name);
     deps.projects.extend({
       ...createProjectExtension({ records, summaries, rejectUnlessAllowed }),
       routes: projectRoutes,
+      lockingKind: projectRestores.kind.name,
     });
     return {
       api: { health: () => backupHealthOfAll(records) },

@@ -19,16 +19,18 @@ export function buildProjects(deps: ProjectDeps, requests: ProjectService): Proj
     known: () => reports.known(),
     owners: () => reports.owners(),
     protectedHere: () => tracker.protectedProjects(),
-    reports: () => reports.all(),
 
-    inspect: (ctx, name, options) => tracker.inspect(ctx, name, options),
+    async inspect(ctx, name, options) {
+      const project = await tracker.inspect(ctx, name, options);
+      if (project === null || !options?.withSecrets) return project;
+      const containers = await withSecrets(ctx, deps, project.definition);
+      return { ...project, definition: { ...project.definition, containers } };
+    },
     observe(ctx, project, members) {
       if (members === undefined) return observeProject(ctx, deps, project);
       const required = members.flatMap(({ Mounts }) => Mounts.map(({ Name }) => Name));
       return observeObjects(ctx, deps, { project, members }, { required });
     },
-    withSecrets: (ctx, definition) => withSecrets(ctx, deps, definition),
-    isDefined: async (name) => (await store.findDefinition(name)) !== null,
     findState: (name) => store.findState(name),
     changeState: (ctx, name, change) => tracker.change(ctx, name, change),
     isInterrupted: (ctx, name, objects) => isInterrupted(ctx, deps, name, objects),
@@ -37,7 +39,6 @@ export function buildProjects(deps: ProjectDeps, requests: ProjectService): Proj
     readNeeds: async (ctx, name, objects, { archives }) =>
       preflight.readNeeds(ctx, await Packer.open(ctx, deps, tracker, name), objects, archives),
     checkHost: (ctx, needs) => preflight.check(ctx, needs),
-    checkDefinition: (ctx, definition) => preflight.checkDefinition(ctx, definition),
     send: (ctx, shipment) => sendProject(ctx, deps, shipment),
 
     async create(ctx, definition) {
@@ -47,20 +48,20 @@ export function buildProjects(deps: ProjectDeps, requests: ProjectService): Proj
     start: (ctx, containers) => startWithVolumes(ctx, deps, containers),
     stop: (ctx, containers) => stopContainers(ctx, engine, containers),
     remove: (ctx, project, containers) => removeStopped(ctx, engine, { project, containers }),
-    adopt: (ctx, name, from) => tracker.adopt(ctx, name, from),
-    announce: (ctx, change) => announceNewHost(ctx, deps, change),
+    async adopt(ctx, name, from) {
+      await tracker.adopt(ctx, name, from);
+      await announceNewHost(ctx, deps, { event: 'failover', name, from, to: node });
+    },
 
     snapshot: (ctx, request) => requests.snapshot(ctx, request),
     rollBack: (ctx, request) => requests.rollBack(ctx, request),
 
     withLock: (ctx, name, change) => requests.locks.run(ctx, name, change),
-    lockDuring(kind) {
-      requests.locks.include(kind);
-    },
 
     extend(extension) {
       reports.extensions.push(extension);
       if (extension.onRecord) tracker.onRecord(extension.onRecord);
+      if (extension.lockingKind) requests.locks.include(extension.lockingKind);
       if (extension.routes) forwarding.share(extension.routes);
     },
   };

@@ -25,6 +25,8 @@ export interface ProjectExtension {
   readonly onRecord?: (project: string) => void;
   /** Those of its routes that a command on another host may call for a project of this one. */
   readonly routes?: readonly AdminRoute[];
+  /** The kind of its operations that lock the projects that their parameters name. */
+  readonly lockingKind?: string;
   /** What it moves away after the volumes when this host is retired. The name follows "moving". */
   readonly retirement?: { readonly name: string; readonly begin: BeginChild };
 }

@@ -17,7 +17,7 @@ export { isProjectName, parseProjectName } from './model/name.js';
 export { type Place, placeShape } from './model/place.js';
 export type { Project } from './model/project.js';
 export { projectStateShape, protectionShape } from './model/state.js';
-export { isOnEveryHost, type Needs, needsShape } from './preflight/needs.js';
+export { isOnEveryHost, type Needs, needsOfBackup, needsShape } from './preflight/needs.js';
 export type { Blocker } from './preflight/result.js';
 export type { ComposeFiles } from './sending/compose-files.js';
 

@@ -1,7 +1,12 @@
 import type { MetricGroup } from '../../registrator/metric-group.js';
-import type { Projects } from './projects.js';
+import type { ProjectReports } from './reports.js';
 
-export const projectMetrics: MetricGroup<Projects> = {
+/** What the metrics read of the running service. */
+export interface WithReports {
+  readonly reports: ProjectReports;
+}
+
+export const projectMetrics: MetricGroup<WithReports> = {
   prefix: 'openebs_project_',
   label: 'project',
   metrics: {
@@ -9,9 +14,9 @@ export const projectMetrics: MetricGroup<Projects> = {
     problems:
       'Other problems, such as a failed backup of its directories. `docker openebs status` names them.',
   },
-  read(projects) {
+  read({ reports }) {
     // Several hosts can have a project with the same name.
-    const byName = Map.groupBy(projects.reports(), ({ name }) => name);
+    const byName = Map.groupBy(reports.all(), ({ name }) => name);
     return Object.fromEntries(
       Array.from(byName, ([name, same]) => [
         name,

@@ -13,7 +13,7 @@ import { Definitions } from './definition/definitions.js';
 import { createParser } from './definition/parser.js';
 import { Forwarding } from './hosts/forwarding.js';
 import { clusterExtension, createProjectRecords } from './hosts/records.js';
-import { projectMetrics } from './metrics.js';
+import { projectMetrics, type WithReports } from './metrics.js';
 import { findDefinedMounts } from './definition/writable.js';
 import { createScanner } from './places/scan.js';
 import { protectionRoutes } from './protection/admin-routes.js';
@@ -38,7 +38,7 @@ const SETTLE_MS = 5000;
 /** Has a directory for each Compose project, with its definition and the manifests of its snapshots. */
 const PROJECTS_DIRECTORY = 'projects';
 
-export const plugin: ServicePlugin<Projects> = {
+export const plugin: ServicePlugin<Projects & WithReports> = {
   status,
   files: [PROJECTS_DIRECTORY],
   cluster: clusterExtension,
@@ -79,7 +79,7 @@ export const plugin: ServicePlugin<Projects> = {
       await tracker.checkPaths();
     };
     return {
-      api: buildProjects(deps, service),
+      api: { ...buildProjects(deps, service), reports: deps.reports },
       kinds: [...service.kinds, ...projectMoves.kinds, ...protections.kinds, retirement.kind],
       routes: [
         ...forwarding.share(projectRoutes(ctx, deps, service, projectMoves)),

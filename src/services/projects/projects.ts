@@ -9,18 +9,21 @@ import type { Project } from './model/project.js';
 import type { ProjectState } from './model/state.js';
 import type { Needs } from './preflight/needs.js';
 import type { ProjectNeeds } from './preflight/preflight.js';
-import type { Blocker, PreflightResult } from './preflight/result.js';
+import type { PreflightResult } from './preflight/result.js';
 import type {
   BegunRollback,
   BegunSnapshot,
   ProjectRollbackRequest,
   ProjectSnapshotRequest,
 } from './project-requests.js';
-import type { ProjectReport } from './reports.js';
-import type { NewHost } from './sending/announcement.js';
 import type { ComposeFiles } from './sending/compose-files.js';
 import type { Shipment } from './sending/shipment.js';
 import type { InspectOptions } from './tracker.js';
+
+export interface InspectRequest extends InspectOptions {
+  /** Also reads the secrets and configs that Compose has copied into its containers. */
+  readonly withSecrets?: boolean;
+}
 
 /** Unless a method says otherwise, it acts on this host. A definition contains secrets. */
 export interface Projects {
@@ -31,21 +34,15 @@ export interface Projects {
   owners(): ProjectRecord[];
   /** Those that root has protected on this host. All that acts by a schedule asks here. */
   protectedHere(): ProjectRecord[];
-  /** The gaps and problems of the projects of all hosts. */
-  reports(): ProjectReport[];
 
   // Define.
   /** Brings the definition and the places up to date. Null if this host does not follow the project. */
-  inspect(ctx: Ctx, name: string, options?: InspectOptions): Promise<Project | null>;
+  inspect(ctx: Ctx, name: string, options?: InspectRequest): Promise<Project | null>;
   /**
    * Returns what the engine has now. It reads no file, so it works for any project.
    * @param members its containers, if the caller has them. All volumes that they mount then count as its own
    */
   observe(ctx: Ctx, name: string, members?: readonly Container[]): Promise<ProjectObjects>;
-  /** Returns the containers with the secrets and configs that Compose has copied into them. */
-  withSecrets(ctx: Ctx, definition: Definition): Promise<SavedContainer[]>;
-  /** True also after `docker compose down`. */
-  isDefined(name: string): Promise<boolean>;
   /** Null if this host does not follow the project. */
   findState(name: string): Promise<ProjectState | null>;
   /** The host follows the project from then on, also if it has no containers yet. */
@@ -58,10 +55,8 @@ export interface Projects {
   packFiles(ctx: Ctx, name: string, containers: readonly SavedContainer[]): Promise<ComposeFiles>;
   /** Finds what the project needs of another host, and packs the small files that it mounts. */
   readNeeds(ctx: Ctx, name: string, objects: ProjectObjects, compose: ComposeFiles): Promise<ProjectNeeds>;
-  /** Compares this host with the needs that another one has read. */
+  /** Compares this host with the needs that another one has read, or with `needsOfBackup`. */
   checkHost(ctx: Ctx, needs: Needs): Promise<PreflightResult>;
-  /** Like `checkHost`, for a project whose host cannot be asked, such as one in a backup. */
-  checkDefinition(ctx: Ctx, definition: Omit<Definition, 'deployment'>): Promise<Blocker[]>;
   /** Gives another host the images, and returns the definition that `create` takes there. */
   send(ctx: Ctx, shipment: Shipment): Promise<Definition>;
 
@@ -76,21 +71,16 @@ export interface Projects {
   stop(ctx: Ctx, containers: readonly SavedContainer[]): Promise<void>;
   /** Removes stopped containers with the project's own networks. Its volumes stay. */
   remove(ctx: Ctx, name: string, containers: SavedContainer[]): Promise<void>;
-  /** Takes over the protection of a project that has come from this node. */
+  /** Completes a failover from this node: takes over the project's protection, and tells the user's URLs. */
   adopt(ctx: Ctx, name: string, from: string): Promise<void>;
-  /** Tells the user's URLs that a project has a new host. Never rejects. */
-  announce(ctx: Ctx, change: NewHost): Promise<void>;
 
   // Undo. Each begins an operation.
   snapshot(ctx: Ctx, request: ProjectSnapshotRequest): Promise<BegunSnapshot>;
   /** It does not write the files: the command does. */
   rollBack(ctx: Ctx, request: ProjectRollbackRequest): Promise<BegunRollback>;
 
-  // Lock.
   /** @throws `conflict` if an operation that changes the project does not end soon */
   withLock<Result>(ctx: Ctx, name: string, change: () => Promise<Result>): Promise<Result>;
-  /** Lets each operation of this kind lock the projects that its parameters name. */
-  lockDuring(kind: string): void;
 
   /** Call it while the service starts. */
   extend(extension: ProjectExtension): void;

@@ -58,7 +58,7 @@ const projectRoute: RequestRoute<string, FoundProject> = {
   output: z.object({
     name: z.string(),
     hasContainers: z.boolean(),
-    isDefined: z.boolean(),
+    isFollowed: z.boolean(),
     volumes: z.array(z.string()),
   }),
   timeoutMs: 20_000,
@@ -180,7 +180,7 @@ export class BackupService {
     // Only the admin socket gets here, so root on this host has named the project.
     if (located.node === node && located.hasContainers)
       await projects.changeState(ctx, name, (state) => state);
-    if (located.node === node || located.volumes.length > 0 || located.isDefined || config.clusterApi)
+    if (located.node === node || located.volumes.length > 0 || located.isFollowed || config.clusterApi)
       return located;
     const text = `project ${name} has no openebs volumes, so only root on its host can ask for its files: run the command on host ${records.nodeName(located.node)}`;
     throw new AppError('conflict', text);
@@ -211,7 +211,7 @@ export class BackupService {
       );
     }
     const found =
-      running[0] ?? all.find(({ isDefined }) => isDefined) ?? all.find(({ volumes }) => volumes.length > 0);
+      running[0] ?? all.find(({ isFollowed }) => isFollowed) ?? all.find(({ volumes }) => volumes.length > 0);
     if (found) return found;
     throw new AppError(
       'not_found',

@@ -23,8 +23,8 @@ import type { BackupDeps } from '../deps.js';
 export interface FoundProject {
   readonly name: string;
   readonly hasContainers: boolean;
-  /** The host has its definition, also after `down`. */
-  readonly isDefined: boolean;
+  /** The host follows it, also after `down`. */
+  readonly isFollowed: boolean;
   /** Names of its openebs volumes, without those that are left out. */
   readonly volumes: readonly string[];
 }
@@ -51,7 +51,7 @@ export async function findProject(ctx: Ctx, deps: BackupDeps, name: string): Pro
   return {
     name,
     hasContainers: objects.containers.length > 0,
-    isDefined: await projects.isDefined(name),
+    isFollowed: (await projects.findState(name)) !== null,
     volumes: [...new Set([...ownVolumeNames(objects), ...recorded])].filter((one) => !leftOut.includes(one)),
   };
 }
@@ -86,11 +86,12 @@ export async function readProject(ctx: Ctx, deps: BackupDeps, name: string): Pro
     isNamed: config.clusterApi,
     scans: true,
     readsFiles: true,
+    withSecrets: true,
   });
   if (found === null) return withoutFiles(name, host, ownVolumeNames(await projects.observe(ctx, name)));
   rejectChangedPaths(found);
   const { definition, places, scans, state } = found;
-  const { deployment, networks, volumes } = definition;
+  const { containers, deployment, networks, volumes } = definition;
   const { contents, files, images, source } = deployment;
   const saved = places.map((place): SavedPlace => {
     const type = scans.get(place.source)?.type;
@@ -121,7 +122,7 @@ export async function readProject(ctx: Ctx, deps: BackupDeps, name: string): Pro
         id,
         digests: digest === undefined ? [] : [digest],
       })),
-      objects: { containers: await deps.projects.withSecrets(ctx, definition), networks, volumes },
+      objects: { containers, networks, volumes },
       places: saved,
       lineage: state.lineage,
       protection: state.protection,

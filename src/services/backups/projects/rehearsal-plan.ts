@@ -37,7 +37,7 @@ export interface RehearsalPlan extends Copies {
 export interface PlanRequest {
   readonly project: string;
   readonly repository: Repository;
-  /** What `findOwnProject` has returned. */
+  /** What `findOwnProject` has returned, with its secrets. */
   readonly own: Project | null;
 }
 
@@ -46,8 +46,9 @@ export async function findOwnProject(
   ctx: Ctx,
   { projects }: BackupDeps,
   project: string,
+  options?: { readonly withSecrets: boolean },
 ): Promise<Project | null> {
-  const inspected = await projects.inspect(ctx, project);
+  const inspected = await projects.inspect(ctx, project, options);
   return inspected && inspected.definition.containers.length > 0 ? inspected : null;
 }
 
@@ -70,7 +71,7 @@ export async function planRehearsal(
     );
   const saved = description.places ?? [];
   const places = own ? own.places.map((place) => asInBackup(project, place, saved)) : saved;
-  const all = own ? await ownContainersOf(ctx, deps, own, description) : description.objects.containers;
+  const all = own ? ownContainersOf(own, description) : description.objects.containers;
   const links = saved.filter(({ isLink }) => isLink).map(({ source }) => source);
   const { containers, blockers } = await chooseContainers(ctx, deps, all, { isOwn: own !== null, links });
   const restored = restoredCopiesOf(request, places, chosen);
@@ -114,15 +115,10 @@ function asInBackup(project: string, place: Place, saved: readonly SavedPlace[])
 }
 
 /** A service that ran at the backup counts as running: the next backup may have stopped it just now. */
-async function ownContainersOf(
-  ctx: Ctx,
-  deps: BackupDeps,
-  { definition }: Project,
-  { objects }: ProjectDescription,
-): Promise<SavedContainer[]> {
+function ownContainersOf({ definition }: Project, { objects }: ProjectDescription): SavedContainer[] {
   const hasRun = (service: string) =>
     objects?.containers.some((one) => one.service === service && one.wasRunning) === true;
-  return (await deps.projects.withSecrets(ctx, definition)).map((container) => ({
+  return definition.containers.map((container) => ({
     ...container,
     wasRunning: container.wasRunning || hasRun(container.service),
   }));

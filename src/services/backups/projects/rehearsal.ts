@@ -157,7 +157,7 @@ export class Rehearsals {
   }
 
   async #plan(ctx: Ctx, { confirmed, project }: Parameters, repository: Repository): Promise<RehearsalPlan> {
-    const own = await findOwnProject(ctx, this.#deps, project);
+    const own = await findOwnProject(ctx, this.#deps, project, { withSecrets: true });
     const verify = `docker openebs backup verify --project ${project}`;
     if (own === null && confirmed === undefined)
       throw new AppError(

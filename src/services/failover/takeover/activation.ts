@@ -57,10 +57,9 @@ export class Activation {
     await failPoint('after failover has started a project');
     // Before the record changes, so that a crash repeats the call rather than loses it.
     const { from = '' } = record.takeover ?? {};
-    await this.#deps.projects.adopt(ctx, name, from);
     // The user may have removed the containers, to run them elsewhere.
     if ((await savedContainersOf(ctx, this.#deps, name)).length > 0)
-      await this.#deps.projects.announce(ctx, { event: 'failover', name, from, to: record.node });
+      await this.#deps.projects.adopt(ctx, name, from);
     await this.#update(ctx, record, failures.attempts < MAX_ATTEMPTS ? activated : () => TAKEN_BY_USER);
     this.#failures.delete(name);
     ctx.log.info({ project: titleOf(name) }, 'the failover has ended');

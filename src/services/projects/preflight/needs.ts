@@ -15,8 +15,8 @@ export const needsShape = z.object({
   images: z.array(z.object({ reference: z.string(), architecture: z.string() })),
   ports: z.array(z.object({ address: z.string(), port: z.int().min(1).max(65_535), protocol: z.string() })),
   networks: z.array(networkNeedShape),
-  /** The node IDs of the managers of the Swarm that has its overlay networks. */
-  swarmManagers: texts,
+  /** The node IDs of the managers of the Swarm that has its overlay networks. Null: any Swarm will do. */
+  swarmManagers: texts.nullable(),
   /** Only a volume of Docker's `local` driver has an origin. */
   volumes: z.array(z.object({ name: z.string(), origin: z.string().nullable() })),
   cephPools: texts,
@@ -44,7 +44,7 @@ export function needsOf(project: string, { containers, networks, volumes }: Proj
     images: [],
     ports: containers.filter(({ wasRunning }) => wasRunning).flatMap(({ spec }) => portsOf(spec)),
     networks: networkNeeds,
-    swarmManagers: [],
+    swarmManagers: null,
     volumes: neededVolumes.map(({ name, spec }) => ({
       name,
       origin: spec.Driver === 'local' ? originOf(spec.DriverOpts) : null,
@@ -60,6 +60,15 @@ export function needsOf(project: string, { containers, networks, volumes }: Proj
     lastProcessor: Math.max(0, ...pinnedProcessors.map(Number)),
     paths: pathNeedsOf(specs),
   };
+}
+
+/**
+ * Returns the needs of a project whose host cannot be asked. They leave out the images, which the new host
+ * pulls, and the pools and paths with data, which a restore fills.
+ */
+export function needsOfBackup(project: string, objects: ProjectObjects): Needs {
+  const needs = needsOf(project, objects);
+  return { ...needs, paths: needs.paths.filter(({ type }) => type === 'system' || type === 'disk') };
 }
 
 function distinct(names: readonly (string | null | undefined)[]): string[] {

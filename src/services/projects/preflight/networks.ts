@@ -50,7 +50,7 @@ export function networkNeedOf(
 export async function checkNetwork(
   ctx: Ctx,
   engine: DockerClient,
-  { project, swarmManagers }: { readonly project: string; readonly swarmManagers: readonly string[] },
+  { project, swarmManagers }: { readonly project: string; readonly swarmManagers: readonly string[] | null },
   need: NetworkNeed,
 ): Promise<Blocker[]> {
   const { name, isOwn, driver, addresses } = need;
@@ -58,7 +58,8 @@ export async function checkNetwork(
   const nameConflict = blocker('name', `has another network with the name ${name}: remove it`);
   if (driver === 'overlay') {
     if (present && present.Driver !== driver) return [nameConflict];
-    if (isInSwarmOf(await engine.info(ctx), swarmManagers)) return [];
+    const info = await engine.info(ctx);
+    if (isInSwarmOf(info, swarmManagers ?? info.swarm?.managers)) return [];
     const remedy = 'see "docker openebs network ls", or let it join your own Swarm';
     return [blocker('network', `is not in the Swarm of network ${name}: ${remedy}`)];
   }

@@ -9,7 +9,7 @@ import { Slots } from '../../../lib/slots.js';
 import { sharedPoolsOf } from '../../../volumes/records/volume.js';
 import { UntrustedLinkError } from '../../../dataplane/user-files/open-path.js';
 import type { Core } from '../../core.js';
-import type { Definition, ProjectObjects } from '../model/definition.js';
+import type { ProjectObjects } from '../model/definition.js';
 import { inspectMembers } from '../../../docker/compose-objects.js';
 import type { Packer } from '../sending/packer.js';
 import { type Blocker, blocker, type PreflightResult } from './result.js';
@@ -85,18 +85,6 @@ export class Preflight {
     for (const network of needs.networks) blockers.push(...(await checkNetwork(ctx, engine, needs, network)));
     const paths = await checkPaths(ctx, userDisk, needs.paths);
     return { ...paths, blockers: [...blockers, ...paths.blockers] };
-  }
-
-  /**
-   * Checks this host for a project whose own host cannot be asked, such as one in a backup. It leaves out the
-   * images, which this host pulls, and the pools and paths with data, which a restore fills. It opens no
-   * file.
-   */
-  async checkDefinition(ctx: Ctx, definition: Omit<Definition, 'deployment'>): Promise<Blocker[]> {
-    const needs = needsOf(definition.project, definition);
-    const paths = needs.paths.filter(({ type }) => type === 'system' || type === 'disk');
-    const swarmManagers = await this.#swarmManagers(ctx, needs);
-    return (await this.check(ctx, { ...needs, paths, swarmManagers })).blockers;
   }
 
   async #readPaths(ctx: Ctx, packer: Packer, declared: readonly PathNeed[]) {

@@ -3,7 +3,7 @@ import type { Ctx } from '../../../context.js';
 import { SINGLE_CONTAINER } from '../../../docker/container-labels.js';
 import type { Core } from '../../core.js';
 
-export interface NewHost {
+interface NewHost {
   readonly event: 'failover' | 'move';
   /** Of the project, or `container.NAME`. */
   readonly name: string;

@@ -30,7 +30,7 @@ import { realDisk } from '../../real-disk.js';
 import type { AdminRoute } from '../../../../src/admin/route.js';
 import { restoreRoutes } from '../../../../src/services/backups/admin-routes.js';
 import { ProjectRestores } from '../../../../src/services/backups/restore/project/project-restores.js';
-import type { Projects } from '../../../../src/services/projects/projects.js';
+import type { Blocker } from '../../../../src/services/projects/front.js';
 
 /** The series of all backups, unless a test names another. */
 export const LINEAGE = 'vformer123';
@@ -73,7 +73,7 @@ export class RestoreCluster extends UndoCluster {
   /** Awaited when a command asks for the state of its operation. */
   onFollow: () => unknown = () => undefined;
   /** Answers whether a project can run on a host. */
-  check: Projects['checkDefinition'] = () => Promise.resolve([]);
+  check: () => Promise<Blocker[]> = () => Promise.resolve([]);
   readonly #routes = new Map<string, AdminRoute[]>();
 
   static override start(): Promise<RestoreCluster> {
@@ -171,7 +171,7 @@ export class RestoreCluster extends UndoCluster {
       engine: stub<BackupDeps['engine']>({ registerVolume: register, list: () => Promise.resolve([]) }),
       userDisk: this.disk,
       projects: stub({
-        checkDefinition: (...call) => this.check(...call),
+        checkHost: async () => ({ blockers: await this.check(), absentPaths: [], differentPaths: [] }),
         changeState: (_ctx, project) => Promise.resolve(void this.adopted.push(project)),
         withLock: (_ctx, project, change) => {
           this.locked.push(project);

@@ -11,6 +11,7 @@ import type { ComposeFiles } from '../../../../src/services/projects/sending/com
 import { assess, requestOf } from '../../../../src/services/failover/standby/needs.js';
 import { observe } from '../../../../src/services/failover/standby/observation.js';
 import { checkRoute } from '../../../../src/services/failover/standby/routes.js';
+import { needsOfBackup } from '../../../../src/services/projects/preflight/needs.js';
 import { buildProjects } from '../../../../src/services/projects/build.js';
 import { observeProject } from '../../../../src/services/projects/observation.js';
 import { needsOf } from '../../../../src/services/projects/preflight/needs.js';
@@ -66,7 +67,7 @@ async function askStandby() {
 
 async function askRestore() {
   const objects = await observeProject(ctx, depsOf('one'), 'shop');
-  const blockers = await depsOf('two').projects.checkDefinition(ctx, { ...objects, project: 'shop' });
+  const { blockers } = await depsOf('two').projects.checkHost(ctx, needsOfBackup('shop', objects));
   return blockers.map(({ text }) => text);
 }
 

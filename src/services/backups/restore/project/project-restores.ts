@@ -10,7 +10,7 @@ import type { Restores } from '../restores.js';
 import { LAST_STEP, projectNamesOf, type ProjectRestoreKind, projectRestoreKind } from './kind.js';
 import { type ProjectRestore, type ProjectRestoreResult, type RestoreCommand } from './request.js';
 import type { ProjectDescription } from '../../format.js';
-import type { Blocker } from '../../../projects/front.js';
+import { type Blocker, needsOfBackup } from '../../../projects/front.js';
 
 /** A project is often restored over itself, and the command that starts it creates its external networks. */
 const EXPECTED: readonly Blocker['code'][] = ['project_exists', 'bridge_missing', 'network_missing'];
@@ -41,7 +41,7 @@ export class ProjectRestores {
   async #checkHost(ctx: Ctx, project: string, { objects }: ProjectDescription): Promise<string[]> {
     if (objects === undefined) return [];
     try {
-      const blockers = await this.#deps.projects.checkDefinition(ctx, { ...objects, project });
+      const { blockers } = await this.#deps.projects.checkHost(ctx, needsOfBackup(project, objects));
       return blockers
         .filter(({ code }) => !EXPECTED.includes(code))
         .map(({ text }) => `project ${project} can be restored, but cannot run here yet: this host ${text}`);
