@@ -1,6 +1,6 @@
 /**
  * Finds the gaps of Compose projects, those whose snapshot, rollback or move is in progress or has failed,
- * and the snapshots that cannot be used.
+ * the snapshots that cannot be used, and the hosts whose `cluster leave --to` is not complete.
  */
 import {
   about,
@@ -31,7 +31,30 @@ async function read({ admin, documents, readSlow }: StatusSources): Promise<Stat
     const scope = { application: name, causedBy: [host] };
     return [...problems, ...gaps].map(({ todo, what }) => about(scope, wrong(object, what, todo)));
   });
-  return { findings: [...broken, ...projectFindings(known, answer?.problems ?? [])] };
+  return {
+    findings: [...broken, ...projectFindings(known, answer?.problems ?? []), ...retirementFindings(known)],
+  };
+}
+
+/** Only the command lets a host leave, and it may have been killed while the plugin emptied the host. */
+function* retirementFindings({ nodes, operations }: Documents): Generator<Finding> {
+  const all = (operations?.operations ?? []).filter(({ kind }) => kind === 'retirement');
+  const newest = new Map(all.map((operation) => [operation.node, operation]));
+  for (const { endedAt, error, host, node, state } of newest.values()) {
+    if (!nodes.nodes.some(({ id }) => id === node)) continue;
+    if (state === 'succeeded')
+      yield note(
+        `host ${host}`,
+        `was emptied at ${endedAt ?? ''}, but is still in the cluster`,
+        `on host ${host}: sudo docker openebs cluster leave`,
+      );
+    if (state === 'failed')
+      yield note(
+        `host ${host}`,
+        `its retirement failed at ${endedAt ?? ''}: ${error}`,
+        `remove the cause, and repeat "docker openebs cluster leave --to" on host ${host}`,
+      );
+  }
 }
 
 /**

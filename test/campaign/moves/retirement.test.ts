@@ -65,8 +65,10 @@ test('it checks all projects first, and empties the host without its command', a
   await waitFor('the retirement has ended', hasEnded, { timeoutMs: LONG_WAIT_MS });
   expect(await openebsOk(stays, 'operation ls')).toMatch(/retirement +old +old +succeeded/);
   expect(await statusOf(stays, 'spare')).toMatchObject({ host: 'stays' });
+  expect((await openebs(stays, 'status')).stdout).toMatch(/host old: was emptied .* still in the cluster/);
 
   expect(await openebsOk(old, LEAVE)).toContain('has left');
+  expect((await openebs(stays, 'status')).stdout).not.toContain('was emptied');
   await old.powerOff();
   for (const name of PROJECTS) expect(await inside(stays, name, 'cat /data/note')).toBe(name);
   expect(await inside(stays, 'blog', 'cat /conf')).toBe('setting');

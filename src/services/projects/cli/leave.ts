@@ -1,6 +1,13 @@
 /** `cluster leave --to HOST`: retires this host with one command. */
 import { askToLeave, type LeaveOptions } from '../../../cli/cluster/membership.js';
-import { type CommandContext, exitCodes, Failure, type Run, printLines } from '../../../cli/command.js';
+import {
+  type CommandContext,
+  exitCodes,
+  Failure,
+  type Run,
+  printLines,
+  printProgress,
+} from '../../../cli/command.js';
 import { type FoundNode, resolveNode } from '../../../cli/node-settings.js';
 import { followMove, explainInterrupt } from '../../../cli/operations.js';
 import { few, splitLines } from '../../../lib/text.js';
@@ -45,6 +52,7 @@ export function afterMovingAway(leave: Run): Run<RetiringOptions> {
     const running = await context.admin.get('/v1/retirement', { to: other.node.id });
     const id = running.id ?? (await askAndBegin(context, call.options, node, other));
     explainInterrupt(context, 'moves', id);
+    printProgress(context, 'This host leaves only while the command runs: after an interruption, repeat it');
     const { remarks } = await followMove(context, id);
     printLines(context, remarks);
     const agreed = { ...call, options: { ...call.options, yes: true } };

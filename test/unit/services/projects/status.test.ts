@@ -1,6 +1,6 @@
 /** What `status` says about projects. */
 import { expect, it } from 'vitest';
-import type { OperationMessage } from '../../../../src/admin/messages.js';
+import type { NodeMessage, OperationMessage } from '../../../../src/admin/messages.js';
 import { adminClientOf } from '../../../../src/admin/client.js';
 import type { Documents } from '../../../../src/admin/status/finding.js';
 import { status } from '../../../../src/services/projects/status.js';
@@ -12,11 +12,12 @@ async function findings(
   problems: readonly ProjectProblem[] = [],
 ): Promise<string[]> {
   const health = stub<Documents['health']>({ node: 'a' });
+  const nodes = stub<Documents['nodes']>({ nodes: [stub<NodeMessage>({ id: 'a' })] });
   const admin = adminClientOf(() => Promise.resolve({ problems }));
   const part = await status.read!({
     admin,
     readSlow: (path) => admin.get(path),
-    documents: Promise.resolve(stub<Documents>({ health, operations: { operations } })),
+    documents: Promise.resolve(stub<Documents>({ health, nodes, operations: { operations } })),
   });
   return part.findings.map(({ level, object, what }) => `${level} ${object}: ${what}`);
 }
@@ -43,6 +44,17 @@ it('names projects whose last operation runs or has failed', async () => {
   expect(await findings(operations)).toEqual([
     'note project shop: a project rollback on host web1 failed at noon: the pool is full',
     'note project blog: a project rollback on host web1 is in progress',
+  ]);
+});
+
+it('names a host whose retirement has ended, until it has left', async () => {
+  const emptied = { ...rollback('web1', 'succeeded'), kind: 'retirement' };
+  const failed = { ...emptied, state: 'failed', error: 'the pool is full' } as const;
+  expect(await findings([failed])).toEqual([
+    'note host web1: its retirement failed at noon: the pool is full',
+  ]);
+  expect(await findings([failed, emptied, { ...emptied, node: 'gone', host: 'web2' }])).toEqual([
+    'note host web1: was emptied at noon, but is still in the cluster',
   ]);
 });
 
