@@ -240,6 +240,7 @@ export class BackupCluster extends UndoCluster {
       labeledContainers: (_ctx, name) =>
         Promise.resolve(this.#listed(node).flatMap(({ id, project }) => (project === name ? id : []))),
       inspect,
+      readFile: (_ctx, container, file) => Promise.resolve(Buffer.from(`${file} of ${container}`)),
     });
   }
 

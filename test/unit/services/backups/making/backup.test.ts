@@ -390,6 +390,19 @@ it('gives up after three crashes', async () => {
   await expectNothingLeft(cluster);
 });
 
+it('backs up a secret that Compose has copied into a container', async () => {
+  const cluster = await start({ [PROJECT_LABEL]: 'shop' });
+  cluster.files.set(
+    '/srv/shop/compose.yml',
+    'services: { app: { secrets: [key] } }\nsecrets: { key: { environment: KEY } }',
+  );
+  await cluster.ended(await cluster.begin('shop', { type: 'project' }));
+  const description = cluster.restic.stored.at(-1)!.files['/openebs/project.json']!;
+  expect(projectDescriptionShape.parse(JSON.parse(description)).objects?.containers).toMatchObject([
+    { copiedFiles: [{ path: '/run/secrets/key' }] },
+  ]);
+});
+
 it('backs up the volumes of a project from two hosts at one time, and then its files', async () => {
   const cluster = await start({ [PROJECT_LABEL]: 'shop' });
   await cluster.create('two', 'files', 'pictures');
