@@ -5,3 +5,4 @@
 export { referencesOf } from './compose-file.js';
 export { filesThatSet, variablesFromShell } from './shell-variables.js';
 export { variablesOfEnvFile } from './variables.js';
+export { findInGitIndex } from '../protection/git-index.js';
