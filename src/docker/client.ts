@@ -9,6 +9,7 @@ import { composeProjectOf, type InspectImage, isOwnContainer, PROJECT_LABEL } fr
 import type { JsonObject } from '../lib/json.js';
 import type { EngineInfo } from './about-engine.js';
 import type { ShellCommand } from './container-commands.js';
+import type { ChangedPath } from './container-layer.js';
 import {
   type ContainerState,
   containerStateOf,
@@ -145,6 +146,19 @@ export abstract class DockerClient {
 
   /** The memory of a container's processes, without the page cache; 0 if the engine does not measure it. */
   abstract usedMemoryBytes(ctx: Ctx, containerId: string): Promise<number>;
+
+  /**
+   * What a container has added or changed outside of its mounts, with the directories above, and with its
+   * mountpoints. Empty if the container is gone.
+   * @throws `unavailable` also if the list is too long
+   */
+  abstract changedPaths(ctx: Ctx, containerId: string): Promise<ChangedPath[]>;
+
+  /** The size of all files in `changedPaths`. */
+  abstract layerBytes(ctx: Ctx, containerId: string): Promise<number>;
+
+  /** 0 for a directory or a missing file. As for `readFile`, the engine mounts the container's volumes. */
+  abstract fileBytes(ctx: Ctx, containerId: string, path: string): Promise<number>;
 
   /** The oldest first. The engine remembers 256 events, and none after a restart. */
   abstract pastEvents(ctx: Ctx, query: EventQuery): Promise<DockerEvent[]>;

@@ -89,7 +89,7 @@ interface Dialer {
 }
 
 export interface RequestOptions {
-  readonly method?: 'GET' | 'POST' | 'PUT' | 'DELETE';
+  readonly method?: 'GET' | 'HEAD' | 'POST' | 'PUT' | 'DELETE';
   /** An object in it is sent as JSON. */
   readonly query?: object;
   readonly body?: object;

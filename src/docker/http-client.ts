@@ -8,6 +8,7 @@ import { type JsonObject, parseJson } from '../lib/json.js';
 import { type EngineInfo, readInfo } from './about-engine.js';
 import { DockerClient, type EventQuery, type Filters, type VolumeMetadata } from './client.js';
 import { execInContainer, type ShellCommand } from './container-commands.js';
+import { type ChangedPath, readChangedPaths, readFileBytes, readLayerBytes } from './container-layer.js';
 import { type DockerEvent, parseDockerEvent } from './docker-event.js';
 import {
   call,
@@ -212,6 +213,18 @@ export class HttpDockerClient extends DockerClient {
       const { anon, total_rss } = statsShape.parse(answer).memory_stats.stats;
       return anon ?? total_rss ?? 0;
     });
+  }
+
+  changedPaths(ctx: Ctx, containerId: string): Promise<ChangedPath[]> {
+    return readChangedPaths(ctx, this.#docker, containerId);
+  }
+
+  layerBytes(ctx: Ctx, containerId: string): Promise<number> {
+    return readLayerBytes(ctx, this.#docker, containerId);
+  }
+
+  fileBytes(ctx: Ctx, containerId: string, path: string): Promise<number> {
+    return readFileBytes(ctx, this.#docker, containerId, path);
   }
 
   tag(ctx: Ctx, imageId: string, reference: string): Promise<void> {

@@ -16,6 +16,8 @@ export interface EngineUnderTest {
   readonly engine: DockerClient;
   /** The tag of an image with `sleep`. */
   readonly image: string;
+  /** Lets a running container write files. It gets their paths, each with its size. */
+  readonly write: (container: string, files: ReadonlyMap<string, number>) => Promise<unknown>;
 }
 
 const CONFLICT = { code: 'conflict' };
@@ -24,12 +26,13 @@ export function describeEngine(title: string, ctx: Ctx, start: () => EngineUnder
   describe(`the engine ${title}`, () => {
     let engine: DockerClient;
     let image: string;
+    let write: EngineUnderTest['write'];
     /** The name of this test's project, and of its objects. */
     let name: string;
     let count = 0;
 
     beforeEach(() => {
-      ({ engine, image } = start());
+      ({ engine, image, write } = start());
       count += 1;
       name = `shop${String(count)}`;
     });
@@ -133,6 +136,29 @@ export function describeEngine(title: string, ctx: Ctx, start: () => EngineUnder
       const { Id: container } = await inspectContainer();
       expect(await engine.runInContainer(ctx, { container, text: 'true', user: '' })).toBe(0);
       expect(await engine.usedMemoryBytes(ctx, container)).toBeGreaterThanOrEqual(0);
+    });
+
+    it('lists and measures what a container has written outside of its mounts', async () => {
+      await createContainer({ HostConfig: { Binds: ['/etc:/host:ro'] } });
+      await engine.startContainer(ctx, name);
+      const { Id: id } = await inspectContainer();
+      await write(name, new Map(Object.entries({ '/new/a & b': 3_000_000, '/tmp/small': 5 })));
+      expect(await engine.changedPaths(ctx, id)).toEqual(
+        expect.arrayContaining([
+          { path: '/host', isAdded: true },
+          { path: '/new', isAdded: true },
+          { path: '/new/a & b', isAdded: true },
+          { path: '/tmp', isAdded: false },
+          { path: '/tmp/small', isAdded: true },
+        ]),
+      );
+      expect((await engine.layerBytes(ctx, id)) / 1e6).toBeCloseTo(3, 0);
+      const sizes = ['/new/a & b', '/new', '/none'].map((path) => engine.fileBytes(ctx, id, path));
+      expect(await Promise.all(sizes)).toEqual([3_000_000, 0, 0]);
+      await engine.stopContainer(ctx, name);
+      expect(await engine.changedPaths(ctx, id)).toContainEqual({ path: '/tmp/small', isAdded: true });
+      await engine.remove(ctx, 'containers', name);
+      expect([await engine.changedPaths(ctx, id), await engine.layerBytes(ctx, id)]).toEqual([[], 0]);
     });
 
     it('describes itself', async () => {

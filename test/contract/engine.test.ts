@@ -7,5 +7,12 @@ describeEngine('in memory', ctx, () => {
   const engine = new MemoryEngine();
   engine.images.set('sha256:1', {});
   engine.tags.set('app:1', 'sha256:1');
-  return { engine, image: 'app:1' };
+  return {
+    engine,
+    image: 'app:1',
+    write(container, files) {
+      engine.containers.get(container)!.written = files;
+      return Promise.resolve();
+    },
+  };
 });

@@ -1,8 +1,10 @@
 /** A Docker engine in memory. It passes contract/engine-contract.ts. */
 import { endpointsOf, mountsOf } from '../../src/docker/container-spec.js';
 import { createHash } from 'node:crypto';
+import { dirname } from 'node:path';
 import type { EngineInfo } from '../../src/docker/about-engine.js';
 import { DockerClient, type Filters, type VolumeMetadata } from '../../src/docker/client.js';
+import type { ChangedPath } from '../../src/docker/container-layer.js';
 import type { DockerEvent } from '../../src/docker/docker-event.js';
 import {
   type Collection,
@@ -34,6 +36,8 @@ export interface FakeContainer {
   startedAt?: string;
   /** Name -> ID of the networks in which it has last run. */
   networkIds?: Map<string, unknown>;
+  /** Path -> bytes of the files that it has written outside of its mounts. */
+  written?: ReadonlyMap<string, number>;
 }
 
 /** Counts for all engines, so that two of them never choose the same ID. */
@@ -65,6 +69,8 @@ export class MemoryEngine extends DockerClient {
   isGone: (volume: string) => boolean = () => false;
   /** ID -> more fields of the inspection of an image. */
   readonly imageFacts = new Map<string, JsonObject>();
+  /** The files and directories that each image has. */
+  readonly imagePaths = new Set(['/etc', '/tmp', '/usr', '/var', '/var/lib']);
   /** Name -> fields that replace those in the inspection of a container. */
   readonly troubles = new Map<string, JsonObject>();
   /** The engine's own properties. */
@@ -234,6 +240,24 @@ export class MemoryEngine extends DockerClient {
 
   usedMemoryBytes(): Promise<number> {
     return Promise.resolve(0);
+  }
+
+  changedPaths(_ctx: unknown, id: string): Promise<ChangedPath[]> {
+    const container = this.#container(id);
+    const mountpoints = container ? mountsOf(container.spec).map(({ target }) => target) : [];
+    const paths = new Set([...(container?.written?.keys() ?? []), ...mountpoints]);
+    for (const path of paths) paths.add(dirname(path));
+    paths.delete('/');
+    return Promise.resolve(Array.from(paths, (path) => ({ path, isAdded: !this.imagePaths.has(path) })));
+  }
+
+  layerBytes(_ctx: unknown, id: string): Promise<number> {
+    const sizes = [...(this.#container(id)?.written?.values() ?? [])];
+    return Promise.resolve(sizes.reduce((sum, bytes) => sum + bytes, 0));
+  }
+
+  fileBytes(_ctx: unknown, id: string, path: string): Promise<number> {
+    return Promise.resolve(this.#container(id)?.written?.get(path) ?? 0);
   }
 
   registerVolume(ctx: unknown, name: string, { labels, options }: VolumeMetadata): Promise<void> {

@@ -8,6 +8,7 @@ import { openEngine } from '../../../src/docker/engine-call.js';
 import { HostFiles } from '../../../src/docker/host-files.js';
 import { HttpDockerClient } from '../../../src/docker/http-client.js';
 import { readTar, writeTar } from '../../../src/docker/tar.js';
+import { describeUnmountedData } from '../../../src/services/projects/protection/unmounted-data.js';
 import { describeEngine } from '../../contract/engine-contract.js';
 import { ctx } from '../../fakes/volume-host.js';
 import { type LabHost, startLabHost } from '../../support/lab.js';
@@ -21,10 +22,47 @@ beforeAll(async () => {
 
 afterAll(() => host.close());
 
+async function write(container: string, files: ReadonlyMap<string, number>): Promise<void> {
+  const script = 'mkdir -p "${1%/*}" && head -c "$2" /dev/zero >"$1"';
+  for (const [path, bytes] of files)
+    await host.ok('exec', container, 'sh', '-c', script, '-', path, String(bytes));
+}
+
 describeEngine('of Docker', ctx, () => ({
   engine: new HttpDockerClient(openEngine(host.socket)),
   image: 'lab:latest',
+  write,
 }));
+
+it('names the data that is lost with a container, and neither temporary files nor mountpoints', async () => {
+  const [engine, name] = [new HttpDockerClient(openEngine(host.socket)), 'writer'];
+  const id = await host.ok(
+    'run',
+    '-d',
+    '--name',
+    name,
+    '-v',
+    '/etc/passwd:/mounted.db:ro',
+    'lab',
+    'sleep',
+    '600',
+  );
+  const files = { '/data/app.sqlite3': 0, '/data/a/b': 12 * 2 ** 20, '/tmp/c': 11 * 2 ** 20, '/new/d': 1 };
+  await write(name, new Map(Object.entries(files)));
+  expect(await describeUnmountedData(ctx, engine, [{ id, name }], [name])).toEqual([
+    ['deletes', expect.stringMatching(/^\/data \(about 12 MiB, with the database app.sqlite3\) in /)],
+  ]);
+  await host.ok(
+    'exec',
+    name,
+    'sh',
+    '-c',
+    'i=0; while [ $i -lt 18000 ]; do i=$((i+1)); : >"/new/$0$i"; done',
+    'x'.repeat(240),
+  );
+  await expect(engine.changedPaths(ctx, id)).rejects.toThrow('too many files');
+  await host.ok('rm', '-f', name);
+});
 
 describe('the files of a host', () => {
   const filesOfHost = () => new HostFiles(new HttpDockerClient(openEngine(host.socket)), 'helper');

@@ -36,7 +36,7 @@ export const MAX_FILES = 50_000;
  * Names of files of PostgreSQL, MySQL, MariaDB, MongoDB, LevelDB and its relatives, Lucene, Redis' log,
  * SQLite and other embedded databases. Windows leaves a `Thumbs.db` among pictures.
  */
-const DATABASE_FILE = String.raw`^(PG_VERSION|ibdata1|aria_log_control|WiredTiger|MANIFEST-\d+|segments_\w+|appendonly\.aof.*|(?!Thumbs\.db$).+\.(sqlite3?|db3?|mdb|bolt|duckdb|mdf|fdb|tsm))$`;
+export const DATABASE_FILE = String.raw`^(PG_VERSION|ibdata1|aria_log_control|WiredTiger|MANIFEST-\d+|segments_\w+|appendonly\.aof.*|(?!Thumbs\.db$).+\.(sqlite3?|db3?|mdb|bolt|duckdb|mdf|fdb|tsm))$`;
 
 /** Returns the mount by which a job gets a directory or a local volume. */
 export function jobMountOf({ kind, source }: Pick<Place, 'kind' | 'source'>, target: string): JobMount {
