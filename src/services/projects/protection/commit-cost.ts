@@ -1,0 +1,21 @@
+/** Says in the plan how much slower a database becomes. The figures are those of docs/costs.md. */
+import { listSources } from '../../../dataplane/pools/file/disks/sources.js';
+import type { Core } from '../../core.js';
+
+const COSTS = {
+  local: 'a database does 70 to 90 % of its present transactions, and about half on a disk with slow flushes',
+  image:
+    'the pool is an image file, so a commit needs four times the flushes. On a disk with slow flushes, a database does about 40 % of its present transactions',
+  replicated: 'each commit waits for three hosts. A database does about a sixth of its present transactions',
+  ceph: 'each commit waits for Ceph and the network. A database is usually much slower than on a local disk',
+};
+
+/** Returns the sentence for data that comes from a plain directory into this pool. */
+export async function commitCostIn(
+  { cephPools, paths, pools }: Pick<Core, 'cephPools' | 'paths' | 'pools'>,
+  pool: string,
+): Promise<string> {
+  if (!pools.of(pool).hasHost) return cephPools.isReplicated(pool) ? COSTS.replicated : COSTS.ceph;
+  const source = (await listSources(paths)).find((one) => one.pool === pool);
+  return source?.kind === 'image' ? COSTS.image : COSTS.local;
+}
