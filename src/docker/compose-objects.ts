@@ -3,7 +3,7 @@ import type { Ctx } from '../context.js';
 import type { DockerClient } from './client.js';
 import { type ComposeSource, composeSourceOf, HOME_LABEL } from './compose-source.js';
 import { composeProjectOf, type InspectImage, labelsOf, PROJECT_LABEL } from './container-labels.js';
-import { isOneOff } from './container-spec.js';
+import { isOneOff, serviceOf } from './container-spec.js';
 import {
   inDependencyOrder,
   saveContainer,
@@ -29,7 +29,9 @@ export async function observeContainers(
   project: string,
 ): Promise<ObservedContainers> {
   const members = await inspectMembers(ctx, engine, project);
-  const labels = await ownLabelsOf(members.at(-1), (id) => engine.inspect(ctx, 'images', id));
+  // Nextcloud AIO creates containers with only the label of its project. They name no files.
+  const newest = members.findLast(({ Config }) => serviceOf(Config) !== '') ?? members.at(-1);
+  const labels = await ownLabelsOf(newest, (id) => engine.inspect(ctx, 'images', id));
   const containers = inDependencyOrder(members.map(saveContainer));
   return { containers, source: composeSourceOf(labels), home: labels[HOME_LABEL] };
 }

@@ -6,7 +6,7 @@ import { posix } from 'node:path';
 import { z } from 'zod';
 import type { Ctx } from '../context.js';
 import type { DockerClient } from './client.js';
-import { DEPENDS_ON_LABEL } from './container-labels.js';
+import { DEPENDS_ON_LABEL, labelsOf, PROJECT_LABEL } from './container-labels.js';
 import { usedContainersOf, serviceOf } from './container-spec.js';
 import { nameOf } from './containers.js';
 import {
@@ -33,7 +33,7 @@ export type SavedImage = z.infer<typeof savedImageShape>;
 export const savedContainerShape = z.object({
   id: z.string(),
   name: z.string(),
-  /** Empty if Compose has not created it. */
+  /** Its own name if it has joined a project without a service. Empty if it is in no project. */
   service: z.string(),
   image: savedImageShape,
   wasRunning: z.boolean(),
@@ -64,7 +64,7 @@ export function saveContainer(inspected: Container): SavedContainer {
   return {
     id: inspected.Id,
     name: nameOf(inspected),
-    service: serviceOf(inspected.Config),
+    service: serviceOf(inspected.Config) || (PROJECT_LABEL in labelsOf(inspected) ? nameOf(inspected) : ''),
     image: { reference: inspected.Config.Image ?? '', id: inspected.Image },
     wasRunning: isRunning(inspected),
     spec,

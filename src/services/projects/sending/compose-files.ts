@@ -7,6 +7,7 @@ import { copiedPathsIn } from '../definition/definitions.js';
 import type { Deployment } from '../model/deployment.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';
 import { observeContainers } from '../../../docker/compose-objects.js';
+import { serviceOf } from '../../../docker/container-spec.js';
 import { OF_EACH_HOST } from '../preflight/paths.js';
 import type { DockerClient } from '../../../docker/client.js';
 import { namesIn } from '../../../docker/archives.js';
@@ -64,8 +65,9 @@ async function copiedFilesOf(
 ): Promise<ComposeFiles['copied']> {
   const copied = new Map<string, SavedContainer['copiedFiles']>();
   for (const container of containers) {
-    const { id, service } = container;
-    const secrets = service !== '' && !isComplete ? await unmountedSecretsOf(ctx, engine, container) : [];
+    const { id, service, spec } = container;
+    const secrets =
+      serviceOf(spec) !== '' && !isComplete ? await unmountedSecretsOf(ctx, engine, container) : [];
     const paths = new Set([...copiedPathsIn({ contents, services: null }, service), ...secrets]);
     copied.set(id, await readCopiedFiles(ctx, engine, container, paths));
   }
