@@ -1,5 +1,6 @@
 import type { Rollbacks, SnapshotService } from '../snapshots/front.js';
 import type { Definitions } from './definition/definitions.js';
+import type { Parser } from './definition/parser.js';
 import type { Core } from '../core.js';
 import type { Moves } from '../moves/front.js';
 import type { Forwarding } from './hosts/forwarding.js';
@@ -13,6 +14,7 @@ import type { ProjectTracker } from './tracker.js';
 export interface ProjectDeps extends Core {
   readonly store: ProjectStore;
   readonly definitions: Definitions;
+  readonly parser: Parser;
   readonly tracker: ProjectTracker;
   readonly reports: ProjectReports;
   readonly hosts: ProjectHosts;

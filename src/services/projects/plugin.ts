@@ -50,7 +50,8 @@ export const plugin: ServicePlugin<Projects & WithReports> = {
     const store = new ProjectStore(paths.view(path.join(paths.state, PROJECTS_DIRECTORY)));
     userDisk.distrust(() => findDefinedMounts(store));
     const forwarding = new Forwarding(ctx, core);
-    const definitions = new Definitions({ ...core, store, forwarding, parser: createParser() });
+    const parser = createParser();
+    const definitions = new Definitions({ ...core, store, forwarding, parser });
     const projectRecords = createProjectRecords(core);
     const scan = createScanner(jobs, userDisk);
     const tracker = new ProjectTracker(ctx, { ...core, store, definitions, projectRecords, scan });
@@ -58,6 +59,7 @@ export const plugin: ServicePlugin<Projects & WithReports> = {
       ...core,
       store,
       definitions,
+      parser,
       tracker,
       reports: new ProjectReports(records, projectRecords),
       hosts: connectHosts(ctx, core),

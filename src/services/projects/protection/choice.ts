@@ -34,6 +34,8 @@ export interface ChoiceFacts {
    * A path of a place or of a foreign mount, or the directory of a place -> that path without symbolic links.
    */
   readonly realPaths: ReadonlyMap<string, string>;
+  /** By source, why git keeps a directory from becoming a volume. */
+  readonly gitReasons: ReadonlyMap<string, string>;
   /** Why Compose would not read an override file; null if it would. */
   readonly overrideBlocker: string | null;
 }
@@ -128,13 +130,15 @@ function blockerOfDirectory(facts: ChoiceFacts, { source, volume }: Place): stri
 
 /** Returns why a place had better stay as it is. */
 function preferenceOf(
-  { directory, places, project, protection, scans }: ChoiceFacts,
+  { directory, gitReasons, places, project, protection, scans }: ChoiceFacts,
   { key, kind, mounts, source }: Place,
 ): string | null {
   const { bytes = 0, database, files = 0 } = scans.get(source) ?? {};
   const isNamed = (pattern: RegExp) =>
     [source, ...mounts.map(({ target }) => target)].some((one) => pattern.test(path.basename(one)));
   if (protection.kept.includes(key)) return 'you have said so';
+  const ofGit = gitReasons.get(source);
+  if (ofGit !== undefined) return ofGit;
   if (kind === 'local volume')
     return key !== source && database === undefined && coversDirectory(places, mounts)
       ? 'it only keeps files of the image from being hidden'

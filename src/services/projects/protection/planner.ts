@@ -34,6 +34,7 @@ import {
   volumeNameOf,
   withPresentMounts,
 } from './choice.js';
+import { findGitReasons } from './git.js';
 import { locateOverride, overrideFile, type PlannedOverride, planOverride } from './override.js';
 import type { ProtectParameters } from './protect-kind.js';
 
@@ -229,6 +230,7 @@ export class ProtectionPlanner {
       files: [...existingFiles, ...(contents?.buildContexts ?? [])],
       foreignMounts,
       realPaths: await this.#realPathsOf(ctx, paths),
+      gitReasons: await findGitReasons(ctx, this.#deps, places),
       overrideBlocker: hasExtraFile && overrideLocation.path !== null ? null : overrideLocation.blocker,
     });
     return { choices, excluded: protection.excluded, kept: protection.kept, overrideLocation, places };

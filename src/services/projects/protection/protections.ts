@@ -5,8 +5,10 @@ import type { OperationKind } from '../../../operations/operation.js';
 import type { OperationWith } from '../../../operations/operations.js';
 import type { Imports, ExportPlan } from '../../imports/front.js';
 import type { ProjectService } from '../project-service.js';
+import { commitCostIn } from './commit-cost.js';
 import { copiedPathsOf, ProtectionPlanner, type ProtectRequest, type ProtectionPlan } from './planner.js';
 import { protectKind, type ProtectParameters, saveConversions, UNLOCKED_STEPS } from './protect-kind.js';
+import { describeUnmountedData } from './unmounted-data.js';
 import { unprotectKind } from './unprotect-kind.js';
 
 /** A request for what is running already returns that operation. */
@@ -40,7 +42,22 @@ export class Protections {
    */
   async plan(ctx: Ctx, request: ProtectRequest): Promise<ProtectionPlan | { readonly running: string }> {
     const running = await this.#findRunning(ctx, this.#protectKind, request.project);
-    return running ? { running: running.id } : (await this.#planner.plan(ctx, request)).shown;
+    if (running) return { running: running.id };
+    const { shown } = await this.#planner.plan(ctx, request);
+    return { ...shown, facts: [...shown.facts, ...(await this.#warningsOf(ctx, request, shown))] };
+  }
+
+  /** Only the user needs these, so `protect` does not wait for them again. */
+  async #warningsOf(
+    ctx: Ctx,
+    { options, pool, project }: ProtectRequest,
+    { places, recreated }: ProtectionPlan,
+  ): Promise<ProtectionPlan['facts']> {
+    const { deps } = this.#projects;
+    const { containers = [] } = (await deps.store.findDefinition(project)) ?? {};
+    const unmounted = await describeUnmountedData(ctx, deps.engine, containers, recreated);
+    if (places.every(({ volume }) => volume === null)) return unmounted;
+    return [['speed', await commitCostIn(deps, pool ?? options['pool'] ?? deps.defaults.pool)], ...unmounted];
   }
 
   /**

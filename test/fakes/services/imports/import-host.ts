@@ -12,6 +12,7 @@ import type { Scan } from '../../../../src/services/projects/places/scan.js';
 import { stub } from '../../../support/stub.js';
 import type { Extensions } from '../../volume-host.js';
 import { FakeDisk } from '../../user-disk.js';
+import { parser } from '../projects/parser.js';
 import { createTracking, type Tracking } from '../projects/tracking.js';
 import { AppError } from '../../../../src/errors.js';
 import type { Directories } from '../../../../src/services/imports/directories.js';
@@ -218,7 +219,7 @@ export class ImportHost extends UndoCluster {
         }),
     };
     this.projects = new ProjectService(
-      stub({ ...parts, ...core, ...this.tracking, snapshots: built.service, moves }),
+      stub({ ...parts, ...core, ...this.tracking, parser, snapshots: built.service, moves }),
     );
     this.protections = new Protections(this.projects, imports);
     this.#imports.set(node, imports);

@@ -55,6 +55,7 @@ function converted(places: Place[], facts: Partial<ChoiceFacts> = {}, scan: Part
     files: [],
     foreignMounts: new Map(),
     realPaths: new Map(),
+    gitReasons: new Map(),
     overrideBlocker: null,
     ...facts,
   });
