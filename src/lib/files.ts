@@ -73,9 +73,14 @@ async function writeAndSync(file: string, content: string | Buffer | Iterable<Bu
  */
 export async function removeUnfinished(directory: string): Promise<void> {
   const names = await readdir(directory).catch(() => []);
-  for (const name of names.filter((found) => /\.[0-9a-f]{8}\.tmp$/.test(found))) {
+  for (const name of names.filter(isUnfinished)) {
     await removeUnlessDirectory(path.join(directory, name));
   }
+}
+
+/** True for the name of a temporary file of `writeFileAtomic`. */
+export function isUnfinished(name: string): boolean {
+  return /\.[0-9a-f]{8}\.tmp$/.test(name);
 }
 
 /**

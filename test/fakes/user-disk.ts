@@ -1,9 +1,11 @@
 /** The small files of a host in memory. */
+import { basename } from 'node:path';
 import type { JobMount } from '../../src/dataplane/jobs/jobs.js';
 import { type SavedFile, textOf } from '../../src/dataplane/user-files/shapes.js';
 import { AppError } from '../../src/errors.js';
-import type { PackedPath, UserDisk } from '../../src/dataplane/user-files/disk.js';
+import type { PackedPath, Tree, UserDisk } from '../../src/dataplane/user-files/disk.js';
 import type { PathKind } from '../../src/docker/host-files.js';
+import type { TreeChanges, TreeVersions } from '../../src/dataplane/user-files/trees.js';
 import { writeTar } from '../../src/docker/tar.js';
 
 export class FakeDisk implements UserDisk {
@@ -36,6 +38,19 @@ export class FakeDisk implements UserDisk {
     if (found.length === 0) return Promise.resolve('missing');
     const isTooLarge = Buffer.byteLength(found.map(([, text]) => text).join('')) > maxBytes;
     return Promise.resolve(isTooLarge ? null : found.map(([file]) => this.#saved(file)));
+  }
+
+  /** Knows only single files. Tests of directories use a real disk. */
+  readTree(_ctx: unknown, file: string, _maxBytes: number): Promise<Tree> {
+    const [text, realPath] = [this.files.get(file), this.#resolve(file)];
+    if (text === undefined || text === LARGE) return Promise.resolve({ realPath, items: text ? null : [] });
+    const rights = { mode: 0o640, uid: 5, gid: 6 };
+    const entry = { ...rights, name: basename(realPath), type: 'file', mtime: new Date(0), linkname: null };
+    return Promise.resolve({ realPath, items: [{ entry, content: Buffer.from(text) }] });
+  }
+
+  replaceTree(_ctx: unknown, realPath: string, _versions: TreeVersions): Promise<TreeChanges> {
+    return Promise.reject(new Error(`use a real disk to replace ${realPath}`));
   }
 
   realPathOf(_ctx: unknown, file: string): Promise<string> {

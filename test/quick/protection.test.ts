@@ -9,10 +9,13 @@ let host: LabHost;
 let wiki: Application;
 const composeFile = (version: string) => ({
   services: {
-    app: idleService({ environment: { VERSION: version }, volumes: ['./data:/data', './library:/library'] }),
+    app: idleService({
+      environment: { VERSION: version },
+      volumes: ['./data:/data', './library:/library', './config:/config'],
+    }),
   },
 });
-const read = () => wiki.inside('app', 'echo $VERSION $(cat /data/page /library/photo)');
+const read = () => wiki.inside('app', 'echo $VERSION $(cat /data/page /library/photo /config/*)');
 
 if (whyNoConda !== null) console.warn(`skipped the tests of project protect: ${whyNoConda}`);
 
@@ -26,26 +29,31 @@ describe.skipIf(whyNoConda !== null)('project protect', () => {
       'compose.yaml': composeFile('1'),
       'data/page': 'text\n',
       'library/photo': 'picture\n',
+      'config/theme': 'light\n',
     });
-    await wiki.run('docker compose up -d');
+    await wiki.run('head -c 2000000 /dev/urandom >library/film; docker compose up -d');
   });
 
   afterAll(() => host.close());
 
-  it('undoes an update with three commands, and asks about the directory that has no undo', async () => {
+  it('undoes an update with three commands, and asks only about the directory that has no undo', async () => {
     const printed = await wiki.run('docker openebs project protect wiki --yes');
     expect(printed).toMatch(/\/srv\/wiki\/data .*becomes volume wiki_data\n/);
     expect(printed).toMatch(/\/srv\/wiki\/library .*no +in place\n/);
+    expect(printed).toMatch(/\/srv\/wiki\/config .*stays with undo up to 1 MiB/);
+    expect(printed).toMatch(/\/srv\/wiki\/config .*yes, as files +in place\n/);
     await wiki.write({ 'compose.yaml': composeFile('2') });
     await wiki.run('docker compose up -d');
-    await wiki.inside('app', 'echo migrated >/data/page');
+    await wiki.inside('app', 'echo migrated >/data/page; echo dark >/config/theme; echo new >/config/added');
     const asked = await wiki.try('docker openebs snapshot rollback -p wiki');
     expect(asked).toMatchObject({
       code: 2,
-      stdout: expect.stringContaining('does not have /srv/wiki/library') as string,
+      stdout: expect.stringContaining('does not have /srv/wiki/library.') as string,
     });
-    await wiki.run('docker openebs snapshot rollback -p wiki --yes');
-    expect(await read()).toBe('1 text picture');
+    expect(await wiki.run('docker openebs snapshot rollback -p wiki --yes')).toContain(
+      'rolled back /srv/wiki/config, and deleted 1 newer file in it',
+    );
+    expect(await read()).toBe('1 text picture light');
   });
 
   it('brings the whole project back from its backup, and has rehearsed that', async () => {
@@ -58,6 +66,6 @@ describe.skipIf(whyNoConda !== null)('project protect', () => {
     );
     await wiki.run('docker compose down; docker volume rm wiki_data; rm -r /srv/wiki');
     await wiki.run('docker openebs backup restore --project wiki --yes; docker compose up -d');
-    expect(await read()).toBe('1 text picture');
+    expect(await read()).toBe('1 text picture light');
   });
 });

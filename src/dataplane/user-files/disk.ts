@@ -10,7 +10,7 @@ import { onDisk } from '../../lib/on-disk.js';
 import { openPath, type PathRules, realPathOf, UntrustedLinkError } from './open-path.js';
 import { readSavedFile, realNameOf, writeSavedFile } from './saved-files.js';
 import type { SavedFile } from './shapes.js';
-import { itemOf, readTree, writeTree } from './trees.js';
+import { itemOf, readTree, replaceTree, type TreeChanges, type TreeVersions, writeTree } from './trees.js';
 
 /**
  * Each call throws UntrustedLinkError if a link that a container can have made leads out of its mount,
@@ -24,6 +24,13 @@ export interface UserDisk {
    * there is neither a regular file nor a directory.
    */
   readSmall(ctx: Ctx, file: string, maxBytes: number): Promise<readonly SavedFile[] | 'missing' | null>;
+  /**
+   * Returns a file, or a directory with all that is below it. This follows no link at all that a container
+   * can have made, and refuses a mountpoint.
+   */
+  readTree(ctx: Ctx, file: string, maxBytes: number): Promise<Tree>;
+  /** Writes and deletes the entries in which two readings of this real path differ. */
+  replaceTree(ctx: Ctx, realPath: string, versions: TreeVersions): Promise<TreeChanges>;
   /** Returns a path without symbolic links, also if its last parts do not exist. */
   realPathOf(ctx: Ctx, file: string): Promise<string>;
   /**
@@ -41,6 +48,12 @@ export interface UserDisk {
    * @throws MissingSourceError
    */
   withMount<T>(ctx: Ctx, mount: JobMount, use: (mount: JobMount) => Promise<T>): Promise<T>;
+}
+
+export interface Tree {
+  readonly realPath: string;
+  /** Names begin with the last one of the real path. Empty if it is missing; null if it is too large. */
+  readonly items: readonly TarItem[] | null;
 }
 
 export interface PackedPath {
@@ -115,6 +128,22 @@ export class HostDisk implements UserDisk, UserArchives {
       if (hasCode(reason, 'conflict') && !(reason instanceof UntrustedLinkError)) return null;
       throw reason;
     }
+  }
+
+  readTree(ctx: Ctx, file: string, maxBytes: number): Promise<Tree> {
+    return this.access(ctx, 'read', file, async (rules) => {
+      await using opened = await openPath(file, { ...rules, followsInside: false });
+      const { found, realPath } = opened;
+      if (found === null) return { realPath, items: [] };
+      return {
+        realPath,
+        items: await readTree(found, path.basename(realPath), maxBytes, found.directory.dev),
+      };
+    });
+  }
+
+  replaceTree(ctx: Ctx, realPath: string, versions: TreeVersions): Promise<TreeChanges> {
+    return this.access(ctx, 'write', realPath, ({ root }) => replaceTree(realPath, versions, root));
   }
 
   realPathOf(ctx: Ctx, file: string): Promise<string> {

@@ -1,5 +1,16 @@
 /** Reads and writes small directories through descriptors. No link in them is followed. */
-import { chmod, chown, lchown, lstat, lutimes, opendir, readlink, symlink, unlink } from 'node:fs/promises';
+import {
+  chmod,
+  chown,
+  lchown,
+  lstat,
+  lutimes,
+  opendir,
+  readlink,
+  rmdir,
+  symlink,
+  unlink,
+} from 'node:fs/promises';
 import path from 'node:path';
 import type { TarEntry, TarItem } from '../../docker/tar.js';
 import { AppError } from '../../errors.js';
@@ -17,9 +28,15 @@ const NO_CONTENT = Buffer.alloc(0);
  * Returns a file, or a directory with all that is below it, in the order of their names. Null if they have
  * more than `maxBytes`. A socket, a pipe or a device has the type `special`.
  * @param name that of the first entry, with which all others begin
+ * @param device if it is given, a directory on any other one is a `conflict`
  */
-export async function readTree(top: OpenFile, name: string, maxBytes: number): Promise<TarItem[] | null> {
-  const reading = new TreeReading(maxBytes);
+export async function readTree(
+  top: OpenFile,
+  name: string,
+  maxBytes: number,
+  device?: bigint,
+): Promise<TarItem[] | null> {
+  const reading = new TreeReading(maxBytes, device);
   return (await reading.add(top, name)) ? reading.items : null;
 }
 
@@ -39,9 +56,11 @@ function typeOf(stats: OpenFile['stats']): string {
 /** Each method returns false as soon as the tree is too large. */
 class TreeReading {
   readonly items: TarItem[] = [];
+  readonly #device: bigint | undefined;
   #leftBytes: number;
 
-  constructor(maxBytes: number) {
+  constructor(maxBytes: number, device: bigint | undefined) {
+    this.#device = device;
     this.#leftBytes = maxBytes;
   }
 
@@ -53,7 +72,9 @@ class TreeReading {
     return file.stats.isDirectory() ? this.#addEntries(file, name) : true;
   }
 
-  async #addEntries({ handle }: OpenFile, directory: string): Promise<boolean> {
+  async #addEntries({ handle, stats }: OpenFile, directory: string): Promise<boolean> {
+    if (this.#device !== undefined && stats.dev !== this.#device)
+      throw new AppError('conflict', `another file system is mounted at ${quote(directory)}`);
     const names: string[] = [];
     for await (const { name } of await opendir(pathIn(handle))) {
       // Linux does not limit the depth, so the paths of 2,000 empty files can take 500 MB.
@@ -83,10 +104,65 @@ class TreeReading {
  * @throws `invalid_argument` for an entry that belongs elsewhere; as `openDirectory`
  */
 export async function writeTree(realPath: string, items: readonly TarItem[], root: string): Promise<void> {
-  const destinationOf = ({ name }: TarEntry) => path.join(path.dirname(realPath), path.normalize(name));
-  const stray = items.find(({ entry }) => !isWithin(destinationOf(entry), realPath));
+  const stray = items.find(({ entry }) => !isWithin(destinationOf(realPath, entry), realPath));
   if (stray) throw new AppError('invalid_argument', `${quote(stray.entry.name)} is no part of ${realPath}`);
-  for (const item of items) await writeItem(destinationOf(item.entry), item, root);
+  for (const item of items) await writeItem(destinationOf(realPath, item.entry), item, root);
+}
+
+function destinationOf(realPath: string, { name }: TarEntry): string {
+  return path.join(path.dirname(realPath), path.normalize(name));
+}
+
+/** Two results of `readTree` for one path. */
+export interface TreeVersions {
+  readonly present: readonly TarItem[];
+  readonly wanted: readonly TarItem[];
+}
+
+/** Numbers of entries. */
+export interface TreeChanges {
+  readonly written: number;
+  readonly deleted: number;
+}
+
+/**
+ * Turns the present tree into the wanted one, durably. An entry that is the same in both keeps its inode. A
+ * socket, a pipe or a device stays if its directory does. No file gets setuid or setgid back.
+ * @throws as `writeTree`
+ */
+export async function replaceTree(
+  realPath: string,
+  { present, wanted }: TreeVersions,
+  root: string,
+): Promise<TreeChanges> {
+  const wantedTypes = new Map(wanted.map(({ entry }) => [entry.name, entry.type]));
+  const stays = ({ name, type }: TarEntry) =>
+    wantedTypes.has(name) || (type === 'special' && wantedTypes.get(path.dirname(name)) === 'directory');
+  const added = present.filter(({ entry }) => !stays(entry));
+  for (const { entry } of added.toReversed()) await deleteEntry(destinationOf(realPath, entry), entry, root);
+  const byName = new Map(present.map((item) => [item.entry.name, item]));
+  const differing = wanted.filter((item) => !isSameItem(item, byName.get(item.entry.name)));
+  await writeTree(realPath, differing.map(withoutSetuid), root);
+  return { written: differing.length, deleted: added.length };
+}
+
+function isSameItem(one: TarItem, other: TarItem | undefined): boolean {
+  const describe = ({ gid, linkname, mode, type, uid }: TarEntry) =>
+    JSON.stringify([type, mode & 0o7777, uid, gid, linkname]);
+  return (
+    other !== undefined && describe(one.entry) === describe(other.entry) && one.content.equals(other.content)
+  );
+}
+
+function withoutSetuid({ content, entry }: TarItem): TarItem {
+  return { content, entry: entry.type === 'file' ? { ...entry, mode: entry.mode & 0o777 } : entry };
+}
+
+async function deleteEntry(realPath: string, { type }: TarEntry, root: string): Promise<void> {
+  await using parent = await openDirectory(path.dirname(realPath), undefined, root);
+  const remove = type === 'directory' ? rmdir : unlink;
+  await unlessMissing(remove(pathIn(parent, path.basename(realPath))));
+  await syncPath(pathIn(parent));
 }
 
 async function writeItem(realPath: string, { content, entry }: TarItem, root: string): Promise<void> {
@@ -98,7 +174,8 @@ async function writeItem(realPath: string, { content, entry }: TarItem, root: st
     await replaceFile(target, content, rights);
     await lutimes(target, mtime, mtime);
   } else if (type === 'symlink') {
-    await removeUnlessDirectory(target);
+    if ((await unlessMissing(lstat(target)))?.isDirectory()) await rmdir(target);
+    else await removeUnlessDirectory(target);
     await symlink(linkname ?? '', target);
     await lchown(target, uid, gid);
     await syncPath(pathIn(parent));

@@ -127,6 +127,12 @@ export function projectRoutes(
       input: z.strictObject({ project, snapshot: z.string(), onDisk: deploymentShape }),
       handle: async (request) => ({ changes: await projects.findOutsideChanges(request) }),
     }),
+    post('/v1/projects/unrestorable-directories', {
+      input: z.strictObject({ project, snapshot: z.string() }),
+      handle: async (request) => ({
+        reasons: await projects.findUnrestorable(ctx, request.project, request.snapshot),
+      }),
+    }),
     post('/v1/projects/moves', {
       hasFiles: true,
       input: z.strictObject({

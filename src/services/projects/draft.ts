@@ -9,7 +9,8 @@ import { describePlace, isLeftBehind } from './places/place.js';
 import type { Place } from './model/place.js';
 import { type Deployment, isOutside } from './model/deployment.js';
 import { imagesOf, type ProjectObjects, type SavedVolume } from './model/definition.js';
-import { type Manifest, volumesWithSnapshot } from './model/manifest.js';
+import { copySmallDirectories } from './places/small-directories.js';
+import { type Manifest, type SavedDirectory, volumesWithSnapshot } from './model/manifest.js';
 import { readCopiedFiles } from '../../docker/copied-files.js';
 import type { SavedContainer } from '../../docker/saved-container.js';
 import type { Core } from '../core.js';
@@ -27,6 +28,8 @@ export interface DraftRequest {
   readonly next?: Deployment;
   readonly incoming?: SavedVolume[];
   readonly finished?: SavedVolume[];
+  /** Only for a rollback: the directories that it is about to restore. */
+  readonly restored?: readonly SavedDirectory[];
 }
 
 const PREFIXES = {
@@ -41,7 +44,7 @@ const PREFIXES = {
  * @throws `conflict` if the project or one of its volumes has a snapshot of that name
  */
 export async function saveDraft(ctx: Ctx, deps: ProjectDeps, request: DraftRequest): Promise<Manifest> {
-  const { project, kind, objects, periods, next, incoming = [], finished } = request;
+  const { project, kind, objects, periods, next, incoming = [], finished, restored } = request;
   const deployment = withoutForeignMounts(request.deployment);
   const { containers, networks, volumes } = objects;
   const { manifests, damaged } = await deps.store.list(project);
@@ -58,6 +61,15 @@ export async function saveDraft(ctx: Ctx, deps: ProjectDeps, request: DraftReque
     );
   const lost = await lostImages(ctx, deps, { containers, deployment });
   const places = await findPlaces(ctx, deps, request);
+  const { copies, refusals } = await copySmallDirectories(
+    ctx,
+    deps,
+    { project, deployment, places },
+    restored,
+  );
+  const copied = copies.map(({ path }) => path);
+  if (kind !== 'rollback') await deps.tracker.noteSmallDirectories(ctx, project, copied);
+  const others = places.filter(({ source }) => !copied.includes(source));
   const draft: Manifest = {
     schema: 1,
     project,
@@ -76,8 +88,13 @@ export async function saveDraft(ctx: Ctx, deps: ProjectDeps, request: DraftReque
     incoming,
     finished,
     deployment,
-    notes: [...places.flatMap(noteOnPlace), ...notesOnFiles(objects, deployment), ...lost],
-    leftBehind: places.filter(isLeftBehind).map(describePlace),
+    directories: copies,
+    notes: [
+      ...others.flatMap((place) => noteOnPlace(place, refusals.get(place.source))),
+      ...notesOnFiles(objects, deployment),
+      ...lost,
+    ],
+    leftBehind: others.filter(isLeftBehind).map(describePlace),
     next,
   };
   await deps.store.save(draft);
@@ -93,10 +110,10 @@ function withoutForeignMounts(deployment: Deployment): Deployment {
 }
 
 /** After `down`, only the stored definition says what the containers have mounted. */
-async function findPlaces(
+export async function findPlaces(
   ctx: Ctx,
   deps: ProjectDeps,
-  { deployment, objects, project }: DraftRequest,
+  { deployment, objects, project }: Pick<DraftRequest, 'deployment' | 'objects' | 'project'>,
 ): Promise<Place[]> {
   const stored = await deps.store.findDefinition(project);
   const absent = (stored?.containers ?? []).filter(
@@ -123,12 +140,12 @@ export async function withCopiedFiles(
 }
 
 /** Returns a line for a place whose data a snapshot does not have. */
-function noteOnPlace(place: Place): string[] {
+function noteOnPlace(place: Place, refusal: string | undefined): string[] {
   const { isLeftOut, kind, mounts, reason } = place;
   const name = describePlace(place);
   const services = [...new Set(mounts.map(({ service }) => service))].join(', ');
   const texts: Partial<Record<Place['kind'], string>> = {
-    directory: `bind mount ${name} of service ${services}`,
+    directory: `bind mount ${name} of service ${services}${refusal === undefined ? '' : `, because ${refusal}`}`,
     'local volume': `${name} of the driver local`,
     'foreign volume': `${name}, because ${reason ?? ''}`,
     'borrowed volume': `${name}, which the project only reads or which belongs to another one`,

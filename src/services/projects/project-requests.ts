@@ -48,6 +48,11 @@ export interface ProjectRequests {
    * @throws `not_found`
    */
   findOutsideChanges(request: ProjectRollbackRequest): Promise<OutsideChange[]>;
+  /**
+   * Returns a sentence for each small directory of a snapshot that a rollback would leave as it is now.
+   * @throws `not_found`
+   */
+  findUnrestorable(ctx: Ctx, project: string, snapshot: string): Promise<string[]>;
   /** Tells a rollback that the command has restored the files. */
   confirmFiles(ctx: Ctx, project: string, operation: string): Promise<void>;
   /**
@@ -87,6 +92,8 @@ export interface ProjectSnapshotView extends Pick<
   readonly version: string;
   /** The places to which its containers write, and that keep their newer data in a rollback. */
   readonly leftBehind: readonly string[];
+  /** The small directories and single files to which its containers write, and that it has as files. */
+  readonly directories: readonly string[];
   /** The paths of the host that its containers mount. */
   readonly boundPaths: readonly string[];
   /** What a rollback may write or delete. */

@@ -37,7 +37,7 @@ import {
   type SavedVolume,
 } from './model/definition.js';
 import { isProjectName, parseProjectName } from './model/name.js';
-import type { Manifest } from './model/manifest.js';
+import { existingDirectories, type Manifest } from './model/manifest.js';
 import { observeContainers } from '../../docker/compose-objects.js';
 import { observeProject, rejectIfJustUpdated, withImages } from './observation.js';
 import type {
@@ -60,6 +60,7 @@ import { ProjectLocks } from './project-locks.js';
 import { removeSnapshot } from './removal.js';
 import type { RollbackStates } from './replacement.js';
 import { prepareRollback } from './rollback-checks.js';
+import { findUnrestorable } from './rollback-directories.js';
 import {
   confirmFiles,
   FILES_CHECK,
@@ -231,6 +232,10 @@ export class ProjectService implements ProjectRequests {
       .map(({ copy, path, realPath }) => ({ path, realPath, action: copy === null ? 'delete' : 'write' }));
   }
 
+  async findUnrestorable(ctx: Ctx, project: string, snapshot: string): Promise<string[]> {
+    return findUnrestorable(ctx, this.#deps, await this.#complete(parseProjectName(project), snapshot));
+  }
+
   async rollBack(ctx: Ctx, { project, snapshot, onDisk }: ProjectRollbackRequest): Promise<BegunRollback> {
     const deps = this.#deps;
     const running = await this.#runningRollback(ctx, parseProjectName(project), snapshot);
@@ -364,7 +369,16 @@ export class ProjectService implements ProjectRequests {
     });
     const deployment = await withImages(ctx, deps, onDisk);
     const objects = { ...found, volumes };
-    return saveDraft(ctx, deps, { project, kind: 'rollback', objects, deployment, incoming, finished });
+    const restored = existingDirectories(target);
+    return saveDraft(ctx, deps, {
+      project,
+      kind: 'rollback',
+      objects,
+      deployment,
+      incoming,
+      finished,
+      restored,
+    });
   }
 
   /**
@@ -458,6 +472,7 @@ function viewOf(manifest: Manifest): ProjectSnapshotView {
     version: versionOf(containers),
     volumes: ownVolumeNames(manifest),
     images: [...new Set(images.map(({ reference }) => reference))],
+    directories: existingDirectories(manifest).map(({ path }) => path),
     boundPaths: [...new Set(containers.flatMap(({ spec }) => boundPathsOf(spec)))],
     files: deployment.files.map((file) => ({
       path: file.path,

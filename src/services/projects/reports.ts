@@ -71,7 +71,7 @@ export class ProjectReports {
       volumes: volumesOf(record),
       snapshotSchedule: protection?.options['snapshots'],
       placesWithoutUndo: places
-        .filter(({ isLeftOut, kind }) => !isLeftOut && KINDS_WITHOUT_UNDO.includes(kind))
+        .filter(({ isLeftOut, isSmall, kind }) => !isLeftOut && !isSmall && KINDS_WITHOUT_UNDO.includes(kind))
         .map(({ key }) => key),
     };
     const owner = this.ownerOf(record);

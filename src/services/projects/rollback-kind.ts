@@ -22,6 +22,7 @@ import { type Manifest, volumesWithSnapshot } from './model/manifest.js';
 import type { SavedVolume } from './model/definition.js';
 import { completeSnapshot, holdsReplacedData, settleUnfinished } from './removal.js';
 import { replaceContainers, type RollbackStates, unchangedContainers } from './replacement.js';
+import { keepDirectories, restoreDirectories } from './rollback-directories.js';
 import { haveSnapshots, snapshotVolumes } from './volume-operations.js';
 import { restoreVolumeNames } from './volume-names.js';
 import { differingFiles } from './comparison.js';
@@ -122,10 +123,15 @@ export function projectRollbackKind(deps: ProjectDeps): OperationKind<RollbackPa
       await run(ctx, { target, kept }, operation);
     },
   });
-  const files = step(FILES_HANDOVER, async (ctx, { kept, target }, operation) => {
-    await completeSnapshot(deps, kept);
-    const remark = await describeLackOfRoom(ctx, deps, { kept, target });
-    if (remark !== '') await operation.remark(ctx, remark);
+  const directories = step('restoring the directories', async (ctx, rollback, operation) => {
+    await completeSnapshot(deps, rollback.kept);
+    const remarks = [
+      await describeLackOfRoom(ctx, deps, rollback),
+      ...(await restoreDirectories(ctx, deps, rollback).catch(askToRepeat)),
+    ].filter((remark) => remark !== '');
+    if (remarks.length > 0) await operation.remark(ctx, ...remarks);
+  });
+  const files = step(FILES_HANDOVER, async (ctx, { target }, operation) => {
     await deps.store.deleteInterruptedRollback(target.project);
     await deps.store.addDeployment(target.project, target.deployment);
     await awaitFiles(ctx, deps, operation.id);
@@ -138,7 +144,8 @@ export function projectRollbackKind(deps: ProjectDeps): OperationKind<RollbackPa
       step('preparing the data', (ctx, rollback, operation) => prepare(ctx, deps, rollback, operation)),
       step('stopping the containers', (ctx, rollback, operation) => stop(ctx, deps, rollback, operation)),
       step(SWITCH, (ctx, rollback, operation) => awaitSwitch(ctx, deps, rollback, operation)),
-      { ...files, isPointOfNoReturn: true },
+      { ...directories, isPointOfNoReturn: true },
+      files,
       step('restoring the containers', (ctx, rollback, operation) =>
         restoreContainers(ctx, deps, rollback, operation).catch(askToRepeat),
       ),
@@ -266,6 +273,7 @@ async function stop(
     withoutRestart: replaced,
     danger: `its rollback has not finished, and may have replaced the data. Run "docker openebs snapshot rollback -p ${target.project} --at ${target.name}"`,
   });
+  await keepDirectories(ctx, deps, kept);
   // The undo of this rollback needs these snapshots, from the same point in time as those of the replaced
   // data.
   await snapshotVolumes(ctx, deps, operation.children, { draft: kept, volumes: volumesOf(rollback).added });

@@ -45,6 +45,7 @@ import { inDirectory } from './places/conversions.js';
 import { isBackedUpInPlace } from './places/place.js';
 import { placesOf, type ServiceLabels } from './places/places.js';
 import type { Scan, Scanner } from './places/scan.js';
+import { copySmallDirectories } from './places/small-directories.js';
 import { type PathChange, type ProjectState, projectStateShape } from './model/state.js';
 import type { Place } from './model/place.js';
 import type { Project } from './model/project.js';
@@ -179,6 +180,13 @@ export class ProjectTracker {
     });
   }
 
+  /** Notes which directories the newest snapshot has as files, if this host follows the project. */
+  async noteSmallDirectories(ctx: Ctx, project: string, smallDirectories: string[]): Promise<void> {
+    const state = await this.#deps.store.findState(project);
+    if (state && !isDeepStrictEqual(state.smallDirectories ?? [], smallDirectories))
+      await this.change(ctx, project, (now) => ({ ...now, smallDirectories }));
+  }
+
   /**
    * Takes over the protection of a project without volumes that has come from this node. A project with
    * volumes needs no such call, because these show where it has come from.
@@ -198,12 +206,15 @@ export class ProjectTracker {
 
   /** Returns the places of a definition, without a change of anything. */
   async placesOf(ctx: Ctx, definition: Omit<Definition, 'networks'>, state?: ProjectState): Promise<Place[]> {
-    const { databases = {}, protection } =
-      state ?? (await this.#deps.store.findState(definition.project)) ?? {};
+    const {
+      databases = {},
+      protection,
+      smallDirectories,
+    } = state ?? (await this.#deps.store.findState(definition.project)) ?? {};
     const labels = new Map<string, ServiceLabels>();
     for (const container of definition.containers)
       labels.set(container.service, await this.#labelsOf(ctx, container));
-    return placesOf({ definition, databases, protection, labels });
+    return placesOf({ definition, databases, protection, smallDirectories, labels });
   }
 
   async #addAll(ctx: Ctx): Promise<void> {
@@ -236,6 +247,12 @@ export class ProjectTracker {
 
     const scans = options.scans ? await this.#scan(ctx, places) : new Map<string, Scan>();
     if (options.scans) state = { ...state, databases: databasesOf(scans) };
+    // Also once after a move or a failover. From then on, each snapshot corrects the list.
+    if (places.some(({ kind }) => kind === 'directory') && (options.scans || !state.smallDirectories)) {
+      const facts = { project: name, deployment: definition.deployment, places };
+      const { copies } = await copySmallDirectories(ctx, this.#deps, facts);
+      state = { ...state, smallDirectories: copies.map(({ path }) => path) };
+    }
     places = await this.placesOf(ctx, definition, state);
     const deployed = { definition, state, places, scans };
 

@@ -106,8 +106,8 @@ export const projectCommands: readonly Command[] = [
     summary: 'Move a Compose project to another host',
     examples: ['project move shop web2'],
     details:
-      'Copies its images and volumes while it runs, and stops it only for the last changes. Its snapshots, its Compose files and\n' +
-      'small files that it mounts read-only go along. If it does not start there, it runs on its old host again.\n' +
+      'Copies its images and volumes while it runs, and stops it only for the last changes. Its snapshots, its Compose files,\n' +
+      'its small directories and small read-only mounts go along. If it does not start there, it runs on its old host again.\n' +
       'If you name the host on which it runs, only its volumes move there.\n' +
       'Both hosts need CLUSTER_API=on.',
     arguments: [{ type: projectName }, { type: hostName }],

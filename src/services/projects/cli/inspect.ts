@@ -67,7 +67,7 @@ function protectionOf(project: string, place: Place): readonly [string, string] 
     'borrowed volume': ['-', 'not its own'],
     'local volume': ['no', inPlace],
     'foreign volume': ['no', 'GAP: another driver'],
-    directory: ['no', inPlace],
+    directory: [place.isSmall ? 'yes, as files' : 'no', inPlace],
     definition: ['-', 'with its files'],
     'project files': ['no', 'in place'],
     'read-only': ['-', 'no: it is only read'],

@@ -72,9 +72,10 @@ export function ageOf({ createdAt }: ProjectSnapshotView): string {
  * Checks bind mounts here, because the plugin cannot see these paths. Docker would refuse the container or
  * mount an empty directory, but only after the newer containers were removed.
  */
-export function missingPaths({ boundPaths, files }: ProjectSnapshotView): string[] {
+export function missingPaths({ boundPaths, directories, files }: ProjectSnapshotView): string[] {
   const missing = boundPaths.filter(
-    (path) => !files.some((file) => isWithin(file.path, path)) && !existsSync(path),
+    (path) =>
+      !directories.includes(path) && !files.some((file) => isWithin(file.path, path)) && !existsSync(path),
   );
   return missing.length === 0
     ? []

@@ -155,7 +155,8 @@ function planOf(project: string, { place, reason, volume }: PlannedPlace): strin
   if (gap) return `GAP: ${gap.what}`;
   if (!isBackedUpInPlace(place)) return STAYING[place.kind] ?? 'stays';
   const how = place.stopsForBackup ? 'each backup stops its containers' : 'is backed up in place';
-  return reason === null ? how : `stays without undo, and ${how}: ${reason}`;
+  const undo = place.isSmall ? 'with undo up to 1 MiB' : 'without undo';
+  return reason === null ? how : `stays ${undo}, and ${how}: ${reason}`;
 }
 
 const STAYING: Readonly<Record<string, string>> = {

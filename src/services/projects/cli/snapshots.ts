@@ -78,7 +78,7 @@ export const rollBackProject: Run<YesOption> = async ({ names: [project = '', na
       exitCodes.failed,
       `cannot roll project ${project} back to ${snapshot.name}: ${blocker}`,
     );
-  await confirmLeftBehind(context, project, snapshot, options);
+  await confirmLeftBehind(context, open, snapshot, options);
   const { onDisk } = await readDeployment(
     open,
     toComposeProject(open),
@@ -123,13 +123,20 @@ export const rollBackProject: Run<YesOption> = async ({ names: [project = '', na
 /** An older version of an application can fail on newer data, or damage it. */
 async function confirmLeftBehind(
   context: CommandContext,
-  project: string,
-  { leftBehind, name }: ProjectSnapshotView,
+  { admin, view: { name: project } }: OpenProject,
+  { directories, leftBehind, name }: ProjectSnapshotView,
   options: YesOption,
 ): Promise<void> {
-  if (leftBehind.length === 0) return;
+  const request = { project, snapshot: name };
+  const { reasons } =
+    directories.length > 0
+      ? await admin.post('/v1/projects/unrestorable-directories', request, CHANGE_TIMEOUT_MS)
+      : { reasons: [] };
+  if (leftBehind.length + reasons.length === 0) return;
   printLines(context, [
-    `Snapshot ${name} does not have ${few(leftBehind, 20)}. The containers of the snapshot would start on the data that is there now.`,
+    ...(leftBehind.length > 0 ? [`Snapshot ${name} does not have ${few(leftBehind, 20)}.`] : []),
+    ...reasons.map((reason) => `Not restored: ${reason}.`),
+    'The containers of the snapshot would start on the data that is there now.',
     `For later snapshots, "docker openebs project protect ${project}" turns such places into volumes, or leaves them out.`,
   ]);
   await requireConsent(context, options, {

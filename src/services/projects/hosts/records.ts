@@ -19,12 +19,14 @@ export const clusterExtension: ClusterExtension = {
   keysOfHost: (node) => [`${PREFIX}${node}`],
 };
 
-const summaryShape = projectStateShape.omit({ databases: true, realPaths: true }).extend({
-  name: z.string().refine(isProjectName),
-  hasContainers: z.boolean(),
-  /** Only those that can have data. */
-  places: z.array(placeShape),
-});
+const summaryShape = projectStateShape
+  .omit({ databases: true, realPaths: true, smallDirectories: true })
+  .extend({
+    name: z.string().refine(isProjectName),
+    hasContainers: z.boolean(),
+    /** Only those that can have data. */
+    places: z.array(placeShape),
+  });
 /** One project of a host. */
 export type ProjectSummary = z.infer<typeof summaryShape>;
 export type ProjectRecord = ProjectSummary & { readonly node: string };

@@ -6,6 +6,16 @@ import { z } from 'zod';
 import { definitionShape, type SavedVolume, savedVolumeShape } from './definition.js';
 import { deploymentShape } from './deployment.js';
 
+const savedDirectoryShape = z.object({
+  /** The source of the place. */
+  path: z.string(),
+  realPath: z.string(),
+  /** A tar archive in base64. Null, only in the kind `rollback`: the path did not exist. */
+  archive: z.string().nullable(),
+});
+/** The copy of a small directory or a single file to which containers write. */
+export type SavedDirectory = z.infer<typeof savedDirectoryShape>;
+
 export const manifestShape = definitionShape.extend({
   schema: z.literal(1),
   /** The snapshots of its volumes have the same name. */
@@ -35,6 +45,7 @@ export const manifestShape = definitionShape.extend({
    * no snapshot.
    */
   finished: z.array(savedVolumeShape).optional(),
+  directories: z.array(savedDirectoryShape).optional(),
   /** What a rollback cannot bring back, for users. */
   notes: z.array(z.string()),
   /** The places to which its containers write, and that keep their newer data in a rollback. */
@@ -44,6 +55,11 @@ export const manifestShape = definitionShape.extend({
 });
 /** A project snapshot: the definition at that time, and when and why it was taken. */
 export type Manifest = z.infer<typeof manifestShape>;
+
+/** Returns the small directories that a rollback to this snapshot restores. */
+export function existingDirectories({ directories = [] }: Manifest): SavedDirectory[] {
+  return directories.filter(({ archive }) => archive !== null);
+}
 
 /** Returns the openebs volumes that have a snapshot with the name of the manifest. */
 export function volumesWithSnapshot({

@@ -48,6 +48,8 @@ export const placeShape = z.object({
   volume: z.string().optional(),
   /** A file that shows that it has a database. */
   database: z.string().optional(),
+  /** Snapshots have the files of this directory, as of the last scan or snapshot. */
+  isSmall: z.boolean().optional(),
   /** A backup stops its containers while it reads the place. */
   stopsForBackup: z.boolean(),
   /** Only services without a container mount it, such as those with a profile. So it may not exist. */

@@ -67,6 +67,8 @@ export const projectStateShape = z.object({
   hasUntrustedEdits: z.literal(true).optional(),
   /** The source of a place -> a file that shows that it has a database, as of the last scan. */
   databases: z.record(z.string(), z.string()),
+  /** The sources of the places that snapshots have as files, as of the last scan or snapshot. */
+  smallDirectories: z.array(z.string()).optional(),
   /** When (RFC 3339) and why the last scheduled snapshot was not taken. */
   snapshotSkip: z.object({ at: z.string(), reason: z.string() }).optional(),
 });

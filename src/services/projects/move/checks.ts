@@ -16,7 +16,7 @@ import { isOnEveryHost } from '../preflight/needs.js';
 import { type PreflightFinding, loss, note, blocker } from './findings.js';
 import { keepsTag } from '../sending/images.js';
 import { Packer } from '../sending/packer.js';
-import { type PathPlan, composeFilesOf, planPaths, withSystemFiles } from './paths.js';
+import { type PathPlan, composeFilesOf, planPaths, withSmallDirectories, withSystemFiles } from './paths.js';
 import { preflightRoute, type Answer } from '../sending/routes.js';
 
 /** What a project would find on another host. */
@@ -110,7 +110,8 @@ async function askHost(
   for (const file of await composeFilesOf(ctx, deps, definition))
     composeFiles.set(file, await packer.pack(ctx, file));
   const { needs, problems } = await deps.preflight.readNeeds(ctx, packer, definition, composeFiles);
-  const paths = await withSystemFiles(ctx, packer, definition, needs.paths);
+  const mounted = await withSystemFiles(ctx, packer, definition, needs.paths);
+  const paths = await withSmallDirectories(ctx, deps, { definition, packer }, mounted);
   const { manifests } = await deps.store.list(project);
   const answer = await deps.link.request(ctx, node, preflightRoute, {
     needs: { ...needs, paths },

@@ -1,6 +1,6 @@
 /**
- * Decides which files of this host go along with a project: its Compose files, and small ones that it mounts
- * read-only.
+ * Decides which files of this host go along with a project: its Compose files, small ones that it mounts
+ * read-only, and its small directories.
  */
 import { posix } from 'node:path';
 import type { Ctx } from '../../../context.js';
@@ -8,6 +8,7 @@ import { writablePathsOf } from '../../../docker/container-spec.js';
 import { few } from '../../../lib/text.js';
 import type { ProjectDeps } from '../deps.js';
 import { OF_EACH_HOST, type PathNeed, SYSTEM_FILES, withContent } from '../preflight/paths.js';
+import { copySmallDirectories } from '../places/small-directories.js';
 import type { PreflightResult } from '../preflight/result.js';
 import type { Packer } from '../sending/packer.js';
 import { type PreflightFinding, loss, note } from './findings.js';
@@ -39,15 +40,40 @@ export async function withSystemFiles(
   return paths;
 }
 
+/**
+ * Gives a digest to the writable paths that snapshots have as files, so the other host may lack them.
+ * The move copies them after the stop.
+ */
+export async function withSmallDirectories(
+  ctx: Ctx,
+  deps: ProjectDeps,
+  { definition, packer }: { readonly definition: Definition; readonly packer: Packer },
+  needs: readonly PathNeed[],
+): Promise<PathNeed[]> {
+  const places = await deps.tracker.placesOf(ctx, definition);
+  const { copies } = await copySmallDirectories(ctx, deps, { ...definition, places });
+  const paths: PathNeed[] = [];
+  for (const need of needs) {
+    const isSmall = need.type === 'writable' && copies.some(({ path }) => path === need.path);
+    paths.push(isSmall ? await withContent(need, await packer.pack(ctx, need.path)) : need);
+  }
+  return paths;
+}
+
 /** Never overwrites what the other host has: it may belong to something else. */
 export function planPaths(
   needs: readonly PathNeed[],
   { absentPaths, differentPaths }: PreflightResult,
   host: string,
 ): PathPlan {
-  const findings = needs.flatMap(({ path, type }) => {
+  const findings = needs.flatMap(({ digest, path, type }) => {
     if (absentPaths.includes(path)) return [];
     const instead = `it gets the ${path} of host ${host}`;
+    // Equal content proves nothing here, because the containers write until their stop.
+    if (type === 'writable' && digest !== undefined)
+      return loss(
+        `host ${host} has its own ${path}, which is not overwritten: remove it there to get a copy`,
+      );
     if (type === 'writable') return loss(`it can write to ${path}, which is not copied: ${instead}`);
     if (type === 'disk') return loss(`the data of ${path} is not copied: ${instead}`);
     if (type === 'large') return loss(`${path} is too large to compare: ${instead}`);
@@ -59,8 +85,13 @@ export function planPaths(
   });
   // The answer of another host must not choose what this one sends.
   const copiesOf = (wanted: PathNeed['type']) =>
-    needs.filter(({ path, type }) => type === wanted && absentPaths.includes(path)).map(({ path }) => path);
-  const [mountedCopies, composeCopies] = [copiesOf('small'), copiesOf('compose')];
+    needs
+      .filter(
+        ({ digest, path, type }) => type === wanted && digest !== undefined && absentPaths.includes(path),
+      )
+      .map(({ path }) => path);
+  const mountedCopies = [...copiesOf('small'), ...copiesOf('writable')];
+  const composeCopies = copiesOf('compose');
   const copies = [...mountedCopies, ...composeCopies];
   if (copies.length > 0) findings.push(note(`host ${host} gets copies of ${few(copies, 20)}`));
   return { findings, mountedCopies, composeCopies };

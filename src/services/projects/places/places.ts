@@ -19,7 +19,7 @@ export interface ServiceLabels {
 }
 
 /** All that decides about the places of a project. */
-export interface PlaceFacts extends Pick<ProjectState, 'databases' | 'protection'> {
+export interface PlaceFacts extends Pick<ProjectState, 'databases' | 'protection' | 'smallDirectories'> {
   readonly definition: Omit<Definition, 'networks'>;
   /** By service. */
   readonly labels: ReadonlyMap<string, ServiceLabels>;
@@ -247,7 +247,7 @@ function mergeByKey(places: readonly Found[]): Found[] {
   });
 }
 
-function withAnswers({ databases, labels, protection }: PlaceFacts, place: Found): Place {
+function withAnswers({ databases, labels, protection, smallDirectories }: PlaceFacts, place: Found): Place {
   const { key, mounts, source } = place;
   const writers = mounts.filter(({ isReadOnly }) => !isReadOnly);
   const deciding = writers.length > 0 ? writers : mounts;
@@ -261,6 +261,7 @@ function withAnswers({ databases, labels, protection }: PlaceFacts, place: Found
   return {
     ...place,
     ...(database !== undefined && { database }),
+    ...(place.kind === 'directory' && smallDirectories?.includes(source) && { isSmall: true }),
     isLeftOut: isLabeled || protection?.excluded.includes(key) === true,
     stopsForBackup: isStoppedByLabel || (database !== undefined && protection !== undefined),
   };

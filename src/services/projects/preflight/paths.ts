@@ -33,7 +33,7 @@ export const pathNeedShape = z.object({
    * - `system`: it belongs to the host, such as a device or Docker's socket.
    * - `unplugged`: the same, but the project's own host lacks it too.
    * - `disk`: a disk, or the directory of a local volume.
-   * - `writable`: a container can write to it.
+   * - `writable`: a container can write to it. With a digest, a move brings a copy.
    * - `large`, `socket`, `deleted`: it is mounted read-only, but cannot be copied.
    */
   type: z.enum(['small', 'compose', 'system', 'unplugged', 'disk', 'writable', 'large', 'socket', 'deleted']),

@@ -139,6 +139,20 @@ it('takes along the files that its Compose files name, also if it begins on anot
   expect(Object.fromEntries(cluster.files.two)).toMatchObject(named);
 });
 
+it('takes along a small place to which it writes, as that is after the stop', async () => {
+  const settings = '/srv/shop/settings.ini';
+  changeHostConfig('shop-db', { Binds: ['data:/data', `${settings}:/settings.ini`] });
+  cluster.files.one.set(settings, 'early');
+  cluster.files.two.set(settings, 'early');
+  await expect(begin()).rejects.toThrow(`host two has its own ${settings}, which is not overwritten`);
+  cluster.files.two.delete(settings);
+  cluster.inPass = (pass) => {
+    if (pass === 'last') cluster.files.one.set(settings, 'last');
+  };
+  await moved();
+  expect(cluster.files.two.get(settings)).toBe('last');
+});
+
 it('moves only by force without a file that a container may have named', async () => {
   cluster.one.disk.writable.push('/srv/shop');
   cluster.files.one.set(COMPOSE_FILE, 'services: { db: { env_file: /etc/key } }').set('/etc/key', 'A=1');

@@ -806,7 +806,7 @@ describe('a snapshot', () => {
     await shop.up({ ...first, db: { ...db, binds: ['/srv/conf:/conf', '/etc/localtime:/t', 'logs:/logs'] } });
     expect((await succeeded(beginSnapshot())).snapshot.notes).toEqual([
       'not kept: volume logs of the driver local',
-      'not kept: bind mount /srv/conf of service db',
+      'not kept: bind mount /srv/conf of service db, because it is not below the directory of the project',
       expect.stringContaining('do not describe the containers of service db'),
     ]);
   });

@@ -28,6 +28,7 @@ const good: ListedSnapshot = {
   images: ['db:1'],
   version: 'old',
   leftBehind: [],
+  directories: [],
   boundPaths: [],
   files: [],
   usable: 'yes',
@@ -56,6 +57,7 @@ function contextWith(
   snapshot: Partial<ListedSnapshot>,
   begun: Partial<BegunRollback> = {},
   changes: OutsideChange[] = [],
+  unrestorable: string[] = [],
 ): CommandContext {
   const project = {
     name: 'shop',
@@ -75,6 +77,7 @@ function contextWith(
     '/v1/projects/:name': project,
     '/v1/projects/rollbacks': { ...rollback, ...begun },
     '/v1/projects/outside-changes': { changes },
+    '/v1/projects/unrestorable-directories': { reasons: unrestorable },
     '/v1/operations': { operations: [operation] },
   };
   const admin = adminClientOf(({ path }) => {
@@ -102,6 +105,12 @@ it('asks before a rollback that leaves data behind', async () => {
     'nothing was rolled back: read the lines above, and add --yes',
   );
   expect((await rollBack(context, true)).exitCode).toBe(0);
+});
+
+it('asks about a small directory only if the rollback cannot restore it', async () => {
+  const snapshot = { directories: ['/no/such/config'], boundPaths: ['/no/such/config'] };
+  expect((await rollBack(contextWith(snapshot))).exitCode).toBe(0);
+  await expect(rollBack(contextWith(snapshot, {}, [], ['it has grown']))).rejects.toThrow('add --yes');
 });
 
 it('changes a file outside of the project only after a question that shows its real path', async () => {

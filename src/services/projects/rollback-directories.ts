@@ -1,0 +1,111 @@
+/** The part of a rollback that restores small directories (places/small-directories.ts). */
+import type { Ctx } from '../../context.js';
+import { readEntries, type TarItem } from '../../docker/tar.js';
+import { AppError } from '../../errors.js';
+import { isUnfinished } from '../../lib/files.js';
+import { count } from '../../lib/text.js';
+import type { ProjectDeps } from './deps.js';
+import { findPlaces } from './draft.js';
+import type { ProjectObjects } from './model/definition.js';
+import { existingDirectories, type Manifest, type SavedDirectory } from './model/manifest.js';
+import { observeProject } from './observation.js';
+import {
+  copySmallDirectories,
+  type DirectoryCopies,
+  MAX_DIRECTORY_BYTES,
+} from './places/small-directories.js';
+import type { RollbackStates } from './replacement.js';
+
+/**
+ * A rollback replaces only what it can keep. Returns a sentence for each directory of the snapshot that it
+ * would leave as it is.
+ */
+export async function findUnrestorable(ctx: Ctx, deps: ProjectDeps, target: Manifest): Promise<string[]> {
+  const wanted = existingDirectories(target);
+  const objects = await observeProject(ctx, deps, target.project);
+  const { refusals } = await copyAgain(ctx, deps, { ...target, directories: wanted }, objects);
+  return describeRefusals(wanted, refusals);
+}
+
+/**
+ * Saves the directories of the kept snapshot again, because the containers have written until their stop.
+ * @throws `conflict` if one can no longer be copied
+ */
+export async function keepDirectories(ctx: Ctx, deps: ProjectDeps, kept: Manifest): Promise<void> {
+  const { directories = [] } = kept;
+  if (directories.length === 0) return;
+  const { copies, refusals } = await copyAgain(ctx, deps, kept, kept);
+  const [refusal] = describeRefusals(directories, refusals);
+  if (refusal !== undefined) throw new AppError('conflict', `${refusal}: repeat the command`);
+  await deps.store.save({ ...kept, directories: copies.filter((copy) => findSame(directories, copy)) });
+}
+
+async function copyAgain(
+  ctx: Ctx,
+  deps: ProjectDeps,
+  { deployment, directories, project }: Manifest,
+  objects: ProjectObjects,
+): Promise<DirectoryCopies> {
+  const places = await findPlaces(ctx, deps, { project, deployment, objects });
+  return copySmallDirectories(ctx, deps, { project, deployment, places }, directories);
+}
+
+function describeRefusals(
+  wanted: readonly SavedDirectory[],
+  refusals: ReadonlyMap<string, string>,
+): string[] {
+  return [...refusals]
+    .filter(([refused]) => wanted.some(({ path }) => path === refused))
+    .map(([path, reason]) => `the rollback cannot keep the newer files of ${path}, because ${reason}`);
+}
+
+/**
+ * Gives each directory the entries of the snapshot, with their owners and modes, and deletes the others. It
+ * can be repeated.
+ * @returns a remark for each directory that it has changed or skipped
+ */
+export async function restoreDirectories(
+  ctx: Ctx,
+  { userDisk }: ProjectDeps,
+  { kept, target }: RollbackStates,
+): Promise<string[]> {
+  const remarks: string[] = [];
+  for (const directory of existingDirectories(target)) {
+    const { path, realPath } = directory;
+    const newer = findSame(kept.directories ?? [], directory);
+    if (newer === undefined) {
+      remarks.push(`not rolled back: ${path}, because its newer files cannot be kept`);
+      continue;
+    }
+    const wanted = await itemsOf(directory);
+    // An interrupted attempt can leave files of both states.
+    const present = await userDisk.readTree(ctx, realPath, 3 * MAX_DIRECTORY_BYTES);
+    const { items } = present;
+    const saved = [...wanted, ...(await itemsOf(newer))];
+    if (present.realPath !== realPath || !items?.every((item) => isSaved(item, saved))) {
+      remarks.push(`not rolled back: ${path}, because it has changed while the containers were stopped`);
+      continue;
+    }
+    const { deleted, written } = await userDisk.replaceTree(ctx, realPath, { present: items, wanted });
+    const deletions = deleted > 0 ? `, and deleted ${count(deleted, 'newer file')} in it` : '';
+    if (deleted + written > 0) remarks.push(`rolled back ${path}${deletions}`);
+  }
+  return remarks;
+}
+
+function findSame(
+  directories: readonly SavedDirectory[],
+  { path, realPath }: SavedDirectory,
+): SavedDirectory | undefined {
+  return directories.find((one) => one.path === path && one.realPath === realPath);
+}
+
+async function itemsOf({ archive }: SavedDirectory): Promise<TarItem[]> {
+  return archive === null ? [] : readEntries(Buffer.from(archive, 'base64'));
+}
+
+/** False for a file with content that neither snapshot has. */
+function isSaved({ content, entry }: TarItem, saved: readonly TarItem[]): boolean {
+  if (entry.type !== 'file' || isUnfinished(entry.name)) return true;
+  return saved.some((one) => one.entry.name === entry.name && one.content.equals(content));
+}
