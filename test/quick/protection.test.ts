@@ -37,7 +37,7 @@ describe.skipIf(whyNoConda !== null)('project protect', () => {
   afterAll(() => host.close());
 
   it('undoes an update with three commands, and asks only about the directory that has no undo', async () => {
-    const printed = await wiki.run('docker openebs project protect wiki --yes');
+    const printed = await wiki.run('cd config; docker openebs project protect --yes');
     expect(printed).toMatch(/\/srv\/wiki\/data .*becomes volume wiki_data\n/);
     expect(printed).toMatch(/\/srv\/wiki\/library .*no +in place\n/);
     expect(printed).toMatch(/\/srv\/wiki\/config .*stays with undo up to 1 MiB/);

@@ -4,7 +4,7 @@ import { get, post } from '../../admin/route.js';
 import type { Ctx } from '../../context.js';
 import { savedFileShape } from '../../dataplane/user-files/shapes.js';
 import { routeNameShape } from './hosts/forwarding.js';
-import { acceptPaths, inspectProject, locateProject } from './inspection.js';
+import { acceptPaths, inspectProject, listDirectories, locateProject } from './inspection.js';
 import type { ProjectDeps } from './deps.js';
 import { deploymentShape } from './model/deployment.js';
 import { pathChangeShape } from './model/state.js';
@@ -38,6 +38,9 @@ export function projectHostRoutes(ctx: Ctx, deps: ProjectDeps) {
         const node = only === undefined ? await locateProject(ctx, deps, name) : self;
         return { node, host: records.nodeName(node), self };
       },
+    }),
+    get('/v1/project-directories', {
+      handle: async () => ({ projects: await listDirectories(ctx, deps) }),
     }),
     post('/v1/project-requests', {
       hasFiles: true,

@@ -5,8 +5,9 @@ import { AppError } from '../../errors.js';
 import { few, plain } from '../../lib/text.js';
 import { ALWAYS_SET } from '../../docker/compose-names.js';
 import { isLinkInBackup } from './agreed-paths.js';
+import { findManager } from './definition/managers.js';
 import type { Definition } from './model/definition.js';
-import { parseProjectName } from './model/name.js';
+import { isProjectName, parseProjectName } from './model/name.js';
 import { observeContainers } from '../../docker/compose-objects.js';
 import { type ProjectFinding, gapOf, isBackedUpInPlace } from './places/place.js';
 import { jobMountOf } from './places/scan.js';
@@ -138,6 +139,34 @@ export function notesOnDefinition({
         ]
       : []),
   ];
+}
+
+/** Where Compose has run for a project. */
+export interface ProjectDirectory {
+  readonly name: string;
+  /** Without symbolic links. Null if it is unknown. */
+  readonly directory: string | null;
+}
+
+/** Returns the projects of this host that have containers, or a stored definition. */
+export async function listDirectories(ctx: Ctx, deps: ProjectDeps): Promise<ProjectDirectory[]> {
+  const { engine, store, userDisk } = deps;
+  const labeled = (await engine.userContainers(ctx)).flatMap(({ project }) => project ?? []);
+  const found: ProjectDirectory[] = [];
+  for (const name of [...new Set([...labeled, ...(await store.projects())])]
+    .filter(isProjectName)
+    .toSorted()) {
+    const { containers, source } = await observeContainers(ctx, engine, name);
+    // The labels of a manager's project name a path in its container.
+    const named =
+      containers.length > 0
+        ? ((await findManager(ctx, engine, source))?.source ?? source)
+        : (await store.findDefinition(name))?.deployment.source;
+    if (named === undefined) continue;
+    const isKnown = named.directory.startsWith('/');
+    found.push({ name, directory: isKnown ? await userDisk.targetOf(named.directory) : null });
+  }
+  return found;
 }
 
 /**

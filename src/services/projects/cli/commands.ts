@@ -6,6 +6,7 @@ import {
   repeated,
   withOptions,
 } from '../../../cli/command-line/declaration.js';
+import type { Run } from '../../../cli/command.js';
 import { text } from '../../../cli/command-line/values.js';
 import { hostName, listOptions } from '../../../cli/commands/shared.js';
 import { snapshotCommands, volume } from '../../snapshots/cli/front.js';
@@ -17,7 +18,18 @@ export const projectName = text('PROJECT', async (admin) => {
 
 const project = optional(projectName, 'Act on this Compose project instead of a volume', 'p');
 const optionalVolume = { type: volume, isOptional: true };
+const optionalProject = { type: projectName, isOptional: true };
+/** The first argument of `project move` is the host if the project is left out. */
+const projectOrHost = text('PROJECT', async (admin) => {
+  const lists = await Promise.all([projectName.suggest?.(admin), hostName.suggest?.(admin)]);
+  return lists.flatMap((names) => names ?? []);
+});
+const WITHOUT_PROJECT = 'In the directory of a project or below it, you can leave out PROJECT.';
 const optionalName = { type: text('NAME'), isOptional: true };
+
+async function inCurrentProject<Options>(run: Run<Options>, nameCount?: number): Promise<Run<Options>> {
+  return (await import('./current-project.js')).withCurrentProject(run, nameCount);
+}
 
 /** Adds `--project` to the commands for the snapshots of volumes. */
 export const snapshotCommandsWithProjects: readonly Command[] = [
@@ -86,9 +98,11 @@ export const projectCommands: readonly Command[] = [
     summary: 'Show where a project keeps data, and what protects it',
     commonRank: 5,
     examples: ['project inspect shop'],
-    details: 'A gap is data that no backup brings back. "docker openebs project protect" closes most gaps.',
-    arguments: [{ type: projectName }],
-    load: async () => (await import('./inspect.js')).inspectProject,
+    details:
+      'A gap is data that no backup brings back. "docker openebs project protect" closes most gaps.\n' +
+      WITHOUT_PROJECT,
+    arguments: [optionalProject],
+    load: async () => inCurrentProject((await import('./inspect.js')).inspectProject),
   },
   withOptions({
     name: 'project accept',
@@ -96,10 +110,11 @@ export const projectCommands: readonly Command[] = [
     examples: ['project accept shop'],
     details:
       'If a symbolic link changes where a file or a directory of a project is, the plugin stops reading and writing its files.\n' +
-      'This command shows each change, and asks. Accept only what you have changed yourself.',
-    arguments: [{ type: projectName }],
+      'This command shows each change, and asks. Accept only what you have changed yourself.\n' +
+      WITHOUT_PROJECT,
+    arguments: [optionalProject],
     options: { yes: flag('Do not ask', 'y') },
-    load: async () => (await import('./accept.js')).acceptPaths,
+    load: async () => inCurrentProject((await import('./accept.js')).acceptPaths),
   }),
   withOptions({
     name: 'project move',
@@ -109,10 +124,11 @@ export const projectCommands: readonly Command[] = [
       'Copies its images and volumes while it runs, and stops it only for the last changes. Its snapshots, its Compose files,\n' +
       'its small directories and small read-only mounts go along. If it does not start there, it runs on its old host again.\n' +
       'If you name the host on which it runs, only its volumes move there.\n' +
-      'Both hosts need CLUSTER_API=on.',
-    arguments: [{ type: projectName }, { type: hostName }],
+      'Both hosts need CLUSTER_API=on.\n' +
+      WITHOUT_PROJECT,
+    arguments: [{ type: projectOrHost, isOptional: true }, { type: hostName }],
     options: { force: flag('Move it although local volumes or files stay behind', 'f') },
-    load: async () => (await import('./move.js')).moveProject,
+    load: async () => inCurrentProject((await import('./move.js')).moveProject, 2),
   }),
   withOptions({
     name: 'project ls',
@@ -139,8 +155,9 @@ export const projectProtect: Command = withOptions({
     'Shows its plan, and asks. Turns data directories, local and anonymous volumes into openebs volumes, with a short stop and\n' +
     'no edit of your files. Media and what other programs use stay, and are backed up in place. Sets schedules for snapshots\n' +
     'and, once there is a repository, backups. Run it again after you have added a service: it does only what is new.\n' +
-    'PLACE is a path, the name of a volume, or SERVICE:PATH_IN_CONTAINER.',
-  arguments: [{ type: projectName }],
+    'PLACE is a path, the name of a volume, or SERVICE:PATH_IN_CONTAINER.\n' +
+    WITHOUT_PROJECT,
+  arguments: [optionalProject],
   options: {
     pool: optional(
       text('POOL'),
@@ -158,7 +175,7 @@ export const projectProtect: Command = withOptions({
     dryRun: flag('Only show the plan'),
     yes: flag('Do not ask', 'y'),
   },
-  load: async () => (await import('./protection.js')).protectProject,
+  load: async () => inCurrentProject((await import('./protection.js')).protectProject),
 });
 
 export const projectUnprotect: Command = withOptions({
@@ -166,8 +183,9 @@ export const projectUnprotect: Command = withOptions({
   summary: 'Take a Compose project back to directories and local volumes',
   examples: ['project unprotect shop'],
   details:
-    'Copies the present data back, deletes the override file, and ends the schedules. Its backups stay.',
-  arguments: [{ type: projectName }],
+    'Copies the present data back, deletes the override file, and ends the schedules. Its backups stay.\n' +
+    WITHOUT_PROJECT,
+  arguments: [optionalProject],
   options: { yes: flag('Do not ask', 'y') },
-  load: async () => (await import('./protection.js')).unprotectProject,
+  load: async () => inCurrentProject((await import('./protection.js')).unprotectProject),
 });

@@ -20,7 +20,7 @@ export interface OpenProject {
 
 const FORWARDED = /^\/v1\/projects(\/|$)/;
 /** The plugin may ask all hosts for the project. */
-const SEARCH_TIMEOUT_MS = 60_000;
+export const SEARCH_TIMEOUT_MS = 60_000;
 
 /**
  * Finds a project on any host. One that exists nowhere counts as a project of this host.
