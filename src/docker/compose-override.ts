@@ -11,20 +11,12 @@ export interface OverrideContent {
   readonly comment: readonly string[];
   /** The volumes that take the place of other mounts. They are external, so `down --volumes` leaves them. */
   readonly mounted: readonly { readonly volume: string; readonly mounts: readonly ServiceMount[] }[];
-  /** The names in the Compose file of the volumes that get the driver openebs. */
-  readonly withDriver: readonly string[];
-  /** With it, a copy of the project under another name finds no volume, and not those of this project. */
-  readonly project?: string;
 }
 
 /** Begins the names in the Compose file, so that they differ from the user's. */
 export const KEY_PREFIX = 'openebs-';
 
-export function overrideText({ comment, mounted, project, withDriver }: OverrideContent): string {
-  const nameOf = (volume: string) =>
-    project !== undefined && volume.startsWith(`${project}_`)
-      ? JSON.stringify(`\${COMPOSE_PROJECT_NAME:-${project}}${volume.slice(project.length)}`)
-      : literal(volume);
+export function overrideText({ comment, mounted }: OverrideContent): string {
   const uses = mounted.flatMap(({ mounts, volume }) => mounts.map((mount) => ({ ...mount, volume })));
   const services = [...new Set(uses.map(({ service }) => service))].flatMap((name) => [
     `  ${literal(name)}:`,
@@ -38,12 +30,9 @@ export function overrideText({ comment, mounted, project, withDriver }: Override
         return `      - { type: volume, ${place}, ${isReadOnly ? 'read_only: true, ' : ''}volume: { nocopy: true } }`;
       }),
   ]);
-  const volumes = [
-    ...mounted.map(
-      ({ volume }) => `  ${literal(KEY_PREFIX + volume)}: { name: ${nameOf(volume)}, external: true }`,
-    ),
-    ...withDriver.map((key) => `  ${literal(key)}: { driver: openebs }`),
-  ];
+  const volumes = mounted.map(
+    ({ volume }) => `  ${literal(KEY_PREFIX + volume)}: { name: ${literal(volume)}, external: true }`,
+  );
   const section = (name: string, lines: readonly string[]) =>
     lines.length === 0 ? [`${name}: {}`] : [`${name}:`, ...lines];
   return [...comment, ...section('services', services), ...section('volumes', volumes), ''].join('\n');

@@ -41,9 +41,3 @@ function startDirectory(directory: string, firstFile: string): string | null {
   const start = path.resolve(directory, way === '.' ? way : way.replace(/[^/]+/g, '..'));
   return !way.startsWith('..') && path.resolve(start, way) === path.resolve(directory) ? start : null;
 }
-
-/**
- * Marks a container whose mounts the plugin has changed together with the Compose files. Only Compose can
- * compute its new hash, so it keeps the former one until the next `up`.
- */
-export const CONVERTED_LABEL = 'openebs.converted';

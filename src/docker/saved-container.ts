@@ -220,3 +220,9 @@ export function inDependencyOrder<T extends SavedContainer>(containers: readonly
   containers.forEach(visit);
   return ordered;
 }
+
+/** Adds those of `all` that use one of the containers, also through others. */
+export function withDependantsOf<T extends SavedContainer>(some: readonly T[], all: readonly T[]): T[] {
+  const more = all.filter((one) => !some.includes(one) && some.some((other) => uses(one, other)));
+  return more.length === 0 ? [...some] : withDependantsOf([...some, ...more], all);
+}

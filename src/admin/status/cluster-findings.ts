@@ -3,7 +3,7 @@ import type { ClusterMessage, HealthMessage } from '../messages.js';
 import { count, few } from '../../lib/text.js';
 import { LOG_COMMAND } from '../../lib/finding.js';
 import { cephFindings } from './ceph-findings.js';
-import { waitingContainerFindings } from './container-findings.js';
+import { pathFindings, waitingContainerFindings } from './container-findings.js';
 import { formationFindings, majorityLost } from './etcd-findings.js';
 import { type Documents, type Finding, local, nameOfTask, note, type Status, wrong } from './finding.js';
 import { isOnlyVoter, ownMemberFailure } from './member-failure.js';
@@ -27,6 +27,7 @@ export function findingsOf(documents: Status): Finding[] {
     ...volumeFindings(documents),
     ...earlyDeletionFindings(documents),
     ...waitingContainerFindings(documents),
+    ...local(pathFindings(documents.health)),
     ...(documents.parts ?? []).flatMap(({ findings }) => findings),
     ...remoteUseFindings(documents),
     ...notificationFindings(documents),

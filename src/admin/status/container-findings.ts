@@ -39,6 +39,13 @@ export function* waitingContainerFindings(documents: Documents): Generator<Findi
       }
 }
 
+/** Reports the directories of this host that lack their volumes. */
+export function pathFindings({ paths = [] }: Documents['health']): Finding[] {
+  return paths.map(({ isOutage, project, todo, what }) =>
+    about({ application: project, isOutage }, wrong(`project ${project}`, what, todo)),
+  );
+}
+
 /**
  * Reports one container, and skips kinds that only a newer plugin knows.
  * @param host null for this host

@@ -190,6 +190,7 @@ function healthOf(parts: MaintenanceParts, { results, volumes, reporter }: Runni
     repairs: parts.host.repairs.all(),
     orphanedItems: volumes.orphanedItems,
     containers: parts.volumes.waiting.problems(),
+    paths: parts.core.pathMounts.problems(),
     image: { current: parts.host.image, state: engine.imageState(), older: volumes.olderRoles },
     observed: reporter.stats(),
   };

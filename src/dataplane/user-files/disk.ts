@@ -1,4 +1,5 @@
 /** All access of the plugin to the files and directories of users on this host. */
+import { opendir } from 'node:fs/promises';
 import path from 'node:path';
 import type { Ctx } from '../../context.js';
 import { type JobMount, MissingSourceError } from '../jobs/jobs.js';
@@ -7,7 +8,7 @@ import { readEntries, type TarEntry, type TarItem, writeEntries } from '../../do
 import { AppError, hasCode } from '../../errors.js';
 import { followLinks } from '../../lib/host-root.js';
 import { onDisk } from '../../lib/on-disk.js';
-import { openPath, type PathRules, realPathOf, UntrustedLinkError } from './open-path.js';
+import { openPath, pathIn, type PathRules, realPathOf, UntrustedLinkError } from './open-path.js';
 import { readSavedFile, realNameOf, writeSavedFile } from './saved-files.js';
 import type { SavedFile } from './shapes.js';
 import { itemOf, readTree, replaceTree, type TreeChanges, type TreeVersions, writeTree } from './trees.js';
@@ -104,6 +105,16 @@ export class HostDisk implements UserDisk, UserArchives {
   /** Asks the engine, which follows each link. */
   kindOf(ctx: Ctx, file: string): Promise<PathKind> {
     return this.#deps.files.kindOf(ctx, file);
+  }
+
+  /** True if nothing is at this path, or an empty directory. */
+  isFree(ctx: Ctx, file: string): Promise<boolean> {
+    return this.access(ctx, 'read', file, async (rules) => {
+      await using opened = await openPath(file, rules);
+      if (!opened.found?.stats.isDirectory()) return opened.found === null;
+      await using entries = await opendir(pathIn(opened.found.handle));
+      return (await entries.read()) === null;
+    });
   }
 
   readFile(ctx: Ctx, file: string, maxBytes: number): Promise<SavedFile | null> {

@@ -13,12 +13,6 @@ import { isWithin } from '../../lib/paths.js';
 import { plain } from '../../lib/text.js';
 import { O_PATH } from '../../lib/untrusted-files.js';
 
-/**
- * A converted directory is a link to this path and the name of its volume. Nothing can create that: /proc
- * takes no new entries.
- */
-export const GUARD_PREFIX = '/proc/moved-to-openebs-volume/';
-
 /** What decides where a path leads. */
 export interface PathRules {
   /** The root directory of the host, as a path in this process. */
@@ -185,8 +179,6 @@ class Walk {
       }
       await entry.handle.close();
       const target = await readlink(pathIn(directory.handle, name));
-      // The link of a converted directory leads nowhere, whoever has made it.
-      if (target.startsWith(GUARD_PREFIX)) return [name, ...names];
       await this.#noteLink(path.join(directory.realPath, name), entry.stats.uid);
       if (path.isAbsolute(target)) await this.#returnToTop();
       names.unshift(...namesOf(target));

@@ -137,6 +137,11 @@ export class OperationContainers {
     await this.#deps.suspensions.use(this.#id, (suspension) => suspension.replace(ctx, successors, networks));
   }
 
+  /** Like `replace`, but only for the suspended containers with the same names. The others stay. */
+  replaceSome(ctx: Ctx, successors: readonly SavedContainer[]): Promise<void> {
+    return this.#deps.suspensions.use(this.#id, (suspension) => suspension.replaceSome(ctx, successors));
+  }
+
   /** Says that the suspended containers of this host must never run again, because another host runs them. */
   async handOver(ctx: Ctx): Promise<void> {
     await this.#deps.suspensions.use(this.#id, (suspension) => suspension.end(ctx));

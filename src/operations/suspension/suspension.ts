@@ -208,6 +208,16 @@ export class Suspension {
     await this.#deps.pins.add(ctx, this.#operation, objectsOf(containers));
   }
 
+  /** Lets `resume` create these containers in place of the suspended ones with the same names. */
+  async replaceSome(ctx: Ctx, successors: readonly SavedContainer[]): Promise<void> {
+    const containers = this.#record.containers.map((one): SuspendedContainer => {
+      const successor = successors.find(({ name }) => name === one.name);
+      return successor ? { ...one, ...successor, state: 'toCreate' } : one;
+    });
+    await this.#commit({ containers });
+    await this.#deps.pins.add(ctx, this.#operation, objectsOf(containers));
+  }
+
   /** Leaves these containers to somebody else. */
   async forget(isForgotten: (container: SuspendedContainer) => boolean): Promise<void> {
     if (!this.#record.containers.some(isForgotten)) return;

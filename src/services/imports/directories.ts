@@ -12,9 +12,10 @@ import {
   type Jobs,
   MissingSourceError,
 } from '../../dataplane/jobs/jobs.js';
-import { GUARD_PREFIX } from '../../dataplane/user-files/open-path.js';
+import type { HostDisk } from '../../dataplane/user-files/disk.js';
 import { AppError } from '../../errors.js';
 import { plain } from '../../lib/text.js';
+import { hidingPlaceOf, makeHidingPlace, renameDirectory } from './renames.js';
 
 export interface DirectoryUsage {
   /** What its files occupy on the disk, without their holes. */
@@ -94,16 +95,15 @@ export interface Directories {
   create(ctx: Ctx, directory: string): Promise<void>;
   /** Deletes what `create` has made, with its files. */
   discard(ctx: Ctx, directory: string): Promise<void>;
+  /** Returns the directory on its file system that keeps originals, and that only root can enter. */
+  hidingPlaceOf(ctx: Ctx, directory: string): Promise<string>;
+  /** Renames a directory into its hiding place. Does nothing if `to` exists. */
+  hide(ctx: Ctx, pair: DirectoryPair): Promise<void>;
   /**
-   * Renames a directory within its parent, and leaves a link that leads nowhere. So no container can start
-   * with it. The target of the link names the volume.
+   * Renames a directory, also in place of an empty one. Does nothing if `from` does not exist.
+   * @throws `conflict` if `to` has files
    */
-  retire(ctx: Ctx, pair: DirectoryPair, volume: string): Promise<void>;
-  /**
-   * Renames `from` within its parent, in place of such a link or of an empty directory. Does nothing if
-   * `from` does not exist.
-   */
-  replaceLink(ctx: Ctx, pair: DirectoryPair): Promise<void>;
+  rename(ctx: Ctx, pair: DirectoryPair): Promise<void>;
   /**
    * Renames the directory of one local volume to that of another, empty one. Does nothing if `from` does not
    * exist.
@@ -169,21 +169,6 @@ const PUT_BACK = `${EXISTS}
     rmdir "$2" || mv --no-copy -T "$2" "$1"
   fi
   ${SYNC}`;
-const IS_LINK = `is_link() { case $(readlink "$1") in ${GUARD_PREFIX}*) ;; *) return 1 ;; esac; }`;
-/** A container that starts between the two steps makes an empty directory. */
-const RETIRE = `${EXISTS}; ${IS_LINK}
-  exists "$2" || mv --no-copy -T "$1" "$2"
-  if ! is_link "$1"; then
-    if exists "$1"; then rmdir "$1"; fi
-    ln -sT "${GUARD_PREFIX}$3" "$1"
-  fi
-  sync /parent`;
-const REPLACE_LINK = `${EXISTS}; ${IS_LINK}
-  if exists "$1"; then
-    if is_link "$2"; then rm "$2"; elif exists "$2"; then rmdir "$2"; fi
-    mv --no-copy -T "$1" "$2"
-  fi
-  sync /parent`;
 /**
  * Lists the files that have changed on either side, and runs the rest of the arguments once for all, and once
  * for them.
@@ -207,13 +192,15 @@ const IF_SAME = `[ ${IDENTITY} = "$1" ] || exit ${String(OTHER_DIRECTORY)}; shif
 export class JobDirectories implements Directories {
   readonly #jobs: Jobs;
   readonly #name: string;
+  readonly #disk: Pick<HostDisk, 'access'>;
   /** The names of the jobs that run. Jobs with one name would wait for each other. */
   readonly #running = new Set<string>();
 
   /** @param operation the ID of the import */
-  constructor(jobs: Jobs, operation: string) {
+  constructor(jobs: Jobs, disk: Pick<HostDisk, 'access'>, operation: string) {
     this.#jobs = jobs;
     this.#name = `import-${operation}`;
+    this.#disk = disk;
   }
 
   async inspect(ctx: Ctx, directory: string): Promise<FoundDirectory | null> {
@@ -296,19 +283,26 @@ export class JobDirectories implements Directories {
   }
 
   create(ctx: Ctx, directory: string): Promise<void> {
-    return this.#inParent(ctx, `create ${directory}`, '[ ! -L "$1" ]; mkdir -p -m 700 "$1"', [directory]);
+    return this.#inParent(ctx, `create ${directory}`, '[ ! -L "$1" ]; mkdir -p -m 700 "$1"', directory);
   }
 
   discard(ctx: Ctx, directory: string): Promise<void> {
-    return this.#inParent(ctx, `delete ${directory}`, 'rm -rf --one-file-system "$1"', [directory]);
+    return this.#inParent(ctx, `delete ${directory}`, 'rm -rf --one-file-system "$1"', directory);
   }
 
-  retire(ctx: Ctx, { from, to }: DirectoryPair, volume: string): Promise<void> {
-    return this.#inParent(ctx, `rename ${from} to ${to}`, RETIRE, [from, to], volume);
+  hidingPlaceOf(ctx: Ctx, directory: string): Promise<string> {
+    return this.#disk.access(ctx, 'read', directory, ({ root }) => hidingPlaceOf(directory, root));
   }
 
-  replaceLink(ctx: Ctx, { from, to }: DirectoryPair): Promise<void> {
-    return this.#inParent(ctx, `rename ${from} to ${to}`, REPLACE_LINK, [from, to]);
+  hide(ctx: Ctx, pair: DirectoryPair): Promise<void> {
+    return this.#disk.access(ctx, 'rename', pair.from, async ({ root }) => {
+      await makeHidingPlace(path.dirname(pair.to), root);
+      await renameDirectory(pair, 'skip', root);
+    });
+  }
+
+  rename(ctx: Ctx, pair: DirectoryPair): Promise<void> {
+    return this.#disk.access(ctx, 'rename', pair.from, ({ root }) => renameDirectory(pair, 'replace', root));
   }
 
   async setAside(ctx: Ctx, pair: DirectoryPair): Promise<void> {
@@ -338,24 +332,11 @@ export class JobDirectories implements Directories {
     });
   }
 
-  /** Runs a script whose first arguments are these paths, which have one parent. */
-  async #inParent(
-    ctx: Ctx,
-    what: string,
-    script: string,
-    paths: readonly [string, ...string[]],
-    last = '',
-  ): Promise<void> {
+  /** Runs a script whose argument is this path. */
+  async #inParent(ctx: Ctx, what: string, script: string, directory: string): Promise<void> {
     const end = await this.#run(ctx, {
-      command: [
-        'sh',
-        '-ec',
-        script,
-        'import',
-        ...paths.map((one) => path.join('/parent', path.basename(one))),
-        last,
-      ],
-      mounts: [{ source: path.dirname(paths[0]), target: '/parent', isReadOnly: false }],
+      command: ['sh', '-ec', script, 'import', path.join('/parent', path.basename(directory))],
+      mounts: [{ source: path.dirname(directory), target: '/parent', isReadOnly: false }],
       capabilities: ['DAC_OVERRIDE', 'FOWNER'],
     });
     if (end.code !== 0) throw failure(`cannot ${what}`, end);

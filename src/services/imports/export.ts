@@ -5,11 +5,11 @@
  * INVARIANTS
  * - The copy is made beside its destination. It gets there in one rename, after it was compared and flushed.
  * - Before the point of no return, a failure leaves everything as it was.
- * - A volume is removed only after the last comparison, which comes after its containers were removed.
- * - Nothing that is at the destination is ever deleted, except the link that the import has left.
+ * - A volume is removed only after the last comparison. By then its containers are removed, or it has left its
+ *   path.
+ * - Nothing that is at the destination is ever deleted, except a guard.
  */
 import path from 'node:path';
-import { createHash } from 'node:crypto';
 import { z } from 'zod';
 import type { Ctx } from '../../context.js';
 import { composeProjectOf, isOwnContainer } from '../../docker/container-labels.js';
@@ -23,10 +23,9 @@ import type { Core } from '../core.js';
 import type { CopyPair, Directories } from './directories.js';
 import { NEVER_PRUNED } from './originals.js';
 import { inspectUsers, RecreatedUsers, saveAll } from './users.js';
-import { withOverride, withRemounts } from './mounts.js';
 
 export const exportPlanShape = z.object({
-  /** The Compose project whose containers may be created again. */
+  /** The Compose project whose containers may be stopped, and created again. */
   project: z.string(),
   conversions: z.array(
     z.object({
@@ -34,13 +33,10 @@ export const exportPlanShape = z.object({
       id: z.string(),
       /** Those that the volume has in Docker. */
       labels: z.record(z.string(), z.string()).readonly(),
-      /** What the volume was, and its path or name then. */
-      from: z.enum(['directory', 'local volume', 'anonymous volume']),
-      source: z.string(),
+      /** Where the volume is mounted. Without a path, it becomes a local volume with its name. */
+      path: z.string().optional(),
     }),
   ),
-  /** The Compose file that the labels of the containers shall no longer name. */
-  override: z.string().optional(),
   /** Service -> where Compose has copied secrets and configs into its containers. */
   copiedPaths: z.record(z.string(), z.array(z.string()).readonly()),
 });
@@ -49,12 +45,6 @@ type Exported = ExportPlan['conversions'][number];
 
 /** A local volume that has a copy has the ID of its export in this label. */
 const COPY_LABEL = 'openebs.export';
-
-/** Returns the path or the local volume that has the data of a volume after the export. */
-export function destinationOf({ from, id, source }: Exported): string {
-  // Docker names anonymous volumes in this form.
-  return from === 'anonymous volume' ? createHash('sha256').update(id).digest('hex') : source;
-}
 
 export class Export {
   readonly #core: Core;
@@ -74,29 +64,21 @@ export class Export {
   /** The first copy runs while the containers do. */
   async copy(ctx: Ctx): Promise<void> {
     await this.#findUsers(ctx, { rejectsOthers: true });
-    for (const one of this.#plan.conversions) {
-      await this.#rejectTakenDestination(ctx, one);
-      await this.#copy(ctx, await this.#pairOf(ctx, one), 'times');
-    }
+    for (const one of this.#plan.conversions) await this.#copy(ctx, await this.#pairOf(ctx, one), 'times');
   }
 
   async compare(ctx: Ctx): Promise<void> {
     await this.#users.suspend(ctx, saveAll(await this.#findUsers(ctx, { rejectsOthers: true })));
-    for (const one of this.#plan.conversions) {
-      await this.#rejectTakenDestination(ctx, one);
-      await this.#makeEqual(ctx, await this.#pairOf(ctx, one));
-    }
+    // From here on, no program of the host can write to a volume.
+    await this.#operation.containers.unmountPaths(ctx, this.#names());
+    for (const one of this.#plan.conversions) await this.#makeEqual(ctx, await this.#pairOf(ctx, one));
   }
 
   /** This is the point of no return. Afterwards the copies are final. */
   async removeContainers(ctx: Ctx): Promise<void> {
-    const { conversions, override } = this.#plan;
-    const remounts = conversions
-      .map((one) => ({ from: one.volume, to: destinationOf(one) }))
-      .filter(({ from, to }) => from !== to);
-    await this.#users.remove(ctx, saveAll(await this.#findUsers(ctx, { rejectsOthers: false })), (spec) =>
-      withRemounts(override === undefined ? spec : withOverride(spec, override, false), remounts),
-    );
+    const { conversions } = this.#plan;
+    const users = saveAll(await this.#findUsers(ctx, { rejectsOthers: false }));
+    await this.#users.remove(ctx, users, this.#names());
     // Somebody may have started a container since the comparison.
     for (const one of conversions) {
       const pair = await this.#pairOf(ctx, one);
@@ -117,7 +99,7 @@ export class Export {
   async undo(ctx: Ctx): Promise<void> {
     // Deletes the copies before the containers start, because they cannot start on a full disk.
     for (const one of this.#plan.conversions) {
-      if (one.from === 'directory') await this.#directories.discard(ctx, this.#copyOf(one));
+      if (one.path !== undefined) await this.#directories.discard(ctx, this.#copyOf(one));
       else if (await this.#findCopy(ctx, one))
         await this.#core.engine.remove(ctx, 'volumes', this.#copyOf(one));
     }
@@ -125,16 +107,18 @@ export class Export {
     if (problems.length > 0) await this.#operation.remark(ctx, ...problems);
   }
 
+  #names(): string[] {
+    return this.#plan.conversions.map(({ volume }) => volume);
+  }
+
   async #findUsers(
     ctx: Ctx,
     { rejectsOthers }: { readonly rejectsOthers: boolean },
   ): Promise<readonly Container[]> {
     const { engine } = this.#core;
-    const { conversions, project } = this.#plan;
-    const names = conversions.map(({ volume }) => volume);
+    const { project } = this.#plan;
     const isUser = (one: Container) =>
-      !isOwnContainer(one) &&
-      one.Mounts.some(({ Driver, Name }) => Driver !== 'local' && names.includes(Name));
+      !isOwnContainer(one) && engine.volumesOf(one).some((name) => this.#names().includes(name));
     const { users } = await inspectUsers(ctx, engine, isUser);
     const others: string[] = [];
     for (const user of rejectsOthers ? users : [])
@@ -147,22 +131,9 @@ export class Export {
     );
   }
 
-  async #rejectTakenDestination(ctx: Ctx, one: Exported): Promise<void> {
-    const to = destinationOf(one);
-    const isTaken =
-      one.from === 'directory'
-        ? (await this.#directories.inspect(ctx, to))?.isEmpty === false
-        : one.from === 'anonymous volume' && (await this.#core.engine.inspect(ctx, 'volumes', to)) !== null;
-    if (isTaken)
-      throw new AppError(
-        'conflict',
-        `the data of volume ${one.volume} belongs in ${to}, which has other files now: move them away`,
-      );
-  }
-
   /** Returns the directory or the local volume that has the copy until the switch. */
-  #copyOf({ from, source, volume }: Exported): string {
-    return `${from === 'directory' ? source : volume}.from-openebs-${this.#operation.id}`;
+  #copyOf(one: Exported): string {
+    return `${one.path ?? one.volume}.from-openebs-${this.#operation.id}`;
   }
 
   async #findCopy(ctx: Ctx, one: Exported): Promise<string | null> {
@@ -177,7 +148,7 @@ export class Export {
     if ((await records.fetch(ctx, one.volume))?.id !== one.id)
       throw new AppError('not_found', `volume ${one.volume} was removed meanwhile`);
     const from = { directory: one.volume, identity: '', volume: one.volume, isVolumeItself: true };
-    if (one.from === 'directory') {
+    if (one.path !== undefined) {
       await this.#directories.create(ctx, this.#copyOf(one));
       return { from, to: this.#copyOf(one) };
     }
@@ -194,7 +165,7 @@ export class Export {
       .copy(ctx, pair, equality, () => undefined)
       .catch((cause: unknown) => {
         if (!hasCode(cause, 'no_space')) throw cause;
-        const text = `${cause.message} on the disk of ${path.dirname(pair.to)}: free space there, for example by deleting the originals that "project protect" has kept`;
+        const text = `${cause.message} on the disk of ${path.dirname(pair.to)}: free space there, for example with "docker openebs project prune ${this.#plan.project}"`;
         throw new AppError('no_space', text, { cause });
       });
   }
@@ -212,20 +183,21 @@ export class Export {
   }
 
   async #switch(ctx: Ctx, one: Exported): Promise<void> {
-    const { engine, records } = this.#core;
-    const to = destinationOf(one);
-    if (one.from === 'directory') await this.#directories.replaceLink(ctx, { from: this.#copyOf(one), to });
+    const { engine, pathMounts, records } = this.#core;
+    const to = one.path ?? one.volume;
+    if (one.path !== undefined) {
+      await pathMounts.remove(ctx, one.volume);
+      await pathMounts.unguard(ctx, to);
+      await this.#directories.rename(ctx, { from: this.#copyOf(one), to });
+    }
     if (
       (await records.fetch(ctx, one.volume))?.id === one.id &&
       (await engine.inspect(ctx, 'volumes', one.volume))?.Driver !== 'local'
     )
       await engine.remove(ctx, 'volumes', one.volume);
-    const copy = one.from === 'directory' ? null : await this.#findCopy(ctx, one);
+    const copy = one.path === undefined ? await this.#findCopy(ctx, one) : null;
     if (copy === null) return;
-    await engine.create(ctx, 'volumes', to, {
-      Driver: 'local',
-      Labels: one.from === 'local volume' ? one.labels : {},
-    });
+    await engine.create(ctx, 'volumes', to, { Driver: 'local', Labels: one.labels });
     const local = await engine.inspect(ctx, 'volumes', to);
     if (local?.Driver !== 'local') throw new AppError('unavailable', `the local volume ${to} was removed`);
     // The volume has no option against a prune, and no container yet.

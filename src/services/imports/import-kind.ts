@@ -20,7 +20,7 @@ import { Copies, IMPORT, type Measured } from './copies.js';
 import type { Directories, DirectoriesOf } from './directories.js';
 import { Originals } from './originals.js';
 import { chooseSize, type ImportPlan, importPlanShape, type Source } from './plan.js';
-import { finalErrorOf, findUsers, pinnedNames, RecreatedUsers, removeUsers } from './users.js';
+import { finalErrorOf, findUsers, localNames, RecreatedUsers, removeUsers } from './users.js';
 
 /** The steps that matter to the undo. */
 const COMPARING = 'comparing the files';
@@ -28,7 +28,7 @@ const SETTING_ASIDE = 'setting the originals aside';
 const REPLACING = 'replacing the volumes';
 
 const HALFWAY =
-  'its import has not finished, so its files may be in a volume NAME-original, or in a directory NAME.before-openebs';
+  'its import has not finished, so its files may be in a volume NAME-original, or in a directory openebs-originals';
 /**
  * While the containers are stopped, this many sources are handled at once. Each needs several jobs, which
  * mostly wait for Docker.
@@ -101,14 +101,14 @@ class Import {
     this.#operation = operation;
     this.#plan = operation.parameters;
     this.#directories = directories;
-    this.#originals = new Originals(core.engine, directories, operation.id);
+    this.#originals = new Originals(core, directories, operation.id);
     this.#copies = new Copies(core, directories, this.#originals, operation);
     this.#users = new RecreatedUsers(core.engine, operation.containers, this.#plan.copiedPaths);
   }
 
   /** A short step of its own, because a restart during a long one can leave a bare mountpoint. */
   async identify(ctx: Ctx): Promise<void> {
-    await this.#operation.containers.pin(ctx, { images: [], volumes: pinnedNames(this.#plan) });
+    await this.#operation.containers.pin(ctx, { images: [], volumes: localNames(this.#plan) });
     const identities: string[] = [];
     for (const source of this.#plan.sources) identities.push(await this.#originals.identify(ctx, source));
     await this.#operation.saveCheckpoint(ctx, { identities });
@@ -116,7 +116,6 @@ class Import {
 
   async measure(ctx: Ctx): Promise<void> {
     const { options, sources } = this.#plan;
-    await this.#testOverrideDirectory(ctx);
     const sizes: Checkpoint['sizes'] = [];
     for (const { name, directory } of sources) {
       const usage = await this.#directories.measure(ctx, directory);
@@ -170,14 +169,13 @@ class Import {
 
   /** One step, because a container can appear with a local volume as long as that exists. */
   async replace(ctx: Ctx): Promise<void> {
-    const { engine, userDisk } = this.#core;
-    const { override } = this.#plan;
+    const { engine } = this.#core;
     const sources = this.#sources();
     await removeUsers(ctx, engine, this.#users, this.#plan);
     for (const source of sources)
       if (await this.#isStillWritable(ctx, source)) await this.#catchUpOrWarn(ctx, source);
-    if (override) await userDisk.write(ctx, override.file);
-    await this.#operation.containers.unpin(ctx, pinnedNames(this.#plan));
+    for (const source of sources) await this.#addPath(ctx, source);
+    await this.#operation.containers.unpin(ctx, localNames(this.#plan));
     for (const { local, name } of sources) {
       if (local === undefined) continue;
       await this.#originals.removeLocal(ctx, name);
@@ -204,7 +202,12 @@ class Import {
     for (const { Name } of await this.#originals.volumesWithLateFiles(ctx))
       remarks.push(`the local volume ${Name} has what containers wrote while the plugin was down`);
     await this.#operation.remark(ctx, ...remarks, ...this.#operation.checkpoint().warnings);
-    const problems = await this.#operation.containers.resume(ctx);
+    const names = this.#plan.sources.map(({ name }) => name);
+    const ofPaths = await this.#core.pathMounts.mount(ctx, names).then(
+      () => [],
+      (reason: unknown) => [AppError.from(reason).message],
+    );
+    const problems = [...ofPaths, ...(await this.#operation.containers.resume(ctx))];
     if (problems.length > 0)
       throw new AppError('conflict', `the data is imported. But ${problems.join('. Also, ')}`);
   }
@@ -222,7 +225,7 @@ class Import {
 
     // The containers need all of their originals. Each throw makes the runner repeat the undo.
     if (failures.length > 0) throw AppError.from(failures[0]);
-    await containers.unpin(ctx, pinnedNames(this.#plan));
+    await containers.unpin(ctx, localNames(this.#plan));
     const problems = await (lost.length === 0 ? containers.resume(ctx) : containers.settle(ctx));
 
     const busy = cleanupErrors.find(mayAbandonLater);
@@ -254,15 +257,11 @@ class Import {
     return { back, lost, failures };
   }
 
-  /**
-   * The override file is written after the point of no return, where a failure would keep the project down.
-   */
-  async #testOverrideDirectory(ctx: Ctx): Promise<void> {
-    const { file } = this.#plan.override ?? {};
-    if (file === undefined) return;
-    const test = { ...file, path: `${file.path}.test`, realPath: `${file.realPath}.test` };
-    await this.#core.userDisk.write(ctx, test);
-    await this.#core.userDisk.write(ctx, { ...test, copy: null });
+  async #addPath(ctx: Ctx, { atPath, directory: path, name }: Source): Promise<void> {
+    if (atPath === undefined) return;
+    const { id = '' } = this.#operation.volumes.find((one) => one.name === name) ?? {};
+    const { project = '' } = this.#plan;
+    await this.#core.pathMounts.add(ctx, { volume: name, id, project, path, named: atPath.named });
   }
 
   /** Returns true if a container ran. */
@@ -272,9 +271,8 @@ class Import {
     return users.some(({ wasRunning }) => wasRunning);
   }
 
-  /** No rename keeps containers from an anonymous volume, or from one that is bound to a directory. */
-  async #isStillWritable(ctx: Ctx, { anonymousVolume, keptAs, local, name }: Source): Promise<boolean> {
-    if (anonymousVolume !== undefined) return true;
+  /** No rename keeps containers from a local volume that is bound to a directory. */
+  async #isStillWritable(ctx: Ctx, { keptAs, local, name }: Source): Promise<boolean> {
     const isBound = local !== undefined && keptAs === undefined;
     return isBound && (await this.#originals.isLocal(ctx, name));
   }
@@ -306,6 +304,6 @@ class Import {
 }
 
 /** False for a directory that is only copied: no container gets the new volume in its place. */
-function isReplaced({ anonymousVolume, local, renamedTo }: Source): boolean {
-  return (local ?? renamedTo ?? anonymousVolume) !== undefined;
+function isReplaced({ atPath, local }: Source): boolean {
+  return (local ?? atPath) !== undefined;
 }

@@ -89,11 +89,15 @@ export class Imports {
     return operations.begin(ctx, this.kind, { subject, volumes: [], node, parameters: plan, parent });
   }
 
-  /** Returns a free path for the `renamedTo` of a directory. */
-  async pathForOriginal(ctx: Ctx, subject: string, directory: string): Promise<string> {
-    const usual = `${directory}.before-openebs`;
-    const isFree = (await this.#directoriesOf(subject).inspect(ctx, usual)) === null;
-    return isFree ? usual : nameByTime(new Date(), new Set(), `${usual}-`);
+  /**
+   * Plans the import of a directory into a volume that is then mounted at its path.
+   * @param named the path as containers name it
+   */
+  async sourceAtPath(ctx: Ctx, name: string, named: string): Promise<Source> {
+    const directory = await this.#core.userDisk.realPathOf(ctx, named);
+    const place = await this.#directoriesOf(name).hidingPlaceOf(ctx, directory);
+    const renamedTo = nameByTime(new Date(), new Set(), `${place}/${name}-`);
+    return { name, directory, atPath: { named, renamedTo } };
   }
 
   /** Returns the way back from an import, for the steps of an operation that has reserved the volumes. */

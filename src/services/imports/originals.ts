@@ -1,5 +1,5 @@
 /**
- * Renames the directories of local volumes and back, and removes the emptied volumes.
+ * Renames directories and back, also those of local volumes, and removes the emptied volumes.
  *
  * Between two jobs, somebody can remove the volume that holds an original. This code never mistakes another
  * directory for the original, and never deletes its files.
@@ -11,6 +11,8 @@ import type { Volume } from '../../docker/shapes.js';
 import { AppError, hasCode } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
 import { few, quote } from '../../lib/text.js';
+import type { PathMounts } from '../../volumes/paths/path-mounts.js';
+import type { Core } from '../core.js';
 import type { Directories, CopySource } from './directories.js';
 import { freeName, rejectUnknownLayout, type Source } from './plan.js';
 
@@ -32,8 +34,8 @@ export interface Original extends Source {
 }
 
 /** Returns where the files of a source are once they are set aside. */
-export function keptDirectoryOf({ directory, keptAs, renamedTo = directory }: Source): string {
-  return keptAs === undefined ? renamedTo : directoryOfVolume(keptAs, directory);
+export function keptDirectoryOf({ atPath, directory, keptAs }: Source): string {
+  return keptAs === undefined ? (atPath?.renamedTo ?? directory) : directoryOfVolume(keptAs, directory);
 }
 
 /** Docker keeps the files of a local volume in `volumes/NAME/_data`. */
@@ -44,12 +46,18 @@ function directoryOfVolume(name: string, directoryOfAnother: string): string {
 /** The originals of one import. Each method can be repeated. */
 export class Originals {
   readonly #engine: DockerClient;
+  readonly #pathMounts: PathMounts;
   readonly #directories: Directories;
   readonly #operation: string;
 
   /** @param operation the ID of the import */
-  constructor(engine: DockerClient, directories: Directories, operation: string) {
+  constructor(
+    { engine, pathMounts }: Pick<Core, 'engine' | 'pathMounts'>,
+    directories: Directories,
+    operation: string,
+  ) {
     this.#engine = engine;
+    this.#pathMounts = pathMounts;
     this.#directories = directories;
     this.#operation = operation;
   }
@@ -79,8 +87,7 @@ export class Originals {
     work: (from: CopySource) => Promise<Result>,
   ): Promise<Result> {
     const { identity, keptAs, name } = original;
-    const volume =
-      original.anonymousVolume ?? (keptAs === undefined || directory !== original.directory ? keptAs : name);
+    const volume = keptAs === undefined || directory !== original.directory ? keptAs : name;
     // For a job, Docker would create a volume that is missing.
     if (volume !== undefined && (await this.#engine.inspect(ctx, 'volumes', volume))?.Driver !== 'local')
       throw goneError(original);
@@ -107,15 +114,13 @@ export class Originals {
     await failPoint('after import has created a volume for the original');
   }
 
-  /**
-   * Moves the directory into that volume. With `renamedTo`, it gets that path instead, and a link takes its
-   * place.
-   */
+  /** Moves the directory into that volume. With `atPath`, it is hidden, and a guard takes its place. */
   async setAside(ctx: Ctx, original: Original): Promise<void> {
-    const { keptAs, directory: from, name, renamedTo } = original;
-    if (renamedTo !== undefined) {
-      await this.#directories.retire(ctx, { from, to: renamedTo }, name);
+    const { atPath, keptAs, directory: from } = original;
+    if (atPath !== undefined) {
+      await this.#directories.hide(ctx, { from, to: atPath.renamedTo });
       await failPoint('after import has set the original aside');
+      await this.#pathMounts.guard(ctx, from);
     }
     if (keptAs === undefined) return;
     // Somebody may have removed that volume since, with or without the original in it.
@@ -131,9 +136,10 @@ export class Originals {
    * @param mayHaveMoved false if `setAside` was never called
    */
   async putBack(ctx: Ctx, original: Original, mayHaveMoved: boolean): Promise<boolean> {
-    const { name, keptAs, directory: from, renamedTo } = original;
-    if (renamedTo !== undefined && mayHaveMoved) {
-      await this.#directories.replaceLink(ctx, { from: renamedTo, to: from });
+    const { atPath, name, keptAs, directory: from } = original;
+    if (atPath !== undefined && mayHaveMoved) {
+      await this.#pathMounts.unguard(ctx, from);
+      await this.#directories.rename(ctx, { from: atPath.renamedTo, to: from });
       return this.#isAt(ctx, original, from);
     }
     if (keptAs === undefined) return true;
@@ -173,8 +179,7 @@ export class Originals {
 
   /** Says where the original is after the import. */
   async describe(ctx: Ctx, source: Source): Promise<string> {
-    const { anonymousVolume, keptAs } = source;
-    if (anonymousVolume !== undefined) return `stays in the local volume ${anonymousVolume} until a prune`;
+    const { keptAs } = source;
     if (keptAs === undefined) return `is kept in ${keptDirectoryOf(source)}`;
     return (await this.isKept(ctx, source))
       ? `is kept in the local volume ${keptAs}`

@@ -1,7 +1,6 @@
 /** Decides what an import does, from the request and from Docker's volumes. Pure functions. */
 import path from 'node:path';
 import { z } from 'zod';
-import { savedFileShape } from '../../dataplane/user-files/shapes.js';
 import { AppError } from '../../errors.js';
 import { placementOptions } from '../../lib/placement.js';
 import { formatSize, parseSize } from '../../lib/size.js';
@@ -29,12 +28,10 @@ const sourceShape = z.object({
    */
   keptAs: z.string().optional(),
   /**
-   * For a directory whose containers get the new volume in its place: its new path, so that nothing goes on
-   * with its stale data.
+   * Set if the new volume is mounted at `directory`, which then has no links. `named` is that path as the
+   * containers name it, and `renamedTo` is where the original goes.
    */
-  renamedTo: z.string().optional(),
-  /** The anonymous volume that has the directory. Its containers get the new volume in its place. */
-  anonymousVolume: z.string().optional(),
+  atPath: z.object({ named: z.string(), renamedTo: z.string() }).optional(),
 });
 
 /** Where the files of one new volume come from. */
@@ -44,16 +41,14 @@ export const importPlanShape = z.object({
   sources: z.array(sourceShape),
   /** The texts of `-o`, for each new volume. */
   options: texts,
-  /** The Compose project whose containers may be created again. */
+  /** The Compose project whose containers may be stopped, and created again. */
   project: z.string().optional(),
   /** Service -> where Compose has copied secrets and configs into its containers. */
   copiedPaths: z.record(z.string(), z.array(z.string()).readonly()),
   /** Any container may be created again. */
   recreate: z.boolean(),
-  /** The Compose file that names the new volumes, and whether Compose will read it. It has no secret. */
-  override: z.object({ file: savedFileShape, isRead: z.boolean() }).optional(),
   /** What the project must remember. The import only passes it on: see `Imports.onReplace`. */
-  conversions: z.array(z.unknown()).optional(),
+  protection: z.unknown().optional(),
 });
 
 export type ImportPlan = z.infer<typeof importPlanShape>;

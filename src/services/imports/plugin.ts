@@ -7,7 +7,7 @@ import { Imports } from './imports.js';
 export const plugin: ServicePlugin<Imports> = {
   start(ctx, core) {
     const jobs = guardJobs(core.jobs, core.userDisk);
-    const imports = new Imports(core, (operation) => new JobDirectories(jobs, operation));
+    const imports = new Imports(core, (operation) => new JobDirectories(jobs, core.userDisk, operation));
     return { api: imports, kinds: [imports.kind], routes: importRoutes(ctx, imports) };
   },
 };

@@ -1,40 +1,40 @@
 /**
- * Stops and recreates the containers that use the local volumes of an import. Docker cannot remove a volume
- * that a container uses, and a container never changes the driver of its volume.
+ * Stops the containers that use the sources of an import, and recreates those with one of its local volumes.
+ * Docker cannot remove a volume that a container uses, and a container never changes the driver of its volume.
  */
-import { posix } from 'node:path';
 import type { Ctx } from '../../context.js';
 import type { DockerClient } from '../../docker/client.js';
-import { usedContainersOf } from '../../docker/container-spec.js';
+import { mountsOf, usedContainersOf } from '../../docker/container-spec.js';
 import { restartBlockerOf } from '../../docker/container-state.js';
 import { nameOf } from '../../docker/containers.js';
 import type { Container, ContainerSpec, Mount } from '../../docker/shapes.js';
 import { AppError, isTemporary } from '../../errors.js';
 import { composeProjectOf, isOwnContainer } from '../../docker/container-labels.js';
 import { failPoint } from '../../lib/fail-points.js';
+import { isWithin } from '../../lib/paths.js';
 import { few } from '../../lib/text.js';
 import {
   inDependencyOrder,
   isRunning,
   saveContainer,
   type SavedContainer,
+  withDependantsOf,
 } from '../../docker/saved-container.js';
 import { readCopiedFiles } from '../../docker/copied-files.js';
 import type { OperationContainers } from '../../operations/suspension/operation-containers.js';
 import { rejectUnlessRestartable } from '../../operations/suspension/suspensions.js';
 import { boundDirectoryOf, type ImportPlan, type Source } from './plan.js';
-import { withOverride, withRemounts } from './mounts.js';
 
 /** The inspected containers of this host. */
 interface HostContainers {
-  /** Those that have a local volume of the import, and those that need them. */
+  /** Those that have a source of the import, and those that need them. */
   readonly users: readonly Container[];
   readonly others: readonly Container[];
 }
 
 /**
- * Returns the containers that the import has to create again: those that have one of its local volumes, and
- * those that need them.
+ * Returns the containers that the import has to stop: those that have one of its sources, and those that
+ * need them.
  * @throws `in_use` if it may not or cannot do that, or if a running container can write to a directory that
  * it imports
  */
@@ -67,24 +67,17 @@ export function saveAll(users: readonly Container[]): SavedContainer[] {
   return inDependencyOrder(users.map(saveContainer));
 }
 
-function localNames({ sources }: ImportPlan): string[] {
+export function localNames({ sources }: ImportPlan): string[] {
   return sources.filter(({ local }) => local !== undefined).map(({ name }) => name);
 }
 
-/** Returns the local volumes that have the originals. */
-export function pinnedNames(plan: ImportPlan): string[] {
-  return [...localNames(plan), ...plan.sources.flatMap(({ anonymousVolume }) => anonymousVolume ?? [])];
-}
-
 function hasSource(container: Container, plan: ImportPlan): boolean {
-  const names = pinnedNames(plan);
-  const directories = plan.sources
-    .filter(({ renamedTo }) => renamedTo !== undefined)
-    .map(({ directory }) => directory);
+  const names = localNames(plan);
+  const paths = plan.sources.flatMap(({ atPath, directory }) => (atPath ? [directory, atPath.named] : []));
   return container.Mounts.some(
     ({ Driver, Name, Source, Type }) =>
       (Driver === 'local' && names.includes(Name)) ||
-      (Type === 'bind' && directories.includes(posix.resolve('/', Source))),
+      (Type === 'bind' && paths.some((path) => isWithin(Source, path))),
   );
 }
 
@@ -129,10 +122,10 @@ async function rejectWriters(
  * which host tools such as monitors use without writing there. For a renamed directory, it ignores all above
  * it, because a manager such as Dockge mounts the directory of all projects.
  */
-function reaches(mounted: string, { anonymousVolume, directory, keptAs, renamedTo }: Source): boolean {
+function reaches(mounted: string, { atPath, directory, keptAs }: Source): boolean {
   const isInside = (inner: string, outer: string) => `${inner}/`.startsWith(`${outer}/`);
   if (isInside(mounted, directory)) return true;
-  const staysInUse = (keptAs ?? renamedTo ?? anonymousVolume) === undefined;
+  const staysInUse = (keptAs ?? atPath) === undefined;
   return staysInUse && !['', '/'].includes(mounted) && isInside(directory, mounted);
 }
 
@@ -151,7 +144,7 @@ async function rejectForeignContainers(
   if (plan.project !== undefined)
     throw new AppError(
       'in_use',
-      `containers outside of project ${plan.project} need its containers or its data, which a conversion replaces: remove ${few(foreign, 10)} first, or use --keep`,
+      `containers outside of project ${plan.project} need its containers or its data, which a conversion stops: remove ${few(foreign, 10)} first, or use --keep`,
     );
   throw new AppError(
     'in_use',
@@ -161,7 +154,7 @@ async function rejectForeignContainers(
 }
 
 /**
- * The containers that an operation stops, and creates again with other mounts. Each method can be repeated.
+ * The containers that an operation stops, and creates again if a volume changes its driver. Each method can be repeated.
  */
 export class RecreatedUsers {
   readonly #engine: DockerClient;
@@ -185,21 +178,19 @@ export class RecreatedUsers {
   }
 
   /**
-   * Removes the suspended containers and these. Their anonymous volumes stay. Resuming creates them again.
-   * @param change gives a container its new mounts. It may get its own result
+   * Suspends these containers too. Then it removes all that have one of the volumes, and those that need
+   * them. Their anonymous volumes stay. Resuming creates them again.
    */
-  async remove(
-    ctx: Ctx,
-    users: readonly SavedContainer[],
-    change: (spec: ContainerSpec) => ContainerSpec,
-  ): Promise<void> {
+  async remove(ctx: Ctx, users: readonly SavedContainer[], volumes: readonly string[]): Promise<void> {
     await this.suspend(ctx, users);
     const all = await this.#containers.list(ctx);
-    await this.#containers.replace(
-      ctx,
-      all.map((one) => ({ ...one, spec: change(one.spec) })),
-    );
-    for (const { id } of all.toReversed()) {
+    const hasVolume = ({ spec }: SavedContainer) =>
+      mountsOf(spec).some(({ source }) => volumes.includes(source));
+    const replaced = inDependencyOrder(withDependantsOf(all.filter(hasVolume), all));
+    if (replaced.length === 0) return;
+    const successors = replaced.map((one) => ({ ...one, spec: withoutLocalDriver(one.spec, volumes) }));
+    await this.#containers.replaceSome(ctx, successors);
+    for (const { id } of replaced.toReversed()) {
       await this.#engine.remove(ctx, 'containers', id);
       await failPoint('after import has removed a container');
     }
@@ -219,15 +210,7 @@ export async function removeUsers(
   plan: ImportPlan,
 ): Promise<void> {
   const { users } = await inspectUsers(ctx, engine, (one) => hasSource(one, plan));
-  const { override, sources } = plan;
-  const remounts = sources.flatMap(({ anonymousVolume, directory, name, renamedTo }) => {
-    const from = renamedTo === undefined ? anonymousVolume : directory;
-    return from === undefined ? [] : { from, to: name };
-  });
-  await recreated.remove(ctx, saveAll(users), (spec) => {
-    const changed = withRemounts(withoutLocalDriver(spec, localNames(plan)), remounts);
-    return override ? withOverride(changed, override.file.path, override.isRead) : changed;
-  });
+  await recreated.remove(ctx, saveAll(users), localNames(plan));
 }
 
 /** Returns the error, or throws it if another attempt may succeed. */

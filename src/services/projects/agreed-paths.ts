@@ -7,14 +7,13 @@
  */
 import path from 'node:path';
 import type { UserDisk } from '../../dataplane/user-files/disk.js';
-import { GUARD_PREFIX } from '../../dataplane/user-files/open-path.js';
 import type { SavedFile } from '../../dataplane/user-files/shapes.js';
 import { boundPathsOf, pathsOf as hostPathsOf } from '../../docker/container-spec.js';
 import { AppError } from '../../errors.js';
 import { isWithin } from '../../lib/paths.js';
 import { few, plain } from '../../lib/text.js';
 import type { Definition } from './model/definition.js';
-import type { ProjectFinding } from './places/place.js';
+import { mountPathOf, type ProjectFinding } from './places/place.js';
 import { hasNoData } from './places/places.js';
 import type { PathChange } from './model/state.js';
 import type { Place } from './model/place.js';
@@ -35,6 +34,7 @@ export function pathsOf({ definition, places }: Described, node: string): string
     ...(files.some(({ mount }) => mount === undefined) ? [definition.deployment.source.directory] : []),
     ...files.map((file) => file.mount ?? file.path),
     ...read.map(({ source }) => source),
+    ...places.flatMap((place) => mountPathOf(place) ?? []),
   ];
   return [...new Set(all)].filter((one) => path.isAbsolute(one) && !hasNoData(one));
 }
@@ -67,7 +67,7 @@ export async function resolvePaths(disk: UserDisk, paths: readonly string[]): Pr
   const found: Record<string, string> = {};
   for (const one of paths) {
     const target = await disk.targetOf(one);
-    if (target !== null && !target.startsWith(GUARD_PREFIX)) found[one] = target;
+    if (target !== null) found[one] = target;
   }
   return found;
 }

@@ -7,6 +7,7 @@ import type { ProjectService } from './project-service.js';
 import type { Projects } from './projects.js';
 import { announceNewHost } from './sending/announcement.js';
 import { packComposeFiles } from './sending/compose-files.js';
+import { pathsOnlyOf, projectPathsOf, setPaths } from './sending/path-mounts.js';
 import { Packer } from './sending/packer.js';
 import { removeStopped, unpackProject, withSecrets } from './sending/packing.js';
 import { sendProject } from './sending/shipment.js';
@@ -14,7 +15,7 @@ import { startWithVolumes } from './sending/starting.js';
 import { introduceVolumes } from './sending/volume-labels.js';
 
 export function buildProjects(deps: ProjectDeps, requests: ProjectService): Projects {
-  const { engine, forwarding, node, preflight, reports, store, tracker } = deps;
+  const { engine, forwarding, node, pathMounts, preflight, reports, store, tracker } = deps;
   return {
     known: () => reports.known(),
     owners: () => reports.owners(),
@@ -28,7 +29,10 @@ export function buildProjects(deps: ProjectDeps, requests: ProjectService): Proj
     },
     observe(ctx, project, members) {
       if (members === undefined) return observeProject(ctx, deps, project);
-      const required = members.flatMap(({ Mounts }) => Mounts.map(({ Name }) => Name));
+      const required = members.flatMap((one) => [
+        ...one.Mounts.map(({ Name }) => Name),
+        ...engine.volumesOf(one),
+      ]);
       return observeObjects(ctx, deps, { project, members }, { required });
     },
     findState: (name) => store.findState(name),
@@ -43,11 +47,20 @@ export function buildProjects(deps: ProjectDeps, requests: ProjectService): Proj
 
     async create(ctx, definition) {
       await introduceVolumes(ctx, deps, node, definition);
+      await setPaths(ctx, deps, projectPathsOf(definition));
       await unpackProject(ctx, engine, definition, definition.networks);
     },
     start: (ctx, containers) => startWithVolumes(ctx, deps, containers),
-    stop: (ctx, containers) => stopContainers(ctx, engine, containers),
-    remove: (ctx, project, containers) => removeStopped(ctx, engine, { project, containers }),
+    async stop(ctx, project, containers) {
+      if (containers.some(({ wasRunning }) => wasRunning)) await stopContainers(ctx, engine, containers);
+      for (const volume of await pathsOnlyOf(ctx, deps, project, containers))
+        await pathMounts.unmount(ctx, volume);
+    },
+    async remove(ctx, project, containers) {
+      for (const volume of await pathsOnlyOf(ctx, deps, project, containers))
+        await pathMounts.remove(ctx, volume);
+      await removeStopped(ctx, engine, { project, containers });
+    },
     async adopt(ctx, name, from) {
       await tracker.adopt(ctx, name, from);
       await announceNewHost(ctx, deps, { event: 'failover', name, from, to: node });

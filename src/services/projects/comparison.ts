@@ -1,7 +1,6 @@
 /** Compares the files of a project with its containers. These functions only read their arguments. */
 import { createHash } from 'node:crypto';
 import type { SavedFile } from '../../dataplane/user-files/shapes.js';
-import { CONVERTED_LABEL } from '../../docker/compose-source.js';
 import { labelsOf } from '../../docker/container-labels.js';
 import type { Deployment, Service } from './model/deployment.js';
 import { HASH_LABEL, type SavedContainer } from '../../docker/saved-container.js';
@@ -13,18 +12,15 @@ export function servicesNotDescribed(
   { services }: Deployment,
   containers: readonly SavedContainer[],
 ): string[] {
-  const differing = containers
-    .filter(({ spec }) => !(CONVERTED_LABEL in labelsOf(spec)))
-    .filter((container) =>
-      services?.some((service) => service.name === container.service && hasOtherHash(container, service)),
-    );
+  const differing = containers.filter((container) =>
+    services?.some((service) => service.name === container.service && hasOtherHash(container, service)),
+  );
   return [...new Set(differing.map(({ service }) => service))];
 }
 
 /** True if the hashes in the labels of the containers show that Compose has created them from these files. */
 export function isProvenBy(files: Deployment, containers: readonly SavedContainer[]): boolean {
-  const isConverted = containers.some(({ spec }) => CONVERTED_LABEL in labelsOf(spec));
-  return files.services !== null && !isConverted && servicesNotDescribed(files, containers).length === 0;
+  return files.services !== null && servicesNotDescribed(files, containers).length === 0;
 }
 
 function hasOtherHash({ spec }: SavedContainer, { hash, hasComparableHash }: Service): boolean {

@@ -24,7 +24,7 @@ export type { ComposeFiles } from './sending/compose-files.js';
 // Pure functions of the model.
 export { isLinkInBackup, rejectChangedPaths } from './agreed-paths.js';
 export { notesOnDefinition } from './inspection.js';
-export { inDirectory } from './places/conversions.js';
+export { inDirectory } from './model/state.js';
 export { describePlace, gapOf, isBackedUpInPlace, type ProjectFinding } from './places/place.js';
 export { hasNoData } from './places/places.js';
 export { jobMountOf } from './places/scan.js';

@@ -73,7 +73,7 @@ export async function inspectProject(
     facts: reports.extensions.flatMap((extension) => extension.reportOn?.(record).facts ?? []),
     places,
     gaps: isPromised ? gaps : places.flatMap((place) => gapOf(project, place) ?? []),
-    problems,
+    problems: [...deps.pathMounts.problems().filter((one) => one.project === project), ...problems],
     notes: notesOnDefinition(definition),
   };
 }

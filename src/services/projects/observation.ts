@@ -6,6 +6,7 @@ import { isOneOff, networksOf } from '../../docker/container-spec.js';
 import type { Container, Image, Mount } from '../../docker/shapes.js';
 import { labelsOf, PROJECT_LABEL } from '../../docker/container-labels.js';
 import { AppError } from '../../errors.js';
+import type { PathMount } from '../../volumes/paths/list.js';
 import type { Core } from '../core.js';
 import type { Deployment } from './model/deployment.js';
 import type { ProjectObjects, SavedVolume } from './model/definition.js';
@@ -57,9 +58,10 @@ export async function observeObjects(
     [...networkNames].map((name) => observeNetwork(ctx, core, name, endpoints.get(name)?.NetworkID ?? '')),
   );
   const mounts = members.flatMap(({ Mounts }) => Mounts);
-  const mounted = mounts.map(({ Name }) => Name);
+  const mounted = mounts.map((mount) => volumeOf(core, mount));
   const volumeNames = new Set([
     ...mounted,
+    ...core.pathMounts.all().flatMap((one) => (one.project === project ? one.volume : [])),
     ...(await engine.labeledVolumes(ctx, project)),
     ...declared,
     ...required,
@@ -75,7 +77,7 @@ export async function observeObjects(
     volumes: volumes
       .flat()
       .map((one) =>
-        !required.includes(one.name) && isBorrowed(project, one, mounts) ? { ...one, id: null } : one,
+        !required.includes(one.name) && isBorrowed(core, project, one, mounts) ? { ...one, id: null } : one,
       ),
   };
 }
@@ -84,11 +86,25 @@ export async function observeObjects(
  * True for a volume of another project, and for an external one that the project only reads. A rollback must
  * leave their data alone.
  */
-function isBorrowed(project: string, { name, spec }: SavedVolume, mounts: readonly Mount[]): boolean {
-  const owner = labelsOf(spec)[PROJECT_LABEL];
+function isBorrowed(
+  core: Core,
+  project: string,
+  { name, spec }: SavedVolume,
+  mounts: readonly Mount[],
+): boolean {
+  const owner = pathMountOf(core, name)?.project ?? labelsOf(spec)[PROJECT_LABEL];
   if (owner !== undefined) return owner !== project;
   const own = mounts.filter(({ Name }) => Name === name);
   return own.length > 0 && own.every(({ RW }) => !RW);
+}
+
+/** Returns the name of the volume that a mount gives to its container; empty if there is none. */
+function volumeOf({ engine }: Core, { Name, Source, Type }: Mount): string {
+  return Type === 'bind' ? (engine.pathMounts.at(Source)?.volume ?? '') : Name;
+}
+
+function pathMountOf({ pathMounts }: Core, name: string): PathMount | undefined {
+  return pathMounts.all().find(({ volume }) => volume === name);
 }
 
 async function observeVolume(ctx: Ctx, core: Core, name: string, isMounted: boolean): Promise<SavedVolume[]> {
@@ -99,7 +115,9 @@ async function observeVolume(ctx: Ctx, core: Core, name: string, isMounted: bool
   // its own.
   const record = Driver === 'local' ? null : await core.records.fetch(ctx, name);
   const isOwn = record !== null && inspected.Status.id === record.id;
-  return [{ name, id: isOwn ? record.id : null, isMounted, spec: { Driver, DriverOpts: Options, Labels } }];
+  const spec = { Driver, DriverOpts: Options, Labels };
+  const mount = pathMountOf(core, name);
+  return [{ name, id: isOwn ? record.id : null, isMounted, ...(mount && { path: mount.named }), spec }];
 }
 
 /**

@@ -68,8 +68,9 @@ export interface Projects {
    * @throws `unavailable` if a volume cannot be mounted
    */
   start(ctx: Ctx, containers: readonly SavedContainer[]): Promise<void>;
-  stop(ctx: Ctx, containers: readonly SavedContainer[]): Promise<void>;
-  /** Removes stopped containers with the project's own networks. Its volumes stay. */
+  /** Also unmounts its volumes from their paths. */
+  stop(ctx: Ctx, name: string, containers: readonly SavedContainer[]): Promise<void>;
+  /** Removes stopped containers with the project's own networks and paths. Its volumes stay. */
   remove(ctx: Ctx, name: string, containers: SavedContainer[]): Promise<void>;
   /** Completes a failover from this node: takes over the project's protection, and tells the user's URLs. */
   adopt(ctx: Ctx, name: string, from: string): Promise<void>;

@@ -6,7 +6,7 @@ import type { VolumeRecords } from '../../volumes/records/volume-records.js';
 import { describeChanges } from './agreed-paths.js';
 import type { ProjectExtension } from './extension.js';
 import { ownerOf, type ProjectRecord, type ProjectRecords, volumesOf } from './hosts/records.js';
-import { type ProjectFinding, gapOf, isLeftBehind } from './places/place.js';
+import { describePlace, type ProjectFinding, gapOf, isLeftBehind } from './places/place.js';
 import type { Place } from './model/place.js';
 
 /** One project of any host, for `status`. */
@@ -134,24 +134,15 @@ export class ProjectReports {
   }
 }
 
-/** Notices a start without the override file. */
+/** After `down --volumes`, Compose creates a local volume again. After any `down`, a new anonymous one. */
 function formerPlacesInUse({ name, places, protection }: ProjectRecord): ProjectFinding[] {
-  const { conversions = [], override = '' } = protection ?? {};
-  return conversions.flatMap(({ from, mounts, source, volume }) => {
-    const isAtFormerTarget = ({ service, target }: (typeof mounts)[number]) =>
-      mounts.some((one) => one.service === service && one.target === target);
-    const used = places.find((place) =>
-      from === 'directory'
-        ? place.kind === 'directory' && place.source === source
-        : from === 'anonymous volume' && place.key !== place.source && place.mounts.some(isAtFormerTarget),
-    );
-    if (used === undefined) return [];
-    const what = from === 'directory' ? source : `a new volume at ${used.key}`;
-    return {
-      what: `its ${used.isOnlyDeclared ? 'Compose files' : 'containers'} mount ${what}, but the data is in volume ${volume}: Compose has not read ${override}, or that lacks the mount`,
-      todo: `run "docker openebs project protect ${name}", which brings that file up to date, and then "docker compose up -d". If you use --file, name that file last`,
-    };
-  });
+  return places
+    .filter(({ isLeftOut, kind }) => !isLeftOut && ['directory', 'local volume'].includes(kind))
+    .filter(({ key }) => protection?.converted.includes(key) && !protection.kept.includes(key))
+    .map((place) => ({
+      what: `${describePlace(place)} is no openebs volume any more, so new snapshots lack it`,
+      todo: `run "docker openebs project protect ${name}". If you miss its data, first run "docker openebs snapshot rollback -p ${name}"`,
+    }));
 }
 
 function changedPathsOf({ changedPaths, name }: ProjectRecord): ProjectFinding[] {

@@ -13,7 +13,6 @@ import { isDeepStrictEqual } from 'node:util';
 import type { Ctx } from '../../context.js';
 import { projectFilter } from '../../docker/client.js';
 import { labelsOf, PROJECT_LABEL } from '../../docker/container-labels.js';
-import { pluginVolumesOf } from '../../docker/containers.js';
 import type { StreamItem } from '../../docker/docker-event.js';
 import type { SavedContainer } from '../../docker/saved-container.js';
 import { asText } from '../../lib/json.js';
@@ -41,12 +40,11 @@ import {
 import { type Definition, ownVolumeNames } from './model/definition.js';
 import { isProjectName } from './model/name.js';
 import { observeProject } from './observation.js';
-import { inDirectory } from './places/conversions.js';
 import { isBackedUpInPlace } from './places/place.js';
 import { placesOf, type ServiceLabels } from './places/places.js';
 import type { Scan, Scanner } from './places/scan.js';
 import { copySmallDirectories } from './places/small-directories.js';
-import { type PathChange, type ProjectState, projectStateShape } from './model/state.js';
+import { inDirectory, type PathChange, type ProjectState, projectStateShape } from './model/state.js';
 import type { Place } from './model/place.js';
 import type { Project } from './model/project.js';
 import type { ProjectStore } from './store.js';
@@ -335,7 +333,7 @@ export class ProjectTracker {
   /** A label of a volume proves nothing: any host can restore a volume with the label of any project. */
   async #mountsVolume(ctx: Ctx, project: string): Promise<boolean> {
     const listed = await this.#deps.engine.list(ctx, 'containers', projectFilter(project));
-    if (listed.every((container) => pluginVolumesOf(container).length === 0)) return false;
+    if (listed.every((container) => this.#deps.engine.volumesOf(container).length === 0)) return false;
     const { volumes } = await observeProject(ctx, this.#deps, project);
     return volumes.some(({ id, isMounted }) => id !== null && isMounted);
   }

@@ -4,7 +4,6 @@
  */
 import { type Ctx, withDeadline } from '../../context.js';
 import type { Snapshot } from '../../dataplane/pools/snapshots.js';
-import { mountsOf } from '../../docker/container-spec.js';
 import { observeNetwork, type SavedImage, type SavedNetwork } from '../../docker/saved-container.js';
 import { AppError } from '../../errors.js';
 import { unlessAborted } from '../../lib/sleep.js';
@@ -53,7 +52,7 @@ export class UsabilityCheck {
       [...volumes, ...networks.flat()].flatMap((state) =>
         state.is === is && 'text' in state ? state.text : [],
       );
-    const blockers = [...textsOf('blocker'), ...missing, ...(await this.#convertedSince(manifest))];
+    const blockers = [...textsOf('blocker'), ...missing];
     const unknown = textsOf('unknown');
     // They say where the data is, which matters only if no rollback is possible.
     const details = blockers.length > 0 ? textsOf('detail') : [];
@@ -73,18 +72,6 @@ export class UsabilityCheck {
     const answer = this.#snapshots.get(volume) ?? this.#deps.snapshots.list(this.#limited, volume);
     this.#snapshots.set(volume, answer);
     return answer;
-  }
-
-  /** Its containers would start on the original, which has the data of the day of the conversion. */
-  async #convertedSince({ containers, project, volumes }: Manifest): Promise<string[]> {
-    const { protection } = (await this.#deps.store.findState(project)) ?? {};
-    const mounted = containers.flatMap(({ spec }) => mountsOf(spec)).map(({ source }) => source);
-    return (protection?.conversions ?? [])
-      .filter(
-        ({ from, source, volume }) =>
-          from !== 'local volume' && mounted.includes(source) && !volumes.some(({ name }) => name === volume),
-      )
-      .map(({ volume }) => `it is from before "project protect" has moved data into volume ${volume}`);
   }
 
   async #missingImages(manifest: Manifest): Promise<string[]> {

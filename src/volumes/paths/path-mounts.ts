@@ -92,7 +92,10 @@ export class PathMounts {
     this.#queue.addAfter(ALL_PATHS, CHECK_MS);
   }
 
-  /** Lets a service start the containers of some projects after a boot. */
+  /**
+   * Lets a service hold projects that may run on another host. Only a call then mounts their paths, and the
+   * service starts their containers after a boot.
+   */
   leaveToService(isHeld: (project: string) => boolean): void {
     this.#containers.isHeldByService = isHeld;
   }
@@ -127,6 +130,28 @@ export class PathMounts {
         bindSourcesOf(one).some((source) => directories.some((it) => isAboveMount(source, it))),
       )
       .map(nameOf);
+  }
+
+  /** Returns the paths of this host. */
+  all(): PathMount[] {
+    return this.#deps.pathList.all();
+  }
+
+  /** Returns why no volume can be mounted at this path without links, as a clause; null if one can. */
+  async blockerOf(ctx: Ctx, path: string): Promise<string | null> {
+    const other = this.all().find((one) => overlap(one, { path }));
+    if (other) return `volume ${other.volume} of project ${other.project} belongs at ${plain(other.path)}`;
+    return this.#deps.pathMounter.blockerOf(ctx, path);
+  }
+
+  /** Lets nothing write to a path until a volume is mounted there. It must be empty, or missing. */
+  guard(ctx: Ctx, path: string): Promise<void> {
+    return this.#deps.pathMounter.guard(ctx, path);
+  }
+
+  /** Makes a usual directory of a guard. */
+  unguard(ctx: Ctx, path: string): Promise<void> {
+    return this.#deps.pathMounter.unguard(ctx, path);
   }
 
   /**
@@ -182,8 +207,8 @@ export class PathMounts {
   }
 
   /**
-   * Frees a volume that has a path. It is mounted again soon, unless an operation has suspended it, or this
-   * host may no longer use it.
+   * Frees a volume that has a path. It is mounted again soon, unless an operation has suspended it, or a
+   * service holds its project.
    * @throws `in_use`
    */
   unmount(ctx: Ctx, volume: string): Promise<void> {
@@ -249,6 +274,11 @@ export class PathMounts {
     }
     // A starting engine could start no container yet, and a stopping one must find the volume free.
     if (!(await engine.answers(ctx))) return 'retry';
+    if (!counts.hasPathMount(mount.id) && this.#containers.isHeldByService(mount.project)) {
+      this.#failures.delete(name);
+      this.#awaited.add(name);
+      return 'retry';
+    }
     const volume = records.readableVolume(name);
     if (volume?.id === mount.id && volume.populating !== undefined && volume.reservation) return 'retry';
     try {
@@ -378,7 +408,7 @@ export class PathMounts {
   }
 }
 
-function overlap(one: PathMount, other: PathMount): boolean {
+function overlap(one: PathMount, other: Pick<PathMount, 'path'>): boolean {
   return isWithin(one.path, other.path) || isWithin(other.path, one.path);
 }
 

@@ -90,7 +90,7 @@ export function projectBackupOf(origin: Backup, description: ProjectDescription)
     places,
     profiles: [...new Set(services.flatMap(({ profiles }) => profiles.slice(0, 1)))],
     unnamedVolumes: unnamedVolumesOf(description),
-    conversions: (description.protection?.conversions ?? []).filter(({ from }) => from === 'directory'),
+    conversions: [],
     externalNetworks: networks.filter((network) => !isOwnNetwork(name, network)),
     gaps: places.flatMap((place) => gapOf(name, place)?.what ?? []),
     notes: [

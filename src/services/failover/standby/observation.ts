@@ -24,11 +24,13 @@ export interface Observed extends ProjectObjects {
 
 /** True if the inspected containers of a project ask for failover, by a label or by its protection. */
 export function asksForFailover(deps: FailoverDeps, name: string, members: readonly Container[]): boolean {
-  return members.some(hasLabel) || (members.length > 0 && deps.isAskedByProtection(name, volumesOf(members)));
+  return (
+    members.some(hasLabel) || (members.length > 0 && deps.isAskedByProtection(name, volumesOf(deps, members)))
+  );
 }
 
-function volumesOf(members: readonly Container[]): string[] {
-  return members.flatMap(({ Mounts }) => Mounts.map(({ Name }) => Name));
+function volumesOf({ engine }: FailoverDeps, members: readonly Container[]): string[] {
+  return members.flatMap((member) => engine.volumesOf(member));
 }
 
 /** True also for an invalid value. */
@@ -40,7 +42,7 @@ function hasLabel(container: Container): boolean {
 export async function observe(ctx: Ctx, deps: FailoverDeps, name: string): Promise<Observed | null> {
   const members = await inspectContainersOf(ctx, deps, name);
   if (!asksForFailover(deps, name, members)) return null;
-  const labeled = deps.isAskedByProtection(name, volumesOf(members)) ? [] : members.filter(hasLabel);
+  const labeled = deps.isAskedByProtection(name, volumesOf(deps, members)) ? [] : members.filter(hasLabel);
   const labelProblems = await labelProblemsOf(ctx, deps, labeled);
   const objects = await deps.projects.observe(ctx, name, members);
   const unstarted = members.filter(({ State }) => State.Error !== '').map(nameOf);

@@ -32,7 +32,7 @@ export async function giveUp(ctx: Ctx, deps: FailoverDeps, eviction: ProjectEvic
   const record = await failovers.fetch(ctx, name);
   if (!(await isEvicted(ctx, deps, name))) return;
   const containers = await evictedContainers(ctx, deps, eviction);
-  if (containers.some(({ wasRunning }) => wasRunning)) await projects.stop(ctx, containers);
+  await projects.stop(ctx, name, containers);
   if (record && successorOf(record) === node) return;
   await projects.remove(ctx, name, containers);
   const then = [{ delete: failoverKeys.projectEviction(node, name) }];

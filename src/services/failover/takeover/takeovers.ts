@@ -78,6 +78,7 @@ export class Takeovers {
     this.#activation = new Activation(deps);
     this.#handovers = new Handovers(deps);
     const loaded = this.#held.load(this.#ctx);
+    deps.pathMounts.leaveToService((name) => !this.isSettled(name));
     this.#planning = new WorkQueue(this.#ctx, {
       what: 'plan the part of this host in failovers',
       run: () => loaded.then(() => this.#followPlan()),

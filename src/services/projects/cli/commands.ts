@@ -152,8 +152,8 @@ export const projectProtect: Command = withOptions({
     'project protect shop --pool safe   # also survive the loss of its host',
   ],
   details:
-    'Shows its plan, and asks. Turns data directories, local and anonymous volumes into openebs volumes, with a short stop and\n' +
-    'no edit of your files. Media and what other programs use stay, and are backed up in place. Sets schedules for snapshots\n' +
+    'Shows its plan, and asks. Turns data directories, local and anonymous volumes into openebs volumes, with a short stop.\n' +
+    'Each directory keeps its path. Media and what other programs use stay, and are backed up in place. Sets schedules for snapshots\n' +
     'and, once there is a repository, backups. Run it again after you have added a service: it does only what is new.\n' +
     'PLACE is a path, the name of a volume, or SERVICE:PATH_IN_CONTAINER.\n' +
     WITHOUT_PROJECT,
@@ -166,7 +166,6 @@ export const projectProtect: Command = withOptions({
     keep: repeated(place, 'Do not turn this place into a volume, but back it up'),
     convert: repeated(place, 'Turn this place into a volume, although it looks like media or settings'),
     exclude: repeated(place, 'Do not protect this place, and do not report it'),
-    extraFile: flag('Convert directories although you must then give Compose one more --file'),
     opt: repeated(
       text('KEY=VALUE'),
       'Set a schedule, such as snapshots=daily:3 or backup=daily:7, or an option of new volumes',
@@ -182,9 +181,7 @@ export const projectUnprotect: Command = withOptions({
   name: 'project unprotect',
   summary: 'Take a Compose project back to directories and local volumes',
   examples: ['project unprotect shop'],
-  details:
-    'Copies the present data back, deletes the override file, and ends the schedules. Its backups stay.\n' +
-    WITHOUT_PROJECT,
+  details: 'Copies the present data back, and ends the schedules. Its backups stay.\n' + WITHOUT_PROJECT,
   arguments: [optionalProject],
   options: { yes: flag('Do not ask', 'y') },
   load: async () => inCurrentProject((await import('./protection.js')).unprotectProject),

@@ -55,18 +55,6 @@ export async function readDeployment(
   return { onDisk: { ...read, services: await servicesOf(project, model), volumes, images: [] }, model };
 }
 
-/**
- * Returns why Compose rejects the project with one more file, also if it is missing; null if it accepts it.
- */
-export async function findErrorWith(project: ComposeProject, text: string): Promise<string | null> {
-  const { files, envFiles } = project.source;
-  const paths = [...files, '-']
-    .map((file) => `--file=${file}`)
-    .concat(envFiles.map((file) => `--env-file=${file}`));
-  const { errors, output } = await runCompose(project, [...paths, 'config', '--format=json'], text);
-  return output === null ? errors.trim() : null;
-}
-
 /** Returns the project as Compose understands it, with the services of all profiles if these can be read. */
 export async function readModel(project: ComposeProject): Promise<JsonObject> {
   const { files, envFiles } = project.source;

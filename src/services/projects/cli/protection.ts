@@ -1,15 +1,13 @@
 /** The commands `project protect` and `project unprotect`. Each asks, follows one operation, and prints. */
-import path from 'node:path';
 import type { InputOf } from '../../../admin/contract.js';
-import { exitCodes, Failure, type Output, printLines, type Run } from '../../../cli/command.js';
+import { exitCodes, type Output, printLines, type Run } from '../../../cli/command.js';
 import { requireConsent, type YesOption } from '../../../cli/consent.js';
 import { followMove, followOperation } from '../../../cli/operations.js';
 import { facts, size, table } from '../../../cli/output/table.js';
 import { parseOptArguments } from '../../../cli/volume-options.js';
-import { few, forShell, plain } from '../../../lib/text.js';
+import { few, plain } from '../../../lib/text.js';
 import type { ExportPlan } from '../../imports/front.js';
 import type { PlannedPlace, ProtectionPlan } from '../protection/planner.js';
-import { readModel, findErrorWith, toComposeProject } from './deployment.js';
 import { describeProject, notesOnProject, usersOf } from './inspect.js';
 import { type OpenProject, openProject } from './open-project.js';
 import { CHANGE_TIMEOUT_MS, OPERATION_TIMEOUT_MS } from './snapshots.js';
@@ -20,7 +18,6 @@ interface ProtectOptions extends YesOption {
   readonly keep: readonly string[];
   readonly convert: readonly string[];
   readonly exclude: readonly string[];
-  readonly extraFile: boolean;
   readonly opt: readonly string[];
   readonly dryRun: boolean;
 }
@@ -37,7 +34,6 @@ export const protectProject: Run<ProtectOptions> = async ({ names: [project = ''
     convert,
     exclude,
     options: parseOptArguments(options.opt),
-    hasExtraFile: options.extraFile,
     pool,
   };
   const plan = await admin.post('/v1/projects/protection-plans', request, CHANGE_TIMEOUT_MS);
@@ -49,7 +45,6 @@ export const protectProject: Run<ProtectOptions> = async ({ names: [project = ''
       'an earlier command had begun this: if this one has other options, repeat it',
     ]);
   }
-  await rejectUnfitOverride(open, plan);
   const text = describePlan(open, plan, pool);
   if (options.dryRun) return { document: plan, text };
   const nothingNew = [`project ${project} is protected already, and has nothing new`];
@@ -75,29 +70,8 @@ async function report({ admin, view }: OpenProject, notes: readonly string[]): P
   };
 }
 
-/**
- * Compose is the authority on its format. If it cannot read the project without the file either, it proves
- * nothing.
- */
-async function rejectUnfitOverride(open: OpenProject, { override }: ProtectionPlan): Promise<void> {
-  if (override === null || !open.isHomeHere) return;
-  const { source, ...rest } = toComposeProject(open);
-  const project = {
-    ...rest,
-    source: { ...source, files: source.files.filter((file) => file !== override.path) },
-  };
-  const error = await findErrorWith(project, override.text);
-  if (error === null || !('services' in (await readModel(project)))) return;
-  throw new Failure(exitCodes.failed, [
-    `${UNCHANGED}, because Compose rejects the project with this ${override.path}:`,
-    ...override.text.trimEnd().split('\n'),
-    `It says: ${error}`,
-    'Upgrade Compose, or name the places that stay as they are with --keep',
-  ]);
-}
-
 function describePlan({ view }: OpenProject, plan: ProtectionPlan, pool = ''): string {
-  const { moved, override, places, protection, recreated } = plan;
+  const { moved, places, protection } = plan;
   const rows = places
     .filter(({ place }) => place.kind !== 'no data')
     .map((one) => [
@@ -107,10 +81,6 @@ function describePlan({ view }: OpenProject, plan: ProtectionPlan, pool = ''): s
       moved.includes(one.place.source) ? `moves to pool ${pool}, with a short stop` : planOf(view.name, one),
     ]);
   const schedule = protection.options['snapshots'] ?? 'none';
-  const files = [...view.source.files.filter((file) => file !== override?.path), override?.path ?? ''];
-  const start = files
-    .map((file) => `--file ${forShell(path.relative(view.source.directory, file))}`)
-    .join(' ');
   const lines = facts(
     [
       [
@@ -120,37 +90,40 @@ function describePlan({ view }: OpenProject, plan: ProtectionPlan, pool = ''): s
           : schedule,
       ],
       ['pool', pool],
-      [
-        'directories',
-        places.some(({ place, volume }) => volume !== null && place.kind === 'directory')
-          ? 'those that become volumes are then open only to containers, as with "docker compose cp"'
-          : '',
-      ],
+      ...factsOnPaths(plan),
       ...plan.facts,
-      [
-        'stops',
-        recreated.length > 0
-          ? `${few(recreated, 20)}, briefly. They lose their logs, and files outside of mounts`
-          : '',
-      ],
-      [
-        'writes',
-        override &&
-          (override.isReadByItself
-            ? `${override.path}. If you use --file, name it too`
-            : `${override.path}. From now on, use: docker compose ${start}`),
-      ],
+      ...factsOnContainers(plan),
     ].map(([name, value]) => [name ?? '', value ?? ''] as const),
   );
   return `${table(['PLACE', 'USED BY', 'SIZE', 'PLAN'], rows)}\n${lines}`;
+}
+
+function factsOnPaths({ places }: ProtectionPlan): string[][] {
+  const converted = places.filter(({ volume }) => volume !== null).map(({ place }) => place);
+  const anonymous = converted.filter(({ key, source }) => key !== source).map(({ key }) => key);
+  const mounts =
+    'each directory keeps its path, where its volume is mounted. Backup jobs that stay on one file system ' +
+    '(restic, borg or tar with --one-file-system, rsync -x) then skip it: give them its path too';
+  const abandoned = `"docker compose down" leaves ${few(anonymous)} behind, as it does today: give it a name in the Compose file`;
+  return [
+    ['mounts', converted.some(({ kind }) => kind === 'directory') ? mounts : ''],
+    ['anonymous', anonymous.length > 0 ? abandoned : ''],
+  ];
+}
+
+function factsOnContainers({ recreated, restarted, stopped }: ProtectionPlan): string[][] {
+  const list = (names: readonly string[], why: string) => (names.length > 0 ? few(names, 20) + why : '');
+  return [
+    ['stops', list(stopped, ', briefly')],
+    ['replaces', list(recreated, ', because a local volume changes its driver. Their logs are lost')],
+    ['restarts', list(restarted, ', now and after each rollback: it mounts a parent directory')],
+  ];
 }
 
 function planOf(project: string, { place, reason, volume }: PlannedPlace): string {
   if (volume !== null)
     return volume === place.source ? 'becomes an openebs volume' : `becomes volume ${volume}`;
   if (place.isLeftOut) return 'is left out';
-  if (place.kind === 'volume' && place.reason !== undefined)
-    return `is no longer mounted there: ${place.reason}`;
   const gap = gapOf(project, place);
   if (gap) return `GAP: ${gap.what}`;
   if (!isBackedUpInPlace(place)) return STAYING[place.kind] ?? 'stays';
@@ -182,16 +155,12 @@ export const unprotectProject: Run<YesOption> = async ({ names: [project = ''], 
   };
 };
 
-function describeExport({ conversions, override }: ExportPlan): string {
-  const rows = conversions.map(({ from, source, volume }) => [
-    volume,
-    { directory: source, 'local volume': 'a local volume', 'anonymous volume': 'an anonymous volume' }[from],
-  ]);
+function describeExport({ conversions }: ExportPlan): string {
+  const rows = conversions.map(({ path, volume }) => [volume, path ? plain(path) : 'a local volume']);
   const ofVolumes =
-    'The containers with these volumes stop, and are created again. The volumes go to the trash with their snapshots.\n';
+    'The containers with these volumes stop, and those with a local volume are created again. The volumes go to the trash with their snapshots.\n';
   return [
     rows.length > 0 ? table(['VOLUME', 'ITS DATA GOES TO'], rows) + ofVolumes : '',
-    override === undefined ? '' : `${plain(override)} is deleted.\n`,
     'The schedules of the project end. Its backups stay.\n',
   ].join('');
 }

@@ -163,7 +163,6 @@ function resolveMount(
   return {
     source: isPath ? path.resolve(directory, source) : source,
     target: path.resolve('/', target),
-    ...(typeof written !== 'string' && { writtenTarget: target }),
     isReadOnly,
   };
 }

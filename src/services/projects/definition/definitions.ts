@@ -61,12 +61,12 @@ export class Definitions {
     const request = project === undefined ? asked : { ...asked, accepted: await this.#acceptedOf(project) };
     const manager = await findManager(ctx, deps.engine, request.source);
     if (manager === null) return readProjectFiles(ctx, deps, request, earlier);
-    const { name, namesFiles, source } = manager;
+    const { name, source } = manager;
     const read = await readProjectFiles(ctx, deps, { ...request, source }, earlier);
     // Portainer has a /data in its container, and the host can have one with projects of its own.
     const own = hasComposeFile(read) ? read : await readProjectFiles(ctx, deps, request, earlier);
     if (own !== read && hasComposeFile(own)) return own;
-    return read.contents ? { ...read, contents: { ...read.contents, manager: { name, namesFiles } } } : read;
+    return read.contents ? { ...read, contents: { ...read.contents, manager: { name } } } : read;
   }
 
   /**
@@ -266,7 +266,7 @@ export class Definitions {
         !present.some((one) => one.name === name),
     );
     const existing = present.flatMap((volume) => {
-      if (volume.isMounted) return volume;
+      if (volume.isMounted || volume.path !== undefined) return volume;
       if (!needed.includes(volume.name)) return labeled.includes(volume.name) ? volume : [];
       const former = stored?.volumes.find(({ name }) => name === volume.name);
       const wasBorrowed = former?.id === null && isOwnDriver(former.spec.Driver ?? '');
@@ -300,8 +300,8 @@ export class Definitions {
     { source, home, files }: Origin,
     containers: readonly SavedContainer[],
   ): Promise<ReadFiles> {
-    const { node } = this.#deps;
-    const mounted = readOnlyPathsOf(containers);
+    const { engine, node } = this.#deps;
+    const mounted = readOnlyPathsOf(containers).filter((one) => engine.pathMounts.at(one) === undefined);
     const request = { source, mounted, more: [], accepted: await this.#acceptedOf(project) };
     const atHome =
       home === undefined || home === node ? null : await readOnOtherHost(ctx, this.#deps, home, request);

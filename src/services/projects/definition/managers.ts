@@ -10,16 +10,14 @@ import type { ContainerSummary, Mount } from '../../../docker/shapes.js';
 import { isWithin } from '../../../lib/paths.js';
 
 const MANAGERS = [
-  { name: 'Portainer', image: /portainer/, namesFiles: true },
-  { name: 'Komodo', image: /komodo|periphery/, namesFiles: true },
-  { name: 'Dockge', image: /dockge/, namesFiles: false },
+  { name: 'Portainer', image: /portainer/ },
+  { name: 'Komodo', image: /komodo|periphery/ },
+  { name: 'Dockge', image: /dockge/ },
 ];
 
 /** The program that has started a project. */
 export interface Manager {
   readonly name: string;
-  /** It gives Compose `--file`, so Compose reads no override file by itself. */
-  readonly namesFiles: boolean;
   /** The paths of the project on the host. */
   readonly source: ComposeSource;
 }
@@ -42,7 +40,6 @@ export async function findManager(
     const { directory, envFiles, files } = source;
     return {
       name: known.name,
-      namesFiles: known.namesFiles,
       source: { directory: onHost(directory), files: files.map(onHost), envFiles: envFiles.map(onHost) },
     };
   }

@@ -126,10 +126,6 @@ class Reading {
       composeFiles: [...this.#composeFiles],
       extendedFiles: this.#extendedFiles,
       services: Array.from(this.#profiles, ([name, profiles]) => ({ name, profiles: [...profiles] })),
-      servicesByFile: Array.from(this.#declarations, ([file, services]) => ({
-        path: file,
-        services: [...services.keys()],
-      })),
       copiedPaths: this.#grants
         .filter((grant) => this.#copiedSources.has(grant.source))
         .map((grant) => ({ service: grant.service, path: grant.path })),

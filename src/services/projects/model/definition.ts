@@ -15,6 +15,8 @@ export const savedVolumeShape = z.object({
   id: z.string().nullable(),
   /** True if a container of the project mounts it. */
   isMounted: z.boolean(),
+  /** Where it is mounted on the host, as the containers name that path. */
+  path: z.string().optional(),
   /**
    * A rollback did not change this volume, and had no space for its snapshot. Undoing that rollback keeps the
    * volume's current data.

@@ -10,8 +10,6 @@ const declaredMount = z.object({
   source: z.string(),
   /** As Docker has it. */
   target: z.string(),
-  /** In the long syntax, Compose compares targets as they are written. */
-  writtenTarget: z.string().optional(),
   isReadOnly: z.boolean(),
 });
 
@@ -36,8 +34,6 @@ const contents = z.object({
   /** Those among them from `extends`. */
   extendedFiles: z.array(z.string()).optional(),
   services: z.array(z.object({ name: z.string(), profiles: z.array(z.string()) })),
-  /** The services that each Compose file has. */
-  servicesByFile: z.array(z.object({ path: z.string(), services: z.array(z.string()) })).optional(),
   /** Where Compose copies the secrets and configs that come from no file. */
   copiedPaths: z.array(z.object({ service: z.string(), path: z.string() })).optional(),
   /** Without those that depend on a variable of a shell. */
@@ -59,7 +55,7 @@ const contents = z.object({
   /** The paths that no longer exist. Their copies are from an earlier reading. */
   deleted: z.array(z.string()),
   /** The program that runs Compose for the user, such as Portainer. */
-  manager: z.object({ name: z.string(), namesFiles: z.boolean() }).optional(),
+  manager: z.object({ name: z.string() }).optional(),
 });
 
 const service = z.object({

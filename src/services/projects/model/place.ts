@@ -37,7 +37,10 @@ export const placeShape = z.object({
   ]),
   /** The name of the volume or the variable, or the path on the host. */
   source: z.string(),
-  /** What users type for it: the source, or `SERVICE:TARGET` for an anonymous volume, whose name changes. */
+  /**
+   * What users type for it: the source; the path of a volume that is mounted at one; or `SERVICE:TARGET` for
+   * an anonymous volume, whose name changes.
+   */
   key: z.string(),
   mounts: z.array(placeMountShape),
   /** The user does not want it protected. */
@@ -54,7 +57,7 @@ export const placeShape = z.object({
   stopsForBackup: z.boolean(),
   /** Only services without a container mount it, such as those with a profile. So it may not exist. */
   isOnlyDeclared: z.boolean().optional(),
-  /** Why nothing can protect it. For a `volume`: which mount of the Compose files it hides. */
+  /** Why nothing can protect it. */
   reason: z.string().optional(),
 });
 /** A place where a project keeps data, or that it mounts. */

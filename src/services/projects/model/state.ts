@@ -1,21 +1,7 @@
 /** The identity of a project, and what root has agreed to. Nothing here is a secret. */
+import path from 'node:path';
 import { z } from 'zod';
-import { placeMountShape } from './place.js';
-
-export const conversionShape = z.object({
-  /** The openebs volume that has the data now. */
-  volume: z.string(),
-  from: z.enum(['directory', 'local volume', 'anonymous volume']),
-  /** The path of the directory, or the name of the volume. */
-  source: z.string(),
-  /** `isDeclared`: the Compose files had this source at this target. A variable of a shell can hide that. */
-  mounts: z.array(placeMountShape.extend({ isDeclared: z.boolean().optional() })),
-  /** For a local volume that Compose has created: its name in the Compose file. */
-  composeKey: z.string().optional(),
-});
-
-/** A place that `project protect` has turned into a volume. */
-export type Conversion = z.infer<typeof conversionShape>;
+import { isWithin } from '../../../lib/paths.js';
 
 export const protectionShape = z.object({
   /** When the user has last changed it, RFC 3339. */
@@ -26,15 +12,27 @@ export const protectionShape = z.object({
   kept: z.array(z.string()),
   /** The keys of the places that are left out. */
   excluded: z.array(z.string()),
-  conversions: z.array(conversionShape),
-  /** The path of the file that tells Compose about the conversions. */
-  override: z.string().optional(),
+  /** The keys of the places that it has turned into volumes. */
+  converted: z.array(z.string()).default([]),
   /** The directory of the project, as these paths have it. */
   directory: z.string().optional(),
 });
 
 /** What the user has asked for with `project protect`. */
 export type Protection = z.infer<typeof protectionShape>;
+
+/** Returns the protection of a project whose directory was moved, or restored elsewhere. */
+export function inDirectory(protection: Protection, directory: string): Protection {
+  const { converted, directory: from = directory, excluded, kept } = protection;
+  const moved = (key: string) => (isWithin(key, from) ? path.join(directory, path.relative(from, key)) : key);
+  return {
+    ...protection,
+    kept: kept.map(moved),
+    excluded: excluded.map(moved),
+    converted: converted.map(moved),
+    directory,
+  };
+}
 
 export const pathChangeShape = z.object({
   path: z.string(),

@@ -26,13 +26,14 @@ import {
 } from '../../../operations/operation.js';
 import { forgetDeployments, releaseImages, releaseSentImages } from '../kept-images.js';
 import { startContainers, untilSettled } from '../../../docker/lifecycle.js';
-import { type Definition, imagesOf } from '../model/definition.js';
+import { type Definition, imagesOf, ownVolumeNames } from '../model/definition.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';
 import { observeContainers } from '../../../docker/compose-objects.js';
 import { sendImages, withImageIds, withSentImages } from '../sending/images.js';
 import type { DockerClient } from '../../../docker/client.js';
 import { mountsOf } from '../../../docker/container-spec.js';
 import { mountedVolumesOf, packProject, removeProject, unpackProject } from '../sending/packing.js';
+import { pathsRoute, projectPathsOf, setPaths } from '../sending/path-mounts.js';
 import { introduceVolumes } from '../sending/volume-labels.js';
 import { sendHistory, volumesRoute } from '../sending/routes.js';
 import { readComposeTexts, withoutAutomaticSubnets } from '../sending/subnets.js';
@@ -206,6 +207,7 @@ async function stopHere(ctx: Ctx, deps: ProjectDeps, plan: Plan, operation: Runn
     withoutRestart: containers,
     danger: plan.phase === 'starting' ? danger : undefined,
   });
+  await operation.containers.unmountPaths(ctx, ownVolumeNames(plan.definition));
 }
 
 function notAmong(known: readonly SavedContainer[], containers: readonly SavedContainer[]): SavedContainer[] {
@@ -234,6 +236,7 @@ async function start(ctx: Ctx, deps: ProjectDeps, plan: Plan, operation: Running
     if ((await observeContainers(ctx, engine, definition.project)).containers.length === 0)
       for (const path of mountedCopies) await deps.hosts.copyPath(ctx, node, path, realPaths);
     await deps.link.request(ctx, node, volumesRoute, mountedVolumesOf(definition));
+    await mountPathsThere(ctx, deps, plan);
     await unpackProject(ctx, engine, withImageIds(definition, imageIds));
     await startContainers(ctx, engine, definition.containers);
     await mountOnce(ctx, engine, definition);
@@ -244,6 +247,12 @@ async function start(ctx: Ctx, deps: ProjectDeps, plan: Plan, operation: Running
   } catch (reason) {
     naming(deps, plan, 'does not start on')(reason);
   }
+}
+
+async function mountPathsThere(ctx: Ctx, deps: ProjectDeps, { definition, node }: Plan): Promise<void> {
+  const paths = projectPathsOf(definition);
+  for (const { path } of paths.volumes) await deps.hosts.copyParents(ctx, node, path);
+  if (paths.volumes.length > 0) await deps.link.request(ctx, node, pathsRoute, paths);
 }
 
 /**
@@ -277,6 +286,7 @@ async function leave(ctx: Ctx, deps: ProjectDeps, operation: Running): Promise<v
   const plan = await findPlan(deps, project);
   if (plan?.node !== node) return;
   if (plan.phase !== 'moved') await savePlan(deps, { ...plan, phase: 'moved' });
+  await setPaths(ctx, deps, { project, volumes: [] });
   await operation.containers.handOver(ctx);
   await removeProject(ctx, deps.engine, plan.definition);
   await failPoint('after project has left its host');

@@ -68,6 +68,10 @@ export function planPaths(
 ): PathPlan {
   const findings = needs.flatMap(({ digest, path, type }) => {
     if (absentPaths.includes(path)) return [];
+    if (type === 'volume')
+      return note(
+        `${path} stays on the old host as an empty, immutable directory: to delete it, run "chattr -i" first`,
+      );
     const instead = `it gets the ${path} of host ${host}`;
     // Equal content proves nothing here, because the containers write until their stop.
     if (type === 'writable' && digest !== undefined)

@@ -9,6 +9,7 @@ import { releaseSentImages } from '../kept-images.js';
 import { isRunning, type SavedContainer } from '../../../docker/saved-container.js';
 import { observeContainers } from '../../../docker/compose-objects.js';
 import { mountedVolumesOf, removeProject } from '../sending/packing.js';
+import { pathsRoute, projectPathsOf, setPaths } from '../sending/path-mounts.js';
 import { untilMountable } from '../sending/routes.js';
 import { isUpdated } from './changes.js';
 import { findPlan, inSituation, type Plan, savePlan } from './plan.js';
@@ -29,6 +30,7 @@ export async function undoMove(
   if (plan === null) return;
   const [here, there] = [deps.records.nodeName(deps.node), deps.records.nodeName(plan.node)];
   if (plan.phase === 'moved' || (plan.phase === 'starting' && !(await clearNewHost(ctx, deps, plan)))) {
+    await setPaths(ctx, deps, { project, volumes: [] });
     await operation.containers.handOver(ctx);
     await operation.remark(
       ctx,
@@ -70,6 +72,8 @@ async function clearNewHost(ctx: Ctx, deps: ProjectDeps, plan: Plan): Promise<bo
       const { containers } = await observeContainers(ctx, engine, definition.project);
       if (isUpdated(definition.containers, containers)) return false;
       await removeProject(ctx, engine, { ...definition, containers });
+      if (projectPathsOf(definition).volumes.length > 0)
+        await deps.link.request(ctx, node, pathsRoute, { project: definition.project, volumes: [] });
       // Another driver might delete data that both hosts share.
       const created = definition.volumes.filter(
         ({ name, spec }) => newVolumes.includes(name) && spec.Driver === 'local',

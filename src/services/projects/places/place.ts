@@ -20,11 +20,17 @@ export function isLeftBehind({ isLeftOut, isOnlyDeclared = false, kind, mounts }
   );
 }
 
+/** Returns the path of the host at which the volume of a place is mounted, if it is. */
+export function mountPathOf({ key, kind }: Place): string | undefined {
+  return kind === 'volume' && key.startsWith('/') ? key : undefined;
+}
+
 /** Returns what users call a place, such as `directory /srv/shop/data`. */
 export function describePlace({ key, kind, source }: Place): string {
   if (kind === 'missing file') return source === '' ? 'the Compose files' : source;
   if (kind === 'shell variable') return `the variable ${source}`;
   if (!kind.endsWith('volume')) return source;
+  if (key.startsWith('/')) return `${key} (volume ${source})`;
   return key === source ? `volume ${source}` : `the anonymous volume of ${key}`;
 }
 
@@ -44,11 +50,6 @@ export function gapOf(project: string, place: Place): ProjectFinding | null {
   if (isLeftOut) return null;
   if (kind === 'foreign volume')
     return { what: `no backup has ${name}, because ${reason}`, todo: `back it up in another way. ${accept}` };
-  if (kind === 'volume' && reason !== '')
-    return {
-      what: `${reason}, but the override file still mounts ${name} there`,
-      todo: `if you want the new mount, run "${protect}", and then "docker compose up -d". Otherwise take the change back`,
-    };
   if (kind === 'missing file')
     return {
       what: `no backup has ${name}, because ${reason}`,

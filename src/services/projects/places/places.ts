@@ -7,7 +7,6 @@ import { isAnonymousVolume } from '../../../lib/anonymous-volumes.js';
 import { isWithin } from '../../../lib/paths.js';
 import { type DeclaredMount, unparsedFilesOf, UNTRUSTED } from '../model/deployment.js';
 import type { Definition, SavedVolume } from '../model/definition.js';
-import { hiddenMountsOf, isSameMount } from './conversions.js';
 import type { Place, PlaceMount } from '../model/place.js';
 import type { ProjectState } from '../model/state.js';
 
@@ -46,13 +45,14 @@ const READ_BY_MONITORS = '/var/log/';
 export function placesOf(facts: PlaceFacts): Place[] {
   const { containers, volumes, deployment } = facts.definition;
   const uses = usesOf(containers);
-  const ofVolumes = volumes.map((volume) => ({
-    ...placeOfVolume(facts.definition.project, volume, uses.get(`volume ${volume.name}`)?.mounts ?? []),
-    ...hiddenMountOf(facts, volume.name),
-  }));
-  const ofPaths = placesOfPaths(
-    facts,
-    [...uses.values()].filter(({ type }) => type === 'bind'),
+  const binds = [...uses.values()].filter(({ type }) => type === 'bind');
+  const ofVolumes = volumes.map((volume) => {
+    const bound = binds.filter(({ source }) => isInVolume(source, volume));
+    const mounts = [uses.get(`volume ${volume.name}`) ?? [], bound].flat().flatMap((use) => use.mounts);
+    return placeOfVolume(facts.definition.project, volume, mounts);
+  });
+  const ofPaths = placesOfPaths(facts, binds).filter(
+    ({ source }) => !volumes.some((volume) => isInVolume(source, volume)),
   );
   const contexts = (deployment.contents?.buildContexts ?? [])
     .filter((source) => !hasNoData(source))
@@ -132,19 +132,11 @@ function usesOf(containers: readonly SavedContainer[]): Map<string, Use> {
  */
 function placesOfPaths(facts: PlaceFacts, used: readonly Use[]): Found[] {
   const { containers, deployment } = facts.definition;
-  const conversions = facts.protection?.conversions ?? [];
-  const isConverted = (path: string) =>
-    conversions.some(({ from, source }) => from === 'directory' && source === path);
   const declared = (deployment.contents?.mounts ?? []).filter(
-    (mount) =>
-      mount.source.startsWith('/') &&
-      !containers.some(({ service }) => service === mount.service) &&
-      !conversions.some(({ mounts }) => mounts.some((one) => isSameMount(one, mount))),
+    (mount) => mount.source.startsWith('/') && !containers.some(({ service }) => service === mount.service),
   );
-  const added = declared.filter(
-    ({ isReadOnly, source }) => isConverted(source) || !(isReadOnly || hasNoData(source)),
-  );
-  const isTrusted = ({ source }: DeclaredMount) => isConverted(source) || !isRefused(facts, source);
+  const added = declared.filter(({ isReadOnly, source }) => !(isReadOnly || hasNoData(source)));
+  const isTrusted = ({ source }: DeclaredMount) => !isRefused(facts, source);
   const refused = added.filter((one) => !isTrusted(one)).map(({ source }) => untrustedPlaceOf(source));
   const sources = new Set([...used, ...added.filter(isTrusted)].map(({ source }) => source));
   const trusted = Array.from(sources, (source): Found => {
@@ -154,7 +146,7 @@ function placesOfPaths(facts: PlaceFacts, used: readonly Use[]): Found[] {
       ...(own ?? []),
       ...more.map(({ isReadOnly, service, target }) => ({ service, target, isReadOnly })),
     ];
-    const kind = isConverted(source) ? 'directory' : kindOfPath(facts, source, mounts);
+    const kind = kindOfPath(facts, source, mounts);
     return { kind, source, key: source, mounts, ...(own === undefined && { isOnlyDeclared: true }) };
   });
   return [...trusted, ...refused];
@@ -179,21 +171,18 @@ function acceptedFilesOf({ definition: { deployment }, protection }: PlaceFacts)
     .map((source) => ({ kind: 'definition', source, key: source, mounts: [] }));
 }
 
-function hiddenMountOf({ definition, protection }: PlaceFacts, volume: string): Pick<Found, 'reason'> {
-  const conversion = protection?.conversions.find((one) => one.volume === volume);
-  const [hidden] = conversion ? hiddenMountsOf(conversion, definition.deployment.contents?.mounts) : [];
-  return hidden
-    ? { reason: `the Compose files now give ${hidden.source} to ${hidden.service}:${hidden.target}` }
-    : {};
+function isInVolume(source: string, { path }: SavedVolume): boolean {
+  return path !== undefined && isWithin(source, path);
 }
 
 function isWritten(mounts: readonly PlaceMount[]): boolean {
   return mounts.some(({ isReadOnly }) => !isReadOnly);
 }
 
-function placeOfVolume(project: string, { id, name, spec }: SavedVolume, mounts: PlaceMount[]): Found {
+function placeOfVolume(project: string, volume: SavedVolume, mounts: PlaceMount[]): Found {
+  const { id, name, spec } = volume;
   const [first] = mounts;
-  const key = first && isAnonymousVolume(name) ? `${first.service}:${first.target}` : name;
+  const key = volume.path ?? (first && isAnonymousVolume(name) ? `${first.service}:${first.target}` : name);
   const place = { source: name, key, mounts };
   const driver = spec.Driver ?? '';
   const { device, o = '', type } = spec.DriverOpts ?? {};

@@ -58,7 +58,10 @@ export function needsOf(project: string, { containers, networks, volumes }: Proj
     },
     processors: Math.max(0, ...specs.map((spec) => resourcesOf(spec).processors ?? 0)),
     lastProcessor: Math.max(0, ...pinnedProcessors.map(Number)),
-    paths: pathNeedsOf(specs),
+    paths: pathNeedsOf(
+      specs,
+      volumes.flatMap(({ id, path }) => (id === null ? [] : (path ?? []))),
+    ),
   };
 }
 

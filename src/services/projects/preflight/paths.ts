@@ -5,6 +5,9 @@ import type { HostDisk } from '../../../dataplane/user-files/disk.js';
 import { GRAPHICS_CARD, pathsOf, writablePathsOf } from '../../../docker/container-spec.js';
 import type { ContainerSpec } from '../../../docker/shapes.js';
 import { digestOf, namesIn } from '../../../docker/archives.js';
+import { hasCode } from '../../../errors.js';
+import { isWithin } from '../../../lib/paths.js';
+import type { Core } from '../../core.js';
 import { blocker, type PreflightResult } from './result.js';
 
 /**
@@ -28,6 +31,7 @@ export const pathNeedShape = z.object({
    * The project brings a copy of these:
    * - `small`: it is mounted read-only, and has at most 1 MiB.
    * - `compose`: only Compose reads it.
+   * - `volume`: one of its volumes is mounted there, so the other host must have no files there.
    *
    * The other host needs its own of these:
    * - `system`: it belongs to the host, such as a device or Docker's socket.
@@ -36,7 +40,18 @@ export const pathNeedShape = z.object({
    * - `writable`: a container can write to it. With a digest, a move brings a copy.
    * - `large`, `socket`, `deleted`: it is mounted read-only, but cannot be copied.
    */
-  type: z.enum(['small', 'compose', 'system', 'unplugged', 'disk', 'writable', 'large', 'socket', 'deleted']),
+  type: z.enum([
+    'small',
+    'compose',
+    'volume',
+    'system',
+    'unplugged',
+    'disk',
+    'writable',
+    'large',
+    'socket',
+    'deleted',
+  ]),
   isFile: z.boolean(),
   /** Of the copy. */
   digest: z.string().optional(),
@@ -46,15 +61,21 @@ export type PathNeed = z.infer<typeof pathNeedShape>;
 /**
  * Returns what the containers use. Each read-only mount counts as `small`, until `withContent` corrects that.
  */
-export function pathNeedsOf(specs: readonly ContainerSpec[]): PathNeed[] {
+export function pathNeedsOf(specs: readonly ContainerSpec[], ofVolumes: readonly string[]): PathNeed[] {
   const writable = specs.flatMap(writablePathsOf);
   const typeOf = (path: string): PathNeed['type'] => {
+    if (ofVolumes.includes(path)) return 'volume';
     if (HOST_DATA.test(path)) return 'disk';
     if (OF_EACH_HOST.test(path) || SYSTEM_FILES.test(path)) return 'system';
     return writable.includes(path) ? 'writable' : 'small';
   };
   const paths = specs.flatMap(pathsOf).map((path) => (path === GRAPHICS_CARD ? NVIDIA_DEVICE : path));
-  return Array.from(new Set(paths), (path) => ({ path, type: typeOf(path), isFile: false }));
+  const others = paths.filter((path) => !ofVolumes.some((one) => isWithin(path, one)));
+  return Array.from(new Set([...ofVolumes, ...others]), (path) => ({
+    path,
+    type: typeOf(path),
+    isFile: false,
+  }));
 }
 
 /** @param archive the content of the path; null if it is too large */
@@ -67,14 +88,19 @@ export async function withContent(need: PathNeed, archive: Buffer | null): Promi
 /** Compares the paths of this host with what a project needs there. */
 export async function checkPaths(
   ctx: Ctx,
-  userDisk: HostDisk,
-  needs: readonly PathNeed[],
+  core: Pick<Core, 'pathMounts' | 'userDisk'>,
+  { paths: needs, project }: { readonly paths: readonly PathNeed[]; readonly project: string },
 ): Promise<PreflightResult> {
+  const { userDisk } = core;
   const result: PreflightResult = { blockers: [], absentPaths: [], differentPaths: [] };
   for (const need of needs) {
     const { path, type, isFile, digest } = need;
     const kind = await userDisk.kindOf(ctx, path);
-    if (kind === 'missing') {
+    if (type === 'volume') {
+      const why = await whyNotMountable(ctx, core, project, path);
+      if (why !== null)
+        result.blockers.push(blocker('path', `cannot mount a volume at ${path}, because ${why}`));
+    } else if (kind === 'missing') {
       result.absentPaths.push(path);
       if (digest === undefined) result.blockers.push(blocker('path', describeMissing(need)));
     } else if (kind === 'directory' && isFile) {
@@ -85,6 +111,24 @@ export async function checkPaths(
     } else if (await isDifferent(ctx, userDisk, need)) result.differentPaths.push(path);
   }
   return result;
+}
+
+async function whyNotMountable(
+  ctx: Ctx,
+  { pathMounts, userDisk }: Pick<Core, 'pathMounts' | 'userDisk'>,
+  project: string,
+  named: string,
+): Promise<string | null> {
+  try {
+    const path = await userDisk.realPathOf(ctx, named);
+    // A host keeps the paths of a project that has failed over, as long as it is the standby.
+    if (pathMounts.all().some((one) => one.path === path && one.project === project)) return null;
+    if (!(await userDisk.isFree(ctx, path))) return 'it has files there: move them away';
+    return await pathMounts.blockerOf(ctx, path);
+  } catch (reason) {
+    if (!hasCode(reason, 'conflict')) throw reason;
+    return reason.message;
+  }
 }
 
 async function isDifferent(ctx: Ctx, userDisk: HostDisk, { path, type, digest }: PathNeed): Promise<boolean> {

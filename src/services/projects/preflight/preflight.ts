@@ -70,7 +70,7 @@ export class Preflight {
 
   /** Compares this host with the needs of a project. */
   async check(ctx: Ctx, needs: Needs): Promise<PreflightResult> {
-    const { engine, userDisk } = this.#core;
+    const { engine } = this.#core;
     if ((await inspectMembers(ctx, this.#core.engine, needs.project)).length > 0) {
       const text = `has a project ${needs.project} too, and a host can have only one of that name: choose another host, or remove that project's containers there, which deletes their logs and their files outside of volumes`;
       return { blockers: [blocker('project_exists', text)], absentPaths: [], differentPaths: [] };
@@ -83,7 +83,7 @@ export class Preflight {
       ...(await this.#checkCeph(ctx, needs)),
     ];
     for (const network of needs.networks) blockers.push(...(await checkNetwork(ctx, engine, needs, network)));
-    const paths = await checkPaths(ctx, userDisk, needs.paths);
+    const paths = await checkPaths(ctx, this.#core, needs);
     return { ...paths, blockers: [...blockers, ...paths.blockers] };
   }
 

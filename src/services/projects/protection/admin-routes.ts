@@ -17,7 +17,6 @@ const protection = ofProject.extend({
   convert: places,
   exclude: places,
   options: z.record(z.string(), z.string()),
-  hasExtraFile: z.boolean(),
   pool: z.string().optional(),
 });
 

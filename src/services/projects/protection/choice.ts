@@ -4,10 +4,8 @@ import { AppError } from '../../../errors.js';
 import { isWithin } from '../../../lib/paths.js';
 import { formatSize } from '../../../lib/size.js';
 import { few, quote } from '../../../lib/text.js';
-import type { DeclaredMount } from '../model/deployment.js';
-import { hiddenMountsOf, isSameMount, withDeclarations } from '../places/conversions.js';
 import { MAX_FILES, type Scan } from '../places/scan.js';
-import type { Conversion, Protection } from '../model/state.js';
+import type { Protection } from '../model/state.js';
 import type { Place } from '../model/place.js';
 
 /** What the user has said about places, by their keys. */
@@ -36,8 +34,8 @@ export interface ChoiceFacts {
   readonly realPaths: ReadonlyMap<string, string>;
   /** By source, why git keeps a directory from becoming a volume. */
   readonly gitReasons: ReadonlyMap<string, string>;
-  /** Why Compose would not read an override file; null if it would. */
-  readonly overrideBlocker: string | null;
+  /** By source, why no volume can be mounted at a directory. */
+  readonly mountBlockers: ReadonlyMap<string, string>;
 }
 
 /** What happens to one place. */
@@ -76,17 +74,9 @@ export function chooseConversions(facts: ChoiceFacts): Choice[] {
 
 /** Returns why a place cannot become a volume. */
 function blockerOf(facts: ChoiceFacts, place: Place): string | null {
-  const { foreignMounts, places, protection, scans } = facts;
+  const { foreignMounts, places, scans } = facts;
   const { isShare, key, kind, mounts, source } = place;
   const scan = scans.get(source);
-  const former = protection.conversions.find((one) =>
-    one.from === 'directory'
-      ? one.source === source
-      : one.from === 'anonymous volume' &&
-        key !== source &&
-        one.mounts.some((mount) => `${mount.service}:${mount.target}` === key),
-  );
-  if (former) return `its data is in volume ${former.volume} already`;
   if (place.isOnlyDeclared) return 'no container mounts it now';
   if (isShare === true) return 'it is a network share';
   if (scan === undefined) return 'it does not exist';
@@ -97,15 +87,11 @@ function blockerOf(facts: ChoiceFacts, place: Place): string | null {
   const other = foreignMounts.get(source);
   if (other !== undefined) return `container ${other} uses it too`;
   const isReplicated = mounts.length > 0 && places.some((one) => one !== place && one.key === key);
-  if (isReplicated) return 'each replica of its service has its own';
-  const isNamedVolume = key === source;
-  if (isNamedVolume) return null;
-  // Only the override file gives a service a name for its anonymous volume.
-  return facts.overrideBlocker;
+  return isReplicated ? 'each replica of its service has its own' : null;
 }
 
 function blockerOfDirectory(facts: ChoiceFacts, { source, volume }: Place): string | null {
-  const { directory, files, foreignMounts, overrideBlocker, places, realPaths } = facts;
+  const { directory, files, foreignMounts, mountBlockers, places, realPaths } = facts;
   const realOf = (one: string) => realPaths.get(one) ?? one;
   const real = realOf(source);
   const overlaps = (other: string) =>
@@ -125,7 +111,7 @@ function blockerOfDirectory(facts: ChoiceFacts, { source, volume }: Place): stri
   );
   if (own) return `the project also uses ${own.source}`;
   const [, user] = [...foreignMounts].find(([mounted]) => overlaps(mounted)) ?? [];
-  return user === undefined ? overrideBlocker : `container ${user} uses it too`;
+  return user === undefined ? (mountBlockers.get(source) ?? null) : `container ${user} uses it too`;
 }
 
 /** Returns why a place had better stay as it is. */
@@ -166,24 +152,6 @@ function coversDirectory(places: readonly Place[], mounts: Place['mounts']): boo
   return mounts.some(({ service, target }) =>
     outer.some((one) => one.service === service && isWithin(target, one.target)),
   );
-}
-
-/**
- * Adds the mounts that the Compose files have gained since a directory was converted, and drops those for
- * which they have another source now.
- */
-export function withPresentMounts(
-  conversions: readonly Conversion[],
-  places: readonly Place[],
-  declared: readonly DeclaredMount[] = [],
-): Conversion[] {
-  return conversions.map((conversion) => {
-    const { from, mounts, source } = conversion;
-    const present = from === 'directory' ? (places.find((one) => one.source === source)?.mounts ?? []) : [];
-    const replaced = [...present, ...hiddenMountsOf(conversion, declared)];
-    const others = mounts.filter((mount) => !replaced.some((one) => isSameMount(one, mount)));
-    return withDeclarations({ ...conversion, mounts: [...others, ...present] }, declared);
-  });
 }
 
 /**
@@ -241,19 +209,16 @@ export function applyAnswers(
   };
 }
 
-/** Returns a free name for the volume of a directory or of an anonymous volume. */
-export function volumeNameOf(
-  project: string,
-  { key, kind, source }: Place,
-  taken: ReadonlySet<string>,
-): string {
-  const words = (kind === 'directory' ? source : key)
-    .split(/[/:]/)
+/** Returns a free name for the volume of a directory. */
+export function volumeNameOf(project: string, directory: string, taken: ReadonlySet<string>): string {
+  const words = directory
+    .split('/')
     .map((word) => word.replace(/[^\w.-]+/g, '-'))
     .filter((word) => /\w/.test(word));
-  const [service = '', last = 'data', parent = ''] = [words[0], words.at(-1), words.at(-2)];
-  const names = kind === 'directory' ? [last, `${parent}_${last}`] : [`${service}_${last}`];
-  const candidates = names.map((name) => `${project}_${name}`.slice(0, MAX_NAME_LENGTH));
+  const [last = 'data', parent = ''] = [words.at(-1), words.at(-2)];
+  const candidates = [last, `${parent}_${last}`].map((name) =>
+    `${project}_${name}`.slice(0, MAX_NAME_LENGTH),
+  );
   let name = candidates.find((one) => !taken.has(one));
   for (let number = 2; name === undefined || taken.has(name); number += 1)
     name = `${candidates[0] ?? project}_${String(number)}`;

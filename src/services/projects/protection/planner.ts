@@ -2,16 +2,14 @@
 import { dirname } from 'node:path';
 import { poolPattern } from '../../../config/values.js';
 import type { Ctx } from '../../../context.js';
-import { FILES_LABEL } from '../../../docker/compose-source.js';
-import { isOwnContainer, labelsOf, PROJECT_LABEL } from '../../../docker/container-labels.js';
+import { isOwnContainer } from '../../../docker/container-labels.js';
 import { nameOf } from '../../../docker/containers.js';
-import { type SavedContainer, uses } from '../../../docker/saved-container.js';
-import type { Volume } from '../../../docker/shapes.js';
+import { withDependantsOf } from '../../../docker/saved-container.js';
 import { AppError } from '../../../errors.js';
 import { isWithin } from '../../../lib/paths.js';
-import { asText } from '../../../lib/json.js';
 import { quote } from '../../../lib/text.js';
 import { normalizeSchedule, scheduleSyntax } from '../../../lib/time-schedule.js';
+import type { PathMount } from '../../../volumes/paths/list.js';
 import { activeReplica } from '../../../volumes/records/volume.js';
 import { type Imports, type ImportPlan, localSource, type Source } from '../../imports/front.js';
 import { copiedPathsIn } from '../definition/definitions.js';
@@ -20,22 +18,13 @@ import type { ProjectRecord } from '../hosts/records.js';
 import { requireProject } from '../inspection.js';
 import { type Definition, ownVolumeNames } from '../model/definition.js';
 import { unparsedFilesOf } from '../model/deployment.js';
-import { withConversions, withDeclarations } from '../places/conversions.js';
 import { hasNoData } from '../places/places.js';
-import type { Conversion, ProjectState, Protection } from '../model/state.js';
+import type { ProjectState, Protection } from '../model/state.js';
 import type { Place } from '../model/place.js';
 import { MAX_SCHEDULED_HOLD_MS } from '../snapshot-schedules.js';
 import type { Project } from '../model/project.js';
-import {
-  type Answers,
-  applyAnswers,
-  type Choice,
-  chooseConversions,
-  volumeNameOf,
-  withPresentMounts,
-} from './choice.js';
+import { type Answers, applyAnswers, chooseConversions, volumeNameOf } from './choice.js';
 import { findGitReasons } from './git.js';
-import { locateOverride, overrideFile, type PlannedOverride, planOverride } from './override.js';
 import type { ProtectParameters } from './protect-kind.js';
 
 /** Asks for the protection of a project. */
@@ -43,8 +32,6 @@ export interface ProtectRequest extends Answers {
   readonly project: string;
   /** The texts of `-o`: schedules of the project, and options of its new volumes. */
   readonly options: Readonly<Record<string, string>>;
-  /** The user will give Compose the override file. */
-  readonly hasExtraFile: boolean;
   /** The pool of all its volumes, also of those that it has already. */
   readonly pool?: string | undefined;
 }
@@ -53,12 +40,14 @@ export interface ProtectRequest extends Answers {
 export interface ProtectionPlan {
   /** Each place, as it will be unless it becomes a volume. */
   readonly places: readonly PlannedPlace[];
-  /** The names of the containers that it stops, and creates again. */
+  /** The names of the containers that it stops. */
+  readonly stopped: readonly string[];
+  /** Those among them that it creates again. */
   readonly recreated: readonly string[];
   /** The openebs volumes that it moves to the pool of the request. */
   readonly moved: readonly string[];
-  /** The file that it writes; null if none changes. */
-  readonly override: PlannedOverride | null;
+  /** The other containers that it restarts, because they mount a parent of a directory. */
+  readonly restarted: readonly string[];
   readonly protection: Protection;
   /** What later services will do, such as the schedule of the backups. */
   readonly facts: readonly (readonly [name: string, value: string])[];
@@ -81,14 +70,13 @@ export interface Planned {
   readonly parameters: ProtectParameters;
 }
 
-/** A place that becomes a volume: what the import needs, and what the protection remembers. */
+/** A place that becomes a volume. */
 interface NewVolume {
+  readonly place: Place;
   readonly source: Source;
-  readonly conversion: Conversion;
 }
 
-const COMPOSE_KEY_LABEL = 'com.docker.compose.volume';
-const NO_PROTECTION: Protection = { since: '', options: {}, kept: [], excluded: [], conversions: [] };
+const NO_PROTECTION: Protection = { since: '', options: {}, kept: [], excluded: [], converted: [] };
 
 export class ProtectionPlanner {
   readonly #deps: ProjectDeps;
@@ -101,7 +89,7 @@ export class ProtectionPlanner {
 
   /** @throws `not_found`; `invalid_argument`; `conflict` if the user wants a conversion that is impossible */
   async plan(ctx: Ctx, request: ProtectRequest): Promise<Planned> {
-    const { hasExtraFile, project } = request;
+    const { project } = request;
     const inspected = await this.#inspect(ctx, project);
     const { definition, scans, state } = inspected;
     const savedProtection = state.protection ?? NO_PROTECTION;
@@ -109,23 +97,19 @@ export class ProtectionPlanner {
     const ofPool = await this.#optionsOfPool(request);
 
     // Which places become volumes, and which volumes move.
-    const { choices, excluded, kept, overrideLocation, places } = await this.#choose(ctx, inspected, request);
-    const newVolumes = await this.#newVolumesOf(ctx, definition, choices);
-    const newConversions = newVolumes.map(({ conversion }) => conversion);
+    const { choices, excluded, kept, places } = await this.#choose(ctx, inspected, request);
+    const converted = choices.filter(({ reason }) => reason === null).map(({ place }) => place);
+    const newVolumes = await this.#newVolumesOf(ctx, project, converted);
+    const sources = newVolumes.map(({ source }) => source);
+    const paths = await this.#pathsToRenew(ctx, definition);
     const moves = this.#movesTo(request.pool, places);
     const moved = moves.map(({ volume }) => volume);
-
-    // The override file names the volumes of earlier commands too.
-    const declaredMounts = definition.deployment.contents?.mounts;
-    const existingConversions = withPresentMounts(savedProtection.conversions, places, declaredMounts);
-    const allConversions = withConversions(existingConversions, newConversions);
-    const override = planOverride(definition, overrideLocation, allConversions);
 
     // The default schedule is chosen once, when the project has a volume that a snapshot could keep.
     const options = { ...ofPool, ...savedProtection.options, ...ofProject };
     const hasVolumes = newVolumes.length + ownVolumeNames(definition).length > 0;
     if (options['snapshots'] === undefined && hasVolumes) {
-      const newBytes = newConversions.reduce((sum, { source }) => sum + (scans.get(source)?.bytes ?? 0), 0);
+      const newBytes = converted.reduce((sum, { source }) => sum + (scans.get(source)?.bytes ?? 0), 0);
       options['snapshots'] = await this.#defaultSchedule(ctx, definition, {
         newBytes,
         pool: ofVolumes['pool'],
@@ -139,37 +123,42 @@ export class ProtectionPlanner {
       kept,
       excluded,
       options,
-      conversions: existingConversions,
+      converted: [...new Set([...savedProtection.converted, ...converted.map(({ key }) => key)])],
     };
     const isChanged = JSON.stringify(protection) !== JSON.stringify(state.protection);
 
+    const stopped = containersWith(definition, converted);
+    const directories = sources.flatMap(({ atPath, directory }) =>
+      atPath ? { ...atPath, path: directory } : [],
+    );
+    const parents = await this.#deps.pathMounts.findParents(ctx, directories);
     const shown: ProtectionPlan = {
       places: places.map((place) => ({
         place,
-        volume: newConversions.find(({ source }) => source === place.source)?.volume ?? null,
+        volume: newVolumes.find((one) => one.place === place)?.source.name ?? null,
         reason: choices.find((choice) => choice.place === place)?.reason ?? null,
         bytes: scans.get(place.source)?.bytes ?? null,
       })),
-      recreated: containersWith(definition, newConversions),
+      stopped,
+      recreated: containersWith(
+        definition,
+        converted.filter(({ kind }) => kind === 'local volume'),
+      ),
       moved,
-      override,
+      restarted: parents.filter((name) => !stopped.includes(name)),
       protection,
       facts: await this.#askLaterServices(this.#recordOf(project, { ...state, protection }, places)),
-      isNew: isChanged || newVolumes.length > 0 || moves.length > 0 || override !== null,
+      isNew: isChanged || sources.length + moves.length + paths.length > 0,
     };
     const importPlan: ImportPlan = {
-      sources: newVolumes.map(({ source }) => source),
+      sources,
       options: ofVolumes,
       project,
       copiedPaths: copiedPathsOf(definition),
       recreate: false,
-      conversions: newConversions,
+      protection,
     };
-    if (override) {
-      const file = overrideFile(definition, override.path, override.text);
-      importPlan.override = { file, isRead: override.isReadByItself || hasExtraFile };
-    }
-    return { shown, parameters: { project, protection, importPlan, moves } };
+    return { shown, parameters: { project, protection, paths, importPlan, moves } };
   }
 
   /** Returns the project with its files as they are now. */
@@ -184,7 +173,7 @@ export class ProtectionPlanner {
       );
     const definition = await definitions.withPresentFiles(ctx, inspected.definition);
     const [unparsed] = unparsedFilesOf(definition.deployment);
-    // The new override file would lack the services of that file.
+    // The plan would lack the places of that file.
     if (unparsed)
       throw new AppError(
         'conflict',
@@ -195,10 +184,10 @@ export class ProtectionPlanner {
 
   /** Applies the user's answers, and gathers the facts from which choice.ts decides the rest. */
   async #choose(ctx: Ctx, inspected: Project, request: ProtectRequest) {
-    const { node, tracker } = this.#deps;
-    const { hasExtraFile, project } = request;
+    const { tracker } = this.#deps;
+    const { project } = request;
     const { definition, scans, state } = inspected;
-    const { contents, files, home = node, source } = definition.deployment;
+    const { contents, files, source } = definition.deployment;
     const { directory } = source;
     // A backup names the gaps of the files as they are now.
     const edited = (await tracker.placesOf(ctx, definition, state)).filter(
@@ -215,11 +204,11 @@ export class ProtectionPlanner {
     );
     // An answer can leave a place out, or accept a path.
     const places = await tracker.placesOf(ctx, definition, { ...state, protection });
-    const { foreignMounts, neighbour } = await this.#neighbours(ctx, definition);
-    const overrideLocation = locateOverride(definition, { isAtHome: home === node, neighbour });
+    const foreignMounts = await this.#foreignMounts(ctx, definition);
     const sources = [...places.map((place) => place.source), ...foreignMounts.keys()];
     const paths = sources.filter((one) => one.startsWith('/'));
     const existingFiles = files.filter(({ copy }) => copy !== null).map(({ path }) => path);
+    const realPaths = await this.#realPathsOf(ctx, paths);
     const choices = chooseConversions({
       project,
       directory,
@@ -229,11 +218,41 @@ export class ProtectionPlanner {
       wanted,
       files: [...existingFiles, ...(contents?.buildContexts ?? [])],
       foreignMounts,
-      realPaths: await this.#realPathsOf(ctx, paths),
+      realPaths,
       gitReasons: await findGitReasons(ctx, this.#deps, places),
-      overrideBlocker: hasExtraFile && overrideLocation.path !== null ? null : overrideLocation.blocker,
+      mountBlockers: await this.#mountBlockersOf(ctx, inspected, realPaths),
     });
-    return { choices, excluded: protection.excluded, kept: protection.kept, overrideLocation, places };
+    return { choices, excluded: protection.excluded, kept: protection.kept, places };
+  }
+
+  async #mountBlockersOf(ctx: Ctx, { places, scans }: Project, realPaths: ReadonlyMap<string, string>) {
+    const blockers = new Map<string, string>();
+    for (const { source } of places.filter(({ kind }) => kind === 'directory')) {
+      const { isMounted = false, type } = scans.get(source) ?? {};
+      if (type !== 'directory' || isMounted) continue;
+      const blocker = await this.#deps.pathMounts.blockerOf(ctx, realPaths.get(source) ?? source);
+      if (blocker !== null) blockers.set(source, blocker);
+    }
+    return blockers;
+  }
+
+  /**
+   * Returns the paths whose volume was restored under its name, and those that the project has got by a rename
+   * of its directory or of itself.
+   */
+  async #pathsToRenew(ctx: Ctx, { project, volumes }: Definition): Promise<PathMount[]> {
+    const { engine, pathMounts, records } = this.#deps;
+    const renewed: PathMount[] = [];
+    for (const { renamedFrom, ...mount } of pathMounts.all()) {
+      const { id } = records.readableVolume(mount.volume) ?? {};
+      const isBound = volumes.some(({ isMounted, name }) => name === mount.volume && isMounted);
+      const isOwn = mount.project === project;
+      const isInherited =
+        isBound && !isOwn && (await engine.labeledContainers(ctx, mount.project)).length === 0;
+      const isChanged = isOwn && (renamedFrom === undefined ? id !== mount.id : isBound);
+      if (id !== undefined && (isInherited || isChanged)) renewed.push({ ...mount, id, project });
+    }
+    return renewed;
   }
 
   /** Returns what they will do for the project. One that cannot keep its promise throws. */
@@ -318,14 +337,10 @@ export class ProtectionPlanner {
   }
 
   /** Leaves out what managers, monitors and backup tools mount: the whole system, or all projects. */
-  async #neighbours(ctx: Ctx, { containers, deployment, project }: Definition) {
+  async #foreignMounts(ctx: Ctx, { containers, deployment }: Definition): Promise<Map<string, string>> {
     const all = await this.#deps.engine.list(ctx, 'containers');
     const others = all.filter((one) => !isOwnContainer(one) && !containers.some(({ id }) => id === one.Id));
-    const neighbour = others
-      .filter(({ Labels }) => Labels[FILES_LABEL]?.split(',')[0] === (deployment.source.files[0] ?? ''))
-      .map(({ Labels }) => Labels[PROJECT_LABEL])
-      .find((name) => name !== project);
-    const foreignMounts = new Map(
+    return new Map(
       others.flatMap((container) =>
         container.Mounts.flatMap(({ Name, Source, Type }) => {
           if (Type === 'volume') return [[Name, nameOf(container)] as const];
@@ -335,7 +350,6 @@ export class ProtectionPlanner {
         }),
       ),
     );
-    return { foreignMounts, neighbour };
   }
 
   /** Also resolves the directory of each path. One that cannot be resolved stands for itself. */
@@ -346,75 +360,31 @@ export class ProtectionPlanner {
     return real;
   }
 
-  async #newVolumesOf(
-    ctx: Ctx,
-    { deployment, project }: Definition,
-    choices: readonly Choice[],
-  ): Promise<NewVolume[]> {
+  /** A local volume keeps its name. */
+  async #newVolumesOf(ctx: Ctx, project: string, places: readonly Place[]): Promise<NewVolume[]> {
     const { engine, records } = this.#deps;
     const all = await engine.list(ctx, 'volumes');
     const taken = new Set([...all.map(({ Name }) => Name), ...records.volumes().map(({ name }) => name)]);
     const newVolumes: NewVolume[] = [];
-    for (const { place } of choices.filter(({ reason }) => reason === null)) {
-      const freeName = volumeNameOf(project, place, taken);
-      const { conversion, source } =
-        place.kind === 'directory'
-          ? fromDirectory(place, freeName, await this.#imports.pathForOriginal(ctx, project, place.source))
-          : fromLocalVolume(project, place, freeName, all);
+    for (const place of places) {
+      const local = all.find(({ Name }) => Name === place.source);
+      if (place.kind !== 'directory' && local === undefined)
+        throw new AppError('conflict', `volume ${place.source} was removed meanwhile: repeat the command`);
+      const source = local
+        ? localSource(local, all)
+        : await this.#imports.sourceAtPath(ctx, volumeNameOf(project, place.source, taken), place.source);
       taken.add(source.name);
-      newVolumes.push({ source, conversion: withDeclarations(conversion, deployment.contents?.mounts) });
+      newVolumes.push({ place, source });
     }
     return newVolumes;
   }
 }
 
-function fromDirectory({ mounts, source }: Place, name: string, renamedTo: string): NewVolume {
-  return {
-    source: { name, directory: source, renamedTo },
-    conversion: { volume: name, from: 'directory', source, mounts },
-  };
-}
-
-/** @param freeName for an anonymous volume. Any other keeps its name */
-function fromLocalVolume(
-  project: string,
-  { key, mounts, source }: Place,
-  freeName: string,
-  all: readonly Volume[],
-): NewVolume {
-  const volume = all.find(({ Name }) => Name === source);
-  if (volume === undefined)
-    throw new AppError('conflict', `volume ${source} was removed meanwhile: repeat the command`);
-  const isAnonymous = key !== source;
-  if (isAnonymous)
-    return {
-      source: { name: freeName, directory: volume.Mountpoint, anonymousVolume: source },
-      conversion: { volume: freeName, from: 'anonymous volume', source, mounts },
-    };
-  const labels = labelsOf(volume);
-  const composeKey = labels[PROJECT_LABEL] === project ? asText(labels[COMPOSE_KEY_LABEL]) : '';
-  return {
-    source: localSource(volume, all),
-    conversion: {
-      volume: source,
-      from: 'local volume',
-      source,
-      mounts,
-      ...(composeKey !== '' && { composeKey }),
-    },
-  };
-}
-
 /** Returns the names of the containers that mount one of these places, and of those that use them. */
-function containersWith({ containers }: Definition, conversions: readonly Conversion[]): string[] {
-  const services = conversions.flatMap(({ mounts }) => mounts).map(({ service }) => service);
+function containersWith({ containers }: Definition, places: readonly Place[]): string[] {
+  const services = places.flatMap(({ mounts }) => mounts).map(({ service }) => service);
   const mounting = containers.filter(({ service }) => services.includes(service));
-  return withDependants(mounting, containers).map(({ name }) => name);
-}
-
-function withDependants(some: SavedContainer[], all: readonly SavedContainer[]): SavedContainer[] {
-  const more = all.filter((one) => !some.includes(one) && some.some((other) => uses(one, other)));
-  return more.length === 0 ? some : withDependants([...some, ...more], all);
+  return withDependantsOf(mounting, containers).map(({ name }) => name);
 }
 
 /** Returns for each service where Compose has copied secrets and configs into its containers. */

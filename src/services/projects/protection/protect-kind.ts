@@ -1,26 +1,34 @@
 /**
- * The operation of `project protect`. It saves the protection, and leaves the data to its children: one
- * import, a move for each volume in another pool, and the first snapshot. What a child has finished stays if
- * a later one fails.
+ * The operation of `project protect`. It leaves the data to its children: one import, a move for each volume
+ * in another pool, and the first snapshot. The protection is saved only with the converted data. What a child
+ * has finished stays if a later one fails.
  */
 import { z } from 'zod';
 import type { OperationRecord } from '../../../cluster/state/records.js';
 import type { Ctx } from '../../../context.js';
-import type { UserDisk } from '../../../dataplane/user-files/disk.js';
 import { AppError, isTemporary } from '../../../errors.js';
 import { describeStall, rejectIfFailed } from '../../../operations/children.js';
 import type { OperationKind, RunningOperation } from '../../../operations/operation.js';
 import { type ImportPlan, importPlanShape, type Imports } from '../../imports/front.js';
 import { awaitMoves, type Moves, rejectIfLost } from '../../moves/front.js';
-import { withConversions } from '../places/conversions.js';
-import { conversionShape, protectionShape } from '../model/state.js';
+import { type Protection, protectionShape } from '../model/state.js';
 import type { ProjectService } from '../project-service.js';
 import { snapshotParameters } from '../snapshot-kind.js';
 
 const parametersShape = z.object({
   project: z.string(),
-  /** All that root has agreed to, without the conversions that are still to come. */
+  /** All that root has agreed to. */
   protection: protectionShape,
+  /** The paths that get another volume, or another project. */
+  paths: z.array(
+    z.object({
+      volume: z.string(),
+      id: z.string(),
+      project: z.string(),
+      path: z.string(),
+      named: z.string(),
+    }),
+  ),
   importPlan: importPlanShape,
   moves: z.array(z.object({ volume: z.string(), pool: z.string() })),
 });
@@ -44,7 +52,6 @@ const RETRY_MS = 60_000;
 
 export function protectKind(
   projects: ProjectService,
-  disk: UserDisk,
   imports: Imports,
   moves: Moves,
 ): OperationKind<ProtectParameters> {
@@ -52,10 +59,6 @@ export function protectKind(
     name: 'project protect',
     parameters: parametersShape,
     steps: [
-      {
-        name: 'saving the protection',
-        run: (ctx, operation) => saveProtection(ctx, projects, disk, operation),
-      },
       { name: 'converting the places', run: (ctx, operation) => convert(ctx, projects, imports, operation) },
       {
         name: MOVING,
@@ -81,7 +84,8 @@ export function protectKind(
     awaitsChildrenItself: true,
     async undo(ctx, operation) {
       await awaitMoves(ctx, projects.deps, operation.children);
-      await operation.remark(ctx, ...(await remarksOfChildren(ctx, operation)));
+      const remarks = await remarksOfChildren(ctx, operation);
+      await operation.remark(ctx, ...remarks, await describeProtection(projects, operation));
     },
   };
 }
@@ -89,21 +93,25 @@ export function protectKind(
 async function saveProtection(
   ctx: Ctx,
   projects: ProjectService,
-  disk: UserDisk,
-  { parameters }: Running,
+  project: string,
+  agreed: Protection,
 ): Promise<void> {
-  const { store, tracker } = projects.deps;
-  const { importPlan, project } = parameters;
-  const { override } = importPlan;
-  const protection = { ...parameters.protection, since: new Date().toISOString() };
-  // With conversions, the import writes the file when their volumes are ready.
-  if (override && importPlan.sources.length === 0) {
-    await disk.write(ctx, override.file);
-    protection.override = override.file.path;
-  }
-  // The provider's copies of the files lack the new override file.
-  if (override) await store.deleteDeployments(project);
-  await tracker.change(ctx, project, (now) => ({ ...now, protection, snapshotSkip: undefined }));
+  const protection = { ...agreed, since: new Date().toISOString() };
+  await projects.deps.tracker.change(ctx, project, (now) => ({
+    ...now,
+    protection,
+    snapshotSkip: undefined,
+  }));
+}
+
+/** Says after a failure what holds now. */
+async function describeProtection(projects: ProjectService, { parameters }: Running): Promise<string> {
+  const { project, protection: agreed } = parameters;
+  const { protection } = (await projects.deps.store.findState(project)) ?? {};
+  if (protection === undefined) return `project ${project} is not protected`;
+  return protection.since === agreed.since
+    ? `project ${project} keeps its former protection`
+    : `project ${project} is protected all the same`;
 }
 
 async function convert(
@@ -112,31 +120,23 @@ async function convert(
   imports: Imports,
   operation: Running,
 ): Promise<void> {
-  const { importPlan, project } = operation.parameters;
-  if (importPlan.sources.length === 0) return;
+  const { importPlan, paths, project, protection } = operation.parameters;
+  for (const mount of paths) await projects.deps.pathMounts.add(ctx, mount);
+  if (importPlan.sources.length === 0) return saveProtection(ctx, projects, project, protection);
   const child = await operation.children.begin(ctx, IMPORT, (parent) =>
     imports.begin(ctx, project, importPlan, parent),
   );
   await follow(ctx, projects, operation, child);
 }
 
-/** A part of the import, so that the protection knows where the data is, whatever happens to the parent. */
-export async function saveConversions(
+/** A part of the import, so that converted data is protected, whatever happens to the parent. */
+export async function saveWithImport(
   ctx: Ctx,
   projects: ProjectService,
-  importPlan: ImportPlan,
+  { project, protection }: ImportPlan,
 ): Promise<void> {
-  const { project } = importPlan;
-  if (project === undefined || importPlan.conversions === undefined) return;
-  const conversions = z.array(conversionShape).parse(importPlan.conversions);
-  await projects.deps.tracker.change(ctx, project, ({ protection, ...state }) => ({
-    ...state,
-    protection: protection && {
-      ...protection,
-      conversions: withConversions(protection.conversions, conversions),
-      override: importPlan.override?.file.path ?? protection.override,
-    },
-  }));
+  if (project !== undefined && protection !== undefined)
+    await saveProtection(ctx, projects, project, protectionShape.parse(protection));
 }
 
 /** One at a time, because each move stops and starts the containers of its volume. */

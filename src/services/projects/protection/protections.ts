@@ -7,7 +7,7 @@ import type { Imports, ExportPlan } from '../../imports/front.js';
 import type { ProjectService } from '../project-service.js';
 import { commitCostIn } from './commit-cost.js';
 import { copiedPathsOf, ProtectionPlanner, type ProtectRequest, type ProtectionPlan } from './planner.js';
-import { protectKind, type ProtectParameters, saveConversions, UNLOCKED_STEPS } from './protect-kind.js';
+import { protectKind, type ProtectParameters, saveWithImport, UNLOCKED_STEPS } from './protect-kind.js';
 import { describeUnmountedData } from './unmounted-data.js';
 import { unprotectKind } from './unprotect-kind.js';
 
@@ -24,11 +24,11 @@ export class Protections {
     this.#projects = projects;
     this.#imports = imports;
     this.#planner = new ProtectionPlanner(deps, imports);
-    this.#protectKind = protectKind(projects, deps.userDisk, imports, deps.moves);
-    this.#unprotectKind = unprotectKind(deps, deps.userDisk, imports);
+    this.#protectKind = protectKind(projects, imports, deps.moves);
+    this.#unprotectKind = unprotectKind(deps, imports);
     projects.locks.include(this.#protectKind.name, UNLOCKED_STEPS);
     projects.locks.include(this.#unprotectKind.name);
-    imports.onReplace((ctx, plan) => saveConversions(ctx, projects, plan));
+    imports.onReplace((ctx, plan) => saveWithImport(ctx, projects, plan));
   }
 
   /** For the runner. */
@@ -92,27 +92,28 @@ export class Protections {
    * @throws `conflict` if the project is not protected, or if something else uses one of these volumes
    */
   async planRemoval(ctx: Ctx, project: string): Promise<ExportPlan> {
-    const { definitions, engine, store, records } = this.#projects.deps;
+    const { definitions, engine, pathMounts, store, tracker } = this.#projects.deps;
     const running = await this.#findRunning(ctx, this.#unprotectKind, project);
     if (running) return running.parameters;
     const { protection } = (await store.findState(project)) ?? {};
-    if (protection === undefined) throw new AppError('conflict', `project ${project} is not protected`);
+    const paths = pathMounts.all().filter((one) => one.project === project);
+    if (protection === undefined && paths.length === 0)
+      throw new AppError('conflict', `project ${project} is not protected`);
     const stored = await definitions.capture(ctx, project);
+    const places = stored ? await tracker.placesOf(ctx, stored) : [];
+    const converted = places.filter(
+      ({ key, kind }) => kind === 'volume' && protection?.converted.includes(key),
+    );
     const conversions: ExportPlan['conversions'] = [];
-    for (const conversion of protection.conversions) {
-      const record = await records.fetch(ctx, conversion.volume);
-      const inspected = await engine.inspect(ctx, 'volumes', conversion.volume);
-      if (record !== null && inspected?.Status.id === record.id)
-        conversions.push({ ...conversion, id: record.id, labels: inspected.Labels });
+    for (const volume of new Set([
+      ...paths.map((one) => one.volume),
+      ...converted.map((one) => one.source),
+    ])) {
+      const { Labels: labels = {}, Status } = (await engine.inspect(ctx, 'volumes', volume)) ?? {};
+      const { path } = paths.find((one) => one.volume === volume) ?? {};
+      if (Status?.id) conversions.push({ volume, id: Status.id, labels, path });
     }
-    const hasContainers = (await engine.labeledContainers(ctx, project)).length > 0;
-    if (!hasContainers && conversions.some(({ from }) => from === 'anonymous volume'))
-      throw new AppError(
-        'conflict',
-        `only containers can keep the anonymous volumes of project ${project}: run "docker compose up -d" first`,
-      );
-    const copiedPaths = stored ? copiedPathsOf(stored) : {};
-    return { project, conversions, override: protection.override, copiedPaths };
+    return { project, conversions, copiedPaths: stored ? copiedPathsOf(stored) : {} };
   }
 
   /**

@@ -3,22 +3,16 @@
  * the protection.
  */
 import type { Ctx } from '../../../context.js';
-import type { UserDisk } from '../../../dataplane/user-files/disk.js';
 import { AppError } from '../../../errors.js';
 import { type OperationKind, RETRY_ALWAYS, type RunningOperation } from '../../../operations/operation.js';
 import { type ExportPlan, exportPlanShape, type Imports } from '../../imports/front.js';
 import type { ProjectDeps } from '../deps.js';
 import { forgetDeployments } from '../kept-images.js';
 import { removeSnapshot } from '../removal.js';
-import { isOverrideOfPlugin } from './override.js';
 
 const REMOVING = 'removing the containers';
 
-export function unprotectKind(
-  deps: ProjectDeps,
-  disk: UserDisk,
-  imports: Imports,
-): OperationKind<ExportPlan> {
+export function unprotectKind(deps: ProjectDeps, imports: Imports): OperationKind<ExportPlan> {
   return {
     name: 'project unprotect',
     parameters: exportPlanShape,
@@ -35,10 +29,7 @@ export function unprotectKind(
       {
         name: 'replacing the volumes',
         retry: RETRY_ALWAYS,
-        async run(ctx, operation) {
-          await imports.exportOf(operation).replaceVolumes(ctx);
-          await removeOverride(ctx, disk, operation.parameters);
-        },
+        run: (ctx, operation) => imports.exportOf(operation).replaceVolumes(ctx),
       },
       { name: 'ending the protection', run: (ctx, operation) => endProtection(ctx, deps, operation) },
     ],
@@ -48,18 +39,18 @@ export function unprotectKind(
   };
 }
 
-async function removeOverride(ctx: Ctx, disk: UserDisk, { override }: ExportPlan): Promise<void> {
-  const file = override === undefined ? null : await disk.readFile(ctx, override, 2 ** 20);
-  if (file && isOverrideOfPlugin(file)) await disk.write(ctx, { ...file, copy: null });
-}
-
 async function endProtection(
   ctx: Ctx,
   deps: ProjectDeps,
   operation: RunningOperation<ExportPlan>,
 ): Promise<void> {
-  const { store, tracker } = deps;
+  const { pathMounts, store, tracker } = deps;
   const { conversions, project } = operation.parameters;
+  // The volumes of these paths were lost before.
+  for (const { path, volume } of pathMounts.all().filter((one) => one.project === project)) {
+    await pathMounts.remove(ctx, volume);
+    await pathMounts.unguard(ctx, path);
+  }
   await tracker.change(ctx, project, (now) => ({ ...now, protection: undefined, snapshotSkip: undefined }));
   const problems = await operation.containers.resume(ctx);
   // The volumes have taken their parts of these snapshots into the trash.

@@ -21,6 +21,8 @@ export interface ProjectHosts {
    * @throws `conflict` unless it finds the path where a `Packer` has
    */
   copyPath(ctx: Ctx, node: string, path: string, checked: RealPaths): Promise<void>;
+  /** Copies only the parents that the other host lacks. */
+  copyParents(ctx: Ctx, node: string, path: string): Promise<void>;
 }
 
 /** Where a project is. */

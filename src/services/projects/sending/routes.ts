@@ -19,6 +19,7 @@ import { parseProjectName } from '../model/name.js';
 import { type Needs, needsShape } from '../preflight/needs.js';
 import { type PreflightResult, preflightResultShape } from '../preflight/result.js';
 import type { ProjectDeps } from '../deps.js';
+import { pathsRoute, setPaths } from './path-mounts.js';
 import { relabelRoute, relabelVolume } from './volume-labels.js';
 
 /** Asks a host about blockers to a project. */
@@ -104,6 +105,15 @@ export function serveReceiving(ctx: Ctx, link: LinkRoutes, deps: ProjectDeps): v
     requireSharedEngine(deps);
     await deps.userDisk.unpack(caller, input, await buffer(body));
     return Readable.from([]);
+  });
+  link.serveRequest(ctx, pathsRoute, async (caller, { input }) => {
+    requireSharedEngine(deps);
+    await setPaths(caller, deps, input);
+    await deps.pathMounts.mount(
+      caller,
+      input.volumes.map(({ name }) => name),
+    );
+    return null;
   });
   link.serveRequest(ctx, relabelRoute, async (caller, { input }) => {
     requireSharedEngine(deps);

@@ -16,10 +16,11 @@ const MOUNT_ID = 'failover';
  */
 export async function startWithVolumes(
   ctx: Ctx,
-  { engine, records, volumes }: Core,
+  { engine, pathMounts, records, volumes }: Core,
   containers: readonly SavedContainer[],
 ): Promise<void> {
-  const used = containers.flatMap(({ spec, wasRunning }) => (wasRunning ? volumesOf(spec) : []));
+  const specs = containers.filter(({ wasRunning }) => wasRunning).map(({ spec }) => spec);
+  const used = specs.flatMap(volumesOf);
   const names = [...new Set(used)].filter((name) => records.readableVolume(name) !== null);
   const mounted: string[] = [];
   const failures: string[] = [];
@@ -32,6 +33,7 @@ export async function startWithVolumes(
   try {
     const [failure] = failures.toSorted();
     if (failure !== undefined) throw new AppError('unavailable', failure);
+    await pathMounts.mountFor(ctx, specs);
     await startContainers(ctx, engine, containers);
   } finally {
     // The regular check of the volume repeats a release that fails.

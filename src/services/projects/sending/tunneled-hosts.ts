@@ -54,8 +54,6 @@ export class TunneledProjectHosts implements ProjectHosts {
   }
 
   async copyPath(ctx: Ctx, node: string, path: string, checked: RealPaths): Promise<void> {
-    const send = async (input: string, archive: Buffer) =>
-      text(await this.#deps.link.stream(ctx, node, fileRoute, { input, body: Readable.from([archive]) }));
     const { archive, realPath } = await this.#deps.disk.packWithPath(ctx, path);
     if (realPath !== checked[path])
       throw new AppError(
@@ -64,12 +62,20 @@ export class TunneledProjectHosts implements ProjectHosts {
       );
     if (archive === null)
       throw new AppError('invalid_argument', `cannot copy ${path}: it is larger than 1 MiB`);
-    // The owners and modes of its directories may be all that guards a password file.
+    await this.copyParents(ctx, node, path);
+    await this.#send(ctx, node, path, archive);
+  }
+
+  /** The owners and modes of its directories may be all that guards a password file. */
+  async copyParents(ctx: Ctx, node: string, path: string): Promise<void> {
     const missing: string[] = [];
     for (let one = dirname(path); (await this.kindOf(ctx, node, one)) === 'missing'; one = dirname(one))
       missing.unshift(one);
-    for (const one of missing) await send(one, await this.#deps.disk.packEmpty(ctx, one));
-    await send(path, archive);
+    for (const one of missing) await this.#send(ctx, node, one, await this.#deps.disk.packEmpty(ctx, one));
+  }
+
+  async #send(ctx: Ctx, node: string, input: string, archive: Buffer): Promise<void> {
+    await text(await this.#deps.link.stream(ctx, node, fileRoute, { input, body: Readable.from([archive]) }));
   }
 
   #filesOf(host: EngineHost): HostFiles {

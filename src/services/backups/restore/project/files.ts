@@ -7,7 +7,6 @@ import path from 'node:path';
 import type { Ctx } from '../../../../context.js';
 import type { HostDisk } from '../../../../dataplane/user-files/disk.js';
 import {
-  GUARD_PREFIX,
   localRules,
   pathIn,
   type PathRules,
@@ -104,7 +103,7 @@ export async function writeGuardLinks(ctx: Ctx, disk: HostDisk, links: readonly 
       if ((await realPathOf(target, followingLinks(root))) !== target) return;
       await using parent = await openDirectory(path.dirname(target), undefined, root);
       const link = pathIn(parent, path.basename(target));
-      if (!(await hasEntry(link))) await symlink(GUARD_PREFIX + encodeURIComponent(volume), link);
+      if (!(await hasEntry(link))) await symlink(volume, link);
       await syncPath(pathIn(parent));
     });
 }
@@ -124,7 +123,7 @@ export function withRestoredVolumes(project: RestoredProject): RestoredProject {
   const comment = [
     '# Written by "docker openebs backup restore". Without it, Compose would give these services empty volumes.',
   ];
-  const base64 = Buffer.from(overrideText({ comment, mounted, withDriver: [] })).toString('base64');
+  const base64 = Buffer.from(overrideText({ comment, mounted })).toString('base64');
   return {
     ...project,
     source: { ...source, files: [...source.files.filter((one) => one !== file), file] },
