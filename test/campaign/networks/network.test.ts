@@ -1,9 +1,9 @@
 /** Follows docs/networks.md and parts of docs/address.md, on three and four hosts. */
 import { afterAll, beforeAll, expect } from 'vitest';
 import { Application } from '../../support/applications.js';
-import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
+import { waitFor } from '../../support/exec.js';
 import { type LabHost, startLabHost } from '../../support/lab.js';
-import { blockInLab, createNetworkLab } from '../../support/network-lab.js';
+import { asks, blockInLab, createNetworkLab, until } from '../../support/network-lab.js';
 import { blockOf } from '../../support/pages.js';
 import { refusal, type, typeOk } from '../../support/replicated-pool.js';
 import { createSequence } from '../../support/sequence.js';
@@ -22,19 +22,6 @@ beforeAll(async () => {
 });
 
 afterAll(() => Promise.all([lab.close(), client.close()]));
-
-/** Waits until the output of a script matches. */
-function until(host: LabHost, script: string, pattern: RegExp): Promise<string> {
-  const ask = async () => {
-    const { stdout } = await type(host, script);
-    expect(stdout).toMatch(pattern);
-    return stdout || 'nothing';
-  };
-  return waitFor(`${script} prints ${String(pattern)}`, ask, { timeoutMs: LONG_WAIT_MS, everyMs: 1000 });
-}
-
-const asks = (name: string) =>
-  `docker run --rm --network proxy -v /usr:/usr:ro lab curl -sS --max-time 2 http://${name}/`;
 
 /** Gives the service of a page a web server that answers with this text. */
 function serving(file: string, text: string): string {
