@@ -8,6 +8,8 @@ import { call, request, type RequestOptions } from './engine-call.js';
 export interface SwarmState {
   /** Also while it is locked, or reaches no manager. */
   readonly isMember: boolean;
+  /** Its node has stopped with an error. It has no `nodeId` then. */
+  readonly hasFailed: boolean;
   readonly nodeId: string;
   /** The one that it has advertised. */
   readonly address: string;
@@ -56,6 +58,7 @@ export class SwarmControl {
     const { ControlAvailable, LocalNodeState, NodeAddr, NodeID, RemoteManagers } = asObject(info['Swarm']);
     return {
       isMember: !['', 'inactive'].includes(asText(LocalNodeState)),
+      hasFailed: LocalNodeState === 'error',
       nodeId: asText(NodeID),
       address: asText(NodeAddr),
       isManager: ControlAvailable === true,

@@ -50,7 +50,8 @@ export async function ensureMember(
       'this host has no address that other hosts reach: name one in the setting TARGET_ADDRESS',
     );
   const isOurs = state.isMember && joined?.key === swarm.key;
-  const isCurrent = isOurs && state.address === own.address;
+  // The node of a promoted worker fails for good if the manager through which it has joined is gone.
+  const isCurrent = isOurs && !state.hasFailed && state.address === own.address;
   if (isCurrent && !cannotAttach && swarm.founder !== node) return;
   if (state.hasLiveRestore)
     throw new AppError('conflict', 'Docker allows no Swarm with its setting live-restore: turn that off');
