@@ -4,7 +4,7 @@ import { isOwnContainer, PROJECT_LABEL } from '../../docker/container-labels.js'
 import { endpointsOf } from '../../docker/container-spec.js';
 import { nameOf } from '../../docker/containers.js';
 import { saveContainer } from '../../docker/saved-container.js';
-import type { Container, Network } from '../../docker/shapes.js';
+import type { Container, Endpoint, Network } from '../../docker/shapes.js';
 import { failPoint } from '../../lib/fail-points.js';
 import { asText } from '../../lib/json.js';
 import type { NetworkDeps } from './deps.js';
@@ -29,10 +29,24 @@ export function isOverlay({ Driver }: Network): boolean {
   return Driver === 'overlay';
 }
 
-async function usersOf(ctx: Ctx, { engine }: NetworkDeps, network: string): Promise<Container[]> {
-  const listed = (await engine.list(ctx, 'containers')).filter(
-    (one) => network in one.NetworkSettings.Networks && !isOwnContainer(one),
-  );
+/**
+ * True if the engine has chosen the address in an overlay without the Swarm, so that a container of another
+ * host may have it too. The engine does that at the next start after the Swarm has not answered in time.
+ */
+export function isSelfAssigned(endpoint: Endpoint): boolean {
+  return asText(endpoint['IPAddress']) !== '' && !endpoint.IPAMConfig?.IPv4Address;
+}
+
+export async function usersOf(
+  ctx: Ctx,
+  { engine }: NetworkDeps,
+  network: string,
+  isWanted: (endpoint: Endpoint) => boolean = () => true,
+): Promise<Container[]> {
+  const listed = (await engine.list(ctx, 'containers')).filter((one) => {
+    const endpoint = one.NetworkSettings.Networks[network];
+    return endpoint !== undefined && isWanted(endpoint) && !isOwnContainer(one);
+  });
   const inspected = await Promise.all(listed.map(({ Id }) => engine.inspect(ctx, 'containers', Id)));
   return inspected.flatMap((one) => one ?? []);
 }
@@ -82,10 +96,18 @@ async function isInternalNetwork(ctx: Ctx, deps: NetworkDeps, name: string): Pro
   return network?.['Internal'] !== false;
 }
 
-/** Disconnects all containers from a network. `reconnect` brings them back, also after a crash. */
 export async function disconnectAll(ctx: Ctx, deps: NetworkDeps, network: string): Promise<void> {
+  await disconnect(ctx, deps, network, await usersOf(ctx, deps, network));
+}
+
+/** `reconnect` brings them back, also after a crash. */
+export async function disconnect(
+  ctx: Ctx,
+  deps: NetworkDeps,
+  network: string,
+  users: readonly Container[],
+): Promise<void> {
   const { engine, file } = deps;
-  const users = await usersOf(ctx, deps, network);
   const isInternal = await isInternalNetwork(ctx, deps, network);
   const added = users.map((user) => {
     const endpoint = endpointsOf(saveContainer(user).spec)[network] ?? {};

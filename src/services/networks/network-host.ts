@@ -7,15 +7,19 @@
  * - A container that it disconnects gets a network of the same name again.
  */
 import type { Ctx } from '../../context.js';
+import { nameOf } from '../../docker/containers.js';
 import { AppError } from '../../errors.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import {
   describeNetwork,
+  disconnect,
   disconnectAll,
   isOverlay,
   isPinned,
+  isSelfAssigned,
   networksNamed,
   reconnect,
+  usersOf,
 } from './connections.js';
 import type { NetworkDeps } from './deps.js';
 import { isEmpty, joinedAs } from './host-file.js';
@@ -194,7 +198,21 @@ export class NetworkHost {
       if (!pinned.includes(name)) await file.change({ pinned: [...pinned, name] });
       await deps.startPin(ctx, name);
     }
+    await this.#dropSelfAssigned(ctx, record, name);
     await reconnect(ctx, deps, name);
+  }
+
+  /** A new connection gets its address from the Swarm. */
+  async #dropSelfAssigned(ctx: Ctx, { swarm }: NetworksRecord, network: string): Promise<void> {
+    const users = await usersOf(ctx, this.#deps, network, isSelfAssigned);
+    if (users.length === 0) return;
+    // Without a leader, they could not connect again.
+    if (swarm) await askManagers(ctx, this.#deps, swarm);
+    ctx.log.warn(
+      { network, containers: users.map(nameOf) },
+      'replacing addresses that the Swarm has not assigned',
+    );
+    await disconnect(ctx, this.#deps, network, users);
   }
 
   async #create(ctx: Ctx, { isEncrypted, isInternal, mtu, name }: ClusterNetwork): Promise<void> {
