@@ -1,5 +1,6 @@
 /** Lists, inspects and forgets volumes. */
 import type { NodesMessage, VolumesMessage } from '../admin/messages.js';
+import { UP_TO_DISK } from '../lib/size.js';
 import { quote } from '../lib/text.js';
 import type { DeletedVolumeView } from '../volumes/trash/deleted-volumes.js';
 import { exitCodes, Failure, type Run } from './command.js';
@@ -107,7 +108,7 @@ function details(volume: Volume, services: readonly ServiceViews[]): string {
     ['state', status.state],
     ['size', status.size],
     ['resize', status.resize],
-    ['autogrow', (status.autogrowBytes ?? 0) > 0 ? `up to ${shownSize(status.autogrowBytes)}` : undefined],
+    ['autogrow', describeAutogrow(status.autogrowBytes ?? 0)],
     ['used', shownSize(status.usedBytes)],
     ['free', shownSize(status.freeBytes)],
     ['on disk', shownSize(allocatedBytes)],
@@ -128,4 +129,9 @@ function details(volume: Volume, services: readonly ServiceViews[]): string {
     ['restorable', status.restorable],
     ['repaired', status.repaired],
   ]);
+}
+
+function describeAutogrow(bytes: number): string | undefined {
+  if (bytes === UP_TO_DISK) return 'with the disk of its pool';
+  return bytes > 0 ? `up to ${shownSize(bytes)}` : undefined;
 }

@@ -4,7 +4,7 @@ import { z } from 'zod';
 import { AppError } from '../errors.js';
 import { parseDuration } from '../lib/duration.js';
 import { quote } from '../lib/text.js';
-import { formatSize, parseSize, sizeSyntax } from '../lib/size.js';
+import { formatSize, MAX_VOLUME_BYTES, parseSize, sizeSyntax } from '../lib/size.js';
 
 /**
  * Limits for the size of a volume. The minimum is the smallest size that mkfs accepts (for ext4 with a
@@ -14,7 +14,7 @@ import { formatSize, parseSize, sizeSyntax } from '../lib/size.js';
 export const sizeLimits = {
   multipleBytes: 4096,
   minBytes: { ext4: 16 * 1024 ** 2, xfs: 300 * 1024 ** 2 },
-  maxBytes: 64 * 1024 ** 4,
+  maxBytes: MAX_VOLUME_BYTES,
 } as const;
 
 /** The file systems that a volume can have. */

@@ -1,6 +1,10 @@
 const units = ['', 'K', 'M', 'G', 'T', 'P', 'E'];
 const pattern = /^(\d+(?:\.\d+)?) ?(?:([KMGTPE])i?B?|B)?$/i;
 
+export const MAX_VOLUME_BYTES = 64 * 1024 ** 4;
+/** The value of `autogrow=disk`. No volume can be larger, so only its disk limits it. */
+export const UP_TO_DISK = MAX_VOLUME_BYTES;
+
 /** The allowed forms of a size, for messages. */
 export const sizeSyntax =
   'bytes, or a number with K, M, G or T (powers of 1024; Ki, KiB and KB mean the same)';

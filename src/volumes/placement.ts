@@ -18,6 +18,7 @@ import type { PopulatingMark, NodeRecord, VolumeRecord } from '../cluster/state/
 import { parseOptions, type VolumeSpec } from '../config/volume-options/options.js';
 import type { VolumeDeps } from './deps.js';
 import { activeReplica, isShared, isStoredOn } from './records/volume.js';
+import { growsWithDisk } from './space/disk-size.js';
 import { queryHostPools } from './space/pool-query.js';
 import { trashHint } from './trash/deleted-volumes.js';
 import { drainedNodeError } from './volume-errors.js';
@@ -47,7 +48,7 @@ export interface InitialPopulation {
 /** The replicas of each node, with the names of their volumes. */
 type StoredByNode = ReadonlyMap<
   string | null,
-  readonly { name: string; replica: VolumeRecord['replicas'][0] }[]
+  readonly { name: string; pool: string; promisedBytes: number }[]
 >;
 
 /** What the caller of a ranking knows beyond the records. */
@@ -281,16 +282,22 @@ async function hostsOf(
 }
 
 function storedByNode(records: VolumeDeps['records']): StoredByNode {
-  const stored = records
-    .volumes()
-    .flatMap(({ name, replicas }) => replicas.map((replica) => ({ name, replica })));
-  return Map.groupBy(stored, ({ replica }) => replica.node);
+  const stored = records.volumes().flatMap((volume) =>
+    volume.replicas.map(({ node, pool, sizeBytes }) => ({
+      name: volume.name,
+      node,
+      pool,
+      // The size of such a volume says nothing about its needs, so only its data counts.
+      promisedBytes: growsWithDisk(volume) ? 0 : sizeBytes,
+    })),
+  );
+  return Map.groupBy(stored, ({ node }) => node);
 }
 
 function poolsOf({ id, pools }: NodeRecord, byNode: StoredByNode): CandidateHost['pools'] {
   const stored = byNode.get(id) ?? [];
   const promisedIn = (pool: string) =>
-    stored.reduce((sum, { replica }) => sum + (replica.pool === pool ? replica.sizeBytes : 0), 0);
+    stored.reduce((sum, replica) => sum + (replica.pool === pool ? replica.promisedBytes : 0), 0);
   return Object.fromEntries(
     Object.entries(pools).map(([name, { sizeBytes, freeBytes }]) => [
       name,

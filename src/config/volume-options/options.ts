@@ -11,7 +11,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { z } from 'zod';
 import { accessModes, type FileSystem, fileSystems, poolPattern, sizeLimits } from '../values.js';
 import { AppError } from '../../errors.js';
-import { formatSize, parseSize, sizeSyntax, roundSize } from '../../lib/size.js';
+import { formatSize, parseSize, sizeSyntax, roundSize, UP_TO_DISK } from '../../lib/size.js';
 import { SNAPSHOT_NAME } from '../../lib/snapshot-names.js';
 import { nearest, quote } from '../../lib/text.js';
 import { describeMkfsOptions, parseMkfsOptions, type SectorBytes, sectorBytesFor } from './mkfs-options.js';
@@ -55,11 +55,12 @@ export const volumeOptions = {
     name: 'autogrow',
     otherNames: ['maxsize', 'autoresize'],
     meaning: 'the volume grows by half whenever it is 90 % full, up to this size',
-    allowed: 'a size, e.g. 100G, that is at least the option size; 0: never',
+    allowed:
+      'a size, e.g. 100G, that is at least the option size; disk: always as large as the disk of its pool; 0: never',
     record: z.int().min(0).max(sizeLimits.maxBytes),
     fallback: 0,
-    read: (text) => parseSize(text, sizeLimits.multipleBytes),
-    show: (bytes) => (bytes === 0 ? '0' : showSize(bytes)),
+    read: (text) => (text === 'disk' ? UP_TO_DISK : parseSize(text, sizeLimits.multipleBytes)),
+    show: showAutogrow,
     isChangeable: true,
     isInspected: true,
   }),
@@ -285,6 +286,11 @@ function readText<T>(option: VolumeOption<T>, text: string, fs: FileSystem): unk
     const { code, message } = AppError.from(reason);
     throw new AppError(code, `${message} (given: ${quote(text, 200)})`, { cause: reason });
   }
+}
+
+function showAutogrow(bytes: number): string {
+  if (bytes === UP_TO_DISK) return 'disk';
+  return bytes === 0 ? '0' : showSize(bytes);
 }
 
 /**

@@ -14,6 +14,9 @@ export interface PoolSpace {
   readonly freeFiles?: number;
 }
 
+/** The size to assume if Ceph's manager reports none. Then nothing is refused or purged for lack of space. */
+export const UNKNOWN_BYTES = 2 ** 50;
+
 /** A pool as its host reports it to the others. */
 export interface ReportedPool extends PoolSpace {
   /** Pools of one host that share their free space have the same value. */

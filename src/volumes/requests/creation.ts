@@ -20,6 +20,7 @@ import type { VolumeDeps } from '../deps.js';
 import type { ConnectedDeps } from '../connected-deps.js';
 import { mustReplicaGrow } from '../records/growth.js';
 import { chooseHost, isPlaced, type NewVolume } from '../placement.js';
+import { growsWithDisk, sizeOnDisk } from '../space/disk-size.js';
 import { isUnavailable } from '../records/liveness.js';
 import {
   newVolumeId,
@@ -138,7 +139,7 @@ function differenceTo(
   ofServices: ServiceOptions,
 ): string | undefined {
   const { wantedBytes } = existing;
-  const hasGrown = existing.hasGrown === true || mustReplicaGrow(existing);
+  const hasGrown = existing.hasGrown === true || mustReplicaGrow(existing) || growsWithDisk(existing);
   const sizeBytes = hasGrown ? Math.min(wantedBytes, spec.sizeBytes) : wantedBytes;
   return describeDifference({ ...optionsOf(existing), sizeBytes }, spec, existing.updated, ofServices);
 }
@@ -178,9 +179,10 @@ async function insertRecords(
     origin ? (storingNode(origin) ?? deps.node) : chooseHost(ctx, deps, request, failed);
   // An external scheduler may be slow, so it runs outside the lock.
   const chosen = scheduler.decidesAll ? await choose() : null;
+  const spec = await withFirstSize(deps, request);
   const insert = async () => {
     const node = chosen ?? (await choose());
-    const onHost = withPopulatingMark({ ...newVolumeRecord(request.name, request.spec, node), id }, request);
+    const onHost = withPopulatingMark({ ...newVolumeRecord(request.name, spec, node), id }, request);
     const volume =
       request.isShared === true ? withActiveReplica(onHost, { node: null, controller: node }) : onHost;
     const target = await planTargetRecord(deps, volume);
@@ -195,6 +197,15 @@ async function insertRecords(
     if (found?.id === id) return true;
     throw reason;
   });
+}
+
+/** If the disk is on another host or cannot be read, the volume follows it after its first mount. */
+async function withFirstSize(deps: VolumeDeps, request: NewVolume): Promise<VolumeSpec> {
+  const { spec } = request;
+  if (!growsWithDisk(spec) || spec.from !== '') return spec;
+  const pool = deps.pools.of(spec.pool);
+  const disk = isPlaced(deps, request) ? null : await pool.disk().catch(() => null);
+  return { ...spec, sizeBytes: Math.max(spec.sizeBytes, sizeOnDisk(disk?.sizeBytes ?? 0)) };
 }
 
 function withPopulatingMark(volume: VolumeRecord, { populating }: NewVolume): VolumeRecord {

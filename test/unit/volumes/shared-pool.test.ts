@@ -181,7 +181,7 @@ it('is grown by its user for autogrow', async () => {
   await mount('two');
   await cluster.on('two', ({ deps }) => {
     const use = { of: () => fullVolume };
-    return new Autogrow({ node: 'two', records: deps.records, use: stub(use) }).check(ctx);
+    return new Autogrow({ pools: stub({}), node: 'two', records: deps.records, use: stub(use) }).check(ctx);
   });
   await check('two');
   expect(sizes()).toEqual([1.5, 1.5]);

@@ -4,7 +4,7 @@ import { type Ctx, withDeadline } from '../../../context.js';
 import { AppError } from '../../../errors.js';
 import { formatSize } from '../../../lib/size.js';
 import { sleep, unlessAborted } from '../../../lib/sleep.js';
-import { type PoolDisk, reserveOf } from '../pool-space.js';
+import { type PoolDisk, reserveOf, UNKNOWN_BYTES } from '../pool-space.js';
 import type { Release, Replica } from '../pool.js';
 import { howToEnlarge } from './client/ceph.js';
 import type { ImageKind, RbdVolumeImage } from './names.js';
@@ -14,8 +14,6 @@ import { type RbdDeps, RbdPool } from './rbd-pool.js';
 const LIST_MS = 10_000;
 /** Ceph's manager counts the space every few seconds. */
 const RELEASE = { polls: 30, pauseMs: 500 };
-/** The size to assume if Ceph's manager reports none. Then nothing is refused or purged for lack of space. */
-const UNKNOWN_BYTES = 2 ** 50;
 
 const usageShape = z.object({
   stats: z.object({ total_bytes: z.number() }),

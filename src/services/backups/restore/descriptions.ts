@@ -192,6 +192,7 @@ export function recreationOf(
   if (repositoryOption in description.options) options[repositoryOption] ??= to.repository;
   if (to.pool !== undefined) options['pool'] = to.pool;
   if (to.size !== undefined) options['size'] = to.size;
+  if (to.size !== undefined && options['autogrow'] === 'disk') delete options['autogrow'];
   // Compose and `volume prune` must not take a copy for the original.
   const isCopy = to.name !== backup.name;
   const labels = Object.entries(description.labels).filter(
