@@ -1,7 +1,9 @@
 #!/bin/sh
 # Removes the Docker plugin openebs, its containers and the command `docker openebs`. Volumes and data stay in
 # /var/lib/openebs; they are available again after the plugin is installed again.
-# usage: sudo uninstall.sh [--purge | --force]     --purge also removes all volumes and their data, except in your own Ceph
+# usage: sudo uninstall.sh [--purge | --force] [--unprotect | --ignore-projects]
+# --purge also removes all volumes and their data, except in your own Ceph.
+# Protected projects get their data back first: --unprotect does that without a question; --ignore-projects leaves it in the volumes.
 # If this host is in a cluster, run `docker openebs cluster leave` first; --force removes the plugin anyway.
 set -eu
 
@@ -20,6 +22,8 @@ for command in "$command_dir/docker-openebs" "$(dirname "$0")/docker-openebs" "$
 data_dir=$(cat "$state_dir/data-dir" 2>/dev/null) || data_dir=
 purge=
 force=
+# What happens to protected projects: unprotect, ignore, or empty to ask.
+for_projects=
 
 say() { printf '%s\n' "$*"; }
 # die PROBLEM REMEDY
@@ -30,16 +34,21 @@ die() {
 have() { command -v "$1" >/dev/null 2>&1; }
 keep_command=
 
-case ${1:-} in
-'') ;;
---purge) purge=1 ;;
---force) force=1 ;;
--h | --help)
-    sed -n 's/^# //p' "$0" | head -n 4
-    exit 0
-    ;;
-*) die "unknown option '$1'" 'usage: uninstall.sh [--purge | --force]' ;;
-esac
+usage='usage: uninstall.sh [--purge | --force] [--unprotect | --ignore-projects]'
+for option; do
+    case $option in
+    --purge) purge=1 ;;
+    --force) force=1 ;;
+    --unprotect) for_projects=unprotect ;;
+    --ignore-projects) for_projects=ignore ;;
+    -h | --help)
+        sed -n 's/^# //p' "$0" | head -n 6
+        exit 0
+        ;;
+    *) die "unknown option '$option'" "$usage" ;;
+    esac
+done
+[ -z "$purge" ] || [ -z "$force" ] || die '--purge with --force could remove the volumes of other hosts' "$usage"
 
 [ "$(id -u)" = 0 ] || die 'only root can remove the plugin' 'run the same command with sudo'
 # Locks a folder that exists anyway, so that no file is left behind.
@@ -85,13 +94,72 @@ check_purge() {
             "set DOCKER_HOST to the engine that runs the plugin. If the plugin was removed by hand, remove $run_dir. Then run the same command again"
 }
 
-# volume_users [--all]: prints the names of the running containers that use an openebs volume; with --all, also of stopped ones.
+# Prints the protected projects whose directories or local volumes have become volumes. Reads files, because the plugin may be gone.
+converted_projects() {
+    grep -ls '"conversions":\[{' "${data_dir:-$state_dir}"/projects/*/state.json | sed 's,/state.json$,,; s,.*/,,' | paste -s -d ' ' -
+}
+
+# Prints the directories at which the plugin mounts volumes, one in each line.
+converted_directories() {
+    grep -Eos '"path":"([^"\]|\\.)*","volume"' "${data_dir:-$state_dir}/path-mounts.json" | sed 's/^"path":"//; s/","volume"$//; s/\\\(.\)/\1/g'
+}
+
+# Prints what would be without its data, or nothing.
+describe_converted() {
+    projects=$(converted_projects)
+    directories=$(converted_directories | paste -s -d ' ' -)
+    say "${projects:+protected projects: $projects}${projects:+${directories:+; }}${directories:+directories: $directories}"
+}
+
+# Without the plugin, these projects would find empty directories, or no volumes.
+unprotect_projects() {
+    converted=$(describe_converted)
+    [ -n "$converted" ] && [ "$for_projects" != ignore ] || return 0
+    problem="openebs volumes have the data of applications ($converted)"
+    loss='the applications cannot run until you install the plugin again'
+    [ -z "$purge" ] || loss='--purge deletes their data'
+    otherwise="With --ignore-projects this script goes on anyway, and $loss"
+    "$command" host ls >/dev/null 2>&1 || die "$problem, and the plugin does not answer" \
+        "enable the plugin (docker plugin enable openebs), or install it again if it was removed. Then run the same command again. $otherwise"
+    [ -n "$for_projects" ] || agrees "$problem. Unprotect the projects now, which copies their data back, with a short stop?" ||
+        die "$problem, so nothing was changed" "run docker openebs project unprotect PROJECT for each project, or add --unprotect. $otherwise"
+    for project in $(converted_projects); do
+        say "unprotecting project $project"
+        "$command" project unprotect "$project" --yes ||
+            die "cannot unprotect project $project, so the plugin stays" "see the message above, then run the same command again. $otherwise"
+    done
+    converted=$(describe_converted)
+    [ -z "$converted" ] || die "openebs volumes still have the data of applications ($converted)" "see docker openebs status. $otherwise"
+}
+
+# agrees QUESTION: fails without a terminal.
+agrees() {
+    [ -t 0 ] || return 1
+    printf '%s [y/N] ' "$1" >&2
+    read -r answer || return 1
+    case $answer in [yY] | [yY][eE][sS]) ;; *) return 1 ;; esac
+}
+
+# The immutable directories below these mounts stay, so that no application starts without its data.
+unmount_directories() {
+    converted_directories | while IFS= read -r directory; do
+        umount --lazy "$directory" 2>/dev/null || true
+        say "$directory is empty and immutable without its volume. To use it without that data: chattr -i $directory"
+    done
+}
+
+# volume_users [--all]: prints the names of the running containers that use an openebs volume, also at a converted directory; with
+# --all, also of stopped ones.
 # Inspects the containers, because the engine lists volumes only while their plugin is enabled.
 volume_users() {
     ids=$(docker ps --quiet "$@")
     [ -n "$ids" ] || return 0
     # shellcheck disable=SC2086 # one word per ID
-    docker inspect --format '{{$name := .Name}}{{range .Mounts}}{{if eq .Driver "openebs:latest"}}{{println $name}}{{end}}{{end}}' $ids 2>/dev/null |
+    docker inspect --format '{{$name := .Name}}{{range .Mounts}}{{printf "%s\t%s\t%s\n" $name .Driver .Source}}{{end}}' $ids 2>/dev/null |
+        DIRECTORIES=$(converted_directories) awk -F '\t' '
+            BEGIN { split(ENVIRON["DIRECTORIES"], directories, "\n") }
+            $2 == "openebs:latest" { print $1 }
+            { for (one in directories) if (index($3 "/", directories[one] "/") == 1) print $1 }' |
         sed -n 's,^/,,p' | sort -u | tr '\n' ' '
 }
 
@@ -297,9 +365,11 @@ if docker version >/dev/null 2>&1; then
     check_purge
     refuse_in_cluster
     refuse_with_pool_copy
+    unprotect_projects
     remove_users
     [ -z "$purge" ] || remove_volumes
     remove_plugin
+    unmount_directories
     remove_data_plane
     remove_images
     remove_contexts
@@ -307,6 +377,7 @@ if docker version >/dev/null 2>&1; then
 else
     [ -z "$purge" ] || [ ! -e "$state_dir" ] || die 'Docker does not answer, and may have containers that use the data when it starts again' \
         'start Docker, then run the same command again'
+    unprotect_projects
     say 'Docker does not answer: if it has the plugin and its containers, they are not removed. To remove them, start Docker, then run the same command again'
     ! have docker || keep_command=1
 fi

@@ -5,7 +5,7 @@
  */
 import { afterAll, beforeAll, expect } from 'vitest';
 import type { LabHost } from '../../support/lab.js';
-import { startHostWithRelease, type } from '../../support/new-user.js';
+import { startHostWithRelease, type, typeOk } from '../../support/new-user.js';
 import { createVolume, runOn, startIdle, statusOf } from '../../support/product.js';
 import { createSequence } from '../../support/sequence.js';
 
@@ -38,6 +38,84 @@ step('install.sh restores the previous settings if the plugin does not start wit
   expect(code).toBe(1);
   expect(stderr).toEqual(expect.stringMatching(/DEFAULT_SIZE=3X.*The previous settings are restored/));
   expect(await runOn(host, 'db', 'cat /data/note')).toBe('kept');
+});
+
+const UNINSTALL = '/var/lib/release/uninstall.sh';
+const PROJECTS = { blog: 'blog_data', shop: '/var/lib/srv/shop/data' };
+const atTerminal = (answer: string) => type(host, `script -qec ${UNINSTALL} /dev/null`, `${answer}\n`);
+const driversOfVolumes = () => host.ok('volume', 'ls', '--format', '{{.Name}} {{.Driver}}');
+
+/** This host has no Compose, so the container gets its labels by hand. */
+async function startProject(name: string, source: string): Promise<void> {
+  const directory = `/var/lib/srv/${name}`;
+  const labels = Object.entries({
+    project: name,
+    service: 'app',
+    oneoff: 'False',
+    'container-number': '1',
+    'config-hash': '0',
+    'project.working_dir': directory,
+    'project.config_files': `${directory}/compose.yaml`,
+  }).map(([label, value]) => `--label com.docker.compose.${label}=${value}`);
+  const isVolume = !source.startsWith('/');
+  const file = {
+    services: { app: { image: 'lab', volumes: [`${isVolume ? 'data' : source}:/data`] } },
+    volumes: isVolume ? { data: {} } : {},
+  };
+  const ofVolume = `--label com.docker.compose.project=${name} --label com.docker.compose.volume=data`;
+  await host.shellOk(`mkdir -p ${directory}; echo '${JSON.stringify(file)}' >${directory}/compose.yaml
+    ${isVolume ? `docker volume create ${ofVolume}` : 'mkdir'} ${source}
+    docker run -d --name ${name} --network none --stop-signal KILL ${labels.join(' ')} -v ${source}:/data lab sleep infinity`);
+}
+
+step('uninstall.sh names the protected projects, and changes nothing without consent', async () => {
+  for (const [name, source] of Object.entries(PROJECTS)) {
+    await startProject(name, source);
+    await typeOk(host, `docker openebs project protect ${name} --yes`);
+    await host.ok('exec', name, 'sh', '-c', `echo new in ${name} >/data/note`);
+  }
+  const before = await driversOfVolumes();
+  for (const refused of [
+    await sh(`${UNINSTALL} 2>&1`),
+    await sh(`${UNINSTALL} --purge 2>&1`),
+    await atTerminal('n'),
+  ]) {
+    expect(refused.code).toBe(1);
+    expect(refused.stdout).toMatch(/protected projects: blog shop.*nothing was changed/);
+  }
+  expect(await driversOfVolumes()).toBe(before);
+  expect((await sh(`${UNINSTALL} --ignore-projects`)).stderr).toContain('docker stop blog shop');
+});
+
+step(
+  'without the plugin it refuses too, and --ignore-projects keeps their data for a new installation',
+  async () => {
+    await sh('docker stop blog shop; docker plugin disable --force openebs');
+    const refused = await sh(`${UNINSTALL} --unprotect`);
+    expect(refused.code).toBe(1);
+    expect(refused.stderr).toMatch(/protected projects: blog shop.*the plugin does not answer/);
+    await typeOk(host, `${UNINSTALL} --ignore-projects`);
+    expect(await host.ok('plugin', 'ls', '-q')).toBe('');
+    await typeOk(host, '/var/lib/release/install.sh NODE_ID=rack-1 && docker start blog shop');
+  },
+);
+
+step('at a terminal it unprotects the projects, which then run without the plugin', async () => {
+  const { code, stdout } = await atTerminal('y');
+  expect(code, stdout).toBe(0);
+  expect(await host.ok('plugin', 'ls', '-q')).toBe('');
+  await host.ok('restart', 'blog', 'shop');
+  expect(await host.ok('exec', 'blog', 'cat', '/data/note')).toBe('new in blog');
+  expect(await host.shellOk(`cat ${PROJECTS.shop}/note`)).toBe('new in shop');
+});
+
+step('--unprotect does that without a question', async () => {
+  await typeOk(host, '/var/lib/release/install.sh NODE_ID=rack-1');
+  await typeOk(host, 'docker openebs project protect shop --yes');
+  await host.ok('exec', 'shop', 'sh', '-c', 'echo newer >/data/note');
+  await typeOk(host, `${UNINSTALL} --unprotect`);
+  expect(await host.shellOk(`cat ${PROJECTS.shop}/note`)).toBe('newer');
+  await typeOk(host, 'docker rm -f blog shop; /var/lib/release/install.sh NODE_ID=rack-1');
 });
 
 step('uninstall.sh refuses while a volume is in use', async () => {
