@@ -139,9 +139,12 @@ export class Copies {
     const copy = (pair: CopyPair) => this.#directories.copy(ctx, pair, equality, progress);
     await this.#withBoth(ctx, source, from, copy).catch((cause: unknown) => {
       if (!hasCode(cause, 'no_space')) throw cause;
-      const text =
-        `${cause.message} into volume ${source.name} (${formatSize(parseSize(size) ?? 0)}): choose a larger -o size, ` +
-        'or free space in its pool ("docker openebs pool ls")';
+      const { options } = this.#operation.parameters;
+      const larger =
+        options['autogrow'] === 'disk'
+          ? ':'
+          : ` (${formatSize(parseSize(size) ?? 0)}): choose a larger -o size, or`;
+      const text = `${cause.message} into volume ${source.name}${larger} free space in its pool ("docker openebs pool ls")`;
       throw new AppError('no_space', text, { cause });
     });
   }

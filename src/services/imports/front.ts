@@ -3,3 +3,4 @@ export { type ExportPlan, exportPlanShape } from './export.js';
 export type { Imports } from './imports.js';
 export { type ImportPlan, importPlanShape, localSource, type Source } from './plan.js';
 export { plugin as importsPlugin } from './plugin.js';
+export { withoutSizeLimit } from './volume-size.js';

@@ -12,7 +12,6 @@ import { z } from 'zod';
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { forEachConcurrently } from '../../lib/concurrently.js';
-import { formatSize, parseSize } from '../../lib/size.js';
 import { type OperationKind, RETRY_ALWAYS, type RunningOperation } from '../../operations/operation.js';
 import { mayAbandonLater } from '../../operations/populating/populator.js';
 import type { Core } from '../core.js';
@@ -21,6 +20,7 @@ import type { Directories, DirectoriesOf } from './directories.js';
 import { Originals } from './originals.js';
 import { chooseSize, type ImportPlan, importPlanShape, type Source } from './plan.js';
 import { finalErrorOf, findUsers, localNames, RecreatedUsers, removeUsers } from './users.js';
+import { describeSize } from './volume-size.js';
 
 /** The steps that matter to the undo. */
 const COMPARING = 'comparing the files';
@@ -195,9 +195,9 @@ class Import {
   async finish(ctx: Ctx): Promise<void> {
     const remarks: string[] = [];
     for (const source of this.#sources()) {
-      const size = formatSize(parseSize(source.size) ?? 0);
+      const size = describeSize(source.size, this.#plan.options);
       const original = await this.#originals.describe(ctx, source);
-      remarks.push(`volume ${source.name} has a size of ${size}, and its original ${original}`);
+      remarks.push(`volume ${source.name} ${size}, and its original ${original}`);
     }
     for (const { Name } of await this.#originals.volumesWithLateFiles(ctx))
       remarks.push(`the local volume ${Name} has what containers wrote while the plugin was down`);

@@ -11,7 +11,13 @@ import { quote } from '../../../lib/text.js';
 import { normalizeSchedule, scheduleSyntax } from '../../../lib/time-schedule.js';
 import type { PathMount } from '../../../volumes/paths/list.js';
 import { activeReplica } from '../../../volumes/records/volume.js';
-import { type Imports, type ImportPlan, localSource, type Source } from '../../imports/front.js';
+import {
+  type Imports,
+  type ImportPlan,
+  localSource,
+  type Source,
+  withoutSizeLimit,
+} from '../../imports/front.js';
 import { copiedPathsIn } from '../definition/definitions.js';
 import type { ProjectDeps } from '../deps.js';
 import type { ProjectRecord } from '../hosts/records.js';
@@ -152,7 +158,7 @@ export class ProtectionPlanner {
     };
     const importPlan: ImportPlan = {
       sources,
-      options: ofVolumes,
+      options: withoutSizeLimit(ofVolumes),
       project,
       copiedPaths: copiedPathsOf(definition),
       recreate: false,
