@@ -66,8 +66,9 @@ export interface JobContainerMount {
   readonly isVolume?: boolean;
 }
 
-/** The ID of an image, or the name of a volume that exists. */
-export type Pinned = { readonly image: string } | { readonly volume: string } | { readonly network: string };
+/** The ID of an image, the names of volumes that exist, or the name of a network. */
+export type Pinned =
+  { readonly image: string } | { readonly volumes: readonly string[] } | { readonly network: string };
 
 export interface PinSpec extends Pick<OwnContainerSpec, 'name' | 'command' | 'labels' | 'binds'> {
   readonly pinned: Pinned;
@@ -404,9 +405,10 @@ function asPin(
   // Cover the image's volume paths with tmpfs. Otherwise the engine would create an anonymous volume for
   // each.
   const covers = Object.keys(asObject(Config.Volumes)).map((Target) => ({ Type: 'tmpfs', Target }));
-  const held = 'volume' in pinned ? [pinned.volume] : [];
-  const volumes = held.map((Source) => {
-    return { Type: 'volume', Source, Target: '/pinned', ReadOnly: true, VolumeOptions: { NoCopy: true } };
+  const held = 'volumes' in pinned ? pinned.volumes : [];
+  const volumes = held.map((Source, index) => {
+    const Target = `/pinned/${String(index)}`;
+    return { Type: 'volume', Source, Target, ReadOnly: true, VolumeOptions: { NoCopy: true } };
   });
   return {
     ...options,

@@ -2,10 +2,11 @@
  * Protects the images and local volumes that an operation needs from prunes.
  *
  * `docker system prune` removes the stopped containers, and then all that no container uses. Only a running
- * container protects an object. So each image and each volume gets one, called its pin. A pin runs a static
- * program of the plugin that does nothing, so no code of the image runs.
+ * container protects an object. So each image gets one, called its pin, and volumes share one. A pin runs a
+ * static program of the plugin that does nothing, so no code of the image runs.
  *
- * The directory of a pin exists from before its container is created until that is gone.
+ * The directory of a pin exists from before its container is created until that is gone. It lists the
+ * volumes of the pin.
  */
 import { createHash } from 'node:crypto';
 import { mkdir, readdir, readFile, rm } from 'node:fs/promises';
@@ -15,7 +16,8 @@ import type { HostPaths } from '../../dataplane/host-paths.js';
 import { volumesOf } from '../../docker/container-spec.js';
 import type { Engine } from '../../docker/engine.js';
 import type { Pinned } from '../../docker/own-containers.js';
-import type { SavedContainer } from '../../docker/saved-container.js';
+import { isRunning, type SavedContainer } from '../../docker/saved-container.js';
+import { isTemporary } from '../../errors.js';
 import { forEachConcurrently } from '../../lib/concurrently.js';
 import { ROLE_LABEL, SPEC_DIRECTORY } from '../../docker/container-labels.js';
 import { childOf, exists, unlessMissing, writeFileAtomic } from '../../lib/files.js';
@@ -47,10 +49,10 @@ export function objectsOf(containers: readonly SavedContainer[]): DockerObjects 
   };
 }
 
-type PinnedObject = Exclude<Pinned, { readonly network: string }>;
-
 const PROGRAM = '/usr/bin/openebs-mounter';
 const PARALLEL_PINS = 4;
+/** The file in the directory of a pin that has the names of its volumes, one a line. */
+const VOLUMES_FILE = 'volumes';
 
 interface RemovalDeps {
   readonly engine: Pick<Engine, 'removeContainer'>;
@@ -71,27 +73,30 @@ export class ContainerPins implements Pins {
   }
 
   async add(ctx: Ctx, operation: string, { images, volumes }: DockerObjects): Promise<void> {
-    const all: PinnedObject[] = [
-      ...images.map((image) => ({ image })),
-      ...volumes.map((volume) => ({ volume })),
+    const all = [
+      ...images.map((image) => () => this.#pinImage(ctx, operation, image)),
+      () => this.#pinVolumes(ctx, operation, volumes),
     ];
-    await forEachConcurrently(all, PARALLEL_PINS, async (pinned) => {
-      try {
-        if (await this.#isPrunable(ctx, pinned))
-          await startPin(ctx, this.#deps, nameOf(operation, pinned), pinned);
-      } catch (err) {
-        ctx.log.warn({ operation, ...pinned, err }, 'cannot protect an image or a volume from prunes');
-      }
-    });
+    await forEachConcurrently(all, PARALLEL_PINS, (pin) =>
+      pin().catch((err: unknown) => {
+        ctx.log.warn({ operation, err }, 'cannot protect an image or a volume from prunes');
+      }),
+    );
     ctx.signal.throwIfAborted();
   }
 
   async removeOfVolumes(ctx: Ctx, operation: string, volumes: readonly string[]): Promise<void> {
-    for (const volume of volumes) await removePin(ctx, this.#deps, nameOf(operation, { volume }));
+    for (const name of await this.#namesOf(operation)) {
+      const pinned = await this.#volumesOf(name);
+      const staying = pinned.filter((one) => !volumes.includes(one));
+      if (staying.length === pinned.length) continue;
+      await this.#startForVolumes(ctx, operation, await this.#prunable(ctx, staying));
+      await removePin(ctx, this.#deps, name);
+    }
   }
 
   async removeAll(ctx: Ctx, operation: string): Promise<void> {
-    const own = (await listPins(this.#deps)).filter((name) => operationOf(name) === operation);
+    const own = await this.#namesOf(operation);
     await forEachConcurrently(own, PARALLEL_PINS, (name) => removePin(ctx, this.#deps, name));
   }
 
@@ -99,17 +104,64 @@ export class ContainerPins implements Pins {
     return [...new Set((await listPins(this.#deps)).flatMap((name) => operationOf(name) ?? []))];
   }
 
+  async #pinImage(ctx: Ctx, operation: string, image: string): Promise<void> {
+    const name = nameOf(operation, { image });
+    if (await this.#runs(ctx, name)) return;
+    if ((await this.#deps.engine.inspect(ctx, 'images', image)) !== null)
+      await startPin(ctx, this.#deps, name, { image });
+  }
+
+  async #pinVolumes(ctx: Ctx, operation: string, volumes: readonly string[]): Promise<void> {
+    const pinned: string[] = [];
+    for (const name of await this.#namesOf(operation)) {
+      const ofPin = await this.#volumesOf(name);
+      if (ofPin.length > 0 && (await this.#runs(ctx, name))) pinned.push(...ofPin);
+    }
+    const unpinned = volumes.filter((one) => !pinned.includes(one));
+    await this.#startForVolumes(ctx, operation, await this.#prunable(ctx, unpinned));
+  }
+
+  /** A volume without its directory keeps a container from starting. Then each volume gets its own pin. */
+  async #startForVolumes(ctx: Ctx, operation: string, volumes: readonly string[]): Promise<void> {
+    if (volumes.length === 0) return;
+    try {
+      await startPin(ctx, this.#deps, nameOf(operation, { volumes }), { volumes });
+    } catch (err) {
+      ctx.log.warn({ operation, volumes, err }, 'cannot protect volumes from prunes');
+      if (volumes.length === 1 || isTemporary(err) || ctx.signal.aborted) return;
+      for (const volume of volumes)
+        await this.#startForVolumes(ctx, operation, await this.#prunable(ctx, [volume]));
+    }
+  }
+
   /** A prune spares the volumes of other drivers, and local ones with options, such as mounts of NFS. */
-  async #isPrunable(ctx: Ctx, pinned: PinnedObject): Promise<boolean> {
+  async #prunable(ctx: Ctx, volumes: readonly string[]): Promise<string[]> {
+    if (volumes.length === 0) return [];
     const { engine } = this.#deps;
-    if ('image' in pinned) return (await engine.inspect(ctx, 'images', pinned.image)) !== null;
     // Inspects only local volumes. After an inspection, `registerVolume` can no longer label one of the
     // plugin.
     const locals = await engine.list(ctx, 'volumes', { driver: ['local'] });
-    if (!locals.some(({ Name }) => Name === pinned.volume)) return false;
-    // Unlike the list, this waits for a removal in progress. The pin would create the volume again, empty.
-    const volume = await engine.inspect(ctx, 'volumes', pinned.volume);
-    return volume?.Driver === 'local' && Object.keys(volume.Options).length === 0;
+    const prunable: string[] = [];
+    for (const name of volumes.filter((one) => locals.some(({ Name }) => Name === one))) {
+      // Unlike the list, this waits for a removal in progress. The pin would create the volume again, empty.
+      const volume = await engine.inspect(ctx, 'volumes', name);
+      if (volume?.Driver === 'local' && Object.keys(volume.Options).length === 0) prunable.push(name);
+    }
+    return prunable;
+  }
+
+  async #runs(ctx: Ctx, name: string): Promise<boolean> {
+    return isRunning(await this.#deps.engine.inspect(ctx, 'containers', name));
+  }
+
+  async #namesOf(operation: string): Promise<string[]> {
+    return (await listPins(this.#deps)).filter((name) => operationOf(name) === operation);
+  }
+
+  async #volumesOf(name: string): Promise<string[]> {
+    const { paths } = this.#deps;
+    const file = paths.view(path.join(paths.pins, name, VOLUMES_FILE));
+    return (await unlessMissing(readFile(file, 'utf8')))?.split('\n') ?? [];
   }
 }
 
@@ -125,6 +177,8 @@ export async function startPin(
   await mkdir(paths.view(directory), { recursive: true, mode: 0o700 });
   if (!(await exists(program)))
     await writeFileAtomic(program, await readFile(PROGRAM), { mode: 0o700, uid: 0, gid: 0 });
+  if ('volumes' in pinned)
+    await writeFileAtomic(paths.view(path.join(directory, VOLUMES_FILE)), pinned.volumes.join('\n'));
   await engine.startPin(ctx, {
     name,
     command: [path.join(SPEC_DIRECTORY, path.basename(PROGRAM)), 'idle'],
