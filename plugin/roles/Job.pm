@@ -4,6 +4,8 @@
 # and `errors` become the program's standard output and standard error. So the Docker engine sees none of these.
 #
 # It decides one thing: when `control` closes, the plugin has canceled the job or has died, and the program must end.
+#
+# A job without a command shares its container: it runs other jobs, whose sockets are in directories below /spec.
 package Job;
 use strict;
 use warnings;
@@ -98,6 +100,7 @@ sub supervise {
     waitpid $program, 0;
     my ($code, $signal) = ($? >> 8, $? & 127);
     kill 'KILL', $guard;
+    waitpid $guard, 0;
     return 'killed' if $is_stopped || grep { $signal == $_ } POSIX::SIGINT, POSIX::SIGTERM, POSIX::SIGKILL;
     return $signal ? 128 + $signal : $code;
 }
@@ -114,10 +117,27 @@ sub start_program {
         last if $$ > $self->{above};
         POSIX::_exit(0);
     }
+    return $self->run_others if !@{ $self->{command} };
     local %ENV = (%ENV, %{ $self->{environment} // {} });
     exec {'ionice'} qw(ionice --ignore --class best-effort --classdata 7 --), @{ $self->{command} }
         or print {*STDERR} "cannot run ionice: $!\n";
     return POSIX::_exit($CANNOT_RUN);
+}
+
+# The plugin sends the name of each job's directory over `output`, and closes that socket at the end.
+sub run_others {
+    my ($self) = @_;
+    local $SIG{CHLD} = 'IGNORE';
+    my $names = IO::Handle->new_from_fd(fileno STDOUT, 'r') or die "cannot read from the plugin: $!\n";
+    while (my $name = readline $names) {
+        chomp $name;
+        my $pid = fork // die "cannot fork: $!\n";
+        next if $pid > 0;
+        local $SIG{CHLD} = 'DEFAULT';
+        Job->new("$self->{directory}/$name")->run;
+        POSIX::_exit(0);
+    }
+    return POSIX::_exit(0);
 }
 
 1;

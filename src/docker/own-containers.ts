@@ -53,6 +53,7 @@ export interface JobContainerSpec extends Pick<
   readonly mountsImages: boolean;
   readonly hasFuse?: boolean;
   readonly hasNetwork: boolean;
+  readonly isUrgent?: boolean;
   readonly hostname: string | undefined;
 }
 
@@ -383,7 +384,7 @@ function withJobSettings({ HostConfig, ...options }: CreateOptions, spec: JobCon
       AutoRemove: true,
       NetworkMode: spec.hasNetwork ? 'host' : 'none',
       // A quarter of the default, so that applications come first on a busy host.
-      CpuShares: 256,
+      ...(spec.isUrgent !== true && { CpuShares: 256 }),
       // The memory of restic grows with its repository. If the host has none left, the kernel must not kill a
       // database instead.
       OomScoreAdj: 1000,

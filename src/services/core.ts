@@ -4,7 +4,7 @@ import type { State } from '../cluster/state/state.js';
 import type { Config } from '../config/config.js';
 import type { Ctx } from '../context.js';
 import type { DiskWatch } from '../dataplane/disk-watch.js';
-import type { Jobs } from '../dataplane/jobs/jobs.js';
+import type { SharingJobs } from '../dataplane/jobs/jobs.js';
 import type { CephClient } from '../dataplane/pools/ceph/client/client.js';
 import type { RoleContainers } from '../dataplane/roles/role-container.js';
 import type { HostDisk } from '../dataplane/user-files/disk.js';
@@ -29,7 +29,7 @@ export interface Core extends ConnectedDeps {
   // This host.
   readonly clusterId: string;
   readonly config: Config;
-  readonly jobs: Jobs;
+  readonly jobs: SharingJobs;
   readonly roles: RoleContainers;
   readonly disks: DiskWatch;
   readonly userDisk: HostDisk;

@@ -16,10 +16,11 @@ import path from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import type { Ctx } from '../../src/context.js';
 import { ContainerJobs, type JobOptions } from '../../src/dataplane/jobs/container-jobs.js';
-import { MissingSourceError } from '../../src/dataplane/jobs/jobs.js';
+import { type Job, type JobMount, MissingSourceError } from '../../src/dataplane/jobs/jobs.js';
 import type { JobContainerSpec } from '../../src/docker/own-containers.js';
 import { AppError } from '../../src/errors.js';
 import { createLog } from '../../src/log.js';
+import { untilTrue } from '../support/eventually.js';
 
 const ctx: Ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
 const roles = path.join(import.meta.dirname, '../../plugin/roles');
@@ -188,5 +189,74 @@ it('names a directory that the host does not have', async () => {
   await expect(jobs.run(ctx, { name: 'one', command: ['true'] })).rejects.toEqual(
     new MissingSourceError('/mnt/my disk'),
   );
+  expect(leftovers()).toEqual([]);
+});
+
+it('runs jobs side by side in a shared container, each with its own output and exit code', async () => {
+  const pipe = path.join(folder, 'pipe');
+  const lines: string[] = [];
+  const ends = await jobs.share(ctx, { name: 'all' }, async (shared) => {
+    await shared.run(ctx, { name: 'one', command: ['mkfifo', pipe] });
+    return Promise.all([
+      shared.run(ctx, { name: 'one', command: ['cat', pipe], onLine: (line) => lines.push(line) }),
+      shared.run(ctx, { name: 'two', command: [...shell('echo word >"$0"; echo bad >&2; exit 3'), pipe] }),
+    ]);
+  });
+  expect(lines).toEqual(['word']);
+  expect(ends).toEqual([
+    { code: 0, errors: [] },
+    { code: 3, errors: ['bad'] },
+  ]);
+  expect(calls).toEqual(['start openebs-job-all', 'remove openebs-job-all']);
+  expect(leftovers()).toEqual([]);
+});
+
+it.each<[string, Partial<JobMount>, Partial<Job>, boolean]>([
+  ['its directory under another path', { source: '/srv/renamed' }, {}, true],
+  ['another directory under its path', { identity: { device: 0n, inode: 0n } }, {}, false],
+  ['an unchecked path', { identity: undefined }, {}, false],
+  ['the right to write', { isReadOnly: false }, {}, false],
+  ['a volume that it lacks', { isVolume: true }, {}, false],
+  ['a capability that it lacks', {}, { capabilities: ['CHOWN'] }, false],
+])('decides whether a shared container runs a job that needs %s', async (_what, ofMount, ofJob, isShared) => {
+  const { dev: device, ino: inode } = statSync(folder, { bigint: true });
+  const mount = { source: '/srv/data', target: folder, isReadOnly: true, identity: { device, inode } };
+  const lines: string[] = [];
+  await jobs.share(ctx, { name: 'all', mounts: [mount] }, (shared) =>
+    shared.run(ctx, {
+      name: 'one',
+      command: shell('echo "$from"'),
+      environment: { from: '/from' },
+      mounts: [{ ...mount, target: '/from', ...ofMount }],
+      onLine: (line) => lines.push(line),
+      ...ofJob,
+    }),
+  );
+  expect(lines.includes(folder)).toBe(isShared);
+  expect(calls.includes('start openebs-job-one')).toBe(!isShared);
+});
+
+it('interrupts the programs of a shared container after a cancellation', async () => {
+  const cancel = new AbortController();
+  const canceled = { ...ctx, signal: cancel.signal };
+  const onLine = () => {
+    cancel.abort();
+  };
+  const run = jobs.share(canceled, { name: 'all' }, (shared) =>
+    shared.run(canceled, { name: 'one', command: endless(), onLine }),
+  );
+  await expect(run).rejects.toMatchObject({ code: 'canceled' });
+  await untilTrue(() => existsSync(path.join(folder, 'interrupted')));
+  expect(leftovers()).toEqual([]);
+});
+
+it('fails the present and the later jobs of a shared container that was killed', async () => {
+  const onLine = () => process.kill(-containers.get('openebs-job-all')!.process.pid!, 'SIGKILL');
+  await jobs.share(ctx, { name: 'all' }, async (shared) => {
+    for (const command of [endless(), ['true']])
+      await expect(shared.run(ctx, { name: 'one', command, onLine })).rejects.toMatchObject({
+        code: 'unavailable',
+      });
+  });
   expect(leftovers()).toEqual([]);
 });

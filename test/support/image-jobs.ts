@@ -7,7 +7,7 @@ import { once } from 'node:events';
 import { existsSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { ContainerJobs } from '../../src/dataplane/jobs/container-jobs.js';
-import type { Jobs } from '../../src/dataplane/jobs/jobs.js';
+import type { SharingJobs } from '../../src/dataplane/jobs/jobs.js';
 import type { JobContainerSpec } from '../../src/docker/own-containers.js';
 import { execOk } from './exec.js';
 
@@ -37,7 +37,7 @@ export async function buildImage(): Promise<void> {
  * Returns the jobs of a host. They keep their sockets in `folder`, whose path must be short. Call
  * `buildImage` first.
  */
-export function createImageJobs(folder: string): Jobs {
+export function createImageJobs(folder: string, onStart?: () => void): SharingJobs {
   const empty = join(folder, 'container');
   mkdirSync(empty, { recursive: true });
   const ends = new Map<string, Promise<unknown>>();
@@ -45,6 +45,7 @@ export function createImageJobs(folder: string): Jobs {
   function startJob(_ctx: unknown, { name, mounts, capabilities }: JobContainerSpec): Promise<void> {
     const missing = mounts.find(({ source }) => !existsSync(source));
     if (missing) return Promise.reject(new Error(`bind source path does not exist: ${missing.source}`));
+    onStart?.();
     const granted = ['SYS_CHROOT', ...capabilities].map((capability) => `+${capability.toLowerCase()}`);
     const args = [
       ...['--mount', '--net', '--pid', '--fork', 'sh', '-ec', CONTAINER, 'job'],

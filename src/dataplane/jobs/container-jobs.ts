@@ -3,6 +3,7 @@
  * after it. So a directory without a running job names a container that may be left over.
  */
 import { mkdir, readdir, rm } from 'node:fs/promises';
+import type { Socket } from 'node:net';
 import path from 'node:path';
 import { type Ctx, withDeadline } from '../../context.js';
 import type { Engine } from '../../docker/engine.js';
@@ -16,7 +17,15 @@ import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { unlessAborted } from '../../lib/sleep.js';
 import type { HostPaths } from '../host-paths.js';
 import { JobSockets } from './job-sockets.js';
-import { type Job, type JobEnd, type Jobs, MissingSourceError } from './jobs.js';
+import {
+  type Job,
+  type JobEnd,
+  type Jobs,
+  MissingSourceError,
+  type SharedContainer,
+  type SharingJobs,
+} from './jobs.js';
+import { placeIn } from './sharing.js';
 
 export const JOB_PREFIX = 'openebs-job-';
 
@@ -32,7 +41,18 @@ export interface JobOptions {
   readonly cluster: string;
 }
 
-export class ContainerJobs implements Jobs {
+/** How the plugin reaches one job. */
+interface Channel {
+  /** Of the container. */
+  readonly name: string;
+  /** Where the sockets are, relative to the directory of the container. */
+  readonly directory: string;
+  readonly sockets: JobSockets;
+  /** Makes the job connect. */
+  readonly start: () => Promise<void>;
+}
+
+export class ContainerJobs implements SharingJobs {
   readonly #options: JobOptions;
   readonly #locks = new KeyedMutex();
   /** The names of the containers whose jobs run. */
@@ -48,8 +68,53 @@ export class ContainerJobs implements Jobs {
       await unlessAborted(this.removeLeftovers(ctx), ctx.signal);
       return await this.#locks.run(name, ctx.signal, () => this.#runLocked(ctx, name, job));
     } catch (reason) {
-      if (!ctx.signal.aborted) throw AppError.from(reason);
-      throw new AppError('canceled', `the job ${name} was canceled`, { cause: reason });
+      throw errorOf(ctx, name, reason);
+    }
+  }
+
+  async share<Result>(
+    ctx: Ctx,
+    container: SharedContainer,
+    work: (jobs: Jobs) => Promise<Result>,
+  ): Promise<Result> {
+    const name = `${JOB_PREFIX}${container.name}`;
+    const connection = Promise.withResolvers<Socket>();
+    const running = this.run(ctx, { ...container, command: [], onSocket: connection.resolve });
+    const ended = new AbortController();
+    const removed = running.then(
+      ({ errors }) => {
+        ended.abort(new AppError('unavailable', [`the container ${name} has ended`, ...errors].join(': ')));
+      },
+      (reason: unknown) => {
+        ended.abort(reason);
+      },
+    );
+    const socket = (await unlessAborted(connection.promise, ended.signal)).resume();
+    let count = 0;
+    const runInside = async (caller: Ctx, job: Job) => {
+      count += 1;
+      const directory = String(count);
+      const start = () => Promise.resolve(void socket.write(`${directory}\n`));
+      const sockets = new JobSockets();
+      const signal = AbortSignal.any([caller.signal, ended.signal]);
+      try {
+        signal.throwIfAborted();
+        return await this.#talk({ ...caller, signal }, { name, directory, sockets, start }, job);
+      } catch (reason) {
+        throw errorOf(caller, name, reason);
+      } finally {
+        sockets.close();
+      }
+    };
+    const run = (caller: Ctx, job: Job) => {
+      const placed = placeIn(container, job);
+      return placed === null ? this.run(caller, job) : runInside(caller, placed);
+    };
+    try {
+      return await work({ run });
+    } finally {
+      socket.end();
+      await removed;
     }
   }
 
@@ -73,17 +138,9 @@ export class ContainerJobs implements Jobs {
     const sockets = new JobSockets();
     this.#running.add(name);
     try {
-      await mkdir(this.#directoryOf(name), { recursive: true, mode: 0o700 });
-      await sockets.listen(this.#directoryOf(name));
-      await this.#options.engine.startJob(ctx, this.#specOf(name, job)).catch(explainMissingSource);
-      await unlessAborted(sockets.connected(), withDeadline(ctx, CONNECT_MS).signal).catch(() => {
-        throw new AppError('unavailable', `the container ${name} has not started its work`);
-      });
-      await failPoint('before job program');
-      const { code, errors } = await unlessAborted(sockets.run(job), ctx.signal);
-      await failPoint('after job program');
-      if (code === null) throw new AppError('unavailable', `the container ${name} was stopped or killed`);
-      return { code, errors };
+      const start = () =>
+        this.#options.engine.startJob(ctx, this.#specOf(name, job)).catch(explainMissingSource);
+      return await this.#talk(ctx, { name, directory: '.', sockets, start }, job);
     } finally {
       sockets.close();
       // The caller's signal may have aborted, but the caller relies on the mounts being released.
@@ -92,6 +149,22 @@ export class ContainerJobs implements Jobs {
       });
       this.#running.delete(name);
     }
+  }
+
+  /** Sends the job to Job.pm, and waits for its end. */
+  async #talk(ctx: Ctx, { directory, name, sockets, start }: Channel, job: Job): Promise<JobEnd> {
+    const ofSockets = path.join(this.#directoryOf(name), directory);
+    await mkdir(ofSockets, { recursive: true, mode: 0o700 });
+    await sockets.listen(ofSockets);
+    await start();
+    await unlessAborted(sockets.connected(), withDeadline(ctx, CONNECT_MS).signal).catch(() => {
+      throw new AppError('unavailable', `the container ${name} has not started its work`);
+    });
+    await failPoint('before job program');
+    const { code, errors } = await unlessAborted(sockets.run(job), ctx.signal);
+    await failPoint('after job program');
+    if (code === null) throw new AppError('unavailable', `the container ${name} was stopped or killed`);
+    return { code, errors };
   }
 
   async #remove(ctx: Ctx, name: string): Promise<void> {
@@ -119,10 +192,16 @@ export class ContainerJobs implements Jobs {
       mountsImages: job.mountsImages === true,
       ...(job.hasFuse === true && { hasFuse: true }),
       hasNetwork: job.hasNetwork === true,
+      ...(job.isUrgent === true && { isUrgent: true }),
       hostname: job.hostname,
       stopTimeoutSeconds: STOP_SECONDS,
     };
   }
+}
+
+function errorOf(ctx: Ctx, name: string, reason: unknown): AppError {
+  if (!ctx.signal.aborted) return AppError.from(reason);
+  return new AppError('canceled', `the job ${name} was canceled`, { cause: reason });
 }
 
 function explainMissingSource(reason: unknown): never {

@@ -1,5 +1,6 @@
 /**
  * The contract of jobs. A job runs one program of the data-plane image to its end, in a container of its own.
+ * Only `share` lets several jobs use one container.
  *
  * GUARANTEES
  * - Its command, its files and its output never pass through the Docker engine or a disk, so `docker inspect`
@@ -67,6 +68,8 @@ export interface Job {
   readonly hasFuse?: boolean;
   /** Gives it the network of the host. By default it has none. */
   readonly hasNetwork?: boolean;
+  /** An application waits for it, so it gets the normal share of the processor. */
+  readonly isUrgent?: boolean;
   /** The host name that the program sees. */
   readonly hostname?: string;
   /** The program and its threads get higher process IDs than this one. */
@@ -113,4 +116,22 @@ export interface Jobs {
    * has aborted; MissingSourceError
    */
   run(ctx: Ctx, job: Job): Promise<JobEnd>;
+}
+
+/** A container for many short jobs. Each of them can use all of its mounts and capabilities. */
+export type SharedContainer = Pick<Job, 'name' | 'mounts' | 'capabilities' | 'isUrgent'>;
+
+/** Saves the start of a container for each job, which takes far longer than a short program. */
+export interface SharingJobs extends Jobs {
+  /**
+   * Keeps a container running during `work`. A job of `work` runs in it if it has the job's capabilities and
+   * mounts. Any other job gets a container of its own.
+   *
+   * A mount is found by its `identity`, or by the name of its volume, and has another target there. So the
+   * program must take its paths from its environment, where a value that is a target is replaced. The jobs
+   * need the image of the data plane, and no network or devices. They share `/tmp`. The program of a canceled
+   * one may run until `share` settles.
+   * @throws as `run`
+   */
+  share<Result>(ctx: Ctx, container: SharedContainer, work: (jobs: Jobs) => Promise<Result>): Promise<Result>;
 }

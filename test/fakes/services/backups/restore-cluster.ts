@@ -167,7 +167,7 @@ export class RestoreCluster extends UndoCluster {
       ...parts,
       populator,
       users,
-      jobs: { run },
+      jobs: stub({ run }),
       engine: stub<BackupDeps['engine']>({ registerVolume: register, list: () => Promise.resolve([]) }),
       userDisk: this.disk,
       projects: stub({

@@ -226,12 +226,12 @@ export class WatchCluster extends UndoCluster {
       reports,
       engine: asEngine(this.engines[parts.node as Node]),
       setSysctl: (name, value) => this.setSysctl(name, value),
-      jobs: {
+      jobs: stub({
         run: (_ctx, job) => {
           this.jobs.push(job);
           return Promise.resolve({ code: 0, errors: [] });
         },
-      },
+      }),
       allowed: stub({
         rejectForHostFiles: (host, repository) => this.allowed.rejectForHostFiles(host, repository),
       }),

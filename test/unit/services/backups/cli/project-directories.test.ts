@@ -62,12 +62,12 @@ function restoreWith(fields: Partial<AgreedDirectory>, fill: (directory: string)
         return Promise.resolve({ fileCount: 1, sizeBytes: 1 });
       },
     }),
-    jobs: {
+    jobs: stub({
       run(_ctx, { command, mounts: [mount] = [] }) {
         expect(command).toEqual(['sync', '--file-system', mount!.target]);
         return Promise.resolve({ code: sync(mount!.source), errors: [] });
       },
-    },
+    }),
   });
   const parameters = stub<ProjectRestore>({
     request: stub({}),

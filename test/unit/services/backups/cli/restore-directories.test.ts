@@ -115,7 +115,7 @@ const deps = stub<BackupDeps>({
   restic,
   userDisk: realDisk(),
   repositories: fakeRepositories(),
-  jobs: { run: () => Promise.resolve({ code: 0, errors: [] }) },
+  jobs: stub({ run: () => Promise.resolve({ code: 0, errors: [] }) }),
   projects: stub({ changeState: (_ctx, project) => Promise.resolve(void adopted.push(project)) }),
   engine: stub<BackupDeps['engine']>({
     list: (_ctx, collection) =>
