@@ -9,6 +9,7 @@ import path from 'node:path';
 import type { Ctx } from '../../context.js';
 import { DATA_DIRECTORY } from '../../dataplane/mounts/mountpoints.js';
 import { AppError, hasCode } from '../../errors.js';
+import { forEachConcurrently } from '../../lib/concurrently.js';
 import { failPoint } from '../../lib/fail-points.js';
 import { nameByTime } from '../../lib/snapshot-names.js';
 import type { Operations } from '../operations.js';
@@ -19,7 +20,7 @@ import { isHeldExclusively, parseVolumeName, replicaOf } from '../../volumes/rec
 import type { LocalVolumeService } from '../../volumes/requests/local-service.js';
 import { takenNameError } from '../../volumes/volume-errors.js';
 import type { RollbackReplicas } from '../rollback-replicas.js';
-import type { HoldEntry, Population, Populator, VolumeToCreate } from './populator.js';
+import type { CompleteOptions, HoldEntry, Population, Populator, VolumeToCreate } from './populator.js';
 import type { SnapshotChanges } from '../../volumes/snapshot-changes.js';
 import { WritePermits } from './write-permits.js';
 import type { ConnectedDeps } from '../../volumes/connected-deps.js';
@@ -30,6 +31,8 @@ export interface PopulatorDeps extends ConnectedDeps {
   readonly replicas: RollbackReplicas;
   readonly snapshotChanges: SnapshotChanges;
 }
+
+const AT_ONCE = 4;
 
 const ignoreProgress = () => undefined;
 
@@ -90,31 +93,49 @@ export class HostPopulator implements Populator {
     population: Population,
     work: (directory: string, hold: HoldEntry) => Promise<Result>,
   ): Promise<Result> {
-    const { fileSystems, paths } = this.#deps;
-    const volume = await this.#require(ctx, population);
-    if (!(await this.#permits.has(population))) throw lostError(population);
-    await this.#reserve(ctx, population, volume, 'mounted');
-    await this.#deps.work.lockAndConverge(ctx, volume.name);
-    const mountpoint = paths.mountpoint(volume.id);
-    const result = await this.#withDataDirectory(mountpoint, work);
-    await fileSystems.flush(ctx, mountpoint);
-    if ((await fileSystems.observe(mountpoint))?.readOnly !== false) {
-      const text = `the file system of volume ${volume.name} has failed during the ${population.kind}: check whether its pool is full`;
-      throw new AppError('conflict', text);
-    }
+    const volume = await this.#mount(ctx, population);
+    const result = await this.#withDataDirectory(volume, work);
+    await this.#flush(ctx, population, volume);
     // A later call then reads the files from the disk, and not from the page cache.
     await this.#unmount(ctx, population, volume);
     return result;
   }
 
-  async complete(ctx: Ctx, population: Population): Promise<void> {
+  async writeAll<Result>(
+    ctx: Ctx,
+    populations: readonly Population[],
+    work: (directories: ReadonlyMap<string, string>) => Promise<Result>,
+  ): Promise<Result> {
+    const mounted: [Population, VolumeRecord][] = [];
+    await forEachConcurrently(populations, AT_ONCE, async (population) => {
+      mounted.push([population, await this.#mount(ctx, population)]);
+    });
+    const directories = new Map<string, string>();
+    await using held = new AsyncDisposableStack();
+    for (const [, volume] of mounted) {
+      directories.set(volume.name, this.#dataDirectoryOf(volume));
+      held.use(await this.#deps.fileSystems.holdData(this.#deps.paths.mountpoint(volume.id)));
+    }
+    const result = await work(directories);
+    await forEachConcurrently(mounted, AT_ONCE, ([population, volume]) =>
+      this.#flush(ctx, population, volume),
+    );
+    return result;
+  }
+
+  async unmount(ctx: Ctx, population: Population): Promise<void> {
+    await this.#unmount(ctx, population, await this.#require(ctx, population));
+  }
+
+  async complete(ctx: Ctx, population: Population, { staysMounted }: CompleteOptions = {}): Promise<void> {
     const { records } = this.#deps;
     const volume = await records.fetch(ctx, population.volume);
     await this.#permits.revoke(population);
     await failPoint('before populating opens its volume');
     if (volume?.populating?.operation === population.operation)
       await records.change(ctx, volume, (now) => ({ ...now, populating: undefined }));
-    if (volume?.reservation?.operation === population.operation) await this.#unmount(ctx, population, volume);
+    if (volume?.reservation?.operation === population.operation && !staysMounted)
+      await this.#unmount(ctx, population, volume);
   }
 
   async abandon(ctx: Ctx, population: Population): Promise<void> {
@@ -137,22 +158,49 @@ export class HostPopulator implements Populator {
     throw new AppError('invalid_argument', `volume ${name} gets other data: leave the option from out`);
   }
 
+  async #mount(ctx: Ctx, population: Population): Promise<VolumeRecord> {
+    const volume = await this.#require(ctx, population);
+    if (!(await this.#permits.has(population))) throw lostError(population);
+    const { operation, hold } = volume.reservation ?? {};
+    if (operation !== population.operation || hold !== 'mounted')
+      await this.#reserve(ctx, population, volume, 'mounted');
+    await this.#deps.work.lockAndConverge(ctx, volume.name);
+    return volume;
+  }
+
+  async #flush(ctx: Ctx, { kind }: Population, volume: VolumeRecord): Promise<void> {
+    const { fileSystems, paths } = this.#deps;
+    const mountpoint = paths.mountpoint(volume.id);
+    await fileSystems.flush(ctx, mountpoint);
+    if ((await fileSystems.observe(mountpoint))?.readOnly === false) return;
+    const text = `the file system of volume ${volume.name} has failed during the ${kind}: check whether its pool is full`;
+    throw new AppError('conflict', text);
+  }
+
+  /** Returns the path on the host of the directory that containers see. */
+  #dataDirectoryOf({ id }: VolumeRecord): string {
+    const { hostPathOf, paths } = this.#deps;
+    const onHost = hostPathOf(paths.mountpoint(id));
+    if (onHost === '') throw new AppError('unavailable', 'the Docker engine does not answer yet');
+    return path.join(onHost, DATA_DIRECTORY);
+  }
+
   /**
    * Holds the directory open while `work` runs. The engine resolves the path again for each job, and another
    * host could replace the file system in between.
    */
   async #withDataDirectory<Result>(
-    mountpoint: string,
+    volume: VolumeRecord,
     work: (directory: string, hold: HoldEntry) => Promise<Result>,
   ): Promise<Result> {
-    const { fileSystems, hostPathOf } = this.#deps;
-    const onHost = hostPathOf(mountpoint);
-    if (onHost === '') throw new AppError('unavailable', 'the Docker engine does not answer yet');
+    const { fileSystems, paths } = this.#deps;
+    const mountpoint = paths.mountpoint(volume.id);
+    const directory = this.#dataDirectoryOf(volume);
     const held = [await fileSystems.holdData(mountpoint)];
     const hold: HoldEntry = async (name) => {
       held.push(await fileSystems.holdData(mountpoint, name));
     };
-    return work(path.join(onHost, DATA_DIRECTORY), hold).finally(async () => {
+    return work(directory, hold).finally(async () => {
       for (const one of held) await one[Symbol.asyncDispose]();
     });
   }

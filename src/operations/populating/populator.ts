@@ -39,6 +39,11 @@ export interface VolumeToCreate {
  */
 export type HoldEntry = (name: string) => Promise<void>;
 
+export interface CompleteOptions {
+  /** What `writeAll` has mounted stays so until the operation ends, for containers that it starts. */
+  readonly staysMounted?: boolean;
+}
+
 /** Gives an operation exclusive use of a volume while its files are incomplete. */
 export interface Populator {
   /**
@@ -72,8 +77,19 @@ export interface Populator {
     population: Population,
     work: (directory: string, hold: HoldEntry) => Promise<Result>,
   ): Promise<Result>;
+  /**
+   * Like `write`, for several volumes, which stay mounted.
+   * @param work gets the directories by the names of their volumes
+   */
+  writeAll<Result>(
+    ctx: Ctx,
+    populations: readonly Population[],
+    work: (directories: ReadonlyMap<string, string>) => Promise<Result>,
+  ): Promise<Result>;
+  /** Lets the next `write` or `writeAll` read the files from the disk, and not from the page cache. */
+  unmount(ctx: Ctx, population: Population): Promise<void>;
   /** Lets containers use the volume. Call it at or after the point of no return. */
-  complete(ctx: Ctx, population: Population): Promise<void>;
+  complete(ctx: Ctx, population: Population, options?: CompleteOptions): Promise<void>;
   /**
    * Deletes a new volume for good, and gives a reused one its former data back. Changes no data after
    * `complete`. Its caller retries on `mayAbandonLater`.

@@ -1,6 +1,7 @@
 /** The new volumes of an import: creates them, fills them from the originals, and opens or deletes them. */
 import type { Ctx } from '../../context.js';
 import { AppError, hasCode } from '../../errors.js';
+import { forEachConcurrently } from '../../lib/concurrently.js';
 import { formatSize, parseSize } from '../../lib/size.js';
 import { sleep } from '../../lib/sleep.js';
 import { quote } from '../../lib/text.js';
@@ -10,7 +11,7 @@ import { rejectUnlessRoom } from '../../operations/populating/space.js';
 import type { Core } from '../core.js';
 import { checkScheduleOfNewVolume } from '../snapshots/front.js';
 import { poolOf } from '../../volumes/records/volume.js';
-import type { Comparison, CopyPair, Directories, Equality } from './directories.js';
+import type { Comparison, CopyPair, Directories, Equality, Series } from './directories.js';
 import { keptDirectoryOf, type Original, type Originals } from './originals.js';
 import type { ImportPlan, Source } from './plan.js';
 
@@ -19,6 +20,8 @@ export const IMPORT = 'import';
 /** Leaves room for a suffix in the name of a volume. */
 const MAX_PREFIX_LENGTH = 200;
 const CLOCK_LAG_MS = 100;
+/** This many sources are handled at once where each mostly waits, for Docker or for a disk. */
+export const AT_ONCE = 4;
 
 /** An original, with what its files take, and the option `size` of its copy. */
 export interface Measured extends Original {
@@ -26,12 +29,17 @@ export interface Measured extends Original {
   readonly size: string;
 }
 
+/** What happens to the originals during a series of jobs. */
+export type Stage = 'in use' | 'stopped' | 'setting aside';
+
 /** The copies of one import. Each method can be repeated. */
 export class Copies {
   readonly #core: Core;
   readonly #directories: Directories;
   readonly #originals: Originals;
   readonly #operation: RunningOperation<ImportPlan>;
+  /** During a series: the directories of the copies, by their names. */
+  #mounted: ReadonlyMap<string, string> | undefined;
 
   constructor(
     core: Core,
@@ -59,6 +67,39 @@ export class Copies {
     }
   }
 
+  /**
+   * Mounts the copies, lets the jobs of `work` share one container, and flushes the copies. They stay
+   * mounted.
+   */
+  async inSeries(
+    ctx: Ctx,
+    sources: readonly Measured[],
+    stage: Stage,
+    work: () => Promise<void>,
+  ): Promise<void> {
+    if (sources.length === 0) return work();
+    const populations = sources.map((source) => this.#populationOf(source));
+    await this.#core.populator.writeAll(ctx, populations, async (mounted) => {
+      const isAside = stage === 'setting aside';
+      const series: Series = {
+        read: sources.map(({ directory }) => directory),
+        written: [...mounted.values()],
+        volumes: await this.#originals.holders(ctx, sources, { isAside }),
+        renamed: isAside ? sources.find(({ keptAs }) => keptAs !== undefined)?.directory : undefined,
+        isUrgent: stage !== 'in use',
+      };
+      this.#mounted = mounted;
+      await this.#directories.inSeries(ctx, series, work).finally(() => (this.#mounted = undefined));
+    });
+  }
+
+  /** Lets the next comparison read the copies from the disk, and not from the page cache. */
+  unmount(ctx: Ctx, sources: readonly Source[]): Promise<void> {
+    return forEachConcurrently(sources, AT_ONCE, (source) =>
+      this.#core.populator.unmount(ctx, this.#populationOf(source)),
+    );
+  }
+
   /** Copies the files whose size or time differs. */
   update(ctx: Ctx, source: Measured): Promise<void> {
     return this.#copy(ctx, source, source.directory, 'times');
@@ -69,11 +110,13 @@ export class Copies {
     // The kernel stamps files with a clock that lags a little. And the first copy must not count as a change.
     await sleep(CLOCK_LAG_MS, ctx.signal);
     const changedSince = Date.now() - CLOCK_LAG_MS / 2;
-    for (const source of sources) {
-      // After a flush, the next write through a mapping changes the time of its file again.
-      await this.#directories.flush(ctx, source.directory);
-      await this.#copy(ctx, source, source.directory, 'contents');
-    }
+    await this.inSeries(ctx, sources, 'in use', async () => {
+      for (const source of sources) {
+        // After a flush, the next write through a mapping changes the time of its file again.
+        await this.#directories.flush(ctx, source.directory);
+        await this.#copy(ctx, source, source.directory, 'contents');
+      }
+    });
     return changedSince;
   }
 
@@ -98,7 +141,7 @@ export class Copies {
 
   /** Lets containers mount the copy. */
   open(ctx: Ctx, source: Source): Promise<void> {
-    return this.#core.populator.complete(ctx, this.#populationOf(source));
+    return this.#core.populator.complete(ctx, this.#populationOf(source), { staysMounted: true });
   }
 
   delete(ctx: Ctx, source: Source): Promise<void> {
@@ -110,10 +153,10 @@ export class Copies {
    * renamed, because a restart policy or `compose up` would otherwise start the application on it.
    */
   async keepUnverified(ctx: Ctx, source: Source): Promise<void> {
-    const { records, volumes } = this.#core;
+    const { populator, records, volumes } = this.#core;
     const danger = 'the original of its data was removed during an import, and the copy may lack changes';
     await this.#operation.containers.suspend(ctx, [], { danger });
-    await this.open(ctx, source);
+    await populator.complete(ctx, this.#populationOf(source));
     const copy = this.#operation.volumes.find(({ name }) => name === source.name);
     if (copy === undefined || (await records.fetch(ctx, copy.name))?.id !== copy.id) return;
     await records.unreserve(ctx, copy.name, this.#operation.id);
@@ -160,9 +203,11 @@ export class Copies {
     directory: string,
     work: (pair: CopyPair) => Promise<Result>,
   ): Promise<Result> {
-    return this.#core.populator.write(ctx, this.#populationOf(source), (to) =>
-      this.#originals.read(ctx, source, directory, (from) => work({ from, to })),
-    );
+    const withCopy = (to: string) =>
+      this.#originals.read(ctx, source, directory, (from) => work({ from, to }));
+    const mounted = this.#mounted?.get(source.name);
+    if (mounted !== undefined) return withCopy(mounted);
+    return this.#core.populator.write(ctx, this.#populationOf(source), withCopy);
   }
 
   /**

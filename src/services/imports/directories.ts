@@ -11,9 +11,11 @@ import {
   type JobMount,
   type Jobs,
   MissingSourceError,
+  type SharedContainer,
+  type SharingJobs,
 } from '../../dataplane/jobs/jobs.js';
 import type { HostDisk } from '../../dataplane/user-files/disk.js';
-import { AppError } from '../../errors.js';
+import { AppError, isTemporary } from '../../errors.js';
 import { plain } from '../../lib/text.js';
 import { hidingPlaceOf, makeHidingPlace, renameDirectory } from './renames.js';
 
@@ -73,11 +75,30 @@ export type Equality = 'times' | 'contents';
  */
 export type Comparison = Equality | { readonly changedSince: number };
 
+/** What a series of calls will use. */
+export interface Series {
+  /** The directories that they read, at their present paths. */
+  readonly read: readonly string[];
+  /** The directories that they copy to, or compare with. */
+  readonly written?: readonly string[];
+  /** The `volume` of each `CopySource`. Each must exist, or Docker creates it. */
+  readonly volumes?: readonly string[];
+  /** The directory of any local volume, if they set such directories aside. No container may use `read`. */
+  readonly renamed?: string | undefined;
+  /** Containers are stopped meanwhile. */
+  readonly isUrgent?: boolean;
+}
+
 /**
  * Works on the directories of one import. Each call can be repeated, and throws `not_found` if a directory
  * does not exist, or if an origin has another identity.
  */
 export interface Directories {
+  /**
+   * Lets the calls of `work` share one container. They do the same as without it, also on a directory that is
+   * renamed meanwhile, but miss changes of the mounts below. Only one series can run at a time.
+   */
+  inSeries(ctx: Ctx, series: Series, work: () => Promise<void>): Promise<void>;
   /** Returns null if the directory does not exist. */
   inspect(ctx: Ctx, directory: string): Promise<FoundDirectory | null>;
   measure(ctx: Ctx, directory: string): Promise<DirectoryUsage>;
@@ -151,10 +172,13 @@ const VANISHED = 24;
 const READING = ['DAC_OVERRIDE', 'SYS_ADMIN'];
 const WRITING = [...READING, 'CHOWN', 'FOWNER', 'FSETID', 'MKNOD', 'SETFCAP'];
 
+// A script finds each mount in a variable: `$from` for the target `/from`.
 const MISSING = 3;
 /** `rmdir` and `mv --no-copy` cannot lose a file. A directory may also be a symbolic link to one. */
 const EXISTS = 'exists() { [ -e "$1" ] || [ -L "$1" ]; }';
-const SYNC = 'for one in "${1%/*}" "${2%/*}" /volumes; do [ ! -d "$one" ] || sync "$one"; done';
+const SYNC = 'for one in "${1%/*}" "${2%/*}" "$volumes"; do [ ! -d "$one" ] || sync "$one"; done';
+/** Makes the two arguments absolute. */
+const IN_VOLUMES = 'set -- "$volumes/$1" "$volumes/$2"';
 const SET_ASIDE = `${EXISTS}
   if exists "$1"; then
     if exists "$2"; then rmdir "$2"; fi
@@ -174,33 +198,52 @@ const PUT_BACK = `${EXISTS}
  * for them.
  */
 const CHANGED = `since=$1; shift
-  for side in /from /to; do find "$side" -type f -newerct "@$since" -printf '%P\\0' || exit; done >/tmp/changed
-  "$@" && exec "$@" --checksum --from0 --files-from=/tmp/changed --ignore-missing-args`;
-const MOUNTS = `cut -d' ' -f5 /proc/self/mountinfo | sed -n 's,^/from/,,p' | sort -u`;
+  for side in "$from" "$to"; do find "$side" -type f -newerct "@$since" -printf '%P\\0' || exit; done >/tmp/changed-$$
+  "$@" && exec "$@" --checksum --from0 --files-from=/tmp/changed-$$ --ignore-missing-args`;
+const MOUNTS = `cut -d' ' -f5 /proc/self/mountinfo | sed -n "s,^$from/,,p" | sort -u`;
 /** Uses the type of the file system instead of the device number, which can change with each boot. */
-const IDENTITY = `"$(stat -f -c %t /from) $(stat -c %i-%.9W /from) $(${MOUNTS} | cksum)"`;
-const INSPECT = `echo ${IDENTITY}; ls -AU /from | head -c 1 | wc -c; ${MOUNTS}`;
+const IDENTITY = `"$(stat -f -c %t "$from") $(stat -c %i-%.9W "$from") $(${MOUNTS} | cksum)"`;
+const INSPECT = `echo ${IDENTITY}; ls -AU "$from" | head -c 1 | wc -c; ${MOUNTS}`;
+const ON_PAIR = 'exec "$@" "$from/" "$to/"';
 /** An exit code that rsync does not use. */
 const OTHER_DIRECTORY = 90;
 /**
  * A copy deletes files that its source lacks. So the same job checks the source's identity first, and nothing
  * can replace it in between.
  */
-const IF_SAME = `[ ${IDENTITY} = "$1" ] || exit ${String(OTHER_DIRECTORY)}; shift; exec "$@" /from/ /to/`;
+const IF_SAME = `[ ${IDENTITY} = "$1" ] || exit ${String(OTHER_DIRECTORY)}; shift; ${ON_PAIR}`;
 
 /** Implements `Directories` with rsync and coreutils. */
 export class JobDirectories implements Directories {
-  readonly #jobs: Jobs;
+  readonly #jobs: SharingJobs;
+  /** Runs the jobs during a series. */
+  #shared: Jobs | undefined;
   readonly #name: string;
   readonly #disk: Pick<HostDisk, 'access'>;
   /** The names of the jobs that run. Jobs with one name would wait for each other. */
   readonly #running = new Set<string>();
 
   /** @param operation the ID of the import */
-  constructor(jobs: Jobs, disk: Pick<HostDisk, 'access'>, operation: string) {
+  constructor(jobs: SharingJobs, disk: Pick<HostDisk, 'access'>, operation: string) {
     this.#jobs = jobs;
     this.#name = `import-${operation}`;
     this.#disk = disk;
+  }
+
+  async inSeries(ctx: Ctx, series: Series, work: () => Promise<void>): Promise<void> {
+    try {
+      await this.#jobs.share(ctx, containerFor(`${this.#name}-all`, series), (shared) => {
+        this.#shared = shared;
+        return work();
+      });
+    } catch (err) {
+      if (this.#shared !== undefined || ctx.signal.aborted || isTemporary(err)) throw err;
+      // For example, a repeated step finds a directory renamed. Each call knows what a failure means.
+      ctx.log.info({ err }, 'cannot share a container: each job of the import gets its own');
+      await work();
+    } finally {
+      this.#shared = undefined;
+    }
   }
 
   async inspect(ctx: Ctx, directory: string): Promise<FoundDirectory | null> {
@@ -225,7 +268,7 @@ export class JobDirectories implements Directories {
     const numbers: number[] = [];
     // A file that vanishes lets du fail, but its sum is still good enough.
     const end = await this.#run(ctx, {
-      command: ['sh', '-c', 'du -s -B1 /from; du -s --inodes /from'],
+      command: ['sh', '-c', 'du -s -B1 "$from"; du -s --inodes "$from"'],
       mounts: [{ source: directory, target: '/from', isReadOnly: true }],
       capabilities: ['DAC_OVERRIDE'],
       onLine: (line) => numbers.push(Number.parseInt(line, 10)),
@@ -275,7 +318,7 @@ export class JobDirectories implements Directories {
 
   async flush(ctx: Ctx, directory: string): Promise<void> {
     const end = await this.#run(ctx, {
-      command: ['sync', '--file-system', '/from'],
+      command: ['sh', '-c', 'sync --file-system "$from"'],
       mounts: [{ source: directory, target: '/from', isReadOnly: true }],
       capabilities: ['DAC_OVERRIDE'],
     });
@@ -323,12 +366,13 @@ export class JobDirectories implements Directories {
 
   /** Linux renames only within one mount, so the script gets Docker's directory of all local volumes. */
   #inVolumes(ctx: Ctx, script: string, { from, to }: DirectoryPair): Promise<JobEnd> {
-    const volumes = path.dirname(path.dirname(from));
-    const inJob = (directory: string) => path.join('/volumes', path.relative(volumes, directory));
+    const mount = mountOfVolumes(from);
+    const paths = [from, to].map((directory) => path.relative(mount.source, directory));
     return this.#run(ctx, {
-      command: ['sh', '-ec', script, 'import', inJob(from), inJob(to)],
-      mounts: [{ source: volumes, target: '/volumes', isReadOnly: false }],
+      command: ['sh', '-ec', `${IN_VOLUMES}; ${script}`, 'import', ...paths],
+      mounts: [mount],
       capabilities: ['DAC_OVERRIDE'],
+      isUrgent: true,
     });
   }
 
@@ -347,7 +391,8 @@ export class JobDirectories implements Directories {
     { directory, identity, isVolumeItself }: CopySource,
     job: Omit<Job, 'name'>,
   ): Promise<JobEnd> {
-    if (isVolumeItself) return this.#run(ctx, { ...job, command: [...job.command, '/from/', '/to/'] });
+    if (isVolumeItself)
+      return this.#run(ctx, { ...job, command: ['sh', '-c', ON_PAIR, 'import', ...job.command] });
     const command = ['sh', '-c', IF_SAME, 'import', identity, ...job.command];
     const end = await this.#run(ctx, { ...job, command });
     if (end.code === OTHER_DIRECTORY)
@@ -359,12 +404,36 @@ export class JobDirectories implements Directories {
     let name = this.#name;
     for (let number = 2; this.#running.has(name); number += 1) name = `${this.#name}-${String(number)}`;
     this.#running.add(name);
+    const environment = Object.fromEntries(
+      (job.mounts ?? []).map(({ target }) => [path.basename(target), target]),
+    );
     try {
-      return await this.#jobs.run(ctx, { ...job, name });
+      return await (this.#shared ?? this.#jobs).run(ctx, { ...job, name, environment });
     } finally {
       this.#running.delete(name);
     }
   }
+}
+
+function containerFor(name: string, series: Series): SharedContainer {
+  const { isUrgent = false, read, renamed, volumes = [], written = [] } = series;
+  const mounts = [
+    ...read.map((source) => ({ source, isReadOnly: true })),
+    ...written.map((source) => ({ source, isReadOnly: false })),
+    ...volumes.map((source) => ({ source, isReadOnly: true, isVolume: true })),
+    ...(renamed === undefined ? [] : [mountOfVolumes(renamed)]),
+  ];
+  return {
+    name,
+    mounts: mounts.map((mount, index) => ({ ...mount, target: `/mounts/${String(index)}` })),
+    capabilities: written.length > 0 ? WRITING : ['DAC_OVERRIDE'],
+    isUrgent,
+  };
+}
+
+/** @param directory of any local volume */
+function mountOfVolumes(directory: string): JobMount {
+  return { source: path.dirname(path.dirname(directory)), target: '/volumes', isReadOnly: false };
 }
 
 function mountsOf({ from, to }: CopyPair, isReadOnly: boolean): JobMount[] {

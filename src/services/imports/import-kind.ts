@@ -6,7 +6,7 @@
  * name at once, and the local one hides it. In the end the directory of the local volume moves into another
  * one, and Docker removes the empty volume.
  *
- * Only its step says how far an import has come. The checkpoint has what the steps have found out.
+ * Its step says how far an import has come. The checkpoint has what the steps have found out.
  */
 import { z } from 'zod';
 import type { Ctx } from '../../context.js';
@@ -15,7 +15,7 @@ import { forEachConcurrently } from '../../lib/concurrently.js';
 import { type OperationKind, RETRY_ALWAYS, type RunningOperation } from '../../operations/operation.js';
 import { mayAbandonLater } from '../../operations/populating/populator.js';
 import type { Core } from '../core.js';
-import { Copies, IMPORT, type Measured } from './copies.js';
+import { AT_ONCE, Copies, IMPORT, type Measured } from './copies.js';
 import type { Directories, DirectoriesOf } from './directories.js';
 import { Originals } from './originals.js';
 import { chooseSize, type ImportPlan, importPlanShape, type Source } from './plan.js';
@@ -24,22 +24,18 @@ import { describeSize } from './volume-size.js';
 
 /** The steps that matter to the undo. */
 const COMPARING = 'comparing the files';
-const SETTING_ASIDE = 'setting the originals aside';
 const REPLACING = 'replacing the volumes';
 
 const HALFWAY =
   'its import has not finished, so its files may be in a volume NAME-original, or in a directory openebs-originals';
-/**
- * While the containers are stopped, this many sources are handled at once. Each needs several jobs, which
- * mostly wait for Docker.
- */
-const AT_ONCE = 4;
 
 const checkpointShape = z.object({
   /** For each source, the `identity` of its directory. */
   identities: z.array(z.string()).default([]),
   /** For each source, what its files take, and the option `size`. */
   sizes: z.array(z.object({ bytes: z.number(), size: z.string() })).default([]),
+  /** Set before the first original is renamed. */
+  mayHaveMoved: z.boolean().default(false),
   /** What the user must check after the import. */
   warnings: z.array(z.string()).default([]),
 });
@@ -66,7 +62,7 @@ export function importKind(
       { name: 'copying the files', run: (ctx, operation) => of(operation).copy(ctx) },
       { name: COMPARING, run: (ctx, operation) => of(operation).compare(ctx) },
       { name: 'preparing the switch', run: (ctx, operation) => of(operation).prepare(ctx) },
-      { name: SETTING_ASIDE, run: (ctx, operation) => of(operation).setAside(ctx) },
+      { name: 'setting the originals aside', run: (ctx, operation) => of(operation).setAside(ctx) },
       {
         name: REPLACING,
         isPointOfNoReturn: true,
@@ -110,18 +106,20 @@ class Import {
   async identify(ctx: Ctx): Promise<void> {
     await this.#operation.containers.pin(ctx, { images: [], volumes: localNames(this.#plan) });
     const identities: string[] = [];
-    for (const source of this.#plan.sources) identities.push(await this.#originals.identify(ctx, source));
+    await this.#readEach(ctx, async (source) => {
+      identities.push(await this.#originals.identify(ctx, source));
+    });
     await this.#operation.saveCheckpoint(ctx, { identities });
   }
 
   async measure(ctx: Ctx): Promise<void> {
-    const { options, sources } = this.#plan;
+    const { options } = this.#plan;
     const sizes: Checkpoint['sizes'] = [];
-    for (const { name, directory } of sources) {
+    await this.#readEach(ctx, async ({ name, directory }) => {
       const usage = await this.#directories.measure(ctx, directory);
       const size = chooseSize(name, usage, options['size'], this.#core.defaults.sizeBytes);
       sizes.push({ bytes: usage.bytes, size });
-    }
+    });
     await this.#operation.saveCheckpoint(ctx, { sizes });
   }
 
@@ -134,7 +132,10 @@ class Import {
    * if the files do not fit.
    */
   async copy(ctx: Ctx): Promise<void> {
-    for (const source of this.#sources()) await this.#copies.update(ctx, source);
+    const sources = this.#sources();
+    await this.#copies.inSeries(ctx, sources, 'in use', async () => {
+      for (const source of sources) await this.#copies.update(ctx, source);
+    });
   }
 
   /**
@@ -145,26 +146,32 @@ class Import {
     const sources = this.#sources();
     const users = await findUsers(ctx, this.#core.engine, this.#plan);
     const wasInUse = users.some(({ wasRunning }) => wasRunning);
+    await this.#copies.unmount(ctx, sources);
     const changedSince = wasInUse ? await this.#copies.verifyWhileInUse(ctx, sources) : undefined;
-    const hasStoppedAny = await this.#suspendUsers(ctx);
-    await forEachConcurrently(sources, AT_ONCE, async (source) => {
-      if (wasInUse || hasStoppedAny) await this.#copies.update(ctx, source);
-      await this.#copies.verify(ctx, source, changedSince);
+    await this.#copies.inSeries(ctx, sources, 'stopped', async () => {
+      // Before the stop, which would otherwise be longer.
+      await forEachConcurrently(sources, AT_ONCE, (source) => this.#originals.prepare(ctx, source));
+      const hasStoppedAny = await this.#suspendUsers(ctx);
+      await forEachConcurrently(sources, AT_ONCE, async (source) => {
+        if (wasInUse || hasStoppedAny) await this.#copies.update(ctx, source);
+        await this.#copies.verify(ctx, source, changedSince);
+      });
     });
   }
 
-  /** A step of its own: if it fails, for example on a full disk, the undo knows that nothing has moved. */
   async prepare(ctx: Ctx): Promise<void> {
     await this.#suspendUsers(ctx, HALFWAY);
-    await forEachConcurrently(this.#sources(), AT_ONCE, (source) => this.#originals.prepare(ctx, source));
   }
 
   async setAside(ctx: Ctx): Promise<void> {
     const replaced = this.#sources().filter(isReplaced);
-    await forEachConcurrently(replaced, AT_ONCE, (source) => this.#originals.setAside(ctx, source));
-    // A container that has started just before the rename still has the directory.
-    await this.#suspendUsers(ctx);
-    await forEachConcurrently(replaced, AT_ONCE, (source) => this.#copies.catchUp(ctx, source));
+    await this.#copies.inSeries(ctx, replaced, 'setting aside', async () => {
+      await this.#allowMoves(ctx, replaced);
+      await forEachConcurrently(replaced, AT_ONCE, (source) => this.#originals.setAside(ctx, source));
+      // A container that has started just before the rename still has the directory.
+      await this.#suspendUsers(ctx);
+      await forEachConcurrently(replaced, AT_ONCE, (source) => this.#copies.catchUp(ctx, source));
+    });
   }
 
   /** One step, because a container can appear with a local volume as long as that exists. */
@@ -189,7 +196,7 @@ class Import {
 
   /** Containers can write from here on, so neither this step nor a later one copies. */
   async open(ctx: Ctx): Promise<void> {
-    for (const source of this.#plan.sources) await this.#copies.open(ctx, source);
+    await forEachConcurrently(this.#plan.sources, AT_ONCE, (source) => this.#copies.open(ctx, source));
   }
 
   async finish(ctx: Ctx): Promise<void> {
@@ -242,7 +249,7 @@ class Import {
   async #putOriginalsBack(ctx: Ctx): Promise<{ back: Source[]; lost: Source[]; failures: unknown[] }> {
     // Until then no original has moved, and no copy is complete enough to keep.
     if (!this.#operation.hasReached(COMPARING)) return { back: this.#plan.sources, lost: [], failures: [] };
-    const mayHaveMoved = this.#operation.hasReached(SETTING_ASIDE);
+    const { mayHaveMoved } = this.#operation.checkpoint();
     const back: Source[] = [];
     const lost: Source[] = [];
     const failures: unknown[] = [];
@@ -262,6 +269,23 @@ class Import {
     const { id = '' } = this.#operation.volumes.find((one) => one.name === name) ?? {};
     const { project = '' } = this.#plan;
     await this.#core.pathMounts.add(ctx, { volume: name, id, project, path, named: atPath.named });
+  }
+
+  /**
+   * From here on, the undo needs jobs. So this first tries one: the last copy may have filled the disk, and
+   * then none can start.
+   */
+  async #allowMoves(ctx: Ctx, [first]: readonly Source[]): Promise<void> {
+    if (first !== undefined) await this.#directories.inspect(ctx, first.directory);
+    await this.#operation.saveCheckpoint(ctx, { mayHaveMoved: true });
+  }
+
+  /** Calls `read` for one source after the other. Its jobs share one container. */
+  #readEach(ctx: Ctx, read: (source: Source) => Promise<void>): Promise<void> {
+    const { sources } = this.#plan;
+    return this.#directories.inSeries(ctx, { read: sources.map(({ directory }) => directory) }, async () => {
+      for (const source of sources) await read(source);
+    });
   }
 
   /** Returns true if a container ran. */

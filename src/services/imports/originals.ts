@@ -43,6 +43,15 @@ function directoryOfVolume(name: string, directoryOfAnother: string): string {
   return path.join(directoryOfAnother, '../..', name, path.basename(directoryOfAnother));
 }
 
+interface Where {
+  readonly isAside: boolean;
+}
+
+/** Returns the local volume that has the original, if one has it. */
+function holderOf({ keptAs, name }: Source, { isAside }: Where): string | undefined {
+  return keptAs === undefined || isAside ? keptAs : name;
+}
+
 /** The originals of one import. Each method can be repeated. */
 export class Originals {
   readonly #engine: DockerClient;
@@ -86,14 +95,20 @@ export class Originals {
     directory: string,
     work: (from: CopySource) => Promise<Result>,
   ): Promise<Result> {
-    const { identity, keptAs, name } = original;
-    const volume = keptAs === undefined || directory !== original.directory ? keptAs : name;
-    // For a job, Docker would create a volume that is missing.
-    if (volume !== undefined && (await this.#engine.inspect(ctx, 'volumes', volume))?.Driver !== 'local')
-      throw goneError(original);
+    const { identity } = original;
+    const volume = holderOf(original, { isAside: directory !== original.directory });
+    if (volume !== undefined && !(await this.#canMount(ctx, volume))) throw goneError(original);
     return work({ directory, identity, volume }).catch((reason: unknown) => {
       throw hasCode(reason, 'not_found') ? goneError(original) : reason;
     });
+  }
+
+  /** Returns the local volumes that `read` will need, as far as they exist. */
+  async holders(ctx: Ctx, sources: readonly Source[], where: Where): Promise<string[]> {
+    const volumes: string[] = [];
+    for (const volume of sources.flatMap((source) => holderOf(source, where) ?? []))
+      if (await this.#canMount(ctx, volume)) volumes.push(volume);
+    return volumes;
   }
 
   /**
@@ -144,16 +159,16 @@ export class Originals {
     }
     if (keptAs === undefined) return true;
     if (!(await this.isLocal(ctx, name))) return false;
-    if (!(await this.isKept(ctx, original))) {
-      const isThere = this.#isAt(ctx, original, from);
-      // No job can start on a full disk, and only the end of the import frees space. So a failed check counts
-      // as success if nothing was moved.
-      return mayHaveMoved ? isThere : isThere.catch(() => true);
+    if (await this.isKept(ctx, original)) {
+      const to = keptDirectoryOf(original);
+      if (mayHaveMoved && !(await this.#directories.putBack(ctx, { from, to }))) return false;
+      await failPoint('after import has put the original back');
+      await this.#engine.remove(ctx, 'volumes', keptAs);
     }
-    if (!(await this.#directories.putBack(ctx, { from, to: keptDirectoryOf(original) }))) return false;
-    await failPoint('after import has put the original back');
-    await this.#engine.remove(ctx, 'volumes', keptAs);
-    return true;
+    const isThere = this.#isAt(ctx, original, from);
+    // No job can start on a full disk, and only the end of the import frees space. So a failed check counts
+    // as success if nothing was moved.
+    return mayHaveMoved ? isThere : isThere.catch(() => true);
   }
 
   /** True if the name refers to a local volume. After that is removed, the name refers to the new volume. */
@@ -219,6 +234,11 @@ export class Originals {
       DriverOpts: NEVER_PRUNED,
       Labels,
     });
+  }
+
+  /** For a job, Docker would create a volume that is missing. */
+  async #canMount(ctx: Ctx, volume: string): Promise<boolean> {
+    return (await this.#engine.inspect(ctx, 'volumes', volume))?.Driver === 'local';
   }
 
   async #isAt(ctx: Ctx, { identity }: Original, directory: string): Promise<boolean> {

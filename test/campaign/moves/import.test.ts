@@ -292,7 +292,7 @@ it('finishes if the engine is killed after the comparison', async () => {
 it('keeps the copy if the original is removed, and the plugin restarts', async () => {
   await startCounting();
   await importUntil('after import has set the original aside');
-  await host.shellOk('docker volume rm db-original; sync');
+  await host.shellOk('docker rm -f $(docker ps -qf name=openebs-job-); docker volume rm db-original; sync');
   await host.powerOff();
   await host.powerOn();
   expect(await lastImport()).toContain('were removed during the import');

@@ -106,6 +106,36 @@ export function describeDirectories(title: string, ctx: Ctx, start: () => Direct
       expect(await directories.compare(ctx, pair, { changedSince })).not.toBeNull();
     });
 
+    it('follows a directory that is set aside during a series, and takes no other one for it', async () => {
+      const pair = await copyOf('rows');
+      await directories.inSeries(ctx, { read: [from], written: [host.copy], renamed: from }, async () => {
+        await directories.setAside(ctx, { from, to });
+        host.make(from, 'other');
+        host.write(to, 'last words');
+        await expect(directories.compare(ctx, pair, 'times')).rejects.toMatchObject({ code: 'not_found' });
+        await directories.copy(
+          ctx,
+          { ...pair, from: { ...pair.from, directory: to } },
+          'times',
+          () => undefined,
+        );
+      });
+      expect(host.read(host.copy)).toBe('last words');
+    });
+
+    it('does the work of a series once, also if a directory is missing or the work fails', async () => {
+      host.make(from, 'rows');
+      for (const read of [[from], [from, to]]) {
+        const found: unknown[] = [];
+        const work = async () => {
+          found.push(await directories.inspect(ctx, from));
+          await directories.measure(ctx, to);
+        };
+        await expect(directories.inSeries(ctx, { read }, work)).rejects.toMatchObject({ code: 'not_found' });
+        expect(found).toMatchObject([{ isEmpty: false }]);
+      }
+    });
+
     it('retires a directory, and puts another one in its place, also if each step is repeated', async () => {
       const [former, staging] = [`${from}.former`, `${from}.staging`];
       host.make(from, 'rows');

@@ -4,7 +4,9 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import type { Ctx } from '../../../../src/context.js';
-import type { Jobs } from '../../../../src/dataplane/jobs/jobs.js';
+import type { SharingJobs } from '../../../../src/dataplane/jobs/jobs.js';
+import { HostDisk } from '../../../../src/dataplane/user-files/disk.js';
+import { guardSharingJobs } from '../../../../src/dataplane/user-files/guarded-jobs.js';
 import { type CopyPair, JobDirectories } from '../../../../src/services/imports/directories.js';
 import { createLog } from '../../../../src/log.js';
 import { createFakeDirectories, type DirectoryWorld } from '../../../fakes/services/imports/directories.js';
@@ -41,7 +43,13 @@ function startFake(): DirectoriesUnderTest {
 
 describeDirectories('in memory', ctx, startFake);
 
-function startReal(wrap = (jobs: Jobs) => jobs): DirectoriesUnderTest {
+const disk = new HostDisk({
+  files: { kindOf: () => Promise.resolve('unknown') },
+  findRoot: () => Promise.resolve('/'),
+  findWritable: () => Promise.resolve([]),
+});
+
+function startReal(wrap = (jobs: SharingJobs) => jobs, onStart?: () => void): DirectoriesUnderTest {
   const folder = fs.mkdtempSync(join(tmpdir(), 'import-'));
   onTestFinished(() => {
     fs.rmSync(folder, { recursive: true });
@@ -61,7 +69,7 @@ function startReal(wrap = (jobs: Jobs) => jobs): DirectoriesUnderTest {
     if (text === '') fs.rmSync(fileIn(directory));
   };
   return {
-    directories: new JobDirectories(wrap(createImageJobs(folder)), 'test'),
+    directories: new JobDirectories(wrap(guardSharingJobs(createImageJobs(folder, onStart), disk)), 'test'),
     pathOf(volume) {
       fs.mkdirSync(join(folder, 'volumes', volume), { recursive: true });
       return join(folder, 'volumes', volume, '_data');
@@ -162,15 +170,34 @@ describe('with real programs', () => {
     await expect(host.directories.compare(ctx, pair, 'times')).rejects.toMatchObject({ code: 'not_found' });
   });
 
+  it('starts one container for a series', async () => {
+    let starts = 0;
+    const host = startReal(undefined, () => (starts += 1));
+    const { directories } = host;
+    const pair = await prepareCopy(host);
+    const [from, to] = [pair.from.directory, host.pathOf('kept')];
+    starts = 0;
+    await directories.inSeries(ctx, { read: [from], written: [pair.to], renamed: from }, async () => {
+      await directories.copy(ctx, pair, 'times', () => undefined);
+      await directories.setAside(ctx, { from, to });
+      const aside = { ...pair, from: { ...pair.from, directory: to } };
+      expect(await directories.compare(ctx, aside, { changedSince: 0 })).toBeNull();
+    });
+    expect(starts).toBe(1);
+  });
+
   it('syncs the directories of both volumes after each rename', async () => {
     const synced: string[] = [];
     const sync = { path: '/spies/sync', mode: 0o755, content: '#!/bin/sh\necho "$1:" $(ls "$1")' };
     const spying = {
       files: [sync],
-      environment: { PATH: '/spies:/usr/bin' },
       onLine: (line: string) => synced.push(line),
     };
-    const host = startReal((jobs) => ({ run: (caller, job) => jobs.run(caller, { ...job, ...spying }) }));
+    const host = startReal((jobs) => ({
+      ...jobs,
+      run: (caller, job) =>
+        jobs.run(caller, { ...job, ...spying, environment: { ...job.environment, PATH: '/spies:/usr/bin' } }),
+    }));
     const pair = { from: host.pathOf('db'), to: host.pathOf('kept') };
     host.make(pair.from, 'rows');
     await host.directories.setAside(ctx, pair);

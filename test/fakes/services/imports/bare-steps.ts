@@ -48,7 +48,7 @@ export class BareSteps {
   readonly volumes = new Map<string, VolumeRecord>();
   /** Volume ID -> what the volume holds. */
   readonly contents = new Map<string, string>();
-  /** The names of the jobs, and `release`, in their order. */
+  /** The names of the jobs, `unmount` and `release`, in their order. */
   readonly calls: string[] = [];
   /** The snapshots of the project. */
   manifests: Manifest[] = [];
@@ -194,6 +194,9 @@ export class BareSteps {
         Promise.resolve(void this.addVolume(volume, '', { populating: stub({}) })),
       write: (_ctx, { volume }, work) =>
         work(`/mnt/${volumes.get(volume)!.id}/data`, () => Promise.resolve()),
+      writeAll: (_ctx, populations, work) =>
+        work(new Map(populations.map(({ volume }) => [volume, `/mnt/${volumes.get(volume)!.id}/data`]))),
+      unmount: () => Promise.resolve(void this.calls.push('unmount')),
       complete: (_ctx, { volume }) =>
         Promise.resolve(void volumes.set(volume, { ...volumes.get(volume)!, populating: undefined })),
       abandon: (_ctx, { volume }) => Promise.resolve(void volumes.delete(volume)),

@@ -68,6 +68,7 @@ export function createFakeDirectories(
   const differs = (pair: CopyPair, comparison: Comparison) =>
     !isEqual(readCopy(pair), readOrigin(pair), comparison === 'times' ? 'times' : 'contents');
   return {
+    inSeries: (_ctx, _series, work) => work(),
     inspect: (ctx, directory) => job('inspect', ctx, () => inspect(directory)),
     measure: (ctx, directory) => job('measure', ctx, () => ({ bytes: read(directory).length, files: 1 })),
     copy: (ctx, pair, equality) =>

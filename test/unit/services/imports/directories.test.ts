@@ -8,6 +8,7 @@ import {
   JobDirectories,
 } from '../../../../src/services/imports/directories.js';
 import { ctx } from '../../../fakes/volume-host.js';
+import { stub } from '../../../support/stub.js';
 
 const pair: CopyPair = { from: { directory: '/srv/db', identity: '1', volume: undefined }, to: '/mnt/copy' };
 const rename = { from: '/srv/db', to: '/srv/old' };
@@ -18,10 +19,13 @@ function endingWith(code: number, jobs: Job[] = []): Directories {
     jobs.push(job);
     return Promise.resolve({ code, errors: [] });
   };
-  return new JobDirectories({ run }, 'op');
+  return new JobDirectories(stub({ run }), 'op');
 }
 
-const calls: Record<keyof Directories, (directories: Directories) => Promise<unknown>> = {
+const calls: Record<
+  Exclude<keyof Directories, 'inSeries'>,
+  (directories: Directories) => Promise<unknown>
+> = {
   inspect: (one) => one.inspect(ctx, '/srv/db'),
   measure: (one) => one.measure(ctx, '/srv/db'),
   copy,
@@ -39,7 +43,9 @@ const calls: Record<keyof Directories, (directories: Directories) => Promise<unk
 it.each(Object.entries(calls))('%s fails if its job fails or cannot start', async (_name, call) => {
   await expect(call(endingWith(1))).rejects.toMatchObject({ code: 'conflict' });
   const failure = new AppError('unavailable', 'the engine does not answer');
-  await expect(call(new JobDirectories({ run: () => Promise.reject(failure) }, 'op'))).rejects.toBe(failure);
+  await expect(call(new JobDirectories(stub({ run: () => Promise.reject(failure) }), 'op'))).rejects.toBe(
+    failure,
+  );
 });
 
 it('lets files vanish during a copy, but not during a comparison', async () => {
@@ -72,7 +78,7 @@ it('can write only to the copy, and holds the volume that it reads', async () =>
     [original, { ...written, isReadOnly: true }],
   ]);
   expect(jobs[0]?.mounts?.[0]?.isVolume).toBeUndefined();
-  expect(jobs[1]?.command.join(' ')).toMatch(/^rsync .* \/from\/ \/to\/$/);
+  expect(jobs[1]?.command.join(' ')).not.toContain('stat');
 });
 
 it.each(['inspect', 'measure', 'flush'] as const)('%s cannot write to the directory', async (name) => {

@@ -124,14 +124,14 @@ it('mends a damaged copy also if no container runs', async () => {
   expect(host.seenBy('app')).toEqual(DATA);
 });
 
-it('flushes each original and reads all of it before it stops a container', async () => {
+it('unmounts each copy, flushes each original and reads all of it before it stops a container', async () => {
   await steps.run(COPY);
   host.write('mail', 'MAIL');
   host.calls.length = 0;
   let seen: unknown;
   host.before('stop app', () => (seen = [host.calls.join(' '), host.contentOf('mail')]));
   await steps.run(COMPARE);
-  expect(seen).toEqual(['flush copy '.repeat(5).trim(), 'mail']);
+  expect(seen).toEqual([`${'unmount '.repeat(5)}${'flush copy '.repeat(5)}inspect inspect`, 'mail']);
 });
 
 it('has what is written to the anonymous volume until its container is removed', async () => {
@@ -309,6 +309,14 @@ describe('the undo', () => {
     await steps.undo();
     expect(host.contentOf('logs-unverified-op')).toBe('logs');
     expect(host.danger).toBeDefined();
+  });
+
+  it('does not take the empty volume for an original that was lost just before its rename', async () => {
+    await steps.run(COMPARE);
+    host.engine.directories.delete(directoryOf('logs'));
+    await expect(steps.run()).rejects.toMatchObject({ code: 'not_found' });
+    await steps.undo();
+    expect(host.contentOf('logs-unverified-op')).toBe('logs');
   });
 
   it('renames no other volume that has got the name of such a copy', async () => {

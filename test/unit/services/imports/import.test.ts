@@ -219,7 +219,7 @@ it('syncs the removal of the local volumes before containers can use the new one
 it('never moves the original into a volume that somebody else has created with its name', async () => {
   const host = await start();
   const { engine } = host;
-  after(host, 'compare', 2, () => engine.create(ctx, 'volumes', 'shop_db-original', { Driver: 'local' }));
+  after(host, 'copy', 1, () => engine.create(ctx, 'volumes', 'shop_db-original', { Driver: 'local' }));
   expect((await end(host, importShop(host))).error).toContain('another volume has it now');
   expect(engine.directories.get(directoryOf('shop_db'))).toBe('db');
   expect(engine.volumes.has('shop_db-original')).toBe(true);
@@ -283,7 +283,7 @@ it('lets no prune take the original between two jobs', async () => {
 
 it.each([
   ['before the comparison', 'after a container has stopped'],
-  ['after a container has run again', 'after import has created a volume for the original'],
+  ['after a container has run again', 'after import: preparing the switch'],
 ] as const)('starts nothing on the copy if the original is removed by force %s', async (when, point) => {
   const host = await start();
   const { engine } = host;
