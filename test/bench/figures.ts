@@ -116,6 +116,16 @@ export const figures = {
     'first backup of a volume in use': { slack: 1.5 },
     'second backup of an unchanged volume: added': {},
   },
+  protect: {
+    'protect, 6 local volumes: stop': { isWork: true },
+    'protect, 6 local volumes: own containers started during the stop': {},
+    'protect, 24 local volumes: stop': { isWork: true },
+    'protect, 24 local volumes: own containers started during the stop': {},
+    'protect, 6 directories: stop': { isWork: true },
+    'protect, 6 directories: own containers started during the stop': {},
+    'protect, 24 directories: stop': { isWork: true },
+    'protect, 24 directories: own containers started during the stop': {},
+  },
   cluster: {
     'end of the second join -> three healthy voters': { isLong: true },
     'move of a quiet 2 GiB volume: its container is stopped': { isLong: true },

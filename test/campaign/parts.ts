@@ -258,6 +258,7 @@ export const parts: readonly Part[] = [
       'idle',
       'main',
       'placement',
+      'protect',
       'registrator',
       'snapshots',
       'transfer',

@@ -1,0 +1,102 @@
+/** Measures how long `project protect` stops a quiet project of three services with many small places. */
+import { afterAll, beforeAll, expect, test } from 'vitest';
+import { withCli } from '../support/cli.js';
+import { ComposeProject } from '../support/compose-project.js';
+import type { LabHost } from '../support/lab.js';
+import { NO_TRASH, startProductHost } from '../support/product.js';
+import { makeSharingPool } from '../support/snapshots.js';
+import { atMost, report, sized } from './table.js';
+
+const SERVICES = ['db', 'cache', 'web'];
+let host: LabHost;
+
+beforeAll(async () => {
+  host = await startProductHost({ name: 'protect-bench', bootScript: withCli() }, NO_TRASH);
+  await makeSharingPool(host, 'instant', '20G');
+});
+
+afterAll(async () => {
+  await host.close();
+  report('protect');
+});
+
+interface ContainerEvent {
+  readonly Action: string;
+  readonly timeNano: number;
+  readonly Actor: { readonly Attributes: Readonly<Record<string, string>> };
+}
+
+/** Runs a script, and returns the starts and kills of containers meanwhile. The engine keeps too few. */
+async function eventsDuring(shop: ComposeProject, script: string): Promise<ContainerEvent[]> {
+  await shop.run(`
+    docker events --since $(date +%s.%N) -f event=start -f event=kill --format '{{json .}}' >../events &
+    trap "kill $!" EXIT
+    ${script}`);
+  return shop
+    .read('../events')
+    .trim()
+    .split('\n')
+    .map((line) => JSON.parse(line) as ContainerEvent);
+}
+
+test.each([
+  { count: 6, kind: 'local volumes', goal: 5 },
+  { count: 24, kind: 'local volumes', goal: 15 },
+  { count: 6, kind: 'directories', goal: 5 },
+  { count: 24, kind: 'directories', goal: 15 },
+])('measures the stop with $count $kind', async ({ count, kind, goal }) => {
+  const shop = new ComposeProject(host, `${String(count)}-${kind.replace(' ', '-')}`);
+  const places = Array.from({ length: sized(count, SERVICES.length) }, (_, index) => `data${String(index)}`);
+  const prefix = kind === 'directories' ? './' : '';
+  const serviceOf = (index: number) => ({
+    image: 'lab',
+    stop_signal: 'SIGKILL',
+    volumes: places
+      .filter((_, place) => place % SERVICES.length === index)
+      .map((one) => `${prefix}${one}:/places/${one}`),
+  });
+  shop.write('docker-compose.yml', {
+    services: Object.fromEntries(SERVICES.map((name, index) => [name, serviceOf(index)])),
+    volumes: Object.fromEntries(kind === 'directories' ? [] : places.map((name) => [name, {}])),
+  });
+  const compose = (await shop.try('docker compose version')).code === 0 ? 'docker compose' : 'docker-compose';
+  const project = `shop${String(count)}${kind.charAt(0)}`;
+  shop.write('.env', `COMPOSE_PROJECT_NAME=${project}\n`);
+  const fill = 'for place in /places/*; do dd if=/dev/urandom of=$place/file bs=512k count=1; done';
+  await shop.run(
+    `${compose} up -d; for one in $(${compose} ps -q); do docker exec $one sh -c '${fill}'; done`,
+  );
+
+  const events = await eventsDuring(
+    shop,
+    `docker openebs project protect ${project} --yes -o pool=instant -o backup=none`,
+  );
+  const converted = await host.ok(
+    'volume',
+    'ls',
+    '-q',
+    '-f',
+    'driver=openebs:latest',
+    '-f',
+    `name=${project}`,
+  );
+  expect(converted.split('\n')).toHaveLength(places.length);
+  const isOfProject = ({ Actor }: ContainerEvent) =>
+    Actor.Attributes['com.docker.compose.project'] === project;
+  const starts = events.filter(({ Action }) => Action === 'start');
+  expect(starts.filter(isOfProject)).toHaveLength(SERVICES.length);
+  const stop = events.slice(events.findIndex(isOfProject), events.findLastIndex(isOfProject) + 1);
+  const figure = `protect, ${String(count)} ${kind}`;
+  atMost(`${figure}: stop`, (stop.at(-1)!.timeNano - stop[0]!.timeNano) / 1e9, {
+    goal,
+    unit: 's',
+    yardstick: 'fixed',
+  });
+  const own = stop.filter((event) => starts.includes(event) && !isOfProject(event));
+  atMost(`${figure}: own containers started during the stop`, own.length, {
+    goal: 2,
+    unit: '',
+    yardstick: 'fixed',
+  });
+  await shop.run(`${compose} stop`);
+});
