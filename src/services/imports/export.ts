@@ -71,20 +71,18 @@ export class Export {
     await this.#users.suspend(ctx, saveAll(await this.#findUsers(ctx, { rejectsOthers: true })));
     // From here on, no program of the host can write to a volume.
     await this.#operation.containers.unmountPaths(ctx, this.#names());
-    for (const one of this.#plan.conversions) await this.#makeEqual(ctx, await this.#pairOf(ctx, one));
+    await this.#whileStopped(ctx, (pair) => this.#makeEqual(ctx, pair));
   }
 
   /** This is the point of no return. Afterwards the copies are final. */
   async removeContainers(ctx: Ctx): Promise<void> {
-    const { conversions } = this.#plan;
     const users = saveAll(await this.#findUsers(ctx, { rejectsOthers: false }));
     await this.#users.remove(ctx, users, this.#names());
     // Somebody may have started a container since the comparison.
-    for (const one of conversions) {
-      const pair = await this.#pairOf(ctx, one);
+    await this.#whileStopped(ctx, async (pair) => {
       if ((await this.#directories.compare(ctx, pair, 'times')) !== null) await this.#makeEqual(ctx, pair);
       await this.#directories.flush(ctx, pair.to);
-    }
+    });
   }
 
   async replaceVolumes(ctx: Ctx): Promise<void> {
@@ -158,6 +156,18 @@ export class Export {
     const to = await this.#findCopy(ctx, one);
     if (to === null) throw new AppError('unavailable', `the local volume ${this.#copyOf(one)} was removed`);
     return { from, to };
+  }
+
+  /** Calls `work` for each volume and its copy. Its jobs share one container. */
+  async #whileStopped(ctx: Ctx, work: (pair: CopyPair) => Promise<void>): Promise<void> {
+    const pairs: CopyPair[] = [];
+    for (const one of this.#plan.conversions) pairs.push(await this.#pairOf(ctx, one));
+    if (pairs.length === 0) return;
+    const volumes = pairs.map(({ from }) => from.directory);
+    const series = { read: [], written: pairs.map(({ to }) => to), volumes, isUrgent: true };
+    await this.#directories.inSeries(ctx, series, async () => {
+      for (const pair of pairs) await work(pair);
+    });
   }
 
   #copy(ctx: Ctx, pair: CopyPair, equality: 'times' | 'contents'): Promise<void> {
