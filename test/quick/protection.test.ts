@@ -64,7 +64,7 @@ describe.skipIf(whyNoConda !== null)('project protect', () => {
     expect(await wiki.run('docker openebs backup verify --project wiki')).toContain(
       'started, without a health check: app',
     );
-    await wiki.run('docker compose down; docker volume rm wiki_data; rm -r /srv/wiki');
+    await wiki.run('docker compose down; rm -r data/* library config compose.yaml');
     await wiki.run('docker openebs backup restore --project wiki --yes; docker compose up -d');
     expect(await read()).toBe('1 text picture light');
   });

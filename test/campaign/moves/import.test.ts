@@ -182,8 +182,6 @@ it.for(['1', '2.40.1', '5.5.1'])(
     ${compose} exec -T web sh -c 'echo photo > /data/file'`);
 
     expect(await openebs(host, 'project protect shop -o snapshots=none --yes')).toMatchObject({ code: 0 });
-    // Only Compose can compute the hash of the service whose anonymous volume has got a name.
-    if (version !== '1') expect(await shop.run(`${compose} up -d`)).not.toMatch(/web-1 +Recreat/);
     const containers = await shop.containers();
     const read = `${compose} exec -T db cat /data/file /anonymous/file; ${compose} exec -T web cat /data/file`;
     const upChangesNothing = async () => {
@@ -195,8 +193,8 @@ it.for(['1', '2.40.1', '5.5.1'])(
     await upChangesNothing();
     if (secrets) expect(await shop.run(`${compose} exec -T db cat /run/secrets/word`)).toBe('secret');
     await shop.run(`${compose} down; ${compose} up -d`);
-    // Compose 1 gets no override file, so its anonymous volume is a new one, as it is without the plugin.
-    if (version === '1') await shop.run(`${compose} exec -T db sh -c 'echo cache > /anonymous/file'`);
+    // The anonymous volume is a new one, as it is without the plugin.
+    await shop.run(`${compose} exec -T db sh -c 'echo cache > /anonymous/file'`);
     expect(await shop.run(`${compose} exec -T db cat /data/file`)).toBe('orders');
     expect((await statusOf(host, 'shop_db')).mountsHere).toBe(1);
     await openebsOk(host, 'project unprotect shop --yes');

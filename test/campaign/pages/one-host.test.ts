@@ -79,14 +79,14 @@ describe.skipIf(whyNoConda !== null)('with the plugin,', () => {
   page('protect.md', async () => {
     await startShop(host);
     await type(blockOf('protect', 'project inspect'));
-    await type('cat data.before-openebs/orders compose.override.yaml', /^tea\n[^]*volumes/);
+    await type('mountpoint data; cat data/orders', /is a mountpoint\ntea$/m);
     // The schedule of backups begins with the first repository.
     await type(blockOf('backups', 'repo add'), /password/);
     await type(blockOf('protect', '-o backup='));
     await type('docker openebs project inspect shop', /^backups +hourly:24,daily:7/m);
     await type("docker compose exec web sh -c 'echo milk >>/data/orders'");
     await type(blockOf('protect', 'unprotect'));
-    await type('test ! -e compose.override.yaml; cat data/orders', /^tea\nmilk$/m);
+    await type('! mountpoint -q data && cat data/orders', /^tea\nmilk$/m);
   });
 
   page('backups.md', async () => {

@@ -26,18 +26,16 @@ it('follows services without containers, a moved directory and a restore', async
   await shop.run(
     'docker compose down; docker openebs backup restore --project shop --files-in /srv/copy --yes',
   );
-  expect(await shop.run('cd /srv/copy/shop; cat dumps/file; echo; readlink var/data')).toBe(
-    'rows\n/proc/moved-to-openebs-volume/shop_data',
-  );
+  expect(await shop.run('cd /srv/copy/shop; cat dumps/file; echo; cat var/data/file')).toBe('rows\nrows');
 
-  await shop.run('mv /srv/shop /srv/moved');
+  await shop.run('mv /srv/copy/shop /srv/moved');
   const moved = new Application(host, 'moved');
   await moved.run('docker compose up -d');
   expect(await moved.run('docker openebs project inspect shop')).toMatch(
     /^\/srv\/moved\/cache .* left out$/m,
   );
   await moved.run('docker openebs project unprotect shop --yes');
-  expect(await moved.run('cat var/data/file; [ ! -e compose.override.yaml ]; [ ! -e /srv/shop ]')).toBe(
+  expect(await moved.run('cat var/data/file; ! mountpoint -q var/data; [ ! -e /srv/copy/shop ]')).toBe(
     'rows',
   );
 });

@@ -48,7 +48,9 @@ describe.skipIf(whyNoConda !== null)('project protect', () => {
     await untilUsable(host);
     await untilNothingRuns(notes);
     await notes.inside('app', 'echo protected >>/data/note');
-    expect(await notes.run('cat data.before-openebs/note; test ! -e data/note')).toBe('before');
+    expect(await notes.run('cat /srv/.openebs-originals/notes_data-*/note data/note')).toBe(
+      'before\nbefore\nprotected',
+    );
 
     await killAt(host, 'after export has switched a volume', () =>
       notes.try('docker openebs project unprotect notes --yes'),
@@ -58,7 +60,7 @@ describe.skipIf(whyNoConda !== null)('project protect', () => {
     expect(await notes.run('cat data/note; docker volume ls -q')).toBe('before\nprotected\nplain');
   }, 900_000);
 
-  it('keeps its override file through the provider, and leaves a large library and a link alone', async () => {
+  it('has undo through the provider, and leaves a large library and a link alone', async () => {
     const album = new Application(host, 'album');
     const app = idleService({
       environment: { VERSION: '${VERSION}' },
@@ -79,9 +81,6 @@ describe.skipIf(whyNoConda !== null)('project protect', () => {
     await album.inside('app', 'echo new >/db/rows');
     await album.run('docker openebs snapshot rollback -p album --yes; docker compose up -d');
     expect(await album.inside('app', 'echo $VERSION $(cat /db/rows)')).toBe('1 old');
-    expect(await album.try('docker compose -p copy up -d --no-deps app')).toMatchObject({
-      stdout: expect.stringContaining('"copy_db" not found') as string,
-    });
     await album.run('docker compose down; docker openebs project protect album --exclude media --yes');
   }, 900_000);
 
@@ -115,7 +114,7 @@ describe.skipIf(whyNoConda !== null)('project protect', () => {
     await renamed.run(`mkdir -p /srv/repository
       echo password-of-the-test | docker openebs backup repo add nas /srv/repository --password-file - --create
       docker openebs backup create --project renamed || true
-      docker rm -f renamed-app-1; docker openebs volume rm --now renamed_data`);
+      docker rm -f renamed-app-1`);
     const restored = await renamed.try('docker openebs backup restore --project renamed --yes');
     expect(restored.stdout).toMatch(/gap in project renamed: no backup has \S+app\.env/);
     await renamed.run('docker openebs backup repo rm nas --force');

@@ -27,7 +27,7 @@ const healthcheck = (address: string) => ({
   retries: 60,
 });
 
-it('loses no acknowledged row through protect, a start without the override, a rehearsal and unprotect', async ({
+it('loses no acknowledged row through protect, an update, a rehearsal and unprotect', async ({
   skip,
 }) => {
   if (whyNoConda !== null) skip(whyNoConda);
@@ -66,14 +66,7 @@ it('loses no acknowledged row through protect, a start without the override, a r
   await shop.run('docker openebs project protect shop --yes');
   await expectAllRows();
 
-  const without = await shop.try('docker compose --file compose.yaml up -d --force-recreate --no-deps db');
-  expect(without.code, without.stdout).not.toBe(0);
-  await waitFor('status reports it', async () =>
-    (await shop.try('docker openebs status')).stdout.includes(
-      'Compose has not read /srv/shop/compose.override.yaml',
-    ),
-  );
-  await shop.run('docker compose up -d --no-deps db');
+  await shop.run('docker compose --file compose.yaml up -d --force-recreate --no-deps db');
   await expectAllRows();
   await waitFor('status is well', async () => (await shop.try('docker openebs status')).code === 0);
 
@@ -91,7 +84,7 @@ it('loses no acknowledged row through protect, a start without the override, a r
   await shop.run('docker openebs project unprotect shop --yes');
   await expectAllRows();
   expect(await shop.run('ls -A; docker volume ls -q; stat -c "%u %a" postgres')).toBe(
-    'compose.yaml\npostgres\npostgres.before-openebs\n1234 700',
+    'compose.yaml\npostgres\n1234 700',
   );
   await shop.run('docker compose up -d --force-recreate --no-deps db');
   await expectAllRows();

@@ -114,8 +114,8 @@ const shapes: readonly Shape[] = [
       'db/app.sqlite': '',
     },
     compose: '--file prod.yaml',
-    undone: ['/named/f'],
-    inPlace: ['/data/f', '/db/f', '/media/f', '/tv/f'],
+    undone: ['/named/f', '/data/f', '/db/f'],
+    inPlace: ['/media/f', '/tv/f'],
   },
   {
     name: 'whole',
