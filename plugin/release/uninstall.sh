@@ -96,18 +96,21 @@ check_purge() {
 
 # Prints the protected projects whose directories or local volumes have become volumes. Reads files, because the plugin may be gone.
 converted_projects() {
-    grep -ls '"conversions":\[{' "${data_dir:-$state_dir}"/projects/*/state.json | sed 's,/state.json$,,; s,.*/,,' | paste -s -d ' ' -
+    {
+        grep -ls '"converted":\["' "${data_dir:-$state_dir}"/projects/*/state.json | sed 's,/state.json$,,; s,.*/,,'
+        field_of_paths project
+    } | sort -u | paste -s -d ' ' -
 }
 
-# Prints the directories at which the plugin mounts volumes, one in each line.
-converted_directories() {
-    grep -Eos '"path":"([^"\]|\\.)*","volume"' "${data_dir:-$state_dir}/path-mounts.json" | sed 's/^"path":"//; s/","volume"$//; s/\\\(.\)/\1/g'
+# field_of_paths NAME: prints that field of each path mount.
+field_of_paths() {
+    grep -Eos '"'"$1"'":"([^"\]|\\.)*"' "${data_dir:-$state_dir}/path-mounts.json" | sed 's/^"[a-z]*":"//; s/"$//; s/\\\(.\)/\1/g'
 }
 
 # Prints what would be without its data, or nothing.
 describe_converted() {
     projects=$(converted_projects)
-    directories=$(converted_directories | paste -s -d ' ' -)
+    directories=$(field_of_paths path | paste -s -d ' ' -)
     say "${projects:+protected projects: $projects}${projects:+${directories:+; }}${directories:+directories: $directories}"
 }
 
@@ -142,7 +145,7 @@ agrees() {
 
 # The immutable directories below these mounts stay, so that no application starts without its data.
 unmount_directories() {
-    converted_directories | while IFS= read -r directory; do
+    field_of_paths path | while IFS= read -r directory; do
         umount --lazy "$directory" 2>/dev/null || true
         say "$directory is empty and immutable without its volume. To use it without that data: chattr -i $directory"
     done
@@ -156,7 +159,7 @@ volume_users() {
     [ -n "$ids" ] || return 0
     # shellcheck disable=SC2086 # one word per ID
     docker inspect --format '{{$name := .Name}}{{range .Mounts}}{{printf "%s\t%s\t%s\n" $name .Driver .Source}}{{end}}' $ids 2>/dev/null |
-        DIRECTORIES=$(converted_directories) awk -F '\t' '
+        DIRECTORIES=$(field_of_paths path) awk -F '\t' '
             BEGIN { split(ENVIRON["DIRECTORIES"], directories, "\n") }
             $2 == "openebs:latest" { print $1 }
             { for (one in directories) if (index($3 "/", directories[one] "/") == 1) print $1 }' |

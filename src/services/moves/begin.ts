@@ -12,6 +12,7 @@ import { rankFor } from '../../volumes/placement.js';
 import { isUnavailable } from '../../volumes/records/liveness.js';
 import { isAt, type ReplicaLocation } from '../../volumes/records/moving.js';
 import { activeReplica, isShared, replicaOf, storingNode } from '../../volumes/records/volume.js';
+import { growsWithDisk } from '../../volumes/space/disk-size.js';
 import { queryHostPools } from '../../volumes/space/pool-query.js';
 import { reservedError } from '../../volumes/volume-errors.js';
 import { MOVE_KIND, type MoveParameters } from './move.js';
@@ -223,5 +224,7 @@ function neededBytes({ records }: Core, volume: VolumeRecord): number {
   const { sizeBytes } = activeReplica(volume);
   const reports = records.nodeRecords().flatMap(({ spaces }) => spaces?.[volume.id] ?? []);
   const newest = reports.toSorted((one, other) => one.epoch - other.epoch).at(-1);
-  return volume.provision === 'thick' ? sizeBytes : (newest?.used ?? sizeBytes);
+  // No host has room for the size of a whole disk. The move itself stops before it fills a pool.
+  const unmeasuredBytes = growsWithDisk(volume) ? 0 : sizeBytes;
+  return volume.provision === 'thick' ? sizeBytes : (newest?.used ?? unmeasuredBytes);
 }

@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect } from 'vitest';
 import { Application, idleService, startApplicationHost } from '../../support/applications.js';
 import { waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
-import { statusOf } from '../../support/product.js';
+import { runOn, statusOf } from '../../support/product.js';
 import { createSequence } from '../../support/sequence.js';
 
 const [MIB, GIB] = [2 ** 20, 2 ** 30];
@@ -87,8 +87,8 @@ step('a restored volume has the size of its new disk, unless the user gives one'
     docker openebs backup create shop_db
     docker openebs backup restore shop_db --as copy --pool large
     docker openebs backup restore shop_db --as limited --pool large --size 1G`);
-  const copy = await statusOf(host, 'copy');
-  expect(copy.sizeBytes).toBeGreaterThan(8000 * GIB);
-  expect(copy.usedBytes).toBeLessThan(512 * MIB);
+  expect(Number(await runOn(host, 'copy', printFree('/data')))).toBeGreaterThan(8000 * GIB);
+  const used = await runOn(host, 'copy', 'df -B1 --output=used /data | tail -n 1');
+  expect(Number(used)).toBeLessThan(512 * MIB);
   expect(await statusOf(host, 'limited')).toMatchObject({ sizeBytes: GIB, autogrowBytes: 0 });
 });
