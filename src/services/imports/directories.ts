@@ -114,7 +114,7 @@ export interface Directories {
   flush(ctx: Ctx, directory: string): Promise<void>;
   /** Creates a directory that only root can enter, unless it exists. Its parent must exist. */
   create(ctx: Ctx, directory: string): Promise<void>;
-  /** Deletes what `create` has made, with its files. */
+  /** Deletes a directory with its files. It follows no link in it, and enters no other file system. */
   discard(ctx: Ctx, directory: string): Promise<void>;
   /** Returns the directory on its file system that keeps originals, and that only root can enter. */
   hidingPlaceOf(ctx: Ctx, directory: string): Promise<string>;

@@ -1,6 +1,7 @@
 /** All that other services may use of imports. */
 export { type ExportPlan, exportPlanShape } from './export.js';
 export type { Imports } from './imports.js';
+export { type KeptOriginal, keptOriginalShape } from './kept-originals.js';
 export { type ImportPlan, importPlanShape, localSource, type Source } from './plan.js';
 export { plugin as importsPlugin } from './plugin.js';
 export { withoutSizeLimit } from './volume-size.js';

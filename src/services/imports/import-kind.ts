@@ -17,6 +17,7 @@ import { mayAbandonLater } from '../../operations/populating/populator.js';
 import type { Core } from '../core.js';
 import { AT_ONCE, Copies, IMPORT, type Measured } from './copies.js';
 import type { Directories, DirectoriesOf } from './directories.js';
+import type { KeptOriginal } from './kept-originals.js';
 import { Originals } from './originals.js';
 import { chooseSize, type ImportPlan, importPlanShape, type Source } from './plan.js';
 import { finalErrorOf, findUsers, localNames, RecreatedUsers, removeUsers } from './users.js';
@@ -42,7 +43,7 @@ const checkpointShape = z.object({
 
 type Checkpoint = z.infer<typeof checkpointShape>;
 
-export type ReplaceHook = (ctx: Ctx, plan: ImportPlan) => Promise<void>;
+export type ReplaceHook = (ctx: Ctx, plan: ImportPlan, originals: readonly KeptOriginal[]) => Promise<void>;
 
 export function importKind(
   core: Core,
@@ -70,7 +71,7 @@ export function importKind(
         retry: RETRY_ALWAYS,
         async run(ctx, operation) {
           await of(operation).replace(ctx);
-          for (const hook of hooks) await hook(ctx, operation.parameters);
+          for (const hook of hooks) await hook(ctx, operation.parameters, of(operation).keptOriginals());
         },
       },
       { name: 'opening the volumes', retry: RETRY_ALWAYS, run: (ctx, operation) => of(operation).open(ctx) },
@@ -194,6 +195,20 @@ class Import {
     if (directory !== undefined) await this.#directories.syncVolumes(ctx, directory);
   }
 
+  /** Returns what `setAside` has renamed. Any other directory still belongs to the user. */
+  keptOriginals(): KeptOriginal[] {
+    const { id: operation } = this.#operation;
+    const since = new Date().toISOString();
+    return this.#sources().flatMap((source) => {
+      const name = keptNameOf(source);
+      if (name === undefined) return [];
+      const { bytes, identity, keptAs } = source;
+      const volume = { name: source.name, id: this.#idOf(source.name) };
+      const kind = keptAs === undefined ? 'directory' : 'local volume';
+      return { operation, volume, kind, name, identity, bytes, since };
+    });
+  }
+
   /** Containers can write from here on, so neither this step nor a later one copies. */
   async open(ctx: Ctx): Promise<void> {
     await forEachConcurrently(this.#plan.sources, AT_ONCE, (source) => this.#copies.open(ctx, source));
@@ -201,7 +216,9 @@ class Import {
 
   async finish(ctx: Ctx): Promise<void> {
     const remarks: string[] = [];
-    for (const source of this.#sources()) {
+    // A project lists the originals that are set aside.
+    const isListed = (one: Source) => this.#plan.protection !== undefined && keptNameOf(one) !== undefined;
+    for (const source of this.#sources().filter((one) => !isListed(one))) {
       const size = describeSize(source.size, this.#plan.options);
       const original = await this.#originals.describe(ctx, source);
       remarks.push(`volume ${source.name} ${size}, and its original ${original}`);
@@ -266,9 +283,13 @@ class Import {
 
   async #addPath(ctx: Ctx, { atPath, directory: path, name }: Source): Promise<void> {
     if (atPath === undefined) return;
-    const { id = '' } = this.#operation.volumes.find((one) => one.name === name) ?? {};
+    const id = this.#idOf(name);
     const { project = '' } = this.#plan;
     await this.#core.pathMounts.add(ctx, { volume: name, id, project, path, named: atPath.named });
+  }
+
+  #idOf(volume: string): string {
+    return this.#operation.volumes.find(({ name }) => name === volume)?.id ?? '';
   }
 
   /**
@@ -325,6 +346,11 @@ class Import {
       return { ...source, identity, bytes: measured.bytes, size: measured.size };
     });
   }
+}
+
+/** Returns the local volume or the hidden directory that gets the original, if one does. */
+function keptNameOf({ atPath, keptAs }: Source): string | undefined {
+  return keptAs ?? atPath?.renamedTo;
 }
 
 /** False for a directory that is only copied: no container gets the new volume in its place. */

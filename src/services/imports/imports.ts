@@ -12,6 +12,7 @@ import type { Core } from '../core.js';
 import type { DirectoriesOf } from './directories.js';
 import { Export, type ExportPlan } from './export.js';
 import { importKind, type ReplaceHook } from './import-kind.js';
+import { KeptOriginals } from './kept-originals.js';
 import { directorySource, type ImportPlan, localSource, rejectUnfitOptions, type Source } from './plan.js';
 import { findUsers } from './users.js';
 
@@ -37,6 +38,7 @@ export interface BegunImport {
 export class Imports {
   /** For the runner. */
   readonly kind: OperationKind<ImportPlan>;
+  readonly originals: KeptOriginals;
   readonly #core: Core;
   readonly #directoriesOf: DirectoriesOf;
   readonly #hooks: ReplaceHook[] = [];
@@ -45,6 +47,7 @@ export class Imports {
     this.#core = core;
     this.#directoriesOf = directoriesOf;
     this.kind = importKind(core, directoriesOf, this.#hooks);
+    this.originals = new KeptOriginals(core, directoriesOf);
   }
 
   /** Each import repeats the hook until it succeeds, before any container can write to the new volumes. */

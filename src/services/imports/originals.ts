@@ -17,7 +17,7 @@ import type { Directories, CopySource } from './directories.js';
 import { freeName, rejectUnknownLayout, type Source } from './plan.js';
 
 /** A volume that keeps an original has the ID of its import in this label. */
-const KEPT_LABEL = 'openebs.import';
+export const KEPT_LABEL = 'openebs.import';
 /**
  * The same label for a volume that keeps late files: those of a local volume that Docker has created under
  * the same name while the plugin was down.

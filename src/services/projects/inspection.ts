@@ -148,7 +148,7 @@ export interface ProjectDirectory {
   readonly directory: string | null;
 }
 
-/** Returns the projects of this host that have containers, or a stored definition. */
+/** Returns the projects of this host that have containers, a stored definition, or originals. */
 export async function listDirectories(ctx: Ctx, deps: ProjectDeps): Promise<ProjectDirectory[]> {
   const { engine, store, userDisk } = deps;
   const labeled = (await engine.userContainers(ctx)).flatMap(({ project }) => project ?? []);
@@ -162,9 +162,9 @@ export async function listDirectories(ctx: Ctx, deps: ProjectDeps): Promise<Proj
       containers.length > 0
         ? ((await findManager(ctx, engine, source))?.source ?? source)
         : (await store.findDefinition(name))?.deployment.source;
-    if (named === undefined) continue;
-    const isKnown = named.directory.startsWith('/');
-    found.push({ name, directory: isKnown ? await userDisk.targetOf(named.directory) : null });
+    const directory = named?.directory ?? (await store.originals(name)).at(-1)?.projectDirectory;
+    if (directory === undefined) continue;
+    found.push({ name, directory: directory.startsWith('/') ? await userDisk.targetOf(directory) : null });
   }
   return found;
 }

@@ -16,7 +16,7 @@ import { clusterExtension, createProjectRecords } from './hosts/records.js';
 import { projectMetrics, type WithReports } from './metrics.js';
 import { findDefinedMounts } from './definition/writable.js';
 import { createScanner } from './places/scan.js';
-import { protectionRoutes } from './protection/admin-routes.js';
+import { protectionRoutes, pruneRoutes } from './protection/admin-routes.js';
 import { Protections } from './protection/protections.js';
 import { ProjectReports } from './reports.js';
 import { ProjectSnapshotSchedules } from './snapshot-schedules.js';
@@ -86,6 +86,7 @@ export const plugin: ServicePlugin<Projects & WithReports> = {
       routes: [
         ...forwarding.share(projectRoutes(ctx, deps, service, projectMoves)),
         ...forwarding.share(protectionRoutes(ctx, protections)),
+        ...pruneRoutes(ctx, protections),
         ...retirementRoutes(ctx, retirement),
         ...projectHostRoutes(ctx, deps),
       ],

@@ -8,6 +8,7 @@ import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { type Definition, definitionShape } from './model/definition.js';
 import { type Manifest, manifestShape } from './model/manifest.js';
 import { type Deployment, deploymentShape } from './model/deployment.js';
+import { type ProjectOriginal, projectOriginalShape } from './model/original.js';
 import { type ProjectState, projectStateShape } from './model/state.js';
 
 const PREFIX = 'snapshot-';
@@ -15,6 +16,7 @@ const SUFFIX = '.json';
 const DEPLOYMENTS = 'deployments.json';
 const DEFINITION = 'definition.json';
 const STATE = 'state.json';
+const ORIGINALS = 'originals.json';
 const MOVE = 'move.json';
 const INTERRUPTED = 'interrupted-rollback.json';
 /**
@@ -47,6 +49,7 @@ export interface StoredManifests {
 export class ProjectStore {
   readonly #directory: string;
   readonly #writes = new KeyedMutex();
+  readonly #changesOfOriginals = new KeyedMutex();
 
   constructor(directory: string) {
     this.#directory = directory;
@@ -138,9 +141,24 @@ export class ProjectStore {
     return this.#write(project, STATE, state);
   }
 
-  /** Deletes the state and the definition of a project. Its snapshots stay. */
+  /** Deletes the state and the definition of a project. Its snapshots and its originals stay. */
   async forget(project: string): Promise<void> {
     for (const file of [STATE, DEFINITION]) await rm(this.#pathOf(project, file), { force: true });
+  }
+
+  /** Returns none if the file is damaged: that must not block an import, and it deletes no data. */
+  async originals(project: string): Promise<ProjectOriginal[]> {
+    const text = await this.#text(project, ORIGINALS);
+    return z.array(projectOriginalShape).safeParse(parseJson(text ?? '')).data ?? [];
+  }
+
+  /** The caller needs no lock of the project. */
+  changeOriginals(project: string, change: (now: ProjectOriginal[]) => ProjectOriginal[]): Promise<void> {
+    return this.#changesOfOriginals.run(project, new AbortController().signal, async () => {
+      const changed = change(await this.originals(project));
+      if (changed.length > 0) await this.#write(project, ORIGINALS, changed);
+      else await rm(this.#pathOf(project, ORIGINALS), { force: true });
+    });
   }
 
   /** Reads what `saveMove` has written. Returns null if the project is not moving. */

@@ -186,3 +186,16 @@ export const projectUnprotect: Command = withOptions({
   options: { yes: flag('Do not ask', 'y') },
   load: async () => inCurrentProject((await import('./protection.js')).unprotectProject),
 });
+
+export const projectPrune: Command = withOptions({
+  name: 'project prune',
+  summary: 'Delete the originals that "project protect" has kept',
+  examples: ['project prune shop'],
+  details:
+    'Lists the directories and local volumes from before the protection, and asks. They do not go to the trash.\n' +
+    'Run it on the host on which the project was protected: originals stay there when it moves.\n' +
+    WITHOUT_PROJECT,
+  arguments: [optionalProject],
+  options: { yes: flag('Do not ask', 'y') },
+  load: async () => inCurrentProject((await import('./originals.js')).pruneProject),
+});

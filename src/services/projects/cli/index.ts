@@ -4,6 +4,7 @@ import {
   leaveWithMoves,
   projectCommands,
   projectProtect,
+  projectPrune,
   projectUnprotect,
   snapshotCommandsWithProjects,
 } from './commands.js';
@@ -11,7 +12,7 @@ import { dashboard } from './dashboard.js';
 import { status } from '../status.js';
 
 export const cli: CliExtension = {
-  commands: [...projectCommands, projectProtect, projectUnprotect],
+  commands: [...projectCommands, projectProtect, projectUnprotect, projectPrune],
   replacements: [...snapshotCommandsWithProjects, leaveWithMoves(membershipCommands)],
   groups: { project: 'Protect and move Compose projects' },
   hiddenCommands: { compose: async () => (await import('./provider.js')).answerCompose },

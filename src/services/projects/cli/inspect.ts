@@ -6,12 +6,18 @@ import type { ProjectInspection } from '../inspection.js';
 import { describePlace, type ProjectFinding, gapOf } from '../places/place.js';
 import type { Place } from '../model/place.js';
 import { openProject } from './open-project.js';
+import { describeOriginals, findOriginals, notesOnOriginals } from './originals.js';
 import { CHANGE_TIMEOUT_MS } from './snapshots.js';
 
 export const inspectProject: Run = async ({ names: [project = ''] }, context) => {
-  const { admin } = await openProject(context, project);
-  const inspection = await admin.post('/v1/projects/inspections', { project }, CHANGE_TIMEOUT_MS);
-  return { document: inspection, text: describeProject(inspection), notes: notesOnProject(inspection) };
+  const open = await openProject(context, project);
+  const inspection = await open.admin.post('/v1/projects/inspections', { project }, CHANGE_TIMEOUT_MS);
+  const originals = await findOriginals(context.admin, open);
+  return {
+    document: { ...inspection, originals },
+    text: describeProject(inspection) + (originals.length > 0 ? `\n${describeOriginals(originals)}` : ''),
+    notes: [...notesOnProject(inspection), ...notesOnOriginals(project, originals)],
+  };
 };
 
 /** Returns the facts of a project, and the table of its places. */

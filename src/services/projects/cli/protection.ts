@@ -10,6 +10,7 @@ import type { ExportPlan } from '../../imports/front.js';
 import type { PlannedPlace, ProtectionPlan } from '../protection/planner.js';
 import { describeProject, notesOnProject, usersOf } from './inspect.js';
 import { type OpenProject, openProject } from './open-project.js';
+import { findOriginals, nameOriginals, notesOnOriginals } from './originals.js';
 import { CHANGE_TIMEOUT_MS, OPERATION_TIMEOUT_MS } from './snapshots.js';
 import { describePlace, gapOf, isBackedUpInPlace } from '../places/place.js';
 
@@ -140,7 +141,8 @@ const STAYING: Readonly<Record<string, string>> = {
 };
 
 export const unprotectProject: Run<YesOption> = async ({ names: [project = ''], options }, context) => {
-  const { admin } = await openProject(context, project);
+  const open = await openProject(context, project);
+  const { admin } = open;
   const plan = await admin.post('/v1/projects/export-plans', { project }, CHANGE_TIMEOUT_MS);
   printLines(context, describeExport(plan));
   await requireConsent(context, options, {
@@ -149,9 +151,11 @@ export const unprotectProject: Run<YesOption> = async ({ names: [project = ''], 
   });
   const { operation } = await admin.post('/v1/projects/exports', { project }, CHANGE_TIMEOUT_MS);
   await followOperation(context, operation, OPERATION_TIMEOUT_MS);
+  const originals = await findOriginals(context.admin, open);
   return {
-    document: { project, volumes: plan.conversions.map(({ volume }) => volume) },
+    document: { project, volumes: plan.conversions.map(({ volume }) => volume), originals },
     text: `${project}\n`,
+    notes: [...nameOriginals(originals), ...notesOnOriginals(project, originals)],
   };
 };
 

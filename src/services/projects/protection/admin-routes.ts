@@ -1,4 +1,4 @@
-/** The routes of `project protect` and `project unprotect`. */
+/** The routes of `project protect`, `project unprotect` and `project prune`. */
 import { z } from 'zod';
 import { post } from '../../../admin/route.js';
 import type { Ctx } from '../../../context.js';
@@ -7,6 +7,7 @@ import type { Protections } from './protections.js';
 declare module '../../../admin/contract.js' {
   interface RouteGroups {
     readonly protections: typeof protectionRoutes;
+    readonly projectPrunes: typeof pruneRoutes;
   }
 }
 
@@ -40,6 +41,20 @@ export function protectionRoutes(ctx: Ctx, protections: Protections) {
     post('/v1/projects/exports', {
       input: ofProject,
       handle: async ({ project }) => ({ operation: await protections.unprotect(ctx, project) }),
+    }),
+    post('/v1/projects/originals', {
+      input: ofProject,
+      handle: async ({ project }) => ({ originals: await protections.originals.list(ctx, project) }),
+    }),
+  ];
+}
+
+/** No other host can call these. */
+export function pruneRoutes(ctx: Ctx, { originals }: Protections) {
+  return [
+    post('/v1/project-prunes', {
+      input: ofProject.extend({ agreed: z.array(z.string()).readonly() }),
+      handle: ({ agreed, project }) => originals.prune(ctx, project, agreed),
     }),
   ];
 }

@@ -198,7 +198,9 @@ async function remarksOfChildren(ctx: Ctx, { children, parameters }: Running): P
   const imported = await children.find(ctx, IMPORT);
   const remarks = [...(imported?.remarks ?? [])];
   if (imported?.state === 'succeeded')
-    remarks.push('when everything works, remove the originals to free their space');
+    remarks.push(
+      `the originals are kept; when everything works, free their space: docker openebs project prune ${parameters.project}`,
+    );
   for (const { volume } of parameters.moves) {
     const move = await children.find(ctx, moveOf(volume));
     if (move && move.state !== 'succeeded') remarks.push(...move.remarks);

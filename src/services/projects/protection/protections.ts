@@ -6,6 +6,7 @@ import type { OperationWith } from '../../../operations/operations.js';
 import type { Imports, ExportPlan } from '../../imports/front.js';
 import type { ProjectService } from '../project-service.js';
 import { commitCostIn } from './commit-cost.js';
+import { ProjectOriginals } from './originals.js';
 import { copiedPathsOf, ProtectionPlanner, type ProtectRequest, type ProtectionPlan } from './planner.js';
 import { protectKind, type ProtectParameters, saveWithImport, UNLOCKED_STEPS } from './protect-kind.js';
 import { describeUnmountedData } from './unmounted-data.js';
@@ -13,6 +14,7 @@ import { unprotectKind } from './unprotect-kind.js';
 
 /** A request for what is running already returns that operation. */
 export class Protections {
+  readonly originals: ProjectOriginals;
   readonly #projects: ProjectService;
   readonly #imports: Imports;
   readonly #planner: ProtectionPlanner;
@@ -21,6 +23,7 @@ export class Protections {
 
   constructor(projects: ProjectService, imports: Imports) {
     const { deps } = projects;
+    this.originals = new ProjectOriginals(deps, imports);
     this.#projects = projects;
     this.#imports = imports;
     this.#planner = new ProtectionPlanner(deps, imports);
@@ -29,6 +32,9 @@ export class Protections {
     projects.locks.include(this.#protectKind.name, UNLOCKED_STEPS);
     projects.locks.include(this.#unprotectKind.name);
     imports.onReplace((ctx, plan) => saveWithImport(ctx, projects, plan));
+    imports.onReplace(async (_ctx, { project }, kept) => {
+      if (project !== undefined) await this.originals.add(project, kept);
+    });
   }
 
   /** For the runner. */

@@ -51,12 +51,15 @@ async function endProtection(
     await pathMounts.remove(ctx, volume);
     await pathMounts.unguard(ctx, path);
   }
+  const isExported = (volumeId: string | null) => conversions.some(({ id }) => id === volumeId);
+  await store.changeOriginals(project, (originals) =>
+    originals.map((one) => (isExported(one.volume.id) ? { ...one, isExported: true } : one)),
+  );
   await tracker.change(ctx, project, (now) => ({ ...now, protection: undefined, snapshotSkip: undefined }));
   const problems = await operation.containers.resume(ctx);
   // The volumes have taken their parts of these snapshots into the trash.
   for (const manifest of (await store.list(project)).manifests)
-    if (manifest.volumes.some(({ id }) => conversions.some((one) => one.id === id)))
-      await removeSnapshot(ctx, deps, manifest);
+    if (manifest.volumes.some(({ id }) => isExported(id))) await removeSnapshot(ctx, deps, manifest);
   await forgetDeployments(ctx, deps, project);
   if (problems.length > 0)
     throw new AppError('conflict', `the data is back. But ${problems.join('. Also, ')}`);

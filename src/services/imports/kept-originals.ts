@@ -1,0 +1,82 @@
+/** Finds and deletes the originals that finished imports have set aside on this host. */
+import { z } from 'zod';
+import type { Ctx } from '../../context.js';
+import { nameOf } from '../../docker/containers.js';
+import { AppError } from '../../errors.js';
+import { isWithin } from '../../lib/paths.js';
+import { few, plain } from '../../lib/text.js';
+import type { Core } from '../core.js';
+import type { DirectoriesOf } from './directories.js';
+import { KEPT_LABEL } from './originals.js';
+
+export const keptOriginalShape = z.object({
+  /** The ID of the import. */
+  operation: z.string(),
+  /** The volume that has replaced it. */
+  volume: z.object({ name: z.string(), id: z.string() }),
+  kind: z.enum(['local volume', 'directory']),
+  /** The name of the local volume, or the path of the directory, without links. */
+  name: z.string(),
+  /** See `FoundDirectory`. */
+  identity: z.string(),
+  /** What its files took when the import began. */
+  bytes: z.number(),
+  since: z.string(),
+});
+export type KeptOriginal = z.infer<typeof keptOriginalShape>;
+
+export class KeptOriginals {
+  readonly #core: Core;
+  readonly #directoriesOf: DirectoriesOf;
+
+  constructor(core: Core, directoriesOf: DirectoriesOf) {
+    this.#core = core;
+    this.#directoriesOf = directoriesOf;
+  }
+
+  /**
+   * Returns the directory that has its files. Null if it is missing, or if a link or another volume has its
+   * place. It starts no container.
+   */
+  async find(ctx: Ctx, { kind, name, operation }: KeptOriginal): Promise<string | null> {
+    const { engine, userDisk } = this.#core;
+    if (kind === 'local volume') {
+      const volume = await engine.inspect(ctx, 'volumes', name);
+      return volume?.Driver === 'local' && volume.Labels[KEPT_LABEL] === operation ? volume.Mountpoint : null;
+    }
+    if ((await userDisk.kindOf(ctx, name)) === 'missing') return null;
+    return (await userDisk.targetOf(name)) === name ? name : null;
+  }
+
+  /**
+   * Deletes an original whose import has ended. It can be repeated.
+   * @throws `in_use`; `conflict` if it has a mount in it, or is another directory now
+   */
+  async delete(ctx: Ctx, original: KeptOriginal): Promise<void> {
+    const { identity, kind, name, operation } = original;
+    const directory = await this.find(ctx, original);
+    if (directory === null) return;
+    await this.#rejectIfUsed(ctx, name, directory);
+    const directories = this.#directoriesOf(operation);
+    const found = await directories.inspect(ctx, directory);
+    if (found !== null && found.mounts.length > 0) {
+      const mounts = few(found.mounts.map((one) => plain(`${directory}/${one}`)));
+      throw new AppError('conflict', `${plain(name)} has other file systems in it: unmount ${mounts}`);
+    }
+    if (found !== null && found.identity !== identity)
+      throw new AppError(
+        'conflict',
+        `${plain(name)} is no longer the directory that was set aside: check its files, and delete it yourself`,
+      );
+    if (kind === 'directory') await directories.discard(ctx, directory);
+    else await this.#core.engine.remove(ctx, 'volumes', name);
+  }
+
+  async #rejectIfUsed(ctx: Ctx, name: string, directory: string): Promise<void> {
+    const users = (await this.#core.engine.list(ctx, 'containers'))
+      .filter(({ Mounts }) => Mounts.some(({ Name, Source }) => Name === name || isWithin(Source, directory)))
+      .map(nameOf);
+    if (users.length > 0)
+      throw new AppError('in_use', `${plain(name)} is in use by ${few(users)}: remove the containers first`);
+  }
+}

@@ -1,0 +1,116 @@
+/**
+ * Lists and deletes the originals that `project protect` has kept on this host. The list is a file of its own,
+ * because it outlasts the protection, and the move of the project.
+ */
+import path from 'node:path';
+import type { Ctx } from '../../../context.js';
+import { AppError } from '../../../errors.js';
+import type { Imports, KeptOriginal } from '../../imports/front.js';
+import type { ProjectDeps } from '../deps.js';
+import { parseProjectName } from '../model/name.js';
+import type { ProjectOriginal } from '../model/original.js';
+
+/** An original, as commands show it. */
+export interface OriginalView extends Pick<KeptOriginal, 'kind' | 'name' | 'bytes' | 'since'> {
+  readonly host: string;
+  /** The volume that has replaced it. */
+  readonly volume: string;
+  /** That volume is gone, and its data was not copied back. */
+  readonly mayBeOnlyCopy: boolean;
+}
+
+export interface PrunedOriginals {
+  readonly deleted: readonly OriginalView[];
+  /** For each original that stays, the cause and the remedy. */
+  readonly failures: readonly string[];
+}
+
+export class ProjectOriginals {
+  readonly #deps: ProjectDeps;
+  readonly #imports: Imports;
+
+  constructor(deps: ProjectDeps, imports: Imports) {
+    this.#deps = deps;
+    this.#imports = imports;
+  }
+
+  /** A part of the import, after its point of no return. It can be repeated. */
+  async add(project: string, kept: readonly KeptOriginal[]): Promise<void> {
+    const { store } = this.#deps;
+    const projectDirectory = (await store.findDefinition(project))?.deployment.source.directory ?? '';
+    await store.changeOriginals(project, (now) => [
+      ...without(now, kept),
+      ...kept.map((one) => ({ ...one, projectDirectory, isExported: false })),
+    ]);
+  }
+
+  /** Leaves out those of an import that still runs. */
+  async list(ctx: Ctx, project: string): Promise<OriginalView[]> {
+    return Promise.all((await this.#find(ctx, project)).map((one) => this.#viewOf(ctx, one)));
+  }
+
+  /**
+   * Deletes as many as it can.
+   * @param agreed the names that the user has seen
+   */
+  async prune(ctx: Ctx, project: string, agreed: readonly string[]): Promise<PrunedOriginals> {
+    const deleted: OriginalView[] = [];
+    const failures: string[] = [];
+    for (const original of (await this.#find(ctx, project)).filter(({ name }) => agreed.includes(name))) {
+      try {
+        const view = await this.#viewOf(ctx, original);
+        await this.#imports.originals.delete(ctx, original);
+        deleted.push(view);
+        await this.#forget(project, original);
+      } catch (reason) {
+        ctx.signal.throwIfAborted();
+        failures.push(AppError.from(reason).message);
+      }
+    }
+    return { deleted, failures };
+  }
+
+  /** Also forgets those that the user has deleted. */
+  async #find(ctx: Ctx, project: string): Promise<ProjectOriginal[]> {
+    const { operations, store } = this.#deps;
+    const listed = await store.originals(parseProjectName(project));
+    if (listed.length === 0) return [];
+    const running = (await operations.running(ctx)).map(({ id }) => id);
+    const found: ProjectOriginal[] = [];
+    for (const original of listed.filter(({ operation }) => !running.includes(operation)))
+      if ((await this.#imports.originals.find(ctx, original)) !== null) found.push(original);
+      else if (await this.#isDeleted(ctx, original)) await this.#forget(project, original);
+    return found;
+  }
+
+  /** A missing directory can come back with its disk. */
+  async #isDeleted(ctx: Ctx, { kind, name }: ProjectOriginal): Promise<boolean> {
+    if (kind === 'local volume') return true;
+    const { userDisk } = this.#deps;
+    const hasDisk = (await userDisk.kindOf(ctx, path.dirname(name))) === 'directory';
+    return hasDisk && (await userDisk.kindOf(ctx, name)) === 'missing';
+  }
+
+  #forget(project: string, original: ProjectOriginal): Promise<void> {
+    return this.#deps.store.changeOriginals(project, (now) => without(now, [original]));
+  }
+
+  async #viewOf(ctx: Ctx, original: ProjectOriginal): Promise<OriginalView> {
+    const { node, records } = this.#deps;
+    const { bytes, isExported, kind, name, since, volume } = original;
+    const mayBeOnlyCopy = !isExported && !(await this.#hasData(ctx, volume));
+    return { kind, name, bytes, since, host: records.nodeName(node), volume: volume.name, mayBeOnlyCopy };
+  }
+
+  /** A later volume with the same name may be empty. */
+  async #hasData(ctx: Ctx, { id, name }: KeptOriginal['volume']): Promise<boolean> {
+    const { records } = this.#deps;
+    const volume = await records.fetchRecord(ctx, name);
+    if (volume?.id !== id || volume.populating !== undefined) return false;
+    return (await records.reportedProblem(ctx, volume))?.isLost !== true;
+  }
+}
+
+function without(all: readonly ProjectOriginal[], others: readonly KeptOriginal[]): ProjectOriginal[] {
+  return all.filter((one) => !others.some((it) => it.operation === one.operation && it.name === one.name));
+}
