@@ -7,6 +7,7 @@ import type { FileSystems } from '../../src/dataplane/file-systems/file-systems.
 import type { Freezer } from '../../src/dataplane/file-systems/freezer.js';
 import type { Grower } from '../../src/dataplane/file-systems/grower.js';
 import type { Access, Device, DeviceSpec } from '../../src/dataplane/access/access.js';
+import type { PathMounter } from '../../src/dataplane/mounts/path-mounter.js';
 import { PortTakenError } from '../../src/dataplane/roles/role-client.js';
 import type { RoleObservation } from '../../src/dataplane/roles/role-directory.js';
 import type { FileGuard } from '../../src/dataplane/pools/file/file-guard.js';
@@ -15,6 +16,7 @@ import type { PoolKind } from '../../src/dataplane/pools/pools.js';
 import type { Targets, TargetObservation, TargetSpec } from '../../src/dataplane/vsm/targets.js';
 import { AppError } from '../../src/errors.js';
 import { createFakeFreezer, type FreezeWorld } from './freezer.js';
+import { createFakePathMounter, createPathWorld, type PathWorld } from './path-mounter.js';
 import { createFakePools, replacedError, type PoolWorld } from './pool.js';
 
 /** The product asks the kernel about devices by name, so these names must not exist on any machine. */
@@ -30,6 +32,7 @@ export interface FakeDataPlane {
   readonly fileSystems: FileSystems;
   readonly grower: Grower;
   readonly freezer: Freezer;
+  readonly pathMounter: PathMounter;
   readonly world: World;
   /** All effects in order, for example `serve v1`. */
   readonly effects: string[];
@@ -40,7 +43,7 @@ export interface FakeDataPlane {
   revive(): void;
 }
 
-export interface World extends PoolWorld, FreezeWorld {
+export interface World extends PoolWorld, FreezeWorld, PathWorld {
   readonly targets: Map<string, TargetSpec>;
   /** IDs of the volumes whose targets are asleep. */
   readonly asleep: Set<string>;
@@ -134,6 +137,7 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
     unprepared: new Set(),
     heldData: new Set(),
     frozen: new Map(),
+    ...createPathWorld(),
   };
   if (hosting) {
     const { backing, targets, asleep, formatted, fileSystemBytes } = hosting;
@@ -286,7 +290,8 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
       const { device = '', kind } = world.devices.get(volumeId) ?? {};
       if (force && kind === 'direct')
         return effect(`cutOff ${volumeId}`, () => world.cutOffDevices.add(device));
-      if (!force && [...world.mounts.values(), ...world.heldDevices].includes(device)) {
+      const atPaths = Array.from(world.bound.values(), (one) => one.device);
+      if (!force && [...world.mounts.values(), ...world.heldDevices, ...atPaths].includes(device)) {
         return Promise.reject(new AppError('in_use', `${device} is still mounted by a container`));
       }
       const name = force ? 'detachByForce' : 'detach';
@@ -401,6 +406,9 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
     fileSystems,
     grower,
     freezer: createFakeFreezer(world, effect),
+    pathMounter: createFakePathMounter(world, (volumeId) =>
+      [...world.mounts.values()].find((device) => device === world.devices.get(volumeId)?.device),
+    ),
     world,
     effects,
     failAt(effectNumber, when, reason = new AppError('internal', 'injected failure')) {

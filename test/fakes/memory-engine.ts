@@ -31,6 +31,8 @@ export interface FakeContainer {
   spec: ContainerSpec;
   readonly networks: Map<string, unknown>;
   isRunning: boolean;
+  /** Of its last start. */
+  pid?: number;
   /** RFC 3339. */
   finishedAt?: string;
   startedAt?: string;
@@ -42,6 +44,13 @@ export interface FakeContainer {
 
 /** Counts for all engines, so that two of them never choose the same ID. */
 let created = 0;
+let lastPid = 0;
+
+/** A later process has a greater ID. */
+export function newPid(): number {
+  lastPid += 1;
+  return lastPid;
+}
 
 export class MemoryEngine extends DockerClient {
   readonly containers = new Map<string, FakeContainer>();
@@ -225,6 +234,7 @@ export class MemoryEngine extends DockerClient {
     container.networkIds = new Map(
       [...container.networks.keys()].map((one) => [one, this.#network(one)?.['Id']]),
     );
+    if (!container.isRunning) container.pid = newPid();
     container.isRunning = true;
   }
 
@@ -232,6 +242,11 @@ export class MemoryEngine extends DockerClient {
     await this.#change(`stop ${this.nameOf(key)}`);
     const container = this.#container(key);
     if (container) container.isRunning = false;
+  }
+
+  async restartContainer(ctx: unknown, key: string): Promise<void> {
+    await this.stopContainer(ctx, key);
+    if (this.#container(key)) await this.startContainer(ctx, key);
   }
 
   runInContainer(): Promise<number | null> {
@@ -369,6 +384,7 @@ export class MemoryEngine extends DockerClient {
       Image: imageId,
       State: {
         Running: isRunning,
+        Pid: isRunning ? container.pid : 0,
         StartedAt: container.startedAt,
         FinishedAt: container.finishedAt ?? '0001-01-01T00:00:00Z',
       },

@@ -79,6 +79,10 @@ export class FakeDisk implements UserDisk {
     return Promise.resolve(this.files.has(file) ? 'file' : 'missing');
   }
 
+  isFree(_ctx: unknown, top: string): Promise<boolean> {
+    return Promise.resolve([...this.files.keys()].every((file) => !`${file}/`.startsWith(`${top}/`)));
+  }
+
   pack(_ctx: unknown, file: string): Promise<Buffer | null> {
     return Promise.resolve(archiveOf(this.files.get(file)!));
   }

@@ -7,6 +7,7 @@ import type { Ctx } from '../../src/context.js';
 import { AppError } from '../../src/errors.js';
 import { builtInScheduler } from '../../src/cluster/scheduler/built-in.js';
 import type { VolumeDeps } from '../../src/volumes/deps.js';
+import { PATH_LIST_FILE, PathList } from '../../src/volumes/paths/list.js';
 import { SnapshotSpace } from '../../src/volumes/space/snapshot-space.js';
 import { Trash } from '../../src/volumes/trash/trash.js';
 import { StoppingContainers } from '../../src/volumes/using/stopping-containers.js';
@@ -40,7 +41,7 @@ type Given = 'records' | 'counts' | 'paths' | 'background';
 export function volumeDeps(
   plane: Pick<
     FakeDataPlane,
-    'pools' | 'fileGuard' | 'targets' | 'access' | 'fileSystems' | 'grower' | 'freezer'
+    'pools' | 'fileGuard' | 'targets' | 'access' | 'fileSystems' | 'grower' | 'freezer' | 'pathMounter'
   >,
   given: Pick<VolumeDeps, Given> & Partial<VolumeDeps>,
 ): VolumeDeps {
@@ -93,6 +94,8 @@ export function volumeDeps(
     }),
     extensions: new VolumeExtensions([]),
     hostPathOf: (mountpoint) => mountpoint,
+    pathList: new PathList(given.paths.view(PATH_LIST_FILE)),
+    pathMounter: plane.pathMounter,
     ...given,
   };
   const trash = new Trash(deps);

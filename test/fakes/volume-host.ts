@@ -39,6 +39,8 @@ import type { State, Watch, WatchEvent } from '../../src/cluster/state/state.js'
 import { type ConnectedVolumes, connectVolumes } from '../../src/volumes/build.js';
 import { loadMountCounts } from '../../src/volumes/using/mount-counts.js';
 import type { VolumeWork } from '../../src/volumes/converge/volume-work.js';
+import { PathList, readPathList } from '../../src/volumes/paths/list.js';
+import type { PathMounts } from '../../src/volumes/paths/path-mounts.js';
 import type { VolumeDeps } from '../../src/volumes/deps.js';
 import type { LocalVolumeService } from '../../src/volumes/requests/local-service.js';
 import type { SpaceReports } from '../../src/volumes/space/space-reports.js';
@@ -64,6 +66,7 @@ export const ctx: Ctx = { log, signal: new AbortController().signal, requestId: 
 
 export interface VolumeProcess {
   readonly service: LocalVolumeService;
+  readonly pathMounts: PathMounts;
   readonly trashService: TrashService;
   readonly trash: Trash;
   readonly upkeep: Upkeep;
@@ -164,11 +167,12 @@ export interface SharedCluster {
 }
 
 /** Methods that return their result directly and change no data. Even a dead process may call them. */
-const synchronous: { readonly [Name in keyof (Targets & State & Pool)]?: true } = {
+const synchronous: { readonly [Name in keyof (Targets & State & Pool & MemoryEngine)]?: true } = {
   rejectUnsupported: true,
   matches: true,
   canRecreate: true,
   isReleased: true,
+  volumesOf: true,
   watch: true,
   close: true,
 };
@@ -285,6 +289,26 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
     };
   }
 
+  /** Only what concerns paths comes from the containers of `host.engine`. */
+  function engineOfVolumes(pathList: PathList): VolumeDeps['engine'] {
+    const engine = () => guarded(host.engine);
+    return stub<VolumeDeps['engine']>({
+      ...engineWith(() => []),
+      volumeUsers: (caller, volume, which) =>
+        pathList.of(volume)
+          ? engine().volumeUsers(caller, volume, which)
+          : Promise.resolve(host.users(volume)),
+      info: () => engine().info(),
+      list: (caller, collection, filters) => engine().list(caller, collection, filters),
+      inspect: (caller, collection, key) => engine().inspect(caller, collection, key),
+      userContainers: (caller) => engine().userContainers(caller),
+      followersOf: (caller, containers) => engine().followersOf(caller, containers),
+      restartContainer: (caller, id) => engine().restartContainer(caller, id),
+      startContainer: (caller, id) =>
+        pathList.all().length > 0 ? engine().startContainer(caller, id) : Promise.resolve(),
+    });
+  }
+
   async function start(): Promise<VolumeProcess> {
     const { promise: died, resolve: end } = Promise.withResolvers<undefined>();
     const life: Life = {
@@ -338,14 +362,19 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
         fileSystems: guarded(plane.fileSystems),
         grower: guarded(plane.grower),
         freezer: guarded(plane.freezer),
+        pathMounter: guarded(plane.pathMounter),
       };
+      const pathFile = join(directory, 'path-mounts.json');
+      const pathList = new PathList(pathFile, await readPathList(pathFile));
+      host.engine.pathMounts = pathList;
       const deps = volumeDeps(adapters, {
         node: cluster?.node ?? 'node-a',
         records: volumeRecords,
         counts: await loadMountCounts(join(directory, 'run/mounts.json'), 'boot', log),
         paths: createHostPaths(directory, join(directory, 'mnt')),
         accessMode,
-        engine: engineWith((volume) => host.users(volume)),
+        pathList,
+        engine: engineOfVolumes(pathList),
         liveness: stub({
           unavailableMs: cluster?.unavailableMs ?? (() => 0),
           isGoneSince: () => false,
@@ -376,6 +405,7 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
           operations,
           events,
           paths: deps.paths,
+          pathMounts: connected.pathMounts,
           pins: guarded(createMemoryPins(host.engine)),
           checkMs: 10,
         },

@@ -136,30 +136,25 @@ export function describeDirectories(title: string, ctx: Ctx, start: () => Direct
       }
     });
 
-    it('retires a directory, and puts another one in its place, also if each step is repeated', async () => {
-      const [former, staging] = [`${from}.former`, `${from}.staging`];
+    it('hides a directory, and puts another one in its place, also if each step is repeated', async () => {
+      const [former, staging] = [`${from}.hidden/db`, `${from}.staging`];
       host.make(from, 'rows');
-      await twice(() => directories.retire(ctx, { from, to: former }, 'db'));
+      await twice(() => directories.hide(ctx, { from, to: former }));
       expect([host.read(from), host.read(former)]).toEqual([null, 'rows']);
+      host.make(from, '');
+      await directories.hide(ctx, { from, to: former });
+      expect([host.read(from), host.read(former)]).toEqual(['', 'rows']);
       await twice(() => directories.create(ctx, staging));
       host.write(staging, 'newer');
-      await twice(() => directories.replaceLink(ctx, { from: staging, to: from }));
+      await twice(() => directories.rename(ctx, { from: staging, to: from }));
       await directories.discard(ctx, former);
       expect([from, former, staging].map((one) => host.read(one))).toEqual(['newer', null, null]);
-    });
-
-    it('does not take a directory with files for its link', async () => {
-      const other = `${from}.other`;
-      host.make(from, 'new');
-      host.make(other, 'old');
-      await expect(directories.retire(ctx, { from, to: other }, 'db')).rejects.toThrow();
-      await expect(directories.replaceLink(ctx, { from: other, to: from })).rejects.toThrow();
-      expect([host.read(from), host.read(other)]).toEqual(['new', 'old']);
     });
 
     it('never replaces a directory that has files', async () => {
       host.make(from, 'new');
       host.make(to, 'old');
+      await expect(directories.rename(ctx, { from, to })).rejects.toMatchObject({ code: 'conflict' });
       await expect(directories.setAside(ctx, { from, to })).rejects.toMatchObject({ code: 'conflict' });
       await expect(directories.putBack(ctx, { from, to })).rejects.toMatchObject({ code: 'conflict' });
       expect(both()).toEqual({ from: 'new', to: 'old' });

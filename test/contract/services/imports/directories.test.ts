@@ -21,7 +21,7 @@ function startFake(): DirectoriesUnderTest {
     directories: new Map(),
     identities: new Map(),
     mounts: new Map(),
-    links: new Set(),
+    guards: new Set(),
   };
   const copies = new Map<string, string>();
   const copy = '/mnt/v1/data';
@@ -69,7 +69,11 @@ function startReal(wrap = (jobs: SharingJobs) => jobs, onStart?: () => void): Di
     if (text === '') fs.rmSync(fileIn(directory));
   };
   return {
-    directories: new JobDirectories(wrap(guardSharingJobs(createImageJobs(folder, onStart), disk)), 'test'),
+    directories: new JobDirectories(
+      wrap(guardSharingJobs(createImageJobs(folder, onStart), disk)),
+      disk,
+      'test',
+    ),
     pathOf(volume) {
       fs.mkdirSync(join(folder, 'volumes', volume), { recursive: true });
       return join(folder, 'volumes', volume, '_data');

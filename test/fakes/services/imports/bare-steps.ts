@@ -6,6 +6,7 @@ import type { Ctx } from '../../../../src/context.js';
 import type { DockerClient } from '../../../../src/docker/client.js';
 import type { SavedContainer } from '../../../../src/docker/saved-container.js';
 import { mountsOf } from '../../../../src/docker/container-spec.js';
+import { AppError } from '../../../../src/errors.js';
 import { OwnEvents } from '../../../../src/docker/own-events.js';
 import type { VolumeRecord } from '../../../../src/cluster/state/records.js';
 import {
@@ -24,8 +25,10 @@ import type { ProjectDeps } from '../../../../src/services/projects/deps.js';
 import type { Manifest } from '../../../../src/services/projects/model/manifest.js';
 import type { ProjectState } from '../../../../src/services/projects/model/state.js';
 import { unprotectKind } from '../../../../src/services/projects/protection/unprotect-kind.js';
+import { isInMount, type PathMount } from '../../../../src/volumes/paths/list.js';
 import { stub } from '../../../support/stub.js';
 import { asEngine } from '../../memory-engine.js';
+import { createFakePathMounter } from '../../path-mounter.js';
 import { ctx } from '../../volume-host.js';
 import { readyVolume } from '../../volume.js';
 import { FakeDisk } from '../../user-disk.js';
@@ -48,6 +51,8 @@ export class BareSteps {
   readonly volumes = new Map<string, VolumeRecord>();
   /** Volume ID -> what the volume holds. */
   readonly contents = new Map<string, string>();
+  /** The volumes that belong at paths, by their names. */
+  readonly paths = new Map<string, PathMount>();
   /** The names of the jobs, `unmount` and `release`, in their order. */
   readonly calls: string[] = [];
   /** The snapshots of the project. */
@@ -69,6 +74,10 @@ export class BareSteps {
     const { engine, volumes } = this;
     engine.images.set('sha256:1', {});
     engine.tags.set('app', 'sha256:1');
+    engine.pathMounts = {
+      at: (source) => [...this.paths.values()].find((one) => isInMount(source, one)),
+      of: (volume) => this.paths.get(volume),
+    };
     engine.pluginVolumes = () => [...volumes.keys()];
     engine.removePluginVolume = (name) => Promise.resolve(void volumes.delete(name));
     const fetch = (_ctx: Ctx, name: string) => Promise.resolve(volumes.get(name) ?? null);
@@ -79,13 +88,14 @@ export class BareSteps {
       pools: stub<Core['pools']>({ of: () => stub({}) }),
       records: stub<Core['records']>({ fetch, unreserve: () => Promise.resolve() }),
       populator: this.#populator(),
+      pathMounts: this.#pathMounts(),
       volumes: stub<Core['volumes']>({
         rename: (_ctx, { name }, newName) =>
           Promise.resolve(void volumes.set(newName, volumes.get(name)!).delete(name)),
       }),
     });
     this.imports = new Imports(this.core, () => this.#directories());
-    this.unprotectKind = unprotectKind(this.#projects(), this.disk, this.imports);
+    this.unprotectKind = unprotectKind(this.#projects(), this.imports);
   }
 
   /** Creates a volume of the plugin, in place of one with that name, and returns its ID. */
@@ -131,8 +141,9 @@ export class BareSteps {
 
   /** Returns what a container finds at each of its targets. */
   seenBy(container: string): Record<string, string | undefined> {
-    const { containers, directories } = this.engine;
+    const { bound, containers, directories } = this.engine;
     const read = (source: string) => {
+      if (bound.has(source)) return this.contents.get(bound.get(source)!.volumeId);
       if (source.startsWith('/')) return directories.get(source);
       const isLocal = this.engine.localsOf(container).includes(source);
       return isLocal ? directories.get(directoryOf(source)) : this.contentOf(source);
@@ -187,6 +198,29 @@ export class BareSteps {
     );
   }
 
+  /** Unlike the real one, it mounts only when it is asked to. */
+  #pathMounts(): Core['pathMounts'] {
+    const { engine, paths } = this;
+    const mounter = createFakePathMounter(engine, (id) => id);
+    const unmount = async (_ctx: Ctx, volume: string) => {
+      if ((await engine.volumeUsers(ctx, volume)).length > 0 && paths.has(volume))
+        throw new AppError('in_use', `${volume} is in use`);
+      await mounter.unbind(ctx, paths.get(volume)?.path ?? '');
+    };
+    return stub<Core['pathMounts']>({
+      all: () => [...paths.values()],
+      guard: (_ctx, path) => mounter.guard(ctx, path),
+      unguard: (_ctx, path) => mounter.unguard(ctx, path),
+      add: (_ctx, mount) => mounter.guard(ctx, mount.path).then(() => void paths.set(mount.volume, mount)),
+      async mount(_ctx, volumes) {
+        for (const { id, path } of volumes.flatMap((one) => paths.get(one) ?? []))
+          await mounter.bind(ctx, id, path);
+      },
+      unmount,
+      remove: (_ctx, volume) => unmount(ctx, volume).then(() => void paths.delete(volume)),
+    });
+  }
+
   #populator(): Populator {
     const { volumes } = this;
     return stub<Populator>({
@@ -208,6 +242,7 @@ export class BareSteps {
     return stub<ProjectDeps>({
       engine: asEngine(this.engine),
       events: new OwnEvents(),
+      pathMounts: this.core.pathMounts,
       tracker: stub<ProjectDeps['tracker']>({
         change: (_ctx, _project, change) => Promise.resolve(void (this.state = change(this.state))),
       }),
@@ -224,7 +259,9 @@ export class BareSteps {
 
   #containers(): OperationContainers {
     const { engine } = this;
+    const { pathMounts } = this.core;
     const pinned = new Set<string>();
+    const unmounted: string[] = [];
     engine.pins.set('op', pinned);
     return stub<OperationContainers>({
       pin(_ctx, { volumes }) {
@@ -242,9 +279,17 @@ export class BareSteps {
         for (const { id, wasRunning } of containers) if (wasRunning) await engine.stopContainer(ctx, id);
       },
       list: () => Promise.resolve([...this.suspended]),
-      replace: (_ctx, containers) => Promise.resolve(void (this.suspended = containers)),
+      replaceSome: (_ctx, successors) => {
+        this.suspended = this.suspended.map((one) => successors.find(({ name }) => name === one.name) ?? one);
+        return Promise.resolve();
+      },
+      async unmountPaths(_ctx, volumes) {
+        unmounted.push(...volumes);
+        for (const volume of volumes) await pathMounts.unmount(ctx, volume);
+      },
       settle: () => Promise.resolve([]),
       resume: async () => {
+        await pathMounts.mount(ctx, unmounted);
         for (const { name, spec, wasRunning } of this.suspended) {
           if (!engine.containers.has(name)) await engine.create(ctx, 'containers', name, spec);
           if (wasRunning) await engine.startContainer(ctx, name);

@@ -22,9 +22,11 @@ export interface DirectoryWorld {
   readonly identities: Map<string, string>;
   /** Path on the host -> the mountpoints below it. */
   readonly mounts: Map<string, string[]>;
-  /** The paths at which `retire` has left a link. */
-  readonly links: Set<string>;
+  /** The directories that are immutable. */
+  readonly guards: ReadonlySet<string>;
 }
+
+export const HIDING_PLACE = '/var/lib/openebs-originals';
 
 /** Runs the work of a method. It can fail before or after that. */
 export type RunJob = <T>(method: keyof Directories, ctx: Ctx, work: () => T) => Promise<T>;
@@ -34,7 +36,7 @@ const isEqual = (one: string, other: string, equality: Equality) =>
 
 /** @param copies volume ID -> what the volume holds. Its path is `ID/data`, in any directory. */
 export function createFakeDirectories(
-  { directories, identities, links, mounts }: DirectoryWorld,
+  { directories, guards, identities, mounts }: DirectoryWorld,
   copies: Map<string, string>,
   job: RunJob,
   idOfVolume: (name: string) => string = (name) => name,
@@ -46,7 +48,9 @@ export function createFakeDirectories(
   };
   const idOf = ({ to }: CopyPair) => basename(dirname(to));
   const rename = (from: string, to: string) => {
-    if ((directories.get(to) ?? '') !== '') throw new AppError('conflict', `${to} is not empty`);
+    if (guards.has(from) || guards.has(to)) throw new AppError('internal', 'operation not permitted');
+    if ((directories.get(to) ?? '') !== '')
+      throw new AppError('conflict', `${to} has other files now: move them away`);
     directories.set(to, read(from)).delete(from);
     identities.set(to, identities.get(from) ?? from).delete(from);
   };
@@ -82,18 +86,14 @@ export function createFakeDirectories(
     create: (ctx, directory) =>
       job('create', ctx, () => void directories.set(directory, directories.get(directory) ?? '')),
     discard: (ctx, directory) => job('discard', ctx, () => void directories.delete(directory)),
-    retire: (ctx, { from, to }) =>
-      job('retire', ctx, () => {
-        if (!directories.has(to)) rename(from, to);
-        if ((directories.get(from) ?? '') !== '') throw new AppError('conflict', `${from} is not empty`);
-        directories.delete(from);
-        links.add(from);
+    hidingPlaceOf: () => Promise.resolve(HIDING_PLACE),
+    hide: (ctx, { from, to }) =>
+      job('hide', ctx, () => {
+        if (directories.has(from) && !directories.has(to)) rename(from, to);
       }),
-    replaceLink: (ctx, { from, to }) =>
-      job('replaceLink', ctx, () => {
-        if (!directories.has(from)) return;
-        rename(from, to);
-        links.delete(to);
+    rename: (ctx, { from, to }) =>
+      job('rename', ctx, () => {
+        if (directories.has(from)) rename(from, to);
       }),
     setAside: (ctx, { from, to }) =>
       job('setAside', ctx, () => {

@@ -23,6 +23,7 @@ import type { Moves } from '../../../../src/services/moves/moves.js';
 import type { BuiltSnapshots } from '../../../../src/services/snapshots/build.js';
 import { createFakeDirectories, type DirectoryWorld } from './directories.js';
 import { type FakeContainer, MemoryEngine } from '../../memory-engine.js';
+import type { BoundVolume, PathWorld } from '../../path-mounter.js';
 import type { PluginParts } from '../snapshots/snapshot-cluster.js';
 import { UndoCluster } from '../snapshots/undo-cluster.js';
 
@@ -32,11 +33,12 @@ export const directoryOf = (volume: string): string => `/docker/volumes/${volume
  * Follows Docker's rules: a container keeps the driver of its volume, and a volume that a container has
  * cannot be removed.
  */
-export class LocalVolumesEngine extends MemoryEngine implements DirectoryWorld {
+export class LocalVolumesEngine extends MemoryEngine implements DirectoryWorld, PathWorld {
   readonly directories = new Map<string, string>();
   readonly identities = new Map<string, string>();
   readonly mounts = new Map<string, string[]>();
-  readonly links = new Set<string>();
+  readonly guards = new Set<string>();
+  readonly bound = new Map<string, BoundVolume>();
   #made = 0;
   /** Container ID -> the local volumes that it has. */
   readonly #locals = new Map<string, readonly string[]>();
@@ -115,12 +117,6 @@ export class LocalVolumesEngine extends MemoryEngine implements DirectoryWorld {
   override async startContainer(ctx: unknown, name: string): Promise<void> {
     if (this.localsOf(this.nameOf(name)).some((volume) => !this.directories.has(directoryOf(volume))))
       throw new AppError('conflict', 'no such file or directory');
-    if (
-      mountsOf(this.containers.get(this.nameOf(name))?.spec ?? {}).some(({ source }) =>
-        this.links.has(source),
-      )
-    )
-      throw new AppError('conflict', 'error while creating mount source path: file exists');
     await super.startContainer(ctx, name);
   }
 
@@ -157,7 +153,9 @@ export class ImportHost extends UndoCluster {
 
   static override start(): Promise<ImportHost> {
     const cluster = new ImportHost();
+    const { bound, directories, guards } = cluster.engine;
     cluster.hosts.one.engine = cluster.engine;
+    Object.assign(cluster.world, { bound, directories, guards });
     return cluster.openWith();
   }
 
@@ -174,7 +172,7 @@ export class ImportHost extends UndoCluster {
     if (parts.node !== 'one') return kinds;
     this.engine.pluginVolumes = () => parts.records.volumes().map(({ name }) => name);
     const { disk, engine } = this;
-    const { node, records } = parts;
+    const { node, pathMounts, records } = parts;
     const idOf = (name: string) => records.volume(name)?.id ?? '';
     engine.statusOf = (name) => (engine.volumes.has(name) ? {} : { id: idOf(name) });
     const scanOf = (source: string) =>
@@ -187,6 +185,7 @@ export class ImportHost extends UndoCluster {
       engine,
       disk,
       scanOf,
+      pathMounts,
       state: this.memory,
       directory: this.hosts.one.directory,
     });
@@ -198,6 +197,7 @@ export class ImportHost extends UndoCluster {
       pools: parts.pools,
       trash: parts.trash,
       volumes: parts.service,
+      pathMounts,
       engine: stub<Core['engine']>(stub<DockerClient>(engine)),
       userDisk: stub<Core['userDisk']>(disk),
       populator: this.undo('one').populator,

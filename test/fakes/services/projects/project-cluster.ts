@@ -226,7 +226,7 @@ export class ProjectCluster {
       engineOf: (node) =>
         new Proxy<DockerClient>(this[node as Node].engine, {
           get:
-            (_engine, method: keyof DockerClient) =>
+            (_engine, method: Exclude<keyof DockerClient, 'pathMounts'>) =>
             async (...args: unknown[]): Promise<unknown> => {
               const { engine } = await Promise.resolve(this.#reach(node));
               return Reflect.apply(engine[method].bind(engine), undefined, args) as unknown;
@@ -242,6 +242,7 @@ export class ProjectCluster {
         return copy;
       },
       kindOf: (_ctx, node, path) => Promise.resolve(filesOf(node).has(path) ? 'file' : 'missing'),
+      copyParents: (_ctx, node) => Promise.resolve(void filesOf(node)),
       copyPath: async (caller, node, path, checked) => {
         if (checked[path] !== (await this[own].disk.realPathOf(caller, path)))
           throw new AppError('conflict', `${path} has changed`);

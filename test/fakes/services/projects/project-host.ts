@@ -9,7 +9,6 @@ import type { Snapshot } from '../../../../src/dataplane/pools/snapshots.js';
 import { AppError } from '../../../../src/errors.js';
 import { labelsOf, PROJECT_LABEL } from '../../../../src/docker/container-labels.js';
 import type { OperationKind } from '../../../../src/operations/operation.js';
-import type { Operations } from '../../../../src/operations/operations.js';
 import type { ProjectDeps } from '../../../../src/services/projects/deps.js';
 import { FakeDisk } from '../../user-disk.js';
 import { createTracking, type Tracking } from './tracking.js';
@@ -25,6 +24,7 @@ import { asEngine, MemoryEngine } from '../../memory-engine.js';
 import {
   createVolumeHost,
   ctx,
+  type ProcessParts,
   type SharedCluster,
   type VolumeHost,
   type VolumeProcess,
@@ -122,10 +122,10 @@ export class ProjectHost {
   async start(): Promise<void> {
     this.host.changed = { trashKeepMs: 3_600_000 };
     this.host.users = (volume) => this.engine.usersOf(volume);
-    this.host.kinds = (deps, { operations }) => {
+    this.host.kinds = (deps, parts) => {
       const kind = this.#volumeKind();
       this.engine.statusOf = (name) => ({ id: deps.records.volume(name)?.id });
-      const projectDeps = this.#depsOf(deps, operations, kind);
+      const projectDeps = this.#depsOf(deps, parts, kind);
       this.service = new ProjectService(projectDeps);
       return [kind, ...this.service.kinds, ...this.moreKinds(projectDeps, deps)];
     };
@@ -288,7 +288,7 @@ export class ProjectHost {
 
   #depsOf(
     { liveness, node, records }: VolumeDeps,
-    operations: Operations,
+    { operations, pathMounts }: ProcessParts,
     kind: OperationKind<z.infer<typeof labelShape>>,
   ): ProjectDeps {
     const all = (volume: string) => this.snapshots.get(volume) ?? [];
@@ -298,6 +298,7 @@ export class ProjectHost {
       records,
       engine,
       disk,
+      pathMounts,
       state: this.host.memory,
       directory: this.host.directory,
     });
@@ -307,6 +308,7 @@ export class ProjectHost {
       liveness,
       records,
       operations,
+      pathMounts,
       events: stub({ note: (event) => void this.events.push(event) }),
       engine: asEngine(this.engine),
       userDisk: stub(disk),

@@ -5,6 +5,7 @@ import type { ProjectDeps } from '../../../../src/services/projects/deps.js';
 import { Preflight } from '../../../../src/services/projects/preflight/preflight.js';
 import type { Projects } from '../../../../src/services/projects/projects.js';
 import { stub } from '../../../support/stub.js';
+import { noPathMounts } from '../../path-mounter.js';
 
 /** Unless the test gives it a tracker and definitions, the host follows no project, and finds no files. */
 export function projectsOf(core: Core, more: Partial<ProjectDeps> = {}): Projects {
@@ -23,6 +24,6 @@ export function withProjects<Deps extends Core>(
   members: NoInfer<Partial<Deps>>,
   more: Partial<ProjectDeps> = {},
 ): Deps {
-  const deps = stub<Deps>(members);
+  const deps = stub<Deps>({ pathMounts: noPathMounts(), ...members });
   return { ...deps, projects: projectsOf(deps, more) };
 }

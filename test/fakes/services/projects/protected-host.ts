@@ -1,14 +1,11 @@
 /** A host in memory with the project `wiki`, as people write it. */
-import { parse } from 'yaml';
 import { mountsOf } from '../../../../src/docker/container-spec.js';
-import type { JsonObject } from '../../../../src/lib/json.js';
 import type { ProtectRequest } from '../../../../src/services/projects/protection/planner.js';
 import { ctx } from '../../volume-host.js';
 import { directoryOf, ImportHost } from '../imports/import-host.js';
 
 export const DIRECTORY = '/srv/wiki';
 export const ANONYMOUS = 'a'.repeat(64);
-export const OVERRIDE = `${DIRECTORY}/compose.override.yaml`;
 const COMPOSE = 'com.docker.compose';
 
 /** Creates and starts the container of a service. */
@@ -62,7 +59,6 @@ function requestOf(changes: Partial<ProtectRequest>): ProtectRequest {
     convert: [],
     exclude: [],
     options: {},
-    hasExtraFile: false,
     ...changes,
   };
 }
@@ -90,21 +86,20 @@ export async function protect(host: ImportHost, changes: Partial<ProtectRequest>
   return id === null ? null : host.ended({ id });
 }
 
-/** Returns for each target of a container the source, and what it would find there. */
+/** Returns for each target of a container the source or the volume at its path, and what it would find there. */
 export async function dataOf(
   host: ImportHost,
   container = 'app',
 ): Promise<Record<string, [string, string | undefined]>> {
-  const { containers, directories } = host.engine;
+  const { bound, containers, directories } = host.engine;
   const entries = mountsOf(containers.get(container)!.spec).map(async ({ source, target, type }) => {
+    const { volumeId } = bound.get(source) ?? {};
+    if (volumeId !== undefined)
+      return [target, [host.engine.pathMounts.at(source)?.volume, host.world.contents.get(volumeId)]];
     if (type === 'bind') return [target, [source, directories.get(source)]];
     if (host.engine.localsOf(container).includes(source))
       return [target, [`local ${source}`, directories.get(directoryOf(source))]];
     return [target, [source, await host.contentOf(source)]];
   });
   return Object.fromEntries(await Promise.all(entries)) as Record<string, [string, string | undefined]>;
-}
-
-export function overrideOf(host: ImportHost, file = OVERRIDE): JsonObject | null {
-  return parse(host.disk.files.get(file) ?? '') as JsonObject | null;
 }

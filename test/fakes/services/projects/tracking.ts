@@ -14,8 +14,10 @@ import { ProjectStore } from '../../../../src/services/projects/store.js';
 import type { Scan } from '../../../../src/services/projects/places/scan.js';
 import { ProjectReports } from '../../../../src/services/projects/reports.js';
 import { ProjectTracker } from '../../../../src/services/projects/tracker.js';
+import type { PathMounts } from '../../../../src/volumes/paths/path-mounts.js';
 import type { VolumeRecords } from '../../../../src/volumes/records/volume-records.js';
 import { asEngine } from '../../memory-engine.js';
+import { noPathMounts } from '../../path-mounter.js';
 import { stub } from '../../../support/stub.js';
 import { parser } from './parser.js';
 
@@ -25,6 +27,7 @@ export interface TrackedHost {
   readonly state: State;
   readonly engine: DockerClient;
   readonly disk: UserDisk;
+  readonly pathMounts?: PathMounts;
   /** The state directory. */
   readonly directory: string;
   /** Returns null for a place that does not exist. By default, each is a small directory. */
@@ -51,6 +54,7 @@ export function createTracking(ctx: Ctx, host: TrackedHost): Tracking {
     ownState: state,
     engine: asEngine(engine),
     userDisk: stub(disk),
+    pathMounts: host.pathMounts ?? noPathMounts(),
     config: stub({ clusterApi: sharesEngine }),
   });
   // It reads no files of other hosts.

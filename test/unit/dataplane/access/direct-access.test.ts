@@ -20,6 +20,7 @@ it('direct access searches for devices again if the first search has failed', as
     mounter: {
       attach: vi.fn(),
       cutOff: vi.fn(),
+      abandon: vi.fn(),
       growDevice: vi.fn(),
       fileOf: () => Promise.resolve({ identity: '', volumeId: '' }),
     },

@@ -19,11 +19,11 @@ function endingWith(code: number, jobs: Job[] = []): Directories {
     jobs.push(job);
     return Promise.resolve({ code, errors: [] });
   };
-  return new JobDirectories(stub({ run }), 'op');
+  return new JobDirectories(stub({ run }), stub({}), 'op');
 }
 
 const calls: Record<
-  Exclude<keyof Directories, 'inSeries'>,
+  Exclude<keyof Directories, 'inSeries' | 'hidingPlaceOf' | 'hide' | 'rename'>,
   (directories: Directories) => Promise<unknown>
 > = {
   inspect: (one) => one.inspect(ctx, '/srv/db'),
@@ -33,8 +33,6 @@ const calls: Record<
   flush: (one) => one.flush(ctx, '/srv/db'),
   create: (one) => one.create(ctx, '/srv/db'),
   discard: (one) => one.discard(ctx, '/srv/db'),
-  retire: (one) => one.retire(ctx, rename, 'db'),
-  replaceLink: (one) => one.replaceLink(ctx, rename),
   setAside: (one) => one.setAside(ctx, rename),
   putBack: (one) => one.putBack(ctx, rename),
   syncVolumes: (one) => one.syncVolumes(ctx, '/srv/db'),
@@ -43,9 +41,9 @@ const calls: Record<
 it.each(Object.entries(calls))('%s fails if its job fails or cannot start', async (_name, call) => {
   await expect(call(endingWith(1))).rejects.toMatchObject({ code: 'conflict' });
   const failure = new AppError('unavailable', 'the engine does not answer');
-  await expect(call(new JobDirectories(stub({ run: () => Promise.reject(failure) }), 'op'))).rejects.toBe(
-    failure,
-  );
+  await expect(
+    call(new JobDirectories(stub({ run: () => Promise.reject(failure) }), stub({}), 'op')),
+  ).rejects.toBe(failure);
 });
 
 it('lets files vanish during a copy, but not during a comparison', async () => {

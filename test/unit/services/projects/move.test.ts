@@ -71,7 +71,7 @@ it('takes along the protection of a project without volumes, there and back', as
     options: { failover: 'true' },
     kept: [],
     excluded: [],
-    conversions: [],
+    converted: [],
   };
   cluster.one.engine.containers.clear();
   cluster.one.engine.volumes.clear();

@@ -6,7 +6,7 @@ import type { Protection } from '../../../../src/services/projects/model/state.j
 import { ProjectReports } from '../../../../src/services/projects/reports.js';
 import { stub } from '../../../support/stub.js';
 
-const protection = stub<Protection>({ options: {}, conversions: [], override: '' });
+const protection = stub<Protection>({ options: {}, converted: [] });
 const mounts = [{ service: 'app', target: '/data', isReadOnly: false }];
 const borrowed: Place = {
   kind: 'borrowed volume',

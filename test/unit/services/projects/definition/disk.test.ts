@@ -12,7 +12,7 @@ import { HostDisk } from '../../../../../src/dataplane/user-files/disk.js';
 import { readProjectFiles } from '../../../../../src/services/projects/definition/reader.js';
 import { isOutside } from '../../../../../src/services/projects/model/deployment.js';
 import { guardJobs } from '../../../../../src/dataplane/user-files/guarded-jobs.js';
-import { GUARD_PREFIX, UntrustedLinkError } from '../../../../../src/dataplane/user-files/open-path.js';
+import { UntrustedLinkError } from '../../../../../src/dataplane/user-files/open-path.js';
 import { readSavedFile } from '../../../../../src/dataplane/user-files/saved-files.js';
 import { createScanner } from '../../../../../src/services/projects/places/scan.js';
 import type { Place } from '../../../../../src/services/projects/model/place.js';
@@ -227,11 +227,6 @@ describe('the mount of a job', () => {
     link(`${CONFIG}/downloads`, target);
     await expect(mountOf(`${CONFIG}/downloads`)).rejects.toThrow(UntrustedLinkError);
     await expect(mountOf(`${CONFIG}/downloads/key`)).rejects.toThrow(UntrustedLinkError);
-  });
-
-  it('is missing for the link of a converted directory', async () => {
-    link(`${CONFIG}/db`, `${GUARD_PREFIX}wiki_db`);
-    await expect(mountOf(`${CONFIG}/db`)).rejects.toThrow(MissingSourceError);
   });
 
   it('is checked for each path of a job, and not for a volume', async () => {
