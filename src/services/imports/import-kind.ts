@@ -71,7 +71,8 @@ export function importKind(
         retry: RETRY_ALWAYS,
         async run(ctx, operation) {
           await of(operation).replace(ctx);
-          for (const hook of hooks) await hook(ctx, operation.parameters, of(operation).keptOriginals());
+          const originals = await of(operation).keptOriginals(ctx);
+          for (const hook of hooks) await hook(ctx, operation.parameters, originals);
         },
       },
       { name: 'opening the volumes', retry: RETRY_ALWAYS, run: (ctx, operation) => of(operation).open(ctx) },
@@ -196,17 +197,19 @@ class Import {
   }
 
   /** Returns what `setAside` has renamed. Any other directory still belongs to the user. */
-  keptOriginals(): KeptOriginal[] {
+  async keptOriginals(ctx: Ctx): Promise<KeptOriginal[]> {
     const { id: operation } = this.#operation;
     const since = new Date().toISOString();
-    return this.#sources().flatMap((source) => {
+    const kept: KeptOriginal[] = [];
+    for (const source of this.#sources()) {
       const name = keptNameOf(source);
-      if (name === undefined) return [];
+      if (name === undefined) continue;
       const { bytes, identity, keptAs } = source;
-      const volume = { name: source.name, id: this.#idOf(source.name) };
+      const volume = { name: source.name, id: await this.#idOf(ctx, source.name) };
       const kind = keptAs === undefined ? 'directory' : 'local volume';
-      return { operation, volume, kind, name, identity, bytes, since };
-    });
+      kept.push({ operation, volume, kind, name, identity, bytes, since });
+    }
+    return kept;
   }
 
   /** Containers can write from here on, so neither this step nor a later one copies. */
@@ -283,13 +286,14 @@ class Import {
 
   async #addPath(ctx: Ctx, { atPath, directory: path, name }: Source): Promise<void> {
     if (atPath === undefined) return;
-    const id = this.#idOf(name);
+    const id = await this.#idOf(ctx, name);
     const { project = '' } = this.#plan;
     await this.#core.pathMounts.add(ctx, { volume: name, id, project, path, named: atPath.named });
   }
 
-  #idOf(volume: string): string {
-    return this.#operation.volumes.find(({ name }) => name === volume)?.id ?? '';
+  /** The import has created its volumes, so its own record does not name them. */
+  async #idOf(ctx: Ctx, volume: string): Promise<string> {
+    return (await this.#core.records.fetch(ctx, volume))?.id ?? '';
   }
 
   /**
