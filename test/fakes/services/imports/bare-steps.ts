@@ -250,6 +250,7 @@ export class BareSteps {
       store: stub<ProjectDeps['store']>({
         list: () => Promise.resolve({ manifests: this.manifests, damaged: [] }),
         save: () => Promise.resolve(),
+        changeOriginals: () => Promise.resolve(),
         delete: (_project, name) =>
           Promise.resolve(void (this.manifests = this.manifests.filter((one) => one.name !== name))),
         deleteDeployments: () => Promise.resolve(void this.calls.push('deleteDeployments')),

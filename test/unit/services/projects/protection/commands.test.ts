@@ -18,6 +18,7 @@ async function callsOf(command: typeof protectProject, plan: object, given: obje
     'export-plans': plan,
     protections: { operation: 'op' },
     exports: { operation: 'op' },
+    originals: { originals: [] },
     operations: { operations: [{ id: 'op', state: 'succeeded', remarks: [] }] },
     inspections: {
       ...empty,
@@ -74,6 +75,6 @@ it.each([
 it('unprotect needs consent, and follows one operation', async () => {
   expect(await callsOf(unprotectProject, { conversions: [] }, {})).toBe('prints refused');
   expect(await callsOf(unprotectProject, { conversions: [] }, { yes: true })).toBe(
-    'prints exports operations',
+    'prints exports operations originals',
   );
 });
