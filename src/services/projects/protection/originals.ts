@@ -1,6 +1,6 @@
 /**
- * Lists and deletes the originals that `project protect` has kept on this host. The list is a file of its own,
- * because it outlasts the protection, and the move of the project.
+ * Lists and deletes the originals that `project protect` has kept on this host. The list is a file of its
+ * own, because it outlasts the protection, and the move of the project.
  */
 import path from 'node:path';
 import type { Ctx } from '../../../context.js';

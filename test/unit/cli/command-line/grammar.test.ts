@@ -10,6 +10,7 @@ const DOCKER_VERBS = [
   'inspect',
   'create',
   'rm',
+  'prune',
   'update',
   'init',
   'join',
