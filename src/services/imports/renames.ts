@@ -41,14 +41,18 @@ async function mountKeyOf(directory: string, root: string): Promise<string> {
  */
 export async function makeHidingPlace(place: string, root: string): Promise<void> {
   await using parent = await openDirectory(path.dirname(place), undefined, root);
-  if (!(await hasEntry(parent, place))) await mkdir(pathIn(parent, path.basename(place)), 0o700);
+  await mkdir(pathIn(parent, path.basename(place)), 0o700).catch(unlessExisting);
   await using handle = await openDirectory(place, undefined, root);
   const { mode, uid } = await handle.stat();
   if (uid !== process.geteuid?.() || (mode & 0o077) !== 0)
     throw new AppError('conflict', `others than root can enter ${plain(place)}: move it away`);
   for (const [name, text] of Object.entries(MARKERS))
-    if (!(await hasEntry(handle, name))) await writeFile(pathIn(handle, name), text, { flag: 'wx' });
+    await writeFile(pathIn(handle, name), text, { flag: 'wx' }).catch(unlessExisting);
   await syncPath(pathIn(parent));
+}
+
+function unlessExisting(reason: unknown): void {
+  if ((reason as NodeJS.ErrnoException).code !== 'EEXIST') throw reason;
 }
 
 /**

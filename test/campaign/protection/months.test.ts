@@ -108,7 +108,7 @@ describe.skipIf(whyNoConda !== null)('a protected project', { timeout: 900_000 }
     await life.run('docker compose up -d --remove-orphans');
     expect(await read()).toBe('second');
     const inspected = await life.run('docker openebs project inspect');
-    expect(inspected).toMatch(/^\/srv\/life\/postgres \(volume life_postgres\) +database +yes/m);
+    expect(inspected).toMatch(/^\/srv\/life\/postgres \(volume life_postgres\) +database:\S+ +yes/m);
     expect(inspected).toMatch(/^\/srv\/life\/uploads +database/m);
     await untilWell();
   });
