@@ -4,12 +4,12 @@
  *
  * Each path is absolute and has no links. `root` is the root directory of the host, as a path in this process.
  */
-import { type FileHandle, mkdir, readFile, rename, writeFile } from 'node:fs/promises';
+import { type FileHandle, lstat, mkdir, readFile, rename, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import { openEntry, pathIn } from '../../dataplane/user-files/open-path.js';
 import { openDirectory } from '../../dataplane/user-files/saved-files.js';
 import { AppError } from '../../errors.js';
-import { syncPath } from '../../lib/files.js';
+import { syncPath, unlessMissing } from '../../lib/files.js';
 import { plain } from '../../lib/text.js';
 
 /** For directories on the file system of /var/lib. */
@@ -64,6 +64,8 @@ export async function renameDirectory(
   ifTaken: 'replace' | 'skip',
   root: string,
 ): Promise<void> {
+  // Opening it would create it, and `makeHidingPlace` refuses a directory that others can enter.
+  if ((await unlessMissing(lstat(path.join(root, path.dirname(from))))) === null) return;
   await using source = await openDirectory(path.dirname(from), undefined, root);
   await using target = await openDirectory(path.dirname(to), undefined, root);
   const isDone = !(await hasEntry(source, from)) || (ifTaken === 'skip' && (await hasEntry(target, to)));
