@@ -33,7 +33,7 @@ import { sendImages, withImageIds, withSentImages } from '../sending/images.js';
 import type { DockerClient } from '../../../docker/client.js';
 import { mountsOf } from '../../../docker/container-spec.js';
 import { mountedVolumesOf, packProject, removeProject, unpackProject } from '../sending/packing.js';
-import { pathsRoute, projectPathsOf, setPaths } from '../sending/path-mounts.js';
+import { pathsRoute, projectPathsOf } from '../sending/path-mounts.js';
 import { introduceVolumes } from '../sending/volume-labels.js';
 import { sendHistory, volumesRoute } from '../sending/routes.js';
 import { readComposeTexts, withoutAutomaticSubnets } from '../sending/subnets.js';
@@ -48,7 +48,7 @@ import {
   savePlan,
 } from './plan.js';
 import type { ProjectDeps } from '../deps.js';
-import { isUndoRetried, runHere, undoMove } from './undo.js';
+import { abandonHere, isUndoRetried, runHere, undoMove } from './undo.js';
 import { awaitFirstPasses, beginVolumeMoves, finishVolumes, LAST_PASS } from './volume-moves.js';
 
 export const moveParameters = z.object({ project: z.string(), node: z.string() });
@@ -286,8 +286,7 @@ async function leave(ctx: Ctx, deps: ProjectDeps, operation: Running): Promise<v
   const plan = await findPlan(deps, project);
   if (plan?.node !== node) return;
   if (plan.phase !== 'moved') await savePlan(deps, { ...plan, phase: 'moved' });
-  await setPaths(ctx, deps, { project, volumes: [] });
-  await operation.containers.handOver(ctx);
+  await abandonHere(ctx, deps, plan, operation);
   await removeProject(ctx, deps.engine, plan.definition);
   await failPoint('after project has left its host');
 }

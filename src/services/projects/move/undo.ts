@@ -1,6 +1,7 @@
 /** Lets a project run on its old host again after its move has failed or was canceled. It can be repeated. */
 import type { Ctx } from '../../../context.js';
 import { hasCode, isTemporary } from '../../../errors.js';
+import { stopContainers } from '../../../docker/lifecycle.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import { few } from '../../../lib/text.js';
 import type { RunningOperation } from '../../../operations/operation.js';
@@ -30,8 +31,7 @@ export async function undoMove(
   if (plan === null) return;
   const [here, there] = [deps.records.nodeName(deps.node), deps.records.nodeName(plan.node)];
   if (plan.phase === 'moved' || (plan.phase === 'starting' && !(await clearNewHost(ctx, deps, plan)))) {
-    await setPaths(ctx, deps, { project, volumes: [] });
-    await operation.containers.handOver(ctx);
+    await abandonHere(ctx, deps, plan, operation);
     await operation.remark(
       ctx,
       `project ${project} stays on host ${there}, but stopped containers, snapshots or files of it may still be on host ${here}`,
@@ -47,6 +47,19 @@ export async function undoMove(
   if (deps.records.isOfCluster(plan.node) && !isUnavailable(deps.liveness, plan.node))
     await releaseSentImages(ctx, deps.hosts.engineOf(plan.node), project).catch(unlessRefused);
   await deps.store.deleteMove(project);
+}
+
+/** Gives up the paths and the suspended containers of a project that runs on its new host. */
+export async function abandonHere(
+  ctx: Ctx,
+  deps: ProjectDeps,
+  { definition: { containers, project } }: Plan,
+  operation: RunningOperation<unknown>,
+): Promise<void> {
+  // Somebody may have started one since the stop, and it would keep its path.
+  await stopContainers(ctx, deps.engine, containers);
+  await setPaths(ctx, deps, { project, volumes: [] });
+  await operation.containers.handOver(ctx);
 }
 
 /**

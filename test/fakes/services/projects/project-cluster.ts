@@ -2,7 +2,7 @@
  * Two hosts in memory between which the project `shop` can move. The move of a volume only changes its
  * record.
  */
-import { onTestFinished } from 'vitest';
+import { onTestFinished, vi } from 'vitest';
 import { z } from 'zod';
 import type { Notice } from '../../../../src/cluster/notifications/notification-call.js';
 import type { Ctx } from '../../../../src/context.js';
@@ -59,6 +59,7 @@ export class ProjectCluster {
   inPass: (pass: 'first' | 'last', volume: string, signal: AbortSignal) => unknown = () => undefined;
   readonly #moves = new Map<string, ProjectMoves>();
   readonly #retirements = new Map<string, Retirement>();
+  readonly #deps = new Map<string, ProjectDeps>();
   readonly #routes = new Map<string, Routes>();
 
   /** Starts both hosts, until the end of the test. */
@@ -77,6 +78,24 @@ export class ProjectCluster {
     }
     for (const node of NODES) await cluster[node].start();
     return cluster;
+  }
+
+  /** Lets each host mount the volumes of the other. */
+  connectDisks(): void {
+    const { asleep, backing, fileSystemBytes, formatted, targets } = this.one.host.plane.world;
+    Object.assign(this.two.host.plane.world, { asleep, backing, fileSystemBytes, formatted, targets });
+    for (const { host, process } of [this.one, this.two]) {
+      const { access } = host.plane;
+      // A real initiator waits until the target admits it.
+      const attach = access.attach.bind(access);
+      access.attach = (caller, spec) =>
+        vi.waitFor(() => attach(caller, spec), { timeout: 20_000, interval: 5 });
+      void process.call(() => Promise.resolve(void process.upkeep.follow(ctx)));
+    }
+  }
+
+  depsOf(node: Node): ProjectDeps {
+    return this.#deps.get(node)!;
   }
 
   moves(node: Node): ProjectMoves {
@@ -158,6 +177,7 @@ export class ProjectCluster {
     const service = new ProjectMoves(all, this[node].service.locks);
     const routes = new Routes();
     service.serve(ctx, routes);
+    this.#deps.set(node, all);
     this.#routes.set(node, routes);
     this.#moves.set(node, service);
     const { operations } = deps;

@@ -120,7 +120,7 @@ export class ProjectHost {
 
   /** Starts a process of the plugin. */
   async start(): Promise<void> {
-    this.host.changed = { trashKeepMs: 3_600_000 };
+    this.host.changed = { trashKeepMs: 3_600_000, targetAddress: '0.0.0.0' };
     this.host.users = (volume) => this.engine.usersOf(volume);
     this.host.kinds = (deps, parts) => {
       const kind = this.#volumeKind();
@@ -288,7 +288,7 @@ export class ProjectHost {
 
   #depsOf(
     { liveness, node, records }: VolumeDeps,
-    { operations, pathMounts }: ProcessParts,
+    { operations, pathMounts, service }: ProcessParts,
     kind: OperationKind<z.infer<typeof labelShape>>,
   ): ProjectDeps {
     const all = (volume: string) => this.snapshots.get(volume) ?? [];
@@ -342,6 +342,8 @@ export class ProjectHost {
       }),
       restoreVolume: (id, name) => this.restoreVolume(id, name),
       volumes: stub({
+        mount: service.mount.bind(service),
+        unmount: service.unmount.bind(service),
         rename: async (caller, volume, newName) => {
           await this.process.service.rename(caller, volume, newName);
           this.#moveData(volume.name, newName);
