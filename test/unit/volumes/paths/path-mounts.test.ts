@@ -1,0 +1,194 @@
+/** The volume `db` belongs at a path of a host in memory. The tests let the time pass. */
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import type { HostConfig } from '../../../../src/docker/shapes.js';
+import type { PathMount } from '../../../../src/volumes/paths/list.js';
+import { createVolumeHost, ctx, type VolumeHost, type VolumeProcess } from '../../../fakes/volume-host.js';
+import { eventually } from '../../../support/eventually.js';
+
+const PATH = '/srv/shop/db';
+const ALWAYS = { RestartPolicy: { Name: 'always' } };
+/** The longest time between two checks. */
+const CHECK_MS = 20_000;
+
+let host: VolumeHost;
+let plugin: VolumeProcess;
+let mount: PathMount;
+
+beforeEach(async () => {
+  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
+  host = createVolumeHost('auto');
+  host.engine.images.set('app', {});
+  plugin = await host.start();
+  await plugin.service.create(ctx, 'db', {});
+  const [id = ''] = host.plane.world.backing.keys();
+  mount = { volume: 'db', id, project: 'shop', path: PATH, named: PATH };
+  await plugin.call(() => plugin.pathMounts.add(ctx, mount));
+});
+
+afterEach(async () => {
+  plugin.die();
+  vi.useRealTimers();
+  await host.close();
+});
+
+const boundPaths = () => [...host.plane.world.bound.keys()];
+const problems = () => plugin.pathMounts.problems().map(({ what }) => what);
+const starts = () => host.engine.changes.filter((change) => change.startsWith('start '));
+const mountNow = () => plugin.call(() => plugin.pathMounts.mount(ctx, ['db']));
+
+/** Lets the checks of the plugin run until it finds the expected value. */
+function afterChecks(observe: () => unknown, expected: unknown): Promise<void> {
+  return eventually(async () => {
+    await vi.advanceTimersByTimeAsync(CHECK_MS);
+    expect(observe()).toEqual(expected);
+  });
+}
+
+async function create(name: string, source: string, more: HostConfig = {}): Promise<void> {
+  const HostConfig = { Binds: [`${source}:/data`], ...more };
+  const Labels = { 'com.docker.compose.project': name };
+  await host.engine.create(ctx, 'containers', name, { Image: 'app', Labels, HostConfig });
+}
+
+async function run(name: string, source: string, more: HostConfig = {}): Promise<void> {
+  await create(name, source, more);
+  await host.engine.startContainer(ctx, name);
+  host.engine.changes.length = 0;
+}
+
+/** The engine could not start it on the guard. */
+async function createFailed(name: string, source: string, more: HostConfig = ALWAYS): Promise<void> {
+  await create(name, source, more);
+  host.engine.troubles.set(name, { State: { Running: false, Error: 'operation not permitted' } });
+}
+
+describe('the mount', () => {
+  it('comes by itself over a guard, and again after an umount or a boot', async () => {
+    const { bound, devices, guards, mounts } = host.plane.world;
+    expect([...guards]).toEqual([PATH]);
+    await afterChecks(boundPaths, [PATH]);
+    bound.clear();
+    await afterChecks(boundPaths, [PATH]);
+    plugin.die();
+    for (const lost of [bound, devices, mounts]) lost.clear();
+    plugin = await host.start();
+    await afterChecks(boundPaths, [PATH]);
+  });
+
+  it('stays when the last container of Docker unmounts the volume', async () => {
+    await mountNow();
+    await plugin.service.mount(ctx, 'db', 'container');
+    await plugin.service.unmount(ctx, 'db', 'container');
+    expect([boundPaths(), host.plane.world.mounts.size]).toEqual([[PATH], 1]);
+  });
+
+  it('hides no files, and is reported until they are gone', async () => {
+    host.plane.world.directories.set(PATH, 'new');
+    await afterChecks(problems, [expect.stringContaining(`${PATH} has files`)]);
+    expect(plugin.pathMounts.problems()).toMatchObject([{ project: 'shop', isOutage: true }]);
+    host.plane.world.directories.set(PATH, '');
+    await afterChecks(() => [boundPaths(), problems()], [[PATH], []]);
+  });
+
+  it('is not of another volume that has got the name', async () => {
+    await plugin.service.remove(ctx, 'db');
+    await plugin.service.create(ctx, 'db', {});
+    await afterChecks(problems, [expect.stringContaining('replaced by a new one')]);
+    expect(boundPaths()).toEqual([]);
+  });
+
+  it('overlaps with no other one', async () => {
+    for (const path of [PATH, `${PATH}/wal`, '/srv']) {
+      const other = { ...mount, volume: 'other', path, named: path };
+      await expect(plugin.pathMounts.add(ctx, other)).rejects.toMatchObject({ code: 'conflict' });
+      expect(await plugin.pathMounts.blockerOf(ctx, path)).toContain('volume db of project shop');
+    }
+    expect(await plugin.pathMounts.blockerOf(ctx, `${PATH}2`)).toBeNull();
+  });
+
+  it('follows a renamed parent, which is reported until it has its name again', async () => {
+    const { bound } = host.plane.world;
+    const rename = (from: string, to: string) => bound.set(to, bound.get(from)!).delete(from);
+    await mountNow();
+    rename(PATH, '/srv/old/db');
+    await afterChecks(problems, [expect.stringContaining(`${PATH} is now /srv/old/db`)]);
+    expect(boundPaths()).toEqual(['/srv/old/db']);
+    rename('/srv/old/db', PATH);
+    await afterChecks(problems, []);
+    expect(plugin.pathMounts.all()).toEqual([mount]);
+  });
+
+  it('keeps its volume from a removal, and names the way out', async () => {
+    await mountNow();
+    await expect(plugin.service.remove(ctx, 'db')).rejects.toMatchObject({
+      code: 'in_use',
+      message: expect.stringContaining('project unprotect shop') as string,
+    });
+  });
+
+  it('ends only after its containers have stopped, and leaves the guard', async () => {
+    await mountNow();
+    await run('app', `${PATH}/wal`);
+    await run('manager', '/srv');
+    await expect(plugin.pathMounts.remove(ctx, 'db')).rejects.toThrow('in use by app:');
+    expect(boundPaths()).toEqual([PATH]);
+    await host.engine.stopContainer(ctx, 'app');
+    await plugin.pathMounts.remove(ctx, 'db');
+    const { guards, mounts } = host.plane.world;
+    expect([boundPaths(), [...guards], mounts.size]).toEqual([[], [PATH], 0]);
+    expect(host.leftFiles()).not.toContain('path-mounts.json');
+    await plugin.service.remove(ctx, 'db');
+  });
+
+  it('waits for a call while a service holds its project', async () => {
+    const isHeld = vi.fn((project: string) => project === 'shop');
+    plugin.pathMounts.leaveToService(isHeld);
+    await afterChecks(() => isHeld.mock.calls.length > 2, true);
+    expect([boundPaths(), problems(), host.plane.world.mounts.size]).toEqual([[], [], 0]);
+    await mountNow();
+    expect(boundPaths()).toEqual([PATH]);
+  });
+});
+
+describe('a running container', () => {
+  it('is restarted if it has the guard, with those in its network, and no other one', async () => {
+    await run('app', PATH);
+    await run('manager', '/srv');
+    await run('sidecar', '/opt', { NetworkMode: 'container:app' });
+    await run('neighbour', `${PATH}2`);
+    await mountNow();
+    await run('later', PATH);
+    await afterChecks(starts, ['start app', 'start sidecar', 'start manager']);
+    expect(problems()).toEqual([]);
+  });
+
+  it('is restarted only once, and then reported', async () => {
+    await run('app', PATH);
+    const { pid } = host.engine.containers.get('app')!;
+    host.engine.troubles.set('app', { State: { Running: true, Pid: pid } });
+    await afterChecks(problems, [expect.stringContaining('container app does not see')]);
+    expect(starts()).toEqual(['start app']);
+    host.engine.troubles.clear();
+    await afterChecks(problems, []);
+  });
+
+  it('is only reported if a restart would remove it', async () => {
+    await run('app', PATH, { AutoRemove: true });
+    await afterChecks(problems, [expect.stringContaining('container app does not see')]);
+    expect(host.engine.changes).toEqual([]);
+  });
+});
+
+describe('a stopped container', () => {
+  it('is started only if the engine has given up on it, and all of its volumes are there', async () => {
+    const missing = { ...mount, volume: 'gone', id: 'gone', path: '/srv/gone', named: '/srv/gone' };
+    await plugin.call(() => plugin.pathMounts.add(ctx, missing));
+    await create('stopped', PATH, ALWAYS);
+    await createFailed('once', PATH, {});
+    await createFailed('both', PATH, { ...ALWAYS, Binds: [`${PATH}:/data`, '/srv/gone:/gone'] });
+    await createFailed('held', PATH);
+    await createFailed('app', PATH);
+    plugin.pathMounts.leaveToService((project) => project === 'held');
+    await afterChecks(starts, ['start app']);
+  });
+});
