@@ -18,6 +18,7 @@ import { records } from '../../../src/cluster/state/records.js';
 import { hasCode } from '../../../src/errors.js';
 import { beginResize, resizeKind } from '../../../src/operations/resize.js';
 import { loadServices, loadPlugins } from '../../../src/services/list.js';
+import type { FakeContainer } from '../../fakes/memory-engine.js';
 import { UndoCluster } from '../../fakes/services/snapshots/undo-cluster.js';
 import { ctx } from '../../fakes/volume-host.js';
 import { type Row, type Scene, type SceneHost, sceneOf } from '../../support/interruptions.js';
@@ -135,12 +136,17 @@ async function reboot(victim: SceneHost): Promise<void> {
   engine.events.length = 0;
   plane.world.mounts.clear();
   plane.world.devices.clear();
+  plane.world.bound.clear();
   rmSync(join(directory, 'run/mounts.json'), { force: true });
   const restarting = [...engine.containers.values()].filter(
     ({ spec, networkIds }) => spec.HostConfig?.RestartPolicy?.Name === 'always' && networkIds !== undefined,
   );
   await victim.restart();
-  await Promise.allSettled(restarting.map(({ id }) => engine.startContainer(ctx, id)));
+  const plugin = victim.plugin();
+  // The boot holds a container until the volumes are at its paths.
+  const start = ({ id, spec }: FakeContainer) =>
+    plugin.call(() => plugin.pathMounts.mountFor(ctx, [spec])).then(() => engine.startContainer(ctx, id));
+  await Promise.allSettled(restarting.map(start));
 }
 
 function listOperations({ hosts }: Scene) {

@@ -25,6 +25,7 @@ import { writeTar } from '../../../../src/docker/tar.js';
 import { Liveness } from '../../../../src/volumes/records/liveness.js';
 import { createMemoryState } from '../../../fakes/memory-state.js';
 import { asEngine, MemoryEngine } from '../../../fakes/memory-engine.js';
+import { noPathMounts } from '../../../fakes/path-mounter.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { eventually } from '../../../support/eventually.js';
 import { stub } from '../../../support/stub.js';
@@ -71,6 +72,8 @@ class Host {
   /** For how long its disk has failed. */
   diskFailingMs = 0;
   readonly pace = { pollMs: 4, slotMs: Infinity };
+  /** True if the plugin would not mount the paths of a project by itself. */
+  holdsPaths: (name: string) => boolean = () => false;
   deps!: FailoverDeps;
   takeovers!: Takeovers;
   #boots = 0;
@@ -104,6 +107,9 @@ class Host {
       node,
       bundles,
       ownState: state,
+      pathMounts: Object.assign(noPathMounts(), {
+        leaveToService: (isHeld: Host['holdsPaths']) => void (this.holdsPaths = isHeld),
+      }),
       events: new OwnEvents(),
       duplicate: { host: null, isChecked: true },
       failoverAfterMs: 1,
@@ -574,6 +580,7 @@ describe('the old host', () => {
     });
     expect(one.runs()).toBe(false);
     expect(one.takeovers.isSettled('container.web')).toBe(false);
+    expect(['container.web', 'other'].map(one.holdsPaths)).toEqual([true, false]);
     await put(keys.alive('one'), '{}');
     await untilRunsOn(one);
     await eventually(async () => {

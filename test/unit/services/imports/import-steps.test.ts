@@ -1,13 +1,13 @@
 /**
- * The steps of an import, while users and containers interfere. The project `shop` has two directories, two
- * local volumes and an anonymous one. Each has the name of its new volume as its content.
+ * The steps of an import, while users and containers interfere. The project `shop` has two directories and two
+ * local volumes. Each has the name of its new volume as its content.
  */
 import { beforeEach, describe, expect, it, vi } from 'vitest';
-import { mountsOf } from '../../../../src/docker/container-spec.js';
 import { AppError } from '../../../../src/errors.js';
 import { type ImportPlan, localSource, type Source } from '../../../../src/services/imports/plan.js';
 import { findUsers } from '../../../../src/services/imports/users.js';
 import { BareSteps, type Steps } from '../../../fakes/services/imports/bare-steps.js';
+import { HIDING_PLACE } from '../../../fakes/services/imports/directories.js';
 import { directoryOf } from '../../../fakes/services/imports/import-host.js';
 import { ctx } from '../../../fakes/volume-host.js';
 
@@ -17,16 +17,13 @@ const COMPARE = 'comparing the files';
 const SET_ASIDE = 'setting the originals aside';
 const REPLACE = 'replacing the volumes';
 const OPEN = 'opening the volumes';
-const ANONYMOUS = 'a'.repeat(64);
-const OVERRIDE = '/srv/shop/compose.override.yaml';
-const DATA = { '/db': 'db', '/mail': 'mail', '/cache': 'cache', '/logs': 'logs', '/index': 'index' };
+const DATA = { '/db': 'db', '/mail': 'mail', '/cache': 'cache', '/logs': 'logs' };
 /** New volume -> the directory of its original, before and after that is set aside. */
 const ORIGINALS = {
-  db: ['/srv/shop/db', '/srv/shop/db.before-openebs'],
-  mail: ['/srv/shop/mail', '/srv/shop/mail.before-openebs'],
+  db: ['/srv/shop/db', `${HIDING_PLACE}/db-1`],
+  mail: ['/srv/shop/mail', `${HIDING_PLACE}/mail-1`],
   cache: [directoryOf('cache'), directoryOf('cache-original')],
   logs: [directoryOf('logs'), directoryOf('logs-original')],
-  index: [directoryOf(ANONYMOUS), directoryOf(ANONYMOUS)],
 } as const;
 
 let host: BareSteps;
@@ -35,8 +32,8 @@ let steps: Steps;
 
 function directorySource(name: 'db' | 'mail'): Source {
   const [directory, renamedTo] = ORIGINALS[name];
-  host.engine.directories.set(directory, name);
-  return { name, directory, renamedTo };
+  host.engine.putAnother(directory, name);
+  return { name, directory, atPath: { named: directory, renamedTo } };
 }
 
 async function volumeSource(name: string, spec: object = {}): Promise<Source> {
@@ -50,48 +47,34 @@ async function volumeSource(name: string, spec: object = {}): Promise<Source> {
 
 beforeEach(async () => {
   host = new BareSteps();
-  await host.addLocalVolume(ANONYMOUS, 'index');
   const sources = [
     directorySource('db'),
     directorySource('mail'),
     await volumeSource('cache'),
     await volumeSource('logs'),
-    {
-      name: 'index',
-      directory: directoryOf(ANONYMOUS),
-      anonymousVolume: ANONYMOUS,
-    },
   ];
-  const rights = { mode: 0o644, uid: 0, gid: 0 };
-  const file = {
-    path: OVERRIDE,
-    realPath: OVERRIDE,
-    copy: { ...rights, base64: btoa('new'), directory: rights },
-  };
-  const override = { file, isRead: true };
-  plan = { sources, options: {}, project: 'shop', copiedPaths: {}, recreate: false, override };
+  plan = { sources, options: {}, project: 'shop', copiedPaths: {}, recreate: false };
   await host.addContainer('app', [
     '/srv/shop/db:/db',
     '/srv/shop/mail:/mail:ro',
     'cache:/cache',
     'logs:/logs',
-    `${ANONYMOUS}:/index`,
   ]);
   steps = host.begin(host.imports.kind, plan);
 });
 
 const failure = new AppError('internal', 'the disk has failed');
 
-it('gives each place its own volume, keeps each original, and keeps a mount read-only', async () => {
+it('gives each place its own volume, keeps each original, and leaves a guard below each mount', async () => {
   await steps.run();
   expect(host.seenBy('app')).toEqual(DATA);
   expect(host.engine.localsOf('app')).toEqual([]);
-  expect(Object.fromEntries(host.engine.directories)).toEqual(
-    Object.fromEntries(Object.entries(ORIGINALS).map(([name, [, kept]]) => [kept, name])),
-  );
-  const mounts = mountsOf(host.engine.containers.get('app')!.spec);
-  expect(mounts.filter(({ isReadOnly }) => isReadOnly)).toMatchObject([{ source: 'mail' }]);
-  expect(Object.fromEntries(host.disk.files)).toEqual({ [OVERRIDE]: 'new' });
+  expect(Object.fromEntries(host.engine.directories)).toEqual({
+    ...Object.fromEntries(Object.entries(ORIGINALS).map(([name, [, kept]]) => [kept, name])),
+    '/srv/shop/db': '',
+    '/srv/shop/mail': '',
+  });
+  expect([...host.engine.guards]).toEqual(['/srv/shop/db', '/srv/shop/mail']);
 });
 
 describe.each(Object.entries(ORIGINALS))('a write to %s', (name, [directory, kept]) => {
@@ -108,7 +91,7 @@ describe.each(Object.entries(ORIGINALS))('a write to %s', (name, [directory, kep
   it('arrives if its container has started just before the rename', async () => {
     await steps.run(COMPARE);
     host.afterJob = (job) => {
-      if (job === 'retire') host.engine.containers.get('app')!.isRunning = true;
+      if (job === 'hide') host.engine.containers.get('app')!.isRunning = true;
     };
     host.before('stop app', () => host.engine.directories.set(kept, 'last words'));
     await steps.run();
@@ -131,13 +114,7 @@ it('unmounts each copy, flushes each original and reads all of it before it stop
   let seen: unknown;
   host.before('stop app', () => (seen = [host.calls.join(' '), host.contentOf('mail')]));
   await steps.run(COMPARE);
-  expect(seen).toEqual([`${'unmount '.repeat(5)}${'flush copy '.repeat(5)}inspect inspect`, 'mail']);
-});
-
-it('has what is written to the anonymous volume until its container is removed', async () => {
-  host.before('remove app', () => host.engine.directories.set(directoryOf(ANONYMOUS), 'last words'));
-  await steps.run();
-  expect(host.contentOf('index')).toBe('last words');
+  expect(seen).toEqual([`${'unmount '.repeat(4)}${'flush copy '.repeat(4)}inspect inspect`, 'mail']);
 });
 
 it('has what is written to a bound directory until its volume is removed', async () => {
@@ -160,7 +137,7 @@ it('copies nothing over a finished volume when the last steps are repeated', asy
   for (const name of Object.keys(ORIGINALS)) host.write(name, 'newer');
   await steps.repeat(OPEN);
   await steps.run();
-  expect(Object.keys(ORIGINALS).map((name) => host.contentOf(name))).toEqual(Array(5).fill('newer'));
+  expect(Object.keys(ORIGINALS).map((name) => host.contentOf(name))).toEqual(Array(4).fill('newer'));
 });
 
 it('keeps the files of each local volume that Docker has created again', async () => {
@@ -179,23 +156,11 @@ it('lets no prune take an original while its container is stopped', async () => 
   expect(Object.keys(ORIGINALS).map((name) => host.contentOf(name))).toEqual(Object.keys(ORIGINALS));
 });
 
-it('fails at once if it could not write the override file', async () => {
-  host.disk.write = (_ctx, { copy }) => (copy === null ? Promise.resolve() : Promise.reject(failure));
-  await expect(steps.run(MEASURE)).rejects.toBe(failure);
-});
-
-it('does not test the directory of the override file with that very file', async () => {
-  const written: string[] = [];
-  host.disk.write = (_ctx, { path, realPath }) => Promise.resolve(void written.push(path, realPath));
-  await steps.run(SET_ASIDE);
-  expect(written).not.toContain(OVERRIDE);
-});
-
 it('marks its containers as unsafe to start before it renames an original', async () => {
   await steps.run(COMPARE);
   expect(host.danger).toBeUndefined();
   host.afterJob = (job) => {
-    if (job === 'retire') throw failure;
+    if (job === 'hide') throw failure;
   };
   await expect(steps.run()).rejects.toBe(failure);
   expect(host.danger).toBeDefined();
@@ -218,26 +183,23 @@ it('has a full copy in a volume of the chosen size before it compares', async ()
 it('syncs the removal of the local volumes among its sources, and says where each original is', async () => {
   await steps.run();
   expect(host.calls).toContain('syncVolumes');
-  const kept = [
-    'db.before-openebs',
-    'mail.before-openebs',
-    'cache-original',
-    'logs-original',
-    'until a prune',
-  ];
+  const kept = ['originals/db-1', 'originals/mail-1', 'cache-original', 'logs-original'];
   expect(host.remarks).toEqual(kept.map((text): unknown => expect.stringContaining(text)));
 });
 
-it('does not give up the last writes to the anonymous volume for a temporary error', async () => {
+it('does not give up the last writes to a bound directory for a temporary error', async () => {
+  host.engine.directories.set('/srv/bound', 'early');
+  const source = await volumeSource('bound', { Options: { o: 'bind', device: '/srv/bound' } });
+  steps = host.begin(host.imports.kind, { ...plan, sources: [source] });
   await steps.run(SET_ASIDE);
-  host.engine.directories.set(directoryOf(ANONYMOUS), 'last words');
+  host.engine.directories.set('/srv/bound', 'last words');
   host.afterJob = () => {
     host.afterJob = () => undefined;
     throw new AppError('unavailable', 'the engine restarts');
   };
   await expect(steps.run()).rejects.toMatchObject({ code: 'unavailable' });
   await steps.run();
-  expect(host.contentOf('index')).toBe('last words');
+  expect(host.contentOf('bound')).toBe('last words');
 });
 
 it('neither moves nor deletes late files in a layout that it does not know', async () => {
@@ -264,8 +226,8 @@ describe('the undo', () => {
       await steps.undo();
       expect(host.seenBy('app')).toEqual(DATA);
       expect(host.running()).toEqual(['app']);
-      expect([...host.volumes.keys(), ...host.engine.links, ...host.disk.files.keys()]).toEqual([]);
-      expect([...host.engine.volumes.keys()]).toEqual([ANONYMOUS, 'cache', 'logs']);
+      expect([...host.volumes.keys(), ...host.engine.guards, ...host.paths.keys()]).toEqual([]);
+      expect([...host.engine.volumes.keys()]).toEqual(['cache', 'logs']);
     },
   );
 
@@ -330,7 +292,7 @@ describe('the undo', () => {
   it('keeps the copies whose originals it cannot put back, starts nothing, and fails', async () => {
     await steps.run(SET_ASIDE);
     host.afterJob = (job) => {
-      if (job === 'replaceLink') throw failure;
+      if (job === 'rename') throw failure;
     };
     await expect(steps.undo()).rejects.toBe(failure);
     expect([...host.volumes.keys()]).toEqual(['db', 'mail']);
@@ -349,11 +311,11 @@ describe('another container', () => {
     ['/srv/shop/mail:/x', 'shop', 'app other'],
     ['/srv/shop/mail/:/x', 'shop', 'app other'],
     ['logs:/x', 'shop', 'app other'],
-    [`${ANONYMOUS}:/x`, 'shop', 'app other'],
+    ['/srv/shop/mail/inbox:/x:ro', 'shop', 'app other'],
     ['logs:/x', 'blog', 'in_use'],
     ['/srv/shop/mail/inbox:/x', 'blog', 'in_use'],
     [`${directoryOf('logs')}:/x`, 'blog', 'in_use'],
-    ['/srv/shop/mail/inbox:/x:ro', 'blog', 'app'],
+    ['/srv/shop/mail/inbox:/x:ro', 'blog', 'in_use'],
     ['/srv/shop/mailbox:/x', 'blog', 'app'],
     ['/srv:/x', 'blog', 'app'],
     ['/docker:/x', 'blog', 'app'],
@@ -374,7 +336,7 @@ describe('another container', () => {
   });
 
   it('does not count as a writer while it is stopped', async () => {
-    await host.addContainer('other', ['/srv/shop/mail/inbox:/x'], 'blog');
+    await host.addContainer('other', [`${directoryOf('logs')}:/x`], 'blog');
     await host.engine.stopContainer(ctx, 'other');
     expect(await outcomeOf()).toBe('app');
   });

@@ -5,7 +5,7 @@ import { readdir, readlink } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { beforeEach, describe, expect, it, onTestFinished } from 'vitest';
-import { type Job, type JobMount, MissingSourceError } from '../../../../../src/dataplane/jobs/jobs.js';
+import type { Job, JobMount } from '../../../../../src/dataplane/jobs/jobs.js';
 import { textOf } from '../../../../../src/dataplane/user-files/shapes.js';
 import { readFilesAndLinks, writeTar } from '../../../../../src/docker/tar.js';
 import { HostDisk } from '../../../../../src/dataplane/user-files/disk.js';

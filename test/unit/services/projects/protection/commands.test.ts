@@ -6,7 +6,7 @@ import { protectProject, unprotectProject } from '../../../../../src/services/pr
 import { stub } from '../../../../support/stub.js';
 
 const empty = { places: [], facts: [], protection: { options: {} } };
-const NEW = { ...empty, recreated: [], moved: ['db'], override: null, isNew: true };
+const NEW = { ...empty, stopped: [], recreated: [], restarted: [], moved: ['db'], isNew: true };
 const RUNNING = { running: 'op' };
 
 /** Returns the last word of each route that the command calls after its plan, and when it prints that. */
@@ -42,7 +42,6 @@ async function callsOf(command: typeof protectProject, plan: object, given: obje
     convert: [],
     exclude: [],
     opt: [],
-    extraFile: false,
     dryRun: false,
     yes: false,
     ...given,

@@ -6,7 +6,7 @@ import type { ImportHost } from '../../../../fakes/services/imports/import-host.
 import {
   addService,
   beginProtection,
-  OVERRIDE,
+  DIRECTORY,
   planOf,
   protect,
   startWiki,
@@ -26,17 +26,13 @@ async function startWithVolumes(): Promise<ImportHost> {
 }
 
 async function outcomeOf({ tracking: { store } }: ImportHost) {
-  const { conversions = [], override } = (await store.findState('wiki'))?.protection ?? {};
+  const { converted } = (await store.findState('wiki'))?.protection ?? {};
   const { manifests } = await store.list('wiki');
-  return {
-    converted: conversions.map(({ volume }) => volume),
-    override,
-    snapshots: manifests.map(({ state }) => state),
-  };
+  return { converted, snapshots: manifests.map(({ state }) => state) };
 }
 
-const converted = { converted: ['wiki_data'], override: OVERRIDE, snapshots: [] };
-const unconverted = { converted: [], override: undefined, snapshots: [] };
+const converted = { converted: [`${DIRECTORY}/data`], snapshots: [] };
+const unprotected = { converted: undefined, snapshots: [] };
 
 it.each<FailPoint>([
   'after project protect: converting the places',
@@ -50,9 +46,7 @@ it.each<FailPoint>([
   await host.restart('one');
   expect(await host.ended({ id })).toMatchObject({
     state: 'succeeded',
-    remarks: [/data.before-openebs/, /remove the originals/, /^took snapshot/].map((text): unknown =>
-      expect.stringMatching(text),
-    ),
+    remarks: [/project prune wiki/, /^took snapshot/].map((text): unknown => expect.stringMatching(text)),
   });
   expect((await host.operations()).filter(({ parent }) => parent?.id === id)).toMatchObject([
     { kind: 'import', parameters: { options: { pool: 'fast' } } },
@@ -77,8 +71,8 @@ it('locks the project except during the moves, and a repeated command follows it
 });
 
 it.each([
-  ['after import: comparing the files', unconverted],
-  ['after import has removed a container', converted],
+  ['after import: comparing the files', unprotected],
+  ['after a path is listed', converted],
 ])('knows where the data is after a cancellation %s', async (point, outcome) => {
   const host = await startWiki();
   const { operations } = host.plugin('one');
@@ -91,12 +85,12 @@ it.each([
   expect(await outcomeOf(host)).toEqual(outcome);
 });
 
-it('knows its conversions, and names the original, if a container does not come back', async () => {
+it('knows its conversions, and says that it is protected, if a container does not come back', async () => {
   const host = await startWiki();
-  host.engine.failing = 'create app';
+  host.engine.failing = 'start app';
   expect(await protect(host, ONLY_DATA)).toMatchObject({
     state: 'failed',
-    remarks: [expect.stringContaining('data.before-openebs')],
+    remarks: ['project wiki is protected all the same'],
   });
   expect(await outcomeOf(host)).toEqual(converted);
 });
@@ -108,7 +102,7 @@ it('ends with the error and the remarks of a move that fails', async () => {
     throw failure;
   };
   const { error, remarks } = (await protect(host, WITH_POOL))!;
-  expect([error, remarks.at(-1)]).toEqual([failure.message, 'db']);
+  expect([error, remarks.at(-2)]).toEqual([failure.message, 'db']);
   expect(await outcomeOf(host)).toEqual(converted);
   expect(await planOf(host, WITH_POOL)).toMatchObject({ isNew: true, moved: ['db', 'mail'] });
   expect(await planOf(host, { ...WITH_POOL, exclude: ['mail'] })).toMatchObject({ moved: ['db'] });
@@ -128,20 +122,18 @@ it('takes no snapshot without a volume, and adds later conversions to the earlie
     state: 'succeeded',
     remarks: [],
   });
-  expect(await outcomeOf(host)).toEqual(unconverted);
+  expect(await outcomeOf(host)).toEqual({ converted: [], snapshots: [] });
   await protect(host, { convert: ['data'] });
   await protect(host, { convert: ['cache'] });
-  expect((await outcomeOf(host)).converted).toEqual(['wiki_data', 'wiki_cache']);
+  expect((await outcomeOf(host)).converted).toEqual([`${DIRECTORY}/data`, 'wiki_cache']);
   expect(await protect(host)).toBeNull();
 });
 
-it('takes the snapshot after a temporary error, and forgets the files without the override', async () => {
+it('takes the snapshot after a temporary error', async () => {
   const host = await startWiki();
   vi.spyOn(host.projects, 'estimate').mockRejectedValueOnce(new AppError('unavailable', 'the engine starts'));
-  const forget = vi.spyOn(host.tracking.store, 'deleteDeployments');
   await protect(host, ONLY_DATA);
   expect(await outcomeOf(host)).toEqual({ ...converted, snapshots: ['complete'] });
-  expect(forget).toHaveBeenCalledWith('wiki');
 });
 
 it('lets a request that waits for the import go before the snapshot', async () => {

@@ -1,18 +1,16 @@
 /** `project protect` and `project unprotect` on a host in memory. */
 import { expect, it, vi } from 'vitest';
 import { AppError } from '../../../../../src/errors.js';
-import { asList, asObject } from '../../../../../src/lib/json.js';
 import type { ProjectRecord } from '../../../../../src/services/projects/hosts/records.js';
 import type { Scan } from '../../../../../src/services/projects/places/scan.js';
 import type { ProtectRequest } from '../../../../../src/services/projects/protection/planner.js';
+import { HIDING_PLACE } from '../../../../fakes/services/imports/directories.js';
 import type { ImportHost } from '../../../../fakes/services/imports/import-host.js';
 import {
   addService,
   ANONYMOUS,
   dataOf,
   DIRECTORY,
-  OVERRIDE,
-  overrideOf,
   planOf,
   protect,
   startWiki,
@@ -30,7 +28,7 @@ const plain = {
 const converted = {
   '/data': ['wiki_data', 'data'],
   '/cache': ['wiki_cache', 'cache'],
-  '/index': ['wiki_app_index', 'index'],
+  '/index': [ANONYMOUS, 'index'],
 };
 
 async function unprotect(host: ImportHost) {
@@ -40,6 +38,10 @@ async function unprotect(host: ImportHost) {
 
 const reasonFor = async (host: ImportHost, source: string, changes: Partial<ProtectRequest> = {}) =>
   (await planOf(host, changes)).places.find(({ place }) => place.source === source)?.reason;
+
+const idOf = (host: ImportHost, container: string) => host.engine.containers.get(container)?.id;
+const originalsOf = ({ engine }: ImportHost) =>
+  [...engine.directories].flatMap(([path, content]) => (path.startsWith(HIDING_PLACE) ? content : []));
 
 async function expectGaps(host: ImportHost, ...gaps: string[]): Promise<void> {
   await host.tracking.tracker.inspect(ctx, 'wiki', { scans: true });
@@ -51,81 +53,64 @@ async function expectGaps(host: ImportHost, ...gaps: string[]): Promise<void> {
 
 it('converts a directory, a named and an anonymous volume, and then has nothing new', async () => {
   const host = await startWiki();
-  const compose = host.disk.files.get(`${DIRECTORY}/compose.yaml`);
+  const files = new Map(host.disk.files);
   expect(await protect(host)).toMatchObject({ state: 'succeeded' });
   expect(await dataOf(host)).toEqual(converted);
   expect(host.engine.containers.get('app')).toMatchObject({
     isRunning: true,
     spec: { HostConfig: { RestartPolicy: { Name: 'always' } } },
   });
-  expect(host.engine.directories.get(`${DATA}.before-openebs`)).toBe('data');
-  expect(host.disk.files.get(`${DIRECTORY}/compose.yaml`)).toBe(compose);
-  expect(overrideOf(host)).toMatchObject({
-    services: {
-      app: {
-        volumes: [
-          { source: 'openebs-wiki_app_index', target: '/index' },
-          { source: 'openebs-wiki_data', target: '/data' },
-        ],
-      },
-    },
-    volumes: {
-      'openebs-wiki_data': { name: '${COMPOSE_PROJECT_NAME:-wiki}_data', external: true },
-      cache: { driver: 'openebs' },
-    },
-  });
-  expect(await planOf(host)).toMatchObject({ isNew: false, override: null, recreated: [] });
+  expect(originalsOf(host)).toEqual(['data']);
+  expect(host.disk.files).toEqual(files);
+  expect(await planOf(host)).toMatchObject({ isNew: false, stopped: [], recreated: [] });
   await expectGaps(host);
 });
 
-it('converts only the new service when it runs again, and drops a removed one from its file', async () => {
+it('creates only the containers with a local volume again, there and back', async () => {
+  const host = await startWiki();
+  await addService(host, 'worker', [`${DATA}:/work`]);
+  expect(await planOf(host)).toMatchObject({ stopped: ['app', 'worker'], recreated: ['app'] });
+  for (const change of [protect, unprotect]) {
+    const [app, worker] = [idOf(host, 'app'), idOf(host, 'worker')];
+    expect(await change(host)).toMatchObject({ state: 'succeeded' });
+    expect(idOf(host, 'app')).not.toBe(app);
+    expect(host.engine.containers.get('worker')).toMatchObject({
+      id: worker,
+      isRunning: true,
+      spec: { HostConfig: { RestartPolicy: { Name: 'always' } } },
+    });
+  }
+});
+
+it('converts only the new service when it runs again', async () => {
   const host = await startWiki();
   await protect(host);
   host.engine.directories.set(`${DIRECTORY}/db/data`, 'rows');
-  await addService(host, 'db', [`${DIRECTORY}/db/data:/var/lib/db`], {
-    'com.docker.compose.project.config_files': `${DIRECTORY}/compose.yaml,${OVERRIDE}`,
-  });
+  await addService(host, 'db', [`${DIRECTORY}/db/data:/var/lib/db`]);
   host.engine.changes.length = 0;
   await protect(host);
   expect(await dataOf(host, 'db')).toEqual({ '/var/lib/db': ['wiki_db_data', 'rows'] });
   expect(host.engine.changes.filter((change) => change.endsWith(' app'))).toEqual([]);
-  host.disk.files.set(`${DIRECTORY}/compose.yaml`, 'services: { db: {} }');
-  expect(await protect(host)).toMatchObject({ state: 'succeeded' });
-  expect(Object.keys(overrideOf(host)?.['services'] ?? {})).toEqual(['db']);
 });
 
-it('keeps a container from the former directory, and reports a start without the override file', async () => {
+it('has nothing to do for a new service with a directory that it has converted', async () => {
   const host = await startWiki();
   await protect(host);
-  await host.engine.stopContainer(ctx, 'app');
-  await host.engine.remove(ctx, 'containers', 'app');
-  await expect(addService(host, 'app', [`${DATA}:/data`])).rejects.toThrow('file exists');
-  await expectGaps(host, `its containers mount ${DATA}, but the data is in volume wiki_data`);
-});
-
-it('gives a new service the volume of a directory that it has converted before', async () => {
-  const host = await startWiki();
-  await protect(host);
-  await expect(addService(host, 'worker', [`${DATA}:/work`])).rejects.toThrow('file exists');
-  await protect(host);
-  expect(overrideOf(host)).toMatchObject({
-    services: { worker: { volumes: [{ source: 'openebs-wiki_data', target: '/work' }] } },
+  await addService(host, 'worker', [`${DATA}/jobs:/work`]);
+  const { isNew, places } = await planOf(host);
+  expect(isNew).toBe(false);
+  expect(places.find(({ place }) => place.key === DATA)?.place).toMatchObject({
+    kind: 'volume',
+    source: 'wiki_data',
+    mounts: [{ service: 'app' }, { service: 'worker' }],
   });
-  const { conversions } = (await host.tracking.store.findState('wiki'))!.protection!;
-  expect(conversions.find(({ source }) => source === DATA)?.mounts).toMatchObject([
-    { service: 'app' },
-    { service: 'worker' },
-  ]);
+  await expectGaps(host);
 });
 
 const compose = (host: ImportHost, services: object) =>
   host.disk.files.set(`${DIRECTORY}/compose.yaml`, JSON.stringify({ services }));
-const targetsOf = (host: ImportHost, service: string) =>
-  asList(asObject(asObject(overrideOf(host)?.['services'])[service])['volumes']).map(
-    (one) => asObject(one)['target'],
-  );
 
-it('gives services without a container the volume too, and backs up what only they write', async () => {
+it('backs up what only services without a container write', async () => {
   const host = await startWiki();
   compose(host, {
     app: { volumes: [{ type: 'bind', source: './data', target: '/data/' }] },
@@ -136,33 +121,24 @@ it('gives services without a container the volume too, and backs up what only th
   expect(places.map(({ place }) => place.source)).not.toContain('/mnt/media');
   expect(await reasonFor(host, `${DIRECTORY}/dumps`)).toBe('no container mounts it now');
   await protect(host);
-  expect(['app', 'dump'].map((service) => targetsOf(host, service))).toEqual([['/index', '/data/'], ['/in']]);
   await expectGaps(host);
-  compose(host, { app: {}, renamed: { volumes: ['./data:/data'] } });
-  await protect(host);
-  expect(targetsOf(host, 'renamed')).toEqual(['/data']);
 });
 
-it('stops hiding a mount to which the user has given another source, but keeps one that is only deleted', async () => {
+it('mounts a volume that was restored under the name at its path when it runs again', async () => {
   const host = await startWiki();
-  compose(host, { app: { volumes: ['./data:/data'] } });
-  await protect(host);
-  compose(host, { app: {} });
-  expect(await planOf(host)).toMatchObject({ override: null });
-  compose(host, { app: { volumes: ['./other:/data'] } });
-  const { places } = await planOf(host);
-  expect(places.find(({ place }) => place.source === 'wiki_data')?.place.reason).toContain(
-    `${DIRECTORY}/other to app:/data`,
-  );
-  await protect(host);
-  expect(targetsOf(host, 'app')).toEqual(['/index']);
-});
-
-it('keeps a mount whose source a variable of the shell has chosen', async () => {
-  const host = await startWiki();
-  compose(host, { app: { volumes: ['${DATA:-./other}:/data'] } });
-  await protect(host);
-  expect(await planOf(host)).toMatchObject({ isNew: false });
+  await protect(host, { keep: ['cache', 'app:/index'] });
+  await host.engine.stopContainer(ctx, 'app');
+  const [lost] = host.plugin('one').pathMounts.all();
+  await host.on('one', ({ pathMounts }) => pathMounts.remove(ctx, 'wiki_data'));
+  await host.removeVolume('wiki_data');
+  await host.on('one', ({ pathMounts }) => pathMounts.add(ctx, lost!));
+  await host.create('one', 'wiki_data', 'restored');
+  expect(await dataOf(host)).toMatchObject({ '/data': [DATA, ''] });
+  expect(await protect(host)).toMatchObject({ state: 'succeeded' });
+  await eventually(async () => {
+    expect(await dataOf(host)).toMatchObject({ '/data': ['wiki_data', 'restored'] });
+  });
+  expect(await protect(host)).toBeNull();
 });
 
 it('leaves a link, a directory that is used through one, and a build context', async () => {
@@ -174,13 +150,6 @@ it('leaves a link, a directory that is used through one, and a build context', a
   expect(await reasonFor(host, `${DIRECTORY}/linked`)).toBe('it is a symbolic link to /mnt/big/wiki');
   expect(await reasonFor(host, DATA)).toBe('the project also uses /srv/alias/data');
   expect(await reasonFor(host, `${DIRECTORY}/api`)).toBe('it has files of the project');
-});
-
-it('writes no override file that another project would read too', async () => {
-  const host = await startWiki();
-  await addService(host, 'staging', [], { 'com.docker.compose.project': 'staging' });
-  expect(await reasonFor(host, DATA)).toBe('project staging uses the same Compose files');
-  expect(await planOf(host)).toMatchObject({ override: null });
 });
 
 it('does not follow a project that root has only looked at', async () => {
@@ -229,13 +198,15 @@ it('leaves a directory that a container has among its settings', async () => {
   expect(await reasonFor(host, `${DIRECTORY}/proxy`)).toBe('you may edit its files');
 });
 
-it('leaves a directory that another project uses, but ignores a manager of all projects', async () => {
+it('leaves a directory that another project uses, but only restarts a manager of all projects', async () => {
   const host = await startWiki();
   await host.engine.create(ctx, 'containers', 'dockge', {
     Image: 'app',
     HostConfig: { Binds: ['/srv:/srv'] },
   });
+  await host.engine.startContainer(ctx, 'dockge');
   expect(await reasonFor(host, DATA)).toBeNull();
+  expect((await planOf(host)).restarted).toEqual(['dockge']);
   await host.engine.create(ctx, 'containers', 'samba', {
     Image: 'app',
     HostConfig: { Binds: [`${DATA}/inbox:/share`] },
@@ -246,31 +217,20 @@ it('leaves a directory that another project uses, but ignores a manager of all p
   );
 });
 
-it.each<[string, Record<string, string>, Record<string, string>, string]>([
-  ['has an override file', {}, { [OVERRIDE]: 'services: {}' }, 'reads only one override file'],
+it.each<[string, Record<string, string>, Record<string, string>]>([
+  ['has an override file', {}, { [`${DIRECTORY}/compose.override.yaml`]: 'services: {}' }],
   [
     'names its files',
     { 'com.docker.compose.project.config_files': `${DIRECTORY}/prod.yaml` },
     { [`${DIRECTORY}/prod.yaml`]: 'services: { app: {} }' },
-    'with --file',
   ],
-  ['sets COMPOSE_FILE', {}, { [`${DIRECTORY}/.env`]: 'COMPOSE_FILE=compose.yaml' }, 'with --file'],
-])('converts the directories of a project that %s only on request', async (_title, labels, files, reason) => {
+  ['sets COMPOSE_FILE', {}, { [`${DIRECTORY}/.env`]: 'COMPOSE_FILE=compose.yaml' }],
+  ['Compose 1 has started', { 'com.docker.compose.version': '1.29.2' }, {}],
+])('converts the directories of a project that %s', async (_title, labels, files) => {
   const host = await startWiki(labels);
   for (const [file, text] of Object.entries(files)) host.disk.files.set(file, text);
-  expect(await reasonFor(host, DATA)).toContain(reason);
   await protect(host);
-  expect(await dataOf(host)).toEqual({ ...plain, '/cache': converted['/cache'] });
-  await protect(host, { hasExtraFile: true });
   expect(await dataOf(host)).toEqual(converted);
-  expect(overrideOf(host, `${DIRECTORY}/compose.openebs.yaml`)).toHaveProperty('volumes.openebs-wiki_data');
-  for (const [file, text] of Object.entries(files)) expect(host.disk.files.get(file)).toBe(text);
-});
-
-it('converts no directory for Compose 1', async () => {
-  expect(await reasonFor(await startWiki({ 'com.docker.compose.version': '1.29.2' }), DATA)).toContain(
-    'Compose 1',
-  );
 });
 
 it('remembers what the user keeps and leaves out, and rejects bad input without a change', async () => {
@@ -296,70 +256,60 @@ it('remembers what the user keeps and leaves out, and rejects bad input without 
 
 it('converts nothing that the user has not seen in the plan', async () => {
   const host = await startWiki();
-  const request = { project: 'wiki', keep: [], convert: [], exclude: [], options: {}, hasExtraFile: false };
+  const request = { project: 'wiki', keep: [], convert: [], exclude: [], options: {} };
   await expect(host.protections.protect(ctx, request, [DATA])).rejects.toThrow(
     'has changed since its plan was shown',
   );
 });
 
-it('puts the directory back if the last comparison fails', async () => {
+it('puts the directory back if the last comparison fails, and says that nothing is protected', async () => {
   const host = await startWiki();
-  let isRetired = false;
+  let isHidden = false;
   host.afterJob = (job) => {
-    isRetired ||= job === 'retire';
-    return isRetired && job === 'compare'
+    isHidden ||= job === 'hide';
+    return isHidden && job === 'compare'
       ? Promise.reject(new AppError('conflict', 'the disk has failed'))
       : undefined;
   };
-  expect(await protect(host)).toMatchObject({ state: 'failed' });
+  expect(await protect(host)).toMatchObject({ state: 'failed', remarks: ['project wiki is not protected'] });
+  expect((await host.tracking.store.findState('wiki'))?.protection).toBeUndefined();
   expect(await dataOf(host)).toEqual(plain);
-  expect({ links: [...host.engine.links], override: overrideOf(host) }).toEqual({
-    links: [],
-    override: null,
-  });
+  expect([...host.engine.guards, ...host.plugin('one').pathMounts.all(), ...originalsOf(host)]).toEqual([]);
   expect(host.engine.containers.get('app')?.isRunning).toBe(true);
 });
 
 it('goes back to plain Docker with the present data', async () => {
   const host = await startWiki();
   await protect(host);
-  const composeFiles = () =>
-    host.engine.containers.get('app')?.spec.Labels?.['com.docker.compose.project.config_files'];
-  expect(composeFiles()).toContain(OVERRIDE);
   expect((await host.protections.planRemoval(ctx, 'wiki')).copiedPaths).toEqual({ app: [] });
-  for (const volume of ['wiki_data', 'wiki_cache', 'wiki_app_index'])
+  for (const volume of ['wiki_data', 'wiki_cache', ANONYMOUS])
     host.world.contents.set((await host.read(volume))!.id, `new ${volume}`);
   expect(await unprotect(host)).toMatchObject({ state: 'succeeded' });
   expect(await dataOf(host)).toEqual({
     '/data': [DATA, 'new wiki_data'],
     '/cache': ['local wiki_cache', 'new wiki_cache'],
-    '/index': [expect.stringMatching(/^local [0-9a-f]{64}$/), 'new wiki_app_index'],
+    '/index': [`local ${ANONYMOUS}`, `new ${ANONYMOUS}`],
   });
   expect(host.engine.containers.get('app')?.isRunning).toBe(true);
-  expect({ override: overrideOf(host), volume: await host.read('wiki_data') }).toEqual({
-    override: null,
-    volume: null,
-  });
-  expect(composeFiles()).not.toContain(OVERRIDE);
+  expect(await host.read('wiki_data')).toBeNull();
+  expect([...host.engine.guards, ...host.plugin('one').pathMounts.all()]).toEqual([]);
   await expect(unprotect(host)).rejects.toThrow('project wiki is not protected');
 });
 
-it('never replaces files that are at the former place', async () => {
+it('mounts the volume at its path again if the way back fails', async () => {
   const host = await startWiki();
   await protect(host);
-  host.engine.links.clear();
-  host.engine.directories.set(DATA, 'something else');
-  expect(await unprotect(host)).toMatchObject({
-    state: 'failed',
-    error: expect.stringContaining('has other files now') as string,
-  });
+  host.afterJob = (job) =>
+    job === 'compare' ? Promise.reject(new AppError('conflict', 'the disk has failed')) : undefined;
+  expect(await unprotect(host)).toMatchObject({ state: 'failed' });
   expect(await dataOf(host)).toEqual(converted);
-  expect([...host.engine.volumes.keys()].filter((name) => name.includes('from-openebs'))).toEqual([]);
+  expect(host.engine.containers.get('app')?.isRunning).toBe(true);
+  expect([...host.engine.directories.keys()].filter((name) => name.includes('from-openebs'))).toEqual([]);
 });
 
-it('gives each of two directories with one name its own volume, and keeps an earlier original', async () => {
+it('gives each of two directories with one name its own volume, and keeps both originals', async () => {
   const host = await startWiki();
-  host.engine.directories.set(`${DATA}.before-openebs`, 'earlier').set(`${DIRECTORY}/db/data`, 'rows');
+  host.engine.directories.set(`${DIRECTORY}/db/data`, 'rows');
   await addService(host, 'db', [`${DIRECTORY}/db/data:/rows`]);
   await host.engine.create(ctx, 'containers', 'shipper', {
     Image: 'app',
@@ -369,7 +319,7 @@ it('gives each of two directories with one name its own volume, and keeps an ear
   const { '/data': data, '/cache': cache } = await dataOf(host);
   const { '/rows': rows } = await dataOf(host, 'db');
   expect([data?.[1], rows?.[1], cache]).toEqual(['data', 'rows', plain['/cache']]);
-  expect(host.engine.directories.get(`${DATA}.before-openebs`)).toBe('earlier');
+  expect(originalsOf(host).toSorted()).toEqual(['data', 'rows']);
 });
 
 it('also names the containers that it replaces because they use the network of another', async () => {
@@ -424,7 +374,7 @@ it('chooses the schedule by the cost of a snapshot, and only once there is a vol
 it('fails if a container does not come back from unprotect', async () => {
   const host = await startWiki();
   await protect(host, { keep: ['cache', 'app:/index'] });
-  host.engine.failing = 'create app';
+  host.engine.failing = 'start app';
   expect(await unprotect(host)).toMatchObject({ state: 'failed' });
   expect(host.engine.directories.get(DATA)).toBe('data');
 });

@@ -8,7 +8,8 @@ import { Imports } from '../../../../../src/services/imports/imports.js';
 import type { ProjectDeps } from '../../../../../src/services/projects/deps.js';
 import type { ProjectService } from '../../../../../src/services/projects/project-service.js';
 import { Protections } from '../../../../../src/services/projects/protection/protections.js';
-import type { Conversion, Protection } from '../../../../../src/services/projects/model/state.js';
+import type { Place } from '../../../../../src/services/projects/model/place.js';
+import type { Protection } from '../../../../../src/services/projects/model/state.js';
 import { BareSteps } from '../../../../fakes/services/imports/bare-steps.js';
 import { ctx } from '../../../../fakes/volume-host.js';
 import { stub } from '../../../../support/stub.js';
@@ -16,12 +17,14 @@ import { stub } from '../../../../support/stub.js';
 let host: BareSteps;
 /** The operation that runs, of whichever kind the code asks for. */
 let running: { readonly id: string; readonly node: string; readonly parameters: object }[];
+let places: Place[];
 let imports: Imports;
 let protections: Protections;
 
 beforeEach(() => {
   host = new BareSteps();
   running = [];
+  places = [];
   const { engine, volumes } = host;
   engine.statusOf = (name) => (engine.volumes.has(name) ? {} : { id: volumes.get(name)?.id ?? '' });
   const core = stub<Core>({
@@ -43,16 +46,18 @@ beforeEach(() => {
     deps: stub<ProjectDeps>({
       ...core,
       store: stub<ProjectDeps['store']>({ findState: () => Promise.resolve(host.state) }),
-      definitions: stub<ProjectDeps['definitions']>({ capture: () => Promise.resolve(null) }),
+      definitions: stub<ProjectDeps['definitions']>({
+        capture: () => Promise.resolve(stub({ containers: [] })),
+      }),
+      tracker: stub<ProjectDeps['tracker']>({ placesOf: () => Promise.resolve(places) }),
     }),
   });
   imports = new Imports(core, () => stub({}));
   protections = new Protections(projects, imports);
 });
 
-function protect(...conversions: [volume: string, from: Conversion['from']][]): void {
-  const all = conversions.map(([volume, from]) => ({ volume, from, source: volume, mounts: [] }));
-  host.state = { ...host.state, protection: stub<Protection>({ conversions: all }) };
+function protect(...converted: string[]): void {
+  host.state = { ...host.state, protection: stub<Protection>({ converted }) };
 }
 
 it.each([
@@ -79,20 +84,15 @@ it.each([
   expect(await protections.unprotect(ctx, 'shop')).toBe(isFollowed ? 'earlier' : 'new');
 });
 
-it('copies back only the volumes that exist, and that no local volume hides', async () => {
-  protect(['db', 'directory'], ['gone', 'directory'], ['hidden', 'local volume']);
-  const id = host.addVolume('db', '');
-  host.addVolume('hidden', '');
+it('copies back only the volumes that it has made, that exist, and that no local volume hides', async () => {
+  protect('cache', 'gone', 'hidden');
+  places = ['cache', 'gone', 'hidden', 'own'].map((key) => stub<Place>({ kind: 'volume', key, source: key }));
+  for (const volume of ['db', 'cache', 'hidden', 'own', 'posts']) host.addVolume(volume, '');
   await host.addLocalVolume('hidden', '');
-  expect((await protections.planRemoval(ctx, 'shop')).conversions).toMatchObject([{ volume: 'db', id }]);
-});
-
-it('makes no anonymous volume while the project has no container that would keep it', async () => {
-  protect(['db', 'directory'], ['index', 'anonymous volume']);
-  host.addVolume('db', '');
-  host.addVolume('index', '');
-  await host.addContainer('blog', [], 'blog');
-  await expect(protections.planRemoval(ctx, 'shop')).rejects.toMatchObject({ code: 'conflict' });
-  await host.addContainer('app', []);
-  expect((await protections.planRemoval(ctx, 'shop')).conversions).toHaveLength(2);
+  for (const [volume, project] of Object.entries({ db: 'shop', posts: 'blog' }))
+    host.paths.set(volume, { volume, id: '', project, path: `/srv/${volume}`, named: `/srv/${volume}` });
+  expect((await protections.planRemoval(ctx, 'shop')).conversions).toMatchObject([
+    { volume: 'db', id: host.volumes.get('db')!.id, path: '/srv/db' },
+    { volume: 'cache', path: undefined },
+  ]);
 });

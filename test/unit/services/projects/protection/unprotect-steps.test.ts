@@ -1,10 +1,10 @@
 /**
  * The steps of `project unprotect`, while users and containers interfere. The project `shop` has two volumes
- * that were directories, one that was a local volume, and one that was anonymous.
+ * at paths, and two that were local volumes.
  */
 import { beforeEach, describe, expect, it } from 'vitest';
 import { AppError } from '../../../../../src/errors.js';
-import { destinationOf, type ExportPlan } from '../../../../../src/services/imports/export.js';
+import type { ExportPlan } from '../../../../../src/services/imports/export.js';
 import type { Manifest } from '../../../../../src/services/projects/model/manifest.js';
 import type { SavedVolume } from '../../../../../src/services/projects/model/definition.js';
 import { BareSteps, type Steps } from '../../../../fakes/services/imports/bare-steps.js';
@@ -15,7 +15,6 @@ import { stub } from '../../../../support/stub.js';
 const COPY = 'copying the files';
 const COMPARE = 'comparing the files';
 const REPLACE = 'replacing the volumes';
-const OVERRIDE = '/srv/shop/compose.override.yaml';
 const VOLUMES = ['db', 'mail', 'cache', 'index'];
 const DATA = { '/db': 'db', '/mail': 'mail', '/cache': 'cache', '/index': 'index' };
 
@@ -25,37 +24,31 @@ let steps: Steps;
 
 beforeEach(async () => {
   host = new BareSteps();
-  const conversion = (volume: string, from: ExportPlan['conversions'][number]['from'], source: string) => ({
+  const conversions = VOLUMES.map((volume) => ({
     volume,
-    from,
-    source,
     id: host.addVolume(volume, volume),
     labels: { of: volume },
-  });
-  const conversions = [
-    conversion('db', 'directory', '/srv/shop/db'),
-    conversion('mail', 'directory', '/srv/shop/mail'),
-    conversion('cache', 'local volume', 'cache'),
-    conversion('index', 'anonymous volume', 'a'.repeat(64)),
-  ];
-  plan = { project: 'shop', conversions, override: OVERRIDE, copiedPaths: {} };
+    path: ['db', 'mail'].includes(volume) ? `/srv/shop/${volume}` : undefined,
+  }));
+  for (const { id, path, volume } of conversions)
+    if (path) await host.core.pathMounts.add(ctx, { volume, id, project: 'shop', path, named: path });
+  await host.core.pathMounts.mount(ctx, VOLUMES);
+  plan = { project: 'shop', conversions, copiedPaths: {} };
   await host.addContainer(
     'app',
-    VOLUMES.map((name) => `${name}:/${name}`),
+    conversions.map(({ path, volume }) => `${path ?? volume}:/${volume}`),
   );
   steps = host.begin(host.unprotectKind, plan);
 });
-
-const anonymousVolume = () => destinationOf(plan.conversions[3]!);
 
 it('leaves only the plain places, with the labels that Compose needs', async () => {
   await steps.run();
   expect(host.seenBy('app')).toEqual(DATA);
   expect(host.running()).toEqual(['app']);
-  expect([...host.volumes.keys()]).toEqual([]);
+  expect([...host.volumes.keys(), ...host.paths.keys(), ...host.engine.guards]).toEqual([]);
   expect(Array.from(host.engine.volumes, ([name, { Labels }]) => [name, Labels])).toEqual([
     ['cache', { of: 'cache' }],
-    [anonymousVolume(), {}],
+    ['index', { of: 'index' }],
   ]);
 });
 
@@ -88,8 +81,8 @@ it('stops no container for the first copy, and flushes each copy before it remov
   expect(host.engine.directories.get('/srv/shop/db.from-openebs-op')).toBe('db');
   expect(host.running()).toEqual(['app']);
   await steps.run();
-  const switching = host.calls.filter((call) => ['flush', 'release', 'replaceLink'].includes(call));
-  expect(switching.join(' ')).toBe('flush flush flush flush release replaceLink replaceLink');
+  const switching = host.calls.filter((call) => ['flush', 'release', 'rename'].includes(call));
+  expect(switching.join(' ')).toBe('flush flush flush flush release rename rename');
 });
 
 it('lets no prune take a copy', async () => {
@@ -98,7 +91,7 @@ it('lets no prune take a copy', async () => {
     if (!host.engine.containers.has('app')) host.engine.pruneAll();
   };
   await steps.run(REPLACE);
-  const contents = ['cache', anonymousVolume()].map((name) => host.engine.directories.get(directoryOf(name)));
+  const contents = ['cache', 'index'].map((name) => host.engine.directories.get(directoryOf(name)));
   expect(contents).toEqual(['cache', 'index']);
 });
 
@@ -116,27 +109,33 @@ it('copies no other volume that has got the name', async () => {
   await expect(steps.run()).rejects.toMatchObject({ code: 'not_found' });
 });
 
-describe.each([
+it.each([
   ['before the first copy', () => Promise.resolve(), COPY],
   ['during the first copy', () => steps.run(COPY), COMPARE],
-])('what appears %s ends the next step', (_when, begin, next) => {
-  it.each<[string, () => unknown, string]>([
-    ['files in a former directory', () => host.engine.directories.set('/srv/shop/mail', 'new'), 'conflict'],
-    [
-      'a volume at the place of the anonymous one',
-      () => host.addLocalVolume(anonymousVolume(), ''),
-      'conflict',
-    ],
-    ['a container of another project', () => host.addContainer('thief', ['mail:/mail'], 'blog'), 'in_use'],
-  ])('%s', async (_what, interfere, code) => {
-    await begin();
-    await interfere();
-    await expect(steps.run(next)).rejects.toMatchObject({ code });
-  });
+])('a container of another project that appears %s ends the next step', async (_when, begin, next) => {
+  await begin();
+  await host.addContainer('thief', ['/srv/shop/mail/inbox:/mail'], 'blog');
+  await expect(steps.run(next)).rejects.toMatchObject({ code: 'in_use' });
 });
 
-it('uses an empty directory at the former place, and leaves other containers alone', async () => {
-  host.engine.directories.set('/srv/shop/mail', '');
+it('takes the volumes from their paths before the last copy, so that no program writes there', async () => {
+  await steps.run(COPY);
+  const bound: number[] = [];
+  host.afterJob = (job) => {
+    if (job === 'copy') bound.push(host.engine.bound.size);
+  };
+  await steps.run(COMPARE);
+  expect(bound).toEqual([0, 0, 0, 0]);
+});
+
+it('keeps both the volume and files that somebody has put in place of a guard', async () => {
+  await steps.run(COMPARE);
+  host.engine.directories.set('/srv/shop/mail', 'new');
+  await expect(steps.run()).rejects.toMatchObject({ code: 'conflict' });
+  expect([host.engine.directories.get('/srv/shop/mail'), host.contentOf('mail')]).toEqual(['new', 'mail']);
+});
+
+it('leaves other containers alone', async () => {
   host.addVolume('posts', 'posts');
   await host.addContainer('blog', ['posts:/posts'], 'blog');
   host.engine.changes.length = 0;
@@ -147,9 +146,9 @@ it('uses an empty directory at the former place, and leaves other containers alo
 
 it('gives the data to a container of another project that appears after the point of no return', async () => {
   await steps.run(COMPARE);
-  await host.addContainer('late', ['mail:/mail'], 'blog');
+  await host.addContainer('late', ['/srv/shop/mail:/mail', 'cache:/cache'], 'blog');
   await steps.run();
-  expect(host.seenBy('late')).toEqual({ '/mail': 'mail' });
+  expect(host.seenBy('late')).toEqual({ '/mail': 'mail', '/cache': 'cache' });
 });
 
 it('neither fills nor removes a local volume of somebody else that has the name of a copy', async () => {
@@ -171,7 +170,7 @@ it('removes no volume that has got the name after the switch, when the step is r
 it('removes no local volume that hides a volume of the plugin', async () => {
   await steps.run(COMPARE);
   host.afterJob = (job) => {
-    if (job !== 'replaceLink') return;
+    if (job !== 'rename') return;
     host.engine.volumes.set('mail', {});
     host.engine.directories.set(directoryOf('mail'), 'mine');
   };
@@ -181,7 +180,10 @@ it('removes no local volume that hides a volume of the plugin', async () => {
 
 it('keeps the copy if a volume of the plugin takes the name of its destination', async () => {
   await steps.run(COMPARE);
-  host.addVolume(anonymousVolume(), 'another one');
+  host.engine.removePluginVolume = (name) =>
+    Promise.resolve(
+      void (name === 'index' ? host.addVolume(name, 'another one') : host.volumes.delete(name)),
+    );
   const create = host.engine.create.bind(host.engine);
   host.engine.create = (caller, kind, name, spec) =>
     host.volumes.has(name) ? Promise.resolve() : create(caller, kind, name, spec);
@@ -189,41 +191,25 @@ it('keeps the copy if a volume of the plugin takes the name of its destination',
   expect(host.engine.directories.get(directoryOf('index.from-openebs-op'))).toBe('index');
 });
 
-it.each([undefined, OVERRIDE])('finishes without an override file, whose path is %s', async (override) => {
-  host.disk.readFile = () => Promise.resolve(null);
-  await host.begin(host.unprotectKind, { ...plan, override }).run();
-  expect(host.seenBy('app')).toEqual(DATA);
-});
-
 describe('the undo', () => {
   it('deletes only the copies, and starts the containers', async () => {
     await steps.run(COMPARE);
     await steps.undo();
-    expect([...host.engine.directories.keys(), ...host.engine.volumes.keys()]).toEqual([]);
+    expect([...host.engine.directories.keys(), ...host.engine.volumes.keys()]).toEqual([
+      ...host.engine.guards,
+    ]);
     expect(host.seenBy('app')).toEqual(DATA);
     expect(host.running()).toEqual(['app']);
   });
 
-  it.each(['flush', 'replaceLink'])(
-    'keeps the copies once the containers are gone, at %s',
-    async (failing) => {
-      host.afterJob = (job) => {
-        if (job === failing) throw new AppError('internal', 'the disk has failed');
-      };
-      await expect(steps.run()).rejects.toMatchObject({ code: 'internal' });
-      await steps.undo();
-      expect([...host.engine.directories.values()].toSorted()).toEqual(VOLUMES.toSorted());
-    },
-  );
-});
-
-it.each([
-  ['# Written by "docker openebs project protect", which replaces any change.\n', false],
-  ['# Written by the user\n', true],
-])('deletes the override file only if it is its own: %j', async (text, stays) => {
-  host.disk.files.set(OVERRIDE, text);
-  await steps.run();
-  expect(host.disk.files.has(OVERRIDE)).toBe(stays);
+  it.each(['flush', 'rename'])('keeps the copies once the containers are gone, at %s', async (failing) => {
+    host.afterJob = (job) => {
+      if (job === failing) throw new AppError('internal', 'the disk has failed');
+    };
+    await expect(steps.run()).rejects.toMatchObject({ code: 'internal' });
+    await steps.undo();
+    expect([...host.engine.directories.values()].filter(Boolean).toSorted()).toEqual(VOLUMES.toSorted());
+  });
 });
 
 it('ends the protection, and removes only the snapshots with one of its volumes', async () => {
