@@ -186,6 +186,16 @@ export function describeEngine(title: string, ctx: Ctx, start: () => EngineUnder
       await expect(engine.startContainer(ctx, name)).rejects.toMatchObject(CONFLICT);
     });
 
+    it('restarts a container with a new process, and ignores one that is gone', async () => {
+      await engine.restartContainer(ctx, name);
+      await createContainer();
+      await engine.startContainer(ctx, name);
+      const { Pid } = (await inspectContainer()).State;
+      await engine.restartContainer(ctx, name);
+      expect(await isRunning()).toBe(true);
+      expect((await inspectContainer()).State.Pid).not.toBe(Pid);
+    });
+
     it('creates no container without its image, or with a name that is taken', async () => {
       await expect(createContainer({ Image: 'missing' })).rejects.toMatchObject(CONFLICT);
       await createContainer();

@@ -286,9 +286,9 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
         throw new AppError('unavailable', 'the data has not grown yet');
       await effect(`growDevice ${volumeId}`, () => world.devices.set(volumeId, { ...attached, sizeBytes }));
     },
-    detach: (_ctx, volumeId, { force = false } = {}) => {
+    detach: (_ctx, volumeId, { abandons = false, force = false } = {}) => {
       const { device = '', kind } = world.devices.get(volumeId) ?? {};
-      if (force && kind === 'direct')
+      if (force && !abandons && kind === 'direct')
         return effect(`cutOff ${volumeId}`, () => world.cutOffDevices.add(device));
       const atPaths = Array.from(world.bound.values(), (one) => one.device);
       if (!force && [...world.mounts.values(), ...world.heldDevices, ...atPaths].includes(device)) {

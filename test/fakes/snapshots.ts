@@ -146,6 +146,10 @@ export function createFakeSnapshots(world: SnapshotWorld, effect: Effect, pools:
       if (world.hasWriter(volumeId)) throw new AppError('in_use', "the volume's data is in use");
       await effect(`wipe ${volumeId}`, () => world.contents.delete(volumeId));
     },
+    async renewFile(_ctx, { volumeId }, abandonDevice) {
+      await abandonDevice();
+      await effect(`renewFile ${volumeId}`, () => undefined);
+    },
     discardRollBack: ({ volumeId }) =>
       effect(`discardRollBack ${volumeId}`, () => world.captures.delete(volumeId)),
     async rollBack(_ctx, replica, { name, kept, progress }) {

@@ -9,6 +9,8 @@ import { ctx, type VolumeHost, type VolumeProcess } from '../fakes/volume-host.j
 /** One kind of operation, with containers that run beside it. */
 export interface Row {
   readonly kind: string;
+  /** Follows the kind in the title, if that has several rows. */
+  readonly variant?: string;
   /** Starts hosts in memory, until the end of the test. */
   prepare(): Promise<Scene>;
 }

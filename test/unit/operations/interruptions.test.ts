@@ -213,7 +213,9 @@ async function expectRecovery(
   });
 }
 
-describe.each(rows)('the $kind', { timeout: 300_000 }, (row) => {
+const titled = rows.map((row) => [row.kind + (row.variant ?? ''), row] as const);
+
+describe.each(titled)('the %s', { timeout: 300_000 }, (_title, row) => {
   it.each(Object.entries(FAULTS))('recovers from %s at each fail point', async (_name, fault) => {
     const visited = new Set<string>();
     while (!(await interrupt(row, fault, visited)));

@@ -1,7 +1,7 @@
 /** The rows of this service in unit/operations/interruptions.test.ts. */
 import { UndoCluster } from '../../../fakes/services/snapshots/undo-cluster.js';
 import { ctx } from '../../../fakes/volume-host.js';
-import { type Row, sceneOf } from '../../../support/interruptions.js';
+import { hostsOf, type Row, sceneOf } from '../../../support/interruptions.js';
 
 /** Host one stores `db`, which has the content `new`, and `old` in its snapshot `first`. */
 async function start(): Promise<UndoCluster> {
@@ -11,6 +11,8 @@ async function start(): Promise<UndoCluster> {
   await cluster.write('db', 'new');
   return cluster;
 }
+
+const PATH = '/srv/shop/db';
 
 export const rows: Row[] = [
   {
@@ -42,6 +44,29 @@ export const rows: Row[] = [
       const request = { volumes: ['db'], subject: 'db', snapshot: 'first', restart: true };
       const begin = () => cluster.on('two', () => cluster.undo('two').rollbacks.begin(ctx, request));
       return sceneOf(cluster, { node: 'two', complete: ['old', 'new'], begin });
+    },
+  },
+  {
+    kind: 'rollback',
+    variant: ' of a volume at a path',
+    async prepare() {
+      const cluster = await start();
+      const mount = {
+        volume: 'db',
+        id: (await cluster.read('db'))!.id,
+        project: 'shop',
+        path: PATH,
+        named: PATH,
+      };
+      await cluster.on('one', ({ pathMounts }) => pathMounts.add(ctx, mount));
+      await cluster.on('one', ({ pathMounts }) => pathMounts.mount(ctx, ['db']));
+      await cluster.run('one', 'app', PATH, { HostConfig: { RestartPolicy: { Name: 'always' } } });
+      const request = { volumes: ['db'], subject: 'db', snapshot: 'first', restart: true };
+      return {
+        hosts: hostsOf(cluster),
+        begin: () => cluster.on('two', () => cluster.undo('two').rollbacks.begin(ctx, request)),
+        findDamage: () => Promise.resolve(cluster.world.bound.has(PATH) ? null : 'its guard'),
+      };
     },
   },
 ];

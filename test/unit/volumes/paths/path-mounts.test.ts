@@ -150,6 +150,47 @@ describe('the mount', () => {
   });
 });
 
+describe('a shell in its directory', () => {
+  let device: string;
+
+  beforeEach(async () => {
+    await mountNow();
+    ({ device } = host.plane.world.bound.get(PATH)!);
+    host.plane.world.heldDevices.add(device);
+  });
+
+  const unmount = () => plugin.call(() => plugin.pathMounts.unmount(ctx, 'db'));
+
+  async function expectOnNewDevice(): Promise<void> {
+    const { bound, shutDownDevices } = host.plane.world;
+    await afterChecks(boundPaths, [PATH]);
+    expect(bound.get(PATH)?.device).not.toBe(device);
+    expect([...shutDownDevices]).toEqual([device]);
+    expect(host.plane.effects).toContain(`renewFile ${mount.id}`);
+  }
+
+  it('loses the volume, which goes on with a copy of its file', async () => {
+    await unmount();
+    await expectOnNewDevice();
+  });
+
+  it('keeps the volume from no later mount, after a crash in between', async () => {
+    host.atPoint = (point) => point === 'after revocation has ended the file system';
+    void unmount();
+    await plugin.died;
+    host.atPoint = null;
+    plugin = await host.start();
+    await expectOnNewDevice();
+  });
+
+  it('keeps its file system if the pool has no room for that copy', async () => {
+    host.plane.world.sharesBlocks = false;
+    host.plane.world.fullPool = true;
+    await expect(unmount()).rejects.toThrow('leave that directory in all shells');
+    expect(host.plane.world.shutDownDevices.size).toBe(0);
+  });
+});
+
 describe('a running container', () => {
   it('is restarted if it has the guard, with those in its network, and no other one', async () => {
     await run('app', PATH);
