@@ -2,7 +2,8 @@
  * Renames directories of users, and finds the hidden directory that keeps their originals. A rename stays
  * within one mount, so no job can do it without a mount of the whole file system.
  *
- * Each path is absolute and has no links. `root` is the root directory of the host, as a path in this process.
+ * Each path is absolute and has no links. `root` is the root directory of the host, as a path in this
+ * process.
  */
 import { type FileHandle, lstat, mkdir, readFile, rename, writeFile } from 'node:fs/promises';
 import path from 'node:path';

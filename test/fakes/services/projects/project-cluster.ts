@@ -90,7 +90,10 @@ export class ProjectCluster {
       const attach = access.attach.bind(access);
       access.attach = (caller, spec) =>
         vi.waitFor(() => attach(caller, spec), { timeout: 20_000, interval: 5 });
-      void process.call(() => Promise.resolve(void process.upkeep.follow(ctx)));
+      void process.call(() => {
+        process.upkeep.follow(ctx);
+        return Promise.resolve();
+      });
     }
   }
 

@@ -1,6 +1,6 @@
 /**
- * The steps of an import, while users and containers interfere. The project `shop` has two directories and two
- * local volumes. Each has the name of its new volume as its content.
+ * The steps of an import, while users and containers interfere. The project `shop` has two directories and
+ * two local volumes. Each has the name of its new volume as its content.
  */
 import { beforeEach, describe, expect, it, vi } from 'vitest';
 import { AppError } from '../../../../src/errors.js';

@@ -58,14 +58,19 @@ const importVolume = (host: ImportHost, request: Partial<VolumeImportRequest>) =
 const end = async (host: ImportHost, begun: Promise<BegunImport>) =>
   host.ended({ id: (await begun).operation });
 
-function expectContainers({ engine, hosts }: ImportHost, locals: readonly string[]): void {
+/** The project's list of originals is meant to stay. */
+const leftFiles = ({ hosts }: ImportHost) =>
+  hosts.one.leftFiles().filter((file) => file !== 'projects/shop/originals.json');
+
+function expectContainers(host: ImportHost, locals: readonly string[]): void {
+  const { engine } = host;
   const states = Object.fromEntries(Array.from(engine.containers, ([name, one]) => [name, one.isRunning]));
   expect(states).toEqual({ db: true, sidecar: true, job: false, web: true });
   const hostConfigOf = (name: string) => asObject(engine.containers.get(name)!.spec.HostConfig);
   expect(hostConfigOf('db')['RestartPolicy']).toEqual({ Name: 'always' });
   expect(hostConfigOf('sidecar')['NetworkMode']).toBe(`container:${engine.containers.get('db')!.id}`);
   expect([...engine.localsOf('db'), ...engine.localsOf('job')]).toEqual(locals);
-  expect(hosts.one.leftFiles()).toEqual([]);
+  expect(leftFiles(host)).toEqual([]);
 }
 
 async function expectImported(host: ImportHost, db = 'db'): Promise<void> {
@@ -312,7 +317,7 @@ it('keeps the configuration of a container that it cannot create, and starts the
   );
   expect(host.engine.usersOf('shop_db')).toEqual(['db']);
   expect(await host.contentOf('shop_files')).toBe('files');
-  expect(host.hosts.one.leftFiles()).toHaveLength(1);
+  expect(leftFiles(host)).toHaveLength(1);
 });
 
 async function dieAt(host: ImportHost, point: FailPoint): Promise<string> {

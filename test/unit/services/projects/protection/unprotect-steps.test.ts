@@ -180,10 +180,11 @@ it('removes no local volume that hides a volume of the plugin', async () => {
 
 it('keeps the copy if a volume of the plugin takes the name of its destination', async () => {
   await steps.run(COMPARE);
-  host.engine.removePluginVolume = (name) =>
-    Promise.resolve(
-      void (name === 'index' ? host.addVolume(name, 'another one') : host.volumes.delete(name)),
-    );
+  host.engine.removePluginVolume = (name) => {
+    host.volumes.delete(name);
+    if (name === 'index') host.addVolume(name, 'another one');
+    return Promise.resolve();
+  };
   const create = host.engine.create.bind(host.engine);
   host.engine.create = (caller, kind, name, spec) =>
     host.volumes.has(name) ? Promise.resolve() : create(caller, kind, name, spec);
