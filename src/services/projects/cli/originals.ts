@@ -55,11 +55,10 @@ export function describeOriginals(originals: readonly OriginalView[]): string {
 
 /** Says for each host how to free their space. */
 export function notesOnOriginals(project: string, originals: readonly OriginalView[]): string[] {
-  const ofHosts = Array.from(
-    Map.groupBy(originals, ({ host }) => host),
-    ([host, kept]) =>
-      `host ${host} keeps ${count(kept.length, 'original')} of ${sizeOf(kept)}: to free that space, run "docker openebs project prune ${project}" there`,
-  );
+  const ofHosts = Array.from(new Set(originals.map(({ host }) => host)), (host) => {
+    const kept = originals.filter((one) => one.host === host);
+    return `host ${host} keeps ${count(kept.length, 'original')} of ${sizeOf(kept)}: to free that space, run "docker openebs project prune ${project}" there`;
+  });
   return [...warningsOn(originals), ...ofHosts];
 }
 
