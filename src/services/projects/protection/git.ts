@@ -79,8 +79,8 @@ async function reasonsIn(
     return reasons;
   } catch (reason) {
     ctx.signal.throwIfAborted();
-    const doubt = `git may track its files (the index of ${top}: ${AppError.from(reason).message})`;
-    return new Map(candidates.map(({ source }) => [source, doubt]));
+    const reasonToKeep = `git may track its files (the index of ${top}: ${AppError.from(reason).message})`;
+    return new Map(candidates.map(({ source }) => [source, reasonToKeep]));
   }
 }
 
