@@ -11,6 +11,7 @@ import type { SavedVolume } from '../../../../src/services/projects/model/defini
 import type { ProjectState } from '../../../../src/services/projects/model/state.js';
 import { stub } from '../../../support/stub.js';
 import { asEngine, MemoryEngine } from '../../memory-engine.js';
+import { noPathMounts } from '../../path-mounter.js';
 import { ctx } from '../../volume-host.js';
 
 const MIB = 2 ** 20;
@@ -41,6 +42,7 @@ export class BareProject {
     const volume = (name: string) => volumes().find((one) => one.name === name) ?? null;
     const find = (name: string) => this.manifests.find((one) => one.name === name) ?? null;
     this.deps = stub<ProjectDeps>({
+      pathMounts: noPathMounts(),
       node: 'one',
       engine: asEngine(engine),
       events: new OwnEvents(),

@@ -181,6 +181,7 @@ function start(
       records: stub({ cephPools: stub({ all: () => [] }) }),
       scheduler: stub({ check: () => Promise.resolve() }),
       disks,
+      pathMounts: stub({ problems: () => [] }),
       events: stub({ subscribe: () => undefined }),
       use: stub({
         measure: () => Promise.resolve([]),

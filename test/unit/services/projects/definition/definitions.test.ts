@@ -155,9 +155,9 @@ it.each([
 });
 
 it.each([
-  ['/volumes/portainer/wiki/compose.yaml', 'Portainer gives Compose no override file'],
-  [COMPOSE_FILE, null],
-])('takes a project below a mount of Portainer for its own only if it has %s', async (file, reason) => {
+  ['/volumes/portainer/wiki/compose.yaml', 'Portainer'],
+  [COMPOSE_FILE, undefined],
+])('takes a project below a mount of Portainer for its own only if it has %s', async (file, name) => {
   const host = await startWiki();
   host.engine.tags.set('portainer/portainer-ce', 'sha256:1');
   await host.engine.create(ctx, 'containers', 'portainer', {
@@ -166,6 +166,5 @@ it.each([
   });
   host.disk.files.clear();
   host.disk.files.set(file, 'services: { app: {} }');
-  const { places } = await planOf(host);
-  expect(places.find(({ place }) => place.source === `${DIRECTORY}/data`)?.reason).toBe(reason);
+  expect((await inspect(host)).definition.deployment.contents?.manager?.name).toBe(name);
 });
