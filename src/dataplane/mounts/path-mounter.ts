@@ -115,8 +115,12 @@ export class HostPathMounter implements PathMounter {
             hasVolume(volumeId, one) &&
             path.basename(one.mountpoint) === path.basename(directory),
         );
-        const [only, ...others] = alike.map(({ mountpoint }) => mountpoint);
-        return only === undefined || only === directory || others.length > 0 ? null : only;
+        // A bind mount of a parent shows it at further paths.
+        const [nearest, next] = alike
+          .map(({ mountpoint }) => ({ mountpoint, steps: stepsUp(directory, mountpoint) }))
+          .toSorted((one, other) => one.steps - other.steps);
+        const isClear = nearest !== undefined && nearest.steps > 0 && nearest.steps !== next?.steps;
+        return isClear ? nearest.mountpoint : null;
       },
       isSeenBy: async (volumeId, pid) =>
         (await readMountsOfProcess(view, pid))?.some((one) => hasVolume(volumeId, one)) ?? true,
@@ -160,6 +164,14 @@ export class HostPathMounter implements PathMounter {
       throw explain(cause, verb === 'unbind' ? `unmount ${shown}` : `mount a volume at ${shown}`);
     });
   }
+}
+
+/** Counts the directories between a path and the nearest one that also has the other path. */
+function stepsUp(from: string, to: string): number {
+  return path
+    .relative(from, to)
+    .split('/')
+    .filter((name) => name === '..').length;
 }
 
 function explain(cause: unknown, what: string): unknown {

@@ -372,13 +372,14 @@ export class PathMounts {
     await this.#release(ctx, mount);
     this.#failures.delete(name);
     const volume = records.readableVolume(name);
-    // Docker's own mounts, as for `docker cp`, end by themselves.
-    if (volume?.id !== mount.id || counts.total(mount.id) > 0 || !(await this.#isHeld(ctx, mount))) return;
+    if (volume?.id !== mount.id) return;
     await work.locks.run(ctx, name, async () => {
-      if (counts.total(mount.id) > 0 || (await engine.volumeUsers(ctx, name)).length > 0) return;
+      // Docker's own mounts, as for `docker cp`, end by themselves.
+      if (counts.total(mount.id) > 0 || !(await this.#isHeld(ctx, mount))) return;
+      if ((await engine.volumeUsers(ctx, name)).length > 0) return;
       await revoke(ctx, this.#deps, volume, plain(mount.path));
+      await work.converge(ctx, name);
     });
-    await work.lockAndConverge(ctx, name);
   }
 
   async #rejectIfUsed(ctx: Ctx, { path, renamedFrom, volume }: PathMount): Promise<void> {
@@ -390,11 +391,12 @@ export class PathMounts {
       throw new AppError('in_use', `${plain(path)} is in use by ${few(users)}: stop the containers first`);
   }
 
-  /** True if the device cannot be detached, although the plugin has unmounted it. */
+  /** True if the device cannot be detached, although the plugin has unmounted it. Each try takes 10 s. */
   async #isHeld(ctx: Ctx, { id, volume }: PathMount): Promise<boolean> {
-    const { access, work } = this.#deps;
+    const { access, converger, work } = this.#deps;
     if ((await access.observe(ctx, id)).state === 'absent') return false;
-    return work.lockAndConverge(ctx, volume).then(
+    if (converger.using.stillOpen.has(id)) return true;
+    return work.converge(ctx, volume).then(
       () => false,
       (reason: unknown) => hasCode(reason, 'in_use'),
     );

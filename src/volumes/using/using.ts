@@ -5,7 +5,7 @@
 import { type Ctx, withDeadline } from '../../context.js';
 import type { Device, AccessKind } from '../../dataplane/access/access.js';
 import type { MountObservation } from '../../dataplane/file-systems/file-systems.js';
-import { AppError } from '../../errors.js';
+import { AppError, hasCode } from '../../errors.js';
 import { sleep, unlessAborted } from '../../lib/sleep.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import type { Executor, ConvergeOptions, ConvergeSituation } from '../converge/situation.js';
@@ -53,6 +53,8 @@ export class Using {
   readonly deadDevices: DeadDevices;
   /** Is called with the name of a volume that has lost its mount at a path of the host. It must not throw. */
   onPathUnmounted: (volume: string, isDeviceStopping: boolean) => void = () => undefined;
+  /** The IDs of the volumes whose last detach has found the device in use. A mount removes its entry. */
+  readonly stillOpen = new Set<string>();
   readonly #deps: VolumeDeps;
   /** Volume id -> how its device was attached at the last observation. */
   readonly #accessKinds = new Map<string, AccessKind>();
@@ -228,6 +230,7 @@ export class Using {
   async #mount(ctx: Ctx, { wanted, device, options }: ConvergeSituation): Promise<void> {
     const { volume } = wanted;
     const { access, counts, fileSystems, paths, balloons } = this.#deps;
+    this.stillOpen.delete(volume.id);
     const hasUsers = counts.total(volume.id) > (options.newMount === undefined ? 0 : 1);
     // A direct device lives as long as containers use it.
     if (wanted.access !== 'direct')
@@ -269,7 +272,11 @@ export class Using {
   }
 
   async #detach(ctx: Ctx, { id }: VolumeRecord): Promise<void> {
-    await this.#deps.access.detach(ctx, id);
+    this.stillOpen.delete(id);
+    await this.#deps.access.detach(ctx, id).catch((reason: unknown) => {
+      if (hasCode(reason, 'in_use')) this.stillOpen.add(id);
+      throw reason;
+    });
     this.deadDevices.noteDetach(id);
   }
 
