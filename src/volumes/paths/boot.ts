@@ -4,9 +4,10 @@
  */
 import { isOfVolume, readHostMounts } from '../../dataplane/mounts/volume-mounts.js';
 import { holdContainers } from '../../docker/boot-hold.js';
-import { locateOnHost } from '../../lib/host-root.js';
+import { findHostRoot, followLinks, locateOnHost } from '../../lib/host-root.js';
 import { asObject, asText, type JsonObject } from '../../lib/json.js';
 import { mountAt } from '../../lib/mount-info.js';
+import { onDisk } from '../../lib/on-disk.js';
 import { isInMount, PATH_LIST_FILE, type PathMount, readPathList } from './list.js';
 
 export const pathBootTask = {
@@ -19,10 +20,20 @@ export const pathBootTask = {
     if (mounts.length === 0) return;
     const ofVolumes = (await readHostMounts(view)).filter(isOfVolume);
     const missing = mounts.filter(({ path }) => mountAt(ofVolumes, path) === undefined);
-    if (missing.length > 0)
-      await holdContainers({ view, dataRoot, includes: (config) => bindsOneOf(config, missing) });
+    if (missing.length === 0) return;
+    const root = await findHostRoot(view);
+    const checked = await Promise.all(missing.map((one) => withoutMisleadingName(root, one)));
+    await holdContainers({ view, dataRoot, includes: (config) => bindsOneOf(config, checked) });
   },
 };
+
+/** Nothing would start a held container whose path does not lead to the mount. */
+async function withoutMisleadingName(root: string, mount: PathMount): Promise<PathMount> {
+  const { named, path } = mount;
+  if (named === path) return mount;
+  const target = await onDisk(named, () => followLinks(root, named)).catch(() => path);
+  return target === path ? mount : { ...mount, named: path };
+}
 
 /** @param config the content of Docker's file for a container */
 export function bindsOneOf(config: JsonObject, mounts: readonly PathMount[]): boolean {

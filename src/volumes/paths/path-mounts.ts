@@ -173,6 +173,7 @@ export class PathMounts {
       if (former && former.path !== mount.path) await pathMounter.unbind(ctx, former.path);
       await pathList.setDataRoot((await engine.info(ctx)).dataRoot);
       await pathList.put(mount);
+      await pathList.checkLinks((named, path) => pathMounter.leadsTo(named, path));
       await failPoint('after a path is listed');
       this.#queue.addAfter(mount.volume, RESTART_AFTER_MS);
       this.#queue.addAfter(ALL_PATHS, CHECK_MS);

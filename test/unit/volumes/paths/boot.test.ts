@@ -34,6 +34,7 @@ beforeEach(async () => {
     const config = { ID, ...flags, State, MountPoints: { '/data': { Source } } };
     write(`${dataRoot}/containers/${ID}/config.v2.json`, JSON.stringify(config));
   }
+  fs.symlinkSync('/disk', view('/srv'));
   write(PATH_LIST_FILE, '');
   const list = new PathList(view(PATH_LIST_FILE), { dataRoot, mounts: [] });
   for (const volume of ['db', 'mail']) {
@@ -60,6 +61,11 @@ it('holds the containers that would get a guard, but none that only mounts a par
 
 it('holds no container whose volume has stayed mounted', async () => {
   expect(await heldWith('40 1 7:0 /data /disk/shop/db rw - ext4 /dev/loop0 rw')).toEqual(['mail']);
+});
+
+it('holds no container whose path does not lead to the mount', async () => {
+  fs.unlinkSync(view('/srv'));
+  expect(await heldWith()).toEqual(['db', 'inside', 'mail']);
 });
 
 it('holds nothing without a list', async () => {
