@@ -18,6 +18,7 @@ import { planRestore } from './restore/plan.js';
 import type { Restores } from './restore/restores.js';
 import { beginRequestShape, restoreRequestShape } from './restore/restore-requests.js';
 import type { Verifications } from './watch/verification.js';
+import { checkPath } from './restore/project/paths.js';
 import { rejectIfUsed } from './restore/project/directories.js';
 import type { ProjectRestores } from './restore/project/project-restores.js';
 import { commandShape, projectRestoreShape } from './restore/project/request.js';
@@ -212,6 +213,10 @@ export function restoreRoutes(ctx: Ctx, deps: BackupDeps, restores: Restores, pr
     post('/v1/project-restores/check', {
       input: z.strictObject({ project: z.string(), targets: z.array(z.string()) }),
       handle: ({ project, targets }) => rejectIfUsed(ctx, deps, project, targets),
+    }),
+    post('/v1/project-restores/check-path', {
+      input: z.strictObject({ volume: z.string(), target: z.string().startsWith('/') }),
+      handle: (request) => checkPath(ctx, deps, request),
     }),
     post('/v1/project-restores/running', {
       input: commandShape,

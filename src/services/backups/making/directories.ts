@@ -31,8 +31,8 @@ export interface Hold {
   readonly labeled: readonly Labeled[];
 }
 
-/** What the plugin leaves beside a directory. It has the same data a second time. */
-const LEFTOVERS = ['*.before-openebs*', '*.from-openebs-*', '*.before-restore-*', '.openebs-restore-*'];
+/** What the plugin leaves among the files of users. It has the same data a second time. */
+const LEFTOVERS = ['.openebs-originals', '*.from-openebs-*', '*.before-restore-*', '.openebs-restore-*'];
 
 export function directoriesOf({ description }: Pick<ReadProject, 'description'>): DirectoryPlace[] {
   return (description.places ?? []).filter((place): place is DirectoryPlace => place.backup !== undefined);
@@ -109,12 +109,13 @@ export async function uploadDirectory(ctx: Ctx, deps: BackupDeps, upload: Direct
 }
 
 /**
- * Leaves out the other places below it, and what would make the backup contain itself or all volumes.
+ * Leaves out the other places and the mounted volumes below it, and what would make the backup contain
+ * itself or all volumes.
  * @param realPath that of the place
  */
 async function excludesOf(
   ctx: Ctx,
-  { config, userDisk, paths }: BackupDeps,
+  { config, userDisk, pathMounts, paths }: BackupDeps,
   { place, places, repository }: DirectoryUpload,
   realPath: string,
 ): Promise<string[]> {
@@ -131,7 +132,10 @@ async function excludesOf(
   const real = await Promise.all(
     own.flatMap(([name, one]) => (one === undefined ? [] : realPathOfOwn(ctx, userDisk, name, one))),
   );
-  const inside = [...others, ...real].filter((other) => other !== realPath && isWithin(other, realPath));
+  const mounted = pathMounts.all().map((one) => one.path);
+  const inside = [...others, ...mounted, ...real].filter(
+    (other) => other !== realPath && isWithin(other, realPath),
+  );
   const literal = (other: string) =>
     path.join(DATA_PATH, path.relative(realPath, other)).replaceAll(/[\\[\]*?]/g, '\\$&');
   return [...inside.map(literal), ...LEFTOVERS];

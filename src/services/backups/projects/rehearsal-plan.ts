@@ -11,8 +11,15 @@ import { mountsOf } from '../../../docker/container-spec.js';
 import { inDependencyOrder, type SavedContainer } from '../../../docker/saved-container.js';
 import type { ContainerSpec } from '../../../docker/shapes.js';
 import { AppError } from '../../../errors.js';
+import { isWithin } from '../../../lib/paths.js';
 import { plain } from '../../../lib/text.js';
-import { isBackedUpInPlace, type Place, type Project, rejectChangedPaths } from '../../projects/front.js';
+import {
+  isBackedUpInPlace,
+  mountPathOf,
+  type Place,
+  type Project,
+  rejectChangedPaths,
+} from '../../projects/front.js';
 import { lineageOf } from '../backup-plan.js';
 import type { BackupDeps } from '../deps.js';
 import type { ProjectDescription, SavedPlace } from '../format.js';
@@ -73,7 +80,12 @@ export async function planRehearsal(
   const places = own ? own.places.map((place) => asInBackup(project, place, saved)) : saved;
   const all = own ? ownContainersOf(own, description) : description.objects.containers;
   const links = saved.filter(({ isLink }) => isLink).map(({ source }) => source);
-  const { containers, blockers } = await chooseContainers(ctx, deps, all, { isOwn: own !== null, links });
+  const mountPaths = places.filter(({ isLeftOut }) => !isLeftOut).flatMap((one) => mountPathOf(one) ?? []);
+  const { containers, blockers } = await chooseContainers(ctx, deps, all, {
+    isOwn: own !== null,
+    links,
+    mountPaths,
+  });
   const restored = restoredCopiesOf(request, places, chosen);
   const otherPaths = containers
     .flatMap(({ spec }) => mountsOf(spec))
@@ -132,13 +144,14 @@ function restoredCopiesOf(
   const needed = places.filter(
     ({ backup, isLeftOut, kind }) => !isLeftOut && (kind === 'volume' || backup !== undefined),
   );
-  return needed.map(({ backup: name, isFile = false, kind, source, volume }, index) => {
+  return needed.map((place, index) => {
+    const { backup: name, isFile = false, kind, source, volume } = place;
+    const sources = [source, mountPathOf(place) ?? volume ?? []].flat();
     const backup =
       kind === 'volume'
         ? volumes.find((one) => one.name === source)
         : directories.find((one) => one.name === name);
-    if (backup)
-      return { name: `data-${String(index)}`, sources: volume ? [source, volume] : [source], backup, isFile };
+    if (backup) return { name: `data-${String(index)}`, sources, backup, isFile };
     throw new AppError(
       'not_found',
       `repository ${repository.name} has no backup of ${plain(source)}, which project ${project} needs: run "docker openebs backup create --project ${project}"`,
@@ -146,11 +159,20 @@ function restoredCopiesOf(
   });
 }
 
+/** What keeps containers from starting, besides their own options. */
+interface ContainerFacts {
+  /** The containers are those of this host, and not those of the backup. */
+  readonly isOwn: boolean;
+  readonly links: readonly string[];
+  /** The paths at which volumes are mounted. */
+  readonly mountPaths: readonly string[];
+}
+
 async function chooseContainers(
   ctx: Ctx,
   { engine }: BackupDeps,
   unordered: readonly SavedContainer[],
-  { isOwn, links }: { readonly isOwn: boolean; readonly links: readonly string[] },
+  { isOwn, links, mountPaths }: ContainerFacts,
 ): Promise<Pick<RehearsalPlan, 'containers' | 'blockers'>> {
   const all = inDependencyOrder(unordered);
   // A job that has ended, such as a migration, has done its work in the data.
@@ -164,8 +186,13 @@ async function chooseContainers(
       (await engine.inspect(ctx, 'images', id)) ?? (await engine.inspect(ctx, 'images', digest ?? reference));
     const blocker = blockerOf(container.spec);
     const link = mountsOf(container.spec).find(({ source }) => links.includes(source));
+    // The backup or a container could replace a part of a copy with a link, which the engine would follow.
+    const part = mountsOf(container.spec).find(({ source }) =>
+      mountPaths.some((one) => one !== source && isWithin(source, one)),
+    );
     if (blocker !== null) skip(container, blocker);
     else if (link) skip(container, `it mounts ${link.source}, and a rehearsal follows no link of a backup`);
+    else if (part) skip(container, `it mounts ${part.source}, and a rehearsal mounts only whole volumes`);
     else if (!isOwn && hasOwnProfile(container.spec))
       skip(container, 'only the backup has its security profile, which may allow more than that of Docker');
     else if (networkOwnerOf(container, containers) === undefined)

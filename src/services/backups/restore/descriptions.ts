@@ -7,7 +7,13 @@ import { parseJson } from '../../../lib/json.js';
 import { quote } from '../../../lib/text.js';
 import { labelsOf, PROJECT_LABEL } from '../../../docker/container-labels.js';
 import { isAnonymousVolume } from '../../../lib/anonymous-volumes.js';
-import { describePlace, gapOf, notesOnDefinition, parseProjectName } from '../../projects/front.js';
+import {
+  describePlace,
+  gapOf,
+  mountPathOf,
+  notesOnDefinition,
+  parseProjectName,
+} from '../../projects/front.js';
 import type { OverrideContent } from '../../../docker/compose-override.js';
 import { isOwnNetwork } from '../../../docker/compose-objects.js';
 import { volumeOptions } from '../../../config/volume-options/options.js';
@@ -90,7 +96,6 @@ export function projectBackupOf(origin: Backup, description: ProjectDescription)
     places,
     profiles: [...new Set(services.flatMap(({ profiles }) => profiles.slice(0, 1)))],
     unnamedVolumes: unnamedVolumesOf(description),
-    conversions: [],
     externalNetworks: networks.filter((network) => !isOwnNetwork(name, network)),
     gaps: places.flatMap((place) => gapOf(name, place)?.what ?? []),
     notes: [
@@ -113,10 +118,12 @@ function unnamedVolumesOf({
   places = [],
 }: ProjectDescription): OverrideContent['mounted'] {
   const texts = configuration.files.filter(({ mount }) => mount === undefined).map(textOf);
+  const isLabeled = (name: string) =>
+    PROJECT_LABEL in labelsOf(objects?.volumes.find((one) => one.name === name)?.spec);
   const isNamed = (name: string) =>
-    PROJECT_LABEL in labelsOf(objects?.volumes.find((one) => one.name === name)?.spec) ||
-    texts.some((text) => text.includes(name));
-  return places.flatMap(({ backup, key, kind, mounts, source }) => {
+    (isLabeled(name) && !isAnonymousVolume(name)) || texts.some((text) => text.includes(name));
+  const withoutPath = places.filter((place) => mountPathOf(place) === undefined);
+  return withoutPath.flatMap(({ backup, key, kind, mounts, source }) => {
     const isAnonymous = kind === 'local volume' && key !== source;
     const volume = isAnonymous ? backup : source;
     const isUnnamed = isAnonymous || (['volume', 'local volume'].includes(kind) && !isNamed(source));

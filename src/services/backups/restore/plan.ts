@@ -32,12 +32,12 @@ export async function planRestore(ctx: Ctx, deps: BackupDeps, request: RestoreRe
   const chosen = await chooseCurrentBackups(ctx, deps, request, repository);
   const planning = { request, repository, operations: await deps.operations.running(ctx) };
   const restores: PlannedRestore[] = [];
-  const notes = [...chosen.notes];
+  const present: string[] = [];
   const problems = [...chosen.problems];
   for (const backup of [...chosen.volumes, ...directoriesToExtract(request, chosen)]) {
     try {
       const planned = await planVolume(ctx, deps, planning, backup);
-      if (planned === null) notes.push(`volume ${backup.name} exists already, and stays as it is`);
+      if (planned === null) present.push(backup.name);
       else restores.push(planned);
     } catch (reason) {
       if (!wantsAll(request) || !hasCode(reason, 'conflict', 'invalid_argument')) throw reason;
@@ -45,7 +45,11 @@ export async function planRestore(ctx: Ctx, deps: BackupDeps, request: RestoreRe
     }
   }
   const { directories, projects } = chosen;
-  return { repository: repository.name, restores, projects, directories, notes, problems };
+  const notes = [
+    ...chosen.notes,
+    ...present.map((name) => `volume ${name} exists already, and stays as it is`),
+  ];
+  return { repository: repository.name, restores, present, projects, directories, notes, problems };
 }
 
 /** Leaves out what has a newer backup in another repository, unless the user has named it. */

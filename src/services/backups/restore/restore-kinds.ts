@@ -5,7 +5,7 @@
 import { z } from 'zod';
 import type { Ctx } from '../../../context.js';
 import { VOLUME_ID } from '../../../dataplane/volume-id.js';
-import { AppError } from '../../../errors.js';
+import { AppError, hasCode } from '../../../errors.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import { KeyedMutex } from '../../../lib/keyed-mutex.js';
 import { formatSize } from '../../../lib/size.js';
@@ -89,7 +89,10 @@ export function restoreKind(deps: BackupDeps): PopulatingKind<RestoreSource> {
       continuesSeries(volume.name, source)
         ? backupFields.with(volume, { lineage: source.backup.lineage })
         : volume,
-    finish: (ctx, operation) => adoptSeries(ctx, deps, operation),
+    async finish(ctx, operation) {
+      await adoptSeries(ctx, deps, operation);
+      await adoptPath(ctx, deps, operation);
+    },
   });
 }
 
@@ -230,4 +233,28 @@ async function adoptSeries(
   await records.change(ctx, volume, (now) => backupFields.with(now, { lineage }));
   const backup = { id, repository: source.repository, at: time };
   await reports.restored(ctx, { volume, backup, formerSchedules: source.schedules });
+}
+
+/**
+ * Gives a new volume the path of the lost one that it replaces. The restore of a project does that itself,
+ * when all its data is back: the mount starts the containers that wait for it.
+ */
+async function adoptPath(
+  ctx: Ctx,
+  { operations, pathMounts, records }: BackupDeps,
+  operation: RunningPopulation<RestoreSource>,
+): Promise<void> {
+  const { source, volume: name } = operation.parameters;
+  const listed = pathMounts.all().find(({ volume }) => volume === name);
+  if (listed === undefined || !continuesSeries(name, source)) return;
+  const volume = await records.fetch(ctx, name);
+  if (volume === null || volume.id === listed.id || (await operations.get(ctx, operation.id)).parent) return;
+  const outcome = await pathMounts.add(ctx, { ...listed, id: volume.id }).then(
+    () => `volume ${name} is mounted at ${listed.path} again in a moment`,
+    (reason: unknown) => {
+      if (!hasCode(reason, 'conflict')) throw reason;
+      return `volume ${name} is not mounted: ${reason.message}. Then run "docker openebs project protect ${listed.project}"`;
+    },
+  );
+  await operation.remark(ctx, outcome);
 }

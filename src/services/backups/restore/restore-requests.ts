@@ -48,6 +48,8 @@ export interface RestorePlan {
   /** Name of the repository. */
   readonly repository: string;
   readonly restores: readonly PlannedRestore[];
+  /** The volumes that `--all` leaves alone, because they are restored already. */
+  readonly present: readonly string[];
   /** The backups of the files of projects. */
   readonly projects: readonly Backup[];
   /** The backups of their directories and local volumes. The command chooses those that a project needs. */
@@ -79,10 +81,16 @@ export interface RestoredProject extends Pick<Deployment, 'source' | 'files'> {
   readonly profiles?: readonly string[];
   /** The volumes that its Compose files do not name, such as anonymous ones. */
   readonly unnamedVolumes?: OverrideContent['mounted'];
-  /** The directories that have become volumes. */
-  readonly conversions?: readonly { readonly source: string; readonly volume: string }[];
   /** The directories of this host in which containers can make links. */
   readonly writablePaths?: readonly string[];
+}
+
+/** A volume that belongs at a path of this host. */
+export interface ListedPath {
+  readonly volume: string;
+  readonly path: string;
+  /** False if that volume was removed, or replaced by a new one. */
+  readonly isCurrent: boolean;
 }
 
 /** The files of a project, with what the user should know before starting it. */
@@ -94,6 +102,8 @@ export interface ProjectBackup extends RestoredProject {
   readonly externalNetworks: readonly Pick<SavedNetwork, 'name' | 'spec'>[];
   /** What the backup lacks, although the project needs it. */
   readonly gaps: readonly string[];
+  /** Those of all projects of this host. */
+  readonly listedPaths?: readonly ListedPath[];
   /** What keeps it from running on this host. */
   readonly warnings?: readonly string[];
   readonly notes: readonly string[];

@@ -2,6 +2,6 @@
 export { leaveWithMoves, projectName } from './commands.js';
 export type { ProjectItem } from './list.js';
 export { openProject, withProjectHint } from './open-project.js';
-export { describePlace } from '../places/place.js';
+export { describePlace, mountPathOf } from '../places/place.js';
 
 export const loadProjectList = () => import('./list.js');

@@ -22,8 +22,9 @@ import {
   realPathOf,
   UntrustedLinkError,
 } from '../../../../dataplane/user-files/open-path.js';
+import { mountPathOf } from '../../../projects/cli/front.js';
 import { limited, withRestoredVolumes } from '../../restore/project/files.js';
-import type { AgreedFile, GuardLink } from '../../restore/project/request.js';
+import type { AgreedFile } from '../../restore/project/request.js';
 import { isEmptyDirectory } from '../../restore/project/staging.js';
 
 /** What the user has said about the files of projects. */
@@ -114,7 +115,10 @@ export async function withOwnWritablePaths(
 ): Promise<ProjectBackup> {
   const { directory } = await findProjectDirectory(project, choices);
   const writablePaths = [...(project.writablePaths ?? [])];
-  for (const { source } of project.places.filter(({ kind }) => kind === 'directory'))
+  const written = project.places.flatMap((one) =>
+    one.kind === 'directory' ? one.source : (mountPathOf(one) ?? []),
+  );
+  for (const source of written)
     writablePaths.push(
       await trustedPathOf({ ...project, writablePaths }, wantedPathOf(project, directory, source)),
     );
@@ -150,11 +154,13 @@ async function findProjectDirectory(
 export interface Destination {
   /** Absolute, and without links, except one that leads nowhere or that a container can have made. */
   readonly target: string;
+  /** Where its containers will look for it. */
+  readonly named: string;
   /** It may not go to its former path, so it goes to a subdirectory of the project. */
   readonly isElsewhere: boolean;
 }
 
-/** Returns where a directory, or a file that containers write, goes. */
+/** Returns where a directory, a volume with a path, or a file that containers write, goes. */
 export async function destinationOf(
   project: RestoredProject,
   former: string,
@@ -163,7 +169,8 @@ export async function destinationOf(
   const { directory, named } = await findProjectDirectory(project, choices);
   const isOwn = isOwnPath(project, former);
   // Root's own link, such as `data -> /mnt/disk/data`, is usual. The question shows where it leads.
-  const target = await trustedPathOf(project, wantedPathOf(project, directory, former));
+  const wanted = wantedPathOf(project, directory, former);
+  const target = await trustedPathOf(project, wanted);
   // Data is often in a hidden directory of its project, such as `.data`.
   const isTrusted =
     isOwn &&
@@ -178,10 +185,11 @@ export async function destinationOf(
     !LOGIN.test(`${target}/`) &&
     !HOLDS_OTHERS.test(target) &&
     plain(target) === target;
-  if (isAllowed) return { target, isElsewhere: false };
+  const sought = plain(choices.filesIn === undefined ? path.resolve('/', former) : wanted);
+  if (isAllowed) return { target, named: sought, isElsewhere: false };
   const elsewhere = path.resolve(directory, ELSEWHERE, `.${path.resolve('/', plain(former))}`);
   await rejectUnsafeTarget(project, path.join(elsewhere, 'file'), { directory, named });
-  return { target: elsewhere, isElsewhere: true };
+  return { target: elsewhere, named: sought, isElsewhere: true };
 }
 
 /**
@@ -282,19 +290,6 @@ function refusal({ name }: RestoredProject, why: string): Failure {
     exitCodes.failed,
     `the files of project ${name} ${why}. Choose another directory: "--files-in /srv" writes them to /srv/${name}`,
   );
-}
-
-/**
- * Each converted directory of the project gets a link that leads nowhere, as from `project protect`. Without
- * it, a start without the override file would begin anew in an empty directory.
- */
-export function guardLinksOf(project: RestoredProject, { directory }: FilesPlan): GuardLink[] {
-  return (project.conversions ?? []).flatMap(({ source, volume }) => {
-    const name = relativePath(project, source);
-    const target = path.join(directory, name);
-    const isOwn = name !== '' && isWithin(target, directory) && !TRUSTED.test(target) && !LOGIN.test(target);
-    return isOwn ? { target, volume } : [];
-  });
 }
 
 /**

@@ -6,8 +6,10 @@ import type { FileRights } from '../../../../lib/files.js';
 import { type CommandContext, exitCodes, Failure, printLines } from '../../../../cli/command.js';
 import { table } from '../../../../cli/output/table.js';
 import { isWithin } from '../../../../lib/paths.js';
+import { plain } from '../../../../lib/text.js';
 import type { FilesPlan, PlannedFile } from './compose-files.js';
 import type { PlannedDirectory } from './project-directories.js';
+import type { PlannedPath } from './project-paths.js';
 
 /** The options that answer the question. */
 export interface ConsentOptions {
@@ -25,18 +27,26 @@ export async function confirmFiles(
   plans: readonly FilesPlan[],
   { filesIn, yes }: ConsentOptions,
   planned: readonly PlannedDirectory[] = [],
+  paths: readonly PlannedPath[] = [],
 ): Promise<void> {
   const writing = filesIn === undefined ? plans.filter(({ files }) => files.length > 0) : [];
   // `--files-in` says nothing about a local volume, whose name comes from the backup.
   const places = planned.filter(
     ({ place, replaces }) => filesIn === undefined || (place.kind === 'local volume' && replaces),
   );
-  if (writing.length + places.length === 0) return;
-  const rows = [...writing.flatMap(({ files }) => files.map(rowOf)), ...places.map(rowOfDirectory)];
+  const mounts = filesIn === undefined ? paths : [];
+  if (writing.length + places.length + mounts.length === 0) return;
+  const rows = [
+    ...writing.flatMap(({ files }) => files.map(rowOf)),
+    ...places.map(rowOfDirectory),
+    ...mounts.map(rowOfPath),
+  ];
   printLines(context, table(['FILE', 'ACTION', 'OWNER AND MODE', 'OF ITS DIRECTORY, IF NEW'], rows));
   if (yes) return;
   // The question repeats all directories, because a long list of files may scroll one off the screen.
-  const targets = [...writing.flatMap(({ files }) => files), ...places].map(({ target }) => target);
+  const targets = [...writing.flatMap(({ files }) => files), ...places, ...mounts].map(
+    ({ target }) => target,
+  );
   const own = writing.map(({ directory }) => directory);
   const directories = [...own, ...targets.filter((target) => !own.some((one) => isWithin(target, one)))].join(
     ', ',
@@ -59,6 +69,16 @@ function rowOf({ directoryRights, rights, state, target }: PlannedFile): string[
 function rowOfDirectory({ place, replaces, target }: PlannedDirectory): string[] {
   const name = place.kind === 'local volume' ? `volume ${target}` : `${target}${place.isFile ? '' : '/'}`;
   return [name, replaces ? 'replace' : 'create', 'as in the backup', ''];
+}
+
+function rowOfPath({ replaces, target, volume }: PlannedPath): string[] {
+  if (volume === null) return [`${target}/`, 'keep empty', '', ''];
+  return [
+    `${target}/`,
+    `${replaces ? 'replace with' : 'mount'} volume ${plain(volume)}`,
+    'as in the backup',
+    '',
+  ];
 }
 
 function textOf({ gid, mode, uid }: FileRights): string {

@@ -40,6 +40,14 @@ export interface DirectoryChoices extends FileChoices {
   readonly all: boolean;
 }
 
+export const HAS_LINK = 'its path has a link that a container may have made. Remove that link';
+
+/** `destinationOf` has resolved all links that can be trusted. */
+export async function hasLink(target: string): Promise<boolean> {
+  const found = await unlessMissing(lstat(target));
+  return found?.isSymbolicLink() === true || (await realPathOf(target, localRules())) !== target;
+}
+
 /** Changes nothing. */
 export async function planDirectories(
   context: CommandContext,
@@ -110,11 +118,10 @@ async function findTarget(
     return { target, hasFiles: await hasFiles(asText(Mountpoint)), isElsewhere: false };
   }
   const { target, isElsewhere } = await destinationOf(project, place.source, choices);
-  const found = await unlessMissing(lstat(target));
-  if (found?.isSymbolicLink())
-    return `a link is at its path. If it is a volume now, first run "docker openebs project unprotect ${project.name}". Otherwise remove the link, which a container may have made`;
-  if ((await realPathOf(target, localRules())) !== target)
-    return `its path has a link that a container may have made. Remove that link`;
+  const listed = project.listedPaths?.find((one) => isWithin(target, one.path));
+  if (listed)
+    return `it is in volume ${listed.volume} now. First run "docker openebs project unprotect ${project.name}"`;
+  if (await hasLink(target)) return HAS_LINK;
   const isFilled = (await hasFiles(target)) && !(await isResumed(target, backup));
   const wouldReplace = isFilled && place.kind === 'directory' && !choices.all && choices.files !== 'keep';
   if (wouldReplace && (await isDisk(target)))

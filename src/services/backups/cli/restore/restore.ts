@@ -1,5 +1,6 @@
 /** Runs `backup restore`. The command plans, asks, follows and prints, and the plugin does the work. */
 import { randomUUID } from 'node:crypto';
+import path from 'node:path';
 import type { InputOf } from '../../../../admin/contract.js';
 import { asList, asObject, asText } from '../../../../lib/json.js';
 import { few, forShell, plain, splitLines } from '../../../../lib/text.js';
@@ -20,13 +21,7 @@ import {
 import { requireConsent } from '../../../../cli/consent.js';
 import { explainInterrupt, followMove, followOperation } from '../../../../cli/operations.js';
 import { count, lines, size, span, table } from '../../../../cli/output/table.js';
-import {
-  agreedFilesOf,
-  guardLinksOf,
-  type FilesPlan,
-  planProjectFiles,
-  withOwnWritablePaths,
-} from './compose-files.js';
+import { agreedFilesOf, type FilesPlan, planProjectFiles, withOwnWritablePaths } from './compose-files.js';
 import type { Backup } from '../../format.js';
 import { confirmFiles } from './consent.js';
 import {
@@ -35,6 +30,7 @@ import {
   planDirectories,
   type PlannedDirectory,
 } from './project-directories.js';
+import { agreedPathsOf, type PathsPlan, planPaths } from './project-paths.js';
 import { prepareDirectory } from './directory.js';
 import { commandOf, type RestoreOptions, requestOf } from './request.js';
 import { findMountpoints } from '../../restore/project/mountpoints.js';
@@ -52,6 +48,7 @@ interface PlannedProject {
   readonly backup: ProjectBackup;
   readonly files: FilesPlan;
   readonly directories: DirectoriesPlan;
+  readonly paths: PathsPlan;
 }
 
 export const restoreBackups: Run<RestoreOptions> = async (call, context) => {
@@ -76,6 +73,7 @@ export const restoreBackups: Run<RestoreOptions> = async (call, context) => {
     projects.map(({ files }) => files),
     call.options,
     projects.flatMap(({ directories }) => directories.directories),
+    projects.flatMap(({ paths }) => paths.paths),
   );
   await confirmLostVolumes(context, plan, call.options);
   if (!isOfProjects) return restore.restoreVolume();
@@ -153,13 +151,15 @@ class Restore {
         const backup = await withOwnWritablePaths(read, choices);
         const files = await planProjectFiles(backup, choices);
         const directories = await planDirectories(this.#context, backup, this.#plan.directories, choices);
-        const targets = directories.directories.map(({ target }) => target);
+        const paths = await planPaths({ context: this.#context, project: backup, plan: this.#plan, choices });
+        const mounts = paths.paths.filter(({ volume }) => volume !== null);
+        const targets = [...directories.directories, ...mounts].map(({ target }) => target);
         await this.#context.admin.post(
           '/v1/project-restores/check',
           { project: backup.name, targets },
           READ_TIMEOUT_MS,
         );
-        planned.push({ origin: one, backup, files, directories });
+        planned.push({ origin: one, backup, files, directories, paths });
       } catch (reason) {
         if (!choices.all) throw reason;
         this.#noteFailure(`the files of project ${one.name} are not restored`, reason);
@@ -170,7 +170,9 @@ class Restore {
 
   preview(projects: readonly PlannedProject[]): Output {
     const files = projects.flatMap((project) =>
-      [...project.files.files, ...project.directories.directories].map(({ target }) => target),
+      [...project.files.files, ...project.directories.directories, ...project.paths.paths].map(
+        ({ target }) => target,
+      ),
     );
     for (const project of projects) this.#noteGaps(project);
     const text = tableOf(this.#plan) + lines(files.map((file) => `would write ${file}`));
@@ -179,8 +181,10 @@ class Restore {
 
   async beginProjects(projects: readonly PlannedProject[], options: RestoreOptions): Promise<string> {
     const directories = inRestoreOrder(projects);
-    const targets = directories.map(({ target }) => target);
-    const paths = [
+    const paths = projects.flatMap((one) => agreedPathsOf(one.backup.name, one.paths, one.files));
+    const targets = [...directories, ...paths].map(({ target }) => target);
+    const onDisks = [
+      ...paths.map(({ target }) => path.dirname(target)),
       ...directories.filter(({ kind }) => kind !== 'local volume').map(({ target }) => target),
       ...projects.flatMap(({ files }) => [files.directory, ...files.files.map(({ target }) => target)]),
     ];
@@ -189,14 +193,14 @@ class Restore {
       request: { ...this.#request, repository: this.#plan.repository },
       volumes: this.#plan.restores,
       directories,
-      projects: projects.map(({ backup, files, origin }) => ({
+      paths,
+      projects: projects.map(({ files, origin }) => ({
         backup: origin,
         directory: files.directory,
         files: agreedFilesOf(files, targets, options),
-        links: guardLinksOf(backup, files),
       })),
       writablePaths: [...new Set(projects.flatMap(({ backup }) => backup.writablePaths ?? []))],
-      mountpoints: await findMountpoints(paths),
+      mountpoints: await findMountpoints(onDisks),
       agreedAt: new Date().toISOString(),
     };
     return (await this.#context.admin.post('/v1/project-restores', agreed, READ_TIMEOUT_MS)).operation;
@@ -248,14 +252,14 @@ class Restore {
     this.#notes.push(...ended.remarks);
   }
 
-  #noteGaps({ backup, directories, files }: PlannedProject): void {
-    const gaps = [...backup.gaps, ...files.gaps, ...directories.gaps];
+  #noteGaps({ backup, directories, files, paths }: PlannedProject): void {
+    const gaps = [...backup.gaps, ...files.gaps, ...directories.gaps, ...paths.gaps];
     this.#gaps.push(...gaps.map((gap) => plain(`gap in project ${backup.name}: ${gap}`)));
   }
 
   /** Warns of missing volumes: Compose would silently create them, and the application would start empty. */
   async #advise(project: PlannedProject): Promise<void> {
-    const { backup, directories, files } = project;
+    const { backup, directories, files, paths } = project;
     this.#noteGaps(project);
     const { name, volumes } = backup;
     const listed = await this.#context.engine.ask('/volumes').catch(() => null);
@@ -266,6 +270,7 @@ class Restore {
       ...backup.notes,
       ...files.notes,
       ...directories.notes,
+      ...paths.notes.map((note) => plain(note)),
       ...(missing.length > 0 ? [warning] : []),
     );
     const untouched = volumes.filter(
@@ -273,11 +278,11 @@ class Restore {
     );
     if (this.#request.project !== undefined && untouched.length > 0)
       this.#notes.push(`project ${name} has volumes that keep their present data: ${few(untouched)}`);
-    if (directories.gaps.length + files.gaps.length > 0)
+    if (directories.gaps.length + files.gaps.length + paths.gaps.length > 0)
       this.#notes.push(
         `close the gaps of project ${name} below before you start it, or it runs without that data`,
       );
-    if (!backup.files.some(({ path }) => backup.source.files.includes(path)))
+    if (!backup.files.some((file) => backup.source.files.includes(file.path)))
       this.#notes.push(
         `the backup of project ${name} has no Compose file: deploy the project from your own copy`,
       );

@@ -2,6 +2,7 @@
  * Brings a directory, a single file or a local volume of a project back. The download is no child operation:
  * any host could write the record which says that it is complete.
  */
+import path from 'node:path';
 import { type Ctx, withDeadline } from '../../../../context.js';
 import { changedLinkError } from '../../../../dataplane/user-files/saved-files.js';
 import { isComposeLabel } from '../../../../docker/container-labels.js';
@@ -46,13 +47,28 @@ export async function restoreDirectory(
     await failPoint('after directory download');
     await staging.markComplete(ctx);
   }
+  const inner = innerPathsOf(deps, operation, directory);
   if (progress !== 'swapped') {
-    await swapUnlessUsed(ctx, deps, staging, directory);
+    await swapUnlessUsed(ctx, deps, staging, directory, async () => {
+      // A mount would follow the rename. The path gets its volume back when this step ends.
+      const mounted = deps.pathMounts.all().filter((one) => isWithin(one.path, target));
+      if (mounted.length > 0)
+        await operation.containers.unmountPaths(
+          ctx,
+          mounted.map(({ volume }) => volume),
+        );
+      for (const one of inner) await deps.pathMounts.guard(ctx, path.join(staging.data, one));
+      // A move or a failed restore leaves a guard, which no rename can replace.
+      if (kind === 'directory') await deps.pathMounts.unguard(ctx, target);
+    });
     await failPoint('after directory swap');
   }
   // A cancellation must not leave the spared places in the former directory.
   const lasting = withDeadline({ ...ctx, signal: new AbortController().signal }, MOVE_BACK_MS);
   const { kept, stranded } = await staging.moveSparedBack(lasting);
+  // Otherwise nobody could delete the former directory.
+  for (const former of kept)
+    for (const one of inner) await deps.pathMounts.unguard(lasting, path.join(former, one));
 
   const name = kind === 'local volume' ? `volume ${target}` : target;
   const done =
@@ -62,15 +78,29 @@ export async function restoreDirectory(
   return { restored: [target], problems: [problem] };
 }
 
+/** Returns the relative paths in a directory at which volumes belong. Its backup leaves them out. */
+function innerPathsOf(
+  { pathMounts }: BackupDeps,
+  { parameters }: Running,
+  { target }: AgreedDirectory,
+): string[] {
+  const all = [...pathMounts.all().map((one) => one.path), ...parameters.paths.map((one) => one.target)];
+  return [...new Set(all)]
+    .filter((one) => one !== target && isWithin(one, target))
+    .map((one) => path.relative(target, one));
+}
+
 /** An earlier attempt may have set the target aside. No later restore looks there, so the error names it. */
 async function swapUnlessUsed(
   ctx: Ctx,
   deps: BackupDeps,
   staging: Staging,
   { project, spared, target }: AgreedDirectory,
+  prepare: () => Promise<void>,
 ): Promise<void> {
   try {
     await rejectIfUsed(ctx, deps, project.name, [target]);
+    await prepare();
     await staging.swap(ctx);
   } catch (cause) {
     const kept = ctx.signal.aborted ? [] : await staging.findKept(ctx);

@@ -2,16 +2,11 @@
  * Writes the small files of a project to the paths that root has agreed to, through no link. It replaces a
  * file only when its successor is on the disk, and keeps the former one.
  */
-import { rename, rmdir, symlink } from 'node:fs/promises';
+import { rename, rmdir } from 'node:fs/promises';
 import path from 'node:path';
 import type { Ctx } from '../../../../context.js';
 import type { HostDisk } from '../../../../dataplane/user-files/disk.js';
-import {
-  localRules,
-  pathIn,
-  type PathRules,
-  realPathOf,
-} from '../../../../dataplane/user-files/open-path.js';
+import { localRules, pathIn, type PathRules } from '../../../../dataplane/user-files/open-path.js';
 import { openDirectory, readSavedFile } from '../../../../dataplane/user-files/saved-files.js';
 import { AppError } from '../../../../errors.js';
 import { failPoint } from '../../../../lib/fail-points.js';
@@ -20,7 +15,7 @@ import { few } from '../../../../lib/text.js';
 import { defaultOverrideOf, hasDefaultName } from '../../../../docker/compose-names.js';
 import { overrideText } from '../../../../docker/compose-override.js';
 import type { RestoredProject } from '../restore-requests.js';
-import type { AgreedFile, GuardLink } from './request.js';
+import type { AgreedFile } from './request.js';
 import { hasEntry, isEmptyDirectory, setAside } from './staging.js';
 
 type Copy = NonNullable<RestoredProject['files'][number]['copy']>;
@@ -94,18 +89,6 @@ async function missingParents(root: string, file: string): Promise<string[]> {
 async function removeIfEmpty(root: string, directory: string): Promise<void> {
   await using parent = await openDirectory(path.dirname(directory), undefined, root);
   await rmdir(pathIn(parent, path.basename(directory)));
-}
-
-/** Skips each path that is taken, or that has a link. */
-export async function writeGuardLinks(ctx: Ctx, disk: HostDisk, links: readonly GuardLink[]): Promise<void> {
-  for (const { target, volume } of links)
-    await disk.access(ctx, 'write', target, async ({ root }) => {
-      if ((await realPathOf(target, followingLinks(root))) !== target) return;
-      await using parent = await openDirectory(path.dirname(target), undefined, root);
-      const link = pathIn(parent, path.basename(target));
-      if (!(await hasEntry(link))) await symlink(volume, link);
-      await syncPath(pathIn(parent));
-    });
 }
 
 /** Only for comparisons: nothing is written where these rules lead. */

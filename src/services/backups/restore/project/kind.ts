@@ -7,6 +7,7 @@ import { childId } from '../../../../cluster/state/operation-record.js';
 import type { Ctx } from '../../../../context.js';
 import { AppError } from '../../../../errors.js';
 import { KeyedMutex } from '../../../../lib/keyed-mutex.js';
+import { isWithin } from '../../../../lib/paths.js';
 import { splitLines } from '../../../../lib/text.js';
 import { describeStall } from '../../../../operations/children.js';
 import type { OperationKind, Retry, RunningOperation } from '../../../../operations/operation.js';
@@ -17,8 +18,9 @@ import { openBackup, readProjectBackup } from '../descriptions.js';
 import type { PlannedRestore } from '../restore-requests.js';
 import type { Restores } from '../restores.js';
 import { removeStagingOf, restoreDirectory } from './directories.js';
-import { writeGuardLinks, writeProjectFiles } from './files.js';
+import { writeProjectFiles } from './files.js';
 import { rejectIfUnmounted } from './mountpoints.js';
+import { guardIfFree, mountAtPath } from './paths.js';
 import { adoptProject } from './protection.js';
 import {
   type Outcome,
@@ -49,13 +51,15 @@ export function projectRestoreKind(deps: BackupDeps, restores: Restores): Projec
     }),
     checkpoint: resultShape,
     steps: [
+      { name: 'guarding the paths', run: (ctx, operation) => steps.guardPaths(ctx, operation) },
       { name: 'preparing the volumes', run: (ctx, operation) => steps.beginVolumes(ctx, operation) },
       { name: 'restoring the volumes', run: (ctx, operation) => steps.awaitVolumes(ctx, operation) },
       {
         name: 'restoring the directories',
         run: (ctx, operation) => steps.restoreDirectories(ctx, operation),
       },
-      // A directory can contain these files, so they come after it.
+      { name: 'mounting the volumes', run: (ctx, operation) => steps.mountVolumes(ctx, operation) },
+      // A directory or a volume can contain these files, so they come last.
       { name: 'writing the Compose files', run: (ctx, operation) => steps.writeFiles(ctx, operation) },
       {
         name: 'restoring the protection',
@@ -105,6 +109,20 @@ class Steps {
   constructor(deps: BackupDeps, restores: Restores) {
     this.#deps = deps;
     this.#restores = restores;
+  }
+
+  /** A path in a restored directory gets its guard together with that directory. */
+  async guardPaths(ctx: Ctx, operation: Running): Promise<void> {
+    const { parameters } = operation;
+    for (const agreed of parameters.paths) {
+      const { target } = agreed;
+      if (parameters.directories.some((one) => isWithin(target, one.target))) continue;
+      const part = {
+        key: `guard ${target}`,
+        failure: `containers could start without their data in ${target}`,
+      };
+      await this.#once(ctx, operation, part, () => guardIfFree(ctx, this.#deps, parameters, agreed));
+    }
   }
 
   /** Begins all at once, so that Compose cannot create one of them empty meanwhile. */
@@ -169,24 +187,40 @@ class Steps {
       };
       await this.#once(ctx, operation, removal, () => removeStagingOf(ctx, this.#deps, operation, directory));
     }
+    await operation.containers.resume(ctx);
+  }
+
+  async mountVolumes(ctx: Ctx, operation: Running): Promise<void> {
+    const { parameters } = operation;
+    const hasFailed = (volume: string) =>
+      parameters.volumes.some(({ target }) => target === volume) &&
+      !operation.checkpoint().restored.includes(volume);
+    for (const agreed of parameters.paths) {
+      const { target, volume } = agreed;
+      if (volume === null || hasFailed(volume)) continue;
+      const part = { key: `mount ${target}`, failure: `volume ${volume} is not mounted at ${target}` };
+      await this.#once(ctx, operation, part, () =>
+        mountAtPath(ctx, this.#deps, parameters, { ...agreed, volume }),
+      );
+    }
   }
 
   async writeFiles(ctx: Ctx, operation: Running): Promise<void> {
     const { userDisk } = this.#deps;
-    const { mountpoints, projects, request } = operation.parameters;
-    for (const { backup, files, links } of projects) {
+    const { mountpoints, paths, projects, request } = operation.parameters;
+    for (const { backup, files } of projects) {
       const { name } = backup;
       const part = { key: `files ${name}`, failure: `the files of project ${name} are not restored` };
       await this.#once(ctx, operation, part, async () => {
+        for (const agreed of paths.filter((one) => one.project === name))
+          await guardIfFree(ctx, this.#deps, operation.parameters, agreed);
         // An ID is a hash of the content, so these are the files that root has seen.
         const project = await readProjectBackup(
           ctx,
           await openBackup(ctx, this.#deps, request.repository, backup),
         );
-        for (const { target } of [...files, ...links])
-          await rejectIfUnmounted(ctx, userDisk, mountpoints, target);
+        for (const { target } of files) await rejectIfUnmounted(ctx, userDisk, mountpoints, target);
         const notes = await writeProjectFiles(ctx, userDisk, project, files);
-        await writeGuardLinks(ctx, userDisk, links);
         return { projects: [name], notes };
       });
     }

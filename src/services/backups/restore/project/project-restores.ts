@@ -8,6 +8,7 @@ import { openBackup, projectBackupOf, readProjectDescription } from '../descript
 import type { ProjectBackup, ProjectFilesRequest } from '../restore-requests.js';
 import type { Restores } from '../restores.js';
 import { LAST_STEP, projectNamesOf, type ProjectRestoreKind, projectRestoreKind } from './kind.js';
+import { listedPathsOf } from './paths.js';
 import { type ProjectRestore, type ProjectRestoreResult, type RestoreCommand } from './request.js';
 import type { ProjectDescription } from '../../format.js';
 import { type Blocker, needsOfBackup } from '../../../projects/front.js';
@@ -33,6 +34,7 @@ export class ProjectRestores {
     return {
       ...project,
       writablePaths: await this.#deps.userDisk.writablePaths(ctx),
+      listedPaths: listedPathsOf(this.#deps),
       warnings: await this.#checkHost(ctx, project.name, description),
     };
   }

@@ -15,16 +15,11 @@ const fileShape = z.strictObject({
 });
 export type AgreedFile = z.infer<typeof fileShape>;
 
-const linkShape = z.strictObject({ target: realPath, volume: z.string() });
-/** The link of a directory that has become a volume. */
-export type GuardLink = z.infer<typeof linkShape>;
-
 const projectShape = z.strictObject({
   /** The backup of its files. */
   backup: backupShape,
   directory: realPath,
   files: z.array(fileShape),
-  links: z.array(linkShape),
 });
 export type AgreedProject = z.infer<typeof projectShape>;
 
@@ -41,6 +36,21 @@ const directoryShape = z.strictObject({
 /** A directory, a single file or a local volume that comes back. */
 export type AgreedDirectory = z.infer<typeof directoryShape>;
 
+const rightsShape = z.strictObject({ mode: z.int(), uid: z.int(), gid: z.int() });
+
+const pathShape = z.strictObject({
+  project: z.string(),
+  /** Null if no volume can be mounted there, so that the path only gets its guard. */
+  volume: z.string().nullable(),
+  target: realPath,
+  /** The path as the containers name it. It may have links, or not lead to the target yet. */
+  named: z.string().startsWith('/'),
+  /** The directories above it whose rights the backup has, the outermost first. They may be missing. */
+  parents: z.array(z.strictObject({ target: realPath, rights: rightsShape })),
+});
+/** A path at which a volume is mounted again. */
+export type AgreedPath = z.infer<typeof pathShape>;
+
 export const commandShape = z.object({
   /** Missing for `--all`. */
   project: z.string().optional(),
@@ -56,6 +66,7 @@ export const projectRestoreShape = z.strictObject({
   volumes: z.array(plannedRestoreShape).readonly(),
   /** Each comes after those that contain it. */
   directories: z.array(directoryShape),
+  paths: z.array(pathShape),
   projects: z.array(projectShape),
   /** The directories to which containers can write. No staging directory goes there. */
   writablePaths: z.array(z.string()),

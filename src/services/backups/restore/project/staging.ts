@@ -133,7 +133,7 @@ export class Staging {
     const { spared, target } = this.#request;
     return this.#access(ctx, async ({ parent, root }) => {
       await syncPath(pathIn(parent));
-      const kept = await this.#keptIn(parent);
+      const kept = await keptIn(parent, this.#request);
       const stranded: string[] = [];
       // An outer place comes first, and brings those in it.
       for (const former of kept)
@@ -147,7 +147,7 @@ export class Staging {
 
   /** Returns the paths of what this operation has set aside. */
   findKept(ctx: Ctx): Promise<string[]> {
-    return this.#access(ctx, ({ parent }) => this.#keptIn(parent));
+    return this.#access(ctx, ({ parent }) => keptIn(parent, this.#request));
   }
 
   /** Removes only empty directories. */
@@ -160,13 +160,6 @@ export class Staging {
       await rmdir(own);
       await syncPath(pathIn(home));
     });
-  }
-
-  async #keptIn(parent: FileHandle): Promise<string[]> {
-    const { agreedAt, target } = this.#request;
-    const prefix = keptNameOf(path.basename(target), new Date(agreedAt));
-    const names = (await readdir(pathIn(parent))).filter((name) => name.startsWith(prefix));
-    return names.map((name) => path.join(path.dirname(target), name));
   }
 
   #access<T>(ctx: Ctx, use: (directories: OpenDirectories) => Promise<T>): Promise<T> {
@@ -210,6 +203,16 @@ export async function setAside(parent: FileHandle, name: string, time: Date): Pr
   const kept = keptNameOf(name, time, await readdir(pathIn(parent)));
   await rename(target, pathIn(parent, kept));
   return kept;
+}
+
+/** Returns the paths of what an operation has set aside for its target. */
+export async function keptIn(
+  parent: FileHandle,
+  { agreedAt, target }: Pick<StagingRequest, 'agreedAt' | 'target'>,
+): Promise<string[]> {
+  const prefix = keptNameOf(path.basename(target), new Date(agreedAt));
+  const names = (await readdir(pathIn(parent))).filter((name) => name.startsWith(prefix));
+  return names.map((name) => path.join(path.dirname(target), name));
 }
 
 function keptNameOf(name: string, time: Date, taken: readonly string[] = []): string {
