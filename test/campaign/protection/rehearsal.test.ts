@@ -121,7 +121,7 @@ describe.skipIf(whyNoConda !== null)('a rehearsal', () => {
     const [{ key, value } = { key: '', value: null }] = await recordsOf(host, '/openebs/projects/');
     const list = value as { projects: ProjectSummary[] };
     const options = { 'backup-verify': 'hourly', backup: 'none' };
-    const protection = { since: new Date().toISOString(), options, kept: [], excluded: [], conversions: [] };
+    const protection = { since: new Date().toISOString(), options, kept: [], excluded: [], converted: [] };
     const forged = JSON.stringify({
       ...list,
       projects: list.projects.map((one) => ({ ...one, protection })),

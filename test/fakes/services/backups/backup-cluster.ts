@@ -227,6 +227,11 @@ export class BackupCluster extends UndoCluster {
       return found && parseInspection(kind, found);
     };
     return stub<DockerClient>({
+      pathMounts: {
+        at: (source) => engine.pathMounts.at(source),
+        of: (volume) => engine.pathMounts.of(volume),
+      },
+      volumesOf: (container) => engine.volumesOf(container),
       runningUsers: (ctx, volumes) => engine.runningUsers(ctx, volumes),
       stopContainer: (ctx, id) => engine.stopContainer(ctx, id),
       userContainers: () => Promise.resolve(this.#listed(node)),

@@ -107,6 +107,14 @@ export class RestoreCluster extends UndoCluster {
     });
   }
 
+  /** Returns what host one has at a path: the content of a volume, or its guard. */
+  seenAt(path: string): string | undefined {
+    const { bound, contents, guards } = this.world;
+    const volumeId = bound.get(path)?.volumeId;
+    if (volumeId !== undefined) return contents.get(volumeId);
+    return guards.has(path) ? 'guard' : undefined;
+  }
+
   failDownloads(error: Error): void {
     this.restic.before = (method) => {
       if (method === 'restore') throw error;

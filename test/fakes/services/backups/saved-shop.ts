@@ -1,7 +1,7 @@
 /** The project `shop` in a real directory, and its backup, which has `saved` where the host has `newer`. */
 import * as fs from 'node:fs';
 import { tmpdir, userInfo } from 'node:os';
-import { dirname, join, relative } from 'node:path';
+import { dirname, join, relative, resolve } from 'node:path';
 import { onTestFinished } from 'vitest';
 import { DIRECTORY_FILE, PROJECT_FILE } from '../../../../src/services/backups/format.js';
 import type { RestoreCluster } from './restore-cluster.js';
@@ -10,7 +10,12 @@ export const RESTORE_SHOP = '--project shop --files replace --yes';
 export const SECRET = 'PASSWORD=saved';
 
 /** The backup leaves `data/cache` out. */
-export const PRESENT_SHOP = { '.env': 'newer', 'data/file': 'newer', 'data/cache/file': 'newer' };
+export const PRESENT_SHOP = {
+  '.env': 'newer',
+  'data/file': 'newer',
+  'data/cache/file': 'newer',
+  'uploads/file': 'newer',
+};
 export const RESTORED_SHOP = {
   '.env': SECRET,
   '.env.kept': 'newer',
@@ -19,10 +24,17 @@ export const RESTORED_SHOP = {
   'data/cache/file': 'newer',
   'data.kept/file': 'newer',
   'mail/file': 'saved',
+  'uploads.kept/file': 'newer',
 };
 
-/** Its volumes `rows` and `uploads` are missing. Returns its directory. */
-export async function saveShop(cluster: RestoreCluster): Promise<string> {
+/**
+ * Its volumes `rows` and `uploads` are missing. Returns its directory.
+ * @param mountPaths where volumes were mounted, relative to that directory
+ */
+export async function saveShop(
+  cluster: RestoreCluster,
+  mountPaths: Record<string, string> = { uploads: 'uploads' },
+): Promise<string> {
   const directory = fs.realpathSync(fs.mkdtempSync(join(tmpdir(), 'restore-')));
   onTestFinished(() => {
     fs.rmSync(directory, { recursive: true });
@@ -44,6 +56,12 @@ export async function saveShop(cluster: RestoreCluster): Promise<string> {
     isLeftOut: backup === undefined,
     stopsForBackup: false,
   });
+  const mounted = Object.entries(mountPaths).map(([volume, path]) => ({
+    ...placeOf(resolve(directory, path)),
+    kind: 'volume',
+    source: volume,
+    isLeftOut: false,
+  }));
   const rights = { mode: 0o755, uid: userInfo().uid, gid: userInfo().gid };
   const copy = { ...rights, base64: btoa(SECRET), directory: rights };
   const paths = ['compose.yaml', '.env'].map((name) => join(directory, name));
@@ -55,7 +73,7 @@ export async function saveShop(cluster: RestoreCluster): Promise<string> {
     images: [],
     volumes,
     objects: { containers: [], networks: [], volumes: [] },
-    places: [placeOf('data', 'data'), placeOf('mail', 'mail'), placeOf('data/cache')],
+    places: [placeOf('data', 'data'), placeOf('mail', 'mail'), placeOf('data/cache'), ...mounted],
     lineage: 'a'.repeat(32),
   };
   await cluster.backUp({ type: 'project', name: 'shop', project: 'shop' }, description, PROJECT_FILE);

@@ -6,6 +6,7 @@ import { expect, onTestFinished } from 'vitest';
 import { BackupCluster } from '../../../fakes/services/backups/backup-cluster.js';
 import { RestoreCluster } from '../../../fakes/services/backups/restore-cluster.js';
 import { WatchCluster } from '../../../fakes/services/backups/watch-cluster.js';
+import { eventually } from '../../../support/eventually.js';
 import { type Row, sceneOf } from '../../../support/interruptions.js';
 import {
   filesIn,
@@ -71,6 +72,9 @@ export const rows: Row[] = [
           expect(filesIn(shop)).toEqual(RESTORED_SHOP);
           expect(readdirSync(shop).filter((name) => name.includes('openebs-restore'))).toEqual([]);
           for (const volume of ['rows', 'uploads']) expect(await cluster.contentOf(volume)).toBe('saved');
+          await eventually(() => {
+            expect(cluster.seenAt(join(shop, 'uploads'))).toBe('saved');
+          });
           expect(cluster.adopted).toContain('shop');
         },
       };

@@ -142,6 +142,7 @@ it.each([
   const found = await destinationOf(shop(['compose.yaml']), former, { filesIn: undefined, files: undefined });
   expect(found).toEqual({
     isElsewhere,
+    named: former,
     target: isElsewhere ? join(at('shop/restored-from-elsewhere'), former).replace(/\/$/, '') : former,
   });
 });

@@ -4,20 +4,15 @@ import { tmpdir, userInfo } from 'node:os';
 import { dirname, join } from 'node:path';
 import { beforeEach, describe, expect, it, onTestFinished } from 'vitest';
 import { parse } from 'yaml';
-import { GUARD_PREFIX } from '../../../../../src/dataplane/user-files/open-path.js';
 import {
   agreedFilesOf,
   destinationOf,
-  guardLinksOf,
   type FileChoices,
   planProjectFiles,
 } from '../../../../../src/services/backups/cli/restore/compose-files.js';
 import { prepareDirectory } from '../../../../../src/services/backups/cli/restore/directory.js';
 import type { RestoredProject } from '../../../../../src/services/backups/restore/restore-requests.js';
-import {
-  writeGuardLinks,
-  writeProjectFiles,
-} from '../../../../../src/services/backups/restore/project/files.js';
+import { writeProjectFiles } from '../../../../../src/services/backups/restore/project/files.js';
 import { realDisk } from '../../../../fakes/real-disk.js';
 import { ctx } from '../../../../fakes/volume-host.js';
 
@@ -96,21 +91,6 @@ describe('a directory', () => {
     fs.symlinkSync(at('.victim'), at('shop/data'));
     expect(await placeOf('shop', 'shop/data')).toBe('elsewhere');
   });
-});
-
-it('puts a guard link only at a free place in the directory of the project', async () => {
-  write('shop/taken/file', 'present');
-  fs.mkdirSync(at('victim'));
-  fs.symlinkSync(at('victim'), at('shop/link'));
-  const places = ['shop/db', 'shop/deep/mail', 'shop/taken', 'shop/.ssh/keys', 'shop/link/db', 'victim/db'];
-  const conversions = places.map((place) => ({ source: at(place), volume: place.split('/').at(-1)! }));
-  const project = { ...projectIn('shop'), conversions };
-  await writeGuardLinks(ctx, realDisk(), guardLinksOf(project, await planProjectFiles(project, NO_CHOICES)));
-  const links = ['shop/db', 'shop/deep/mail'].map((link) => fs.readlinkSync(at(link)));
-  expect(links).toEqual([`${GUARD_PREFIX}db`, `${GUARD_PREFIX}mail`]);
-  expect(fs.readdirSync(at('shop')).toSorted()).toEqual(['db', 'deep', 'link', 'taken']);
-  expect(fs.readdirSync(at('victim'))).toEqual([]);
-  expect(read('shop/taken/file')).toBe('present');
 });
 
 describe('a small file', () => {

@@ -19,6 +19,7 @@ import type {
 import { findMountpoints } from '../../../../../src/services/backups/restore/project/mountpoints.js';
 import { asEngine, MemoryEngine } from '../../../../fakes/memory-engine.js';
 import { fakeRepositories } from '../../../../fakes/services/backups/restic.js';
+import { noPathMounts } from '../../../../fakes/path-mounter.js';
 import { realDisk } from '../../../../fakes/real-disk.js';
 import { ctx } from '../../../../fakes/volume-host.js';
 
@@ -54,6 +55,7 @@ const read = (file: string) => fs.readFileSync(join(top, file), 'utf8');
 function restoreWith(fields: Partial<AgreedDirectory>, fill: (directory: string) => void) {
   const deps = stub<BackupDeps>({
     userDisk: realDisk(top),
+    pathMounts: noPathMounts(),
     engine: asEngine(new MemoryEngine()),
     repositories: fakeRepositories(),
     restic: stub<BackupDeps['restic']>({
@@ -71,6 +73,7 @@ function restoreWith(fields: Partial<AgreedDirectory>, fill: (directory: string)
   });
   const parameters = stub<ProjectRestore>({
     request: stub({}),
+    paths: [],
     writablePaths,
     mountpoints,
     agreedAt: new Date().toISOString(),

@@ -27,6 +27,7 @@ import {
   type ProjectRestoreResult,
   resultShape,
 } from '../../../../../src/services/backups/restore/project/request.js';
+import { noPathMounts } from '../../../../fakes/path-mounter.js';
 import { realDisk } from '../../../../fakes/real-disk.js';
 import { fakeRepositories } from '../../../../fakes/services/backups/restic.js';
 import { filesIn } from '../../../../fakes/services/backups/saved-shop.js';
@@ -114,6 +115,7 @@ const restic = stub<BackupDeps['restic']>({
 const deps = stub<BackupDeps>({
   restic,
   userDisk: realDisk(),
+  pathMounts: noPathMounts(),
   repositories: fakeRepositories(),
   jobs: stub({ run: () => Promise.resolve({ code: 0, errors: [] }) }),
   projects: stub({ changeState: (_ctx, project) => Promise.resolve(void adopted.push(project)) }),
@@ -136,6 +138,7 @@ async function runSteps(parameters: ProjectRestore): Promise<ProjectRestoreResul
   const operation = stub<RunningOperation<ProjectRestore, ProjectRestoreResult>>({
     id: 'own',
     parameters,
+    containers: stub({ resume: () => Promise.resolve([]) }),
     checkpoint: () => result,
     saveCheckpoint: (_ctx, changes) => Promise.resolve(void Object.assign(result, changes)),
   });
@@ -151,7 +154,7 @@ function answer(path: string, input: object): object {
       return { operation: null };
     case '/v1/restores/plan': {
       const origins = projects.map(({ name }) => ({ name, id: name }));
-      const plan = { repository: 'main', restores: [], notes: [], problems: [] };
+      const plan = { repository: 'main', restores: [], present: [], notes: [], problems: [] };
       return { ...plan, projects: origins, directories: backups };
     }
     case '/v1/restores/project':
@@ -383,16 +386,6 @@ it('moves only those places back into a replaced directory that its backup leave
 it('needs consent also for a directory that is missing', async () => {
   addProject('shop', [directory('elsewhere')]);
   await expect(restore({ yes: false })).rejects.toMatchObject({ exitCode: exitCodes.usage });
-});
-
-it('puts a guard link in place of a directory that has become a volume', async () => {
-  addProject('shop', []);
-  projects = projects.map((one) => ({
-    ...one,
-    conversions: [{ source: join(top, 'shop/db'), volume: 'db' }],
-  }));
-  await restore();
-  expect(fs.lstatSync(join(top, 'shop/db')).isSymbolicLink()).toBe(true);
 });
 
 it('restores a single file as a file', async () => {

@@ -45,7 +45,7 @@ async function protect(cluster: BackupCluster, changes: Partial<Protection> = {}
     options: {},
     kept: [],
     excluded: [],
-    conversions: [],
+    converted: [],
     ...changes,
   };
   await tracker.change(ctx, 'shop', (now) => ({ ...now, protection }));
@@ -233,7 +233,7 @@ it('takes no schedule from a forged record of the project', async () => {
   const cluster = await start({});
   await recordRepository(ctx, cluster.memory, cluster.plugin('one').deps.records, 'main');
   await cluster.trackings.get('one')!.tracker.inspect(ctx, 'shop');
-  await forgeProtection(cluster, { since: '', options: {}, kept: [], excluded: [], conversions: [] });
+  await forgeProtection(cluster, { since: '', options: {}, kept: [], excluded: [], converted: [] });
   await checkOn(cluster, '2026-03-01');
   expect(cluster.restic.stored).toEqual([]);
 });
@@ -255,6 +255,17 @@ it('reads a directory by its real path, and leaves out the state directory if a 
   const [live] = backup.mock.calls.flatMap(([, , request]) => request.live ?? []);
   expect(live?.mount.source).toBe('/disk');
   expect(live?.excludes).toContain('/data/state');
+});
+
+it('leaves out a volume that is mounted in a directory, and the originals of converted ones', async () => {
+  const cluster = await start({});
+  const path = `${LIBRARY}/rows`;
+  const mount = { volume: 'rows', id: 'vother12345', project: 'blog', path, named: path };
+  await cluster.on('one', ({ pathMounts }) => pathMounts.add(ctx, mount));
+  const backup = vi.spyOn(cluster.restic, 'backup');
+  await cluster.backUp('shop', { type: 'project' });
+  const [live] = backup.mock.calls.flatMap(([, , request]) => request.live ?? []);
+  expect(live?.excludes).toEqual(expect.arrayContaining(['/data/rows', '.openebs-originals']));
 });
 
 it('names the repository, and no Compose file, if a container may have made the link to it', async () => {

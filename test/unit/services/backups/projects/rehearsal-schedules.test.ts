@@ -32,7 +32,7 @@ const shop: ProjectRecord = {
     options: { 'backup-verify': 'monthly' },
     kept: [],
     excluded: [],
-    conversions: [],
+    converted: [],
   },
 };
 

@@ -106,6 +106,23 @@ describe('a project of this host', () => {
     expect(jobFilesOf(cluster)).toEqual(['/files/files-0: own']);
   });
 
+  it('gets the copy of a volume in place of its path, and skips a service that mounts a part of it', async () => {
+    const { cluster, started } = await start();
+    const specs = {
+      web: { HostConfig: { Binds: ['/srv/shop/rows:/data'] } },
+      dump: { HostConfig: { Binds: ['/srv/shop/rows/dumps:/dumps'] } },
+    };
+    const places = [placeOf('volume', 'db', { key: '/srv/shop/rows' })];
+    cluster.defineProject(specs, { places });
+    await cluster.backUpProject(specs, { places });
+    const { remarks, state } = await rehearse(cluster);
+    expect(state).toBe('succeeded');
+    expect(started.map(({ HostConfig }) => HostConfig?.Binds)).toEqual([
+      [expect.stringMatching(/\/data-1:\/data:rw,z$/)],
+    ]);
+    expect(remarks).toContainEqual(expect.stringMatching(/^not started: dump, .*\/srv\/shop\/rows\/dumps/));
+  });
+
   it('restores each of its places, and fails if the backup lacks one', async () => {
     const { cluster, started } = await start();
     const [media, mail] = [placeOf('directory', '/srv/media'), placeOf('directory', '/srv/mail')];

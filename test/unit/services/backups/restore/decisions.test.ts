@@ -327,7 +327,7 @@ describe('a project', () => {
     options,
     kept: [],
     excluded: [],
-    conversions: [],
+    converted: [],
   });
 
   async function backUpShop(fields: object) {
@@ -402,7 +402,7 @@ describe('a project', () => {
     expect(state).toEqual(present);
   });
 
-  it('gets a name for each volume that Compose would create empty, and a link for each directory', async () => {
+  it('gets a name for each volume that Compose would create empty', async () => {
     const mounts = [{ service: 'app', target: '/data', isReadOnly: false }];
     const place = (kind: Place['kind'], source: string, fields: object = {}) => ({
       kind,
@@ -413,38 +413,33 @@ describe('a project', () => {
       stopsForBackup: false,
       ...fields,
     });
+    const converted = 'c'.repeat(64);
     const places = [
       place('local volume', 'random', { key: 'app:/data', backup: 'anonymous' }),
       place('local volume', 'without-backup', { key: 'app:/other' }),
       place('volume', 'unnamed'),
       place('volume', 'unused', { mounts: [] }),
+      place('volume', converted, { key: 'app:/converted' }),
+      place('volume', 'at-path', { key: '/srv/shop/rows' }),
       place('volume', 'of-compose'),
       place('local volume', 'local-of-compose', { backup: 'local-of-compose' }),
       place('directory', '/srv/shop/data', { key: 'data', backup: 'directory' }),
     ];
     const spec = { Driver: 'local', Labels: { 'com.docker.compose.project': 'shop' } };
-    const labeled = ['of-compose', 'local-of-compose'].map((name) => ({
+    const labeled = ['of-compose', 'local-of-compose', converted].map((name) => ({
       name,
       id: null,
       isMounted: true,
       spec,
     }));
-    const conversions = (['directory', 'local volume'] as const).map((from) => ({
-      from,
-      volume: from,
-      source: '',
-      mounts,
-    }));
     const { backup } = await backUpShop({
       places,
       objects: { containers: [], networks: [], volumes: labeled },
-      protection: { ...protectionOf({}), conversions },
     });
     expect(
       await readProjectBackup(ctx, { restic, repository: fakeRepository('other'), backup }),
     ).toMatchObject({
-      unnamedVolumes: [{ volume: 'anonymous' }, { volume: 'unnamed' }],
-      conversions: [{ volume: 'directory' }],
+      unnamedVolumes: [{ volume: 'anonymous' }, { volume: 'unnamed' }, { volume: converted }],
     });
   });
 
