@@ -20,6 +20,7 @@
 #include <sys/ioctl.h>
 #include <sys/mount.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 #include "path-mount.h"
@@ -136,6 +137,17 @@ static int copy_mount(const char *pin)
     return here.st_dev == above.st_dev ? -1 : syscall(SYS_open_tree, AT_FDCWD, pin, OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC);
 }
 
+/* A container must gain no setuid program or device where the host forbids them. Linux has this call since 5.12. */
+static int inherit_flags(int copy, int parent)
+{
+    struct statvfs host;
+    if (fstatvfs(parent, &host) < 0)
+        return -1;
+    struct mount_attr flags = {.attr_set = (host.f_flag & ST_NOSUID ? MOUNT_ATTR_NOSUID : 0) | (host.f_flag & ST_NODEV ? MOUNT_ATTR_NODEV : 0) |
+                                           (host.f_flag & ST_NOEXEC ? MOUNT_ATTR_NOEXEC : 0)};
+    return flags.attr_set == 0 || syscall(SYS_mount_setattr, copy, "", AT_EMPTY_PATH, &flags, sizeof flags) == 0 || errno == ENOSYS ? 0 : -1;
+}
+
 int change_path(const char *verb, const char *namespace, const char *path, const char *pin)
 {
     char names[PATH_MAX];
@@ -160,5 +172,7 @@ int change_path(const char *verb, const char *namespace, const char *path, const
     const int guard = make_guard(parent, name);
     if (guard < 0 || !is_bind)
         return guard < 0 ? -1 : 0;
+    if (inherit_flags(copy, parent) < 0)
+        return -1;
     return syscall(SYS_move_mount, copy, "", guard, "", MOVE_MOUNT_F_EMPTY_PATH | MOVE_MOUNT_T_EMPTY_PATH) < 0 ? -1 : 0;
 }

@@ -131,7 +131,8 @@ async function rejectIfInUse(ctx: Ctx, state: State, counts: (node: string) => b
   const names = used.map(({ volume, node }) => `${volume} (on host ${nameOf(node)})`);
   throw new AppError(
     'in_use',
-    `containers use ${String(used.length)} volume(s): ${listNames(names, 20)}. Stop these containers first. Nothing was changed`,
+    `containers use ${String(used.length)} volume(s): ${listNames(names, 20)}. Stop these containers first. Nothing was changed. ` +
+      'A protected project uses its converted directories also while it is down: run "docker openebs project unprotect"',
   );
 }
 

@@ -68,7 +68,9 @@ export function createFakePathMounter(
         isSeenBy: (volumeId, pid) =>
           Promise.resolve(pid === 0 || pathsOf(volumeId).some((one) => world.bound.get(one)!.pid < pid)),
       }),
-    leadsTo: () => Promise.resolve(true),
+    isGuard: (directory) => Promise.resolve(world.guards.has(directory) && !world.bound.has(directory)),
+    leadsTo: (named, directory) =>
+      Promise.resolve(named === directory || basename(named) === basename(directory)),
   };
 }
 

@@ -179,7 +179,8 @@ export async function rejectIfNodeInUse(
   const problems: string[] = [];
   if (used.length > 0)
     problems.push(
-      `its containers use ${String(used.length)} volume(s): ${listNames(used)}. Stop these containers, or move their projects with --to HOST`,
+      `its containers use ${String(used.length)} volume(s): ${listNames(used)}. Stop these containers, or move their projects with --to HOST. ` +
+        'A protected project uses its converted directories also while it is down: start it before the move, or unprotect it',
     );
   if (stored.length > 0)
     problems.push(

@@ -5,7 +5,7 @@
  * Below each lies a **guard**: an empty, immutable directory. Docker asks no driver before it binds a path,
  * so a container can start while the volume is not mounted. It can then write nothing.
  */
-import { readlink } from 'node:fs/promises';
+import { lstat, readlink } from 'node:fs/promises';
 import path from 'node:path';
 import type { Ctx } from '../../context.js';
 import { AppError, hasCode } from '../../errors.js';
@@ -34,8 +34,10 @@ export interface PathMounter {
   unbind(ctx: Ctx, directory: string): Promise<void>;
   /** Reads the mounts of the host. It waits for no disk. */
   observe(): Promise<MountedPaths>;
-  /** False if a path leads elsewhere now. True also if its disk does not answer. */
-  leadsTo(named: string, directory: string): Promise<boolean>;
+  /** True for a guard without a mount on it. */
+  isGuard(directory: string): Promise<boolean>;
+  /** False if a path leads elsewhere now; null if its disk does not answer. */
+  leadsTo(named: string, directory: string): Promise<boolean | null>;
 }
 
 /** The mounts at one time. A volume counts only with the file system that the plugin has mounted now. */
@@ -43,8 +45,11 @@ export interface MountedPaths {
   isBound(volumeId: string, directory: string): boolean;
   /** Returns where the mount at this path is now, if somebody has renamed a parent; otherwise null. */
   findRenamed(volumeId: string, directory: string): string | null;
-  /** True if this process of the host has the volume, or has ended. */
-  isSeenBy(volumeId: string, pid: number): Promise<boolean>;
+  /**
+   * True if this process of the host has the volume, or has ended.
+   * @param ignored mountpoints of the process that do not count
+   */
+  isSeenBy(volumeId: string, pid: number, ignored: readonly string[]): Promise<boolean>;
 }
 
 export class HostPathMounter implements PathMounter {
@@ -122,14 +127,22 @@ export class HostPathMounter implements PathMounter {
         const isClear = nearest !== undefined && nearest.steps > 0 && nearest.steps !== next?.steps;
         return isClear ? nearest.mountpoint : null;
       },
-      isSeenBy: async (volumeId, pid) =>
-        (await readMountsOfProcess(view, pid))?.some((one) => hasVolume(volumeId, one)) ?? true,
+      async isSeenBy(volumeId, pid, ignored) {
+        const mounts = await readMountsOfProcess(view, pid);
+        return mounts?.some((one) => hasVolume(volumeId, one) && !ignored.includes(one.mountpoint)) ?? true;
+      },
     };
   }
 
-  async leadsTo(named: string, directory: string): Promise<boolean> {
+  async isGuard(directory: string): Promise<boolean> {
     const root = await findHostRoot(this.#paths.view);
-    return (await onDisk(named, () => followLinks(root, named)).catch(() => directory)) === directory;
+    const found = await onDisk(directory, () => lstat(path.join(root, directory))).catch(() => null);
+    return found !== null && found.isDirectory() && (found.mode & 0o777) === 0;
+  }
+
+  async leadsTo(named: string, directory: string): Promise<boolean | null> {
+    const root = await findHostRoot(this.#paths.view);
+    return onDisk(named, async () => (await followLinks(root, named)) === directory).catch(() => null);
   }
 
   /** @throws `conflict` if something else is mounted there */

@@ -37,6 +37,8 @@ export const exportPlanShape = z.object({
       path: z.string().optional(),
     }),
   ),
+  /** The paths whose volumes no longer exist. */
+  lost: z.array(z.string()).optional(),
   /** Service -> where Compose has copied secrets and configs into its containers. */
   copiedPaths: z.record(z.string(), z.array(z.string()).readonly()),
 });
@@ -192,10 +194,21 @@ export class Export {
       );
   }
 
+  /** `git clean` can delete the copy, and after a boot its disk can be missing. */
+  async #copyAgainIfLost(ctx: Ctx, one: Exported, to: string): Promise<void> {
+    const { records, userDisk } = this.#core;
+    const isLost = (await userDisk.isFree(ctx, this.#copyOf(one))) && (await userDisk.isFree(ctx, to));
+    if (!isLost || (await records.fetch(ctx, one.volume))?.id !== one.id) return;
+    const pair = await this.#pairOf(ctx, one);
+    await this.#makeEqual(ctx, pair);
+    await this.#directories.flush(ctx, pair.to);
+  }
+
   async #switch(ctx: Ctx, one: Exported): Promise<void> {
     const { engine, pathMounts, records } = this.#core;
     const to = one.path ?? one.volume;
     if (one.path !== undefined) {
+      await this.#copyAgainIfLost(ctx, one, one.path);
       await pathMounts.remove(ctx, one.volume);
       await pathMounts.unguard(ctx, to);
       await this.#directories.rename(ctx, { from: this.#copyOf(one), to });

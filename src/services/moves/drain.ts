@@ -278,7 +278,11 @@ async function describeRest(ctx: Ctx, { inventory, node, records }: Core): Promi
   const deleted = records.trash.all().filter(({ volume }) => isStoredOn(volume, node));
   const local = (await inventory.read(ctx, node))?.localVolumes ?? [];
   const rests = [
-    { names: namesOf(used), text: 'its containers still use', remedy: 'Run them on another host' },
+    {
+      names: namesOf(used),
+      text: 'its containers still use',
+      remedy: 'Run them on another host, or move their projects',
+    },
     {
       names: namesOf(local),
       text: "it has volumes of Docker's own driver:",

@@ -24,7 +24,7 @@ import { completeSnapshot, holdsReplacedData, settleUnfinished } from './removal
 import { replaceContainers, type RollbackStates, unchangedContainers } from './replacement.js';
 import { keepDirectories, restoreDirectories } from './rollback-directories.js';
 import { haveSnapshots, snapshotVolumes } from './volume-operations.js';
-import { restoreVolumeNames } from './volume-names.js';
+import { restoreVolumeNames, setAsideVolumes } from './volume-names.js';
 import { differingFiles } from './comparison.js';
 import { few } from '../../lib/text.js';
 import { describeExchange, PREPARED } from '../snapshots/front.js';
@@ -286,6 +286,10 @@ async function restoreContainers(
   operation: Running,
 ): Promise<void> {
   const { kept, target } = rollback;
+  await operation.containers.unmountPaths(
+    ctx,
+    setAsideVolumes(rollback).map(({ name }) => name),
+  );
   await restoreVolumeNames(ctx, deps, rollback);
   // Otherwise the result would say that a user has removed the containers that this step removes.
   const returning = kept.containers.filter(

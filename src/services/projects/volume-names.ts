@@ -61,6 +61,8 @@ export async function restoreVolumeNames(
   for (const volume of rolledBackVolumes(rollback).filter((one) => !isInPlace(one))) {
     await restoreName(ctx, deps, volume, nameBeside(volume.name, kept.name));
     await deps.engine.create(ctx, 'volumes', volume.name, volume.spec);
+    const mount = deps.pathMounts.all().find((one) => one.volume === volume.name);
+    if (mount && volume.id !== null) await deps.pathMounts.add(ctx, { ...mount, id: volume.id });
   }
 }
 

@@ -2,6 +2,7 @@
  * Gives containers the volumes that are mounted at their paths. A container keeps what it has found at its
  * start: the guard, or a former file system. So it needs another start.
  */
+import path from 'node:path';
 import type { Ctx } from '../../context.js';
 import type { MountedPaths } from '../../dataplane/mounts/path-mounter.js';
 import { findHeldContainers, type HeldContainer, wouldHaveStarted } from '../../docker/boot-hold.js';
@@ -30,13 +31,13 @@ export function bindSourcesOf({ Mounts }: { readonly Mounts: readonly Mount[] })
 }
 
 /** True if this source of a bind mount is a parent of the path, such as `/srv` in a backup tool. */
-export function isAboveMount(source: string, { named, path }: Pick<PathMount, 'named' | 'path'>): boolean {
-  return [path, named].some((one) => one !== source && isWithin(one, source));
+export function isAboveMount(source: string, mount: Pick<PathMount, 'named' | 'path'>): boolean {
+  return [mount.path, mount.named].some((one) => one !== source && isWithin(one, source));
 }
 
 export class PathContainers {
   /** Failover decides whether these may run after a boot. */
-  isHeldByService: (project: string) => boolean = () => false;
+  isHeldByService: (mount: PathMount) => boolean = () => false;
   readonly #deps: VolumeDeps;
   /** By volume: the containers that were restarted since its mount. A second restart would not help. */
   readonly #restarted = new Map<string, Set<string>>();
@@ -49,11 +50,23 @@ export class PathContainers {
     this.#restarted.delete(volume);
   }
 
+  /** Compose names a path as its user has reached the directory, so each `up` can use another link. */
+  async followNames(ctx: Ctx): Promise<void> {
+    const { engine, pathList, pathMounter } = this.#deps;
+    const all = await engine.list(ctx, 'containers');
+    for (const mount of pathList.all()) {
+      const sources = all.filter((one) => projectOf(one) === mount.project).flatMap(bindSourcesOf);
+      if (sources.some((source) => isWithin(source, mount.named))) continue;
+      for (const named of new Set(sources))
+        if (await pathMounter.leadsTo(named, mount.path)) await pathList.rename(mount.volume, named);
+    }
+  }
+
   /** Restarts the running containers that lack a mounted volume. Returns those for which it cannot. */
   async restartStale(ctx: Ctx): Promise<StaleContainer[]> {
     const { engine, pathList, pathMounter } = this.#deps;
     const mounted = await pathMounter.observe();
-    const bound = pathList.all().filter(({ id, path }) => mounted.isBound(id, path));
+    const bound = pathList.all().filter((one) => mounted.isBound(one.id, one.path));
     const left: StaleContainer[] = [];
     for (const listed of await engine.list(ctx, 'containers', { status: ['running', 'paused'] })) {
       const reached = bound.filter((mount) => reaches(bindSourcesOf(listed), mount));
@@ -83,8 +96,8 @@ export class PathContainers {
     });
     const waiting: Container[] = [];
     for (const listed of await engine.list(ctx, 'containers', { status: ['created', 'exited'] })) {
-      const isUser = bindSourcesOf(listed).some((source) => mounts.some((one) => isInMount(source, one)));
-      if (!isUser || !this.#hasItsVolumes(listed, mounted) || this.isHeldByService(projectOf(listed)))
+      const used = mounts.filter((one) => bindSourcesOf(listed).some((source) => isInMount(source, one)));
+      if (used.length === 0 || used.some(this.isHeldByService) || !this.#hasItsVolumes(listed, mounted))
         continue;
       const container = await engine.inspect(ctx, 'containers', listed.Id);
       const hold = held.find(({ id }) => id === listed.Id);
@@ -122,7 +135,7 @@ export class PathContainers {
   #hasItsVolumes(container: { readonly Mounts: readonly Mount[] }, mounted: MountedPaths): boolean {
     return bindSourcesOf(container)
       .flatMap((source) => this.#deps.pathList.at(source) ?? [])
-      .every(({ id, path }) => mounted.isBound(id, path));
+      .every((one) => mounted.isBound(one.id, one.path));
   }
 
   /** A restart takes the network from the containers that share it, so they restart too. */
@@ -158,8 +171,26 @@ async function findLacking(
   const isLeftOut = (mount: PathMount) => shallow.some(({ Source }) => isAboveMount(Source ?? '', mount));
   const lacking: PathMount[] = [];
   for (const mount of reached)
-    if (!isLeftOut(mount) && !(await mounted.isSeenBy(mount.id, State.Pid))) lacking.push(mount);
+    if (
+      !isLeftOut(mount) &&
+      !(await mounted.isSeenBy(mount.id, State.Pid, viewsThroughParents(container, mount)))
+    )
+      lacking.push(mount);
   return lacking;
+}
+
+/**
+ * A later mount reaches a container through a bind such as `/:/host:rslave`. That does not help one that also
+ * binds the path itself.
+ */
+function viewsThroughParents({ Mounts }: Container, mount: PathMount): string[] {
+  const binds = Mounts.filter(({ Type }) => Type === 'bind');
+  const own = binds.filter(({ Source }) => isInMount(Source, mount)).map(({ Destination }) => Destination);
+  if (own.length === 0) return [];
+  return binds
+    .filter(({ Source }) => isAboveMount(Source, mount))
+    .map(({ Destination, Source }) => path.join(Destination, path.relative(Source, mount.path)))
+    .filter((view) => !own.includes(view));
 }
 
 /** True if the boot has held a stopped container, or if the engine has given up on it because of the guard. */

@@ -90,9 +90,9 @@ export class PathList {
   }
 
   /** Asks for each `named` with a link whether it still leads to its mount. */
-  async checkLinks(leadsTo: (named: string, path: string) => Promise<boolean>): Promise<void> {
+  async checkLinks(leadsTo: (named: string, path: string) => Promise<boolean | null>): Promise<void> {
     for (const { named, path, volume } of this.#stored.mounts)
-      if (named === path || (await leadsTo(named, path))) this.#misleading.delete(volume);
+      if (named === path || (await leadsTo(named, path)) !== false) this.#misleading.delete(volume);
       else this.#misleading.add(volume);
   }
 
@@ -101,6 +101,13 @@ export class PathList {
     const isOther = ({ path, volume }: PathMount) => volume !== mount.volume && path !== mount.path;
     await this.#change((now) => ({ ...now, mounts: [...now.mounts.filter(isOther), mount] }));
     this.#misleading.delete(mount.volume);
+  }
+
+  /** Changes `named`, unless the entry is gone. */
+  async rename(volume: string, named: string): Promise<void> {
+    const renamed = (one: PathMount) => (one.volume === volume ? { ...one, named } : one);
+    await this.#change((now) => ({ ...now, mounts: now.mounts.map(renamed) }));
+    this.#misleading.delete(volume);
   }
 
   delete(volume: string): Promise<void> {

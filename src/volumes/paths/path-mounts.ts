@@ -11,6 +11,7 @@
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import type { Ctx } from '../../context.js';
 import type { StreamItem } from '../../docker/docker-event.js';
+import { PROJECT_LABEL } from '../../docker/container-labels.js';
 import { boundPathsOf } from '../../docker/container-spec.js';
 import type { ContainerSpec } from '../../docker/shapes.js';
 import { nameOf } from '../../docker/containers.js';
@@ -88,15 +89,19 @@ export class PathMounts {
    */
   start(isSuspended: (volume: string) => boolean): void {
     this.#isSuspended = isSuspended;
-    for (const { volume } of this.#deps.pathList.all()) this.#queue.add(volume);
+    for (const { volume } of this.#deps.pathList.all()) {
+      this.#awaited.add(volume);
+      this.#queue.add(volume);
+    }
+    if (this.#awaited.size > 0) this.#queue.addAfter(ALL_CONTAINERS, RESTART_AFTER_MS);
     this.#queue.addAfter(ALL_PATHS, CHECK_MS);
   }
 
   /**
-   * Lets a service hold projects that may run on another host. Only a call then mounts their paths, and the
-   * service starts their containers after a boot.
+   * Lets a service hold projects that may run on another host. Only a call or a running container then
+   * mounts their paths, and the service starts their containers after a boot.
    */
-  leaveToService(isHeld: (project: string) => boolean): void {
+  leaveToService(isHeld: (mount: PathMount) => boolean): void {
     this.#containers.isHeldByService = isHeld;
   }
 
@@ -105,10 +110,13 @@ export class PathMounts {
     if (this.#deps.pathList.of(volume)) this.#queue.add(volume);
   }
 
-  /** The remedy for most problems of a volume begins with a stop of its containers. */
   onEvent(item: StreamItem): void {
-    if (item.kind !== 'event' || item.event.action !== 'die') return;
-    for (const volume of this.#deps.work.problems.keys()) this.check(volume);
+    if (item.kind !== 'event' || item.event.type !== 'container') return;
+    const { action, attributes } = item.event;
+    // The remedy for most problems of a volume begins with a stop of its containers.
+    if (action === 'die') for (const volume of this.#deps.work.problems.keys()) this.check(volume);
+    const hasPath = this.all().some(({ project }) => project === attributes[PROJECT_LABEL]);
+    if (action === 'create' && hasPath) this.#queue.add(ALL_CONTAINERS);
   }
 
   /** Answers from memory. */
@@ -244,7 +252,8 @@ export class PathMounts {
     const mounted = await pathMounter.observe();
     for (const { id, path, volume } of pathList.all()) {
       const isWell = mounted.isBound(id, path) && counts.hasPathMount(id) && !work.problems.has(volume);
-      if (!isWell && !this.#queue.has(volume)) this.#queue.add(volume);
+      if (isWell) this.#remountedFor.delete(volume);
+      else if (!this.#queue.has(volume)) this.#queue.add(volume);
     }
     return CHECK_MS;
   }
@@ -255,6 +264,7 @@ export class PathMounts {
     await pathList.setDataRoot((await engine.info(ctx)).dataRoot);
     const awaited = pathList.all().filter(({ volume }) => this.#awaited.has(volume));
     const ready = awaited.filter(({ id }) => this.#deps.counts.hasPathMount(id));
+    await this.#containers.followNames(ctx);
     this.#stale = await this.#containers.restartStale(ctx);
     if (ready.length > 0) await this.#containers.startWaiting(ctx, ready);
     for (const { volume } of ready) this.#awaited.delete(volume);
@@ -275,7 +285,11 @@ export class PathMounts {
     }
     // A starting engine could start no container yet, and a stopping one must find the volume free.
     if (!(await engine.answers(ctx))) return 'retry';
-    if (!counts.hasPathMount(mount.id) && this.#containers.isHeldByService(mount.project)) {
+    if (
+      !counts.hasPathMount(mount.id) &&
+      this.#containers.isHeldByService(mount) &&
+      (await engine.runningUsers(ctx, [name])).length === 0
+    ) {
       this.#failures.delete(name);
       this.#awaited.add(name);
       return 'retry';
@@ -353,6 +367,8 @@ export class PathMounts {
     const { pathList, pathMounter } = this.#deps;
     const path = (await pathMounter.observe()).findRenamed(mount.id, mount.path);
     if (path === null || isWithin(path, pathList.dataRoot)) return mount;
+    // Somebody has only mounted it at a second path.
+    if (await pathMounter.isGuard(mount.path)) return mount;
     const { renamedFrom = mount.path } = mount;
     const followed = {
       ...mount,

@@ -2,8 +2,9 @@
 import { expect, it } from 'vitest';
 import { Application, applicationHost, idleService } from '../../support/applications.js';
 import { openebsOk } from '../../support/cli.js';
+import { installCompose } from '../../support/compose-project.js';
 import { whyNoConda } from '../../support/conda.js';
-import { execOk, waitFor } from '../../support/exec.js';
+import { execOk, LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import { initCluster, joinCluster } from '../../support/forming.js';
 
 const COMPOSE = 'docker --host unix:///run/openebs/docker.sock compose';
@@ -73,3 +74,46 @@ it('has undo, backups and one host, from wherever its user works', async ({ skip
     /^host +home$.*^backups +daily/ms.test(await there.run('docker openebs project inspect blog')),
   );
 });
+
+it('unmounts a directory in order whose volume is on another host, and moves it', async ({ skip }) => {
+  if (whyNoConda !== null) skip(whyNoConda);
+  const settings = { CLUSTER_API: 'on' };
+  const [store, host] = await Promise.all([
+    applicationHost('store', settings),
+    applicationHost('user', settings),
+  ]);
+  await joinCluster(host, await initCluster(store));
+  const [here, there] = [new Application(host, 'shop'), new Application(store, 'shop')];
+  const untilRead = (shop: Application, text: string) =>
+    waitFor(`it has ${text}`, async () => (await shop.inside('app', 'cat /data/row')) === text, {
+      timeoutMs: LONG_WAIT_MS,
+      ignoreErrors: true,
+    });
+  await here.write({
+    'compose.yaml': { services: { app: idleService({ volumes: ['./data:/data'] }) } },
+    'data/row': 'first\n',
+  });
+  await here.run(`docker compose up -d; docker openebs project protect --yes -o size=1G
+    docker openebs volume move shop_data store --restart`);
+  await untilRead(here, 'first');
+
+  // Only the unmount writes this to the other host.
+  await here.run('echo unflushed >data/row');
+  await host.stopEngine();
+  expect(await here.run('ls -A data; findmnt /srv/shop/data || true')).toBe('');
+  await host.reboot();
+  await installCompose(host, '5.5.1');
+  await untilRead(here, 'unflushed');
+
+  await there.write({ 'data/other': 'files' });
+  expect((await here.try('docker openebs project move shop store')).stdout).toContain(
+    'cannot mount a volume at /srv/shop/data, because it has files there',
+  );
+  await there.run('rm data/other');
+  await here.run('docker openebs project move shop store');
+  expect(await there.run('cat data/row; docker compose up -d --force-recreate >/dev/null 2>&1')).toBe(
+    'unflushed',
+  );
+  await untilRead(there, 'unflushed');
+  expect((await here.try('touch data/row')).code).not.toBe(0);
+}, 900_000);

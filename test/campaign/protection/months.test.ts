@@ -34,10 +34,13 @@ const read = () => life.inside(service, `cat ${target}/rows`);
 const status = async () => (await life.try('docker openebs status')).stdout;
 const until = (what: string, check: () => Promise<boolean>) =>
   waitFor(what, check, { timeoutMs: LONG_WAIT_MS, everyMs: 1000, ignoreErrors: true });
-const untilWell = () => until('all is well', async () => expect(await status()).toContain('All is well') ?? true);
+const untilWell = () => until('all is well', async () => (await status()).includes('All is well'));
 const untilRead = (text: string) => until(`it has ${text}`, async () => (await read()) === text);
 const untilParentSees = (text: string) =>
-  until('the backup tool sees it', async () => (await host.ok('exec', 'tool', 'cat', '/all/life/postgres/rows')) === text);
+  until(
+    'the backup tool sees it',
+    async () => (await host.ok('exec', 'tool', 'cat', '/all/life/postgres/rows')) === text,
+  );
 
 async function reboot(): Promise<void> {
   await host.reboot();
@@ -60,7 +63,7 @@ describe.skipIf(whyNoConda !== null)('a protected project', { timeout: 900_000 }
       'config/frigate.db': 'SQLite format 3\0',
       'postgres/rows': 'first\n',
     });
-    await life.run(`git init -q; git config user.email a@example.org; git config user.name a
+    await life.run(`mount -o remount,bind,nosuid /srv; git init -q; git config user.email a@example.org; git config user.name a
       git add -A; git commit -qm first; docker compose up -d
       docker run -d --name tool --network none --restart always --stop-signal KILL -v /srv:/all:ro lab`);
   });
@@ -76,6 +79,7 @@ describe.skipIf(whyNoConda !== null)('a protected project', { timeout: 900_000 }
     expect(printed).toMatch(/^restarts +tool,/m);
     expect(await life.run('docker compose ps -q')).toBe(containers);
     expect(await read()).toBe('first');
+    expect(await life.run('findmnt -no OPTIONS /srv/life/postgres')).toContain('nosuid');
   });
 
   it('stays in the former backup jobs', async () => {
@@ -96,7 +100,9 @@ describe.skipIf(whyNoConda !== null)('a protected project', { timeout: 900_000 }
     await life.write({ 'compose.yaml': composeFile('2') });
     await life.run('docker compose --file compose.yaml up -d');
     expect(await read()).toBe('second');
-    await life.write({ 'compose.override.yaml': { services: { db: { environment: { PASSWORD: 'mine' } } } } });
+    await life.write({
+      'compose.override.yaml': { services: { db: { environment: { PASSWORD: 'mine' } } } },
+    });
     await life.run('docker compose up -d; docker openebs project protect --yes');
     expect(await life.inside('db', 'echo $PASSWORD $(cat /pg/rows)')).toBe('mine second');
     await life.run('rm compose.override.yaml');
@@ -116,7 +122,10 @@ describe.skipIf(whyNoConda !== null)('a protected project', { timeout: 900_000 }
   it('is rolled back although a shell is in its directory', async () => {
     await life.run('docker openebs snapshot create -p life');
     await write('migrated');
-    const shell = host.spawn('sh', ['-c', 'cd /srv/life/postgres; exec 3>>rows; echo there; exec sleep 100000']);
+    const shell = host.spawn('sh', [
+      '-c',
+      'cd /srv/life/postgres; exec 3>>rows; echo there; exec sleep 100000',
+    ]);
     await until('the shell is there', () => Promise.resolve(shell.output().includes('there')));
     await life.run('docker openebs snapshot rollback -p life --yes');
     expect(await read()).toBe('second');
@@ -127,7 +136,9 @@ describe.skipIf(whyNoConda !== null)('a protected project', { timeout: 900_000 }
   });
 
   it('survives a prune while it is down, and is reset as before', async () => {
-    await life.run('docker compose down --volumes; docker system prune --force --volumes; docker compose up -d');
+    await life.run(
+      'docker compose down --volumes; docker system prune --force --volumes; docker compose up -d',
+    );
     expect(await read()).toBe('second');
     // Only the directory itself cannot be removed.
     await life.run('docker compose down; rm -rf postgres || true; docker compose up -d');
@@ -162,7 +173,21 @@ describe.skipIf(whyNoConda !== null)('a protected project', { timeout: 900_000 }
     expect((await life.try('touch postgres/file')).code).not.toBe(0);
     await host.ok('plugin', 'enable', 'openebs');
     await untilRead('fourth');
-    await until('the other service has its files', async () => (await life.inside('app', 'ls /config')) !== '');
+    await until(
+      'the other service has its files',
+      async () => (await life.inside('app', 'ls /config')) !== '',
+    );
+    await untilWell();
+  });
+
+  it('keeps its volumes if it is started through a link', async () => {
+    await life.run('ln -s life /srv/link; cd /srv/link; docker compose up -d --force-recreate');
+    await until('the place is its volume', async () =>
+      (await life.run('docker openebs project inspect life')).includes(
+        '/srv/link/postgres (volume life_postgres)',
+      ),
+    );
+    await life.run('docker compose up -d --force-recreate; rm /srv/link');
     await untilWell();
   });
 

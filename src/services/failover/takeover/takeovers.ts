@@ -78,7 +78,10 @@ export class Takeovers {
     this.#activation = new Activation(deps);
     this.#handovers = new Handovers(deps);
     const loaded = this.#held.load(this.#ctx);
-    deps.pathMounts.leaveToService((name) => !this.isSettled(name));
+    // A restore of this host or of the records leaves old paths without an eviction.
+    const isElsewhere = (volume: string) =>
+      deps.failovers.all().some(({ node, volumes }) => node !== deps.node && volumes.includes(volume));
+    deps.pathMounts.leaveToService(({ project, volume }) => !this.isSettled(project) || isElsewhere(volume));
     this.#planning = new WorkQueue(this.#ctx, {
       what: 'plan the part of this host in failovers',
       run: () => loaded.then(() => this.#followPlan()),

@@ -159,12 +159,16 @@ export const unprotectProject: Run<YesOption> = async ({ names: [project = ''], 
   };
 };
 
-function describeExport({ conversions }: ExportPlan): string {
+function describeExport({ conversions, lost = [] }: ExportPlan): string {
   const rows = conversions.map(({ path, volume }) => [volume, path ? plain(path) : 'a local volume']);
   const ofVolumes =
     'The containers with these volumes stop, and those with a local volume are created again. The volumes go to the trash with their snapshots.\n';
   return [
     rows.length > 0 ? table(['VOLUME', 'ITS DATA GOES TO'], rows) + ofVolumes : '',
+    ...lost.map(
+      (path) =>
+        `${plain(path)} stays empty and immutable, because its volume no longer exists. To begin anew there, run "chattr -i".\n`,
+    ),
     'The schedules of the project end. Its backups stay.\n',
   ].join('');
 }

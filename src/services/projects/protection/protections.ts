@@ -98,7 +98,7 @@ export class Protections {
    * @throws `conflict` if the project is not protected, or if something else uses one of these volumes
    */
   async planRemoval(ctx: Ctx, project: string): Promise<ExportPlan> {
-    const { definitions, engine, pathMounts, store, tracker } = this.#projects.deps;
+    const { definitions, engine, pathMounts, records, store, tracker } = this.#projects.deps;
     const running = await this.#findRunning(ctx, this.#unprotectKind, project);
     if (running) return running.parameters;
     const { protection } = (await store.findState(project)) ?? {};
@@ -117,9 +117,25 @@ export class Protections {
     ])) {
       const { Labels: labels = {}, Status } = (await engine.inspect(ctx, 'volumes', volume)) ?? {};
       const { path } = paths.find((one) => one.volume === volume) ?? {};
-      if (Status?.id) conversions.push({ volume, id: Status.id, labels, path });
+      const { id } = (await records.fetch(ctx, volume)) ?? {};
+      if (id !== undefined && Status?.id !== id)
+        throw new AppError('conflict', `another volume of this host hides volume ${volume}: remove that one`);
+      if (id !== undefined) conversions.push({ volume, id, labels, path });
+      else if ((await engine.volumeUsers(ctx, volume)).length > 0)
+        throw new AppError(
+          'in_use',
+          `volume ${volume} no longer exists: restore it, or stop the project first`,
+        );
     }
-    return { project, conversions, copiedPaths: stored ? copiedPathsOf(stored) : {} };
+    const lost = paths
+      .map(({ path }) => path)
+      .filter((path) => !conversions.some((one) => one.path === path));
+    return {
+      project,
+      conversions,
+      ...(lost.length > 0 && { lost }),
+      copiedPaths: stored ? copiedPathsOf(stored) : {},
+    };
   }
 
   /**

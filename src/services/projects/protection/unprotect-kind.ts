@@ -9,6 +9,7 @@ import { type ExportPlan, exportPlanShape, type Imports } from '../../imports/fr
 import type { ProjectDeps } from '../deps.js';
 import { forgetDeployments } from '../kept-images.js';
 import { removeSnapshot } from '../removal.js';
+import { setPaths } from '../sending/path-mounts.js';
 
 const REMOVING = 'removing the containers';
 
@@ -44,13 +45,10 @@ async function endProtection(
   deps: ProjectDeps,
   operation: RunningOperation<ExportPlan>,
 ): Promise<void> {
-  const { pathMounts, store, tracker } = deps;
+  const { store, tracker } = deps;
   const { conversions, project } = operation.parameters;
-  // The volumes of these paths were lost before.
-  for (const { path, volume } of pathMounts.all().filter((one) => one.project === project)) {
-    await pathMounts.remove(ctx, volume);
-    await pathMounts.unguard(ctx, path);
-  }
+  // The volumes of these paths were lost before, so their guards stay.
+  await setPaths(ctx, deps, { project, volumes: [] });
   const isExported = (volumeId: string | null) => conversions.some(({ id }) => id === volumeId);
   await store.changeOriginals(project, (originals) =>
     originals.map((one) => (isExported(one.volume.id) ? { ...one, isExported: true } : one)),

@@ -46,7 +46,7 @@ export async function setPaths(ctx: Ctx, core: Core, { project, volumes }: Proje
     });
 }
 
-/** Returns the project's volumes with a path that no other containers than these use. */
+/** Returns the project's volumes with a path that no other running containers than these use. */
 export async function pathsOnlyOf(
   ctx: Ctx,
   { engine, pathMounts }: Core,
@@ -55,7 +55,7 @@ export async function pathsOnlyOf(
 ): Promise<string[]> {
   const volumes: string[] = [];
   for (const { volume } of pathMounts.all().filter((one) => one.project === project)) {
-    const users = await engine.volumeUsers(ctx, volume, 'all');
+    const users = await engine.volumeUsers(ctx, volume);
     if (users.every((user) => containers.some(({ name }) => name === user))) volumes.push(volume);
   }
   return volumes;

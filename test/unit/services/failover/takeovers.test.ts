@@ -108,7 +108,9 @@ class Host {
       bundles,
       ownState: state,
       pathMounts: Object.assign(noPathMounts(), {
-        leaveToService: (isHeld: Host['holdsPaths']) => void (this.holdsPaths = isHeld),
+        leaveToService: (isHeld: (mount: { project: string; volume: string }) => boolean) => {
+          this.holdsPaths = (project) => isHeld({ project, volume: 'unknown' });
+        },
       }),
       events: new OwnEvents(),
       duplicate: { host: null, isChecked: true },

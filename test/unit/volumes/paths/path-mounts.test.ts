@@ -141,7 +141,7 @@ describe('the mount', () => {
   });
 
   it('waits for a call while a service holds its project', async () => {
-    const isHeld = vi.fn((project: string) => project === 'shop');
+    const isHeld = vi.fn(({ project }: { project: string }) => project === 'shop');
     plugin.pathMounts.leaveToService(isHeld);
     await afterChecks(() => isHeld.mock.calls.length > 2, true);
     expect([boundPaths(), problems(), host.plane.world.mounts.size]).toEqual([[], [], 0]);
@@ -229,7 +229,7 @@ describe('a stopped container', () => {
     await createFailed('both', PATH, { ...ALWAYS, Binds: [`${PATH}:/data`, '/srv/gone:/gone'] });
     await createFailed('held', PATH);
     await createFailed('app', PATH);
-    plugin.pathMounts.leaveToService((project) => project === 'held');
+    plugin.pathMounts.leaveToService(({ project }) => project === 'held');
     await afterChecks(starts, ['start app']);
   });
 });
