@@ -1,4 +1,6 @@
-/** Finds volumes among the mounts of the host's processes. It imports no package, because the boot uses it. */
+/**
+ * Finds volumes among the mounts of the host's processes. It imports no package, because the boot uses it.
+ */
 import { readFile } from 'node:fs/promises';
 import path from 'node:path';
 import { findParentProcess } from '../../lib/host-root.js';

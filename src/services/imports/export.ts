@@ -5,8 +5,8 @@
  * INVARIANTS
  * - The copy is made beside its destination. It gets there in one rename, after it was compared and flushed.
  * - Before the point of no return, a failure leaves everything as it was.
- * - A volume is removed only after the last comparison. By then its containers are removed, or it has left its
- *   path.
+ * - A volume is removed only after the last comparison. By then its containers are removed, or it has left
+ *   its path.
  * - Nothing that is at the destination is ever deleted, except a guard.
  */
 import path from 'node:path';

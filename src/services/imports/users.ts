@@ -1,6 +1,7 @@
 /**
  * Stops the containers that use the sources of an import, and recreates those with one of its local volumes.
- * Docker cannot remove a volume that a container uses, and a container never changes the driver of its volume.
+ * Docker cannot remove a volume that a container uses, and a container never changes the driver of its
+ * volume.
  */
 import type { Ctx } from '../../context.js';
 import type { DockerClient } from '../../docker/client.js';
@@ -154,7 +155,8 @@ async function rejectForeignContainers(
 }
 
 /**
- * The containers that an operation stops, and creates again if a volume changes its driver. Each method can be repeated.
+ * The containers that an operation stops, and creates again if a volume changes its driver. Each method can
+ * be repeated.
  */
 export class RecreatedUsers {
   readonly #engine: DockerClient;

@@ -193,7 +193,9 @@ function viewsThroughParents({ Mounts }: Container, mount: PathMount): string[] 
     .filter((view) => !own.includes(view));
 }
 
-/** True if the boot has held a stopped container, or if the engine has given up on it because of the guard. */
+/**
+ * True if the boot has held a stopped container, or if the engine has given up on it because of the guard.
+ */
 function isWaiting(container: Container, hold: HeldContainer | undefined): boolean {
   const { HostConfig, RestartCount, State } = container;
   const { MaximumRetryCount: maxRetries, Name: policy } = HostConfig.RestartPolicy ?? {};

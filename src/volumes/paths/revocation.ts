@@ -38,7 +38,10 @@ export async function revoke(
     await fileSystems.unmount(ctx, mountpoint);
   };
   try {
-    if (kind !== 'direct') return await end();
+    if (kind !== 'direct') {
+      await end();
+      return;
+    }
     const replica = replicaOf(volume);
     // A copy of another file than that of the device would lack the last writes.
     await fileGuard.rejectReplaced(replica, file);

@@ -110,7 +110,9 @@ step('undo, backups and the way back to plain Docker work in the pool', async ()
   await sql(one, 'delete from orders');
   await shop.run('docker openebs snapshot rollback -p shop --yes');
   expect(await untilOrders(one)).toBe('3');
+  // A scheduled backup would reserve the volumes at a random time, and unprotect refuses then.
   await shop.run(`
+    docker openebs project protect shop -o backup=none --yes
     mkdir /srv/backups; docker openebs backup repo add nas /srv/backups
     docker openebs backup create --project shop; docker openebs backup verify shop_uploads
     docker openebs project unprotect shop --yes`);

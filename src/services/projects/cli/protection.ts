@@ -82,24 +82,22 @@ function describePlan({ view }: OpenProject, plan: ProtectionPlan, pool = ''): s
       moved.includes(one.place.source) ? `moves to pool ${pool}, with a short stop` : planOf(view.name, one),
     ]);
   const schedule = protection.options['snapshots'] ?? 'none';
-  const lines = facts(
+  const lines = facts([
     [
-      [
-        'snapshots',
-        schedule === 'none'
-          ? `no schedule: run "docker openebs snapshot create -p ${view.name}" before each update`
-          : schedule,
-      ],
-      ['pool', pool],
-      ...factsOnPaths(plan),
-      ...plan.facts,
-      ...factsOnContainers(plan),
-    ].map(([name, value]) => [name ?? '', value ?? ''] as const),
-  );
+      'snapshots',
+      schedule === 'none'
+        ? `no schedule: run "docker openebs snapshot create -p ${view.name}" before each update`
+        : schedule,
+    ],
+    ['pool', pool],
+    ...factsOnPaths(plan),
+    ...plan.facts,
+    ...factsOnContainers(plan),
+  ]);
   return `${table(['PLACE', 'USED BY', 'SIZE', 'PLAN'], rows)}\n${lines}`;
 }
 
-function factsOnPaths({ places }: ProtectionPlan): string[][] {
+function factsOnPaths({ places }: ProtectionPlan): ProtectionPlan['facts'] {
   const converted = places.filter(({ volume }) => volume !== null).map(({ place }) => place);
   const anonymous = converted.filter(({ key, source }) => key !== source).map(({ key }) => key);
   const mounts =
@@ -112,7 +110,7 @@ function factsOnPaths({ places }: ProtectionPlan): string[][] {
   ];
 }
 
-function factsOnContainers({ recreated, restarted, stopped }: ProtectionPlan): string[][] {
+function factsOnContainers({ recreated, restarted, stopped }: ProtectionPlan): ProtectionPlan['facts'] {
   const list = (names: readonly string[], why: string) => (names.length > 0 ? few(names, 20) + why : '');
   return [
     ['stops', list(stopped, ', briefly')],

@@ -243,8 +243,8 @@ export class ProtectionPlanner {
   }
 
   /**
-   * Returns the paths whose volume was restored under its name, and those that the project has got by a rename
-   * of its directory or of itself.
+   * Returns the paths whose volume was restored under its name, and those that the project has got by a
+   * rename of its directory or of itself.
    */
   async #pathsToRenew(ctx: Ctx, { project, volumes }: Definition): Promise<PathMount[]> {
     const { engine, pathMounts, records } = this.#deps;

@@ -86,7 +86,9 @@ export async function protect(host: ImportHost, changes: Partial<ProtectRequest>
   return id === null ? null : host.ended({ id });
 }
 
-/** Returns for each target of a container the source or the volume at its path, and what it would find there. */
+/**
+ * Returns for each target of a container the source or the volume at its path, and what it would find there.
+ */
 export async function dataOf(
   host: ImportHost,
   container = 'app',
