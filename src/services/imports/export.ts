@@ -197,8 +197,11 @@ export class Export {
   /** `git clean` can delete the copy, and after a boot its disk can be missing. */
   async #copyAgainIfLost(ctx: Ctx, one: Exported, to: string): Promise<void> {
     const { records, userDisk } = this.#core;
-    const isLost = (await userDisk.isFree(ctx, this.#copyOf(one))) && (await userDisk.isFree(ctx, to));
-    if (!isLost || (await records.fetch(ctx, one.volume))?.id !== one.id) return;
+    // The usual case needs no job.
+    if (!(await userDisk.isFree(ctx, this.#copyOf(one)))) return;
+    if ((await this.#directories.inspect(ctx, this.#copyOf(one))) !== null) return;
+    const isRenamed = (await this.#directories.inspect(ctx, to))?.isEmpty === false;
+    if (isRenamed || (await records.fetch(ctx, one.volume))?.id !== one.id) return;
     const pair = await this.#pairOf(ctx, one);
     await this.#makeEqual(ctx, pair);
     await this.#directories.flush(ctx, pair.to);

@@ -133,7 +133,7 @@ it('moves a volume in use only with --restart, and names its containers as what 
   expect((await cluster.drain(false)).error).toMatch(/:\n {2}db: .*app.*--restart[^\n]*$/);
   expect(await cluster.drain(true)).toMatchObject({
     state: 'succeeded',
-    remarks: ['host one: its containers still use db. Run them on another host'],
+    remarks: ['host one: its containers still use db. Run them on another host, or move their projects'],
   });
   expect(cluster.worldOf('one').backing.size).toBe(0);
   expect(cluster.running()).toEqual(['app']);

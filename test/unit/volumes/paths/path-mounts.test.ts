@@ -107,14 +107,25 @@ describe('the mount', () => {
   });
 
   it('follows a renamed parent, which is reported until it has its name again', async () => {
-    const { bound } = host.plane.world;
-    const rename = (from: string, to: string) => bound.set(to, bound.get(from)!).delete(from);
+    const { bound, guards } = host.plane.world;
+    const rename = (from: string, to: string) => {
+      bound.set(to, bound.get(from)!).delete(from);
+      guards.add(to).delete(from);
+    };
     await mountNow();
     rename(PATH, '/srv/old/db');
     await afterChecks(problems, [expect.stringContaining(`${PATH} is now /srv/old/db`)]);
     expect(boundPaths()).toEqual(['/srv/old/db']);
     rename('/srv/old/db', PATH);
     await afterChecks(problems, []);
+    expect(plugin.pathMounts.all()).toEqual([mount]);
+  });
+
+  it('takes a second mount of its volume for no rename', async () => {
+    const { bound } = host.plane.world;
+    await mountNow();
+    bound.set('/export/db', bound.get(PATH)!).delete(PATH);
+    await afterChecks(() => boundPaths().toSorted(), ['/export/db', PATH]);
     expect(plugin.pathMounts.all()).toEqual([mount]);
   });
 
@@ -227,9 +238,18 @@ describe('a stopped container', () => {
     await create('stopped', PATH, ALWAYS);
     await createFailed('once', PATH, {});
     await createFailed('both', PATH, { ...ALWAYS, Binds: [`${PATH}:/data`, '/srv/gone:/gone'] });
-    await createFailed('held', PATH);
     await createFailed('app', PATH);
-    plugin.pathMounts.leaveToService(({ project }) => project === 'held');
     await afterChecks(starts, ['start app']);
+  });
+
+  it('is left to a service that holds its project', async () => {
+    await createFailed('app', PATH);
+    const isHeld = vi.fn(() => true);
+    plugin.pathMounts.leaveToService(isHeld);
+    await afterChecks(() => isHeld.mock.calls.length > 0, true);
+    await mountNow();
+    isHeld.mockClear();
+    await afterChecks(() => isHeld.mock.calls.length > 0, true);
+    expect(starts()).toEqual([]);
   });
 });

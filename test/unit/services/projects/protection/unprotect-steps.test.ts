@@ -76,6 +76,13 @@ describe.each(VOLUMES)('what a container writes to %s', (volume) => {
   });
 });
 
+it('copies a volume again whose copy is deleted after the last comparison', async () => {
+  await steps.run('removing the containers');
+  host.engine.directories.delete('/srv/shop/db.from-openebs-op');
+  await steps.run();
+  expect(host.seenBy('app')).toEqual(DATA);
+});
+
 it('stops no container for the first copy, and flushes each copy before it removes a volume', async () => {
   await steps.run(COPY);
   expect(host.engine.directories.get('/srv/shop/db.from-openebs-op')).toBe('db');
