@@ -302,6 +302,7 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
       list: (caller, collection, filters) => engine().list(caller, collection, filters),
       inspect: (caller, collection, key) => engine().inspect(caller, collection, key),
       userContainers: (caller) => engine().userContainers(caller),
+      runningUsers: (caller, volumes) => engine().runningUsers(caller, volumes),
       followersOf: (caller, containers) => engine().followersOf(caller, containers),
       restartContainer: (caller, id) => engine().restartContainer(caller, id),
       startContainer: (caller, id) =>

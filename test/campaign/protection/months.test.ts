@@ -181,10 +181,10 @@ describe.skipIf(whyNoConda !== null)('a protected project', { timeout: 900_000 }
   });
 
   it('keeps its volumes if it is started through a link', async () => {
-    await life.run('ln -s life /srv/link; cd /srv/link; docker compose up -d --force-recreate');
+    await life.run('ln -s . /srv/link; cd /srv/link/life; docker compose up -d --force-recreate');
     await until('the place is its volume', async () =>
       (await life.run('docker openebs project inspect life')).includes(
-        '/srv/link/postgres (volume life_postgres)',
+        '/srv/link/life/postgres (volume life_postgres)',
       ),
     );
     await life.run('docker compose up -d --force-recreate; rm /srv/link');

@@ -151,6 +151,12 @@ describe('the mount', () => {
     await plugin.service.remove(ctx, 'db');
   });
 
+  it('comes for a container that somebody starts while a service holds its project', async () => {
+    plugin.pathMounts.leaveToService(() => true);
+    await run('app', PATH);
+    await afterChecks(boundPaths, [PATH]);
+  });
+
   it('waits for a call while a service holds its project', async () => {
     const isHeld = vi.fn(({ project }: { project: string }) => project === 'shop');
     plugin.pathMounts.leaveToService(isHeld);
@@ -243,12 +249,12 @@ describe('a stopped container', () => {
   });
 
   it('is left to a service that holds its project', async () => {
-    await createFailed('app', PATH);
     const isHeld = vi.fn(() => true);
     plugin.pathMounts.leaveToService(isHeld);
+    await createFailed('app', PATH);
     await afterChecks(() => isHeld.mock.calls.length > 0, true);
-    await mountNow();
     isHeld.mockClear();
+    await mountNow();
     await afterChecks(() => isHeld.mock.calls.length > 0, true);
     expect(starts()).toEqual([]);
   });
