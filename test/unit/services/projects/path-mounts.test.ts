@@ -138,7 +138,8 @@ describe('a failover', () => {
   it('leaves the mount to a container of another project that uses the path', async () => {
     const HostConfig = { Binds: [`${PATH}/exports:/exports`] };
     await cluster.one.engine.create(ctx, 'containers', 'report', { Image: 'db:1', HostConfig });
+    await cluster.one.engine.startContainer(ctx, 'report');
     await stopOn('one');
-    expect(stateOf('one')).toEqual({ ...RUNNING, running: [] });
+    expect(stateOf('one')).toMatchObject({ bound: [PATH], listed: [PATH] });
   });
 });
