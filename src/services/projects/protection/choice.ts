@@ -132,7 +132,8 @@ function preferenceOf(
   // A library of books can have a small database too. But that of a server decides whether an update can be
   // undone.
   if (database !== undefined && !SHARED_NAME.test(path.basename(source))) return null;
-  if (isNamed(SHARED_NAME)) return 'other programs may use it, by its name';
+  const isAmongMedia = mounts.some(({ target }) => target.startsWith('/media/'));
+  if (isNamed(SHARED_NAME) || isAmongMedia) return 'other programs may use it, by its name';
   const owners = [project, ...mounts.map(({ service }) => service)];
   const isNamedAfterProject = owners.some((name) => source.toLowerCase().includes(name.toLowerCase()));
   if (!isWithin(source, directory) && (OF_HOST.test(source) || !isNamedAfterProject))

@@ -119,6 +119,12 @@ describe('of two places, it converts', () => {
       '/data/shop',
     ],
     [
+      'no recordings below /media',
+      [directory('storage', { mounts: [mountOf('app', '/media/cameras')] }), mail],
+      {},
+      'mail',
+    ],
+    [
       'a library only on request',
       [directory('media'), directory('photos')],
       { wanted: [`${TOP}/photos`] },
