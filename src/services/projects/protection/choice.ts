@@ -130,8 +130,10 @@ function preferenceOf(
       ? 'it only keeps files of the image from being hidden'
       : null;
   // A library of books can have a small database too. But that of a server decides whether an update can be
-  // undone.
-  if (database !== undefined && !SHARED_NAME.test(path.basename(source))) return null;
+  // undone. Many images keep it in /config, whatever the directory is called on the host.
+  const isOfServer =
+    !SHARED_NAME.test(path.basename(source)) || mounts.some(({ target }) => target === '/config');
+  if (database !== undefined && isOfServer) return null;
   const isAmongMedia = mounts.some(({ target }) => target.startsWith('/media/'));
   if (isNamed(SHARED_NAME) || isAmongMedia) return 'other programs may use it, by its name';
   const owners = [project, ...mounts.map(({ service }) => service)];

@@ -134,6 +134,11 @@ describe('of two places, it converts', () => {
     expect(converted(places, facts)).toBe(expected);
   });
 
+  it('a library with a database only if it is the /config of a server', () => {
+    const places = [directory('library', { mounts: [mountOf('app', '/config')] }), directory('books')];
+    expect(converted(places, {}, { database: 'library.db' })).toBe('library');
+  });
+
   it('an anonymous volume in a directory if it has a database', () => {
     const places = [directory('code', { isLeftOut: true }), anonymous('rows', 'app', '/data/rows')];
     expect(converted(places, {}, { database: 'PG_VERSION' })).toBe('rows');
