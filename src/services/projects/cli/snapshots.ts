@@ -137,7 +137,7 @@ async function confirmLeftBehind(
     ...(leftBehind.length > 0 ? [`Snapshot ${name} does not have ${few(leftBehind, 20)}.`] : []),
     ...reasons.map((reason) => `Not restored: ${reason}.`),
     'The containers of the snapshot would start on the data that is there now.',
-    `For later snapshots, "docker openebs project protect ${project}" turns such places into volumes, or leaves them out.`,
+    `For later snapshots, "docker openebs project protect ${project}" turns such a place into a volume with --convert, or leaves it out with --exclude.`,
   ]);
   await requireConsent(context, options, {
     question: 'Roll back without that data?',

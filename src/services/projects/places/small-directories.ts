@@ -83,9 +83,12 @@ function isInProject({ contents, source }: Deployment, file: string): boolean {
 }
 
 const OUTSIDE = 'it is not below the directory of the project';
+/** People and other programs put files into these, which a rollback must not take away. */
+const EXCHANGE_NAME = /^(consume|imports?|exports?|watch|inbox|backups?|dumps?|downloads?|shares?)$/i;
 
 function refusalOfPath({ deployment, places }: DirectoryFacts, source: string): string | null {
   if (!isInProject(deployment, source)) return OUTSIDE;
+  if (EXCHANGE_NAME.test(path.basename(source))) return 'other programs may put files there, by its name';
   const withPath = places.filter(({ key }) => path.isAbsolute(key));
   const volume = withPath.find(
     ({ key, kind }) => kind === 'volume' && (isWithin(key, source) || isWithin(source, key)),

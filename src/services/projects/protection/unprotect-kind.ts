@@ -11,7 +11,7 @@ import { forgetDeployments } from '../kept-images.js';
 import { removeSnapshot } from '../removal.js';
 import { setPaths } from '../sending/path-mounts.js';
 
-const REMOVING = 'removing the containers';
+const REMOVING = 'preparing the switch';
 
 export function unprotectKind(deps: ProjectDeps, imports: Imports): OperationKind<ExportPlan> {
   return {

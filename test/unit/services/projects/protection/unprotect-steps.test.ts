@@ -77,7 +77,7 @@ describe.each(VOLUMES)('what a container writes to %s', (volume) => {
 });
 
 it('copies a volume again whose copy is deleted after the last comparison', async () => {
-  await steps.run('removing the containers');
+  await steps.run('preparing the switch');
   host.engine.directories.delete('/srv/shop/db.from-openebs-op');
   await steps.run();
   expect(host.seenBy('app')).toEqual(DATA);
