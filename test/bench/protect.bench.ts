@@ -63,6 +63,8 @@ test.each([
   const project = `shop${String(count)}${kind.charAt(0)}`;
   shop.write('.env', `COMPOSE_PROJECT_NAME=${project}\n`);
   const fill = 'for place in /places/*; do dd if=/dev/urandom of=$place/file bs=512k count=1; done';
+  // The originals go to the top of their mount, which would otherwise be the root directory of this machine.
+  await shop.run('mount --bind .. ..');
   await shop.run(
     `${compose} up -d; for one in $(${compose} ps -q); do docker exec $one sh -c '${fill}'; done`,
   );

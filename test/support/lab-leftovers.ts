@@ -228,7 +228,17 @@ function removeCgroupsOf(stamp: string): void {
 export function removeRun(run: string): void {
   for (const host of attempt(() => readdirSync(run)) ?? [])
     spawnSync('umount', ['--lazy', join(run, host, 'lib')]);
-  rmSync(run, { recursive: true, force: true });
+  removeTree(run);
+}
+
+/** Also removes the immutable directories that the plugin leaves below its path mounts. */
+export function removeTree(directory: string): void {
+  try {
+    rmSync(directory, { recursive: true, force: true });
+  } catch {
+    spawnSync('find', [directory, '-xdev', '-type', 'd', '-perm', '0', '-exec', 'chattr', '-i', '{}', '+']);
+    rmSync(directory, { recursive: true, force: true });
+  }
 }
 
 /**

@@ -37,6 +37,7 @@ import {
   processesOf,
   removeCgroups,
   removeRun,
+  removeTree,
   runStamp,
   sweepDeadRuns,
 } from './lab-leftovers.js';
@@ -622,7 +623,7 @@ class Host implements LabHost {
     await this.stop();
     for (const name of [this.cgroup, ...pluginIds(this.dataRoot)]) removeCgroups(name);
     await this.disk.unmount();
-    if (process.env['LAB_KEEP'] === undefined) rmSync(this.dir, { recursive: true, force: true });
+    if (process.env['LAB_KEEP'] === undefined) removeTree(this.dir);
     hosts.delete(this);
     try {
       rmdirSync(runDir); // succeeds for the last host only
