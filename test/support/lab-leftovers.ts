@@ -228,11 +228,11 @@ function removeCgroupsOf(stamp: string): void {
 export function removeRun(run: string): void {
   for (const host of attempt(() => readdirSync(run)) ?? [])
     spawnSync('umount', ['--lazy', join(run, host, 'lib')]);
-  removeTree(run);
+  removeWithGuards(run);
 }
 
 /** Also removes the immutable directories that the plugin leaves below its path mounts. */
-export function removeTree(directory: string): void {
+export function removeWithGuards(directory: string): void {
   try {
     rmSync(directory, { recursive: true, force: true });
   } catch {

@@ -37,7 +37,7 @@ import {
   processesOf,
   removeCgroups,
   removeRun,
-  removeTree,
+  removeWithGuards,
   runStamp,
   sweepDeadRuns,
 } from './lab-leftovers.js';
@@ -623,7 +623,7 @@ class Host implements LabHost {
     await this.stop();
     for (const name of [this.cgroup, ...pluginIds(this.dataRoot)]) removeCgroups(name);
     await this.disk.unmount();
-    if (process.env['LAB_KEEP'] === undefined) removeTree(this.dir);
+    if (process.env['LAB_KEEP'] === undefined) removeWithGuards(this.dir);
     hosts.delete(this);
     try {
       rmdirSync(runDir); // succeeds for the last host only

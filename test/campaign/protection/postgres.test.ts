@@ -27,9 +27,7 @@ const healthcheck = (address: string) => ({
   retries: 60,
 });
 
-it('loses no acknowledged row through protect, an update, a rehearsal and unprotect', async ({
-  skip,
-}) => {
+it('loses no acknowledged row through protect, an update, a rehearsal and unprotect', async ({ skip }) => {
   if (whyNoConda !== null) skip(whyNoConda);
   const host = await applicationHost('postgres', {}, '2.40.1');
   await importSoakImage(host);

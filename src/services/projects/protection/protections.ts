@@ -118,14 +118,8 @@ export class Protections {
       const { Labels: labels = {}, Status } = (await engine.inspect(ctx, 'volumes', volume)) ?? {};
       const { path } = paths.find((one) => one.volume === volume) ?? {};
       const { id } = (await records.fetch(ctx, volume)) ?? {};
-      if (id !== undefined && Status?.id !== id)
-        throw new AppError('conflict', `another volume of this host hides volume ${volume}: remove that one`);
-      if (id !== undefined) conversions.push({ volume, id, labels, path });
-      else if ((await engine.volumeUsers(ctx, volume)).length > 0)
-        throw new AppError(
-          'in_use',
-          `volume ${volume} no longer exists: restore it, or stop the project first`,
-        );
+      if (id !== undefined && Status?.id === id) conversions.push({ volume, id, labels, path });
+      else if (path !== undefined) await this.#rejectUnlessLost(ctx, volume, id !== undefined);
     }
     const lost = paths
       .map(({ path }) => path)
@@ -157,6 +151,17 @@ export class Protections {
       });
       return id;
     });
+  }
+
+  /** Such a path only loses its entry, so its data must really be gone. */
+  async #rejectUnlessLost(ctx: Ctx, volume: string, hasRecord: boolean): Promise<void> {
+    if (hasRecord)
+      throw new AppError('conflict', `another volume of this host hides volume ${volume}: remove that one`);
+    if ((await this.#projects.deps.engine.volumeUsers(ctx, volume)).length > 0)
+      throw new AppError(
+        'in_use',
+        `volume ${volume} no longer exists: restore it, or stop the project first`,
+      );
   }
 
   async #findRunning<Parameters extends { readonly project: string }>(

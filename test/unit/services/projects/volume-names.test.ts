@@ -7,6 +7,7 @@ import type { SavedVolume } from '../../../../src/services/projects/model/defini
 import { restoreVolumeNames, setAsideVolumes } from '../../../../src/services/projects/volume-names.js';
 import type { VolumeRecord } from '../../../../src/cluster/state/records.js';
 import { asEngine, MemoryEngine } from '../../../fakes/memory-engine.js';
+import { noPathMounts } from '../../../fakes/path-mounter.js';
 import { stub } from '../../../support/stub.js';
 
 const ctx = { log: createLog('silent'), signal: new AbortController().signal, requestId: 'test' };
@@ -23,6 +24,7 @@ function restoreNames(names: Record<string, string>): Promise<void> {
   const volumes = () => Object.entries(names).map(([id, name]) => stub<VolumeRecord>({ id, name }));
   const volume = (wanted: string) => volumes().find(({ name }) => name === wanted) ?? null;
   const deps = stub<ProjectDeps>({
+    pathMounts: noPathMounts(),
     records: stub<ProjectDeps['records']>({
       volume,
       volumes,

@@ -239,6 +239,6 @@ it('ends the protection, and removes only the snapshots with one of its volumes'
 
 it('cannot be canceled once it removes containers', () => {
   expect(host.unprotectKind.steps.find(({ isPointOfNoReturn }) => isPointOfNoReturn)?.name).toBe(
-    'removing the containers',
+    'preparing the switch',
   );
 });
