@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { Application, idleService, startApplicationHost } from '../../support/applications.js';
 import { whyNoConda } from '../../support/conda.js';
-import { waitFor } from '../../support/exec.js';
+import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
 
 const MARKER = '/var/lib/marker';
@@ -134,14 +134,18 @@ describe.skipIf(whyNoConda !== null)('the links of a container', () => {
     const app = confined({ volumes: ['./state/db:/db'] });
     await shop.write({ 'compose.yaml': { services: { app } }, 'state/db/PG_VERSION': '1' });
     await shop.run(`docker compose up -d; docker openebs project protect shop --yes
-      test -L state/db; mkdir /srv/victim; mv state kept; mkdir state
+      mountpoint state/db; mkdir /srv/victim; mv state kept; mkdir state
       docker run -d --name neighbour --network none --cap-drop ALL -v /srv/shop:/shop lab
       docker exec neighbour sh -c 'rmdir /shop/state; ln -s /srv/victim /shop/state'`);
-    const refused = await shop.try('docker openebs project unprotect shop --yes');
+    await waitFor(
+      'the mount has followed its parent',
+      async () => (await shop.try('docker openebs status')).stdout.includes('is now /srv/shop/kept/db'),
+      { timeoutMs: LONG_WAIT_MS },
+    );
+    await shop.try('docker openebs project unprotect shop --yes');
     expect(await shop.run('ls -A /srv/victim')).toBe('');
-    expect(refused, refused.stdout).toMatchObject({ code: 1 });
 
-    await shop.run('rm state; mv kept state; docker openebs project unprotect shop --yes');
-    expect(await shop.run('test ! -L state/db; cat state/db/PG_VERSION')).toBe('1');
+    await shop.run('docker rm -f neighbour shop-app-1; docker openebs project unprotect shop --yes');
+    expect(await shop.run('ls -A /srv/victim; mountpoint -q kept/db || cat kept/db/PG_VERSION')).toBe('1');
   }, 600_000);
 });

@@ -102,7 +102,10 @@ export class Protections {
     const running = await this.#findRunning(ctx, this.#unprotectKind, project);
     if (running) return running.parameters;
     const { protection } = (await store.findState(project)) ?? {};
-    const paths = pathMounts.all().filter((one) => one.project === project);
+    const ownPaths = () => pathMounts.all().filter((one) => one.project === project);
+    // A mount notices that its parent was just renamed. A volume that is lost is handled below.
+    await Promise.allSettled(ownPaths().map(({ volume }) => pathMounts.mount(ctx, [volume])));
+    const paths = ownPaths();
     if (protection === undefined && paths.length === 0)
       throw new AppError('conflict', `project ${project} is not protected`);
     const stored = await definitions.capture(ctx, project);
