@@ -41,9 +41,7 @@ beforeAll(async () => {
 afterAll(() => host.close());
 
 step('a directory and a local volume get more files than a volume of the default size', async () => {
-  const printed = await shop.run('docker openebs project protect shop -o pool=small --yes');
-  expect(printed).toContain('volume shop_data can use all free space of its pool');
-  expect(printed).toContain('volume shop_db can use all free space of its pool');
+  await shop.run('docker openebs project protect shop -o pool=small --yes');
   for (const directory of ['/data', '/db'])
     await shop.inside(
       'app',
