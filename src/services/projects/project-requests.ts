@@ -84,7 +84,7 @@ export interface ProjectView {
 /** A project snapshot. It has no secrets. */
 export interface ProjectSnapshotView extends Pick<
   Manifest,
-  'name' | 'kind' | 'sequence' | 'createdAt' | 'notes'
+  'name' | 'kind' | 'sequence' | 'createdAt' | 'notes' | 'update'
 > {
   readonly volumes: readonly string[];
   readonly images: readonly string[];

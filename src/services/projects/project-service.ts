@@ -465,6 +465,7 @@ function viewOf(manifest: Manifest): ProjectSnapshotView {
   return {
     name,
     kind,
+    update: manifest.update,
     sequence,
     createdAt,
     notes,

@@ -28,6 +28,15 @@ export const manifestShape = definitionShape.extend({
   kind: z.enum(['manual', 'update', 'schedule', 'rollback']),
   /** Only for the kind `update`: how many such snapshots were to stay. Only lists use it. */
   keep: z.int().optional(),
+  /** Only for the kind `update`. */
+  update: z
+    .object({
+      /** Those whose new containers have caused the snapshot. */
+      services: z.array(z.string()),
+      /** A new container had begun to run before the writers were held, so it may have written already. */
+      isLate: z.boolean(),
+    })
+    .optional(),
   /** Only for the kind `schedule`: the periods for which it counts, such as `daily`. */
   periods: z.array(z.string()).readonly().optional(),
   /** RFC 3339. */
