@@ -71,17 +71,6 @@ async function run(program: CliProcess): Promise<ExitCode> {
     await program.print(await complete(table, more, admin));
     return exitCodes.ok;
   }
-  const hidden = program.extensions.flatMap(({ hiddenCommands = {} }) => Object.entries(hiddenCommands));
-  const loadHidden = new Map(hidden).get(first);
-  if (loadHidden) {
-    const runHidden = await loadHidden();
-    return runHidden({
-      args: more,
-      env: program.env,
-      print: (text) => program.print(text),
-      connect: (given) => createContext(program, given),
-    });
-  }
   const parsed = parseCommandLine(table, rest);
   if (parsed.kind === 'help') {
     await program.print(parsed.text);

@@ -176,8 +176,6 @@ export function withNewIds(spec: ContainerSpec, newIds: ReadonlyMap<string, stri
 export interface Dependency {
   readonly container: SavedContainer;
   readonly mustBeHealthy: boolean;
-  /** True if Compose restarts the other container when it replaces this one. */
-  readonly restartsWithIt: boolean;
 }
 
 /** True if Compose has written the dependencies of the container into a label, even that there are none. */
@@ -202,7 +200,6 @@ export function dependenciesOf(dependant: SavedContainer, others: readonly Saved
     return {
       container,
       mustBeHealthy: entry?.[1] === 'service_healthy',
-      restartsWithIt: entry?.[2] === 'true',
     };
   });
 }

@@ -108,18 +108,6 @@ export function projectRoutes(
       }),
       handle: (request) => projects.snapshot(ctx, request),
     }),
-    post('/v1/projects/updates', {
-      hasFiles: true,
-      input: z.strictObject({
-        project,
-        onDisk: deploymentShape,
-        starts: z.array(z.string()),
-        recreatesAll: z.boolean(),
-        keep: z.int().positive(),
-        maxHoldMs: z.number().nonnegative(),
-      }),
-      handle: (request) => projects.prepareUpdate(ctx, request),
-    }),
     post('/v1/projects/rollbacks', {
       hasFiles: true,
       input: z.strictObject({ project, snapshot: z.string(), onDisk: deploymentShape }),

@@ -27,55 +27,6 @@ function hasOtherHash({ spec }: SavedContainer, { hash, hasComparableHash }: Ser
   return hasComparableHash && labelsOf(spec)[HASH_LABEL] !== hash;
 }
 
-/**
- * Returns the candidate that matches the most containers; on a tie, the first. The containers may match
- * neither the files on disk nor the newest copy, because files are edited before `compose up` runs, and a run
- * can fail.
- */
-export function bestDescription(
-  candidates: readonly [Deployment, ...Deployment[]],
-  containers: readonly SavedContainer[],
-): Deployment {
-  const score = ({ services }: Deployment) =>
-    containers.filter((container) =>
-      services?.some((service) => service.name === container.service && !hasOtherHash(container, service)),
-    ).length;
-  return candidates.reduce((best, candidate) => (score(candidate) > score(best) ? candidate : best));
-}
-
-/**
- * Returns the services that Compose will create or recreate, and those that were removed from the files.
- * @param last the previous deployment. It is used where the containers cannot tell whether a service has
- *   changed
- */
-export function changedServices(
-  next: Deployment,
-  last: Deployment | undefined,
-  containers: readonly SavedContainer[],
-): string[] {
-  const isChanged = (service: Service) => {
-    const imageId = imageIdOf(next, service);
-    // Compose may never update the container of a service with a profile, so this compares the deployments.
-    if (!service.isDefault && last) return !isSameIn(last, service, imageId);
-    const own = containers.filter((container) => container.service === service.name);
-    if (own.some((container) => hasOtherHash(container, service) || container.image.id !== imageId))
-      return true;
-    if (own.length > 0 ? service.hasComparableHash : containers.length > 0) return own.length === 0;
-    return last === undefined || !isSameIn(last, service, imageId);
-  };
-  const services = next.services ?? [];
-  const dropped = (last?.services ?? []).filter(({ name }) => !services.some((one) => one.name === name));
-  return [...services.filter(isChanged), ...dropped].map(({ name }) => name);
-}
-
-/** True if two deployments have the same services with the same images. */
-export function areSameServices(one: Deployment, other: Deployment): boolean {
-  return (
-    one.services?.length === other.services?.length &&
-    one.services?.every((service) => isSameIn(other, service, imageIdOf(one, service))) === true
-  );
-}
-
 /** True if the containers have the same names, images and configurations. Their IDs can differ. */
 export function areSameContainers(one: readonly SavedContainer[], other: readonly SavedContainer[]): boolean {
   return versionOf(one) === versionOf(other);
@@ -97,13 +48,4 @@ export function differingFiles(wanted: readonly SavedFile[], present: readonly S
   const differs = ({ copy, path }: SavedFile) =>
     present.find((one) => one.path === path)?.copy?.base64 !== copy?.base64;
   return wanted.filter(differs).map(({ path }) => path);
-}
-
-function isSameIn(deployment: Deployment, service: Service, imageId: string | undefined): boolean {
-  const before = deployment.services?.find(({ name }) => name === service.name);
-  return before?.hash === service.hash && imageIdOf(deployment, before) === imageId;
-}
-
-function imageIdOf({ images }: Deployment, { image }: Service): string | undefined {
-  return images.find(({ reference }) => reference === image)?.id;
 }

@@ -25,7 +25,6 @@ export interface DraftRequest {
   readonly objects: ProjectObjects;
   readonly deployment: Deployment;
   readonly periods?: readonly string[] | undefined;
-  readonly next?: Deployment;
   readonly incoming?: SavedVolume[];
   readonly finished?: SavedVolume[];
   /** Only for a rollback: the directories that it is about to restore. */
@@ -44,7 +43,7 @@ const PREFIXES = {
  * @throws `conflict` if the project or one of its volumes has a snapshot of that name
  */
 export async function saveDraft(ctx: Ctx, deps: ProjectDeps, request: DraftRequest): Promise<Manifest> {
-  const { project, kind, objects, periods, next, incoming = [], finished, restored } = request;
+  const { project, kind, objects, periods, incoming = [], finished, restored } = request;
   const deployment = withoutForeignMounts(request.deployment);
   const { containers, networks, volumes } = objects;
   const { manifests, damaged } = await deps.store.list(project);
@@ -95,7 +94,6 @@ export async function saveDraft(ctx: Ctx, deps: ProjectDeps, request: DraftReque
       ...lost,
     ],
     leftBehind: others.filter(isLeftBehind).map(describePlace),
-    next,
   };
   await deps.store.save(draft);
   return draft;

@@ -3,8 +3,8 @@
  * cannot write the files.
  *
  * The only state here is a note on this host, which the last step of the rollback leaves. The user ends it in
- * one of three ways, each with a function below: by repeating the rollback, by an update with other files, or
- * by a snapshot of the changed project.
+ * one of two ways, each with a function below: by repeating the rollback, or by a snapshot of the changed
+ * project.
  */
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
@@ -16,7 +16,6 @@ import type { Deployment } from './model/deployment.js';
 import type { Manifest } from './model/manifest.js';
 import { observeContainers } from '../../docker/compose-objects.js';
 import type { RollbackStates } from './replacement.js';
-import { describeUnrestoredFiles, confirmFiles } from './rollback-kind.js';
 
 /** An interrupted rollback, and what has happened since. */
 export interface Interruption extends InterruptedRollback, RollbackStates {
@@ -74,29 +73,6 @@ function rejectEditedFiles({ kept, target }: Interruption, { files }: Deployment
     `${few(edited)} was edited after the rollback of project ${target.project} was interrupted, and no snapshot has that version: ` +
       'rename the file, and repeat the command',
   );
-}
-
-/**
- * Handles an interrupted rollback before `compose up`. If the user has edited the files since, the rollback
- * counts as finished.
- * @throws `conflict` if Compose is about to apply the files that the rollback should have replaced
- */
-export async function settleBeforeUpdate(
-  ctx: Ctx,
-  deps: ProjectDeps,
-  project: string,
-  { files }: Deployment,
-): Promise<void> {
-  const interruption = await findInterruption(ctx, deps, project);
-  if (interruption === null) return;
-  const { kept, operation, target, unrestoredFiles } = interruption;
-  const repeatsUpdate = differingFiles(files, kept.deployment.files).length === 0;
-  if (repeatsUpdate && unrestoredFiles.length > 0)
-    throw new AppError(
-      'conflict',
-      `the rollback of project ${project} was interrupted: ${describeUnrestoredFiles(target, unrestoredFiles)}`,
-    );
-  await confirmFiles(ctx, deps, project, operation);
 }
 
 /** With a manual snapshot, the user accepts a project whose containers have changed since. */

@@ -6,7 +6,6 @@ import type { Ctx } from '../../context.js';
 import type { DockerClient } from '../../docker/client.js';
 import { hasCode } from '../../errors.js';
 import type { ProjectDeps } from './deps.js';
-import type { Deployment } from './model/deployment.js';
 import { imagesOf } from './model/definition.js';
 import type { Manifest } from './model/manifest.js';
 import type { SavedImage } from '../../docker/saved-container.js';
@@ -14,8 +13,6 @@ import { restoreReference, type TaggingDeps } from '../../docker/creation.js';
 
 /** The images of snapshots. */
 const KEPT = 'openebs-kept';
-/** The images of the last `compose up`. */
-const DEPLOYED = 'openebs-deployed';
 /** The images that another host has sent, until they have other tags. */
 const SENT = 'openebs-sent';
 
@@ -71,29 +68,6 @@ export async function releaseImages(ctx: Ctx, deps: ProjectDeps, project: string
   if (damaged.length > 0) return;
   const needed = manifests.filter(({ state }) => state !== 'removing').flatMap(imagesOf);
   await removeOtherTags(ctx, deps.engine, { repository: KEPT, project }, needed);
-}
-
-/**
- * Records what `compose up` is about to apply, and tags its images for the snapshot before the next update.
- * Tagging them then would be too late: with the containerd image store, a build deletes the image whose tag
- * it takes, even while a container uses it.
- */
-export async function recordDeployment(
-  ctx: Ctx,
-  deps: ProjectDeps,
-  project: string,
-  deployment: Deployment,
-): Promise<void> {
-  const set = { repository: DEPLOYED, project };
-  await addTags(ctx, deps.engine, set, deployment.images);
-  await deps.store.addDeployment(project, deployment);
-  await removeOtherTags(ctx, deps.engine, set, deployment.images);
-}
-
-/** Forgets what `compose up` has applied on this host, and removes the tags of its images. */
-export async function forgetDeployments(ctx: Ctx, deps: ProjectDeps, project: string): Promise<void> {
-  await removeOtherTags(ctx, deps.engine, { repository: DEPLOYED, project }, []);
-  await deps.store.deleteDeployments(project);
 }
 
 /** Returns the tag that an image gets on the host to which it is sent. */

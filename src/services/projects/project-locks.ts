@@ -42,7 +42,6 @@ export class ProjectBusyError extends AppError {}
 export class ProjectLocks {
   readonly #deps: ProjectDeps;
   readonly #mutex = new KeyedMutex();
-  readonly #awaited = new Set<string>();
   /** Kind -> the steps in which it does not have the lock. */
   readonly #kinds = new Map<string, readonly string[]>(KINDS.map((kind) => [kind, []]));
 
@@ -53,11 +52,6 @@ export class ProjectLocks {
   /** Counts the operations of another kind as changes of the project that their parameters name. */
   include(kind: string, unlockedSteps: readonly string[] = []): void {
     this.#kinds.set(kind, unlockedSteps);
-  }
-
-  /** True while a request waits for the end of this operation. */
-  isAwaited(operation: string): boolean {
-    return this.#awaited.has(operation);
   }
 
   /** Returns the operation that changes a project of this host now: of a parent and its child, the parent. */
@@ -95,7 +89,6 @@ export class ProjectLocks {
 
   async #awaitRelease(ctx: Ctx, { id, kind, subject }: OperationRecord): Promise<void> {
     const limited = withDeadline(ctx, WAIT_TIMEOUT_MS);
-    this.#awaited.add(id);
     const unlocked = new AbortController();
     const waiting = { ...limited, signal: AbortSignal.any([limited.signal, unlocked.signal]) };
     try {
@@ -107,8 +100,6 @@ export class ProjectLocks {
       if (!limited.signal.aborted) throw cause;
       const text = `the ${kind} of ${subject} is still running: wait until "docker openebs operation ls" shows its end`;
       throw new ProjectBusyError('conflict', text, { cause });
-    } finally {
-      this.#awaited.delete(id);
     }
   }
 }

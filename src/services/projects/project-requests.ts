@@ -32,12 +32,6 @@ export interface ProjectRequests {
    */
   snapshot(ctx: Ctx, request: ProjectSnapshotRequest): Promise<BegunSnapshot>;
   /**
-   * Begins a snapshot if Compose is about to change something, and records what Compose applies.
-   * @throws `conflict` if writers would wait too long, or if a rollback has not restored its files;
-   *   `no_space`. No container is stopped in these cases
-   */
-  prepareUpdate(ctx: Ctx, request: ProjectUpdateRequest): Promise<PreparedUpdate>;
-  /**
    * Begins a rollback. Returns an existing rollback to that snapshot if it is running, or has only its files
    * left to restore.
    * @throws `not_found`; `conflict` if something that it needs is missing
@@ -157,41 +151,6 @@ export interface ProjectSnapshotRequest {
 export interface BegunSnapshot {
   readonly operation: string;
   readonly snapshot: ProjectSnapshotView;
-}
-
-/** What the provider service knows about the command of Compose that has called it. */
-export interface ProjectUpdateRequest {
-  readonly project: string;
-  /** What Compose is about to apply. */
-  readonly onDisk: Deployment;
-  /** The services that Compose will certainly start. Only their containers may stay stopped. */
-  readonly starts: readonly string[];
-  /** `--force-recreate`. */
-  readonly recreatesAll: boolean;
-  /** How many automatic snapshots stay. */
-  readonly keep: number;
-  /** How long containers that keep running may wait for the snapshot. */
-  readonly maxHoldMs: number;
-}
-
-/** The answer to a `ProjectUpdateRequest`. */
-export type PreparedUpdate = SkippedUpdate | BegunUpdate;
-
-/** An update that needs no snapshot. */
-export interface SkippedUpdate {
-  readonly skipped: 'new project' | 'nothing changes' | 'this update has one already';
-}
-
-/** An update whose snapshot has begun. */
-export interface BegunUpdate extends BegunSnapshot {
-  /** Of all volumes, before any container has stopped. */
-  readonly cost: SnapshotCost;
-  /** How long the containers that keep running will wait. */
-  readonly holdMs: number;
-  /** The names of the containers that stop before the snapshot. */
-  readonly stopped: readonly string[];
-  /** The step of the operation in which the snapshot is complete, and Compose must go on. */
-  readonly handover: string;
 }
 
 export interface ProjectRollbackRequest {

@@ -13,29 +13,15 @@ import { parseSnapshotName } from '../../lib/snapshot-names.js';
 import type { OperationKind } from '../../operations/operation.js';
 import { isUnavailable } from '../../volumes/records/liveness.js';
 import { rejectChangedPaths } from './agreed-paths.js';
-import {
-  areSameServices,
-  bestDescription,
-  changedServices,
-  differingFiles,
-  isProvenBy,
-  versionOf,
-} from './comparison.js';
+import { differingFiles, isProvenBy, versionOf } from './comparison.js';
 import { readOnlyPathsOf } from './places/places.js';
-import { restartedDependants, withRunning } from './dependants.js';
 import type { ProjectDeps } from './deps.js';
 import { saveDraft } from './draft.js';
 import { findExchanged } from './exchanges.js';
-import { findRollbackToFinish, settleAtSnapshot, settleBeforeUpdate } from './interrupted-rollback.js';
-import { recordDeployment, releaseImages } from './kept-images.js';
+import { findRollbackToFinish, settleAtSnapshot } from './interrupted-rollback.js';
+import { releaseImages } from './kept-images.js';
 import { type Deployment, isOutside } from './model/deployment.js';
-import {
-  type Definition,
-  imagesOf,
-  ownVolumeNames,
-  type ProjectObjects,
-  type SavedVolume,
-} from './model/definition.js';
+import { type Definition, imagesOf, ownVolumeNames, type SavedVolume } from './model/definition.js';
 import { isProjectName, parseProjectName } from './model/name.js';
 import { existingDirectories, type Manifest } from './model/manifest.js';
 import { observeContainers } from '../../docker/compose-objects.js';
@@ -45,7 +31,6 @@ import type {
   BegunSnapshot,
   ListedProject,
   ListedSnapshot,
-  PreparedUpdate,
   ProjectProblem,
   ProjectRequests,
   OutsideChange,
@@ -53,7 +38,6 @@ import type {
   ProjectSnapshotRequest,
   ProjectSnapshotView,
   ProjectView,
-  ProjectUpdateRequest,
 } from './project-requests.js';
 import { problemsOf } from './problems.js';
 import { ProjectLocks } from './project-locks.js';
@@ -69,15 +53,12 @@ import {
   type RollbackParameters,
   rollbackParameters,
 } from './rollback-kind.js';
-import { HANDOVER, projectSnapshotKind, type ProjectSnapshotParameters } from './snapshot-kind.js';
-import { explainRetention, requireRoom } from './retention.js';
-import { checkHold, costOf } from './update-cost.js';
+import { projectSnapshotKind, type ProjectSnapshotParameters } from './snapshot-kind.js';
+import { explainRetention } from './retention.js';
 import { UsabilityCheck } from './usability.js';
 import { rolledBackVolumes, setAsideVolumes } from './volume-names.js';
 import { knownVolume } from './volume-operations.js';
 
-/** After this time, a snapshot no longer counts as part of the same update. */
-const SAME_UPDATE_MS = 3_600_000;
 /** How long a list waits for the hosts and pools of the volumes. */
 const CHECK_MS = 4000;
 
@@ -90,7 +71,7 @@ export class ProjectService implements ProjectRequests {
   constructor(deps: ProjectDeps) {
     this.#deps = deps;
     this.#locks = new ProjectLocks(deps);
-    this.#snapshotKind = projectSnapshotKind(deps, (id) => this.#locks.isAwaited(id));
+    this.#snapshotKind = projectSnapshotKind(deps);
     this.#rollbackKind = projectRollbackKind(deps);
   }
 
@@ -138,7 +119,7 @@ export class ProjectService implements ProjectRequests {
     const snapshots = manifests.filter(({ state }) => state === 'complete');
     const stored = await store.findDefinition(project);
     const lastContainers = containers.length > 0 ? containers : (stored?.containers ?? []);
-    const last = stored?.deployment ?? (await store.deployments(project))[0] ?? snapshots.at(-1)?.deployment;
+    const last = stored?.deployment ?? snapshots.at(-1)?.deployment;
     const { source, home = node } = observed.source.files.length === 0 && last ? last : observed;
     return {
       name: project,
@@ -165,7 +146,7 @@ export class ProjectService implements ProjectRequests {
 
   async estimate(ctx: Ctx, project: string): Promise<SnapshotCost> {
     const objects = await observeProject(ctx, this.#deps, parseProjectName(project));
-    return costOf(ctx, this.#deps, ownVolumeNames(objects));
+    return this.#deps.snapshots.estimate(ctx, ownVolumeNames(objects));
   }
 
   snapshot(ctx: Ctx, request: ProjectSnapshotRequest): Promise<BegunSnapshot> {
@@ -181,45 +162,9 @@ export class ProjectService implements ProjectRequests {
       const kind = periods ? 'schedule' : 'manual';
       const draft = await saveDraft(ctx, deps, { project, kind, name, periods, objects, deployment });
       if (kind === 'manual') await settleAtSnapshot(ctx, deps, project);
-      return this.#beginSnapshot(ctx, draft, { stop: [], keep: null, maxHoldMs }, parent);
-    });
-  }
-
-  prepareUpdate(ctx: Ctx, request: ProjectUpdateRequest): Promise<PreparedUpdate> {
-    const deps = this.#deps;
-    const { project, onDisk, recreatesAll, starts, keep, maxHoldMs } = request;
-    return this.#locks.run(ctx, project, async (): Promise<PreparedUpdate> => {
-      await settleBeforeUpdate(ctx, deps, project, onDisk);
-      const earlier = await deps.store.deployments(project);
-      const next = await withImages(ctx, deps, onDisk);
-      const [last = next, ...older] = earlier;
-      const objects = await observeProject(ctx, deps, project, { declared: last.volumes });
-      const { containers } = objects;
-      const changed = changedServices(next, earlier[0], containers);
-      const isNew = await this.#isNew(ctx, objects);
-      if (isNew || (next.services !== null && changed.length === 0 && !recreatesAll)) {
-        await recordDeployment(ctx, deps, project, next);
-        return { skipped: isNew ? 'new project' : 'nothing changes' };
-      }
-      if (changed.length > 0 && (await this.#continuesUpdate(project, next, earlier[0])))
-        return { skipped: 'this update has one already' };
-      const volumes = ownVolumeNames(objects);
-      const cost = await costOf(ctx, deps, volumes);
-      const replaced = containers.filter(({ service }) => recreatesAll || changed.includes(service));
-      const dependants = await restartedDependants(ctx, deps, containers, replaced);
-      const ending = new Set([...dependants, ...replaced.filter((one) => one.wasRunning && !cost.isInstant)]);
-      const stopped = containers.filter((one) => ending.has(one) && starts.includes(one.service));
-      const holdMs = await checkHold(ctx, deps, { volumes, cost, stopped, maxHoldMs });
-      await requireRoom(ctx, deps, request, volumes);
-      const best = bestDescription([last, ...older, next], containers);
-      const isKnown = earlier.length > 0 && isProvenBy(best, containers);
-      const deployment = isKnown ? best : ((await this.#storedUnlessSame(ctx, project, best)) ?? best);
-      const kept = withRunning(objects, dependants);
-      const draft = await saveDraft(ctx, deps, { project, kind: 'update', objects: kept, deployment, next });
-      const how = { stop: stopped.map(({ id }) => id), keep, maxHoldMs };
-      const begun = await this.#beginSnapshot(ctx, draft, how);
-      const names = stopped.map(({ name }) => name);
-      return { ...begun, cost, holdMs, stopped: names, handover: HANDOVER };
+      const parameters = { project, snapshot: draft.name, maxHoldMs };
+      const operation = await this.#begin(ctx, this.#snapshotKind, parameters, parent);
+      return { operation, snapshot: viewOf(draft) };
     });
   }
 
@@ -298,31 +243,31 @@ export class ProjectService implements ProjectRequests {
   ): Promise<Deployment | null> {
     const deps = this.#deps;
     const { containers } = await observeContainers(ctx, deps.engine, project);
-    const candidates =
-      onDisk && ([await withImages(ctx, deps, onDisk), ...(await deps.store.deployments(project))] as const);
-    const best = candidates && bestDescription(candidates, containers);
-    return best && isProvenBy(best, containers) ? best : this.#storedUnlessSame(ctx, project, best);
+    const present = onDisk && (await withImages(ctx, deps, onDisk));
+    return present && isProvenBy(present, containers)
+      ? present
+      : this.#storedUnlessSame(ctx, project, present);
   }
 
   /**
-   * Returns the files of the stored definition. If `best` has the same, it counts: it also has their meaning.
+   * Returns the files of the stored definition. If `present` has the same, it counts: it also has their meaning.
    */
   async #storedUnlessSame(
     ctx: Ctx,
     project: string,
-    best: Deployment | undefined,
+    present: Deployment | undefined,
   ): Promise<Deployment | null> {
     const deps = this.#deps;
     const stored = await deps.definitions.capture(ctx, project);
-    if (stored === null) return best ?? null;
+    if (stored === null) return present ?? null;
     // A container reads a mounted file at any time, so its present content counts.
     const { files } = (await deps.definitions.withPresentFiles(ctx, stored)).deployment;
     const deployed = stored.deployment.files.filter(({ mount }) => mount === undefined);
     const mounted = files.filter(
       ({ mount, path }) => mount !== undefined && !deployed.some((one) => one.path === path),
     );
-    const isEdited = best === undefined || differingFiles(deployed, best.files).length > 0;
-    return isEdited ? { ...stored.deployment, files: [...deployed, ...mounted] } : best;
+    const isEdited = present === undefined || differingFiles(deployed, present.files).length > 0;
+    return isEdited ? { ...stored.deployment, files: [...deployed, ...mounted] } : present;
   }
 
   async #listSnapshots(check: UsabilityCheck, project: string): Promise<ListedSnapshot[]> {
@@ -393,19 +338,6 @@ export class ProjectService implements ProjectRequests {
     return kept?.name === target ? undefined : kept?.name;
   }
 
-  /**
-   * True for the second part of an update, such as `up` after `run migrate`. A new snapshot would have the
-   * old containers with data that is migrated already, and a rollback would choose it.
-   */
-  async #continuesUpdate(project: string, next: Deployment, last: Deployment | undefined): Promise<boolean> {
-    const newest = (await this.#deps.store.list(project)).manifests.findLast(
-      ({ kind }) => kind !== 'schedule',
-    );
-    if (newest?.kind !== 'update' || last === undefined) return false;
-    const ageMs = Date.now() - Date.parse(newest.createdAt);
-    return ageMs >= 0 && ageMs < SAME_UPDATE_MS && areSameServices(next, last);
-  }
-
   async #complete(project: string, snapshot: string): Promise<Manifest> {
     const manifest = await this.#deps.store.find(project, parseSnapshotName(snapshot));
     if (manifest?.state === 'complete') return manifest;
@@ -413,31 +345,6 @@ export class ProjectService implements ProjectRequests {
       'not_found',
       `project ${project} has no snapshot ${snapshot} on this host: "docker openebs snapshot ls -p ${project}" lists its snapshots`,
     );
-  }
-
-  /**
-   * True if the project has no earlier state. Its volumes may exist, because Compose creates them before it
-   * calls the provider.
-   */
-  async #isNew(ctx: Ctx, objects: ProjectObjects): Promise<boolean> {
-    if (objects.containers.length > 0) return false;
-    const volumes = await Promise.all(
-      ownVolumeNames(objects).map((name) => this.#deps.records.fetch(ctx, name)),
-    );
-    return volumes.every((volume) => volume?.lastUse === undefined);
-  }
-
-  async #beginSnapshot(
-    ctx: Ctx,
-    draft: Manifest,
-    how: Omit<ProjectSnapshotParameters, 'project' | 'snapshot'>,
-    parent?: Parent,
-  ): Promise<BegunSnapshot> {
-    const parameters = { ...how, project: draft.project, snapshot: draft.name };
-    return {
-      operation: await this.#begin(ctx, this.#snapshotKind, parameters, parent),
-      snapshot: viewOf(draft),
-    };
   }
 
   async #begin<Parameters extends Pick<Manifest, 'project'>>(

@@ -27,7 +27,7 @@ export async function removeSnapshot(ctx: Ctx, deps: ProjectDeps, manifest: Mani
 
 /** Makes a draft visible. */
 export async function completeSnapshot(deps: ProjectDeps, draft: Manifest): Promise<void> {
-  await deps.store.save({ ...draft, state: 'complete', next: undefined });
+  await deps.store.save({ ...draft, state: 'complete' });
   if (draft.state !== 'complete') noteEvent(deps, 'snapshot', draft);
 }
 

@@ -133,7 +133,6 @@ export function projectRollbackKind(deps: ProjectDeps): OperationKind<RollbackPa
   });
   const files = step(FILES_HANDOVER, async (ctx, { target }, operation) => {
     await deps.store.deleteInterruptedRollback(target.project);
-    await deps.store.addDeployment(target.project, target.deployment);
     await awaitFiles(ctx, deps, operation.id);
   });
   return {

@@ -7,23 +7,16 @@ import { parseJson } from '../../lib/json.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { type Definition, definitionShape } from './model/definition.js';
 import { type Manifest, manifestShape } from './model/manifest.js';
-import { type Deployment, deploymentShape } from './model/deployment.js';
 import { type ProjectOriginal, projectOriginalShape } from './model/original.js';
 import { type ProjectState, projectStateShape } from './model/state.js';
 
 const PREFIX = 'snapshot-';
 const SUFFIX = '.json';
-const DEPLOYMENTS = 'deployments.json';
 const DEFINITION = 'definition.json';
 const STATE = 'state.json';
 const ORIGINALS = 'originals.json';
 const MOVE = 'move.json';
 const INTERRUPTED = 'interrupted-rollback.json';
-/**
- * Each failed `compose up` adds a deployment. Enough are kept to still include the one that created the
- * containers.
- */
-const KEPT_DEPLOYMENTS = 10;
 
 const interruptedShape = z.object({
   operation: z.string(),
@@ -101,22 +94,6 @@ export class ProjectStore {
   /** Deletes a manifest if it exists. */
   delete(project: string, name: string): Promise<void> {
     return rm(this.#pathOf(project, fileOf(name)), { force: true });
-  }
-
-  /** Returns what the last runs of `compose up` have applied or tried to apply, the newest first. */
-  async deployments(project: string): Promise<Deployment[]> {
-    const text = await this.#text(project, DEPLOYMENTS);
-    return z.array(deploymentShape).safeParse(parseJson(text ?? '')).data ?? [];
-  }
-
-  async addDeployment(project: string, deployment: Deployment): Promise<void> {
-    const newest = JSON.stringify(deploymentShape.parse(deployment));
-    const others = (await this.deployments(project)).filter((one) => JSON.stringify(one) !== newest);
-    await this.#write(project, DEPLOYMENTS, [deployment, ...others].slice(0, KEPT_DEPLOYMENTS));
-  }
-
-  deleteDeployments(project: string): Promise<void> {
-    return rm(this.#pathOf(project, DEPLOYMENTS), { force: true });
   }
 
   /** Returns null if it is missing or damaged. The next capture then writes it again. */

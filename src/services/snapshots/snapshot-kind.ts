@@ -87,7 +87,7 @@ async function take(ctx: Ctx, core: Core, running: Running): Promise<void> {
     volumes,
     label: { name, kind, project, periods, operation: id },
     maxHoldMs,
-    consent: `take it with --yes${kind === 'project' ? ' (for a provider service, raise max-hold)' : ''}`,
+    consent: 'take it with --yes',
     progress: (doneBytes, totalBytes) => {
       running.reportProgress(doneBytes, totalBytes);
     },

@@ -16,23 +16,14 @@ const READ_TIMEOUT_MS = 120_000;
 export interface ComposeProject {
   readonly name: string;
   readonly source: ComposeSource;
-  /** The program with its first arguments, such as `docker compose`. */
-  readonly program: readonly string[];
 }
 
 /** The host that has the files of a project. */
 export type Home = Pick<OpenProject, 'home' | 'isHomeHere'>;
 
-/** A deployment, with what only the provider service needs. */
-export interface ReadDeployment {
-  readonly onDisk: Deployment;
-  /** The output of `compose config`. It contains secrets. Empty if Compose could not be asked. */
-  readonly model: JsonObject;
-}
-
 /** Returns how to ask Compose about a project. */
 export function toComposeProject({ view: { name, source } }: Pick<OpenProject, 'view'>): ComposeProject {
-  return { name, source, program: ['docker', 'compose'] };
+  return { name, source };
 }
 
 /**
@@ -45,18 +36,18 @@ export async function readDeployment(
   project: ComposeProject,
   mounted: readonly string[],
   more: readonly string[] = [],
-): Promise<ReadDeployment> {
+): Promise<Deployment> {
   const { source } = project;
   const [read, model] = await Promise.all([
     home.post('/v1/projects/read-files', { project: project.name, source, mounted, more }, READ_TIMEOUT_MS),
     isHomeHere && source.files.length > 0 ? readModel(project) : asObject({}),
   ]);
   const volumes = Object.values(asObject(model['volumes'])).map((volume) => asText(asObject(volume)['name']));
-  return { onDisk: { ...read, services: await servicesOf(project, model), volumes, images: [] }, model };
+  return { ...read, services: await servicesOf(project, model), volumes, images: [] };
 }
 
 /** Returns the project as Compose understands it, with the services of all profiles if these can be read. */
-export async function readModel(project: ComposeProject): Promise<JsonObject> {
+async function readModel(project: ComposeProject): Promise<JsonObject> {
   const { files, envFiles } = project.source;
   const paths = [...files.map((file) => `--file=${file}`), ...envFiles.map((file) => `--env-file=${file}`)];
   const command = [...paths, 'config', '--format=json'];
@@ -124,19 +115,18 @@ function runCompose(
   args: readonly string[],
   input: string,
 ): Promise<{ readonly output: string | null; readonly errors: string }> {
-  const [program = '', ...first] = project.program;
   const all = [
-    ...first,
+    'compose',
     `--project-name=${project.name}`,
     `--project-directory=${project.source.directory}`,
     ...args,
   ];
   return new Promise((resolve) => {
     const options = { timeout: COMPOSE_TIMEOUT_MS, maxBuffer: 64 * 2 ** 20 };
-    const child = execFile(program, all, options, (failure, output, errors) => {
+    const child = execFile('docker', all, options, (failure, output, errors) => {
       resolve({ output: failure ? null : output, errors });
     });
-    // The pipe breaks if the program is missing, which the callback reports too.
+    // The pipe breaks if docker is missing, which the callback reports too.
     child.stdin?.on('error', () => undefined).end(input);
   });
 }

@@ -15,7 +15,6 @@ export const cli: CliExtension = {
   commands: [...projectCommands, projectProtect, projectUnprotect, projectPrune],
   replacements: [...snapshotCommandsWithProjects, leaveWithMoves(membershipCommands)],
   groups: { project: 'Protect and move Compose projects' },
-  hiddenCommands: { compose: async () => (await import('./provider.js')).answerCompose },
   eventTypes: ['project'],
   status,
   dashboard,

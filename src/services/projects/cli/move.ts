@@ -21,11 +21,11 @@ async function requestMove(
   // The plugin finds the host of the project itself, also in the middle of a move.
   const open = await openProject(context, request.project, true);
   const { containers, mounted } = open.view;
-  const read =
+  const onDisk =
     containers.length > 0 && open.isHomeHere
       ? await readDeployment(open, toComposeProject(open), mounted)
       : undefined;
-  const body: InputOf<'POST', '/v1/projects/moves'> = { ...request, onDisk: read?.onDisk };
+  const body: InputOf<'POST', '/v1/projects/moves'> = { ...request, onDisk };
   return context.admin.post('/v1/projects/moves', body, CHANGE_TIMEOUT_MS);
 }
 

@@ -51,7 +51,7 @@ const RECENT_MS = 24 * 3_600_000;
 export const snapshotProject: Run<YesOption> = async ({ names: [project = '', name], options }, context) => {
   const open = await openProject(context, project);
   const { admin } = open;
-  const { onDisk } = await readDeployment(open, toComposeProject(open), open.view.mounted);
+  const onDisk = await readDeployment(open, toComposeProject(open), open.view.mounted);
   const cost = await admin.get('/v1/projects/:name/cost', { name: project });
   const maxHoldMs = await confirmSnapshotCost(context, `project ${project}`, cost, options);
   const request: InputOf<'POST', '/v1/projects/snapshots'> = { project, name, onDisk, maxHoldMs };
@@ -79,7 +79,7 @@ export const rollBackProject: Run<YesOption> = async ({ names: [project = '', na
       `cannot roll project ${project} back to ${snapshot.name}: ${blocker}`,
     );
   await confirmLeftBehind(context, open, snapshot, options);
-  const { onDisk } = await readDeployment(
+  const onDisk = await readDeployment(
     open,
     toComposeProject(open),
     open.view.mounted,

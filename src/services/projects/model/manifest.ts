@@ -4,7 +4,6 @@
  */
 import { z } from 'zod';
 import { definitionShape, type SavedVolume, savedVolumeShape } from './definition.js';
-import { deploymentShape } from './deployment.js';
 
 const savedDirectoryShape = z.object({
   /** The source of the place. */
@@ -24,10 +23,8 @@ export const manifestShape = definitionShape.extend({
   lineage: z.string().optional(),
   /** Orders the snapshots of a project, because the clock can be set back. */
   sequence: z.int(),
-  /** update: taken by the provider service. rollback: the state that a rollback has replaced. */
+  /** update: taken when an update began. rollback: the state that a rollback has replaced. */
   kind: z.enum(['manual', 'update', 'schedule', 'rollback']),
-  /** Only for the kind `update`: how many such snapshots were to stay. Only lists use it. */
-  keep: z.int().optional(),
   /** Only for the kind `update`. */
   update: z
     .object({
@@ -59,8 +56,6 @@ export const manifestShape = definitionShape.extend({
   notes: z.array(z.string()),
   /** The places to which its containers write, and that keep their newer data in a rollback. */
   leftBehind: z.array(z.string()).optional(),
-  /** Only in the draft of an update: what Compose is about to apply. */
-  next: deploymentShape.optional(),
 });
 /** A project snapshot: the definition at that time, and when and why it was taken. */
 export type Manifest = z.infer<typeof manifestShape>;

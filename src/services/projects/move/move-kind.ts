@@ -24,12 +24,12 @@ import {
   RETRY_ALWAYS,
   type RunningOperation,
 } from '../../../operations/operation.js';
-import { forgetDeployments, releaseImages, releaseSentImages } from '../kept-images.js';
+import { releaseImages, releaseSentImages } from '../kept-images.js';
 import { startContainers, untilSettled } from '../../../docker/lifecycle.js';
 import { type Definition, imagesOf, ownVolumeNames } from '../model/definition.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';
 import { observeContainers } from '../../../docker/compose-objects.js';
-import { sendImages, withImageIds, withSentImages } from '../sending/images.js';
+import { sendImages, withImageIds } from '../sending/images.js';
 import type { DockerClient } from '../../../docker/client.js';
 import { mountsOf } from '../../../docker/container-spec.js';
 import { mountedVolumesOf, packProject, removeProject, unpackProject } from '../sending/packing.js';
@@ -159,8 +159,7 @@ async function prepare(ctx: Ctx, deps: ProjectDeps, plan: Plan, operation: Runni
   const { project } = definition;
   await introduceVolumes(ctx, deps, node, definition).catch(naming(deps, plan, 'cannot move to'));
   const { manifests } = await deps.store.list(project);
-  const [deployed] = await deps.store.deployments(project);
-  const images = [...(deployed?.images ?? []), ...[...manifests, definition].flatMap(imagesOf)];
+  const images = [...manifests, definition].flatMap(imagesOf);
   const reportProgress = operation.reportProgress.bind(operation);
   await savePlan(deps, {
     ...plan,
@@ -375,18 +374,11 @@ async function handOverHistory(
   { definition: { project }, node, imageIds }: Plan,
 ): Promise<void> {
   for (const manifest of (await deps.store.list(project)).manifests) {
-    await sendHistory(
-      ctx,
-      deps,
-      { project, node },
-      { manifests: [withImageIds(manifest, imageIds)], deployments: [] },
-    );
+    await sendHistory(ctx, deps, { project, node }, [withImageIds(manifest, imageIds)]);
     await failPoint('after project has sent a snapshot');
     await deps.store.delete(project, manifest.name);
   }
-  const deployments = (await deps.store.deployments(project)).map((one) => withSentImages(one, imageIds));
-  await sendHistory(ctx, deps, { project, node }, { manifests: [], deployments });
-  await forgetDeployments(ctx, deps, project);
+  await sendHistory(ctx, deps, { project, node }, []);
   // The tracker forgets a protected project only after the new host has adopted its protection.
   if ((await deps.store.findState(project))?.protection === undefined) await deps.store.forget(project);
   await releaseImages(ctx, deps, project);

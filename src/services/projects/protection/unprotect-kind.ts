@@ -7,7 +7,7 @@ import { AppError } from '../../../errors.js';
 import { type OperationKind, RETRY_ALWAYS, type RunningOperation } from '../../../operations/operation.js';
 import { type ExportPlan, exportPlanShape, type Imports } from '../../imports/front.js';
 import type { ProjectDeps } from '../deps.js';
-import { forgetDeployments } from '../kept-images.js';
+import { releaseImages } from '../kept-images.js';
 import { removeSnapshot } from '../removal.js';
 import { setPaths } from '../sending/path-mounts.js';
 
@@ -58,7 +58,7 @@ async function endProtection(
   // The volumes have taken their parts of these snapshots into the trash.
   for (const manifest of (await store.list(project)).manifests)
     if (manifest.volumes.some(({ id }) => isExported(id))) await removeSnapshot(ctx, deps, manifest);
-  await forgetDeployments(ctx, deps, project);
+  await releaseImages(ctx, deps, project);
   if (problems.length > 0)
     throw new AppError('conflict', `the data is back. But ${problems.join('. Also, ')}`);
 }

@@ -7,7 +7,6 @@ import { failPoint } from '../../../lib/fail-points.js';
 import type { RunningOperation } from '../../../operations/operation.js';
 import { sentTagOf } from '../kept-images.js';
 import type { IsTagKept } from '../../../docker/creation.js';
-import type { Deployment } from '../model/deployment.js';
 import { imagesOf } from '../model/definition.js';
 import type { Manifest } from '../model/manifest.js';
 import type { SavedImage } from '../../../docker/saved-container.js';
@@ -73,11 +72,6 @@ async function findImage(
     if (found && isSameImage(found, wanted)) return found.Id;
   }
   return null;
-}
-
-/** Returns a deployment with the IDs that its images have on the other host. */
-export function withSentImages(deployment: Deployment, ids: ImageIds): Deployment {
-  return { ...deployment, images: deployment.images.map((one) => ({ ...one, id: ids[one.id] ?? one.id })) };
 }
 
 /** Returns a definition or a manifest with the IDs that its images have on the other host. */

@@ -12,8 +12,7 @@ import { parseSnapshotName } from '../../../lib/snapshot-names.js';
 import type { LinkRoutes, RequestRoute, Route } from '../../../cluster/link/link.js';
 import { isInCutover } from '../../../volumes/records/moving.js';
 import { requireSharedEngine } from '../../shared-engine.js';
-import { keepImages, recordDeployment } from '../kept-images.js';
-import { deploymentShape } from '../model/deployment.js';
+import { keepImages } from '../kept-images.js';
 import { type Manifest, manifestShape } from '../model/manifest.js';
 import { parseProjectName } from '../model/name.js';
 import { type Needs, needsShape } from '../preflight/needs.js';
@@ -72,20 +71,12 @@ export const fileRoute: Route<string> = {
   timeoutMs: 150_000,
 };
 
-/** Takes the name of a project, and a `ProjectHistory` as its body, which can be too large for a request. */
+/** Takes the name of a project, and manifests as its body, which can be too large for a request. */
 const historyRoute: Route<string> = {
   name: 'project-history',
   action: 'send the snapshots of a project to',
   input: z.string(),
 };
-
-const historyShape = z.object({
-  manifests: z.array(manifestShape),
-  /** The newest is first. */
-  deployments: z.array(deploymentShape),
-});
-/** What a host knows about the past of a project. It contains secrets. */
-export type ProjectHistory = z.infer<typeof historyShape>;
 
 const POLL_MS = 100;
 /** Releasing a volume first flushes the page cache, which can be slow. */
@@ -150,24 +141,24 @@ export function snapshotsInTheWay(
 }
 
 /**
- * Adds snapshots and deployments to those that another host has of a project, and keeps their images there.
- * It can be repeated.
+ * Adds snapshots to those that another host has of a project, and keeps their images there. That host then
+ * adopts the project, also without any snapshot. It can be repeated.
  */
 export async function sendHistory(
   ctx: Ctx,
   { link }: ProjectDeps,
   { project, node }: { readonly project: string; readonly node: string },
-  history: ProjectHistory,
+  manifests: readonly Manifest[],
 ): Promise<void> {
-  const body = Readable.from([Buffer.from(JSON.stringify(history))]);
+  const body = Readable.from([Buffer.from(JSON.stringify(manifests))]);
   await text(await link.stream(ctx, node, historyRoute, { input: project, body }));
 }
 
 async function addHistory(ctx: Ctx, deps: ProjectDeps, project: string, json: string): Promise<void> {
   // The error of a parser could quote a password.
-  const { data: history } = historyShape.safeParse(parseJson(json));
+  const { data: history } = z.array(manifestShape).safeParse(parseJson(json));
   if (!history) throw new AppError('invalid_argument', 'it cannot read them: upgrade its plugin');
-  for (const sent of history.manifests) {
+  for (const sent of history) {
     // After a failover, both hosts have numbered snapshots of their own.
     const { manifests } = await deps.store.list(project);
     const last = manifests.findLast(
@@ -178,9 +169,6 @@ async function addHistory(ctx: Ctx, deps: ProjectDeps, project: string, json: st
     await keepImages(ctx, deps, manifest);
     await deps.store.save(manifest);
   }
-  const [newest, ...older] = history.deployments;
-  for (const deployment of older.toReversed()) await deps.store.addDeployment(project, deployment);
-  if (newest) await recordDeployment(ctx, deps, project, newest);
 }
 
 /**
