@@ -48,6 +48,8 @@ const HEXADECIMAL_NAME = /^[\da-f]{1,11}$/;
 
 export class HttpDockerClient extends DockerClient {
   readonly #docker: Docker;
+  /** The names of the containers that it creates now. */
+  readonly #creating = new Set<string>();
 
   /** @param docker from `openEngine` */
   constructor(docker: Docker) {
@@ -104,10 +106,20 @@ export class HttpDockerClient extends DockerClient {
     }
   }
 
-  create(ctx: Ctx, collection: Collection, name: string, spec: JsonObject): Promise<void> {
-    const options =
-      collection === 'containers' ? { query: { name }, body: spec } : { body: { ...spec, Name: name } };
-    return this.#post(ctx, `create ${nounOf(collection)} ${name}`, `/${collection}/create`, options);
+  async create(ctx: Ctx, collection: Collection, name: string, spec: JsonObject): Promise<void> {
+    const isContainer = collection === 'containers';
+    const options = isContainer ? { query: { name }, body: spec } : { body: { ...spec, Name: name } };
+    if (isContainer) this.#creating.add(name);
+    try {
+      await this.#post(ctx, `create ${nounOf(collection)} ${name}`, `/${collection}/create`, options);
+    } finally {
+      if (isContainer) this.#creating.delete(name);
+    }
+  }
+
+  /** True while this client creates the container. The engine sends its event before it answers. */
+  isCreating(container: string): boolean {
+    return this.#creating.has(container);
   }
 
   async remove(ctx: Ctx, collection: Collection, key: string): Promise<void> {

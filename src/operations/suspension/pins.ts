@@ -193,7 +193,8 @@ export async function removeAllPins(ctx: Ctx, deps: RemovalDeps): Promise<void> 
   await forEachConcurrently(await listPins(deps), PARALLEL_PINS, (name) => removePin(ctx, deps, name));
 }
 
-async function listPins({ paths }: RemovalDeps): Promise<string[]> {
+/** Returns the names of all pins of this host. */
+export async function listPins({ paths }: RemovalDeps): Promise<string[]> {
   return (await unlessMissing(readdir(paths.view(paths.pins)))) ?? [];
 }
 

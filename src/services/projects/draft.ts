@@ -9,7 +9,7 @@ import { describePlace, isLeftBehind } from './places/place.js';
 import type { Place } from './model/place.js';
 import { type Deployment, isOutside } from './model/deployment.js';
 import { imagesOf, type ProjectObjects, type SavedVolume } from './model/definition.js';
-import { copySmallDirectories } from './places/small-directories.js';
+import { copySmallDirectories, type DirectoryCopies } from './places/small-directories.js';
 import { type Manifest, type SavedDirectory, volumesWithSnapshot } from './model/manifest.js';
 import { readCopiedFiles } from '../../docker/copied-files.js';
 import type { SavedContainer } from '../../docker/saved-container.js';
@@ -19,7 +19,7 @@ import { savedImageOf } from './observation.js';
 /** What a new project snapshot consists of. */
 export interface DraftRequest {
   readonly project: string;
-  readonly kind: Manifest['kind'];
+  readonly kind: keyof typeof PREFIXES;
   /** Without it, the snapshot is named after its kind and the time. */
   readonly name?: string | undefined;
   readonly objects: ProjectObjects;
@@ -34,7 +34,6 @@ export interface DraftRequest {
 const PREFIXES = {
   manual: '',
   schedule: 'scheduled-',
-  update: 'before-update-',
   rollback: 'before-rollback-',
 };
 
@@ -44,8 +43,7 @@ const PREFIXES = {
  */
 export async function saveDraft(ctx: Ctx, deps: ProjectDeps, request: DraftRequest): Promise<Manifest> {
   const { project, kind, objects, periods, incoming = [], finished, restored } = request;
-  const deployment = withoutForeignMounts(request.deployment);
-  const { containers, networks, volumes } = objects;
+  const { networks, volumes } = objects;
   const { manifests, damaged } = await deps.store.list(project);
   const ofVolumes = await Promise.all(
     volumesWithSnapshot({ volumes, incoming }).map(({ name }) => deps.snapshots.list(ctx, name)),
@@ -58,17 +56,11 @@ export async function saveDraft(ctx: Ctx, deps: ProjectDeps, request: DraftReque
       'conflict',
       `project ${project} or one of its volumes already has a snapshot ${name}: choose another name`,
     );
-  const lost = await lostImages(ctx, deps, { containers, deployment });
   const places = await findPlaces(ctx, deps, request);
-  const { copies, refusals } = await copySmallDirectories(
-    ctx,
-    deps,
-    { project, deployment, places },
-    restored,
-  );
-  const copied = copies.map(({ path }) => path);
+  const facts = { project, deployment: withoutForeignMounts(request.deployment), places };
+  const directories = await copySmallDirectories(ctx, deps, facts, restored);
+  const copied = directories.copies.map(({ path }) => path);
   if (kind !== 'rollback') await deps.tracker.noteSmallDirectories(ctx, project, copied);
-  const others = places.filter(({ source }) => !copied.includes(source));
   const draft: Manifest = {
     schema: 1,
     project,
@@ -79,24 +71,40 @@ export async function saveDraft(ctx: Ctx, deps: ProjectDeps, request: DraftReque
     periods,
     createdAt: now.toISOString(),
     state: 'draft',
-    containers: await Promise.all(
-      containers.map(async (one) => withCopiedFiles(ctx, deps, await withDigest(ctx, deps, one), deployment)),
-    ),
     networks,
     volumes,
     incoming,
     finished,
+    ...(await describeContents(ctx, deps, request, places, directories)),
+  };
+  await deps.store.save(draft);
+  return draft;
+}
+
+/** Returns what a manifest has besides the snapshots of volumes, and what it lacks. */
+export async function describeContents(
+  ctx: Ctx,
+  deps: ProjectDeps,
+  { objects, ...request }: Pick<DraftRequest, 'deployment' | 'objects'>,
+  places: readonly Place[],
+  { copies, refusals }: DirectoryCopies,
+): Promise<Pick<Manifest, 'containers' | 'deployment' | 'directories' | 'leftBehind' | 'notes'>> {
+  const { containers } = objects;
+  const deployment = withoutForeignMounts(request.deployment);
+  const others = places.filter(({ source }) => !copies.some(({ path }) => path === source));
+  return {
+    containers: await Promise.all(
+      containers.map(async (one) => withCopiedFiles(ctx, deps, await withDigest(ctx, deps, one), deployment)),
+    ),
     deployment,
     directories: copies,
     notes: [
       ...others.flatMap((place) => noteOnPlace(place, refusals.get(place.source))),
       ...notesOnFiles(objects, deployment),
-      ...lost,
+      ...(await lostImages(ctx, deps, { containers, deployment })),
     ],
     leftBehind: others.filter(isLeftBehind).map(describePlace),
   };
-  await deps.store.save(draft);
-  return draft;
 }
 
 /** A rollback must not touch a certificate or any other file that the project only borrows from its host. */
@@ -126,7 +134,7 @@ async function withDigest(ctx: Ctx, { engine }: Core, container: SavedContainer)
   return inspected ? { ...container, image: savedImageOf(container.image.reference, inspected) } : container;
 }
 
-/** Adds the secrets and configs that Compose has copied into a container. */
+/** Adds the secrets and configs that Compose has copied into a container. One that is gone keeps its own. */
 export async function withCopiedFiles(
   ctx: Ctx,
   { engine }: Core,
@@ -134,7 +142,8 @@ export async function withCopiedFiles(
   deployment: Deployment,
 ): Promise<SavedContainer> {
   const paths = copiedPathsIn(deployment, container.service);
-  return { ...container, copiedFiles: await readCopiedFiles(ctx, engine, container, paths) };
+  const copiedFiles = await readCopiedFiles(ctx, engine, container, paths);
+  return copiedFiles.length > 0 ? { ...container, copiedFiles } : container;
 }
 
 /** Returns a line for a place whose data a snapshot does not have. */

@@ -6,7 +6,7 @@ import type { Ctx } from '../../context.js';
 import type { DockerClient } from '../../docker/client.js';
 import { hasCode } from '../../errors.js';
 import type { ProjectDeps } from './deps.js';
-import { imagesOf } from './model/definition.js';
+import { type Definition, imagesOf } from './model/definition.js';
 import type { Manifest } from './model/manifest.js';
 import type { SavedImage } from '../../docker/saved-container.js';
 import { restoreReference, type TaggingDeps } from '../../docker/creation.js';
@@ -58,16 +58,23 @@ async function removeOtherTags(
 }
 
 /** Tags the images of a snapshot that still exist. The snapshots of a project share the tag of an image. */
-export function keepImages(ctx: Ctx, deps: ProjectDeps, manifest: Manifest): Promise<void> {
+export function keepImages(ctx: Ctx, deps: ProjectDeps, manifest: Definition): Promise<void> {
   return addTags(ctx, deps.engine, { repository: KEPT, project: manifest.project }, imagesOf(manifest));
 }
 
-/** Removes the tags that no snapshot of the project needs. */
+/** Removes the tags that no snapshot of the project needs, nor the one before its next update. */
 export async function releaseImages(ctx: Ctx, deps: ProjectDeps, project: string): Promise<void> {
-  const { manifests, damaged } = await deps.store.list(project);
+  const { store } = deps;
+  // In this order, because an update saves its manifest before the definition changes.
+  const isProtected = (await store.findState(project))?.protection !== undefined;
+  const definition = isProtected ? await store.findDefinition(project) : null;
+  const { manifests, damaged } = await store.list(project);
   if (damaged.length > 0) return;
-  const needed = manifests.filter(({ state }) => state !== 'removing').flatMap(imagesOf);
-  await removeOtherTags(ctx, deps.engine, { repository: KEPT, project }, needed);
+  const needed = [
+    ...manifests.filter(({ state }) => state !== 'removing'),
+    ...(definition ? [definition] : []),
+  ];
+  await removeOtherTags(ctx, deps.engine, { repository: KEPT, project }, needed.flatMap(imagesOf));
 }
 
 /** Returns the tag that an image gets on the host to which it is sent. */

@@ -8,6 +8,7 @@ import { labelsOf, PROJECT_LABEL } from '../../docker/container-labels.js';
 import { AppError } from '../../errors.js';
 import type { PathMount } from '../../volumes/paths/list.js';
 import type { Core } from '../core.js';
+import { UPDATE_MS } from './updates/changes.js';
 import type { Deployment } from './model/deployment.js';
 import type { ProjectObjects, SavedVolume } from './model/definition.js';
 import {
@@ -148,9 +149,6 @@ export async function withImages(ctx: Ctx, { engine }: Core, onDisk: Deployment)
   );
   return { ...onDisk, images: images.flat() };
 }
-
-/** Compose can wait this long for a health check between two containers of an update. */
-const UPDATE_MS = 5 * 60_000;
 
 /** @throws `in_use` if a container of the project is so new that its update may still be in progress */
 export async function rejectIfJustUpdated(ctx: Ctx, { engine }: Core, project: string): Promise<void> {

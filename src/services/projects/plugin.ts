@@ -71,7 +71,10 @@ export const plugin: ServicePlugin<Projects & WithReports> = {
       settleMs: SETTLE_MS,
     };
 
-    const service = new ProjectService(deps);
+    const service = new ProjectService(ctx, deps);
+    core.events.subscribe((item) => {
+      service.updates.onEvent(item);
+    });
     const projectMoves = new ProjectMoves(deps, service.locks);
     projectMoves.serve(ctx, link);
     const protections = new Protections(service, apiOf(importsPlugin));
@@ -93,6 +96,7 @@ export const plugin: ServicePlugin<Projects & WithReports> = {
       schedules: [new ProjectSnapshotSchedules(service)],
       tasks: [{ name: 'projects', pace: 'repairs', run: follow }],
       onDockerEvent(item) {
+        service.updates.onEvent(item);
         tracker.onEvent(item);
       },
     };

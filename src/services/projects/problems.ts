@@ -8,6 +8,8 @@ import type { Manifest } from './model/manifest.js';
 import type { ProjectProblem } from './project-requests.js';
 import type { UsabilityCheck } from './usability.js';
 
+const FAILED_UPDATE_MS = 24 * 3_600_000;
+
 /**
  * Returns the problems of one project. It checks two snapshots: the default target of a rollback, and the one
  * that undoes the last rollback.
@@ -31,7 +33,21 @@ export async function problemsOf(
     what: `snapshot ${name} cannot be used: its file in /var/lib/openebs/projects/${project} is damaged`,
     todo: `to list the other snapshots: docker openebs snapshot ls -p ${project}`,
   }));
-  return [...(await rollbackProblems(ctx, deps, project)), ...ofSnapshots.flat(), ...ofFiles];
+  const ofRollback = await rollbackProblems(ctx, deps, project);
+  return [...ofRollback, ...updateProblems(complete), ...ofSnapshots.flat(), ...ofFiles];
+}
+
+/** A rollback, a snapshot by hand or the next update ends it, and so does a day without any of them. */
+function updateProblems(complete: readonly Manifest[]): ProjectProblem[] {
+  const last = complete.findLast(({ kind }) => kind !== 'schedule');
+  if (last?.update?.failure === undefined || Date.now() - Date.parse(last.createdAt) > FAILED_UPDATE_MS)
+    return [];
+  const { createdAt, project, update } = last;
+  const what = `the update of ${few(update.services)} at ${createdAt} has no snapshot of its data: ${last.update.failure}`;
+  const todo =
+    `if the project works, accept it as it is: docker openebs snapshot create -p ${project}. ` +
+    `Otherwise, see how far you can go back: docker openebs snapshot ls -p ${project}`;
+  return [{ project, kind: 'update', what, todo }];
 }
 
 async function snapshotProblems(check: UsabilityCheck, manifest: Manifest): Promise<ProjectProblem[]> {

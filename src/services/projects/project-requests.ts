@@ -129,7 +129,7 @@ export interface ListedSnapshot extends ProjectSnapshotView, Usability {
 /** Something about a project that its user must know. */
 export interface ProjectProblem {
   readonly project: string;
-  readonly kind: 'rollback' | 'snapshot';
+  readonly kind: 'rollback' | 'update' | 'snapshot';
   readonly what: string;
   /** May be empty. */
   readonly todo: string;

@@ -55,6 +55,7 @@ import {
 } from './rollback-kind.js';
 import { projectSnapshotKind, type ProjectSnapshotParameters } from './snapshot-kind.js';
 import { explainRetention } from './retention.js';
+import { Updates } from './updates/updates.js';
 import { UsabilityCheck } from './usability.js';
 import { rolledBackVolumes, setAsideVolumes } from './volume-names.js';
 import { knownVolume } from './volume-operations.js';
@@ -65,12 +66,14 @@ const CHECK_MS = 4000;
 export class ProjectService implements ProjectRequests {
   readonly #deps: ProjectDeps;
   readonly #locks: ProjectLocks;
+  readonly #updates: Updates;
   readonly #snapshotKind: OperationKind<ProjectSnapshotParameters>;
   readonly #rollbackKind: OperationKind<RollbackParameters>;
 
-  constructor(deps: ProjectDeps) {
+  constructor(life: Ctx, deps: ProjectDeps) {
     this.#deps = deps;
     this.#locks = new ProjectLocks(deps);
+    this.#updates = new Updates(life, deps, this.#locks);
     this.#snapshotKind = projectSnapshotKind(deps);
     this.#rollbackKind = projectRollbackKind(deps);
   }
@@ -88,6 +91,10 @@ export class ProjectService implements ProjectRequests {
   /** Other changes of projects must take these locks too. */
   get locks(): ProjectLocks {
     return this.#locks;
+  }
+
+  get updates(): Updates {
+    return this.#updates;
   }
 
   async list(ctx: Ctx): Promise<ListedProject[]> {
@@ -113,7 +120,8 @@ export class ProjectService implements ProjectRequests {
 
   async describe(ctx: Ctx, project: string): Promise<ProjectView> {
     const { store, node } = this.#deps;
-    const observed = await observeContainers(ctx, this.#deps.engine, parseProjectName(project));
+    await this.#updates.settled(ctx, parseProjectName(project));
+    const observed = await observeContainers(ctx, this.#deps.engine, project);
     const { containers } = observed;
     const { manifests, damaged } = await store.list(project);
     const snapshots = manifests.filter(({ state }) => state === 'complete');

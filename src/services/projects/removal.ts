@@ -25,6 +25,12 @@ export async function removeSnapshot(ctx: Ctx, deps: ProjectDeps, manifest: Mani
   if (manifest.state === 'complete') noteEvent(deps, 'destroy', manifest);
 }
 
+/** Removes the snapshots that the volumes have of a manifest that is not complete. */
+export async function removeParts(ctx: Ctx, deps: ProjectDeps, manifest: Manifest): Promise<void> {
+  for (const { volume } of await findParts(ctx, deps, manifest))
+    await deps.snapshots.remove(ctx, volume, manifest.name);
+}
+
 /** Makes a draft visible. */
 export async function completeSnapshot(deps: ProjectDeps, draft: Manifest): Promise<void> {
   await deps.store.save({ ...draft, state: 'complete' });
@@ -51,7 +57,7 @@ async function findParts(ctx: Ctx, deps: ProjectDeps, manifest: Manifest): Promi
  */
 export async function settleUnfinished(ctx: Ctx, deps: ProjectDeps, project: string): Promise<void> {
   const { manifests } = await deps.store.list(project);
-  for (const manifest of manifests.filter(({ state }) => state !== 'complete')) {
+  for (const manifest of manifests.filter(({ state }) => state === 'draft' || state === 'removing')) {
     if (await holdsReplacedData(ctx, deps, manifest)) await completeSnapshot(deps, manifest);
     else await removeSnapshot(ctx, deps, manifest);
   }

@@ -19,6 +19,7 @@ import { parseSchedule, type Schedule } from '../../lib/time-schedule.js';
 import type { ProjectDeps } from './deps.js';
 import { type Manifest, volumesWithSnapshot } from './model/manifest.js';
 import type { SavedVolume } from './model/definition.js';
+import { keptUpdatesOf } from './model/kept-updates.js';
 import type { ProjectState } from './model/state.js';
 import { removeSnapshot } from './removal.js';
 import { findDeletedVolume, UsabilityCheck } from './usability.js';
@@ -29,8 +30,6 @@ import { belongsToManifest, knownVolume } from './volume-operations.js';
  * repair it.
  */
 const SERIES_PAUSE_MS = 6 * 3_600_000;
-
-const DEFAULT_KEPT_UPDATES = 5;
 
 const UNCHECKED = 'it cannot be checked now';
 
@@ -63,13 +62,6 @@ function safetyRules({ irreplaceable, usable }: Automatic): Rule<Manifest>[] {
 
 export function snapshotScheduleOf({ protection }: Pick<ProjectState, 'protection'>): Schedule {
   return parseSchedule(protection?.options['snapshots'] ?? '') ?? new Map();
-}
-
-/** Returns how many snapshots of updates stay. 0: an update gets none. */
-export function keptUpdatesOf({ protection }: Pick<ProjectState, 'protection'>): number {
-  if (protection === undefined) return 0;
-  const text = protection.options['updates'] ?? String(DEFAULT_KEPT_UPDATES);
-  return text === 'none' ? 0 : Number(text);
 }
 
 /** Returns a function that says why a snapshot of the project stays. */
@@ -133,7 +125,7 @@ async function classifyAutomatic(
   const irreplaceable = new Map<Manifest, readonly string[]>();
   for (const manifest of all) {
     const found = await check.of(manifest);
-    if (found.usable === 'yes') usable.push(manifest);
+    if (found.usable === 'yes' && manifest.update?.failure === undefined) usable.push(manifest);
     // It may be the last usable one.
     if (found.usable === 'unknown') irreplaceable.set(manifest, [UNCHECKED]);
   }

@@ -150,6 +150,8 @@ export function projectRollbackKind(deps: ProjectDeps): OperationKind<RollbackPa
       ),
       step('starting the containers', async (ctx, { kept, target }, operation) => {
         const problems = await operation.containers.resume(ctx);
+        // After the end of this operation, its containers would look like an update.
+        await deps.definitions.capture(ctx, target.project);
         if (problems.length > 0) askToRepeat(new AppError('conflict', problems.join('. Also, ')));
         noteEvent(deps, 'rollback', target, { keptAs: kept.name });
       }),

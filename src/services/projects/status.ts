@@ -68,7 +68,7 @@ function* projectFindings(
   for (const { kind, project, what, todo } of problems)
     yield about(
       { application: project, isLocal: true },
-      (kind === 'rollback' ? wrong : note)(`project ${project}`, what, todo),
+      (kind === 'snapshot' ? note : wrong)(`project ${project}`, what, todo),
     );
   const interrupted = problems.filter(({ kind }) => kind === 'rollback').map(({ project }) => project);
   const all = (operations?.operations ?? []).filter(({ kind }) => KINDS.includes(kind));

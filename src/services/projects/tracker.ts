@@ -93,6 +93,7 @@ export class ProjectTracker {
   /** By project: where its paths led at its last inspection. */
   readonly #lastPaths = new Map<string, RealPaths>();
   readonly #listeners: ((project: string) => void)[] = [];
+  readonly #inspectionListeners: ((name: string, project: Project | null) => void)[] = [];
 
   constructor(life: Ctx, deps: TrackerDeps) {
     this.#deps = deps;
@@ -120,6 +121,11 @@ export class ProjectTracker {
   /** Calls the listener when this host has changed or withdrawn the record of a project. */
   onRecord(listener: (project: string) => void): void {
     this.#listeners.push(listener);
+  }
+
+  /** Calls the listener with the result of each inspection. */
+  onInspection(listener: (name: string, project: Project | null) => void): void {
+    this.#inspectionListeners.push(listener);
   }
 
   /** Inspects a project soon, although none of its containers has changed. */
@@ -164,7 +170,11 @@ export class ProjectTracker {
 
   /** Captures and publishes a project. Returns null if this host does not follow it. */
   inspect(ctx: Ctx, project: string, options: InspectOptions = {}): Promise<Project | null> {
-    return this.#locks.run(project, ctx.signal, () => this.#inspect(ctx, project, options));
+    return this.#locks.run(project, ctx.signal, async () => {
+      const found = await this.#inspect(ctx, project, options);
+      for (const listener of this.#inspectionListeners) listener(project, found);
+      return found;
+    });
   }
 
   /** Changes the state of a project, also of one that has no containers yet, and publishes it. */

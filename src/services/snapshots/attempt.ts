@@ -221,7 +221,13 @@ class Attempt {
     const { kind, name } = this.#plan.label;
     part.isMounted = await link.request(this.#ctx, part.pausedOn, beginPauseRoute, part.key);
     part.pause = 'held';
-    const preparation = { ...part.key, name, isRoutine: kind === 'schedule', isMounted: part.isMounted };
+    const preparation = {
+      ...part.key,
+      name,
+      isRoutine: kind === 'schedule',
+      isMounted: part.isMounted,
+      isUrgent: false,
+    };
     part.cost = await link.request(this.#ctx, part.controller, prepareRoute, preparation);
     part.dataBytes =
       (await link.request(this.#ctx, part.pausedOn, measureDataRoute, part.key.volume)) ?? undefined;

@@ -16,6 +16,7 @@ import { snapshotKind, type SnapshotParameters } from './snapshot-kind.js';
 import type { SnapshotRequest, SnapshotService } from './snapshot-service.js';
 import { serveController } from './storing-host.js';
 import { Summaries } from './summaries.js';
+import { UrgentAttempt } from './urgent-attempt.js';
 import { servePauses } from './using-host.js';
 import type { Core } from '../core.js';
 
@@ -40,6 +41,7 @@ export function buildSnapshots(life: Ctx, core: Core): BuiltSnapshots {
     checkSpace: (ctx, volumes) => checkSpace(ctx, core, volumes),
     checkRoutineSpace: (ctx, volume) => checkRoutineSpace(ctx, core, volume),
     begin: (ctx, request) => begin(ctx, core, kind, request),
+    takeUrgent: (ctx, request) => new UrgentAttempt(ctx, core, request),
     list: async (ctx, name) => listSnapshots(ctx, core, await requireVolume(ctx, core, { name })),
     remove: (ctx, volume, name) => remove(ctx, core, volume, name),
   };

@@ -5,4 +5,4 @@ export type { PlacedCopy, PrivateSnapshot, PrivateSnapshots } from './private-sn
 export { describeExchange, PREPARED, type Rollbacks } from './rollbacks.js';
 export { type AttemptKey, attemptKey } from './routes.js';
 export { checkScheduleOfMove, checkScheduleOfNewVolume } from './schedule-limits.js';
-export type { SnapshotService } from './snapshot-service.js';
+export type { SnapshotService, UrgentSnapshot } from './snapshot-service.js';

@@ -29,6 +29,8 @@ export interface Preparation extends AttemptKey, SnapshotKey {
   readonly isRoutine: boolean;
   /** False if no writer will wait for the capture. */
   readonly isMounted: boolean;
+  /** The writers wait already. So a capture that takes no space at once reserves it only for its commit. */
+  readonly isUrgent: boolean;
 }
 
 /** Asks to make a capture a snapshot. */
@@ -152,7 +154,7 @@ export const deleteRoute: RequestRoute<Deletion, undefined> = {
 export const prepareRoute: RequestRoute<Preparation, SnapshotCost> = {
   name: 'snapshot-prepare',
   action: 'prepare a snapshot on',
-  input: attemptKey.extend({ name, isRoutine: z.boolean(), isMounted: z.boolean().default(true) }),
+  input: attemptKey.extend({ name, isRoutine: z.boolean(), isMounted: z.boolean(), isUrgent: z.boolean() }),
   output: cost,
 };
 

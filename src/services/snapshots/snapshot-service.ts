@@ -11,6 +11,7 @@ import type { Snapshot, SnapshotCost, SnapshotKind } from '../../dataplane/pools
 import { AppError } from '../../errors.js';
 import type { SnapshotReference } from '../../lib/snapshot-names.js';
 import type { OperationRecord } from '../../cluster/state/records.js';
+import type { VolumeKey } from '../../volumes/records/volume-records.js';
 import type { Parent } from '../../cluster/state/operation-record.js';
 
 export interface SnapshotService {
@@ -30,6 +31,11 @@ export interface SnapshotService {
    * @throws `invalid_argument` for a wrong name; `conflict` if a volume is not ready
    */
   begin(ctx: Ctx, request: SnapshotRequest): Promise<OperationRecord>;
+  /**
+   * Holds the writers of these volumes at once, and captures their data. It is no operation, and does not
+   * survive this process.
+   */
+  takeUrgent(ctx: Ctx, request: UrgentRequest): UrgentSnapshot;
   /** Lists the snapshots of a volume, the oldest first. */
   list(ctx: Ctx, volume: string): Promise<Snapshot[]>;
   /**
@@ -59,6 +65,26 @@ export interface SnapshotRequest {
    */
   readonly maxHoldMs?: number | undefined;
   readonly parent?: Parent | undefined;
+}
+
+/** Asks for an urgent snapshot of the volumes of a project on this host. */
+export interface UrgentRequest {
+  readonly volumes: readonly VolumeKey[];
+  readonly project: string;
+  readonly name: string;
+  /** Runs as soon as nobody can write to any of the volumes. */
+  readonly onHeld: () => void;
+}
+
+/** Captures that become snapshots only by `commit`. Disposing of it discards them otherwise. */
+export interface UrgentSnapshot extends AsyncDisposable {
+  /** Resolves when the writers go on, also after a failure. */
+  readonly released: Promise<void>;
+  /**
+   * Makes the captures snapshots. After a failure, some of the volumes may have theirs.
+   * @throws why there are no captures; `no_space`; `conflict` if an operation keeps one of the volumes
+   */
+  commit(): Promise<void>;
 }
 
 /**

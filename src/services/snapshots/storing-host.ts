@@ -102,12 +102,17 @@ async function deleteSnapshot(
   await snapshotChanges.note(ctx, volume);
 }
 
+/** What an urgent capture that shares blocks reports, because nobody has measured it. */
+const SHARING_COST: SnapshotCost = { isInstant: true, copyBytes: 0, holdMs: 0 };
+
 /** A capture, from the reservation of its space to its commit, or to the end of its private copy. */
 interface Capture {
   readonly attempt: string;
   readonly volume: VolumeRecord;
   readonly name: string;
-  readonly room: ReservedSpace;
+  readonly isUrgent: boolean;
+  /** Null while an urgent capture has not reserved it. */
+  room: ReservedSpace | null;
   readonly lease: NodeJS.Timeout;
   /** Ends the work that is in progress. */
   readonly ending: AbortController;
@@ -132,16 +137,29 @@ class Captures {
     this.#core = core;
   }
 
-  async prepare(
-    ctx: Ctx,
-    { attempt, isMounted, isRoutine, name, volume: key }: Preparation,
-  ): Promise<SnapshotCost> {
-    const { pools, snapshotSpace, targets } = this.#core;
-    const volume = await requireVolume(ctx, this.#core, key);
+  async prepare(ctx: Ctx, preparation: Preparation): Promise<SnapshotCost> {
+    const { attempt, isUrgent, name } = preparation;
+    const volume = await requireVolume(ctx, this.#core, preparation.volume);
     // Discards earlier captures, but not private copies: a backup reads its copy for hours, while other
-    // snapshots are taken.
-    for (const earlier of [...this.#captures.values()])
-      if (earlier.volume.id === volume.id && !earlier.copy) await this.discard(earlier);
+    // snapshots are taken. An urgent capture has not reserved its volume, so it also exists beside others.
+    for (const earlier of isUrgent ? [] : [...this.#captures.values()])
+      if (earlier.volume.id === volume.id && !earlier.copy && !earlier.isUrgent) await this.discard(earlier);
+    const needsNoRoom = isUrgent && (await poolOf(this.#core.pools, volume).sharesBlocks());
+    const { cost, room } = needsNoRoom
+      ? { cost: SHARING_COST, room: null }
+      : await this.#reserve(ctx, volume, preparation);
+    const lease = setTimeout(() => void this.discard({ attempt, volume }), LEASE_MS).unref();
+    const state = { ending: new AbortController(), idle: Promise.resolve(), doneBytes: 0 };
+    this.#captures.set(idOf({ attempt, volume }), { attempt, volume, name, isUrgent, room, lease, ...state });
+    return cost;
+  }
+
+  async #reserve(
+    ctx: Ctx,
+    volume: VolumeRecord,
+    { isMounted, isRoutine, name }: Preparation,
+  ): Promise<{ readonly cost: SnapshotCost; readonly room: ReservedSpace }> {
+    const { pools, snapshotSpace, targets } = this.#core;
     await targets.startKeeper(ctx);
     const cost = await poolOf(pools, volume).snapshots.estimate(ctx, replicaOf(volume));
     const room = await snapshotSpace.reserve(ctx, { action: 'snapshot', volume, isRoutine });
@@ -153,10 +171,13 @@ class Captures {
       room.release();
       throw reason;
     }
-    const lease = setTimeout(() => void this.discard({ attempt, volume }), LEASE_MS).unref();
-    const state = { ending: new AbortController(), idle: Promise.resolve(), doneBytes: 0 };
-    this.#captures.set(idOf({ attempt, volume }), { attempt, volume, name, room, lease, ...state });
-    return cost;
+    return { cost, room };
+  }
+
+  async #confirmRoom(ctx: Ctx, capture: Capture): Promise<void> {
+    const { volume } = capture;
+    capture.room ??= await this.#core.snapshotSpace.reserve(ctx, { action: 'snapshot', volume });
+    await capture.room.confirm(ctx);
   }
 
   capture(caller: Ctx, key: AttemptKey): Promise<void> {
@@ -168,7 +189,7 @@ class Captures {
         capture.name,
         (done, total) => {
           capture.doneBytes = done;
-          capture.room.progress(done, total);
+          capture.room?.progress(done, total);
         },
       );
     });
@@ -183,8 +204,9 @@ class Captures {
   /** The capture stays until `discard`, so that a renewal that is on its way does not fail. */
   commit(caller: Ctx, { heldMs, label, ...key }: Commit): Promise<void> {
     const { events, pools, snapshotChanges } = this.#core;
-    return this.#work(caller, key, async (ctx, { room, volume }) => {
-      await room.confirm(ctx);
+    return this.#work(caller, key, async (ctx, capture) => {
+      const { volume } = capture;
+      await this.#confirmRoom(ctx, capture);
       await failPoint('before snapshot commit');
       await poolOf(pools, volume).snapshots.commit(ctx, replicaOf(volume), label);
       await failPoint('after snapshot commit');
@@ -201,8 +223,8 @@ class Captures {
 
   keep(caller: Ctx, key: AttemptKey): Promise<void> {
     return this.#work(caller, key, async (ctx, capture) => {
-      const { name, room, volume } = capture;
-      await room.confirm(ctx);
+      const { name, volume } = capture;
+      await this.#confirmRoom(ctx, capture);
       capture.copy = await poolOf(this.#core.pools, volume).snapshots.keepPrivate(
         ctx,
         replicaOf(volume),
@@ -238,7 +260,7 @@ class Captures {
     await Promise.resolve(removing).catch((err: unknown) => {
       this.#life.log.warn({ volume: volume.name, err }, 'cannot remove an unfinished snapshot');
     });
-    room.release();
+    room?.release();
     if (copy) this.#core.snapshotSpace.released(replicaOf(volume).pool);
     this.#captures.delete(idOf(capture));
   }

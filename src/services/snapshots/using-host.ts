@@ -37,10 +37,12 @@ export function servePauses(life: Ctx, link: LinkRoutes, core: Core): void {
 async function beginPause(ctx: Ctx, core: Core, input: AttemptKey): Promise<boolean> {
   const { pauses, stopping, work } = core;
   const volume = await requireVolume(ctx, core, input.volume);
+  const key = { volume: volume.name, id: input.attempt };
   // Waits for stopping containers. A freeze would use up their time for a clean shutdown.
-  while (!ctx.signal.aborted && (await stopping.anyUses(ctx, volume.name))) await sleep(POLL_MS, ctx.signal);
+  while (!pauses.isUrgent(key) && !ctx.signal.aborted && (await stopping.anyUses(ctx, volume.name)))
+    await sleep(POLL_MS, ctx.signal);
   const isMounted = await work.locks.run(ctx, volume.name, () => pauses.begin(ctx, volume, input.attempt));
-  await pauses.sync(ctx, { volume: volume.name, id: input.attempt });
+  await pauses.sync(ctx, key);
   return isMounted;
 }
 

@@ -122,10 +122,13 @@ export class LocalVolumeService implements VolumeService {
     await this.#work.locks.run(ctx, newName, () => this.#work.tryConverge(newName, SETTLE_MS));
   }
 
-  mount(caller: Ctx, name: string, mountId: string): Promise<string> {
+  async mount(caller: Ctx, name: string, mountId: string): Promise<string> {
     this.#releases.interrupt(name);
     const mount = () => this.#work.duringMount(name, () => this.#mount(caller, name, mountId));
-    return this.#preparation.during(name, mount);
+    const mountpoint = await this.#preparation.during(name, mount);
+    // The container starts with this answer, and the snapshot before its update must come first.
+    await this.#deps.pauses.awaitUrgent(name);
+    return mountpoint;
   }
 
   async #mount(caller: Ctx, name: string, mountId: string): Promise<string> {

@@ -5,6 +5,7 @@
  * INVARIANTS
  * - `end` succeeds only if nobody on this host could write since `freeze`.
  * - Containers come first. A start or a stop waits briefly for the end of a pause, and then interrupts it.
+ *   Only an urgent pause comes before them, and before other pauses. Its owner limits its time.
  * - A pause that is not renewed ends after 10 s, so the host that has asked for it may die.
  */
 import { type Ctx, withDeadline } from '../../context.js';
@@ -47,9 +48,32 @@ export class WritePauses {
    * the reason.
    */
   readonly #pauses = new Map<string, Pause>();
+  /** By volume name: the urgent pause that has begun, or is about to. */
+  readonly #urgent = new Map<string, { readonly id: string; readonly ended: AbortSignal }>();
 
   constructor(deps: WritePausesDeps) {
     this.#deps = deps;
+  }
+
+  /**
+   * Makes the pause with this key urgent, until the signal aborts. It counts at once, although `begin` may
+   * have to wait for a mount.
+   */
+  announceUrgent({ volume, id }: PauseKey, ended: AbortSignal): void {
+    this.#urgent.set(volume, { id, ended });
+    ended.addEventListener('abort', () => {
+      if (this.#urgent.get(volume)?.id === id) this.#urgent.delete(volume);
+    });
+  }
+
+  isUrgent({ volume, id }: PauseKey): boolean {
+    return this.#urgent.get(volume)?.id === id;
+  }
+
+  /** Resolves when the volume has no urgent pause. Call it without the volume's lock. */
+  async awaitUrgent(volume: string): Promise<void> {
+    const urgent = this.#urgent.get(volume);
+    if (urgent) await sleep(LEASE_MS, urgent.ended);
   }
 
   /**
@@ -60,8 +84,10 @@ export class WritePauses {
    */
   async begin(ctx: Ctx, volume: VolumeRecord, id: string): Promise<boolean> {
     const { name } = volume;
+    const isUrgent = this.isUrgent({ volume: name, id });
+    if (!isUrgent && this.#urgent.has(name)) throw new InterruptedError(name, 'another snapshot has begun');
     await this.#pauses.get(name)?.close('another snapshot has begun');
-    const freeze = await this.#openFreeze(ctx, volume);
+    const freeze = await this.#openFreeze(ctx, volume, isUrgent);
     this.#pauses.set(name, new Pause({ volume: name, id }, this.#deps.paths.mountpoint(volume.id), freeze));
     return freeze !== null;
   }
@@ -88,7 +114,8 @@ export class WritePauses {
   async renew(ctx: Ctx, key: PauseKey): Promise<void> {
     const pause = this.#find(key);
     pause.renew();
-    if (await this.#deps.stopping.anyUses(ctx, key.volume)) await pause.close('a container was stopping');
+    if (!this.isUrgent(key) && (await this.#deps.stopping.anyUses(ctx, key.volume)))
+      await pause.close('a container was stopping');
     pause.throwIfClosed();
   }
 
@@ -124,7 +151,7 @@ export class WritePauses {
   async giveWay(volume: string): Promise<void> {
     const pause = this.#pauses.get(volume);
     if (!pause) return;
-    await sleep(GIVE_WAY_MS, pause.closed);
+    await sleep(this.isUrgent(pause.key) ? LEASE_MS : GIVE_WAY_MS, pause.closed);
     await pause.close('a container has started or stopped');
   }
 
@@ -135,7 +162,7 @@ export class WritePauses {
   }
 
   /** Returns null if nothing on this host can write to the volume. */
-  async #openFreeze(ctx: Ctx, { id, name, fs }: VolumeRecord): Promise<Freeze | null> {
+  async #openFreeze(ctx: Ctx, { id, name, fs }: VolumeRecord, isUrgent: boolean): Promise<Freeze | null> {
     const { access, fileSystems, freezer, isDeviceInUse, paths, targets } = this.#deps;
     const [mount, device] = await Promise.all([
       fileSystems.observe(paths.mountpoint(id)),
@@ -152,7 +179,7 @@ export class WritePauses {
       const text = `the file system of volume ${name} has failed: stop the containers that use it, then take the snapshot`;
       throw new AppError('conflict', text);
     }
-    if (device.kind !== 'iscsi') await targets.startKeeper(withDeadline(ctx, LEASE_MS));
+    if (device.kind !== 'iscsi' && !isUrgent) await targets.startKeeper(withDeadline(ctx, LEASE_MS));
     return freezer.open(ctx, { id, name, fs, device: path });
   }
 }

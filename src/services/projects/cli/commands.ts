@@ -168,7 +168,7 @@ export const projectProtect: Command = withOptions({
     exclude: repeated(place, 'Do not protect this place, and do not report it'),
     opt: repeated(
       text('KEY=VALUE'),
-      'Set a schedule, such as snapshots=daily:3 or backup=daily:7, or an option of new volumes',
+      'Set a schedule, such as snapshots=daily:3 or backup=daily:7; updates=5 for the number of updates to undo; or an option of new volumes',
       'o',
     ),
     dryRun: flag('Only show the plan'),

@@ -7,6 +7,8 @@ import { describePlace, type ProjectFinding, gapOf } from '../places/place.js';
 import type { Place } from '../model/place.js';
 import { openProject } from './open-project.js';
 import { describeOriginals, findOriginals, notesOnOriginals } from './originals.js';
+import { keptUpdatesOf } from '../model/kept-updates.js';
+import type { Protection } from '../model/state.js';
 import { CHANGE_TIMEOUT_MS } from './snapshots.js';
 
 export const inspectProject: Run = async ({ names: [project = ''] }, context) => {
@@ -20,18 +22,25 @@ export const inspectProject: Run = async ({ names: [project = ''] }, context) =>
   };
 };
 
+/** Says when a project gets a snapshot by itself. */
+export function describeSnapshots(protection: Protection | undefined): string {
+  const schedule = protection?.options['snapshots'] ?? 'none';
+  const hasSchedule = !['', 'none'].includes(schedule);
+  if (keptUpdatesOf({ protection }) === 0) return hasSchedule ? schedule : 'no schedule';
+  return hasSchedule ? `before each update, and ${schedule}` : 'before each update';
+}
+
 /** Returns the facts of a project, and the table of its places. */
 export function describeProject(inspection: ProjectInspection): string {
   const { files, home, host, name, places, protection } = inspection;
   const relative = (file: string) =>
     file.startsWith(`${home.directory}/`) ? file.slice(home.directory.length + 1) : file;
-  const schedule = protection?.options['snapshots'] ?? '';
   const head = facts([
     ['project', name],
     ['host', host],
     ['directory', home.host === host ? home.directory : `${home.directory} on host ${home.host}`],
     ['files', few(files.map(relative), 10)],
-    ['snapshots', ['', 'none'].includes(schedule) ? 'no schedule' : schedule],
+    ['snapshots', describeSnapshots(protection ?? undefined)],
     ...inspection.facts,
   ]);
   const rows = places.map((place) => [describePlace(place), usersOf(place), ...protectionOf(name, place)]);

@@ -11,6 +11,7 @@ import type { PlannedPlace, ProtectionPlan } from '../protection/planner.js';
 import { describeProject, notesOnProject, usersOf } from './inspect.js';
 import { type OpenProject, openProject } from './open-project.js';
 import { findOriginals, nameOriginals, notesOnOriginals } from './originals.js';
+import { describeSnapshots } from './inspect.js';
 import { CHANGE_TIMEOUT_MS, OPERATION_TIMEOUT_MS } from './snapshots.js';
 import { describePlace, gapOf, isBackedUpInPlace } from '../places/place.js';
 
@@ -81,14 +82,8 @@ function describePlan({ view }: OpenProject, plan: ProtectionPlan, pool = ''): s
       one.bytes === null ? '-' : size(one.bytes),
       moved.includes(one.place.source) ? `moves to pool ${pool}, with a short stop` : planOf(view.name, one),
     ]);
-  const schedule = protection.options['snapshots'] ?? 'none';
   const lines = facts([
-    [
-      'snapshots',
-      schedule === 'none'
-        ? `no schedule: run "docker openebs snapshot create -p ${view.name}" before each update`
-        : schedule,
-    ],
+    ['snapshots', describeSnapshots(protection)],
     ['pool', pool],
     ...factsOnPaths(plan),
     ...plan.facts,

@@ -12,6 +12,7 @@
 import type { Ctx } from '../../../context.js';
 import type { SavedFile } from '../../../dataplane/user-files/shapes.js';
 import type { ComposeSource } from '../../../docker/compose-source.js';
+import { readCopiedFiles } from '../../../docker/copied-files.js';
 import { isOwnDriver } from '../../../docker/containers.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';
 import { hasCode } from '../../../errors.js';
@@ -42,10 +43,14 @@ export interface ProjectReadRequest extends ReadRequest {
   readonly project?: string | undefined;
 }
 
+/** Gets the stored definition and the one that is about to replace it. It must not capture the project. */
+export type BeforeNewContainers = (ctx: Ctx, stored: Definition, next: Definition) => Promise<void>;
+
 export class Definitions {
   readonly #deps: DefinitionDeps;
   readonly #locks = new KeyedMutex();
   readonly #listeners: ((project: string) => void)[] = [];
+  #beforeNewContainers: BeforeNewContainers | undefined;
 
   constructor(deps: DefinitionDeps) {
     this.#deps = deps;
@@ -78,10 +83,18 @@ export class Definitions {
       const { store } = this.#deps;
       const stored = await store.findDefinition(project);
       const definition = await this.#observe(ctx, project, stored);
+      const isNew = ({ id }: SavedContainer) => !stored?.containers.some((one) => one.id === id);
+      if (stored && definition?.containers.some(isNew))
+        await this.#beforeNewContainers?.(ctx, stored, definition);
       if (definition && JSON.stringify(definition) !== JSON.stringify(stored))
         await store.saveDefinition(definition);
       return definition;
     });
+  }
+
+  /** No stored definition gets a new container until this call has succeeded. */
+  beforeNewContainers(call: BeforeNewContainers): void {
+    this.#beforeNewContainers = call;
   }
 
   /** Calls the listener when the files of a project can no longer be parsed, or can be parsed again. */
@@ -152,7 +165,10 @@ export class Definitions {
     const services =
       hasComposeFile(deployment) && isParsed(deployment) ? deployment.contents?.services : undefined;
     const kept = absent.filter(({ service }) => services?.some(({ name }) => name === service) ?? true);
-    const containers = [...present.containers, ...kept];
+    const withSecrets = await Promise.all(
+      present.containers.map((one) => this.#withSecrets(ctx, one, deployment, stored)),
+    );
+    const containers = [...withSecrets, ...kept];
     const volumes = await this.#volumesOf(ctx, project, { present: present.volumes, kept, stored });
     const formerNetworks = (kept.length > 0 ? (stored?.networks ?? []) : []).filter(
       ({ name }) => !present.networks.some((one) => one.name === name),
@@ -168,6 +184,26 @@ export class Definitions {
         shellVariables: await this.#shellVariablesOf(ctx, deployment, { containers, created, stored }),
       },
     };
+  }
+
+  /** An update removes the container before anybody could read them. Compose copies them at its first start. */
+  async #withSecrets(
+    ctx: Ctx,
+    container: SavedContainer,
+    deployment: Deployment,
+    stored: Definition | null,
+  ): Promise<SavedContainer> {
+    const paths = copiedPathsIn(deployment, container.service);
+    const known = stored?.containers.find(({ id }) => id === container.id)?.copiedFiles ?? [];
+    if (known.length === paths.length) return { ...container, copiedFiles: known };
+    const copiedFiles = await readCopiedFiles(ctx, this.#deps.engine, container, paths).catch(
+      (err: unknown) => {
+        // A snapshot or a backup reads them again, and reports the cause.
+        ctx.log.debug({ container: container.name, err }, 'cannot read the secrets of a container');
+        return known;
+      },
+    );
+    return { ...container, copiedFiles };
   }
 
   /**

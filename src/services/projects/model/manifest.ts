@@ -4,6 +4,7 @@
  */
 import { z } from 'zod';
 import { definitionShape, type SavedVolume, savedVolumeShape } from './definition.js';
+import { updateShape } from './update.js';
 
 const savedDirectoryShape = z.object({
   /** The source of the place. */
@@ -26,20 +27,16 @@ export const manifestShape = definitionShape.extend({
   /** update: taken when an update began. rollback: the state that a rollback has replaced. */
   kind: z.enum(['manual', 'update', 'schedule', 'rollback']),
   /** Only for the kind `update`. */
-  update: z
-    .object({
-      /** Those whose new containers have caused the snapshot. */
-      services: z.array(z.string()),
-      /** A new container had begun to run before the writers were held, so it may have written already. */
-      isLate: z.boolean(),
-    })
-    .optional(),
+  update: updateShape.optional(),
   /** Only for the kind `schedule`: the periods for which it counts, such as `daily`. */
   periods: z.array(z.string()).readonly().optional(),
   /** RFC 3339. */
   createdAt: z.string(),
-  /** Users see only complete ones. The others tell the next process what to clean up. */
-  state: z.enum(['draft', 'complete', 'removing']),
+  /**
+   * Users see only complete ones. The others tell the next process what to clean up, or for a pending one of an
+   * update, what to complete.
+   */
+  state: z.enum(['draft', 'pending', 'complete', 'removing']),
   /**
    * Only for the kind `rollback`: the volumes that the rollback brought back into the project, under their
    * names at that time. They also have a snapshot of this name, but are not part of the state that this

@@ -304,6 +304,7 @@ export class ProtectionPlanner {
   }: ProtectRequest): Record<'ofProject' | 'ofVolumes', Record<string, string>> {
     const readers = new Map([
       ['snapshots', readSnapshotSchedule],
+      ['updates', readKeptUpdates],
       ...this.#deps.reports.extensions.flatMap((extension) => Object.entries(extension.options ?? {})),
     ]);
     const [ofProject, ofVolumes]: [Record<string, string>, Record<string, string>] = [{}, {}];
@@ -402,4 +403,12 @@ function readSnapshotSchedule(text: string): string {
   const schedule = normalizeSchedule(text);
   if (schedule !== null) return schedule || 'none';
   throw new AppError('invalid_argument', `invalid option snapshots ${quote(text)}: use ${scheduleSyntax}`);
+}
+
+function readKeptUpdates(text: string): string {
+  if (/^(none|[1-9]\d?)$/.test(text)) return text;
+  throw new AppError(
+    'invalid_argument',
+    `invalid option updates ${quote(text)}: use a number from 1 to 99, or none`,
+  );
 }

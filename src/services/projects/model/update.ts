@@ -1,0 +1,30 @@
+/** What the snapshot of an update knows about that update. Nothing here is a secret. */
+import { z } from 'zod';
+
+const newContainerShape = z.object({
+  service: z.string(),
+  /** The ID of its image. */
+  image: z.string(),
+  /** A hash of its configuration (updates/changes.ts). */
+  configuration: z.string(),
+  /** True for a container of `compose run`. */
+  isOneOff: z.boolean(),
+});
+/** A container that an update has created. */
+export type NewContainer = z.infer<typeof newContainerShape>;
+
+export const updateShape = z.object({
+  /** Those whose new containers have caused the snapshot. */
+  services: z.array(z.string()),
+  /** A new container had begun to run before the writers were held, so it may have written already. */
+  isLate: z.boolean(),
+  /** Why it has no snapshots of the volumes, but only images, containers and files. It is late then. */
+  failure: z.string().optional(),
+  /** The oldest is first. */
+  containers: z.array(newContainerShape).default([]),
+  /** When the last of them was noticed, RFC 3339. */
+  noticedAt: z.string().default(''),
+  /** A hash of the Compose files and env files that it has applied. */
+  files: z.string().default(''),
+});
+export type Update = z.infer<typeof updateShape>;

@@ -1,0 +1,144 @@
+/**
+ * The data of a project at the moment when a container of it was created. It is captured before anybody knows
+ * whether that is an update, because the container can start within a fraction of a second.
+ */
+import { existsSync } from 'node:fs';
+import path from 'node:path';
+import type { Ctx } from '../../../context.js';
+import { readEntries } from '../../../docker/tar.js';
+import { AppError } from '../../../errors.js';
+import type { UrgentSnapshot } from '../../snapshots/front.js';
+import type { ProjectDeps } from '../deps.js';
+import type { Definition } from '../model/definition.js';
+import type { Project } from '../model/project.js';
+import { copySmallDirectories, type DirectoryCopies } from '../places/small-directories.js';
+
+/** A new container, with the time of its last start. Not a number if it has never started. */
+export interface Started {
+  readonly id: string;
+  readonly startedAtMs: number;
+}
+
+interface Moment {
+  readonly atMs: number;
+  /** The IDs of the containers that had a process then. */
+  readonly withProcess: ReadonlySet<string>;
+}
+
+/** Where containerd keeps a directory for each container that runs: on its own, and as a child of dockerd. */
+const TASK_DIRECTORIES = ['/run/containerd', '/run/docker/containerd/daemon'].map((state) =>
+  path.join(state, 'io.containerd.runtime.v2.task/moby'),
+);
+/** Compose gives a container 10 s to stop before it creates the next one. */
+const JOIN_MS = 15_000;
+
+export class EarlySnapshot implements AsyncDisposable {
+  readonly name: string;
+  readonly createdAt = new Date();
+  /** The IDs of the volumes that it captures. */
+  readonly volumes: readonly string[];
+  /** The stored definition before the first of its containers. Later ones have the new files already. */
+  former: Definition | undefined;
+  readonly #deps: ProjectDeps;
+  readonly #urgent: UrgentSnapshot;
+  readonly #directories = Promise.withResolvers<DirectoryCopies | AppError>();
+  /** By the IDs of its containers: the time of their first start. */
+  readonly #starts = new Map<string, number | null>();
+  #joinedAtMs = performance.now();
+  #isReleased = false;
+  #held: Moment | null = null;
+  #copied: Moment | null = null;
+
+  constructor(ctx: Ctx, deps: ProjectDeps, { definition, places }: Project, name: string) {
+    const { deployment, project } = definition;
+    const volumes = definition.volumes.flatMap(({ id, name: volume }) =>
+      id !== null && deps.records.readableVolume(volume)?.id === id ? { id, name: volume } : [],
+    );
+    this.name = name;
+    this.volumes = volumes.map(({ id }) => id);
+    this.#deps = deps;
+    const onHeld = () => {
+      this.#held = this.#now();
+      void copySmallDirectories(ctx, deps, { project, deployment, places })
+        .catch((reason: unknown) => AppError.from(reason))
+        .then((copies) => {
+          this.#copied = this.#now();
+          this.#directories.resolve(copies);
+        });
+    };
+    this.#urgent = deps.snapshots.takeUrgent(ctx, { volumes, project, name, onHeld });
+    void this.#urgent.released.then(() => (this.#isReleased = true));
+  }
+
+  /** Resolves when the writers go on. */
+  get released(): Promise<void> {
+    return this.#urgent.released;
+  }
+
+  /** For how many more milliseconds a new container can count on this snapshot. */
+  get joinableMs(): number {
+    const hasStarted = [...this.#starts.values()].some((atMs) => atMs !== null);
+    if (this.#isReleased && hasStarted) return 0;
+    return Math.max(0, this.#joinedAtMs + JOIN_MS - performance.now());
+  }
+
+  join(id: string): void {
+    this.#starts.set(id, null);
+    this.#joinedAtMs = performance.now();
+  }
+
+  has(id: string): boolean {
+    return this.#starts.has(id);
+  }
+
+  noteStart(id: string, atMs: number): void {
+    if (this.#starts.get(id) === null) this.#starts.set(id, atMs);
+  }
+
+  /** True unless the writers were held before any of these containers began to run. Await `released` first. */
+  isLateFor(containers: readonly Started[]): boolean {
+    return containers.some((container) => this.#hadBegun(container, this.#held));
+  }
+
+  /**
+   * Turns the captures into snapshots, and returns the copies of the small directories. Nothing can hold the
+   * writers of these, so a copy counts only if it came before the containers, or if nothing in it was new.
+   * @throws what `UrgentSnapshot.commit` throws
+   */
+  async commit(containers: readonly Started[]): Promise<DirectoryCopies> {
+    await this.#urgent.commit();
+    const found = await this.#directories.promise;
+    if (found instanceof AppError) throw found;
+    if (!containers.some((container) => this.#hadBegun(container, this.#copied))) return found;
+    // An archive has whole seconds.
+    const sinceMs = this.createdAt.getTime() - 1000;
+    const copies = [];
+    const refusals = new Map(found.refusals);
+    for (const copy of found.copies) {
+      const items = await readEntries(Buffer.from(copy.archive ?? '', 'base64'));
+      if (items.every(({ entry }) => entry.mtime.getTime() < sinceMs)) copies.push(copy);
+      else refusals.set(copy.path, 'a new container may have changed it before it was copied');
+    }
+    return { copies, refusals };
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.#urgent[Symbol.asyncDispose]();
+  }
+
+  /**
+   * Older engines note the time of a start only after the program has begun. But the runtime writes
+   * `init.pid` before that.
+   */
+  #now(): Moment {
+    const hasProcess = (id: string) =>
+      TASK_DIRECTORIES.some((tasks) => existsSync(this.#deps.paths.view(path.join(tasks, id, 'init.pid'))));
+    const withProcess = new Set([...this.#starts.keys()].filter(hasProcess));
+    return { atMs: Date.now(), withProcess };
+  }
+
+  #hadBegun({ id, startedAtMs }: Started, moment: Moment | null): boolean {
+    if (moment === null || moment.withProcess.has(id)) return true;
+    return [startedAtMs, this.#starts.get(id) ?? NaN].some((atMs) => atMs <= moment.atMs);
+  }
+}

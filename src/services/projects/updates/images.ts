@@ -1,0 +1,139 @@
+/**
+ * Keeps the images that the undo of an update needs.
+ *
+ * A tag is enough for `docker image prune`. With the containerd image store, an image needs it before its
+ * update, because a pull or a build deletes the image whose tag it takes.
+ *
+ * Only a running container protects an image from `prune --all`, and from Watchtower's `--cleanup`. So an image
+ * of the newest update gets a pin while no container of the project runs it. The pin starts at the first sign of
+ * an update, because such a prune can follow at once.
+ */
+import type { Ctx } from '../../../context.js';
+import { projectFilter } from '../../../docker/client.js';
+import type { SavedImage } from '../../../docker/saved-container.js';
+import { WorkQueue } from '../../../lib/work-queue.js';
+import { listPins, removePin, startPin } from '../../../operations/suspension/pins.js';
+import type { ProjectDeps } from '../deps.js';
+import { keepImages, releaseImages } from '../kept-images.js';
+import type { Definition } from '../model/definition.js';
+import { keptUpdatesOf } from '../model/kept-updates.js';
+import { isRunningState, settledContainers } from './changes.js';
+
+const PREFIX = 'openebs-undo-';
+/** A container that only restarts needs no pin. */
+const RESTART_MS = 3000;
+
+/** A project name cannot contain a dot. */
+const pinNameOf = (project: string, image: string) =>
+  `${PREFIX}${project}.${image.replace('sha256:', '').slice(0, 12)}`;
+const projectOfPin = (name: string) => name.slice(PREFIX.length, name.lastIndexOf('.'));
+
+export class UpdateImages {
+  readonly #life: Ctx;
+  readonly #deps: ProjectDeps;
+  readonly #queue: WorkQueue;
+  /** By project: the IDs of images that an update is replacing, and the start of their pins. */
+  readonly #replaced = new Map<string, Map<string, Promise<void>>>();
+  /** By project: the IDs of the images of its definition, when this process last tagged them. */
+  readonly #tagged = new Map<string, string>();
+
+  constructor(life: Ctx, deps: ProjectDeps) {
+    this.#life = life;
+    this.#deps = deps;
+    this.#queue = new WorkQueue(life, {
+      what: 'keep the images for the undo of an update',
+      run: (project) => this.#maintain(life, project).then(() => null),
+    });
+    // A project may have lost its protection while the plugin did not run.
+    this.#listPins().then(
+      (names) => {
+        for (const name of names) this.checkLater(projectOfPin(name));
+      },
+      (err: unknown) => {
+        life.log.warn({ err }, 'cannot list the pins of images');
+      },
+    );
+  }
+
+  /** Brings the tags and pins of a project up to date. */
+  check(project: string): void {
+    this.#queue.add(project);
+  }
+
+  checkLater(project: string): void {
+    this.#queue.addAfter(project, RESTART_MS);
+  }
+
+  /** Pins an image at once. The pin stays at least until `settle`. */
+  pinReplaced(project: string, image: string): void {
+    const replaced = this.#replaced.get(project) ?? new Map<string, Promise<void>>();
+    this.#replaced.set(project, replaced);
+    if (replaced.has(image)) return;
+    const pinning = this.#pin(this.#life, project, image).catch((err: unknown) => {
+      this.#life.log.warn({ project, image, err }, 'cannot protect the former image from prunes');
+    });
+    replaced.set(image, pinning);
+  }
+
+  /** Call it when the manifests show all updates that were noticed. */
+  async settle(project: string): Promise<void> {
+    const replaced = this.#replaced.get(project);
+    for (const [image, pinning] of [...(replaced ?? [])]) {
+      await pinning;
+      replaced?.delete(image);
+    }
+    this.check(project);
+  }
+
+  async #maintain(ctx: Ctx, project: string): Promise<void> {
+    const deps = this.#deps;
+    const isWatched = keptUpdatesOf((await deps.store.findState(project)) ?? {}) > 0;
+    const definition = isWatched ? await deps.store.findDefinition(project) : null;
+    const images = definition?.containers.map(({ image }) => image.id).join() ?? '';
+    const needsTags = images !== (this.#tagged.get(project) ?? '');
+    if (definition && needsTags) await keepImages(ctx, deps, definition);
+    const wanted = definition ? await this.#findEndangered(ctx, definition) : [];
+    await Promise.all(wanted.map((image) => this.#pin(ctx, project, image)));
+    const isWanted = (name: string) =>
+      [...wanted, ...(this.#replaced.get(project)?.keys() ?? [])].some(
+        (id) => pinNameOf(project, id) === name,
+      );
+    const others = (await this.#listPins()).filter(
+      (name) => projectOfPin(name) === project && !isWanted(name),
+    );
+    for (const name of others) await removePin(ctx, deps, name);
+    if (needsTags || others.length > 0) await releaseImages(ctx, deps, project);
+    this.#tagged.set(project, images);
+  }
+
+  /** Returns the IDs of the images that need a pin. */
+  async #findEndangered(ctx: Ctx, definition: Definition): Promise<string[]> {
+    const { engine, store } = this.#deps;
+    const { project } = definition;
+    const containers = settledContainers(definition);
+    const listed = await engine.list(ctx, 'containers', projectFilter(project));
+    const running = containers.filter(({ id }) => isRunningState(listed.find(({ Id }) => Id === id)?.State));
+    const { manifests } = await store.list(project);
+    const newest = manifests.findLast(({ kind, state }) => kind === 'update' && state !== 'removing');
+    const unused = (newest?.containers ?? []).filter(
+      ({ image }) => !running.some((one) => one.image.id === image.id),
+    );
+    const endangered = new Set(unused.map(({ image }) => image.id));
+    for (const { image } of containers) if (await this.#hasLostItsTag(ctx, image)) endangered.add(image.id);
+    return [...endangered];
+  }
+
+  async #hasLostItsTag(ctx: Ctx, { id, reference }: SavedImage): Promise<boolean> {
+    return ((await this.#deps.engine.inspect(ctx, 'images', reference))?.Id ?? id) !== id;
+  }
+
+  async #pin(ctx: Ctx, project: string, image: string): Promise<void> {
+    const { clusterId: cluster, engine, paths } = this.#deps;
+    if ((await engine.inspect(ctx, 'images', image)) === null) return;
+    await startPin(ctx, { cluster, engine, paths }, pinNameOf(project, image), { image });
+  }
+
+  async #listPins(): Promise<string[]> {
+    return (await listPins(this.#deps)).filter((name) => name.startsWith(PREFIX));
+  }
+}

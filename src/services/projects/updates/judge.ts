@@ -1,0 +1,174 @@
+/**
+ * Judges each new container of a protected project: it is no update, the beginning of one, or a part of the last
+ * one. It writes the manifests of updates.
+ */
+import type { Ctx } from '../../../context.js';
+import type { SavedContainer } from '../../../docker/saved-container.js';
+import { failPoint } from '../../../lib/fail-points.js';
+import { KeyedMutex } from '../../../lib/keyed-mutex.js';
+import { RecentMap } from '../../../lib/recent-map.js';
+import type { ProjectDeps } from '../deps.js';
+import type { Definition } from '../model/definition.js';
+import type { Deployment } from '../model/deployment.js';
+import type { Manifest } from '../model/manifest.js';
+import type { NewContainer, Update } from '../model/update.js';
+import { PROJECT_GATHERING, PROJECT_MOVE } from '../move/plan.js';
+import { repositoryOf } from '../observation.js';
+import type { ProjectLocks } from '../project-locks.js';
+import { completeSnapshot } from '../removal.js';
+import { keptUpdatesOf } from '../model/kept-updates.js';
+import { PROJECT_SNAPSHOT } from '../snapshot-kind.js';
+import { continues, describeContainer, digestOfFiles, isChanged, settledContainers } from './changes.js';
+import type { EarlySnapshot, Started } from './early-snapshot.js';
+import { type Captured, commitCaptures, savePending } from './snapshots.js';
+
+/** Some new containers of a project. */
+export interface Creation {
+  /** The stored definition, which does not have them. */
+  readonly stored: Definition;
+  readonly containers: readonly SavedContainer[];
+  readonly areOneOffs: boolean;
+  /** Returns the files from which they were created. */
+  readonly readFiles: () => Promise<Deployment>;
+  /** Those that may have been taken for them. */
+  readonly earlySnapshots: readonly EarlySnapshot[];
+}
+
+interface Changed extends Started {
+  readonly reference: string;
+  readonly described: NewContainer;
+}
+
+/** While any other operation of the project runs, its new containers are the plugin's own work. */
+const KINDS_WITHOUT_NEW_CONTAINERS = [PROJECT_SNAPSHOT, PROJECT_MOVE, PROJECT_GATHERING];
+const REMEMBERED_PULLS = 256;
+
+export class UpdateJudge {
+  readonly #deps: ProjectDeps;
+  readonly #projectLocks: ProjectLocks;
+  /** By project: one change of its updates' manifests at a time. */
+  readonly #locks = new KeyedMutex();
+  /** By repository: when an image of it was last pulled or tagged, in ms since 1970. */
+  readonly #pulls = new RecentMap<string, number>(REMEMBERED_PULLS);
+  /** By `project@snapshot`: the captures of the pending manifests. */
+  readonly #captured = new Map<string, Captured>();
+
+  constructor(deps: ProjectDeps, projectLocks: ProjectLocks) {
+    this.#deps = deps;
+    this.#projectLocks = projectLocks;
+  }
+
+  notePull(reference: string, atMs: number): void {
+    this.#pulls.set(repositoryOf(reference), atMs);
+  }
+
+  /** True until the manifest for which this was taken is complete. */
+  needs(early: EarlySnapshot): boolean {
+    return [...this.#captured.values()].some((one) => one.early === early);
+  }
+
+  /** Returns true if any of the containers belongs to an update. A manifest then shows that, durably. */
+  judge(ctx: Ctx, creation: Creation): Promise<boolean> {
+    return this.#locks.run(creation.stored.project, ctx.signal, () => this.#judge(ctx, creation));
+  }
+
+  /** Completes the pending manifests of a project. Returns false if it has none. */
+  async complete(ctx: Ctx, project: string): Promise<boolean> {
+    const deps = this.#deps;
+    const all = (await deps.store.list(project)).manifests.filter(({ state }) => state === 'pending');
+    for (const pending of all) {
+      const key = `${project}@${pending.name}`;
+      const { contents, failure } = await commitCaptures(ctx, deps, pending, this.#captured.get(key));
+      await failPoint('after update has committed its captures');
+      await this.#locks.run(project, ctx.signal, async () => {
+        // More containers may have joined the update meanwhile.
+        const { update } = (await deps.store.find(project, pending.name)) ?? {};
+        if (update === undefined) return;
+        const isLate = update.isLate || failure !== undefined;
+        await completeSnapshot(deps, { ...pending, ...contents, update: { ...update, isLate, failure } });
+        ctx.log.info({ project, snapshot: pending.name, isLate, failure }, 'saved the snapshot of an update');
+      });
+      this.#captured.delete(key);
+    }
+    return all.length > 0;
+  }
+
+  async #judge(ctx: Ctx, creation: Creation): Promise<boolean> {
+    const { store } = this.#deps;
+    const { containers, earlySnapshots, stored } = creation;
+    const { project } = stored;
+    if (stored.containers.length === 0 || keptUpdatesOf((await store.findState(project)) ?? {}) === 0)
+      return false;
+    for (const early of earlySnapshots)
+      if (containers.some(({ id }) => early.has(id))) early.former ??= stored;
+    const { manifests } = await store.list(project);
+    const changed = await this.#findChanged(ctx, creation, manifests);
+    if (changed.length === 0 || (await this.#isOwnWork(ctx, project))) return false;
+
+    const early = earlySnapshots.find((one) => changed.some(({ id }) => one.has(id)));
+    await early?.released;
+    const files = digestOfFiles(await creation.readFiles());
+    const last = manifests.findLast(({ kind }) => kind !== 'schedule');
+    const isLate = early?.isLateFor(changed) ?? true;
+    if (last?.update && last.state !== 'removing') {
+      const isSameSnapshot = last.name === early?.name;
+      if (isSameSnapshot || this.#continues(last.update, changed, files)) {
+        const update = { ...last.update, isLate: last.update.isLate || (isSameSnapshot && isLate) };
+        await store.save({ ...last, update: withContainers(update, changed) });
+        return true;
+      }
+    }
+    const update = withContainers({ services: [], isLate, containers: [], noticedAt: '', files }, changed);
+    const former = early?.former ?? stored;
+    const { name } = await savePending(ctx, this.#deps, { former, update, early, manifests });
+    if (early) this.#captured.set(`${project}@${name}`, { early, containers: changed });
+    await failPoint('after update was noticed');
+    return true;
+  }
+
+  async #findChanged(
+    ctx: Ctx,
+    { areOneOffs, containers, stored }: Creation,
+    manifests: readonly Manifest[],
+  ): Promise<Changed[]> {
+    const former = settledContainers(stored);
+    const changed: Changed[] = [];
+    for (const container of containers) {
+      const { id, image } = container;
+      const described = describeContainer(container, areOneOffs);
+      if (!isChanged(described, former, manifests)) continue;
+      const inspected = await this.#deps.engine.inspect(ctx, 'containers', id);
+      // The engine shows the year 1 for a container that has never started.
+      const startedAtMs = Date.parse(inspected?.State.StartedAt ?? '');
+      changed.push({
+        id,
+        reference: image.reference,
+        described,
+        startedAtMs: startedAtMs > 0 ? startedAtMs : NaN,
+      });
+    }
+    return changed;
+  }
+
+  async #isOwnWork(ctx: Ctx, project: string): Promise<boolean> {
+    const running = await this.#projectLocks.running(ctx, project);
+    return running !== undefined && !KINDS_WITHOUT_NEW_CONTAINERS.includes(running.kind);
+  }
+
+  #continues(update: Update, changed: readonly Changed[], files: string): boolean {
+    const isNewer = ({ reference }: Changed) =>
+      (this.#pulls.get(repositoryOf(reference)) ?? 0) > Date.parse(update.noticedAt);
+    return continues(update, {
+      containers: changed.map(({ described }) => described),
+      files,
+      newerImages: changed.filter(isNewer).map(({ described }) => described.image),
+      nowMs: Date.now(),
+    });
+  }
+}
+
+function withContainers(update: Update, changed: readonly Changed[]): Update {
+  const containers = [...update.containers, ...changed.map(({ described }) => described)];
+  const services = [...new Set(containers.map(({ service }) => service))];
+  return { ...update, services, containers, noticedAt: new Date().toISOString() };
+}

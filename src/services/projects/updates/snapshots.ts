@@ -1,0 +1,143 @@
+/**
+ * Writes the manifest of an update. It is `pending` from the moment when the update is noticed, before the
+ * stored definition changes, so that no crash loses the former containers and files.
+ */
+import type { Ctx } from '../../../context.js';
+import { projectFilter } from '../../../docker/client.js';
+import { AppError } from '../../../errors.js';
+import { nameByTime } from '../../../lib/snapshot-names.js';
+import { areSameContainers } from '../comparison.js';
+import type { ProjectDeps } from '../deps.js';
+import { describeContents, findPlaces } from '../draft.js';
+import { keepImages } from '../kept-images.js';
+import type { Definition, SavedVolume } from '../model/definition.js';
+import type { Deployment } from '../model/deployment.js';
+import type { Manifest } from '../model/manifest.js';
+import type { Update } from '../model/update.js';
+import type { DirectoryCopies } from '../places/small-directories.js';
+import { removeParts } from '../removal.js';
+import { findDeletedVolume } from '../usability.js';
+import { knownVolume } from '../volume-operations.js';
+import { formerContainers } from './changes.js';
+import type { EarlySnapshot, Started } from './early-snapshot.js';
+
+export const NAME_PREFIX = 'update-';
+
+const MISSED = 'the plugin noticed it too late, for example because it was not running';
+const NO_DIRECTORIES: DirectoryCopies = { copies: [], refusals: new Map() };
+
+/** An update that has just been noticed. */
+export interface NoticedUpdate {
+  readonly former: Definition;
+  readonly update: Update;
+  readonly early: EarlySnapshot | undefined;
+  /** Those that the project has now. */
+  readonly manifests: readonly Manifest[];
+}
+
+/** Saves the pending manifest, and returns it. */
+export async function savePending(ctx: Ctx, deps: ProjectDeps, noticed: NoticedUpdate): Promise<Manifest> {
+  const { early, former, manifests, update } = noticed;
+  const { project } = former;
+  const taken = new Set(manifests.map(({ name }) => name));
+  const listed = await deps.engine.list(ctx, 'containers', projectFilter(project));
+  const states = new Map(listed.map(({ Id, State }) => [Id, State]));
+  const containers = formerContainers(former, update.containers, states);
+  const now = early?.createdAt ?? new Date();
+  const pending: Manifest = {
+    ...former,
+    schema: 1,
+    name: early && !taken.has(early.name) ? early.name : nameByTime(now, taken, NAME_PREFIX),
+    lineage: (await deps.store.findState(project))?.lineage,
+    sequence: (manifests.at(-1)?.sequence ?? 0) + 1,
+    kind: 'update',
+    update,
+    createdAt: now.toISOString(),
+    state: 'pending',
+    containers,
+    deployment: withLastMountedFiles({ ...former, containers }, manifests),
+    notes: [],
+  };
+  await deps.store.save(pending);
+  return pending;
+}
+
+/** Users edit a mounted file long after its container was created, and again for the update. */
+function withLastMountedFiles(
+  { containers, deployment }: Definition,
+  manifests: readonly Manifest[],
+): Deployment {
+  const last = manifests.at(-1);
+  const isLater = last !== undefined && ['manual', 'schedule'].includes(last.kind);
+  if (!isLater || !areSameContainers(last.containers, containers)) return deployment;
+  const own = deployment.files.filter(({ mount }) => mount === undefined);
+  const mounted = last.deployment.files.filter(
+    ({ mount, path }) => mount !== undefined && !own.some((one) => one.path === path),
+  );
+  return { ...deployment, files: [...own, ...mounted] };
+}
+
+/** The captures for a pending manifest, and the containers that it must come before. */
+export interface Captured {
+  readonly early: EarlySnapshot;
+  readonly containers: readonly Started[];
+}
+
+/** What a pending manifest lacks. Without `failure`, its volumes have their snapshots. */
+export interface Completion {
+  readonly contents: Partial<Manifest>;
+  readonly failure: string | undefined;
+}
+
+/**
+ * Commits the captures of a pending manifest. If there are none, or that fails, it has only images, containers
+ * and files.
+ */
+export async function commitCaptures(
+  ctx: Ctx,
+  deps: ProjectDeps,
+  pending: Manifest,
+  captured: Captured | undefined,
+): Promise<Completion> {
+  const directories = await commit(deps, pending, captured).catch((reason: unknown) => AppError.from(reason));
+  ctx.signal.throwIfAborted();
+  const hasFailed = directories instanceof AppError;
+  await keepImages(ctx, deps, pending);
+  if (hasFailed) await removeParts(ctx, deps, pending);
+  const volumes = pending.volumes.map((volume) => describeVolume(deps, volume, hasFailed));
+  const request = {
+    project: pending.project,
+    objects: { ...pending, volumes },
+    deployment: pending.deployment,
+  };
+  const places = await findPlaces(ctx, deps, request);
+  const contents = await describeContents(
+    ctx,
+    deps,
+    request,
+    places,
+    hasFailed ? NO_DIRECTORIES : directories,
+  );
+  return { contents: { ...contents, volumes }, failure: hasFailed ? directories.message : undefined };
+}
+
+async function commit(
+  deps: ProjectDeps,
+  { name, volumes }: Manifest,
+  captured: Captured | undefined,
+): Promise<DirectoryCopies> {
+  if (captured?.early.name !== name) throw new AppError('unavailable', MISSED);
+  const { containers, early } = captured;
+  const added = volumes.find(
+    (one) => knownVolume(deps, one) !== null && !early.volumes.includes(one.id ?? ''),
+  );
+  if (added) throw new AppError('conflict', `volume ${added.name} had only just joined the project`);
+  return early.commit(containers);
+}
+
+/** A volume in the trash has the data from before the update anyway. */
+function describeVolume(deps: ProjectDeps, volume: SavedVolume, hasFailed: boolean): SavedVolume {
+  if (volume.id === null) return volume;
+  if (knownVolume(deps, volume) !== null) return hasFailed ? { ...volume, lacksSnapshot: true } : volume;
+  return findDeletedVolume(deps, volume) ? { ...volume, lacksSnapshot: true } : { ...volume, id: null };
+}

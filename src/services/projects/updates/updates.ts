@@ -1,0 +1,273 @@
+/**
+ * Takes a snapshot before each update of a protected project. Docker reports a new container before it starts
+ * it, so this holds the writers at each such event (early-snapshot.ts), and finds out afterwards whether the
+ * container was an update (judge.ts).
+ *
+ * INVARIANTS
+ * - Between the event and the freeze, it reads only memory.
+ * - No stored definition changes before its new containers are judged. So an update whose event was missed is
+ *   noticed too, and its manifest says that it has no data.
+ */
+import { type Ctx, withDeadline } from '../../../context.js';
+import { hasOwnComposeLabels, PROJECT_LABEL } from '../../../docker/container-labels.js';
+import { isOneOff, serviceOf } from '../../../docker/container-spec.js';
+import type { DockerEvent, StreamItem } from '../../../docker/docker-event.js';
+import { HASH_LABEL, saveContainer, type SavedContainer } from '../../../docker/saved-container.js';
+import type { Container } from '../../../docker/shapes.js';
+import { unlessAborted } from '../../../lib/sleep.js';
+import { nameByTime } from '../../../lib/snapshot-names.js';
+import { WorkQueue } from '../../../lib/work-queue.js';
+import { versionOf } from '../comparison.js';
+import type { ProjectDeps } from '../deps.js';
+import type { Definition } from '../model/definition.js';
+import type { Project } from '../model/project.js';
+import { repositoryOf } from '../observation.js';
+import type { ProjectLocks } from '../project-locks.js';
+import { keptUpdatesOf } from '../model/kept-updates.js';
+import { removeOldUpdates } from '../retention.js';
+import { settledContainers } from './changes.js';
+import { EarlySnapshot } from './early-snapshot.js';
+import { UpdateImages } from './images.js';
+import { UpdateJudge } from './judge.js';
+import { NAME_PREFIX } from './snapshots.js';
+
+/** The ID of the image from which Compose has created a container. Other updaters copy the former one. */
+const IMAGE_LABEL = 'com.docker.compose.image';
+/** How long a request waits for the snapshot of an update that has just begun. */
+const SETTLE_MS = 15_000;
+const MAX_HARMLESS_RUNS = 100;
+
+/** A container of `compose run`, which no definition has. */
+interface OneOff {
+  readonly event: DockerEvent;
+  /** Null if it was removed before the engine could answer. */
+  readonly inspected: Promise<Container | null>;
+}
+
+/** What this process remembers about a protected project. */
+interface Watched {
+  project: Project;
+  /** The newest is last. */
+  earlySnapshots: EarlySnapshot[];
+  /** The names that its last early snapshots had. */
+  names: string[];
+  /** Those that are not judged yet. */
+  readonly oneOffs: OneOff[];
+  /** What `runOf` returns for one-offs that were no update. A job that runs each minute then holds no writer. */
+  readonly harmlessRuns: Set<string>;
+  /** The IDs of its new containers that have not started yet. */
+  readonly unstarted: Set<string>;
+}
+
+export class Updates {
+  readonly #life: Ctx;
+  readonly #deps: ProjectDeps;
+  readonly #judge: UpdateJudge;
+  readonly #images: UpdateImages;
+  readonly #queue: WorkQueue;
+  readonly #retention: WorkQueue;
+  readonly #watched = new Map<string, Watched>();
+
+  constructor(life: Ctx, deps: ProjectDeps, locks: ProjectLocks) {
+    this.#life = life;
+    this.#deps = deps;
+    this.#judge = new UpdateJudge(deps, locks);
+    this.#images = new UpdateImages(life, deps);
+    this.#queue = new WorkQueue(life, {
+      what: 'save the snapshot of an update',
+      run: (project) => this.#follow(life, project),
+    });
+    this.#retention = new WorkQueue(life, {
+      what: 'remove the older snapshots of updates',
+      run: (project) =>
+        locks.run(life, project, () => removeOldUpdates(life, deps, project)).then(() => null),
+    });
+    deps.tracker.onInspection((name, project) => {
+      this.#watch(name, project);
+    });
+    deps.definitions.beforeNewContainers((ctx, stored, next) => this.#judgeDefinition(ctx, stored, next));
+  }
+
+  /** Takes the events of Docker, and those of the plugin. */
+  onEvent(item: StreamItem): void {
+    if (item.kind !== 'event') return;
+    const { event } = item;
+    if (event.type === 'container') this.#onContainerEvent(event);
+    if (event.type === 'image' && ['pull', 'tag'].includes(event.action)) this.#onNewImage(event);
+    if (event.type === 'project') this.#onSnapshotEvent(event);
+  }
+
+  /** Waits briefly until the manifests show the updates that have begun, so that a rollback finds them. */
+  async settled(ctx: Ctx, project: string): Promise<void> {
+    const { signal } = withDeadline(ctx, SETTLE_MS);
+    await unlessAborted(this.#queue.untilIdle(project), signal).catch(() => undefined);
+  }
+
+  #watch(name: string, project: Project | null): void {
+    const known = this.#watched.get(name);
+    if (project === null || keptUpdatesOf(project.state) === 0) {
+      if (!this.#watched.delete(name)) return;
+      for (const early of known?.earlySnapshots ?? []) void early[Symbol.asyncDispose]();
+      void this.#images.settle(name);
+    } else if (known) {
+      const hasChanged =
+        versionOf(known.project.definition.containers) !== versionOf(project.definition.containers);
+      known.project = project;
+      if (hasChanged) known.harmlessRuns.clear();
+      if (hasChanged) this.#images.checkLater(name);
+    } else {
+      const empty = { earlySnapshots: [], names: [], oneOffs: [] };
+      this.#watched.set(name, { project, ...empty, harmlessRuns: new Set(), unstarted: new Set() });
+      // An earlier process may have left a pending manifest.
+      this.#queue.add(name);
+    }
+  }
+
+  #onContainerEvent(event: DockerEvent): void {
+    const { action, actorId, attributes } = event;
+    const name = attributes[PROJECT_LABEL] ?? '';
+    const watched = this.#watched.get(name);
+    if (watched === undefined) return;
+    if (action === 'create') this.#onCreate(watched, event);
+    if (action === 'start')
+      for (const early of watched.earlySnapshots) early.noteStart(actorId, timeMsOf(event));
+    if (action === 'die') this.#images.checkLater(name);
+    // Only now does it have its name and its secrets.
+    if (['start', 'destroy'].includes(action) && watched.unstarted.delete(actorId)) this.#queue.add(name);
+  }
+
+  #onCreate(watched: Watched, event: DockerEvent): void {
+    const { engine } = this.#deps;
+    const { actorId, attributes: Labels } = event;
+    const { definition } = watched.project;
+    const isRun = isOneOff({ Labels });
+    if (engine.isCreating(Labels['name'] ?? '') || (isRun && watched.harmlessRuns.has(runOf(event)))) return;
+    this.#joinableSnapshot(watched).join(actorId);
+    if (isRun) {
+      const inspected = engine.inspect(this.#life, 'containers', actorId).catch(() => null);
+      watched.oneOffs.push({ event, inspected });
+    } else {
+      watched.unstarted.add(actorId);
+      for (const { image, service } of settledContainers(definition))
+        if (service === serviceOf({ Labels }) && image.id !== (Labels[IMAGE_LABEL] ?? image.id))
+          this.#images.pinReplaced(definition.project, image.id);
+    }
+    this.#queue.add(definition.project);
+  }
+
+  #joinableSnapshot(watched: Watched): EarlySnapshot {
+    const last = watched.earlySnapshots.at(-1);
+    if (last && last.joinableMs > 0) return last;
+    const name = nameByTime(new Date(), new Set(watched.names), NAME_PREFIX);
+    const early = new EarlySnapshot(this.#life, this.#deps, watched.project, name);
+    watched.names = [...watched.names.slice(-10), name];
+    watched.earlySnapshots = [...watched.earlySnapshots, early];
+    return early;
+  }
+
+  #onNewImage(event: DockerEvent): void {
+    const reference = event.attributes['name'] ?? '';
+    this.#judge.notePull(reference, timeMsOf(event));
+    for (const [name, { project }] of this.#watched)
+      if (
+        project.definition.containers.some(
+          ({ image }) => repositoryOf(image.reference) === repositoryOf(reference),
+        )
+      )
+        this.#images.check(name);
+  }
+
+  #onSnapshotEvent({ action, actorId, attributes }: DockerEvent): void {
+    const [project = ''] = actorId.split('@');
+    if (action === 'rollback') this.#watched.get(project)?.harmlessRuns.clear();
+    if (action === 'rollback' || attributes['kind'] === 'update') this.#images.check(project);
+  }
+
+  /** Returns when to run again: an early snapshot stays while more containers can join it. */
+  async #follow(ctx: Ctx, name: string): Promise<number | null> {
+    const watched = this.#watched.get(name);
+    const earlySnapshots = watched?.earlySnapshots ?? [];
+    // No container can join these, so this run judges all of theirs.
+    const closed = earlySnapshots.filter(({ joinableMs }) => joinableMs === 0);
+    try {
+      // Until then, the processors are needed for the freeze.
+      await Promise.all(earlySnapshots.map(({ released }) => released));
+      if (watched) await this.#judgeOneOffs(ctx, watched);
+      await this.#deps.tracker.inspect(ctx, name);
+      if (await this.#judge.complete(ctx, name)) this.#retention.add(name);
+    } finally {
+      // Also after a failure, because captures take space.
+      const unneeded = closed.filter((early) => !this.#judge.needs(early));
+      if (watched) watched.earlySnapshots = watched.earlySnapshots.filter((one) => !unneeded.includes(one));
+      await Promise.all(unneeded.map((early) => early[Symbol.asyncDispose]()));
+    }
+    const open = watched?.earlySnapshots.at(-1);
+    if (open) return Math.ceil(open.joinableMs);
+    void this.#images.settle(name);
+    return null;
+  }
+
+  async #judgeOneOffs(ctx: Ctx, watched: Watched): Promise<void> {
+    const { harmlessRuns, oneOffs } = watched;
+    for (const oneOff of [...oneOffs]) {
+      const isUpdate = await this.#judgeOneOff(ctx, watched, oneOff);
+      if (!isUpdate && harmlessRuns.size < MAX_HARMLESS_RUNS && IMAGE_LABEL in oneOff.event.attributes)
+        harmlessRuns.add(runOf(oneOff.event));
+      oneOffs.shift();
+    }
+  }
+
+  async #judgeOneOff(ctx: Ctx, { earlySnapshots, project }: Watched, oneOff: OneOff): Promise<boolean> {
+    const { definitions, engine, store } = this.#deps;
+    const inspected = await oneOff.inspected;
+    const stored = await store.findDefinition(project.definition.project);
+    const inspectImage = (id: string) => engine.inspect(ctx, 'images', id);
+    if (stored === null || (inspected && !(await hasOwnComposeLabels(inspected, inspectImage)))) return false;
+    return this.#judge.judge(ctx, {
+      stored,
+      containers: [inspected ? saveContainer(inspected) : guessOneOff(stored, oneOff.event)],
+      areOneOffs: true,
+      readFiles: async () => (await definitions.withPresentFiles(ctx, stored)).deployment,
+      earlySnapshots,
+    });
+  }
+
+  async #judgeDefinition(ctx: Ctx, stored: Definition, next: Definition): Promise<void> {
+    const isUpdate = await this.#judge.judge(ctx, {
+      stored,
+      containers: next.containers.filter(({ id }) => !stored.containers.some((one) => one.id === id)),
+      areOneOffs: false,
+      readFiles: () => Promise.resolve(next.deployment),
+      earlySnapshots: this.#watched.get(stored.project)?.earlySnapshots ?? [],
+    });
+    if (isUpdate) this.#queue.add(stored.project);
+  }
+}
+
+function timeMsOf({ timeNano }: DockerEvent): number {
+  return Number(BigInt(timeNano) / 1_000_000n);
+}
+
+/** Returns a text that is equal for two runs of the same command. */
+function runOf({ attributes }: DockerEvent): string {
+  return [serviceOf({ Labels: attributes }), attributes[IMAGE_LABEL], attributes[HASH_LABEL]].join(' ');
+}
+
+/** An event has no variables, so these count as unchanged. */
+function guessOneOff({ containers }: Definition, { actorId, attributes }: DockerEvent): SavedContainer {
+  const service = serviceOf({ Labels: attributes });
+  const known = containers.find((one) => one.service === service);
+  const image = {
+    reference: attributes['image'] ?? '',
+    id: attributes[IMAGE_LABEL] ?? known?.image.id ?? '',
+  };
+  return {
+    id: actorId,
+    name: '',
+    service,
+    image,
+    wasRunning: false,
+    spec: known?.spec ?? {},
+    copiedFiles: [],
+  };
+}

@@ -1,0 +1,246 @@
+/**
+ * An urgent snapshot of several volumes, which must hold their writers before a container starts. Unlike
+ * attempt.ts, it freezes first, and asks shared state and reserves space afterwards. It is never repeated,
+ * because a later one would be too late.
+ *
+ * INVARIANTS
+ * - A capture counts only if its pause has held to its end, and no other host has attached the volume.
+ * - No pause ends before all have begun, so the captures are of one point in time.
+ * - Containers wait for it. So it ends when none of its steps has ended for `STALL_MS`, or after `LIMIT_MS`.
+ */
+import { randomBytes } from 'node:crypto';
+import type { VolumeRecord } from '../../cluster/state/records.js';
+import { type Ctx, withDeadline } from '../../context.js';
+import { InterruptedError } from '../../dataplane/file-systems/freezer.js';
+import { AppError } from '../../errors.js';
+import { formatDuration } from '../../lib/duration.js';
+import { failPoint } from '../../lib/fail-points.js';
+import { sleep, unlessAborted } from '../../lib/sleep.js';
+import { few } from '../../lib/text.js';
+import { requireVolume } from '../../volumes/lookup.js';
+import { fileSystemBytesOf } from '../../volumes/records/growth.js';
+import type { VolumeKey } from '../../volumes/records/volume-records.js';
+import { reservedError } from '../../volumes/volume-errors.js';
+import type { Core } from '../core.js';
+import { runningController, runningUser } from './hosts.js';
+import {
+  type AttemptKey,
+  beginPauseRoute,
+  captureRoute,
+  commitRoute,
+  discardRoute,
+  measureDataRoute,
+  type PauseAction,
+  pauseRoute,
+  prepareRoute,
+  renewCaptureRoute,
+} from './routes.js';
+import { remedyForLongHold } from './schedule-limits.js';
+import type { UrgentRequest, UrgentSnapshot } from './snapshot-service.js';
+
+/** One volume of the snapshot. */
+interface Part {
+  readonly key: AttemptKey;
+  readonly controller: string;
+  /** The host that uses the volume, or else this one, where a container is about to mount it. */
+  readonly pausedOn: string;
+  isPaused: boolean;
+  isPrepared: boolean;
+  /** As it was during the pause. */
+  volume: VolumeRecord;
+}
+
+const STALL_MS = 2000;
+/** Less than the 10 s that Docker gives a container to stop, and than the lease of a pause. */
+const LIMIT_MS = 8000;
+const RENEW_MS = 1000;
+/** How long a commit waits for an operation that has reserved a volume, such as a backup. */
+const RESERVED_MS = 30_000;
+const RESERVED_POLL_MS = 200;
+const CLEAN_UP_MS = 3000;
+
+export class UrgentAttempt implements UrgentSnapshot {
+  readonly released: Promise<void>;
+  /** Its signal also aborts at the first failure, and at the end. */
+  readonly #ctx: Ctx;
+  readonly #over = new AbortController();
+  readonly #core: Core;
+  readonly #request: UrgentRequest;
+  readonly #id = randomBytes(8).toString('hex');
+  readonly #createdAt = new Date().toISOString();
+  readonly #parts: Part[] = [];
+  #heldMs = 0;
+
+  constructor(ctx: Ctx, core: Core, request: UrgentRequest) {
+    this.#ctx = { ...ctx, signal: AbortSignal.any([ctx.signal, this.#over.signal]) };
+    this.#core = core;
+    this.#request = request;
+    this.released = this.#holdAndCapture();
+  }
+
+  async commit(): Promise<void> {
+    await this.released;
+    const { signal } = this.#ctx;
+    try {
+      signal.throwIfAborted();
+      await Promise.all(this.#parts.map((part) => this.#commit(part)));
+    } catch (reason) {
+      throw AppError.from(signal.aborted ? signal.reason : reason);
+    }
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.#over.abort(new AppError('conflict', 'its snapshot was discarded too early'));
+    await this.released;
+    const ctx = this.#cleanUpCtx();
+    const prepared = this.#parts.splice(0);
+    await Promise.allSettled(
+      prepared.map(({ controller, key }) => this.#core.link.request(ctx, controller, discardRoute, key)),
+    );
+  }
+
+  /** Never rejects: a failure becomes the reason of `#over`. */
+  async #holdAndCapture(): Promise<void> {
+    const urgency = new AbortController();
+    for (const { name } of this.#request.volumes)
+      this.#core.pauses.announceUrgent({ volume: name, id: this.#id }, urgency.signal);
+    const stall = setTimeout(() => {
+      this.#giveUp(`made no progress for ${formatDuration(STALL_MS)}`);
+    }, STALL_MS);
+    const limit = setTimeout(() => {
+      this.#giveUp(`took more than ${formatDuration(LIMIT_MS)}`);
+    }, LIMIT_MS);
+    const sinceMs = performance.now();
+    try {
+      const noteProgress = () => void stall.refresh();
+      await unlessAborted(this.#take(noteProgress), this.#ctx.signal);
+    } catch (reason) {
+      this.#over.abort(AppError.from(reason));
+      const ctx = this.#cleanUpCtx();
+      await Promise.allSettled(this.#parts.map((part) => this.#sendPauseAction(part, 'cancel', ctx)));
+    } finally {
+      clearTimeout(stall);
+      clearTimeout(limit);
+      this.#heldMs = performance.now() - sinceMs;
+      urgency.abort();
+    }
+  }
+
+  async #take(noteProgress: () => void): Promise<void> {
+    const { volumes, onHeld } = this.#request;
+    await Promise.all(volumes.map((volume) => this.#hold(volume).then(noteProgress)));
+    this.#ctx.signal.throwIfAborted();
+    onHeld();
+    await failPoint('after urgent freeze');
+    void this.#renewCaptures();
+    await Promise.all(this.#parts.map((part) => this.#capture(part).then(noteProgress)));
+  }
+
+  async #hold(key: VolumeKey): Promise<void> {
+    const core = this.#core;
+    const volume = await requireVolume(this.#ctx, core, key);
+    const part: Part = {
+      key: { attempt: this.#id, volume: key },
+      controller: runningController(core, volume),
+      pausedOn: runningUser(core, volume) ?? core.node,
+      isPaused: true,
+      isPrepared: false,
+      volume,
+    };
+    this.#parts.push(part);
+    const isMounted = await core.link.request(this.#ctx, part.pausedOn, beginPauseRoute, part.key);
+    if (isMounted) await this.#sendPauseAction(part, 'freeze');
+  }
+
+  async #capture(part: Part): Promise<void> {
+    const { link, records } = this.#core;
+    const { controller, key, pausedOn } = part;
+    const { name } = key.volume;
+    const preparation = {
+      ...key,
+      name: this.#request.name,
+      isRoutine: false,
+      isMounted: false,
+      isUrgent: true,
+    };
+    const [cost] = await Promise.all([
+      link.request(this.#ctx, controller, prepareRoute, preparation),
+      records.fetch(this.#ctx, name),
+    ]);
+    part.isPrepared = true;
+    if (cost.holdMs > STALL_MS)
+      throw new AppError(
+        'conflict',
+        `a snapshot of volume ${name} would delay the update for more than ${formatDuration(STALL_MS)}. ${remedyForLongHold(name, cost)}`,
+      );
+    part.volume = await requireVolume(this.#ctx, this.#core, key.volume);
+    const isUsedElsewhere = (records.usedBy(part.volume) ?? pausedOn) !== pausedOn;
+    await link.request(this.#ctx, controller, captureRoute, key);
+    const now = await records.fetchRecord(this.#ctx, name);
+    if (isUsedElsewhere || now?.id !== key.volume.id || now.lastUse?.number !== part.volume.lastUse?.number)
+      throw new InterruptedError(name, 'a container has started on another host');
+    await this.#sendPauseAction(part, 'end');
+    part.isPaused = false;
+  }
+
+  async #commit(part: Part): Promise<void> {
+    const { link } = this.#core;
+    const { controller, key, pausedOn, volume } = part;
+    const { name, project } = this.#request;
+    const dataBytes = (await link.request(this.#ctx, pausedOn, measureDataRoute, key.volume)) ?? undefined;
+    await this.#awaitUnreserved(key.volume.name);
+    const label = {
+      name,
+      kind: 'project' as const,
+      project,
+      operation: this.#id,
+      createdAt: this.#createdAt,
+      fileSystemBytes: volume.formatted ? fileSystemBytesOf(volume) : 0,
+      dataBytes,
+    };
+    await link.request(this.#ctx, controller, commitRoute, { ...key, label, heldMs: this.#heldMs });
+  }
+
+  /** An operation such as a move counts on the snapshots that the volume had when it began. */
+  async #awaitUnreserved(name: string): Promise<void> {
+    const { records } = this.#core;
+    const endMs = performance.now() + RESERVED_MS;
+    for (;;) {
+      const { reservation } = (await records.fetchRecord(this.#ctx, name)) ?? {};
+      if (reservation === undefined) return;
+      if (performance.now() > endMs)
+        throw reservedError(name, reservation, records.nodeName(reservation.node), 'conflict');
+      await sleep(RESERVED_POLL_MS, this.#ctx.signal);
+    }
+  }
+
+  async #renewCaptures(): Promise<void> {
+    const { signal } = this.#ctx;
+    const renew = ({ controller, key }: Part) =>
+      this.#core.link.request(this.#ctx, controller, renewCaptureRoute, key);
+    for (;;) {
+      await sleep(RENEW_MS, signal);
+      if (signal.aborted) return;
+      await Promise.all(this.#parts.filter(({ isPrepared }) => isPrepared).map(renew)).catch(
+        (reason: unknown) => {
+          this.#over.abort(reason);
+        },
+      );
+    }
+  }
+
+  async #sendPauseAction({ key, pausedOn }: Part, action: PauseAction, ctx = this.#ctx): Promise<void> {
+    await this.#core.link.request(ctx, pausedOn, pauseRoute, { ...key, action });
+  }
+
+  #giveUp(why: string): void {
+    const names = few(this.#parts.filter(({ isPaused }) => isPaused).map(({ volume }) => volume.name));
+    const text = `the snapshot of ${names} ${why}, and the update could not wait: check whether the disk is slow or busy`;
+    this.#over.abort(new AppError('conflict', text));
+  }
+
+  /** Cleaning up also runs after a failure, and while the plugin stops. */
+  #cleanUpCtx(): Ctx {
+    return withDeadline({ ...this.#ctx, signal: new AbortController().signal }, CLEAN_UP_MS);
+  }
+}
