@@ -25,6 +25,7 @@ import {
   snapshotOk,
   snapshotsOf,
 } from '../support/snapshots.js';
+import { updatesOf } from '../support/updates.js';
 
 let host: LabHost;
 
@@ -117,7 +118,7 @@ test('a pool that the plugin creates keeps the space for shared data, and refuse
   await expect(snapshotOk(host, 'create db second')).rejects.toThrow('pool small needs');
 });
 
-test('the rollback of a project restores its data, its image and its files', async () => {
+test('an update of a protected project gets a snapshot, which restores its data, its image and its files', async () => {
   const shop = new ComposeProject(host, 'srv');
   const app = { image: 'shop', environment: ['WORD=${WORD}'], volumes: ['data:/data'] };
   const data = { driver: 'openebs:latest', driver_opts: { size: '64M', pool: 'instant' } };
@@ -129,10 +130,9 @@ test('the rollback of a project restores its data, its image and its files', asy
     await inside(host, await shop.containers(), `echo ${word} > /data/note`);
   };
   await deploy('lab', 'old');
-  // As Compose calls its provider. test/campaign/undo has the versions of Compose that do so.
-  expect(await openebsOk(host, 'compose --project-name=shop up undo')).toContain('"type":"info"');
-  await openebsOk(host, 'project snapshot shop good');
+  await openebsOk(host, 'project protect shop --yes');
   await deploy('lab-content', 'new');
+  expect(await updatesOf(host, 'shop')).toMatchObject([{ update: { services: ['app'], isLate: false } }]);
   await openebsOk(host, 'project rollback shop');
   expect(await inside(host, await shop.containers(), 'echo $WORD; cat /data/note')).toBe('old\nold');
   expect(shop.read('.env')).toBe('WORD=old');

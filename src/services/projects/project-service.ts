@@ -258,7 +258,8 @@ export class ProjectService implements ProjectRequests {
   }
 
   /**
-   * Returns the files of the stored definition. If `present` has the same, it counts: it also has their meaning.
+   * Returns the files of the stored definition. If `present` has the same, it counts: it also has their
+   * meaning.
    */
   async #storedUnlessSame(
     ctx: Ctx,

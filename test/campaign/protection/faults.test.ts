@@ -60,15 +60,14 @@ describe.skipIf(whyNoConda !== null)('project protect', () => {
     expect(await notes.run('cat data/note; docker volume ls -q')).toBe('before\nprotected\nplain');
   }, 900_000);
 
-  it('has undo through the provider, and leaves a large library and a link alone', async () => {
+  it('has undo, and leaves a large library and a link alone', async () => {
     const album = new Application(host, 'album');
     const app = idleService({
       environment: { VERSION: '${VERSION}' },
-      depends_on: ['undo'],
       volumes: ['./db:/db', './linked:/linked', './media:/media', '/srv/archive:/archive:ro'],
     });
     await album.write({
-      'compose.yaml': { services: { app, undo: { provider: { type: 'openebs' } } } },
+      'compose.yaml': { services: { app } },
       '.env': 'VERSION=1',
     });
     await album.run(`mkdir media /srv/album-disk; ln -s /srv/album-disk linked; ln -s album/media /srv/archive
@@ -77,7 +76,7 @@ describe.skipIf(whyNoConda !== null)('project protect', () => {
     await album.inside('app', 'echo old >/db/rows');
     const printed = await album.run('docker openebs project protect album --yes');
     expect(printed).toContain('it is a symbolic link to /srv/album-disk');
-    expect(await album.run('echo VERSION=2 >.env; docker compose up -d')).toContain('took snapshot');
+    await album.run('echo VERSION=2 >.env; docker compose up -d');
     await album.inside('app', 'echo new >/db/rows');
     await album.run('docker openebs snapshot rollback -p album --yes; docker compose up -d');
     expect(await album.inside('app', 'echo $VERSION $(cat /db/rows)')).toBe('1 old');

@@ -10,13 +10,11 @@ import { initCluster, joinCluster } from '../../support/forming.js';
 const COMPOSE = 'docker --host unix:///run/openebs/docker.sock compose';
 const composeFile = {
   services: {
-    undo: { provider: { type: 'openebs' } },
     app: idleService({
       environment: { VERSION: '${VERSION}' },
       volumes: ['blog:/data'],
-      depends_on: ['undo'],
     }),
-    cron: idleService({ depends_on: ['undo'] }),
+    cron: idleService(),
   },
   volumes: { blog: { external: true } },
 };
@@ -43,6 +41,7 @@ it('has undo, backups and one host, from wherever its user works', async ({ skip
     (await there.run('docker openebs project inspect blog')).includes('/srv/blog on host home'),
   );
 
+  await atHome.run('docker openebs project protect blog --yes');
   for (const user of [atHome, there]) {
     await atHome.run(`echo VERSION=2 >.env; ${COMPOSE} up -d`);
     await there.inside('app', 'echo migrated >/data/post');
@@ -53,9 +52,7 @@ it('has undo, backups and one host, from wherever its user works', async ({ skip
   expect(await there.run('ls -A')).toBe('');
 
   await execOk('mkdir', [`${home.dir}/repository`]);
-  await atHome.run(
-    `docker openebs project protect blog --yes; docker openebs backup repo add nas ${home.dir}/repository`,
-  );
+  await atHome.run(`docker openebs backup repo add nas ${home.dir}/repository`);
   await atHome.run(`docker openebs backup create --project blog; ${COMPOSE} down; rm .env`);
   await atHome.run(`docker openebs backup restore --project blog --yes; ${COMPOSE} up -d`);
   expect(await read()).toBe('1 first');

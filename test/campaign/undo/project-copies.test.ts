@@ -1,7 +1,4 @@
-/**
- * A project in a small pool that copies snapshots: what the provider and a rollback do before they stop a
- * container.
- */
+/** The rollback of a project in a small pool that copies snapshots. */
 import { expect, it, onTestFinished } from 'vitest';
 import { withCli } from '../../support/cli.js';
 import { ComposeProject, installCompose } from '../../support/compose-project.js';
@@ -12,18 +9,17 @@ import { askAdmin } from '../../support/product.js';
 
 const POOL = '/var/lib/openebs/pools/small';
 
-function composeFile(version: number, maxHold: string): object {
+function composeFile(version: number): object {
   return {
     services: {
-      undo: { provider: { type: 'openebs', options: { 'max-hold': maxHold } } },
-      db: { image: 'lab', depends_on: ['undo'], volumes: ['data:/data'] },
-      app: { image: 'lab', depends_on: ['undo'], environment: { VERSION: version } },
+      db: { image: 'lab', volumes: ['data:/data'] },
+      app: { image: 'lab', environment: { VERSION: version } },
     },
     volumes: { data: { driver: 'openebs', driver_opts: { size: '128M', pool: 'small' } } },
   };
 }
 
-it('refuses before it stops a container, and copies for a rollback while the project runs', async ({
+it('copies for a rollback while the project runs, and exchanges the data in a full pool', async ({
   skip,
 }) => {
   if (whyNoConda !== null) skip(whyNoConda);
@@ -33,41 +29,24 @@ it('refuses before it stops a container, and copies for a rollback while the pro
   await host.shellOk(`truncate -s 1G /var/lib/small.img; mkfs.ext4 -q -m 0 /var/lib/small.img
     mkdir -p ${POOL}; mount -o loop /var/lib/small.img ${POOL}`);
   const shop = new ComposeProject(host, 'srv');
-  const up = (version: number, maxHold = '10m', flags = '') => {
-    shop.write('compose.yaml', composeFile(version, maxHold));
-    return shop.try(`docker compose up -d ${flags}`);
+  const up = (version: number) => {
+    shop.write('compose.yaml', composeFile(version));
+    return shop.run('docker compose up -d');
   };
   const inDb = (script: string) => host.ok('exec', 'shop-db-1', 'sh', '-ec', script);
   const states = () =>
     host.ok('inspect', '-f', '{{.State.Running}} {{.State.StartedAt}}', 'shop-db-1', 'shop-app-1');
-  const snapshots = async () => (await shop.run('docker openebs snapshot ls -p shop -q')).split('\n');
   const leave = (mib: number) =>
     host.shellOk(`rm -f ${POOL}/filler; sync -f ${POOL}
       fallocate -l $(($(df -m --output=avail ${POOL} | tail -1) - ${String(mib)}))M ${POOL}/filler`);
 
-  expect(await up(1)).toMatchObject({ code: 0 });
+  await up(1);
   await inDb('head -c 60000000 /dev/urandom > /data/rows; echo old > /data/word; sync /data/rows');
-  const untouched = await states();
-  const refused = await up(2, '0s');
-  expect(refused.stdout).toContain('could not write to shop_data for about');
-  expect(refused.code).toBe(1);
-  expect(await states()).toEqual(untouched);
-  expect((await up(2, '0s', '--force-recreate')).stdout).toContain('took snapshot');
+  const good = 'good';
+  await shop.run(`docker openebs snapshot create -p shop ${good} --yes`);
+  await up(2);
   await inDb('echo new > /data/word');
-  expect((await up(3)).stdout).toMatch(/cannot write for about[^]*took snapshot/);
-
-  // A snapshot must leave about 192 MiB free, so this is room for less than half a copy.
-  await leave(215);
-  const [good = '', second = ''] = await snapshots();
-  expect((await up(4)).stdout).toContain('more free space');
-  expect(await snapshots()).toEqual([good, second]);
-  await shop.run(`docker openebs snapshot rm -p shop ${second}`);
-  await leave(215);
   const before = await states();
-  expect((await up(5)).stdout).toContain(`docker openebs snapshot rm -p shop ${good}`);
-  expect(await states()).toEqual(before);
-  expect(await snapshots()).toEqual([good]);
-  await host.shellOk(`rm ${POOL}/filler; sync -f ${POOL}`);
 
   arm(host, { action: 'wait', point: 'after rollback: preparing the data' });
   const canceled = shop.try('docker openebs snapshot rollback -p shop');
@@ -103,8 +82,4 @@ it('refuses before it stops a container, and copies for a rollback while the pro
   expect(await inDb('cat /data/word')).toBe('newest');
   await rollBack(wayBack(back));
   expect(await inDb('cat /data/word')).toBe('old');
-  await leave(215);
-  const [, remedy = 'false'] = /ways back for good: "(.*?)"/.exec((await up(6)).stdout) ?? [];
-  await shop.run(remedy);
-  expect((await up(6)).stdout).toContain('took snapshot');
 }, 900_000);

@@ -12,17 +12,15 @@ import { buildPrunableImage, expectNoPins, PRUNE_ALL } from '../../support/prune
 let host: LabHost;
 let shop: ComposeProject;
 
-function writeFile(version: number): void {
+function writeFile(): void {
   const labels = { prunable: 'yes' };
   const db = {
     image: 'prunable',
     restart: 'always',
-    depends_on: ['undo'],
-    environment: { VERSION: version },
     volumes: ['data:/data', 'cache:/cache'],
   };
   shop.write('compose.yaml', {
-    services: { undo: { provider: { type: 'openebs' } }, db },
+    services: { db },
     networks: { default: { labels } },
     volumes: { data: { driver: 'openebs', driver_opts: { size: '64M' } }, cache: { labels } },
   });
@@ -61,7 +59,7 @@ describe.skipIf(whyNoConda !== null)('a suspended project', () => {
   });
 
   beforeEach(async () => {
-    writeFile(1);
+    writeFile();
     await shop.run('docker compose up -d');
     await inDb('echo old > /data/word; echo kept > /cache/word; sync');
     await shop.run('docker openebs snapshot create -p shop good --yes');
@@ -84,22 +82,6 @@ describe.skipIf(whyNoConda !== null)('a suspended project', () => {
     expect(result).toMatchObject({ code: 0 });
     expect(await stateOfDb()).toBe('true always');
     expect(await inDb('cat /data/word /cache/word')).toBe('old\nkept');
-  });
-
-  it('runs once after an update during whose snapshot a prune has removed it', async () => {
-    writeFile(2);
-    const update = await meanwhile('docker compose up -d', () => shop.run(PRUNE_ALL));
-    await untilIdle();
-    // Compose has noted the ID of the pruned container, so it fails, and leaves a successor that has never
-    // run.
-    expect(update).toMatchObject({ code: 1, stdout: expect.stringContaining('No such container') as string });
-    expect(await host.ok('ps', '--format', '{{.Names}}', '--filter', 'name=shop-db')).toBe('shop-db-1');
-    expect(await stateOfDb()).toBe('true always');
-    expect(await inDb('cat /data/word /cache/word')).toBe('new\nkept');
-    await shop.run('docker compose up -d');
-    const [updated = '', ...others] = (await shop.containers()).split('\n');
-    expect(others).toEqual([]);
-    expect(await inside(host, updated, 'echo $VERSION; cat /data/word')).toBe('2\nnew');
   });
 
   it('stays away after "compose down"', async () => {

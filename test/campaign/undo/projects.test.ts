@@ -9,6 +9,7 @@ import { whyNoConda } from '../../support/conda.js';
 import { arm, disarm, killAt, startCrashHost } from '../../support/crash.js';
 import { waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
+import { updatesOf } from '../../support/updates.js';
 
 let host: LabHost;
 let shop: ComposeProject;
@@ -28,11 +29,9 @@ afterEach(async () => {
 const volume = { driver: 'openebs:latest', driver_opts: { size: '64M' } };
 
 /** Many of the settings that an inspection shows in another form than a request takes. */
-function composeFile(more: { readonly undo?: object; readonly added?: object } = {}): object {
-  const dependsOn = more.undo ? ['undo'] : [];
+function composeFile(more: { readonly added?: object } = {}, hasSecret = false): object {
   const db = {
     image: 'shop-db',
-    depends_on: dependsOn,
     env_file: ['db.env'],
     environment: { WORD: '${WORD}', SHELL_WORD: '${SHELL_WORD:-}', DOLLAR: 'a$$b' },
     volumes: ['data:/data', '/anonymous', './conf:/conf:ro'],
@@ -43,16 +42,16 @@ function composeFile(more: { readonly undo?: object; readonly added?: object } =
   };
   const web = {
     image: 'shop-db',
-    depends_on: { db: { condition: 'service_healthy' }, undo: more.undo && { condition: 'service_started' } },
+    depends_on: { db: { condition: 'service_healthy' } },
     hostname: 'front',
     restart: 'always',
     ports: ['8080:80'],
     volumes: [{ type: 'volume', source: 'files', target: '/files' }, './.env:/settings:ro'],
     environment: { WORD: '${WORD}' },
   };
-  const mail = { image: 'lab', depends_on: dependsOn };
+  const mail = { image: 'lab' };
   // Compose 1 does not know secrets from variables.
-  const secrets = more.undo && { word: { environment: 'WORD' } };
+  const secrets = hasSecret ? { word: { environment: 'WORD' } } : undefined;
   return {
     services: { db: { ...db, secrets: secrets && [{ source: 'word', uid: '1234' }] }, web, mail, ...more },
     secrets,
@@ -184,61 +183,44 @@ it.for(['1', '2.40.1', '5.5.1'])(
 );
 
 it.for(['2.40.1', '5.5.1'])(
-  'Compose %s takes a snapshot before each up that changes something',
+  'each up of Compose %s that changes something gets a snapshot',
   async (version, { skip }) => {
-    const undo = { provider: { type: 'openebs', options: { keep: 2 } } };
-    await openShop(`provider-${version}`, composeFile({ undo }));
+    await openShop(`updates-${version}`, composeFile({}, true));
     if (whyNoConda !== null) skip(whyNoConda);
     await installCompose(host, version);
     const up = 'SHELL_WORD=typed docker compose up -d';
-    expect(await shop.run(up)).toContain('no snapshot needed: new project');
-    expect(await shop.run(up)).toContain('no snapshot needed: nothing changes');
+    await shop.run(
+      `${up}; docker openebs project protect shop --yes --keep db:/anonymous -o updates=2; ${up}`,
+    );
+    expect(await updatesOf(host, 'shop')).toEqual([]);
     await writeData('old');
     const before = await inspectAll();
 
     shop.write('db.env', 'PASSWORD=other\n');
-    arm(host, { action: 'error', point: 'before project snapshot: taking the snapshot of the volumes' });
-    const failed = await shop.try(up);
-    expect(failed.stdout).toContain('no snapshot before the update: failed on purpose');
-    expect(failed.code).toBe(1);
-    expect(await inspectAll()).toEqual(before);
-
     await pull();
-    shop.write('docker-compose.yml', composeFile({ undo, added: { image: 'lab', depends_on: ['undo'] } }));
-    expect(await shop.run(up)).toMatch(
-      /after shop-db-1, shop-web-1 stopped for the update[^]*took snapshot before-update-/,
-    );
+    shop.write('docker-compose.yml', composeFile({ added: { image: 'lab' } }, true));
+    await shop.run(up);
     await writeData('new');
+    expect(await updatesOf(host, 'shop')).toMatchObject([{ update: { isLate: false } }]);
     await shop.run('docker openebs snapshot rollback -p shop --yes');
     expect(await inspectAll()).toEqual(before);
     expect(await readData()).toBe('old old');
     expect(shop.read('db.env')).toBe('PASSWORD=top-secret\n');
     expect(await inService('db', 'cat /run/secrets/word; stat -c :%u /run/secrets/word')).toBe('old:1234');
     const containers = await shop.containers();
-    expect(await shop.run(up)).toContain('nothing changes');
+    await shop.run(up);
     expect(await shop.containers()).toBe(containers);
 
     await shop.run('docker compose down');
     shop.write('.env', 'WORD=third\n');
-    expect(await shop.run(up)).toContain('took snapshot');
-    await writeData('third');
-    expect(await shop.run('docker openebs snapshot rollback -p shop --yes')).toContain(
-      '"docker compose up -d" creates them',
-    );
     await shop.run(up);
+    await writeData('third');
+    await shop.run('docker openebs snapshot rollback -p shop --yes');
     expect(await readData()).toBe('old old');
-    expect(await inService('db', 'echo $WORD')).toBe('old');
-
-    shop.write('docker-compose.yml', composeFile({ undo, added: { image: 'lab' } }));
-    shop.write('.env', 'WORD=fourth\n');
-    expect(await shop.run(up)).toContain('Compose can change added before the snapshot');
-    expect((await snapshots()).map(({ kind }) => kind)).toEqual([
-      'update',
-      'rollback',
-      'update',
-      'rollback',
-      'update',
-    ]);
+    expect(await inService('db', 'echo $WORD $(cat /run/secrets/word)')).toBe('old old');
+    const kinds = (await snapshots()).map(({ kind }) => kind).filter((kind) => kind !== 'schedule');
+    expect(kinds).toEqual(['manual', 'update', 'rollback', 'update', 'rollback']);
+    await shop.run('docker openebs project unprotect shop --yes');
   },
 );
 

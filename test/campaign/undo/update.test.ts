@@ -4,7 +4,6 @@
  */
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { parse } from 'yaml';
 import { importSoakImage, postgresPrograms as bin } from '../../soak/image.js';
 import { withCli } from '../../support/cli.js';
 import { ComposeProject, installCompose } from '../../support/compose-project.js';
@@ -25,11 +24,8 @@ const migrations = [
   'alter table orders drop column if exists price',
 ];
 
-/** The file of the page, with programs that need no registry on the internet. */
-function composeFile(hasProvider: boolean): object {
-  const page = parse(blockOf('undo', 'provider:')) as { services: Record<string, object> };
+function composeFile(): object {
   const db = {
-    ...page.services['db'],
     image: 'soak',
     pull_policy: 'never',
     user: '1234',
@@ -38,21 +34,12 @@ function composeFile(hasProvider: boolean): object {
     volumes: ['data:/data'],
     healthcheck: { test: `${psql} -c 'select 1'`, interval: '1s', retries: 200 },
   };
-  const app = {
-    ...page.services['app'],
-    image,
-    init: true,
-    depends_on: {
-      db: { condition: 'service_healthy' },
-      undo: hasProvider ? { condition: 'service_started' } : undefined,
-    },
-  };
-  const services = hasProvider ? { ...page.services, db, app } : { db: { ...db, depends_on: [] }, app };
+  const app = { image, init: true, depends_on: { db: { condition: 'service_healthy' } } };
   const data = { driver: 'openebs', driver_opts: { size: '300M', uid: '1234', gid: '1234', mode: '0700' } };
-  return { services, volumes: { data } };
+  return { services: { db, app }, volumes: { data } };
 }
 
-it('undoes an update that has changed the tables, by hand and by the provider', async ({ skip }) => {
+it('undoes an update that has changed the tables, also the second time', async ({ skip }) => {
   if (whyNoConda !== null) skip(whyNoConda);
   const host = await startProductHost({ bootScript: withCli() });
   onTestFinished(() => host.close());
@@ -75,7 +62,7 @@ it('undoes an update that has changed the tables, by hand and by the provider', 
     );
   const sql = (text: string) => shop.try(`docker compose exec -T app ${psql} -c "${text}"`);
   const total = async () => (await sql('select sum(price) from orders')).stdout.trim();
-  const [snapshot = '', update = '', rollback = ''] = blockOf('undo', '# before the update').split('\n');
+  const [protect = '', update = '', rollback = ''] = blockOf('undo', '# the update').split('\n');
   const breakAndUndo = async (before: string) => {
     const sum = await total();
     await shop.run(`${before}\n${update}`);
@@ -93,17 +80,15 @@ it('undoes an update that has changed the tables, by hand and by the provider', 
 
   let registry = await openRegistry();
   await publish(0);
-  shop.write('compose.yaml', composeFile(false));
+  shop.write('compose.yaml', composeFile());
   await shop.run('docker compose up -d');
   await migrated();
   await sql("insert into orders values ('tea', 3), ('cake', 4)");
   expect(await total()).toBe('7');
   await publish(1);
-  await breakAndUndo(snapshot.replace(' shop ', ' shop --yes '));
+  await breakAndUndo(protect.replace(' shop ', ' shop --yes '));
 
   registry = await openRegistry();
-  shop.write('compose.yaml', composeFile(true));
-  await shop.run('docker compose up -d');
   await sql("insert into orders values ('milk', 2)");
   expect(await total()).toBe('9');
   await breakAndUndo('');

@@ -186,7 +186,9 @@ export class Definitions {
     };
   }
 
-  /** An update removes the container before anybody could read them. Compose copies them at its first start. */
+  /**
+   * An update removes the container before anybody could read them. Compose copies them at its first start.
+   */
   async #withSecrets(
     ctx: Ctx,
     container: SavedContainer,

@@ -33,8 +33,8 @@ export const manifestShape = definitionShape.extend({
   /** RFC 3339. */
   createdAt: z.string(),
   /**
-   * Users see only complete ones. The others tell the next process what to clean up, or for a pending one of an
-   * update, what to complete.
+   * Users see only complete ones. The others tell the next process what to clean up, or for a pending one of
+   * an update, what to complete.
    */
   state: z.enum(['draft', 'pending', 'complete', 'removing']),
   /**

@@ -1,4 +1,6 @@
-/** Decides which new containers are an update, and where one ends. These functions only read their arguments. */
+/**
+ * Decides which new containers are an update, and where one ends. These functions only read their arguments.
+ */
 import { hash } from 'node:crypto';
 import { DEPENDS_ON_LABEL, labelsOf } from '../../../docker/container-labels.js';
 import { mountsOf, usedContainersOf } from '../../../docker/container-spec.js';
@@ -90,15 +92,17 @@ export function continues(update: Update, { containers, files, newerImages, nowM
   );
 }
 
-/** Returns the hash for `Update.files`. Mounted files do not count, because other programs change them too. */
+/**
+ * Returns the hash for `Update.files`. Mounted files do not count, because other programs change them too.
+ */
 export function digestOfFiles({ files }: Deployment): string {
   const own = files.filter(({ mount }) => mount === undefined);
   return digestOf(own.map(({ copy, path }) => `${path} ${copy?.base64 ?? ''}`).toSorted());
 }
 
 /**
- * Returns the containers of a definition without those that Compose was about to replace when it was read, and
- * with the names that their successors get.
+ * Returns the containers of a definition without those that Compose was about to replace when it was read,
+ * and with the names that their successors get.
  */
 export function settledContainers({ containers }: Pick<Definition, 'containers'>): SavedContainer[] {
   const finalName = ({ name, spec }: SavedContainer) =>
@@ -110,8 +114,8 @@ export function settledContainers({ containers }: Pick<Definition, 'containers'>
 }
 
 /**
- * Returns the containers that a rollback of the update creates. The updater may have stopped or removed any of
- * them already, so those that it has touched count as running, unless they are jobs or have a profile.
+ * Returns the containers that a rollback of the update creates. The updater may have stopped or removed any
+ * of them already, so those that it has touched count as running, unless they are jobs or have a profile.
  * @param states of the containers that exist now, by ID
  */
 export function formerContainers(

@@ -95,7 +95,9 @@ export class EarlySnapshot implements AsyncDisposable {
     if (this.#starts.get(id) === null) this.#starts.set(id, atMs);
   }
 
-  /** True unless the writers were held before any of these containers began to run. Await `released` first. */
+  /**
+   * True unless the writers were held before any of these containers began to run. Await `released` first.
+   */
   isLateFor(containers: readonly Started[]): boolean {
     return containers.some((container) => this.#hadBegun(container, this.#held));
   }

@@ -4,9 +4,9 @@
  * A tag is enough for `docker image prune`. With the containerd image store, an image needs it before its
  * update, because a pull or a build deletes the image whose tag it takes.
  *
- * Only a running container protects an image from `prune --all`, and from Watchtower's `--cleanup`. So an image
- * of the newest update gets a pin while no container of the project runs it. The pin starts at the first sign of
- * an update, because such a prune can follow at once.
+ * Only a running container protects an image from `prune --all`, and from Watchtower's `--cleanup`. So an
+ * image of the newest update gets a pin while no container of the project runs it. The pin starts at the
+ * first sign of an update, because such a prune can follow at once.
  */
 import type { Ctx } from '../../../context.js';
 import { projectFilter } from '../../../docker/client.js';

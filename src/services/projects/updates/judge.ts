@@ -1,6 +1,6 @@
 /**
- * Judges each new container of a protected project: it is no update, the beginning of one, or a part of the last
- * one. It writes the manifests of updates.
+ * Judges each new container of a protected project: it is no update, the beginning of one, or a part of the
+ * last one. It writes the manifests of updates.
  */
 import type { Ctx } from '../../../context.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';

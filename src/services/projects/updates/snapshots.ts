@@ -90,8 +90,8 @@ export interface Completion {
 }
 
 /**
- * Commits the captures of a pending manifest. If there are none, or that fails, it has only images, containers
- * and files.
+ * Commits the captures of a pending manifest. If there are none, or that fails, it has only images,
+ * containers and files.
  */
 export async function commitCaptures(
   ctx: Ctx,

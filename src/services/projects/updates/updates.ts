@@ -53,7 +53,9 @@ interface Watched {
   names: string[];
   /** Those that are not judged yet. */
   readonly oneOffs: OneOff[];
-  /** What `runOf` returns for one-offs that were no update. A job that runs each minute then holds no writer. */
+  /**
+   * What `runOf` returns for one-offs that were no update. A job that runs each minute then holds no writer.
+   */
   readonly harmlessRuns: Set<string>;
   /** The IDs of its new containers that have not started yet. */
   readonly unstarted: Set<string>;

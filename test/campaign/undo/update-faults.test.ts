@@ -1,0 +1,144 @@
+/** What is no update, and what the snapshot of an update does when something fails or is pruned. */
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { Application, idleService, startApplicationHost } from '../../support/applications.js';
+import { openebs, openebsOk } from '../../support/cli.js';
+import { whyNoConda } from '../../support/conda.js';
+import { killAt, startCrashHost } from '../../support/crash.js';
+import { waitFor } from '../../support/exec.js';
+import type { LabHost } from '../../support/lab.js';
+import { blockOf } from '../../support/pages.js';
+import { untilUsable } from '../../support/product.js';
+import { replaceOverApi, updatesOf } from '../../support/updates.js';
+
+const composeFile = {
+  services: {
+    app: idleService({
+      image: 'shop',
+      command: ['sh', '-c', 'echo $$VERSION >/data/version; exec sleep 100000'],
+      volumes: ['./data:/data', './config:/config'],
+    }),
+    db: idleService({ volumes: ['db:/data'] }),
+  },
+  volumes: { db: { driver: 'openebs', driver_opts: { size: '64M', pool: 'instant' } } },
+};
+const PRUNE = 'docker system prune --all --force --filter label=version';
+
+let host: LabHost;
+let shop: Application;
+let version = 0;
+
+/** Gives the tag to a new image, as a pull does. */
+async function pull(): Promise<void> {
+  version += 1;
+  const id = await host.ok('create', 'lab');
+  const changes = [`ENV VERSION=${String(version)}`, `LABEL version=${String(version)}`];
+  await host.ok('commit', ...changes.flatMap((one) => ['--change', one]), id, 'shop');
+  await host.ok('rm', id);
+}
+
+const read = () => shop.inside('app', 'echo $VERSION $(cat /data/order)');
+const order = (text: string) => shop.inside('app', `echo ${text} >/data/order`);
+const newest = async () => (await updatesOf(host, 'shop')).at(-1);
+const pins = async () =>
+  (await host.ok('ps', '-q', '--filter', 'name=openebs-undo-')).split('\n').filter(Boolean);
+const rollBack = (flags = '') => shop.run(`docker openebs snapshot rollback -p shop --yes ${flags}`);
+const problems = async () => (await openebs(host, 'status')).stdout.replaceAll(/\s+/g, ' ');
+
+describe.skipIf(whyNoConda !== null)('a protected project', () => {
+  beforeAll(async () => {
+    host = await startApplicationHost('updates', {}, '5.5.1', startCrashHost);
+    await untilUsable(host);
+    shop = new Application(host, 'shop');
+    await openebsOk(host, 'pool create instant --size 2G');
+    await shop.write({ 'compose.yaml': composeFile, 'config/settings': 'old' });
+    await pull();
+    await shop.run(`docker compose up -d
+      docker openebs project protect shop --yes --pool instant --convert ./data -o size=64M`);
+  });
+
+  afterAll(() => host.close());
+
+  it('gets no snapshot for a restart, a reboot, a job, or an up that changes nothing', async () => {
+    await shop.run(`docker compose restart; docker compose up -d; docker compose up -d --force-recreate
+      docker compose down; docker compose up -d; docker compose run --rm -T app true </dev/null`);
+    await host.reboot();
+    await waitFor('the project runs', () => shop.inside('app', 'echo runs'), { ignoreErrors: true });
+    await openebsOk(host, 'project inspect shop').catch(() => '');
+    expect(await updatesOf(host, 'shop')).toEqual([]);
+    expect(await pins()).toEqual([]);
+  });
+
+  it('gets one for a migration and the up that follows, and is rolled back after a prune', async () => {
+    await order('tea');
+    const former = String(version);
+    await pull();
+    await shop.run(`docker compose run --rm -T app sh -c 'echo migrated >/data/order' </dev/null
+      docker compose up -d; ${PRUNE}`);
+    expect(await updatesOf(host, 'shop')).toMatchObject([{ update: { services: ['app'], isLate: false } }]);
+    await shop.inside('app', 'echo new >/config/settings');
+    await rollBack();
+    expect(await read()).toBe(`${former} tea`);
+    expect(await shop.run('cat config/settings')).toBe('old');
+    expect(await updatesOf(host, 'shop')).toHaveLength(1);
+    await waitFor('no image needs a pin', async () => (await pins()).length === 0);
+  });
+
+  it('keeps the former image from an updater that removes it by force', async () => {
+    await order('cake');
+    const [former, image] = [await read(), await host.ok('inspect', '-f', '{{.Image}}', 'shop-app-1')];
+    await pull();
+    await replaceOverApi(host, 'shop-app-1', { Env: [] });
+    expect(await host.docker('rmi', '--force', image)).toMatchObject({ code: 1 });
+    await order('changed');
+    await rollBack();
+    expect(await read()).toBe(former);
+  });
+
+  it('is updated although its snapshot hangs, and status says so', async () => {
+    await pull();
+    await shop.run('docker pause openebs-keeper; docker compose up -d; docker unpause openebs-keeper');
+    await order('milk');
+    expect(await read()).toBe(`${String(version)} milk`);
+    expect(await newest()).toMatchObject({ update: { isLate: true, failure: expect.any(String) as string } });
+    expect(await problems()).toMatch(/the update of app at \S+ has no snapshot of its data: .*no progress/);
+    await shop.run('docker openebs snapshot create -p shop');
+    expect(await problems()).not.toContain('has no snapshot of its data');
+  });
+
+  it.for([
+    'after urgent freeze',
+    'after update was noticed',
+    'after update has committed its captures',
+  ] as const)('says that an update has no data if the plugin is killed %s', async (point) => {
+    const [last, former] = [await newest(), String(version)];
+    await pull();
+    await killAt(host, point, () => shop.try('docker compose up -d'));
+    await untilUsable(host);
+    await shop.run('docker compose up -d');
+    const found = await waitFor('the update has its manifest', async () => {
+      const one = await newest();
+      return one?.name === last?.name ? undefined : one;
+    });
+    expect(found.update).toMatchObject({ isLate: true, failure: expect.any(String) as string });
+    await order(point.replaceAll(' ', '-'));
+    await rollBack(`--at ${found.name}`);
+    expect(await read()).toBe(`${former} ${point.replaceAll(' ', '-')}`);
+    version = Number(former);
+  });
+
+  it('follows the option updates, and leaves no pin after unprotect', async () => {
+    const [ten = '', none = ''] = blockOf('updates', 'updates=10').split('\n');
+    await shop.run(`${none} --yes`);
+    const before = await updatesOf(host, 'shop');
+    await pull();
+    await shop.run('docker compose up -d');
+    expect(await updatesOf(host, 'shop')).toEqual(before);
+    await shop.run(`${ten} --yes`);
+    await pull();
+    await shop.run('docker compose up -d');
+    expect(await updatesOf(host, 'shop')).toHaveLength(before.length + 1);
+    await waitFor('the former image has its pin', async () => (await pins()).length === 1);
+    await shop.run('docker openebs project unprotect shop --yes');
+    await waitFor('the pin is gone', async () => (await pins()).length === 0);
+  });
+});
