@@ -69,6 +69,7 @@ export class UrgentAttempt implements UrgentSnapshot {
   readonly #id = randomBytes(8).toString('hex');
   readonly #createdAt = new Date().toISOString();
   readonly #parts: Part[] = [];
+  readonly #stall = this.#giveUpAfter(STALL_MS, 'made no progress for');
   #heldMs = 0;
 
   constructor(ctx: Ctx, core: Core, request: UrgentRequest) {
@@ -104,36 +105,38 @@ export class UrgentAttempt implements UrgentSnapshot {
     const urgency = new AbortController();
     for (const { name } of this.#request.volumes)
       this.#core.pauses.announceUrgent({ volume: name, id: this.#id }, urgency.signal);
-    const stall = setTimeout(() => {
-      this.#giveUp(`made no progress for ${formatDuration(STALL_MS)}`);
-    }, STALL_MS);
-    const limit = setTimeout(() => {
-      this.#giveUp(`took more than ${formatDuration(LIMIT_MS)}`);
-    }, LIMIT_MS);
+    const limit = this.#giveUpAfter(LIMIT_MS, 'took more than');
     const sinceMs = performance.now();
     try {
-      const noteProgress = () => void stall.refresh();
-      await unlessAborted(this.#take(noteProgress), this.#ctx.signal);
+      await unlessAborted(this.#take(), this.#ctx.signal);
     } catch (reason) {
       this.#over.abort(AppError.from(reason));
       const ctx = this.#cleanUpCtx();
       await Promise.allSettled(this.#parts.map((part) => this.#sendPauseAction(part, 'cancel', ctx)));
     } finally {
-      clearTimeout(stall);
+      clearTimeout(this.#stall);
       clearTimeout(limit);
       this.#heldMs = performance.now() - sinceMs;
       urgency.abort();
     }
   }
 
-  async #take(noteProgress: () => void): Promise<void> {
+  async #take(): Promise<void> {
     const { volumes, onHeld } = this.#request;
-    await Promise.all(volumes.map((volume) => this.#hold(volume).then(noteProgress)));
+    await Promise.all(volumes.map((volume) => this.#hold(volume)));
     this.#ctx.signal.throwIfAborted();
     onHeld();
     await failPoint('after urgent freeze');
     void this.#renewCaptures();
-    await Promise.all(this.#parts.map((part) => this.#capture(part).then(noteProgress)));
+    await Promise.all(this.#parts.map((part) => this.#capture(part)));
+  }
+
+  /** Counts the end of a step as progress. */
+  async #step<Result>(work: Promise<Result>): Promise<Result> {
+    const result = await work;
+    this.#ctx.signal.throwIfAborted();
+    this.#stall.refresh();
+    return result;
   }
 
   async #hold(key: VolumeKey): Promise<void> {
@@ -148,8 +151,10 @@ export class UrgentAttempt implements UrgentSnapshot {
       volume,
     };
     this.#parts.push(part);
-    const isMounted = await core.link.request(this.#ctx, part.pausedOn, beginPauseRoute, part.key);
-    if (isMounted) await this.#sendPauseAction(part, 'freeze');
+    const isMounted = await this.#step(
+      core.link.request(this.#ctx, part.pausedOn, beginPauseRoute, part.key),
+    );
+    if (isMounted) await this.#step(this.#sendPauseAction(part, 'freeze'));
   }
 
   async #capture(part: Part): Promise<void> {
@@ -164,7 +169,7 @@ export class UrgentAttempt implements UrgentSnapshot {
       isUrgent: true,
     };
     const [cost] = await Promise.all([
-      link.request(this.#ctx, controller, prepareRoute, preparation),
+      this.#step(link.request(this.#ctx, controller, prepareRoute, preparation)),
       records.fetch(this.#ctx, name),
     ]);
     part.isPrepared = true;
@@ -175,11 +180,11 @@ export class UrgentAttempt implements UrgentSnapshot {
       );
     part.volume = await requireVolume(this.#ctx, this.#core, key.volume);
     const isUsedElsewhere = (records.usedBy(part.volume) ?? pausedOn) !== pausedOn;
-    await link.request(this.#ctx, controller, captureRoute, key);
+    await this.#step(link.request(this.#ctx, controller, captureRoute, key));
     const now = await records.fetchRecord(this.#ctx, name);
     if (isUsedElsewhere || now?.id !== key.volume.id || now.lastUse?.number !== part.volume.lastUse?.number)
       throw new InterruptedError(name, 'a container has started on another host');
-    await this.#sendPauseAction(part, 'end');
+    await this.#step(this.#sendPauseAction(part, 'end'));
     part.isPaused = false;
   }
 
@@ -233,10 +238,12 @@ export class UrgentAttempt implements UrgentSnapshot {
     await this.#core.link.request(ctx, pausedOn, pauseRoute, { ...key, action });
   }
 
-  #giveUp(why: string): void {
-    const names = few(this.#parts.filter(({ isPaused }) => isPaused).map(({ volume }) => volume.name));
-    const text = `the snapshot of ${names} ${why}, and the update could not wait: check whether the disk is slow or busy`;
-    this.#over.abort(new AppError('conflict', text));
+  #giveUpAfter(ms: number, why: string): NodeJS.Timeout {
+    return setTimeout(() => {
+      const names = few(this.#parts.filter(({ isPaused }) => isPaused).map(({ volume }) => volume.name));
+      const text = `the snapshot of ${names} ${why} ${formatDuration(ms)}, and the update could not wait: check whether the host is overloaded`;
+      this.#over.abort(new AppError('conflict', text));
+    }, ms);
   }
 
   /** Cleaning up also runs after a failure, and while the plugin stops. */

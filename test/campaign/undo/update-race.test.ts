@@ -80,14 +80,14 @@ const kinds = [
   ['a service without a volume', 'shop_db', () => shop.run(`${edit('CLIENT')}; docker compose up -d client`)],
   ['down and up', 'shop_data', () => shop.run(`docker compose down; ${edit('APP')}; docker compose up -d`)],
   [
-    'compose run',
-    'shop_data',
-    () => shop.run(`${edit('APP')}; docker compose run --rm -T app sh -c '${MIGRATE}' </dev/null`),
-  ],
-  [
     'the fastest updater',
     'shop_data',
     () => replaceOverApi(host, 'shop-app-1', { Env: [`VERSION=${String(version)}`] }),
+  ],
+  [
+    'compose run',
+    'shop_data',
+    () => shop.run(`${edit('APP')}; docker compose run --rm -T app sh -c '${MIGRATE}' </dev/null`),
   ],
 ] as const;
 
