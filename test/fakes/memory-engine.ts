@@ -205,7 +205,7 @@ export class MemoryEngine extends DockerClient {
     this.#existing(key).networkIds?.delete(network);
   }
 
-  readFile(): Promise<null> {
+  readFile(_ctx: unknown, _id: string, _path: string): Promise<Buffer | null> {
     return Promise.resolve(null);
   }
 

@@ -83,6 +83,8 @@ export interface VolumeProcess {
 
 /** What kinds of operations get from their process. */
 export interface ProcessParts extends ConnectedVolumes {
+  /** Its signal aborts when the process dies, or the host closes. */
+  readonly life: Ctx;
   readonly cache: RecordCache;
   readonly operations: Operations;
   readonly suspensions: Suspensions;
@@ -398,21 +400,19 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
         alive.abort();
       });
       const events = stub<OwnEvents>({ note: (event) => void host.ownEvents.push(event) });
-      const suspensions = new Suspensions(
-        { ...ctx, signal: AbortSignal.any([stopping.signal, alive.signal]) },
-        {
-          engine: guarded(host.engine),
-          records: volumeRecords,
-          operations,
-          events,
-          paths: deps.paths,
-          pathMounts: connected.pathMounts,
-          pins: guarded(createMemoryPins(host.engine)),
-          checkMs: 10,
-        },
-      );
+      const untilEnd = { ...ctx, signal: AbortSignal.any([stopping.signal, alive.signal]) };
+      const suspensions = new Suspensions(untilEnd, {
+        engine: guarded(host.engine),
+        records: volumeRecords,
+        operations,
+        events,
+        paths: deps.paths,
+        pathMounts: connected.pathMounts,
+        pins: guarded(createMemoryPins(host.engine)),
+        checkMs: 10,
+      });
       if (host.kinds) {
-        const kinds = host.kinds(deps, { ...connected, cache, operations, suspensions });
+        const kinds = host.kinds(deps, { ...connected, cache, life: untilEnd, operations, suspensions });
         const converge = (caller: Ctx, name: string) => connected.work.lockAndConverge(caller, name);
         const runner = {
           node: deps.node,

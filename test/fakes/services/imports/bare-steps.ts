@@ -253,7 +253,6 @@ export class BareSteps {
         changeOriginals: () => Promise.resolve(),
         delete: (_project, name) =>
           Promise.resolve(void (this.manifests = this.manifests.filter((one) => one.name !== name))),
-        deleteDeployments: () => Promise.resolve(void this.calls.push('deleteDeployments')),
       }),
     });
   }

@@ -219,6 +219,7 @@ export class ImportHost extends UndoCluster {
         }),
     };
     this.projects = new ProjectService(
+      parts.life,
       stub({ ...parts, ...core, ...this.tracking, parser, snapshots: built.service, moves }),
     );
     this.protections = new Protections(this.projects, imports);

@@ -3,6 +3,7 @@
  * text.
  */
 import { createHash } from 'node:crypto';
+import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
 import type { Snapshot } from '../../../../src/dataplane/pools/snapshots.js';
@@ -20,7 +21,9 @@ import type { OperationRecord } from '../../../../src/cluster/state/records.js';
 import type { VolumeDeps } from '../../../../src/volumes/deps.js';
 import { ShortageError } from '../../../../src/volumes/space/snapshot-space.js';
 import { stub } from '../../../support/stub.js';
-import { asEngine, MemoryEngine } from '../../memory-engine.js';
+import { asEngine } from '../../memory-engine.js';
+import { type Report, ReportingEngine } from './reporting-engine.js';
+import type { UrgentRequest, UrgentSnapshot } from '../../../../src/services/snapshots/snapshot-service.js';
 import {
   createVolumeHost,
   ctx,
@@ -38,8 +41,6 @@ export interface FakeService {
   readonly binds?: readonly string[];
   readonly networks?: readonly string[];
   readonly dependsOn?: string;
-  /** `restart: true` in `depends_on`. */
-  readonly restarts?: boolean;
   readonly password?: string;
 }
 export type ComposeFile = Readonly<Record<string, FakeService>>;
@@ -83,7 +84,7 @@ interface FakeSnapshot {
 
 export class ProjectHost {
   readonly host: VolumeHost;
-  readonly engine = new MemoryEngine();
+  readonly engine = new ReportingEngine();
   readonly disk = new FakeDisk();
   tracking = stub<Tracking>({});
   /** By the name of the volume. */
@@ -91,25 +92,29 @@ export class ProjectHost {
   snapshots = new Map<string, FakeSnapshot[]>();
   readonly directory: string;
   readonly events: OwnEvent[] = [];
-  isInstant = true;
-  /** How long a snapshot holds the writers of each volume. */
-  holdMs = 1;
   /** The size of the data in each volume. */
   usedBytes = 2 ** 30;
   /** How many snapshots of `data` fit into the pool. */
   room = Infinity;
-  /** What the pool lacks without that room. The snapshot of a volume takes 1 GiB. */
-  missingBytes = 2 ** 30;
   /** Volumes whose rollback has no room for a copy. */
   exchanges: readonly string[] = [];
   /** Runs where a rollback copies the data. */
   whileCopying: (signal: AbortSignal) => unknown = () => undefined;
   /** Runs in each operation on volumes before it changes them. */
   beforeVolumeWork: () => unknown = () => undefined;
+  /** The urgent snapshots that are not disposed of. */
+  readonly urgent = new Set<UrgentSnapshot>();
+  /** How many have begun. */
+  urgentCount = 0;
+  /** Runs before an urgent snapshot holds the writers. */
+  beforeHold: () => unknown = () => undefined;
+  /** Runs before an urgent snapshot commits the capture of a volume. */
+  beforeCommit: (volume: string) => unknown = () => undefined;
   process = stub<VolumeProcess>({});
   service = stub<ProjectService>({});
   /** Returns more kinds of operations for a new process. */
   moreKinds: (deps: ProjectDeps, volumes: VolumeDeps) => OperationKind[] = () => [];
+  #life = ctx;
 
   constructor(cluster?: SharedCluster) {
     this.host = createVolumeHost('auto', cluster);
@@ -126,10 +131,27 @@ export class ProjectHost {
       const kind = this.#volumeKind();
       this.engine.statusOf = (name) => ({ id: deps.records.volume(name)?.id });
       const projectDeps = this.#depsOf(deps, parts, kind);
-      this.service = new ProjectService(projectDeps);
+      this.#life = parts.life;
+      this.service = new ProjectService(parts.life, projectDeps);
       return [kind, ...this.service.kinds, ...this.moreKinds(projectDeps, deps)];
     };
     this.process = await this.host.start();
+  }
+
+  /** Passes an event to the listener for updates. The engine does that only in updated-shop.ts. */
+  report(report: Report): void {
+    const event = { ...report, scope: 'local', timeNano: String(BigInt(Date.now()) * 1_000_000n) };
+    void this.process.call(() => {
+      if (!this.#life.signal.aborted) this.service.updates.onEvent({ kind: 'event', event });
+      return Promise.resolve();
+    });
+  }
+
+  /** Does what the runtime does just before the program of a container begins. */
+  beginProcess(id: string): void {
+    const task = join(this.host.directory, 'run/containerd/io.containerd.runtime.v2.task/moby', id);
+    mkdirSync(task, { recursive: true });
+    writeFileSync(join(task, 'init.pid'), '1');
   }
 
   /** Gives a reference to a new image, as `docker pull` does. Returns its ID. */
@@ -149,10 +171,7 @@ export class ProjectHost {
     this.contents.set(name, content);
   }
 
-  /**
-   * Does what `docker compose up --remove-orphans` does after the provider. Returns the containers that it
-   * has created.
-   */
+  /** Does what `docker compose up --remove-orphans` does. Returns the containers that it has created. */
   async up(file: ComposeFile): Promise<string[]> {
     const { containers, tags } = this.engine;
     const created: string[] = [];
@@ -221,10 +240,7 @@ export class ProjectHost {
         [PROJECT_LABEL]: 'shop',
         [HASH_LABEL]: hashOf(definition),
         'com.docker.compose.service': service,
-        'com.docker.compose.depends_on':
-          dependsOn === undefined
-            ? ''
-            : `${dependsOn}:service_started:${String(definition.restarts ?? false)}`,
+        'com.docker.compose.depends_on': dependsOn === undefined ? '' : `${dependsOn}:service_started:false`,
         'com.docker.compose.project.working_dir': source.directory,
         'com.docker.compose.project.config_files': source.files.join(','),
       },
@@ -233,6 +249,38 @@ export class ProjectHost {
         EndpointsConfig: Object.fromEntries(networks.map((one) => [one, { Aliases: [service] }])),
       },
     });
+  }
+
+  #takeUrgent({ name, onHeld, project, volumes }: UrgentRequest): UrgentSnapshot {
+    const hold = async () => {
+      await this.beforeHold();
+      onHeld();
+      return new Map(volumes.map((volume) => [volume.name, this.contents.get(volume.name)!]));
+    };
+    const captures = hold();
+    const urgent: UrgentSnapshot = {
+      released: Promise.allSettled([captures]).then(() => undefined),
+      commit: async () => {
+        for (const [volume, content] of await captures) {
+          await this.beforeCommit(volume);
+          if (!this.urgent.has(urgent))
+            throw new AppError('conflict', 'its snapshot was discarded too early');
+          const others = (this.snapshots.get(volume) ?? []).filter((one) => one.snapshot.name !== name);
+          const snapshot = stub<Snapshot>({
+            name,
+            project,
+            kind: 'project',
+            allocatedBytes: 2 ** 30,
+            dataBytes: this.usedBytes,
+          });
+          this.snapshots.set(volume, [...others, { snapshot, content }]);
+        }
+      },
+      [Symbol.asyncDispose]: () => Promise.resolve(void this.urgent.delete(urgent)),
+    };
+    this.urgent.add(urgent);
+    this.urgentCount += 1;
+    return urgent;
   }
 
   /** Takes a snapshot of all its volumes, or with `from` rolls them back. */
@@ -287,7 +335,7 @@ export class ProjectHost {
   }
 
   #depsOf(
-    { liveness, node, records }: VolumeDeps,
+    { liveness, node, paths, records }: VolumeDeps,
     { operations, pathMounts, service }: ProcessParts,
     kind: OperationKind<z.infer<typeof labelShape>>,
   ): ProjectDeps {
@@ -306,19 +354,29 @@ export class ProjectHost {
       ...this.tracking,
       node,
       liveness,
+      // A pin needs a copy of a program that only the plugin's image has.
+      paths: {
+        ...paths,
+        view: (file) => (file.endsWith('/openebs-mounter') ? process.execPath : paths.view(file)),
+      },
       records,
       operations,
       pathMounts,
-      events: stub({ note: (event) => void this.events.push(event) }),
+      events: stub({
+        note: (event) => {
+          this.events.push(event);
+          this.report(event);
+        },
+      }),
       engine: asEngine(this.engine),
       userDisk: stub(disk),
       snapshots: stub({
-        estimate: (_ctx, { length }) =>
-          Promise.resolve({ isInstant: this.isInstant, copyBytes: 0, holdMs: length * this.holdMs }),
+        estimate: () => Promise.resolve({ isInstant: true, copyBytes: 0, holdMs: 1 }),
+        takeUrgent: (_ctx, request) => this.#takeUrgent(request),
         checkSpace: () =>
           all('data').length < this.room
             ? Promise.resolve()
-            : Promise.reject(new ShortageError('no room', 'default', this.missingBytes)),
+            : Promise.reject(new ShortageError('no room', 'default', 2 ** 30)),
         begin: (caller, { subject, volumes, name = '', project = '', parent }) =>
           operations.begin(caller, kind, { subject, volumes, node, parameters: { name, project }, parent }),
         list: (_ctx, volume) => Promise.resolve(all(volume).map(({ snapshot }) => snapshot)),

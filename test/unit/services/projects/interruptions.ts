@@ -1,5 +1,4 @@
 /** The rows of this service in unit/operations/interruptions.test.ts. Host one runs the project. */
-import { onTestFinished, vi } from 'vitest';
 import { ProjectCluster } from '../../../fakes/services/projects/project-cluster.js';
 import {
   type ComposeFile,
@@ -43,36 +42,14 @@ function sceneOf(cluster: ProjectCluster, begin: Scene['begin']): Scene {
   };
 }
 
-/** Lets the wait of a snapshot for Compose run out. */
-function skipWaits(): void {
-  if (vi.isMockFunction(Reflect.get(performance, 'now'))) return;
-  const now = performance.now.bind(performance);
-  let skippedMs = 0;
-  const mock = vi.spyOn(performance, 'now').mockImplementation(() => now() + (skippedMs += 31_000));
-  onTestFinished(() => {
-    mock.mockRestore();
-  });
-}
-
 export const rows: Row[] = [
   ...protectionRows,
   {
     kind: 'project snapshot',
     async prepare() {
       const cluster = await start();
-      const { one } = cluster;
-      one.isInstant = false;
-      one.pull('db:2', '');
-      skipWaits();
-      const update = {
-        project: 'shop',
-        starts: ['db', 'web'],
-        recreatesAll: true,
-        keep: 5,
-        maxHoldMs: 30_000,
-      };
       return sceneOf(cluster, () =>
-        one.service.prepareUpdate(ctx, { ...update, onDisk: deploymentOf(second) }),
+        cluster.one.service.snapshot(ctx, { project: 'shop', onDisk: deploymentOf(first) }),
       );
     },
   },

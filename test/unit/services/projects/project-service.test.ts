@@ -7,12 +7,7 @@ import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 
 import { AppError } from '../../../../src/errors.js';
 import type { FailPoint } from '../../../../src/lib/fail-points.js';
 import { asObject } from '../../../../src/lib/json.js';
-import type {
-  BegunRollback,
-  PreparedUpdate,
-  ProjectUpdateRequest,
-} from '../../../../src/services/projects/project-requests.js';
-import { HANDOVER } from '../../../../src/services/projects/snapshot-kind.js';
+import type { BegunRollback } from '../../../../src/services/projects/project-requests.js';
 import { keys } from '../../../../src/cluster/state/keys.js';
 import { records } from '../../../../src/cluster/state/records.js';
 import {
@@ -68,23 +63,12 @@ async function beginRollback(snapshot: string, file = second): Promise<BegunRoll
   await shop.service.confirmFiles(ctx, 'shop', begun.operation);
   return begun;
 }
-/** Lets each wait of an operation for the command or for Compose run out. */
+/** Lets each wait of an operation for the command run out. */
 function skipWaits(): void {
   const now = performance.now.bind(performance);
   let skippedMs = 0;
   vi.spyOn(performance, 'now').mockImplementation(() => now() + (skippedMs += 31_000));
 }
-const beginUpdate = (file: ComposeFile, more: Partial<ProjectUpdateRequest> = {}) => {
-  const request = {
-    project: 'shop',
-    starts: Object.keys(file),
-    recreatesAll: false,
-    keep: 5,
-    maxHoldMs: 30_000,
-    ...more,
-  };
-  return shop.service.prepareUpdate(ctx, { ...request, onDisk: deploymentOf(file) });
-};
 
 async function succeeded<Begun>(begin: Promise<Begun>): Promise<Begun> {
   const begun = await begin;
@@ -134,8 +118,6 @@ const snapshotNames = async () =>
 const namesInVolume = (volume: string) =>
   (shop.snapshots.get(volume) ?? []).map(({ snapshot }) => snapshot.name);
 const keptTags = () => shop.engine.tagsOf(ctx, 'openebs-kept');
-const nameOf = (prepared: PreparedUpdate) =>
-  'snapshot' in prepared ? prepared.snapshot.name : prepared.skipped;
 const expectFiles = ({ files }: BegunRollback, file: ComposeFile) => {
   expect(files).toEqual(deploymentOf(file).files);
 };
@@ -445,8 +427,6 @@ describe('a rollback', () => {
     await expect(beginRollback('good')).rejects.toThrow(
       'a rollback without room for a copy has made it the live data',
     );
-    shop.room = 0;
-    await expect(beginUpdate(second)).rejects.toThrow(new RegExp(`snapshot rm -p shop .*${keptAs}`));
     const back = await succeeded(beginRollback(keptAs));
     expect(stateOf()).toEqual(after);
     await succeeded(beginRollback(back.keptAs));
@@ -782,12 +762,6 @@ describe('a rollback whose command was killed', () => {
     expect(await problems()).toEqual([]);
   });
 
-  it('lets the provider refuse the same update, but not one with other files', async () => {
-    await expect(beginUpdate(second)).rejects.toThrow(remedy);
-    await succeeded(beginUpdate({ ...first, db: { ...db, password: 'repaired' } }));
-    expect(await problems()).toEqual([]);
-  });
-
   it('overwrites no file that was edited since', async () => {
     await expect(beginRollback('good', { db })).rejects.toThrow('/srv/shop/compose.yaml was edited');
   });
@@ -869,260 +843,6 @@ describe('a snapshot', () => {
     });
     await shop.service.remove(ctx, 'shop', 'one');
     expect((await shop.service.describe(ctx, 'shop')).damaged).toEqual([]);
-  });
-});
-
-describe('an update', () => {
-  const edited = (password: string): ComposeFile => ({ ...first, db: { ...db, password } });
-  const running = () =>
-    [...shop.engine.containers.values()].filter((one) => one.isRunning).map(({ name }) => name);
-  const untilHandover = () =>
-    expect
-      .poll(async () => (await shop.process.operations.list(ctx)).map(({ step }) => step))
-      .toContain(HANDOVER);
-
-  beforeEach(async () => {
-    expect(await beginUpdate(first)).toEqual({ skipped: 'nothing changes' });
-  });
-
-  it('takes a snapshot of the old image when only the tag has moved', async () => {
-    const before = stateOf();
-    shop.pull('web:latest', 'new');
-    const name = nameOf(await succeeded(beginUpdate(first)));
-    await shop.up(first);
-    expect(await beginUpdate(first)).toEqual({ skipped: 'nothing changes' });
-    await succeeded(beginRollback(name, first));
-    expect(stateOf()).toEqual(before);
-  });
-
-  it('keeps the files that made the containers, also after an update that Compose did not finish', async () => {
-    await succeeded(beginUpdate(edited('never applied')));
-    const name = nameOf(await succeeded(beginUpdate(edited('third'))));
-    const manual = await succeeded(beginSnapshot('manual', edited('third')));
-    expect(manual.snapshot.notes).toEqual([]);
-    await shop.up(edited('third'));
-    for (const snapshot of [name, 'manual']) expectFiles(await succeeded(beginRollback(snapshot)), first);
-  });
-
-  it('after "compose down" keeps the data, the former files and the former image', async () => {
-    await shop.process.service.mount(ctx, 'data', 'container');
-    await shop.process.service.unmount(ctx, 'data', 'container');
-    const old = shop.engine.tags.get('web:latest');
-    shop.engine.containers.clear();
-    expect(await beginUpdate(first)).toEqual({ skipped: 'nothing changes' });
-    shop.pull('web:latest', 'new');
-    const name = nameOf(await succeeded(beginUpdate(edited('new'))));
-    await shop.up(edited('new'));
-    shop.contents.set('data', 'new rows');
-    const begun = await succeeded(beginRollback(name));
-    expectFiles(begun, first);
-    expect(begun.missingServices).toEqual(['db', 'web', 'mail']);
-    expect(stateOf()).toMatchObject({ web: old, data: ['old rows', 'old files'] });
-    expect(await beginUpdate(first)).toEqual({ skipped: 'nothing changes' });
-  });
-
-  it('takes one snapshot for a migration by "compose run" and the "up" after it', async () => {
-    shop.pull('web:latest', 'new');
-    await succeeded(beginUpdate(first, { starts: [] }));
-    expect(await beginUpdate(first)).toEqual({ skipped: 'this update has one already' });
-    vi.spyOn(Date, 'now').mockReturnValue(Date.now() + 2 * 3_600_000);
-    expect(await succeeded(beginUpdate(first))).toHaveProperty('snapshot');
-  });
-
-  it('keeps the running image for its snapshot, because a build can delete an image that has no other tag', async () => {
-    const deployed = async () =>
-      (await shop.engine.tagsOf(ctx, 'openebs-deployed')).map((tag) => shop.engine.tags.get(tag));
-    const current = () => [db.image, web.image].map((reference) => shop.engine.tags.get(reference));
-    expect(await deployed()).toEqual(current());
-    shop.pull(web.image, 'built');
-    await succeeded(beginUpdate(first));
-    expect(await deployed()).toEqual(current());
-  });
-
-  it('counts a container as running that Compose has just stopped to restart it with its database', async () => {
-    const linked = (password: string) => ({
-      db: { ...db, password },
-      web: { ...web, restarts: true },
-      mail: { image: 'db:1', dependsOn: 'db', restarts: true },
-    });
-    await shop.up(linked('old'));
-    const stop = (name: string, agoMs: number) => {
-      const finishedAt = new Date(Date.now() - agoMs).toISOString();
-      Object.assign(shop.engine.containers.get(name)!, { isRunning: false, finishedAt });
-    };
-    stop('shop-mail', 3_600_000);
-    stop('shop-web', 0);
-    fillPool();
-    await beginUpdate(linked('new'));
-    await shop.settled();
-    expect(running().toSorted()).toEqual(['shop-db', 'shop-web']);
-
-    shop.beforeVolumeWork = () => undefined;
-    stop('shop-web', 0);
-    const name = nameOf(await beginUpdate(linked('new')));
-    await untilHandover();
-    await succeeded(shop.up(linked('new')));
-    await succeeded(beginRollback(name));
-    expect(running().toSorted()).toEqual(['shop-db', 'shop-web']);
-  });
-
-  it('takes no snapshot of a project that has never run', async () => {
-    shop.engine.containers.clear();
-    expect(await beginUpdate(edited('new'))).toEqual({ skipped: 'new project' });
-  });
-
-  /** Applies an update for each password, and returns the names of their snapshots. */
-  async function applyUpdates(passwords: readonly string[], keep: number): Promise<string[]> {
-    const names: string[] = [];
-    for (const password of passwords) {
-      names.push(nameOf(await succeeded(beginUpdate(edited(password), { keep }))));
-      await shop.up(edited(password));
-    }
-    return names;
-  }
-
-  it('removes only the oldest automatic snapshots, but not the first of the last series', async () => {
-    await succeeded(beginSnapshot('manual'));
-    const [a, , c] = await applyUpdates(['a', 'b', 'c'], 1);
-    expect(await snapshotNames()).toEqual(['manual', a, c]);
-    expect((await shop.service.list(ctx))[0]?.snapshots.map(({ whyKept }) => whyKept)).toEqual([
-      ['never expires'],
-      ['before the last series of updates'],
-      ['update 1 of 1', 'newest usable'],
-    ]);
-    vi.setSystemTime(Date.now() + 7 * 3_600_000);
-    onTestFinished(() => void vi.useRealTimers());
-    const [d] = await applyUpdates(['d'], 1);
-    expect(await snapshotNames()).toEqual(['manual', d]);
-    expect(namesInVolume('data')).toEqual(['manual', d]);
-  });
-
-  /** Lets the next update begin a new series. */
-  function nextDay(): void {
-    vi.setSystemTime(Date.now() + 24 * 3_600_000);
-    onTestFinished(() => void vi.useRealTimers());
-  }
-
-  it('never lets unusable snapshots push out the last usable one', async () => {
-    const [usable] = await applyUpdates(['a'], 1);
-    nextDay();
-    // A build with the containerd image store deletes the image of the running container.
-    const built = shop.pull(web.image, 'built');
-    await shop.up(edited('a'));
-    shop.pull(web.image, 'built again');
-    shop.engine.images.delete(built);
-    await applyUpdates(['b'], 1);
-    expect(await listed()).toMatchObject([{ name: usable, usable: 'yes' }, { usable: 'no' }]);
-  });
-
-  it('keeps the last snapshot before a volume was emptied, also if the pool is full', async () => {
-    const [full = ''] = await applyUpdates(['a'], 1);
-    shop.usedBytes = 2 ** 20;
-    for (const password of ['b', 'c', 'd']) {
-      nextDay();
-      await applyUpdates([password], 1);
-    }
-    expect((await shop.settled())?.remarks.join('; ')).toContain(
-      `snapshot ${full} stays until you remove it`,
-    );
-    shop.room = 1;
-    await expect(beginUpdate(edited('e'), { keep: 1 })).rejects.toThrow('no room');
-    expect(await snapshotNames()).toContain(full);
-    expect(await snapshotNames()).toHaveLength(3);
-  });
-
-  it('keeps the last snapshot of a volume that was replaced, as long as that volume exists', async () => {
-    const [former] = await applyUpdates(['a'], 1);
-    await replaceVolumes();
-    nextDay();
-    await applyUpdates(['b'], 1);
-    expect(await snapshotNames()).toContain(former);
-    for (const { id } of shop.process.trashService.list()) await purge(id);
-    await applyUpdates(['c'], 1);
-    expect(await snapshotNames()).not.toContain(former);
-  });
-
-  it('deletes nothing before its time in a full pool, and says what would help before it stops anything', async () => {
-    await succeeded(beginSnapshot('manual'));
-    const [a = '', b = '', c] = await applyUpdates(['a', 'b', 'c'], 5);
-    [shop.room, shop.isInstant] = [4, false];
-    await expect(beginUpdate(edited('d'))).rejects.toThrow(
-      `keep of the provider to 1 or less, which deletes snapshot ${b}`,
-    );
-    expect(await snapshotNames()).toEqual(['manual', a, b, c]);
-    shop.room = 3;
-    await expect(beginUpdate(edited('d'), { keep: 1 })).rejects.toThrow(
-      `"docker openebs snapshot rm -p shop ${a}"`,
-    );
-    expect(await snapshotNames()).toEqual(['manual', a, c]);
-    expect(shop.engine.changes.filter((change) => change.startsWith('stop'))).toEqual([]);
-  });
-
-  it('advises only deletions that free what a full pool lacks', async () => {
-    const [a = '', b = '', c = '', d = ''] = await applyUpdates(['a', 'b', 'c', 'd'], 5);
-    const lacking = (gib: number) => {
-      [shop.room, shop.missingBytes] = [0, gib * 2 ** 30];
-      return beginUpdate(edited('e'));
-    };
-    await expect(lacking(2)).rejects.toThrow(new RegExp(`to 2 or less, which deletes snapshot ${b}$`));
-    await expect(lacking(4)).rejects.toThrow(new RegExp(`to 1 or less, which deletes snapshot ${b}.* ${c}$`));
-    await expect(lacking(8)).rejects.toThrow(`snapshot rm -p shop ${a} ${b} ${c} ${d}"`);
-    await expect(lacking(9)).rejects.toThrow(/^no room\. The snapshots .* would not free enough$/);
-  });
-
-  it('refuses to hold containers that keep running for longer than allowed, before it stops anything', async () => {
-    [shop.holdMs, shop.isInstant] = [40_000, false];
-    await expect(beginUpdate(edited('a'))).rejects.toThrow(
-      'could not write to files for about 40s, and the provider allows 30s',
-    );
-    expect(shop.engine.changes.filter((change) => change.startsWith('stop'))).toEqual([]);
-    skipWaits();
-    expect(await succeeded(beginUpdate(edited('a'), { maxHoldMs: 40_000 }))).toMatchObject({
-      holdMs: 40_000,
-    });
-    expect(await succeeded(beginUpdate(edited('b'), { recreatesAll: true }))).toMatchObject({ holdMs: 0 });
-  });
-
-  it('stops nothing where snapshots are instant, or if Compose may not start it', async () => {
-    expect(await succeeded(beginUpdate(edited('a')))).toMatchObject({ stopped: [] });
-    shop.isInstant = false;
-    expect(await succeeded(beginUpdate(edited('b'), { starts: ['web'] }))).toMatchObject({ stopped: [] });
-    expect(shop.engine.changes.filter((change) => change.startsWith('stop'))).toEqual([]);
-  });
-
-  it('copies after the containers that Compose replaces have stopped, and leaves them stopped', async () => {
-    shop.isInstant = false;
-    let duringCopy: string[] = [];
-    shop.beforeVolumeWork = () => (duringCopy = running());
-    const name = nameOf(await beginUpdate(edited('a')));
-    await untilHandover();
-    expect(duringCopy).toEqual(['shop-web', 'shop-mail']);
-    expect(running()).toEqual(['shop-web', 'shop-mail']);
-    await succeeded(shop.up(edited('a')));
-    await succeeded(beginRollback(name));
-    expect(running()).toContain('shop-db');
-  });
-
-  it('starts them again if Compose does not go on', async () => {
-    shop.isInstant = false;
-    await beginUpdate(edited('a'));
-    await untilHandover();
-    skipWaits();
-    await shop.settled();
-    expect(running()).toContain('shop-db');
-  });
-
-  it('starts them again if the snapshot fails, and takes it at the next attempt', async () => {
-    shop.isInstant = false;
-    fillPool();
-    await beginUpdate(edited('a'));
-    expect(await shop.settled()).toMatchObject({ state: 'failed', error: 'pool default is full' });
-    expect(shop.engine.changes).toContain('stop shop-db');
-    expect(running().length).toBe(3);
-    expect(await snapshotNames()).toEqual([]);
-    expect(await keptTags()).toEqual([]);
-    shop.beforeVolumeWork = () => undefined;
-    expect(await succeeded(beginUpdate(edited('a'), { starts: [] }))).toHaveProperty('snapshot');
   });
 });
 

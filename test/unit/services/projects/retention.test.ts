@@ -36,12 +36,13 @@ it.each<[string, number, Manifest[], string[]]>([
 ])('removes %s', async (_which, keep, manifests, expected) => {
   const removed: string[] = [];
   const store = stub<ProjectDeps['store']>({
-    findState: () => Promise.resolve(null),
+    findState: () => Promise.resolve(stub({ protection: stub({ options: { updates: String(keep) } }) })),
+    findDefinition: () => Promise.resolve(null),
     list: () => Promise.resolve({ manifests, damaged: [] }),
     save: () => Promise.resolve(),
     delete: (_project, name) => Promise.resolve(void removed.push(name)),
   });
   const deps = stub<ProjectDeps>({ store, engine: asEngine(new MemoryEngine()), events: new OwnEvents() });
-  await removeOldUpdates(ctx, deps, 'shop', keep);
+  await removeOldUpdates(ctx, deps, 'shop');
   expect(removed).toEqual(expected);
 });

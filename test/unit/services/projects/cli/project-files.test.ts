@@ -4,7 +4,6 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import type { SavedFile } from '../../../../../src/dataplane/user-files/shapes.js';
-import { readComposeCall } from '../../../../../src/services/projects/cli/compose-call.js';
 import { restoreFiles } from '../../../../../src/services/projects/cli/project-files.js';
 import { localRules } from '../../../../../src/dataplane/user-files/open-path.js';
 import { readSavedFile } from '../../../../../src/dataplane/user-files/saved-files.js';
@@ -117,30 +116,4 @@ it('replaces a hard link, and leaves its other name as it is', async () => {
   fs.linkSync(at('victim'), at('.env'));
   await restore(saved);
   expect(['.env', 'victim'].map((name) => fs.readFileSync(at(name), 'utf8'))).toEqual(['.env', 'victim']);
-});
-
-const callOf = (line: string, env = {}, cwd = directory) =>
-  readComposeCall({ program: 'docker-compose', args: line.split(' '), directory: cwd }, env);
-
-it('finds the files that Compose reads by default, also from a subdirectory', () => {
-  fs.mkdirSync(at('below'));
-  for (const name of ['docker-compose.yml', 'docker-compose.override.yml']) write(name);
-  expect(callOf('compose up -d web', {}, at('below'))).toMatchObject({
-    source: { directory, files: [at('docker-compose.yml'), at('docker-compose.override.yml')], envFiles: [] },
-    command: 'up',
-    rest: ['-d', 'web'],
-    isDryRun: false,
-  });
-});
-
-it('takes the files from the command line of Compose, or else from its variables', () => {
-  const env = { COMPOSE_FILE: 'a/x.yml:y.yml' };
-  expect(
-    callOf('--context up compose -p up -f one.yml --file=two.yml --env-file e run -f x', env),
-  ).toMatchObject({
-    source: { directory, files: [at('one.yml'), at('two.yml')], envFiles: [at('e')] },
-    command: 'run',
-  });
-  expect(callOf('up', env).source).toMatchObject({ directory: at('a'), files: [at('a/x.yml'), at('y.yml')] });
-  expect(callOf('up --dry-run').isDryRun).toBe(true);
 });

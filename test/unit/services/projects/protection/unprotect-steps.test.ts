@@ -234,7 +234,6 @@ it('ends the protection, and removes only the snapshots with one of its volumes'
   await steps.run();
   expect(host.manifests.map(({ name }) => name)).toEqual(['unrelated']);
   expect(host.state.protection).toBeUndefined();
-  expect(host.calls).toContain('deleteDeployments');
 });
 
 it('cannot be canceled once it removes containers', () => {
