@@ -1,0 +1,171 @@
+/** The snapshot of an update is true, or it says so: under delays, failures and crashes. */
+import { describe, expect, it, vi } from 'vitest';
+import { AppError } from '../../../../../src/errors.js';
+import type { FailPoint } from '../../../../../src/lib/fail-points.js';
+import {
+  COMPOSE_FILE,
+  db,
+  HOUR_MS,
+  UpdatedShop,
+  web,
+} from '../../../../fakes/services/projects/updated-shop.js';
+import { ctx } from '../../../../fakes/volume-host.js';
+import { untilTrue } from '../../../../support/eventually.js';
+
+const problemsOf = async (shop: UpdatedShop) => (await shop.service.problems(ctx)).map(({ what }) => what);
+const failFully = () => Promise.reject(new AppError('no_space', 'pool default is full'));
+
+/** Whatever waits for `passed` goes on after `open`. */
+function createGate() {
+  const [reached, opened] = [Promise.withResolvers<undefined>(), Promise.withResolvers<undefined>()];
+  return {
+    reached: reached.promise,
+    pass() {
+      reached.resolve(undefined);
+      return opened.promise;
+    },
+    open() {
+      opened.resolve(undefined);
+    },
+  };
+}
+
+describe('a snapshot is late', () => {
+  /** Runs an update whose containers all start before the writers are held. */
+  async function overtake(shop: UpdatedShop, update: () => Promise<void>): Promise<void> {
+    const gate = createGate();
+    shop.beforeHold = () => gate.pass();
+    [shop.awaitsHolds, shop.awaitsJudge] = [false, false];
+    shop.pull(web.image, 'new');
+    await update();
+    gate.open();
+    await shop.judged();
+  }
+
+  it.for(['composeUp', 'composeRun'] as const)('if a container of %s has started first', async (command) => {
+    const shop = await UpdatedShop.open();
+    await overtake(shop, () => (command === 'composeUp' ? shop.composeUp() : shop.composeRun('web')));
+    const manifests = await shop.updates();
+    expect(manifests).toMatchObject([{ state: 'complete', update: { isLate: true } }]);
+    expect(shop.dataOf(manifests[0]!)).toEqual([...shop.contents.values()]);
+    expect(await problemsOf(shop)).toEqual([]);
+  });
+
+  it('if a container has a process, although the engine has not noted its start', async () => {
+    const shop = await UpdatedShop.open();
+    shop.beforeHold = () => shop.beginProcess([...shop.engine.containers.values()].at(-1)!.id);
+    shop.pull(web.image, 'new');
+    await shop.composeUp();
+    expect(await shop.updates()).toMatchObject([{ update: { isLate: true } }]);
+  });
+
+  it('if an earlier container of the update has started without events', async () => {
+    const shop = await UpdatedShop.open();
+    for (const { image } of [db, web]) shop.pull(image, 'new');
+    shop.reports = false;
+    await shop.composeUp({ only: ['db'] });
+    shop.reports = true;
+    await shop.composeUp();
+    expect(await shop.updates()).toMatchObject([{ update: { services: ['db', 'web'], isLate: true } }]);
+  });
+});
+
+describe('an update without a snapshot of its data', () => {
+  async function failUpdate(): Promise<UpdatedShop> {
+    const shop = await UpdatedShop.open();
+    shop.beforeCommit = (volume) => (volume === 'files' ? failFully() : undefined);
+    shop.pull(web.image, 'new');
+    await shop.composeUp();
+    shop.beforeCommit = () => undefined;
+    return shop;
+  }
+
+  it('keeps the former containers, leaves no part of the data, and is a problem', async () => {
+    const shop = await failUpdate();
+    expect(await shop.updates()).toMatchObject([
+      {
+        state: 'complete',
+        update: { isLate: true, failure: 'pool default is full' },
+        containers: [{ service: 'db' }, { image: { id: shop.pull(web.image, 'first') } }],
+        volumes: [{ lacksSnapshot: true }, { lacksSnapshot: true }],
+      },
+    ]);
+    expect([...shop.snapshots.values()].flat()).toEqual([]);
+    expect(await problemsOf(shop)).toEqual([
+      expect.stringMatching(/^the update of web at .* has no snapshot of its data: pool default is full$/),
+    ]);
+    await untilTrue(() => shop.urgent.size === 0);
+  });
+
+  it.for<[string, (shop: UpdatedShop) => unknown]>([
+    ['a snapshot by hand', (shop) => shop.takeSnapshot('fine')],
+    ['the next update', (shop) => shop.replace('shop-web-1', { Env: ['NEW=1'] })],
+    ['a rollback', async (shop) => shop.rollBack((await shop.updates())[0]!.name)],
+    ['a day', (shop) => shop.wait(25 * HOUR_MS)],
+  ])('is no problem after %s', async ([, end]) => {
+    const shop = await failUpdate();
+    await end(shop);
+    expect(await problemsOf(shop)).toEqual([]);
+  });
+
+  it('is also one whose writers cannot be held', async () => {
+    const shop = await UpdatedShop.open();
+    shop.beforeHold = failFully;
+    shop.pull(web.image, 'new');
+    await shop.composeUp();
+    expect(await problemsOf(shop)).toEqual([expect.stringContaining('pool default is full')]);
+  });
+
+  it.for(['the plugin does not run', 'the events are lost'])('is also one while %s', async (fault) => {
+    const shop = await UpdatedShop.open();
+    const file = btoa(shop.disk.files.get(COMPOSE_FILE)!);
+    shop.edit({ web: { ...web, environment: ['NEW=1'] } });
+    shop.reports = false;
+    if (fault === 'the events are lost') await shop.composeUp().then(() => shop.inspect());
+    else await shop.restart(() => shop.composeUp());
+    const manifests = await shop.updates();
+    expect(manifests).toMatchObject([{ update: { services: ['web'], isLate: true } }]);
+    expect(manifests[0]?.deployment.files.map(({ copy }) => copy?.base64)).toContain(file);
+    expect(await problemsOf(shop)).toEqual([expect.stringContaining('noticed it too late')]);
+  });
+});
+
+it('completes the snapshot of an update after the engine has failed once', async () => {
+  const shop = await UpdatedShop.open();
+  const gate = createGate();
+  shop.beforeCommit = () => gate.pass();
+  shop.awaitsJudge = false;
+  shop.pull(web.image, 'new');
+  await shop.composeUp();
+  await gate.reached;
+  vi.spyOn(shop.tracking.tracker, 'placesOf').mockRejectedValueOnce(new AppError('unavailable', 'no engine'));
+  gate.open();
+  await untilTrue(async () => (await shop.updates())[0]?.state === 'complete');
+  const manifests = await shop.updates();
+  expect(manifests).toMatchObject([{ update: { isLate: false } }]);
+  expect(shop.dataOf(manifests[0]!)).toEqual(['first', 'first']);
+});
+
+it('a plugin that is killed in an update leaves a true snapshot or a problem, with the former images', async () => {
+  for (let count = 1; ; count += 1) {
+    const shop = await UpdatedShop.open();
+    const former = [db, web].map(({ image }) => ({ image: { id: shop.engine.tags.get(image) } }));
+    const reached: FailPoint[] = [];
+    shop.host.atPoint = (point) => reached.push(point) === count;
+    shop.isSlow = true;
+    for (const { image } of [db, web]) shop.pull(image, 'new');
+    await shop.composeUp();
+    if (reached.length < count) {
+      expect(reached).toContain('after update was noticed');
+      expect(reached).toContain('after update has committed its captures');
+      return;
+    }
+    await shop.restart();
+    const manifests = await shop.updates();
+    const point = `${String(count)}: ${reached.at(-1)!}`;
+    expect(manifests, point).toMatchObject([{ state: 'complete', containers: former }]);
+    const isTrue = manifests[0]?.update?.isLate === false;
+    expect(shop.dataOf(manifests[0]!), point).toEqual(isTrue ? ['first', 'first'] : [undefined, undefined]);
+    expect(await problemsOf(shop), point).toHaveLength(isTrue ? 0 : 1);
+  }
+}, 120_000);

@@ -1,0 +1,168 @@
+/** How long the snapshots of updates and their images stay. */
+import { describe, expect, it } from 'vitest';
+import { AppError } from '../../../../../src/errors.js';
+import { db, HOUR_MS, UpdatedShop, web } from '../../../../fakes/services/projects/updated-shop.js';
+import { ctx } from '../../../../fakes/volume-host.js';
+import { eventually } from '../../../../support/eventually.js';
+
+const listed = async (shop: UpdatedShop) => (await shop.service.list(ctx))[0]!.snapshots;
+
+/** Applies an update, waits for the removal of older snapshots, and returns the name of its own. */
+async function update(shop: UpdatedShop, pauseMs = 24 * HOUR_MS): Promise<string> {
+  shop.wait(pauseMs);
+  shop.edit({ db: { ...db, environment: [`TIME=${String(Date.now())}`] } });
+  await shop.composeUp();
+  await shop.service.locks.run(ctx, 'shop', () => Promise.resolve());
+  return (await shop.updates()).at(-1)!.name;
+}
+
+describe('the snapshots of updates', () => {
+  const open = () => UpdatedShop.open({ db, web }, { updates: '1' });
+  const namesOf = async (shop: UpdatedShop) => (await listed(shop)).map(({ name }) => name);
+
+  it('expire by their number, but not the first of the last series', async () => {
+    const shop = await open();
+    await shop.takeSnapshot('manual');
+    const [first, , third] = [await update(shop), await update(shop, HOUR_MS), await update(shop, HOUR_MS)];
+    expect((await listed(shop)).map(({ name, whyKept }) => [name, ...whyKept])).toEqual([
+      ['manual', 'never expires'],
+      [first, 'before the last series of updates'],
+      [third, 'update 1 of 1', 'newest usable'],
+    ]);
+    const next = await update(shop);
+    expect(await namesOf(shop)).toEqual(['manual', next]);
+    expect(shop.snapshots.get('data')?.map(({ snapshot }) => snapshot.name)).toEqual(['manual', next]);
+  });
+
+  it('that cannot be used do not push out the last usable one', async () => {
+    const shop = await open();
+    const usable = await update(shop);
+    const built = shop.pull(web.image, 'built');
+    await shop.composeUp();
+    shop.pull(web.image, 'built again');
+    shop.engine.images.delete(built);
+    await update(shop);
+    const snapshots = await listed(shop);
+    expect(snapshots).toMatchObject([{ usable: 'yes' }, { usable: 'no' }]);
+    expect(snapshots[0]?.name).not.toBe(usable);
+  });
+
+  it('that have no data do not push out the last one with data', async () => {
+    const shop = await open();
+    const whole = await update(shop);
+    shop.beforeCommit = () => Promise.reject(new AppError('no_space', 'pool default is full'));
+    await update(shop);
+    const last = await update(shop);
+    expect(await namesOf(shop)).toEqual([whole, last]);
+  });
+
+  it('keep the last one before a volume was emptied', async () => {
+    const shop = await open();
+    const full = await update(shop);
+    shop.usedBytes = 2 ** 20;
+    for (let count = 1; count <= 3; count += 1) await update(shop);
+    expect(await namesOf(shop)).toContain(full);
+    expect(await namesOf(shop)).toHaveLength(3);
+  });
+
+  it('keep the last one of a volume that was replaced, as long as that volume exists', async () => {
+    const shop = await open();
+    const former = await update(shop);
+    await shop.downWithVolumes();
+    await shop.engine.create(ctx, 'networks', 'shop_default', {});
+    for (const name of ['data', 'files']) await shop.createVolume(name, 'new');
+    await shop.composeUp();
+    await update(shop);
+    expect(await namesOf(shop)).toContain(former);
+    const { trashService } = shop.process;
+    for (const { id } of trashService.list()) await trashService.remove(ctx, id, { now: true });
+    await update(shop);
+    expect(await namesOf(shop)).not.toContain(former);
+  });
+
+  it('all stay after updates=none', async () => {
+    const shop = await UpdatedShop.open();
+    const names = [await update(shop), await update(shop)];
+    await shop.protect({ updates: 'none' });
+    await update(shop);
+    expect(await namesOf(shop)).toEqual(names);
+  });
+});
+
+describe('the former image', () => {
+  /** Waits until exactly these images have pins, and these the tags of the plugin. */
+  const expectKept = (shop: UpdatedShop, pinned: readonly string[], tagged: readonly string[]) =>
+    eventually(async () => {
+      const { pins, tags } = shop.engine;
+      expect([...pins.values()].flatMap((one) => [...one])).toEqual(pinned);
+      const own = await shop.engine.tagsOf(ctx, 'openebs-kept');
+      expect(new Set(own.map((tag) => tags.get(tag)))).toEqual(new Set(tagged));
+    });
+
+  async function open() {
+    const shop = await UpdatedShop.open();
+    const [ofDb = '', first = ''] = [db, web].map(({ image }) => shop.engine.tags.get(image));
+    await expectKept(shop, [], [ofDb, first]);
+    return { shop, ofDb, first };
+  }
+
+  it('has a pin from the pull on, and survives a prune of everything', async () => {
+    const { first, ofDb, shop } = await open();
+    const second = shop.pull(web.image, 'second');
+    await expectKept(shop, [first], [ofDb, first]);
+    await shop.replace('shop-web-1');
+    shop.engine.pruneAll();
+    await expectKept(shop, [first], [ofDb, first, second]);
+    expect(await listed(shop)).toMatchObject([{ usable: 'yes' }]);
+  });
+
+  it('has a pin while the snapshot is still being taken, if the file names another tag', async () => {
+    const { first, ofDb, shop } = await open();
+    const held = Promise.withResolvers<undefined>();
+    shop.beforeHold = () => held.promise;
+    shop.pull('web:2', '');
+    shop.edit({ web: { ...web, image: 'web:2' } });
+    const updating = shop.composeUp();
+    await expectKept(shop, [first], [ofDb, first]);
+    held.resolve(undefined);
+    await updating;
+  });
+
+  it('loses its pin with the next update, and its tag with its snapshot', async () => {
+    const { first, ofDb, shop } = await open();
+    const second = shop.pull(web.image, 'second');
+    await shop.composeUp();
+    const third = shop.pull(web.image, 'third');
+    await shop.composeUp();
+    await expectKept(shop, [second], [ofDb, first, second, third]);
+    const [older, newer] = await shop.updates();
+    await shop.service.remove(ctx, 'shop', newer!.name);
+    await expectKept(shop, [first], [ofDb, first, third]);
+    await shop.service.remove(ctx, 'shop', older!.name);
+    await expectKept(shop, [], [ofDb, third]);
+  });
+
+  it('needs no pin after a rollback', async () => {
+    const { first, ofDb, shop } = await open();
+    const second = shop.pull(web.image, 'second');
+    await shop.composeUp();
+    await shop.rollBack((await shop.updates())[0]!.name);
+    await expectKept(shop, [], [ofDb, first, second]);
+  });
+
+  it.for(['runs', 'does not run'])(
+    'loses its pin if the protection ends while the plugin %s',
+    async (state) => {
+      const { first, ofDb, shop } = await open();
+      const second = shop.pull(web.image, 'second');
+      await shop.composeUp();
+      await expectKept(shop, [first], [ofDb, first, second]);
+      const { store } = shop.tracking;
+      const unprotected = { ...(await store.findState('shop'))!, protection: undefined };
+      await (state === 'runs'
+        ? shop.protect(null)
+        : shop.restart(() => store.saveState('shop', unprotected)));
+      await expectKept(shop, [], [ofDb, first]);
+    },
+  );
+});

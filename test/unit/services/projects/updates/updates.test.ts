@@ -1,0 +1,236 @@
+/** Which new containers get a snapshot, and what it has. The engine and the volumes are in memory. */
+import { describe, expect, it } from 'vitest';
+import { textOf } from '../../../../../src/dataplane/user-files/shapes.js';
+import type { Manifest } from '../../../../../src/services/projects/model/manifest.js';
+import {
+  COMPOSE_FILE,
+  db,
+  HOUR_MS,
+  type Services,
+  UpdatedShop,
+  web,
+} from '../../../../fakes/services/projects/updated-shop.js';
+import { ctx } from '../../../../fakes/volume-host.js';
+import { untilTrue } from '../../../../support/eventually.js';
+
+const edited = (value: string) => ({ environment: [`VALUE=${value}`] });
+const servicesOf = async (shop: UpdatedShop) => (await shop.updates()).map(({ update }) => update?.services);
+const fileOf = ({ deployment }: Manifest) =>
+  textOf(deployment.files.find(({ path }) => path === COMPOSE_FILE)!);
+const runningIn = ({ containers }: Manifest) =>
+  containers.flatMap(({ service, wasRunning }) => (wasRunning ? service : [])).toSorted();
+
+describe.for([
+  ['at once', false],
+  ['step by step', true],
+] as const)('if the plugin sees the new containers %s', ([, isSlow]) => {
+  async function open(services?: Services): Promise<UpdatedShop> {
+    return Object.assign(await UpdatedShop.open(services), { isSlow });
+  }
+
+  it('an update has one snapshot, with the former data, containers and files', async () => {
+    const shop = await open({ db, web: { ...web, secret: 'old key' } });
+    const [file, containers] = [shop.disk.files.get(COMPOSE_FILE), [...shop.engine.containers.values()]];
+    shop.pull(web.image, 'new');
+    shop.edit({ db: { ...db, ...edited('new') }, web: { ...web, secret: 'new key' } });
+    await shop.composeUp();
+    const [manifest, ...others] = await shop.updates();
+    expect(others).toEqual([]);
+    expect(manifest).toMatchObject({
+      state: 'complete',
+      update: { services: ['db', 'web'], isLate: false },
+      containers: containers.map(({ id, imageId, name }) => ({ id, name, image: { id: imageId } })),
+      notes: [],
+    });
+    expect([shop.dataOf(manifest!), fileOf(manifest!)]).toEqual([['first', 'first'], file]);
+    expect(runningIn(manifest!)).toEqual(['db', 'web']);
+    expect(manifest!.containers.flatMap(({ copiedFiles }) => copiedFiles)).toEqual([
+      { path: '/run/secrets/key', base64: btoa('old key') },
+    ]);
+    await untilTrue(() => shop.urgent.size === 0);
+  });
+
+  it('an update after "down" has the former files, although an unchanged container came first', async () => {
+    const shop = await open({ db, web, tools: { image: 'db:1', profiles: ['debug'] } });
+    const file = shop.disk.files.get(COMPOSE_FILE);
+    await shop.composeDown();
+    shop.edit({ web: { ...web, ...edited('new') } });
+    await shop.composeUp();
+    const [manifest] = await shop.updates();
+    expect(manifest?.update).toMatchObject({ services: ['web'], isLate: false });
+    expect([shop.dataOf(manifest!), fileOf(manifest!)]).toEqual([['first', 'first'], file]);
+    expect(runningIn(manifest!)).toEqual(['db', 'web']);
+  });
+
+  it('the second of two updates has the containers of the first, with their names and secrets', async () => {
+    const shop = await open();
+    const second = shop.pull(web.image, 'second');
+    shop.edit({ web: { ...web, secret: 'key' } });
+    await shop.composeUp();
+    shop.pull(web.image, 'third');
+    await shop.composeUp();
+    const manifests = await shop.updates();
+    expect(manifests.map((one) => shop.dataOf(one)[1])).toEqual(['first', second]);
+    expect(manifests[1]?.containers).toMatchObject([
+      { name: 'shop-db-1' },
+      { name: 'shop-web-1', image: { id: second }, copiedFiles: [{ base64: btoa('key') }] },
+    ]);
+  });
+
+  it('no update follows from the same containers', async () => {
+    const services = {
+      db,
+      web: { ...web, hasAnonymousVolume: true },
+      vpn: { image: 'db:1', networkOf: 'web' },
+    };
+    const shop = await open(services);
+    await shop.composeDown();
+    await shop.composeUp();
+    await shop.composeUp({ recreates: true });
+    shop.edit({ db: { ...db, scale: 2 } });
+    await shop.composeUp();
+    await shop.replace('shop-db-1');
+    expect(shop.engine.containers.size).toBe(4);
+    expect([await shop.updates(), [...shop.snapshots.values()]]).toEqual([[], []]);
+    await untilTrue(() => shop.urgent.size === 0);
+  });
+});
+
+describe('an update', () => {
+  it.for<[string, (shop: UpdatedShop) => Promise<void>]>([
+    ['an image', (shop) => (shop.pull(web.image, 'new'), shop.replace('shop-web-1'))],
+    ['a variable', (shop) => shop.replace('shop-web-1', { Env: ['NEW=1'] })],
+    ['the command', (shop) => shop.replace('shop-web-1', { Cmd: ['other'] })],
+    ['a mount', (shop) => shop.replace('shop-web-1', { HostConfig: { Binds: ['files:/other'] } })],
+  ])('is noticed if a manager changes %s and copies the labels', async ([, change]) => {
+    const shop = await UpdatedShop.open();
+    await change(shop);
+    const manifests = await shop.updates();
+    expect(manifests).toMatchObject([{ update: { services: ['web'], isLate: false } }]);
+    expect(shop.dataOf(manifests[0]!)).toEqual(['first', 'first']);
+  });
+
+  it('is also a new service without a volume', async () => {
+    const shop = await UpdatedShop.open();
+    shop.edit({ worker: { image: web.image } });
+    await shop.composeUp();
+    expect(await servicesOf(shop)).toEqual([['worker']]);
+  });
+
+  it('keeps a job and a service that the user has stopped as stopped', async () => {
+    const waiting = { ...web, dependsOn: 'job:service_completed_successfully:false' };
+    const shop = await UpdatedShop.open({
+      db,
+      job: { image: web.image },
+      web: waiting,
+      mail: { image: 'db:1' },
+    });
+    for (const name of ['shop-job-1', 'shop-mail-1']) await shop.engine.stopContainer(ctx, name);
+    await shop.inspect();
+    shop.isSlow = true;
+    shop.pull(web.image, 'new');
+    await shop.composeUp({ only: ['job', 'web'] });
+    expect((await shop.updates()).map(runningIn)).toEqual([['db', 'web']]);
+  });
+
+  it('is undone by a rollback, whose containers are no update, but the same update again is one', async () => {
+    const shop = await UpdatedShop.open();
+    const old = shop.engine.tags.get(web.image);
+    shop.pull(web.image, 'new');
+    await shop.composeUp();
+    shop.engine.prune();
+    expect(await shop.rollBack((await shop.updates())[0]!.name)).toBe('');
+    expect(shop.engine.containers.get('shop-web-1')).toMatchObject({ imageId: old, isRunning: true });
+    expect([shop.contents.get('files'), shop.urgentCount]).toEqual(['first', 1]);
+    expect(await servicesOf(shop)).toEqual([['web']]);
+    shop.pull(web.image, 'new');
+    await shop.composeUp();
+    expect(await servicesOf(shop)).toEqual([['web'], ['web']]);
+  });
+});
+
+describe('no writer is held', () => {
+  it('for a restart, or an "up" that changes nothing', async () => {
+    const shop = await UpdatedShop.open();
+    await shop.engine.restartContainer(ctx, 'shop-db-1');
+    await shop.restart();
+    await shop.composeUp();
+    expect([shop.urgentCount, await shop.updates()]).toEqual([0, []]);
+  });
+
+  it.for([
+    ['with updates=none', { updates: 'none' }],
+    ['after the end of the protection', null],
+  ] as const)('%s, and a new protection makes no past update one', async ([, options]) => {
+    const shop = await UpdatedShop.open();
+    await shop.protect(options);
+    shop.pull(web.image, 'new');
+    await shop.composeUp();
+    await shop.inspect();
+    await shop.protect({});
+    expect([shop.urgentCount, await shop.updates()]).toEqual([0, []]);
+  });
+
+  it('for a run of the present image that has come before', async () => {
+    const shop = await UpdatedShop.open();
+    for (let night = 1; night <= 3; night += 1) await shop.composeRun('web');
+    expect([shop.urgentCount, await shop.updates()]).toEqual([1, []]);
+  });
+});
+
+describe('"compose run"', () => {
+  it('with a new image and the "up" after it are one update, with the data from before both', async () => {
+    const shop = await UpdatedShop.open();
+    shop.pull(web.image, 'new');
+    await shop.composeRun('web');
+    shop.wait(HOUR_MS / 2);
+    await shop.composeUp();
+    const manifests = await shop.updates();
+    expect(manifests).toMatchObject([{ update: { services: ['web'], isLate: false } }]);
+    expect(shop.dataOf(manifests[0]!)).toEqual(['first', 'first']);
+    await untilTrue(() => shop.urgent.size === 0);
+  });
+
+  it('of a service without a container is an update once for each image', async () => {
+    const shop = await UpdatedShop.open({ db, web, job: { image: 'job', profiles: ['jobs'] } }, {}, ['job']);
+    const counts: number[] = [];
+    for (const version of ['first', 'first', 'first', 'second', 'second']) {
+      shop.wait(24 * HOUR_MS);
+      shop.pull('job', version);
+      await shop.composeRun('job');
+      counts.push((await shop.updates()).length);
+    }
+    expect(counts).toEqual([1, 1, 1, 2, 2]);
+  });
+
+  it('is an update again after a rollback', async () => {
+    const shop = await UpdatedShop.open();
+    shop.pull(web.image, 'new');
+    for (let count = 1; count <= 2; count += 1) await shop.composeRun('web');
+    expect(await shop.rollBack((await shop.updates())[0]!.name)).toBe('');
+    shop.pull(web.image, 'new');
+    await shop.composeRun('web');
+    expect((await shop.updates()).map((one) => shop.dataOf(one)[0])).toEqual(['first', 'first']);
+  });
+});
+
+describe('after the update of one service, that of another one', () => {
+  it.for<[string, number, (shop: UpdatedShop) => unknown]>([
+    ['belongs to it if nothing is in between', 1, () => undefined],
+    ['belongs to it after a restart of the plugin', 1, (shop) => shop.restart()],
+    ['is a new one after a pause', 2, (shop) => shop.wait(HOUR_MS / 6)],
+    ['is a new one if the clock was set back', 2, (shop) => shop.wait(-HOUR_MS)],
+    ['is a new one after a pull', 2, (shop) => shop.pull(web.image, 'newer')],
+    ['is a new one after an edit', 2, (shop) => shop.edit({ web: { ...web, ...edited('new') } })],
+    ['is a new one after a snapshot by hand', 2, (shop) => shop.takeSnapshot('between')],
+  ])('%s', async ([, count, between]) => {
+    const shop = await UpdatedShop.open();
+    const [newDb] = [db, web].map(({ image }) => shop.pull(image, 'new'));
+    await shop.composeUp({ only: ['db'] });
+    await between(shop);
+    await shop.composeUp();
+    const manifests = await shop.updates();
+    expect(manifests.map((one) => shop.dataOf(one)[0])).toEqual(['first', newDb].slice(0, count));
+    expect(manifests.flatMap(({ update }) => update?.services)).toEqual(['db', 'web']);
+  });
+});
