@@ -75,7 +75,9 @@ export class UpdateJudge {
   /** Completes the pending manifests of a project. Returns false if it has none. */
   async complete(ctx: Ctx, project: string): Promise<boolean> {
     const deps = this.#deps;
-    const all = (await deps.store.list(project)).manifests.filter(({ state }) => state === 'pending');
+    // With the lock, because a manifest gets its captures only after it was saved.
+    const { manifests } = await this.#locks.run(project, ctx.signal, () => deps.store.list(project));
+    const all = manifests.filter(({ state }) => state === 'pending');
     for (const pending of all) {
       const key = `${project}@${pending.name}`;
       const { contents, failure } = await commitCaptures(ctx, deps, pending, this.#captured.get(key));

@@ -70,6 +70,37 @@ describe('a snapshot is late', () => {
   });
 });
 
+describe('two pieces of work at the same time', () => {
+  it('do not take a manifest that is being written for one whose captures are lost', async () => {
+    const shop = await UpdatedShop.open();
+    const { definitions, store, tracker } = shop.tracking;
+    const [inspected, saved] = [createGate(), createGate()];
+    const [inspect, save, list] = [
+      tracker.inspect.bind(tracker),
+      store.save.bind(store),
+      store.list.bind(store),
+    ];
+    vi.spyOn(tracker, 'inspect').mockImplementationOnce((...args) =>
+      inspect(...args).finally(() => inspected.pass()),
+    );
+    vi.spyOn(store, 'save').mockImplementationOnce((manifest) => save(manifest).then(() => saved.pass()));
+    shop.awaitsJudge = false;
+    await shop.replace('shop-db-1');
+    await inspected.reached;
+    shop.pull(web.image, 'new');
+    await shop.composeUp();
+    const capturing = definitions.capture(ctx, 'shop');
+    await saved.reached;
+    inspected.open();
+    // The plugin has had the time for the same reads.
+    for (let count = 1; count <= 3; count += 1) await list('shop');
+    saved.open();
+    await capturing;
+    await shop.judged();
+    expect(await shop.updates()).toMatchObject([{ state: 'complete', update: { isLate: false } }]);
+  });
+});
+
 describe('an update without a snapshot of its data', () => {
   async function failUpdate(): Promise<UpdatedShop> {
     const shop = await UpdatedShop.open();
