@@ -28,8 +28,8 @@ export interface Creation {
   readonly stored: Definition;
   readonly containers: readonly SavedContainer[];
   readonly areOneOffs: boolean;
-  /** Returns the files from which they were created. */
-  readonly readFiles: () => Promise<Deployment>;
+  /** The files from which they were created. */
+  readonly deployment: Deployment;
   /** Those that may have been taken for them. */
   readonly earlySnapshots: readonly EarlySnapshot[];
 }
@@ -109,7 +109,7 @@ export class UpdateJudge {
 
     const early = earlySnapshots.find((one) => changed.some(({ id }) => one.has(id)));
     await early?.released;
-    const files = digestOfFiles(await creation.readFiles());
+    const files = digestOfFiles(creation.deployment);
     const last = manifests.findLast(({ kind }) => kind !== 'schedule');
     const isLate = early?.isLateFor(changed) ?? true;
     if (last?.update && last.state !== 'removing') {

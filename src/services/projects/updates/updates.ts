@@ -229,7 +229,7 @@ export class Updates {
       stored,
       containers: [inspected ? saveContainer(inspected) : guessOneOff(stored, oneOff.event)],
       areOneOffs: true,
-      readFiles: async () => (await definitions.withPresentFiles(ctx, stored)).deployment,
+      deployment: (await definitions.withPresentFiles(ctx, stored)).deployment,
       earlySnapshots,
     });
   }
@@ -239,7 +239,7 @@ export class Updates {
       stored,
       containers: next.containers.filter(({ id }) => !stored.containers.some((one) => one.id === id)),
       areOneOffs: false,
-      readFiles: () => Promise.resolve(next.deployment),
+      deployment: next.deployment,
       earlySnapshots: this.#watched.get(stored.project)?.earlySnapshots ?? [],
     });
     if (isUpdate) this.#queue.add(stored.project);

@@ -99,6 +99,32 @@ describe('two pieces of work at the same time', () => {
     await shop.judged();
     expect(await shop.updates()).toMatchObject([{ state: 'complete', update: { isLate: false } }]);
   });
+
+  it('do not block each other if a one-off comes with a file that cannot be parsed', async () => {
+    const shop = await UpdatedShop.open();
+    const { definitions } = shop.tracking;
+    const gate = createGate();
+    const read = definitions.withPresentFiles.bind(definitions);
+    const spy = vi.spyOn(definitions, 'withPresentFiles');
+    spy.mockImplementationOnce(async (caller, definition) => {
+      await gate.pass();
+      const contents = {
+        ...definition.deployment.contents!,
+        unparsed: [{ path: COMPOSE_FILE, reason: 'large' }],
+      };
+      return read(caller, { ...definition, deployment: { ...definition.deployment, contents } });
+    });
+    shop.awaitsJudge = false;
+    shop.pull(web.image, 'new');
+    await shop.composeRun('web');
+    await gate.reached;
+    await shop.composeUp();
+    const capturing = definitions.capture(ctx, 'shop');
+    gate.open();
+    await capturing;
+    await shop.judged();
+    expect(await shop.updates()).toMatchObject([{ state: 'complete', update: { isLate: false } }]);
+  });
 });
 
 describe('an update without a snapshot of its data', () => {
