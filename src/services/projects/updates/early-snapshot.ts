@@ -44,6 +44,7 @@ export class EarlySnapshot implements AsyncDisposable {
   readonly #directories = Promise.withResolvers<DirectoryCopies | AppError>();
   /** By the IDs of its containers: the time of their first start. */
   readonly #starts = new Map<string, number | null>();
+  readonly #judged = new Set<string>();
   #joinedAtMs = performance.now();
   #isReleased = false;
   #held: Moment | null = null;
@@ -89,6 +90,17 @@ export class EarlySnapshot implements AsyncDisposable {
 
   has(id: string): boolean {
     return this.#starts.has(id);
+  }
+
+  noteJudged(id: string): void {
+    this.#judged.add(id);
+  }
+
+  /** Returns its containers that have started, and of which nobody knows yet whether they are an update. */
+  unjudged(): Started[] {
+    return [...this.#starts].flatMap(([id, startedAtMs]) =>
+      startedAtMs === null || this.#judged.has(id) ? [] : { id, startedAtMs },
+    );
   }
 
   noteStart(id: string, atMs: number): void {

@@ -69,7 +69,12 @@ export class UpdateJudge {
 
   /** Returns true if any of the containers belongs to an update. A manifest then shows that, durably. */
   judge(ctx: Ctx, creation: Creation): Promise<boolean> {
-    return this.#locks.run(creation.stored.project, ctx.signal, () => this.#judge(ctx, creation));
+    const { containers, earlySnapshots, stored } = creation;
+    return this.#locks.run(stored.project, ctx.signal, async () => {
+      const isUpdate = await this.#judge(ctx, creation);
+      for (const early of earlySnapshots) for (const { id } of containers) early.noteJudged(id);
+      return isUpdate;
+    });
   }
 
   /** Completes the pending manifests of a project. Returns false if it has none. */
@@ -107,11 +112,17 @@ export class UpdateJudge {
     const changed = await this.#findChanged(ctx, creation, manifests);
     if (changed.length === 0 || (await this.#isOwnWork(ctx, project))) return false;
 
-    const early = earlySnapshots.find((one) => changed.some(({ id }) => one.has(id)));
+    // An earlier container that is not judged yet, or is gone already, may have begun this update.
+    const unjudgedOf = (one: EarlySnapshot) =>
+      one.unjudged().filter(({ id }) => !containers.some((own) => own.id === id));
+    const early = earlySnapshots.find(
+      (one) => unjudgedOf(one).length > 0 || changed.some(({ id }) => one.has(id)),
+    );
     await early?.released;
+    const writers = early ? [...changed, ...unjudgedOf(early)] : changed;
     const files = digestOfFiles(creation.deployment);
     const last = manifests.findLast(({ kind }) => kind !== 'schedule');
-    const isLate = early?.isLateFor(changed) ?? true;
+    const isLate = early?.isLateFor(writers) ?? true;
     if (last?.update && last.state !== 'removing') {
       const isSameSnapshot = last.name === early?.name;
       if (isSameSnapshot || this.#continues(last.update, changed, files)) {
@@ -123,7 +134,7 @@ export class UpdateJudge {
     const update = withContainers({ services: [], isLate, containers: [], noticedAt: '', files }, changed);
     const former = early?.former ?? stored;
     const { name } = await savePending(ctx, this.#deps, { former, update, early, manifests });
-    if (early) this.#captured.set(`${project}@${name}`, { early, containers: changed });
+    if (early) this.#captured.set(`${project}@${name}`, { early, containers: writers });
     await failPoint('after update was noticed');
     return true;
   }

@@ -70,6 +70,58 @@ describe('a snapshot is late', () => {
   });
 });
 
+describe('while the plugin is too busy to judge containers', () => {
+  it.for<[string, (shop: UpdatedShop) => Promise<unknown>]>([
+    ['a migration', (shop) => shop.composeRun('web')],
+    [
+      'a container that is replaced again',
+      (shop) => shop.composeUp().then(() => shop.pull(web.image, 'third')),
+    ],
+  ])('the snapshot is still from before %s', async ([, first]) => {
+    const shop = await UpdatedShop.open();
+    const gate = createGate();
+    const { tracker } = shop.tracking;
+    const inspect = tracker.inspect.bind(tracker);
+    vi.spyOn(tracker, 'inspect').mockImplementation((...args) => gate.pass().then(() => inspect(...args)));
+    shop.awaitsJudge = false;
+    await shop.replace('shop-db-1');
+    await gate.reached;
+    shop.contents.set('data', 'first');
+    shop.pull(web.image, 'second');
+    await first(shop);
+    await shop.composeUp();
+    gate.open();
+    await shop.judged();
+    const [manifest] = await shop.updates();
+    expect(manifest?.update).toMatchObject({ services: ['web'], isLate: false });
+    expect(shop.dataOf(manifest!)[1]).toBe('first');
+    expect(shop.dataOf(manifest!)[0]).not.toBe('migrated');
+    await untilTrue(() => shop.urgent.size === 0);
+  });
+
+  it('the snapshot is from before a new database, although the migration after it is judged first', async () => {
+    const shop = await UpdatedShop.open();
+    const gate = createGate();
+    const { store } = shop.tracking;
+    const list = store.list.bind(store);
+    vi.spyOn(store, 'list').mockImplementationOnce((project) => gate.pass().then(() => list(project)));
+    shop.awaitsJudge = false;
+    await shop.composeRun('web');
+    await gate.reached;
+    for (const { image } of [db, web]) shop.pull(image, 'new');
+    await shop.composeUp({ only: ['db'] });
+    const newDb = shop.contents.get('data');
+    await shop.composeRun('web');
+    // The run that waits must not see the database either.
+    vi.spyOn(shop.tracking.tracker, 'inspect').mockResolvedValueOnce(null);
+    gate.open();
+    await shop.judged();
+    const manifests = await shop.updates();
+    expect(manifests).toMatchObject([{ update: { services: ['web', 'db'], isLate: false } }]);
+    expect(shop.dataOf(manifests[0]!)[0]).not.toBe(newDb);
+  });
+});
+
 describe('two pieces of work at the same time', () => {
   it('do not take a manifest that is being written for one whose captures are lost', async () => {
     const shop = await UpdatedShop.open();
