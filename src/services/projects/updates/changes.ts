@@ -130,7 +130,7 @@ export function formerContainers(
     const state = states.get(id);
     const isReplaced = changed.some((one) => one.service === service && !one.isOneOff);
     const hasProfile = services.some(({ name, profiles }) => name === service && profiles.length > 0);
-    const isTouched = isReplaced || (state === undefined && !hasProfile);
+    const isTouched = isReplaced || ((state === undefined || container.wasRunning) && !hasProfile);
     const wasRunning = isRunningState(state) || (isTouched && !isJob(service, containers));
     return { ...container, wasRunning };
   });

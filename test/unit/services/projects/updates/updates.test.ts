@@ -133,6 +133,15 @@ describe('an update', () => {
     expect((await shop.updates()).map(runningIn)).toEqual([['db', 'web']]);
   });
 
+  it('counts a container as running that the updater has stopped before it', async () => {
+    const shop = await UpdatedShop.open();
+    await shop.engine.stopContainer(ctx, 'shop-web-1');
+    shop.isSlow = true;
+    shop.pull(db.image, 'new');
+    await shop.composeUp();
+    expect((await shop.updates()).map(runningIn)).toEqual([['db', 'web']]);
+  });
+
   it('is undone by a rollback, whose containers are no update, but the same update again is one', async () => {
     const shop = await UpdatedShop.open();
     const old = shop.engine.tags.get(web.image);
