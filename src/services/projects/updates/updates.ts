@@ -59,6 +59,8 @@ interface Watched {
   readonly harmlessRuns: Set<string>;
   /** The IDs of its new containers that have not started yet. */
   readonly unstarted: Set<string>;
+  /** The IDs of the containers that the plugin has created. An operation can end before they are judged. */
+  readonly own: Set<string>;
 }
 
 export class Updates {
@@ -119,7 +121,13 @@ export class Updates {
       if (hasChanged) this.#images.checkLater(name);
     } else {
       const empty = { earlySnapshots: [], names: [], oneOffs: [] };
-      this.#watched.set(name, { project, ...empty, harmlessRuns: new Set(), unstarted: new Set() });
+      this.#watched.set(name, {
+        project,
+        ...empty,
+        harmlessRuns: new Set(),
+        unstarted: new Set(),
+        own: new Set(),
+      });
       // An earlier process may have left a pending manifest.
       this.#queue.add(name);
     }
@@ -133,6 +141,7 @@ export class Updates {
     if (action === 'create') this.#onCreate(watched, event);
     if (action === 'start')
       for (const early of watched.earlySnapshots) early.noteStart(actorId, timeMsOf(event));
+    if (action === 'destroy') watched.own.delete(actorId);
     if (action === 'die') this.#images.checkLater(name);
     // Only now does it have its name and its secrets.
     if (['start', 'destroy'].includes(action) && watched.unstarted.delete(actorId)) this.#queue.add(name);
@@ -143,7 +152,8 @@ export class Updates {
     const { actorId, attributes: Labels } = event;
     const { definition } = watched.project;
     const isRun = isOneOff({ Labels });
-    if (engine.isCreating(Labels['name'] ?? '') || (isRun && watched.harmlessRuns.has(runOf(event)))) return;
+    if (engine.isCreating(Labels['name'] ?? '')) watched.own.add(actorId);
+    if (watched.own.has(actorId) || (isRun && watched.harmlessRuns.has(runOf(event)))) return;
     this.#joinableSnapshot(watched).join(actorId);
     if (isRun) {
       const inspected = engine.inspect(this.#life, 'containers', actorId).catch(() => null);
@@ -235,12 +245,14 @@ export class Updates {
   }
 
   async #judgeDefinition(ctx: Ctx, stored: Definition, next: Definition): Promise<void> {
+    const watched = this.#watched.get(stored.project);
+    const created = next.containers.filter(({ id }) => !stored.containers.some((one) => one.id === id));
     const isUpdate = await this.#judge.judge(ctx, {
       stored,
-      containers: next.containers.filter(({ id }) => !stored.containers.some((one) => one.id === id)),
+      containers: created.filter(({ id }) => !watched?.own.has(id)),
       areOneOffs: false,
       deployment: next.deployment,
-      earlySnapshots: this.#watched.get(stored.project)?.earlySnapshots ?? [],
+      earlySnapshots: watched?.earlySnapshots ?? [],
     });
     if (isUpdate) this.#queue.add(stored.project);
   }

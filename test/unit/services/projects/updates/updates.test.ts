@@ -156,6 +156,15 @@ describe('an update', () => {
     await shop.composeUp();
     expect(await servicesOf(shop)).toEqual([['web'], ['web']]);
   });
+
+  it('does not follow from the containers of a rollback that has failed', async () => {
+    const shop = await UpdatedShop.open();
+    for (const { image } of [db, web]) shop.pull(image, 'new');
+    await shop.composeUp();
+    shop.engine.failing = 'create shop-web-1';
+    expect(await shop.rollBack((await shop.updates())[0]!.name)).toContain('repeat the command');
+    expect(await servicesOf(shop)).toEqual([['db', 'web']]);
+  });
 });
 
 describe('no writer is held', () => {
