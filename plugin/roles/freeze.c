@@ -1,7 +1,8 @@
 /*
  * Freezes the file system of a volume for a snapshot (freezer.ts). It runs in the keeper or in an initiator, so it outlives the plugin.
  *
- * The process syncs the file system and answers. Then it reads commands of one byte:
+ * The process syncs the file system, unless the second byte of the marker says that the freeze is urgent. It answers, and then
+ * reads commands of one byte:
  *   f   freezes, and answers
  *   r   renews the deadline
  *   t   thaws, and answers whether the file system was frozen all the time
@@ -30,7 +31,7 @@
 #include "freeze.h"
 
 enum { DONE = 0, FAILED = 1, FROZEN_BY_OTHERS = 6, BROKEN = 7 };
-enum { THAWED = 't', FREEZING = 'b', FROZEN = 'f' };
+enum { THAWED = 't', FREEZING = 'b', FROZEN = 'f', URGENT = 'u' };
 enum { DEADLINE_MS = 10000, POLL_MS = 10 };
 /* A process that has frozen, and does not thaw for this long after the plugin has left it, is stopped or paused. */
 enum { LOCK_WAIT_MS = 2000, GIVE_UP_MS = 50000 };
@@ -51,6 +52,12 @@ static char state_of(int marker)
 {
     char state = THAWED;
     return pread(marker, &state, 1, 0) == 1 ? state : THAWED;
+}
+
+static int is_urgent(int marker)
+{
+    char flag;
+    return pread(marker, &flag, 1, 1) == 1 && flag == URGENT;
 }
 
 /* Unlike that of flock, this lock does not pass to the witness. So it ends exactly with the process that has frozen. */
@@ -130,7 +137,8 @@ int serve_freeze(int connection, int mount, int marker)
     if (root < 0 || lock(marker) < 0)
         return answer(connection, FAILED, strerror(errno));
     /* Writers go on meanwhile, and the freeze finds little left to write. If the disk fails, the freeze reports that. */
-    syncfs(root);
+    if (!is_urgent(marker))
+        syncfs(root);
     answer(connection, DONE, "");
     if (next_command(connection) != 'f')
         return answer(connection, BROKEN, NOT_RENEWED);

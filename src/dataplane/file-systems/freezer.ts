@@ -34,6 +34,8 @@ export interface FrozenVolume {
   readonly name: string;
   readonly device: string;
   readonly fs: string;
+  /** `sync` does nothing, so the freeze begins sooner, and lasts longer. */
+  readonly isUrgent?: boolean;
 }
 
 /**
@@ -73,6 +75,8 @@ export interface FreezerOptions {
 
 /** The first byte of a marker while no freeze of the plugin exists. */
 const THAWED = 't';
+/** The second byte of the marker of an urgent freeze. */
+const URGENT = 'u';
 /**
  * A file with this suffix beside the marker names the file system. No role can access that file, so a role
  * cannot make the plugin thaw another file system.
@@ -102,7 +106,7 @@ export function createFreezer(life: Ctx, { mounter, paths }: FreezerOptions): Fr
         marker + DEVICE_SUFFIX,
         [volume.device, volume.fs, sequenceOf(volume.device)].join(' '),
       );
-      await writeFile(marker, THAWED);
+      await writeFile(marker, volume.isUrgent ? THAWED + URGENT : THAWED);
       const socket = await mounter.connectFreeze(paths.mountpoint(volume.id), marker);
       return new HeldFreeze(life, volume.name, socket, () => settleOrLog(marker));
     },

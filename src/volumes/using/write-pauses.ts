@@ -180,7 +180,7 @@ export class WritePauses {
       throw new AppError('conflict', text);
     }
     if (device.kind !== 'iscsi' && !isUrgent) await targets.startKeeper(withDeadline(ctx, LEASE_MS));
-    return freezer.open(ctx, { id, name, fs, device: path });
+    return freezer.open(ctx, { id, name, fs, device: path, isUrgent });
   }
 }
 
