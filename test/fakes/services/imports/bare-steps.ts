@@ -248,6 +248,7 @@ export class BareSteps {
       }),
       records: stub<ProjectDeps['records']>({ fetch: () => Promise.resolve(null), volumes: () => [] }),
       store: stub<ProjectDeps['store']>({
+        findState: () => Promise.resolve(this.state),
         list: () => Promise.resolve({ manifests: this.manifests, damaged: [] }),
         save: () => Promise.resolve(),
         changeOriginals: () => Promise.resolve(),

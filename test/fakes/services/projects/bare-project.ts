@@ -66,6 +66,7 @@ export class BareProject {
       }),
       store: stub<ProjectDeps['store']>({
         findState: () => Promise.resolve(this.state),
+        findDefinition: () => Promise.resolve(null),
         list: () => Promise.resolve({ manifests: this.manifests, damaged: [] }),
         find: (_project, name) => Promise.resolve(find(name)),
         get: (_project, name) => Promise.resolve(find(name)!),
