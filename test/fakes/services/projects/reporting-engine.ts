@@ -56,8 +56,9 @@ export class ReportingEngine extends MemoryEngine {
     return Promise.resolve(exists ? Buffer.from(secret) : null);
   }
 
+  /** Knows only the pins of images. */
   startPin(_ctx: unknown, { name, pinned }: PinSpec): Promise<void> {
-    this.pins.set(name, new Set('image' in pinned ? [pinned.image] : pinned.volumes));
+    this.pins.set(name, new Set('image' in pinned ? [pinned.image] : []));
     return Promise.resolve();
   }
 

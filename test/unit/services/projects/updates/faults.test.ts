@@ -53,7 +53,9 @@ describe('a snapshot is late', () => {
 
   it('if a container has a process, although the engine has not noted its start', async () => {
     const shop = await UpdatedShop.open();
-    shop.beforeHold = () => shop.beginProcess([...shop.engine.containers.values()].at(-1)!.id);
+    shop.beforeHold = () => {
+      shop.beginProcess([...shop.engine.containers.values()].at(-1)!.id);
+    };
     shop.pull(web.image, 'new');
     await shop.composeUp();
     expect(await shop.updates()).toMatchObject([{ update: { isLate: true } }]);
@@ -69,6 +71,35 @@ describe('a snapshot is late', () => {
     expect(await shop.updates()).toMatchObject([{ update: { services: ['db', 'web'], isLate: true } }]);
   });
 });
+
+it.for([
+  ['is kept if it has not changed', -HOUR_MS, 1],
+  ['is left out if it is new', 0, 0],
+] as const)(
+  'a small directory that is copied after the start of the update %s',
+  async ([, offsetMs, count]) => {
+    const file = '/srv/shop/settings';
+    const shop = await UpdatedShop.open({ db, web: { ...web, volumes: [`${file}:/settings`] } });
+    shop.disk.files.set(file, 'text');
+    await shop.inspect();
+    const gate = createGate();
+    const read = shop.disk.readTree.bind(shop.disk);
+    vi.spyOn(shop.disk, 'readTree').mockImplementationOnce(async (...args) => {
+      await gate.pass();
+      const { items, realPath } = await read(...args);
+      const mtime = new Date(Date.now() + offsetMs);
+      return { realPath, items: items!.map((item) => ({ ...item, entry: { ...item.entry, mtime } })) };
+    });
+    shop.awaitsJudge = false;
+    shop.pull(web.image, 'new');
+    await shop.composeUp();
+    gate.open();
+    await shop.judged();
+    const [manifest] = await shop.updates();
+    expect(manifest?.directories).toHaveLength(count);
+    expect(manifest?.notes.filter((note) => note.includes('may have changed it'))).toHaveLength(1 - count);
+  },
+);
 
 describe('while the plugin is too busy to judge containers', () => {
   it.for<[string, (shop: UpdatedShop) => Promise<unknown>]>([
@@ -210,7 +241,12 @@ describe('an update without a snapshot of its data', () => {
     ['a snapshot by hand', (shop) => shop.takeSnapshot('fine')],
     ['the next update', (shop) => shop.replace('shop-web-1', { Env: ['NEW=1'] })],
     ['a rollback', async (shop) => shop.rollBack((await shop.updates())[0]!.name)],
-    ['a day', (shop) => shop.wait(25 * HOUR_MS)],
+    [
+      'a day',
+      (shop) => {
+        shop.wait(25 * HOUR_MS);
+      },
+    ],
   ])('is no problem after %s', async ([, end]) => {
     const shop = await failUpdate();
     await end(shop);

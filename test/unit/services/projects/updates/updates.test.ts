@@ -16,7 +16,7 @@ import { untilTrue } from '../../../../support/eventually.js';
 const edited = (value: string) => ({ environment: [`VALUE=${value}`] });
 const servicesOf = async (shop: UpdatedShop) => (await shop.updates()).map(({ update }) => update?.services);
 const fileOf = ({ deployment }: Manifest) =>
-  textOf(deployment.files.find(({ path }) => path === COMPOSE_FILE)!);
+  textOf(deployment.files.find(({ path }) => path === COMPOSE_FILE));
 const runningIn = ({ containers }: Manifest) =>
   containers.flatMap(({ service, wasRunning }) => (wasRunning ? service : [])).toSorted();
 
@@ -236,10 +236,28 @@ describe('after the update of one service, that of another one', () => {
   it.for<[string, number, (shop: UpdatedShop) => unknown]>([
     ['belongs to it if nothing is in between', 1, () => undefined],
     ['belongs to it after a restart of the plugin', 1, (shop) => shop.restart()],
-    ['is a new one after a pause', 2, (shop) => shop.wait(HOUR_MS / 6)],
-    ['is a new one if the clock was set back', 2, (shop) => shop.wait(-HOUR_MS)],
+    [
+      'is a new one after a pause',
+      2,
+      (shop) => {
+        shop.wait(HOUR_MS / 6);
+      },
+    ],
+    [
+      'is a new one if the clock was set back',
+      2,
+      (shop) => {
+        shop.wait(-HOUR_MS);
+      },
+    ],
     ['is a new one after a pull', 2, (shop) => shop.pull(web.image, 'newer')],
-    ['is a new one after an edit', 2, (shop) => shop.edit({ web: { ...web, ...edited('new') } })],
+    [
+      'is a new one after an edit',
+      2,
+      (shop) => {
+        shop.edit({ web: { ...web, ...edited('new') } });
+      },
+    ],
     ['is a new one after a snapshot by hand', 2, (shop) => shop.takeSnapshot('between')],
   ])('%s', async ([, count, between]) => {
     const shop = await UpdatedShop.open();
