@@ -59,7 +59,11 @@ it.each<FailPoint>([
 
 it('locks the project except during the moves, and a repeated command follows it', async () => {
   const host = await startWithVolumes();
-  const points = ['after import: finishing', 'after move: copying', 'after project snapshot: finishing'];
+  const points = [
+    'after import: finishing',
+    'after move: copying',
+    'after project snapshot: saving the snapshot',
+  ];
   const seen: unknown[] = [];
   host.hosts.one.duringPoint = async (point) => {
     if (points.includes(point))
