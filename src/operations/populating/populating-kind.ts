@@ -12,15 +12,16 @@ import type { VolumeUsers } from '../volume-users.js';
 import type { OperationRecord, VolumeRecord } from '../../cluster/state/records.js';
 import type { DockerClient } from '../../docker/client.js';
 import type { VolumeDeps } from '../../volumes/deps.js';
+import { ensureLabels, type LabelDeps } from '../../volumes/labels.js';
 import { storingNode } from '../../volumes/records/volume.js';
 import { mayAbandonLater, type Population, type Populator } from './populator.js';
 import type { Parent } from '../../cluster/state/operation-record.js';
 
-export interface PopulatingKindDeps extends Pick<VolumeDeps, 'node' | 'records'> {
+export interface PopulatingKindDeps extends Pick<VolumeDeps, 'node' | 'records'>, LabelDeps {
   readonly populator: Populator;
   readonly users: VolumeUsers;
   readonly operations: Operations;
-  readonly engine: Pick<DockerClient, 'registerVolume'>;
+  readonly engine: LabelDeps['engine'] & Pick<DockerClient, 'registerVolume'>;
 }
 
 const texts = z.record(z.string(), z.string());
@@ -180,8 +181,11 @@ class PopulatingSteps<Source> {
     const { engine, populator } = this.#deps;
     const { volume, target } = operation.parameters;
     if (target.isNew) {
-      if (target.docker !== undefined) await engine.registerVolume(ctx, volume, target.docker);
-      return;
+      const { docker } = target;
+      if (docker === undefined) return;
+      const register = () => engine.registerVolume(ctx, volume, docker);
+      await register();
+      return ensureLabels(ctx, this.#deps, { name: volume, labels: docker.labels }, register);
     }
     const snapshot = await populator.reuse(ctx, this.#populationOf(operation));
     await operation.saveCheckpoint(ctx, { snapshot });

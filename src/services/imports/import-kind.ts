@@ -14,6 +14,7 @@ import { AppError } from '../../errors.js';
 import { forEachConcurrently } from '../../lib/concurrently.js';
 import { type OperationKind, RETRY_ALWAYS, type RunningOperation } from '../../operations/operation.js';
 import { mayAbandonLater } from '../../operations/populating/populator.js';
+import { ensureLabels } from '../../volumes/labels.js';
 import type { Core } from '../core.js';
 import { AT_ONCE, Copies, IMPORT, type Measured } from './copies.js';
 import type { Directories, DirectoriesOf } from './directories.js';
@@ -189,7 +190,9 @@ class Import {
       if (local === undefined) continue;
       await this.#originals.removeLocal(ctx, name);
       // Without options, because Compose 1 rejects a volume whose options differ from the Compose file.
-      await engine.registerVolume(ctx, name, { labels: local.labels, options: {} });
+      const register = () => engine.registerVolume(ctx, name, { labels: local.labels, options: {} });
+      await register();
+      await ensureLabels(ctx, this.#core, { name, labels: local.labels }, register);
     }
     const directory = sources.find(({ local }) => local !== undefined)?.local?.directory;
     // Otherwise a power failure could bring the local volume back, and it would hide the new one.

@@ -1,16 +1,13 @@
 /** Gives the engine of the new host the labels of a project's volumes, by which Compose knows them. */
 import { z } from 'zod';
 import type { Ctx } from '../../../context.js';
-import type { Volume } from '../../../docker/shapes.js';
 import { AppError } from '../../../errors.js';
 import { labelsOf } from '../../../docker/container-labels.js';
 import type { JsonObject } from '../../../lib/json.js';
 import type { RequestRoute } from '../../../cluster/link/link.js';
+import { ensureLabels, hasLabels } from '../../../volumes/labels.js';
 import type { ProjectDeps } from '../deps.js';
 import type { Definition } from '../model/definition.js';
-
-/** Another client of the engine, such as the registrator, can inspect the volume and so use up a denial. */
-const RELABEL_ATTEMPTS = 3;
 
 /** A volume, and the request that has created it. */
 interface LabeledVolume {
@@ -43,7 +40,7 @@ export async function introduceVolumes(
     const found = await engine.inspect(ctx, 'volumes', name);
     if (found?.Status.id !== id)
       throw new AppError('conflict', `it has another volume with the name ${name}: remove that one`);
-    if (hasLabelsOf(spec, found)) continue;
+    if (hasLabels(found, labelsOf(spec))) continue;
     const relabeling = isHere
       ? relabelVolume(ctx, deps, { name, spec })
       : deps.link.request(ctx, node, relabelRoute, { name, spec });
@@ -54,23 +51,8 @@ export async function introduceVolumes(
   }
 }
 
-/**
- * Replaces the labels that this host's engine has for a volume. An engine ignores new labels once it has seen
- * a volume, even through `docker volume inspect`. It forgets the volume only if the driver denies having it.
- * It then also forgets which containers use it, so there must be none.
- */
-export async function relabelVolume(
-  ctx: Ctx,
-  deps: ProjectDeps,
-  { name, spec }: LabeledVolume,
-): Promise<void> {
-  for (let attempt = 0; attempt < RELABEL_ATTEMPTS; attempt += 1) {
-    if ((await deps.engine.volumeUsers(ctx, name, 'all')).length > 0) return;
-    await deps.denyVolumeOnce(name, () => deps.engine.create(ctx, 'volumes', name, spec));
-    if (hasLabelsOf(spec, await deps.engine.inspect(ctx, 'volumes', name))) return;
-  }
-}
-
-function hasLabelsOf(spec: JsonObject, volume: Volume | null): boolean {
-  return Object.entries(labelsOf(spec)).every(([key, value]) => labelsOf(volume)[key] === value);
+/** Replaces the labels that this host's engine has for a volume without containers. */
+export function relabelVolume(ctx: Ctx, deps: ProjectDeps, { name, spec }: LabeledVolume): Promise<void> {
+  const create = () => deps.engine.create(ctx, 'volumes', name, spec);
+  return ensureLabels(ctx, deps, { name, labels: labelsOf(spec) }, create);
 }

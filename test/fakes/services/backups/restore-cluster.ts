@@ -176,7 +176,12 @@ export class RestoreCluster extends UndoCluster {
       populator,
       users,
       jobs: stub({ run }),
-      engine: stub<BackupDeps['engine']>({ registerVolume: register, list: () => Promise.resolve([]) }),
+      engine: stub<BackupDeps['engine']>({
+        registerVolume: register,
+        inspect: (_ctx, _collection, name) =>
+          Promise.resolve(stub({ Labels: this.registered.get(name)?.labels ?? {} })),
+        list: () => Promise.resolve([]),
+      }),
       userDisk: this.disk,
       projects: stub({
         checkHost: async () => ({ blockers: await this.check(), absentPaths: [], differentPaths: [] }),

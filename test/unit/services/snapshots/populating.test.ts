@@ -13,6 +13,7 @@ import type { OperationKind } from '../../../../src/operations/operation.js';
 import type { BuiltSnapshots } from '../../../../src/services/snapshots/build.js';
 import {
   type PopulatingKind,
+  type PopulatingKindDeps,
   populatingKind,
 } from '../../../../src/operations/populating/populating-kind.js';
 import { keys } from '../../../../src/cluster/state/keys.js';
@@ -20,6 +21,9 @@ import { type OperationRecord, records } from '../../../../src/cluster/state/rec
 import { NODES, type PluginParts } from '../../../fakes/services/snapshots/snapshot-cluster.js';
 import { UndoCluster } from '../../../fakes/services/snapshots/undo-cluster.js';
 import { ctx } from '../../../fakes/volume-host.js';
+import { stub } from '../../../support/stub.js';
+
+const LABELS = { project: 'shop' };
 
 class PopulatingCluster extends UndoCluster {
   /** Runs when a half of the files is written. */
@@ -35,7 +39,11 @@ class PopulatingCluster extends UndoCluster {
   }
 
   begin(volume: string, restart = true): Promise<OperationRecord> {
-    const created = { isNew: true, options: { size: '1G' }, docker: { labels: {}, options: {} } } as const;
+    const created = {
+      isNew: true,
+      options: { size: '1G' },
+      docker: { labels: LABELS, options: {} },
+    } as const;
     const target = volume === 'db' ? ({ isNew: false, restart } as const) : created;
     const node = volume === 'db' ? 'two' : 'one';
     return this.on(node, () => this.#kinds.get(node)!.begin(ctx, { volume, target, source: 'new' }));
@@ -66,10 +74,21 @@ class PopulatingCluster extends UndoCluster {
 
   protected override kindsOf(life: Ctx, parts: PluginParts, built: BuiltSnapshots): OperationKind[] {
     const kinds = super.kindsOf(life, parts, built);
+    // Something has inspected each volume, so the engine takes its labels only after a denial.
     const register = (_ctx: Ctx, name: string) => Promise.resolve(void this.registered.push(name));
+    let labels = {};
+    const engine = stub<PopulatingKindDeps['engine']>({
+      registerVolume: register,
+      inspect: () => Promise.resolve(stub({ Labels: labels })),
+      volumeUsers: () => Promise.resolve([]),
+    });
+    const denyVolumeOnce = async (_name: string, call: () => Promise<void>) => {
+      await call();
+      labels = LABELS;
+    };
     const { populator, users } = this.undo(parts.node === 'one' ? 'one' : 'two');
     const kind = populatingKind(
-      { ...parts, populator, users, engine: { registerVolume: register } },
+      { ...parts, populator, users, engine, denyVolumeOnce },
       {
         name: 'refill',
         source: z.string(),
@@ -104,7 +123,7 @@ it('creates a volume that nobody can use until it is complete', async () => {
   const volume = await cluster.read('copy');
   expect(volume?.updated).toEqual(['adapted']);
   expect(volume?.reservation).toBeUndefined();
-  expect(cluster.registered).toEqual(['copy']);
+  expect(cluster.registered).toEqual(['copy', 'copy']);
   await cluster.on('two', ({ deps }) => deps.records.fetch(ctx, 'copy'));
   await cluster.run('two', 'app', 'copy');
   expect(await cluster.contentOf('copy')).toBe('new');
