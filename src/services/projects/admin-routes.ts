@@ -111,17 +111,17 @@ export function projectRoutes(
     post('/v1/projects/rollbacks', {
       hasFiles: true,
       input: z.strictObject({ project, snapshot: z.string(), onDisk: deploymentShape }),
-      handle: (request) => projects.rollBack(ctx, request),
+      handle: (request) => projects.rollbacks.begin(ctx, request),
     }),
     post('/v1/projects/outside-changes', {
       hasFiles: true,
       input: z.strictObject({ project, snapshot: z.string(), onDisk: deploymentShape }),
-      handle: async (request) => ({ changes: await projects.findOutsideChanges(request) }),
+      handle: async (request) => ({ changes: await projects.rollbacks.findOutsideChanges(request) }),
     }),
     post('/v1/projects/unrestorable-directories', {
       input: z.strictObject({ project, snapshot: z.string() }),
       handle: async (request) => ({
-        reasons: await projects.findUnrestorable(ctx, request.project, request.snapshot),
+        reasons: await projects.rollbacks.findUnrestorable(ctx, request.project, request.snapshot),
       }),
     }),
     post('/v1/projects/moves', {
@@ -137,7 +137,7 @@ export function projectRoutes(
     }),
     post('/v1/projects/restored-files', {
       input: z.strictObject({ project, operation: z.string() }),
-      handle: (request) => projects.confirmFiles(ctx, request.project, request.operation),
+      handle: (request) => projects.rollbacks.confirmFiles(ctx, request.project, request.operation),
     }),
     post('/v1/projects/remove', {
       input: z.strictObject({ project, snapshot: z.string() }),

@@ -67,7 +67,6 @@ export function buildProjects(deps: ProjectDeps, requests: ProjectService): Proj
     },
 
     snapshot: (ctx, request) => requests.snapshot(ctx, request),
-    rollBack: (ctx, request) => requests.rollBack(ctx, request),
 
     withLock: (ctx, name, change) => requests.locks.run(ctx, name, change),
 

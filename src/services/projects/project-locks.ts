@@ -2,8 +2,11 @@
 import { z } from 'zod';
 import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
+import { failPoint } from '../../lib/fail-points.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
+import type { Parent } from '../../cluster/state/operation-record.js';
 import type { OperationRecord } from '../../cluster/state/records.js';
+import type { OperationKind } from '../../operations/operation.js';
 import { isUnavailable } from '../../volumes/records/liveness.js';
 import type { Core } from '../core.js';
 import type { ProjectDeps } from './deps.js';
@@ -76,6 +79,19 @@ export class ProjectLocks {
       await settleUnfinished(ctx, this.#deps, project);
       return change();
     });
+  }
+
+  /** Begins the operation that keeps the lock when the change of `run` has returned. Returns its ID. */
+  async begin<Parameters extends { readonly project: string }>(
+    ctx: Ctx,
+    kind: OperationKind<Parameters>,
+    parameters: Parameters,
+    parent?: Parent,
+  ): Promise<string> {
+    const { node, operations } = this.#deps;
+    await failPoint('before project operation');
+    const request = { subject: parameters.project, volumes: [], node, parameters, parent };
+    return (await operations.begin(ctx, kind, request)).id;
   }
 
   #changes(operation: OperationRecord, project: string): boolean {

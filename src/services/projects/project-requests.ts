@@ -11,10 +11,11 @@ import type { Deployment } from './model/deployment.js';
 import type { Manifest } from './model/manifest.js';
 
 /**
- * Takes, lists, restores and removes project snapshots. A change waits briefly for an earlier one of the same
+ * Takes, lists and removes project snapshots. A change waits briefly for an earlier one of the same
  * project, and then throws `conflict`. Each method throws `invalid_argument` for a wrong name.
  */
 export interface ProjectRequests {
+  readonly rollbacks: RollbackRequests;
   /** Lists the projects that have containers or snapshots, and checks whether each snapshot can be used. */
   list(ctx: Ctx): Promise<ListedProject[]>;
   /**
@@ -32,11 +33,20 @@ export interface ProjectRequests {
    */
   snapshot(ctx: Ctx, request: ProjectSnapshotRequest): Promise<BegunSnapshot>;
   /**
+   * Removes a snapshot for good.
+   * @throws `not_found`
+   */
+  remove(ctx: Ctx, project: string, snapshot: string): Promise<void>;
+}
+
+/** Rolls projects back, under the same rules as `ProjectRequests`. */
+export interface RollbackRequests {
+  /**
    * Begins a rollback. Returns an existing rollback to that snapshot if it is running, or has only its files
    * left to restore.
    * @throws `not_found`; `conflict` if something that it needs is missing
    */
-  rollBack(ctx: Ctx, request: ProjectRollbackRequest): Promise<BegunRollback>;
+  begin(ctx: Ctx, request: ProjectRollbackRequest): Promise<BegunRollback>;
   /**
    * Returns what that rollback would change outside of the project's directory. Changes nothing.
    * @throws `not_found`
@@ -49,11 +59,6 @@ export interface ProjectRequests {
   findUnrestorable(ctx: Ctx, project: string, snapshot: string): Promise<string[]>;
   /** Tells a rollback that the command has restored the files. */
   confirmFiles(ctx: Ctx, project: string, operation: string): Promise<void>;
-  /**
-   * Removes a snapshot for good.
-   * @throws `not_found`
-   */
-  remove(ctx: Ctx, project: string, snapshot: string): Promise<void>;
 }
 
 /** A project on this host. It has no secrets. */

@@ -2,63 +2,43 @@
  * Carries out the commands about the snapshots of Compose projects: checks a request, writes its draft, and
  * begins its operation.
  */
-import type { Parent } from '../../cluster/state/operation-record.js';
 import type { Ctx } from '../../context.js';
 import type { SnapshotCost } from '../../dataplane/pools/snapshots.js';
-import type { SavedFile } from '../../dataplane/user-files/shapes.js';
 import { boundPathsOf } from '../../docker/container-spec.js';
 import { AppError } from '../../errors.js';
-import { failPoint } from '../../lib/fail-points.js';
 import { parseSnapshotName } from '../../lib/snapshot-names.js';
 import type { OperationKind } from '../../operations/operation.js';
 import { isUnavailable } from '../../volumes/records/liveness.js';
-import { rejectChangedPaths } from './agreed-paths.js';
 import { differingFiles, isProvenBy, versionOf } from './comparison.js';
 import { readOnlyPathsOf } from './places/places.js';
 import type { ProjectDeps } from './deps.js';
 import { saveDraft } from './draft.js';
-import { findExchanged } from './exchanges.js';
-import { findRollbackToFinish, settleAtSnapshot } from './interrupted-rollback.js';
+import { settleAtSnapshot } from './interrupted-rollback.js';
 import { releaseImages } from './kept-images.js';
 import { type Deployment, isOutside } from './model/deployment.js';
-import { type Definition, imagesOf, ownVolumeNames, type SavedVolume } from './model/definition.js';
+import { type Definition, imagesOf, ownVolumeNames } from './model/definition.js';
 import { isProjectName, parseProjectName } from './model/name.js';
 import { existingDirectories, type Manifest } from './model/manifest.js';
 import { observeContainers } from '../../docker/compose-objects.js';
 import { observeProject, rejectIfJustUpdated, withImages } from './observation.js';
 import type {
-  BegunRollback,
   BegunSnapshot,
   ListedProject,
   ListedSnapshot,
   ProjectProblem,
   ProjectRequests,
-  OutsideChange,
-  ProjectRollbackRequest,
   ProjectSnapshotRequest,
   ProjectSnapshotView,
   ProjectView,
 } from './project-requests.js';
 import { problemsOf } from './problems.js';
 import { ProjectLocks } from './project-locks.js';
+import { ProjectRollbacks } from './project-rollbacks.js';
 import { removeSnapshot } from './removal.js';
-import type { RollbackStates } from './replacement.js';
-import { prepareRollback } from './rollback-checks.js';
-import { findUnrestorable } from './rollback-directories.js';
-import {
-  confirmFiles,
-  FILES_CHECK,
-  FILES_HANDOVER,
-  projectRollbackKind,
-  type RollbackParameters,
-  rollbackParameters,
-} from './rollback-kind.js';
 import { projectSnapshotKind, type ProjectSnapshotParameters } from './snapshot-kind.js';
 import { explainRetention } from './retention.js';
 import { Updates } from './updates/updates.js';
 import { UsabilityCheck } from './usability.js';
-import { rolledBackVolumes, setAsideVolumes } from './volume-names.js';
-import { knownVolume } from './volume-operations.js';
 
 /** How long a list waits for the hosts and pools of the volumes. */
 const CHECK_MS = 4000;
@@ -68,19 +48,19 @@ export class ProjectService implements ProjectRequests {
   readonly #locks: ProjectLocks;
   readonly #updates: Updates;
   readonly #snapshotKind: OperationKind<ProjectSnapshotParameters>;
-  readonly #rollbackKind: OperationKind<RollbackParameters>;
+  readonly rollbacks: ProjectRollbacks;
 
   constructor(life: Ctx, deps: ProjectDeps) {
     this.#deps = deps;
     this.#locks = new ProjectLocks(deps);
     this.#updates = new Updates(life, deps, this.#locks);
     this.#snapshotKind = projectSnapshotKind(deps);
-    this.#rollbackKind = projectRollbackKind(deps);
+    this.rollbacks = new ProjectRollbacks(deps, this.#locks);
   }
 
   /** The kinds of operations that the runner of this host needs. */
   get kinds(): readonly OperationKind[] {
-    return [this.#snapshotKind, this.#rollbackKind];
+    return [this.#snapshotKind, this.rollbacks.kind];
   }
 
   /** The parts on which other work on projects builds. */
@@ -171,58 +151,9 @@ export class ProjectService implements ProjectRequests {
       const draft = await saveDraft(ctx, deps, { project, kind, name, periods, objects, deployment });
       if (kind === 'manual') await settleAtSnapshot(ctx, deps, project);
       const parameters = { project, snapshot: draft.name, maxHoldMs };
-      const operation = await this.#begin(ctx, this.#snapshotKind, parameters, parent);
+      const operation = await this.#locks.begin(ctx, this.#snapshotKind, parameters, parent);
       return { operation, snapshot: viewOf(draft) };
     });
-  }
-
-  async findOutsideChanges({ project, snapshot, onDisk }: ProjectRollbackRequest): Promise<OutsideChange[]> {
-    const { deployment } = await this.#complete(parseProjectName(project), snapshot);
-    const isSame = ({ copy, path }: SavedFile) =>
-      onDisk.files.some((one) => one.path === path && one.copy?.base64 === copy?.base64);
-    return deployment.files
-      .filter((file) => isOutside(file, deployment) && !isSame(file))
-      .map(({ copy, path, realPath }) => ({ path, realPath, action: copy === null ? 'delete' : 'write' }));
-  }
-
-  async findUnrestorable(ctx: Ctx, project: string, snapshot: string): Promise<string[]> {
-    return findUnrestorable(ctx, this.#deps, await this.#complete(parseProjectName(project), snapshot));
-  }
-
-  async rollBack(ctx: Ctx, { project, snapshot, onDisk }: ProjectRollbackRequest): Promise<BegunRollback> {
-    const deps = this.#deps;
-    const running = await this.#runningRollback(ctx, parseProjectName(project), snapshot);
-    if (running) return running;
-    return this.#locks.run(ctx, project, async () => {
-      const target = await this.#complete(project, snapshot);
-      // Docker would follow a changed link when the containers start again.
-      const inspected = await deps.tracker.inspect(ctx, project);
-      if (inspected) rejectChangedPaths(inspected);
-      const interruption = await findRollbackToFinish(ctx, deps, target, onDisk);
-      if (interruption) {
-        const { operation, firstKeptAs } = interruption;
-        return { ...begunRollback(operation, interruption, firstKeptAs), lacksOnlyFiles: true };
-      }
-      const firstKeptAs = await this.#keptByFailed(ctx, target);
-      // The failed rollback may have consumed snapshots. This one skips those volumes, and completes the
-      // rest.
-      const finished = firstKeptAs === undefined ? [] : await findExchanged(ctx, deps, target);
-      const rest = { ...target, volumes: target.volumes.filter((volume) => !finished.includes(volume)) };
-      const preparations = await prepareRollback(
-        ctx,
-        deps,
-        rest,
-        await observeContainers(ctx, deps.engine, project),
-      );
-      const kept = await this.#saveNewerState(ctx, target, onDisk, finished);
-      const parameters = { project, snapshot, keptAs: kept.name, firstKeptAs };
-      const operation = await this.#begin(ctx, this.#rollbackKind, parameters);
-      return { ...begunRollback(operation, { target, kept }, firstKeptAs), preparations };
-    });
-  }
-
-  confirmFiles(ctx: Ctx, project: string, operation: string): Promise<void> {
-    return confirmFiles(ctx, this.#deps, parseProjectName(project), operation);
   }
 
   async remove(ctx: Ctx, project: string, snapshot: string): Promise<void> {
@@ -233,7 +164,7 @@ export class ProjectService implements ProjectRequests {
       if (before?.state === 'removing') return;
       const { damaged } = await deps.store.list(project);
       if (!damaged.includes(snapshot))
-        return removeSnapshot(ctx, deps, await this.#complete(project, snapshot));
+        return removeSnapshot(ctx, deps, await deps.store.getComplete(project, snapshot));
       await deps.store.delete(project, snapshot);
       await releaseImages(ctx, deps, project);
     });
@@ -286,93 +217,6 @@ export class ProjectService implements ProjectRequests {
     const whyKept = await explainRetention(this.#deps, check, project);
     return checked.map(([one, usability]) => ({ ...viewOf(one), ...usability, whyKept: whyKept(one) }));
   }
-
-  async #runningRollback(ctx: Ctx, project: string, snapshot: string): Promise<BegunRollback | null> {
-    const { node, operations } = this.#deps;
-    const running = (await operations.runningOf(ctx, this.#rollbackKind)).find(
-      (one) => one.node === node && one.parameters.project === project,
-    );
-    if (running?.parameters.snapshot !== snapshot) return null;
-    const begun = running.parameters;
-    const [target, kept] = [
-      await this.#complete(project, snapshot),
-      await this.#deps.store.find(project, begun.keptAs),
-    ];
-    // Without that draft, the rollback has failed and is about to end.
-    return kept && begunRollback(running.id, { target, kept }, begun.firstKeptAs);
-  }
-
-  /**
-   * Saves the draft with what a rollback replaces.
-   * @param finished volumes that have the data of the snapshot already
-   */
-  async #saveNewerState(
-    ctx: Ctx,
-    target: Manifest,
-    onDisk: Deployment,
-    finished: SavedVolume[],
-  ): Promise<Manifest> {
-    const deps = this.#deps;
-    const { project } = target;
-    const found = await observeProject(ctx, deps, project, { required: ownVolumeNames(target) });
-    const volumes = found.volumes.filter(({ id }) => !finished.some((one) => one.id === id));
-    const incoming = target.volumes.flatMap((volume) => {
-      const record = finished.includes(volume) ? null : knownVolume(deps, volume);
-      const isOutside = record !== null && !volumes.some(({ id }) => id === record.id);
-      return isOutside ? { ...volume, name: record.name } : [];
-    });
-    const deployment = await withImages(ctx, deps, onDisk);
-    const objects = { ...found, volumes };
-    const restored = existingDirectories(target);
-    return saveDraft(ctx, deps, {
-      project,
-      kind: 'rollback',
-      objects,
-      deployment,
-      incoming,
-      finished,
-      restored,
-    });
-  }
-
-  /**
-   * Returns the snapshot with the newer data if the last rollback has failed after it had replaced that data.
-   */
-  async #keptByFailed(ctx: Ctx, { project, name: target }: Manifest): Promise<string | undefined> {
-    const newest = await this.#locks.newest(ctx, project);
-    const { data: failed } = rollbackParameters.safeParse(newest?.parameters);
-    if (failed === undefined || newest?.state === 'succeeded' || newest?.step === FILES_CHECK)
-      return undefined;
-    const kept = await this.#deps.store.find(project, failed.firstKeptAs ?? failed.keptAs);
-    return kept?.name === target ? undefined : kept?.name;
-  }
-
-  async #complete(project: string, snapshot: string): Promise<Manifest> {
-    const manifest = await this.#deps.store.find(project, parseSnapshotName(snapshot));
-    if (manifest?.state === 'complete') return manifest;
-    throw new AppError(
-      'not_found',
-      `project ${project} has no snapshot ${snapshot} on this host: "docker openebs snapshot ls -p ${project}" lists its snapshots`,
-    );
-  }
-
-  async #begin<Parameters extends Pick<Manifest, 'project'>>(
-    ctx: Ctx,
-    kind: OperationKind<Parameters>,
-    parameters: Parameters,
-    parent?: Parent,
-  ): Promise<string> {
-    const { node, operations } = this.#deps;
-    await failPoint('before project operation');
-    const { id } = await operations.begin(ctx, kind, {
-      subject: parameters.project,
-      volumes: [],
-      node,
-      parameters,
-      parent,
-    });
-    return id;
-  }
 }
 
 function viewOf(manifest: Manifest): ProjectSnapshotView {
@@ -396,37 +240,6 @@ function viewOf(manifest: Manifest): ProjectSnapshotView {
       realPath: file.realPath,
       isOutside: isOutside(file, deployment),
     })),
-  };
-}
-
-function begunRollback(
-  operation: string,
-  rollback: RollbackStates,
-  firstKeptAs: string | undefined,
-): BegunRollback {
-  const { kept, target } = rollback;
-  const { containers, deployment } = target;
-  const missing = (deployment.services ?? []).filter(
-    ({ name, isDefault }) => isDefault && !containers.some(({ service }) => service === name),
-  );
-  const volumes = rolledBackVolumes(rollback).map(({ name }) => name);
-  const unchangedVolumes = rolledBackVolumes(rollback)
-    .filter(({ id, lacksSnapshot }) => lacksSnapshot === true || kept.finished?.some((one) => one.id === id))
-    .map(({ name }) => name);
-  return {
-    operation,
-    lacksOnlyFiles: false,
-    preparations: [],
-    volumes: volumes.filter((name) => !unchangedVolumes.includes(name)),
-    unchangedVolumes,
-    skippedVolumes: ownVolumeNames(target).filter((name) => !volumes.includes(name)),
-    setAside: setAsideVolumes(rollback),
-    keptAs: kept.name,
-    firstKeptAs,
-    handover: FILES_HANDOVER,
-    lastStep: FILES_CHECK,
-    files: deployment.files,
-    missingServices: missing.map(({ name }) => name),
   };
 }
 

@@ -10,12 +10,7 @@ import type { ProjectState } from './model/state.js';
 import type { Needs } from './preflight/needs.js';
 import type { ProjectNeeds } from './preflight/preflight.js';
 import type { PreflightResult } from './preflight/result.js';
-import type {
-  BegunRollback,
-  BegunSnapshot,
-  ProjectRollbackRequest,
-  ProjectSnapshotRequest,
-} from './project-requests.js';
+import type { BegunSnapshot, ProjectSnapshotRequest } from './project-requests.js';
 import type { ComposeFiles } from './sending/compose-files.js';
 import type { Shipment } from './sending/shipment.js';
 import type { InspectOptions } from './tracker.js';
@@ -75,10 +70,8 @@ export interface Projects {
   /** Completes a failover from this node: takes over the project's protection, and tells the user's URLs. */
   adopt(ctx: Ctx, name: string, from: string): Promise<void>;
 
-  // Undo. Each begins an operation.
+  /** Begins an operation. No service can begin a rollback: only a user can. */
   snapshot(ctx: Ctx, request: ProjectSnapshotRequest): Promise<BegunSnapshot>;
-  /** It does not write the files: the command does. */
-  rollBack(ctx: Ctx, request: ProjectRollbackRequest): Promise<BegunRollback>;
 
   /** @throws `conflict` if an operation that changes the project does not end soon */
   withLock<Result>(ctx: Ctx, name: string, change: () => Promise<Result>): Promise<Result>;

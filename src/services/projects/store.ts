@@ -5,6 +5,7 @@ import { AppError } from '../../errors.js';
 import { childOf, readJsonFile, removeUnfinished, unlessMissing, writeFileAtomic } from '../../lib/files.js';
 import { parseJson } from '../../lib/json.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
+import { parseSnapshotName } from '../../lib/snapshot-names.js';
 import { type Definition, definitionShape } from './model/definition.js';
 import { type Manifest, manifestShape } from './model/manifest.js';
 import { type ProjectOriginal, projectOriginalShape } from './model/original.js';
@@ -84,6 +85,19 @@ export class ProjectStore {
     throw new AppError(
       'conflict',
       `the file of snapshot ${name} in /var/lib/openebs/projects/${project} is missing or damaged: use another snapshot`,
+    );
+  }
+
+  /**
+   * Reads the snapshot that a user has named.
+   * @throws `not_found` unless it is complete
+   */
+  async getComplete(project: string, name: string): Promise<Manifest> {
+    const manifest = await this.find(project, parseSnapshotName(name));
+    if (manifest?.state === 'complete') return manifest;
+    throw new AppError(
+      'not_found',
+      `project ${project} has no snapshot ${name} on this host: "docker openebs snapshot ls -p ${project}" lists its snapshots`,
     );
   }
 

@@ -193,9 +193,9 @@ export class UpdatedShop extends ProjectHost {
   async rollBack(snapshot: string): Promise<string | undefined> {
     const { definitions, store } = this.tracking;
     const { deployment } = await definitions.withPresentFiles(ctx, (await store.findDefinition('shop'))!);
-    const begun = await this.service.rollBack(ctx, { project: 'shop', snapshot, onDisk: deployment });
+    const begun = await this.service.rollbacks.begin(ctx, { project: 'shop', snapshot, onDisk: deployment });
     for (const file of begun.files) await this.disk.write(ctx, file);
-    await this.service.confirmFiles(ctx, 'shop', begun.operation);
+    await this.service.rollbacks.confirmFiles(ctx, 'shop', begun.operation);
     const ended = await this.settled();
     await this.inspect();
     return ended?.error;

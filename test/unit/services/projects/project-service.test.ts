@@ -57,10 +57,10 @@ afterEach(async () => {
 const beginSnapshot = (name?: string, file = first) =>
   shop.service.snapshot(ctx, { project: 'shop', name, onDisk: deploymentOf(file) });
 const beginWithoutFiles = (snapshot: string, file = second) =>
-  shop.service.rollBack(ctx, { project: 'shop', snapshot, onDisk: deploymentOf(file) });
+  shop.service.rollbacks.begin(ctx, { project: 'shop', snapshot, onDisk: deploymentOf(file) });
 async function beginRollback(snapshot: string, file = second): Promise<BegunRollback> {
   const begun = await beginWithoutFiles(snapshot, file);
-  await shop.service.confirmFiles(ctx, 'shop', begun.operation);
+  await shop.service.rollbacks.confirmFiles(ctx, 'shop', begun.operation);
   return begun;
 }
 /** Lets each wait of an operation for the command run out. */
@@ -190,7 +190,7 @@ describe('a rollback', () => {
     );
     const now = { ...onDisk, files: [same, at('added.env', '/etc/added.env')] };
     expect(
-      await shop.service.findOutsideChanges({ project: 'shop', snapshot: 'good', onDisk: now }),
+      await shop.service.rollbacks.findOutsideChanges({ project: 'shop', snapshot: 'good', onDisk: now }),
     ).toMatchObject([
       { realPath: '/etc/shared.env', action: 'write' },
       { realPath: '/etc/added.env', action: 'delete' },

@@ -48,8 +48,12 @@ async function snapshot(name: string): Promise<ProjectSnapshotView> {
 }
 
 async function rollBack(name: string): Promise<Partial<OperationRecord> & { keptAs: string }> {
-  const { keptAs, operation } = await shop.service.rollBack(ctx, { project: 'shop', snapshot: name, onDisk });
-  await shop.service.confirmFiles(ctx, 'shop', operation);
+  const { keptAs, operation } = await shop.service.rollbacks.begin(ctx, {
+    project: 'shop',
+    snapshot: name,
+    onDisk,
+  });
+  await shop.service.rollbacks.confirmFiles(ctx, 'shop', operation);
   await shop.settled();
   return { ...(await shop.service.deps.operations.get(ctx, operation)), keptAs };
 }
@@ -165,7 +169,9 @@ it.each(Object.entries(refusals))('neither keeps nor replaces it if %s', async (
   expect(notes.join()).toContain(`not kept: bind mount ${CONFIG} of service db, because ${reason}`);
   expect(withoutUndo()).toEqual([CONFIG]);
 
-  expect(await shop.service.findUnrestorable(ctx, 'shop', 'good')).toEqual([expect.stringContaining(reason)]);
+  expect(await shop.service.rollbacks.findUnrestorable(ctx, 'shop', 'good')).toEqual([
+    expect.stringContaining(reason),
+  ]);
   expect((await rollBack('good')).remarks?.[0]).toContain(`not rolled back: ${CONFIG}`);
   expect([contentOf(`${CONFIG}/app.conf`), contentOf(SETTINGS)]).toEqual(['new', 'old']);
 });
