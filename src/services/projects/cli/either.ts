@@ -6,12 +6,8 @@ import type { WhyOption } from '../../../cli/output/why-kept.js';
 import { quote } from '../../../lib/text.js';
 import type { YesOption } from '../../../cli/consent.js';
 import { withProjectHint } from './open-project.js';
-import {
-  listProjectSnapshots,
-  removeProjectSnapshots,
-  rollBackProject,
-  snapshotProject,
-} from './snapshots.js';
+import { rollBackProject } from './rollback.js';
+import { listProjectSnapshots, removeProjectSnapshots, snapshotProject } from './snapshots.js';
 
 interface ProjectOption {
   readonly project: string | undefined;

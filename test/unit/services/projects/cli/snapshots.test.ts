@@ -5,11 +5,8 @@ import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { adminClientOf } from '../../../../../src/admin/client.js';
 import { type CommandContext, exitCodes } from '../../../../../src/cli/command.js';
-import {
-  defaultSnapshot,
-  listProjectSnapshots,
-  rollBackProject,
-} from '../../../../../src/services/projects/cli/snapshots.js';
+import { defaultSnapshot, rollBackProject } from '../../../../../src/services/projects/cli/rollback.js';
+import { listProjectSnapshots } from '../../../../../src/services/projects/cli/snapshots.js';
 import { listProjects } from '../../../../../src/services/projects/cli/list.js';
 import type {
   BegunRollback,
