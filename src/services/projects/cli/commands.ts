@@ -51,7 +51,8 @@ export const snapshotCommandsWithProjects: readonly Command[] = [
   extend(snapshotCommands, 'snapshot ls', {
     summary: 'List the snapshots of a project, or of volumes',
     details:
-      'KIND is manual, schedule, update (taken by "docker compose up") or rollback (the state that a rollback has replaced).',
+      'For a project, KIND is manual, schedule, before update, during update (the new containers may have written already) or\n' +
+      'before rollback (the state that a rollback has replaced).',
     examples: ['snapshot ls --project shop', 'snapshot ls db'],
     options: { project },
     wrap: async (run) => (await import('./either.js')).listForEither(run),

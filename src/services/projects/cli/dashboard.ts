@@ -18,6 +18,7 @@ import { costOf, maxHoldMsOf, readSnapshots, UNDO, undoOf } from '../../snapshot
 import type { ListedProject, ListedSnapshot } from '../project-requests.js';
 import type { ProjectReport } from '../reports.js';
 import { forwardingTo } from './open-project.js';
+import { meaningOf } from './snapshot-meaning.js';
 
 type Query = Readonly<Record<string, string>>;
 /** What ran at some time. */
@@ -130,26 +131,29 @@ function pointsOf(project: ListedProject, host: string, images: readonly string[
   }));
 }
 
-/** An update has followed a snapshot if the next one, or the present project, has another version. */
 function describe(
   snapshot: ListedSnapshot,
   next: Version = snapshot,
 ): Pick<PointInTime, 'details' | 'label' | 'tone'> {
   const { images, kind, version } = snapshot;
-  if (kind === 'rollback') return { label: 'Before rollback', tone: 'warn', details: few(images, 3) };
-  if (kind !== 'update' && next.version === version)
-    return { label: 'Snapshot', tone: 'busy', details: kind };
+  const { label, warning } = meaningOf(snapshot);
+  const change = describeChange(snapshot, next);
+  if (kind === 'manual' || kind === 'schedule') {
+    const later = next.version === version ? '' : `, updated later${change && ': '}${change}`;
+    return { label: 'Snapshot', tone: 'busy', details: label + later };
+  }
+  const details = [(kind === 'update' && change) || few(images, 3), warning].filter(Boolean).join('; ');
+  return { label: label.charAt(0).toUpperCase() + label.slice(1), tone: 'warn', details };
+}
+
+/** Returns `old → new`. Empty if the names of the images do not show a change. */
+function describeChange({ images }: Version, next: Version): string {
   const removed = images.filter((image) => !next.images.includes(image));
   // The engine lists an ID if the tag of a container's image has moved.
   const added = [...new Set(next.images)].filter(
     (image) => !images.includes(image) && !image.startsWith('sha256:'),
   );
-  const isNamed = removed.length > 0 && added.length > 0;
-  return {
-    label: 'Before update',
-    tone: 'warn',
-    details: isNamed ? `${few(removed, 2)} → ${few(added, 2)}` : few(images, 3),
-  };
+  return removed.length > 0 && added.length > 0 ? `${few(removed, 2)} → ${few(added, 2)}` : '';
 }
 
 function wayBackTo(
@@ -160,7 +164,7 @@ function wayBackTo(
   if (usable === 'no') return { text: `This snapshot cannot be used: ${blockers.join('; ')}`, commands: [] };
   const exception = leftBehind.length === 0 ? '' : ` It does not restore ${few(leftBehind)}.`;
   return {
-    text: `This restores the data, the images and the Compose files, and keeps the newer state as a snapshot.${exception} Run it on ${host}:`,
+    text: `This restores the data, the images and the Compose files, and keeps the newer state as a snapshot.${exception} It shows its plan, and asks. Run it on ${host}:`,
     commands: [['openebs', 'snapshot', 'rollback', '--project', project, '--at', name]],
   };
 }

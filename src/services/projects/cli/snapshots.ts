@@ -14,6 +14,7 @@ import type { YesOption } from '../../../cli/consent.js';
 import { readDeployment, toComposeProject } from './deployment.js';
 import { ageOf, readProjects } from './list.js';
 import { openProject } from './open-project.js';
+import { meaningOf } from './snapshot-meaning.js';
 
 /**
  * Longer than the plugin waits for an earlier operation, for a volume from the trash, or for the deletion of
@@ -76,7 +77,7 @@ function listSnapshots(
   const rowOf = (one: ListedSnapshot) => [
     one.name,
     ageOf(one),
-    one.kind,
+    meaningOf(one).label,
     one.usable,
     few(one.volumes),
     few(one.images),
@@ -84,16 +85,18 @@ function listSnapshots(
   return {
     ...listOf(withWhyKept({ items: snapshots, heads, rowOf }, options), options),
     notes: [
-      ...snapshots.flatMap(notesOnUsability),
+      ...snapshots.flatMap(notesOnSnapshot),
       ...(damaged.length > 0 ? [damagedNote(name, damaged)] : []),
     ],
   };
 }
 
-function notesOnUsability(snapshot: ListedSnapshot): string[] {
+function notesOnSnapshot(snapshot: ListedSnapshot): string[] {
   const { name, blockers, usable, warnings } = snapshot;
   const onData = usable === 'no' ? describeDataRecovery(snapshot.intactParts) : '';
-  return [...blockers, onData, ...warnings].filter(Boolean).map((text) => `${name}: ${text}`);
+  return [meaningOf(snapshot).warning, ...blockers, onData, ...warnings]
+    .filter(Boolean)
+    .map((text) => `${name}: ${text}`);
 }
 
 export const removeProjectSnapshots: Run<ForceOption> = async (

@@ -18,13 +18,14 @@ const snapshotOf = (name: string, kind: string, version: string, blockers: strin
 });
 const snapshots = [
   snapshotOf('old', 'schedule', '1', ['its image is gone']),
-  snapshotOf('first', 'manual', '1'),
+  snapshotOf('first', 'schedule', '1'),
   snapshotOf('kept', 'rollback', '2'),
-  snapshotOf('second', 'update', '1'),
+  { ...snapshotOf('second', 'update', '1'), update: { services: ['web'], isLate: false } },
+  { ...snapshotOf('late', 'update', '3'), update: { services: ['web'], isLate: true } },
 ];
 const answers: Record<string, unknown> = {
   '/v1/nodes': { nodes: [aliveNode('b', 'web2')] },
-  '/v1/inventory': { hosts: [{ node: 'b', containers: [{ project: 'shop', image: 'shop:3' }] }] },
+  '/v1/inventory': { hosts: [{ node: 'b', containers: [{ project: 'shop', image: 'shop:4' }] }] },
   '/v1/snapshots': {
     snapshots: [{ name: 'first', project: 'shop' }, { name: 'own' }].map((one) => ({
       ...one,
@@ -46,16 +47,23 @@ function readHistory(forward: () => Promise<unknown>): Promise<History> {
 }
 
 it('lists each snapshot of a project once, marks its updates, and offers no command that would be refused', async () => {
-  const project = { name: 'shop', containers: ['web'], version: '3', snapshots };
+  const project = { name: 'shop', containers: ['web'], version: '4', snapshots };
   const { points } = await readHistory(() => Promise.resolve({ projects: [project] }));
   expect(points.map(({ label, wayBack }) => `${label}: ${wayBack.commands.flat().join(' ')}`)).toEqual([
     'Snapshot: ',
-    'Before update: openebs snapshot rollback --project shop --at first',
+    'Snapshot: openebs snapshot rollback --project shop --at first',
     'Before rollback: openebs snapshot rollback --project shop --at kept',
     'Before update: openebs snapshot rollback --project shop --at second',
+    'During update: openebs snapshot rollback --project shop --at late',
     'Snapshot: openebs snapshot rollback db --at own --restart',
   ]);
-  expect(points[3]?.details).toBe('shop:1 → shop:3');
+  expect(points.slice(0, -1).map(({ details }) => details)).toEqual([
+    'schedule',
+    'schedule, updated later: shop:1 → shop:2',
+    'shop:2',
+    'shop:1 → shop:3',
+    'shop:3 → shop:4; the new containers may have written to its data already',
+  ]);
 });
 
 it('says why it cannot ask the host of a project, and offers no rollback of a part of it', async () => {

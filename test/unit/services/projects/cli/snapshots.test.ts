@@ -199,6 +199,14 @@ it('marks a snapshot that cannot be used in both lists, and names the way to its
   ]);
 });
 
+it.each([
+  [false, 'before update', []],
+  [true, 'during update', [expect.stringContaining('may have written')]],
+])('lists the snapshot of an update that is late (%s) as "%s"', async (isLate, label, notes) => {
+  const listed = await list(contextWith({ kind: 'update', update: { services: ['db'], isLate } }), 'shop');
+  expect(listed).toMatchObject({ text: expect.stringContaining(label) as string, notes });
+});
+
 it('calls a snapshot unusable whose containers mount a path that is gone', async () => {
   const context = contextWith({ boundPaths: ['/no/such/path'] });
   expect((await list(context, 'shop')).items).toMatchObject([{ usable: 'no' }]);
