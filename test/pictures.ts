@@ -16,7 +16,7 @@ const COMMANDS = [
   'docker exec shop-db ls /orders',
   'docker openebs snapshot create orders noon --yes',
   'docker exec shop-db rm /orders/2026.csv    # a mistake',
-  'docker openebs snapshot rollback orders --at noon --restart 2>/dev/null',
+  'docker openebs snapshot rollback orders --at noon --restart --yes 2>/dev/null',
   'docker exec shop-db ls /orders',
   'docker openebs volume ls',
 ];

@@ -1,5 +1,5 @@
 /** The option `--at`, with which rollbacks and restores name a point in time. */
-import { parseDuration } from '../lib/duration.js';
+import { parseDuration, span } from '../lib/duration.js';
 import { quote } from '../lib/text.js';
 import { exitCodes, Failure } from './command.js';
 
@@ -21,6 +21,18 @@ export function parsePointInTime(typed: string, nowMs: number): number | undefin
   if (new Date(date).toJSON() !== `${date}T00:00:00.000Z`) return undefined;
   const ms = Date.parse(`${date}T${minute}${second.slice(0, 3)}.999${zone.replace('UTC', 'Z')}`);
   return Number.isNaN(ms) ? undefined : ms;
+}
+
+/** Such as `14 h`. */
+export function timeSince(time: string): string {
+  return span(Math.max(0, Date.now() - Date.parse(time)) / 1000);
+}
+
+/** Such as `2026-12-24 18:30, 14 h ago`. The time is local, as `--at` takes it. */
+export function describeTime(time: string): string {
+  const date = new Date(time);
+  const local = new Date(date.getTime() - date.getTimezoneOffset() * 60_000).toISOString();
+  return `${local.slice(0, 16).replace('T', ' ')}, ${timeSince(time)} ago`;
 }
 
 /** A state to which something can return. */

@@ -151,9 +151,14 @@ export async function untilSettled(
 function checkedState(name: string, inspected: Container | null): Container['State'] {
   const failure = (what: string) => new AppError('conflict', `container ${name} ${what}`);
   if (inspected === null) throw failure('was removed');
-  const state = inspected.State;
-  if (!isRunning(inspected)) throw failure(`has exited with code ${String(state.ExitCode)}`);
-  if (inspected.RestartCount >= MAX_RESTARTS) throw failure('keeps restarting');
-  if (!state.Restarting && state.Health.Status === 'unhealthy') throw failure('is unhealthy');
-  return state;
+  const fault = faultOf(inspected);
+  if (fault !== null) throw failure(fault);
+  return inspected.State;
+}
+
+/** Says why a container that was started has not come up, in words that follow its name. Null if it can. */
+export function faultOf({ RestartCount, State }: Container): string | null {
+  if (!State.Running) return `has exited with code ${String(State.ExitCode)}`;
+  if (RestartCount >= MAX_RESTARTS) return 'keeps restarting';
+  return !State.Restarting && State.Health.Status === 'unhealthy' ? 'is unhealthy' : null;
 }

@@ -185,7 +185,11 @@ test('measures reads and writes', async () => {
 async function liveLocally(name: string): Promise<void> {
   await createVolume(host, name, { size: '64M' });
   await runOn(host, name, 'echo data >/data/file');
-  for (const words of [`snapshot create ${name} one`, `snapshot rollback ${name}@one`, `snapshot ls ${name}`])
+  for (const words of [
+    `snapshot create ${name} one`,
+    `snapshot rollback ${name}@one --yes`,
+    `snapshot ls ${name}`,
+  ])
     await openebsOk(host, words);
   for (const words of [
     `resize ${name} 128M`,

@@ -75,7 +75,7 @@ test('measures the rollback of three services', async () => {
   for (let round = 0; round < sized(3, 1); round += 1) {
     shop.write('.env', 'VERSION=2\n');
     updates.push(await timedMs(() => shop.run(`${compose} up -d`)));
-    rollbacks.push(await timedMs(() => shop.run('docker openebs snapshot rollback -p shop')));
+    rollbacks.push(await timedMs(() => shop.run('docker openebs snapshot rollback -p shop --yes')));
   }
   atMost('rollback of a project of three services', median(rollbacks), {
     unit: 'ms',

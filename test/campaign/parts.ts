@@ -466,6 +466,7 @@ export const parts: readonly Part[] = [
       'src/volumes/space/',
       'plugin/roles/',
       'docs/undo.md',
+      'docs/rollback.md',
     ],
     steps: [folder('undo'), shortBench('postgres')],
   },

@@ -36,7 +36,7 @@ describe.skipIf(whyNoConda !== null)('project protect', () => {
 
   afterAll(() => host.close());
 
-  it('undoes an update with three commands, and asks only about the directory that has no undo', async () => {
+  it('undoes an update with three commands, after a plan that names the directory without undo', async () => {
     const printed = await wiki.run('cd config; docker openebs project protect --yes');
     expect(printed).toMatch(/\/srv\/wiki\/data .*becomes volume wiki_data\n/);
     expect(printed).toMatch(/\/srv\/wiki\/library .*no +in place\n/);
@@ -48,7 +48,7 @@ describe.skipIf(whyNoConda !== null)('project protect', () => {
     const asked = await wiki.try('docker openebs snapshot rollback -p wiki');
     expect(asked).toMatchObject({
       code: 2,
-      stdout: expect.stringContaining('does not have /srv/wiki/library.') as string,
+      stdout: expect.stringMatching(/^keeps +the present data of \/srv\/wiki\/library$/m) as string,
     });
     expect(await wiki.run('docker openebs snapshot rollback -p wiki --yes')).toContain(
       'rolled back /srv/wiki/config, and deleted 1 newer file in it',

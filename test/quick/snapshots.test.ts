@@ -95,7 +95,7 @@ test('a rollback restarts the container, and a clone shows what it has replaced'
   await inside(host, 'app', 'echo old > /data/note');
   await snapshotOk(host, 'create shop first');
   await inside(host, 'app', 'echo new > /data/note');
-  const printed = await openebsOk(host, 'snapshot rollback shop@first --restart');
+  const printed = await openebsOk(host, 'snapshot rollback shop@first --restart --yes');
   expect(await inside(host, 'app', 'cat /data/note')).toBe('old');
 
   const [kept = ''] = /shop@before-rollback-[\d-]+/.exec(printed) ?? [];
@@ -133,7 +133,7 @@ test('an update of a protected project gets a snapshot, which restores its data,
   await openebsOk(host, 'project protect shop --yes');
   await deploy('lab-content', 'new');
   expect(await updatesOf(host, 'shop')).toMatchObject([{ update: { services: ['app'], isLate: false } }]);
-  await openebsOk(host, 'project rollback shop');
+  await openebsOk(host, 'project rollback shop --yes');
   expect(await inside(host, await shop.containers(), 'echo $WORD; cat /data/note')).toBe('old\nold');
   expect(shop.read('.env')).toBe('WORD=old');
   expect(await host.ok('images', '-q', 'shop')).toBe(await host.ok('images', '-q', 'lab'));

@@ -65,11 +65,11 @@ export const undoFaults: readonly Fault[] = [
       await waitFor('there is newer data', async () => (await lastAcked(host, volume)) > taken + 1);
       await host.ok('stop', volume);
       const newer = await checksumOf(host, volume);
-      await openebsOk(host, `snapshot rollback ${volume}@earlier`);
+      await openebsOk(host, `snapshot rollback ${volume}@earlier --yes`);
       await checkBlocks(host, volume, acked);
       expect(await checksumOf(host, volume)).not.toBe(newer);
       const kept = (await snapshotsOf(host, volume)).find(({ kind }) => kind === 'rollback');
-      await openebsOk(host, `snapshot rollback ${volume}@${kept?.name ?? ''}`);
+      await openebsOk(host, `snapshot rollback ${volume}@${kept?.name ?? ''} --yes`);
       expect(await checksumOf(host, volume)).toBe(newer);
       await removeSnapshots(host, volume);
       await host.ok('start', volume);

@@ -23,6 +23,13 @@ const project = z.string();
 
 const paths = z.array(z.string().startsWith('/')).readonly();
 
+const rollback = z.strictObject({
+  project,
+  snapshot: z.string(),
+  keepData: z.boolean(),
+  onDisk: deploymentShape,
+});
+
 /** The routes about the projects of all hosts. */
 export function projectHostRoutes(ctx: Ctx, deps: ProjectDeps) {
   const { forwarding, node: self, records, reports } = deps;
@@ -108,21 +115,19 @@ export function projectRoutes(
       }),
       handle: (request) => projects.snapshot(ctx, request),
     }),
+    post('/v1/projects/rollback-plans', {
+      hasFiles: true,
+      input: rollback,
+      handle: (request) => projects.rollbacks.plan(ctx, request),
+    }),
     post('/v1/projects/rollbacks', {
       hasFiles: true,
-      input: z.strictObject({ project, snapshot: z.string(), onDisk: deploymentShape }),
+      input: rollback.extend({ onlyFinishes: z.boolean().optional() }),
       handle: (request) => projects.rollbacks.begin(ctx, request),
     }),
-    post('/v1/projects/outside-changes', {
-      hasFiles: true,
-      input: z.strictObject({ project, snapshot: z.string(), onDisk: deploymentShape }),
-      handle: async (request) => ({ changes: await projects.rollbacks.findOutsideChanges(request) }),
-    }),
-    post('/v1/projects/unrestorable-directories', {
-      input: z.strictObject({ project, snapshot: z.string() }),
-      handle: async (request) => ({
-        reasons: await projects.rollbacks.findUnrestorable(ctx, request.project, request.snapshot),
-      }),
+    post('/v1/projects/startup', {
+      input: z.strictObject({ containers: z.array(z.string()).readonly() }),
+      handle: ({ containers }) => projects.rollbacks.checkStartup(ctx, containers),
     }),
     post('/v1/projects/moves', {
       hasFiles: true,

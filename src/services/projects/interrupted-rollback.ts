@@ -13,12 +13,13 @@ import { areSameContainers, differingFiles } from './comparison.js';
 import type { ProjectDeps } from './deps.js';
 import type { InterruptedRollback } from './store.js';
 import type { Deployment } from './model/deployment.js';
-import type { Manifest } from './model/manifest.js';
+import type { ProjectRollbackRequest } from './project-requests.js';
 import { observeContainers } from '../../docker/compose-objects.js';
 import type { RollbackStates } from './replacement.js';
 
 /** An interrupted rollback, and what has happened since. */
 export interface Interruption extends InterruptedRollback, RollbackStates {
+  readonly project: string;
   /** The paths of the files that the command would have changed. */
   readonly unrestoredFiles: readonly string[];
   /** True while the project has the containers of the snapshot. */
@@ -39,6 +40,7 @@ export async function findInterruption(
   const { containers } = await observeContainers(ctx, deps.engine, project);
   return {
     ...noted,
+    project,
     target,
     kept,
     unrestoredFiles: differingFiles(target.deployment.files, kept.deployment.files),
@@ -54,11 +56,12 @@ export async function findInterruption(
 export async function findRollbackToFinish(
   ctx: Ctx,
   deps: ProjectDeps,
-  { name, project }: Manifest,
-  onDisk: Deployment,
+  { project, snapshot, keepData, onDisk }: ProjectRollbackRequest,
 ): Promise<Interruption | null> {
   const interruption = await findInterruption(ctx, deps, project);
-  if (interruption?.snapshot !== name || !interruption.lacksOnlyFiles) return null;
+  if (interruption?.snapshot !== snapshot || !interruption.lacksOnlyFiles) return null;
+  // The user now wants the data too.
+  if (interruption.keepData && !keepData) return null;
   rejectEditedFiles(interruption, onDisk);
   return interruption;
 }

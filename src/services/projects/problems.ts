@@ -6,6 +6,8 @@ import type { ProjectDeps } from './deps.js';
 import { findInterruption } from './interrupted-rollback.js';
 import type { Manifest } from './model/manifest.js';
 import type { ProjectProblem } from './project-requests.js';
+import { rollbackCommand } from './rollback-command.js';
+import { describeRolledBack } from './rollback-kind.js';
 import type { UsabilityCheck } from './usability.js';
 
 const FAILED_UPDATE_MS = 24 * 3_600_000;
@@ -71,16 +73,15 @@ async function snapshotProblems(check: UsabilityCheck, manifest: Manifest): Prom
 async function rollbackProblems(ctx: Ctx, deps: ProjectDeps, project: string): Promise<ProjectProblem[]> {
   const interruption = await findInterruption(ctx, deps, project);
   if (interruption === null || interruption.unrestoredFiles.length === 0) return [];
-  const { lacksOnlyFiles, snapshot, unrestoredFiles } = interruption;
+  const { keepData, lacksOnlyFiles, snapshot, unrestoredFiles } = interruption;
   const what = `its rollback to ${snapshot} was interrupted, and has not restored ${few(unrestoredFiles)}`;
-  const rollback = `docker openebs snapshot rollback -p ${project} --at ${snapshot}`;
+  const rollback = rollbackCommand(interruption);
   if (lacksOnlyFiles) {
-    const risk =
-      'The data and the containers are rolled back, so "docker compose up" would repeat the update';
+    const risk = `Only ${describeRolledBack(interruption)}, so "docker compose up" would repeat the update`;
     return [{ project, kind: 'rollback', what: `${what}. ${risk}`, todo: `restore the files: ${rollback}` }];
   }
   const todo =
-    `to roll back again, also the data: ${rollback}. ` +
+    `to roll back again${keepData ? '' : ', also the data'}: ${rollback}. ` +
     `To keep the project as it is now: docker openebs snapshot create -p ${project}`;
   return [{ project, kind: 'rollback', what: `${what}. Its containers have changed since`, todo }];
 }

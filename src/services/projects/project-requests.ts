@@ -7,8 +7,11 @@ import type { Ctx } from '../../context.js';
 import type { SnapshotCost } from '../../dataplane/pools/snapshots.js';
 import type { SavedFile } from '../../dataplane/user-files/shapes.js';
 import type { ComposeSource } from '../../docker/compose-source.js';
+import type { SavedImage } from '../../docker/saved-container.js';
+import type { Startup } from '../../docker/startup.js';
 import type { Deployment } from './model/deployment.js';
 import type { Manifest } from './model/manifest.js';
+import type { RollbackChoice } from './rollback-command.js';
 
 /**
  * Takes, lists and removes project snapshots. A change waits briefly for an earlier one of the same
@@ -42,23 +45,19 @@ export interface ProjectRequests {
 /** Rolls projects back, under the same rules as `ProjectRequests`. */
 export interface RollbackRequests {
   /**
-   * Begins a rollback. Returns an existing rollback to that snapshot if it is running, or has only its files
-   * left to restore.
+   * Says what a rollback would do. Changes nothing.
    * @throws `not_found`; `conflict` if something that it needs is missing
    */
+  plan(ctx: Ctx, request: ProjectRollbackRequest): Promise<RollbackPlan>;
+  /**
+   * Begins a rollback. Returns the same rollback if it is running, or has only its files left to restore.
+   * @throws as `plan`
+   */
   begin(ctx: Ctx, request: ProjectRollbackRequest): Promise<BegunRollback>;
-  /**
-   * Returns what that rollback would change outside of the project's directory. Changes nothing.
-   * @throws `not_found`
-   */
-  findOutsideChanges(request: ProjectRollbackRequest): Promise<OutsideChange[]>;
-  /**
-   * Returns a sentence for each small directory of a snapshot that a rollback would leave as it is now.
-   * @throws `not_found`
-   */
-  findUnrestorable(ctx: Ctx, project: string, snapshot: string): Promise<string[]>;
   /** Tells a rollback that the command has restored the files. */
   confirmFiles(ctx: Ctx, project: string, operation: string): Promise<void>;
+  /** Says whether these containers, which a rollback has started, have come up. It does not wait. */
+  checkStartup(ctx: Ctx, containers: readonly string[]): Promise<Startup>;
 }
 
 /** A project on this host. It has no secrets. */
@@ -103,11 +102,6 @@ export interface ProjectSnapshotView extends Pick<
 export interface FileView extends Pick<SavedFile, 'path' | 'realPath'> {
   /** Its real path is not in the directory of the project. */
   readonly isOutside: boolean;
-}
-
-/** What a rollback would do to a file outside of the project's directory. */
-export interface OutsideChange extends Pick<SavedFile, 'path' | 'realPath'> {
-  readonly action: 'write' | 'delete';
 }
 
 /** Whether a rollback to a snapshot would find all that it needs. */
@@ -158,11 +152,48 @@ export interface BegunSnapshot {
   readonly snapshot: ProjectSnapshotView;
 }
 
-export interface ProjectRollbackRequest {
-  readonly project: string;
-  readonly snapshot: string;
+export interface ProjectRollbackRequest extends RollbackChoice {
   /** The files as they are now, with all those of the snapshot. */
   readonly onDisk: Deployment;
+  /** The user has agreed only to finish an earlier rollback. Without one, the request fails. */
+  readonly onlyFinishes?: boolean | undefined;
+}
+
+/** What a rollback would do. It has no secrets. */
+export interface RollbackPlan {
+  readonly project: string;
+  readonly snapshot: SnapshotSummary;
+  readonly keepData: boolean;
+  /** The same rollback has begun before. The request would only finish it. */
+  readonly isBegun: boolean;
+  /** The snapshots of the updates that it undoes, the oldest first. */
+  readonly updates: readonly SnapshotSummary[];
+  /** Those whose containers get another image or configuration. */
+  readonly services: readonly ServiceChange[];
+  /** The containers that run afterwards. */
+  readonly started: readonly string[];
+  readonly files: readonly FileChange[];
+  /** The volumes whose newer data is set aside. */
+  readonly volumes: readonly string[];
+  /** The small directories and single files whose newer data is set aside. */
+  readonly directories: readonly string[];
+  /** The places that keep their newer data. */
+  readonly unchanged: readonly string[];
+  /** A sentence for each small directory of the snapshot that it must leave as it is. */
+  readonly refusals: readonly string[];
+}
+
+export type SnapshotSummary = Pick<Manifest, 'name' | 'kind' | 'createdAt' | 'update'>;
+
+/** The image of a service before and after a rollback. Null: it has no container. */
+export interface ServiceChange {
+  readonly service: string;
+  readonly now: SavedImage | null;
+  readonly after: SavedImage | null;
+}
+
+export interface FileChange extends FileView {
+  readonly action: 'write' | 'delete';
 }
 
 /** A newer volume that a rollback has renamed, because a volume of the snapshot needs its name. */
@@ -201,6 +232,8 @@ export interface BegunRollback {
   readonly lastStep: string;
   /** The command writes them in that step. They can contain secrets. */
   readonly files: readonly SavedFile[];
+  /** The containers that it starts. */
+  readonly started: readonly string[];
   /** The services of these files that had no container at the time of the snapshot. */
   readonly missingServices: readonly string[];
 }

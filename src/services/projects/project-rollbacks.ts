@@ -1,7 +1,8 @@
-/** Carries out the requests about the rollback of a project: checks them, and begins the operation. */
+/** Carries out the requests about the rollback of a project: its plan, its start, and its result. */
 import type { Ctx } from '../../context.js';
-import type { SavedFile } from '../../dataplane/user-files/shapes.js';
 import { observeContainers } from '../../docker/compose-objects.js';
+import { checkStartup, type Startup } from '../../docker/startup.js';
+import { AppError } from '../../errors.js';
 import type { OperationKind } from '../../operations/operation.js';
 import { rejectChangedPaths } from './agreed-paths.js';
 import type { ProjectDeps } from './deps.js';
@@ -9,20 +10,20 @@ import { saveDraft } from './draft.js';
 import { findExchanged } from './exchanges.js';
 import { findRollbackToFinish } from './interrupted-rollback.js';
 import { ownVolumeNames, type SavedVolume } from './model/definition.js';
-import { type Deployment, isOutside } from './model/deployment.js';
+import type { Deployment } from './model/deployment.js';
 import { existingDirectories, type Manifest } from './model/manifest.js';
 import { parseProjectName } from './model/name.js';
 import { observeProject, withImages } from './observation.js';
 import type { ProjectLocks } from './project-locks.js';
 import type {
   BegunRollback,
-  OutsideChange,
   ProjectRollbackRequest,
+  RollbackPlan,
   RollbackRequests,
 } from './project-requests.js';
 import type { RollbackStates } from './replacement.js';
-import { prepareRollback } from './rollback-checks.js';
-import { findUnrestorable } from './rollback-directories.js';
+import { checkRollback, prepareRollback, requirePresentVolumes } from './rollback-checks.js';
+import type { RollbackChoice } from './rollback-command.js';
 import {
   confirmFiles,
   FILES_CHECK,
@@ -30,9 +31,28 @@ import {
   projectRollbackKind,
   type RollbackParameters,
   rollbackParameters,
+  targetOf,
 } from './rollback-kind.js';
+import {
+  fileChanges,
+  findDataChanges,
+  NO_DATA_CHANGES,
+  serviceChanges,
+  summaryOf,
+  undoneUpdates,
+} from './rollback-plan.js';
 import { rolledBackVolumes, setAsideVolumes } from './volume-names.js';
 import { knownVolume } from './volume-operations.js';
+
+/** What a new rollback has to do. */
+interface Work {
+  readonly target: Manifest;
+  /** The volumes whose snapshots a failed attempt has consumed. */
+  readonly finished: SavedVolume[];
+  /** The target without these volumes. */
+  readonly rest: Manifest;
+  readonly firstKeptAs: string | undefined;
+}
 
 export class ProjectRollbacks implements RollbackRequests {
   readonly #deps: ProjectDeps;
@@ -45,50 +65,60 @@ export class ProjectRollbacks implements RollbackRequests {
     this.kind = projectRollbackKind(deps);
   }
 
-  async findOutsideChanges({ project, snapshot, onDisk }: ProjectRollbackRequest): Promise<OutsideChange[]> {
-    const { deployment } = await this.#deps.store.getComplete(parseProjectName(project), snapshot);
-    const isSame = ({ copy, path }: SavedFile) =>
-      onDisk.files.some((one) => one.path === path && one.copy?.base64 === copy?.base64);
-    return deployment.files
-      .filter((file) => isOutside(file, deployment) && !isSame(file))
-      .map(({ copy, path, realPath }) => ({ path, realPath, action: copy === null ? 'delete' : 'write' }));
-  }
-
-  async findUnrestorable(ctx: Ctx, project: string, snapshot: string): Promise<string[]> {
-    return findUnrestorable(
-      ctx,
-      this.#deps,
-      await this.#deps.store.getComplete(parseProjectName(project), snapshot),
-    );
-  }
-
-  async begin(ctx: Ctx, { project, snapshot, onDisk }: ProjectRollbackRequest): Promise<BegunRollback> {
+  async plan(ctx: Ctx, request: ProjectRollbackRequest): Promise<RollbackPlan> {
     const deps = this.#deps;
-    const running = await this.#runningRollback(ctx, parseProjectName(project), snapshot);
+    const { project, keepData = false, onDisk } = request;
+    const saved = await this.#savedOf(request);
+    const running = await this.#findRunning(ctx, request);
+    if (!running) await this.#checkPaths(ctx, project);
+    const isBegun = (running ?? (await findRollbackToFinish(ctx, deps, request))) !== null;
+    const plan: RollbackPlan = {
+      project,
+      snapshot: summaryOf(saved),
+      keepData,
+      isBegun,
+      updates: [],
+      services: [],
+      started: startedBy(saved),
+      files: fileChanges(saved, onDisk),
+      ...NO_DATA_CHANGES,
+    };
+    if (isBegun) return plan;
+    const { rest } = await this.#findWork(ctx, saved, request);
+    const objects = await observeProject(ctx, deps, project);
+    await checkRollback(ctx, deps, rest, objects);
+    return {
+      ...plan,
+      updates: undoneUpdates((await deps.store.list(project)).manifests, saved),
+      services: serviceChanges(objects.containers, saved.containers),
+      ...(await findDataChanges(ctx, deps, rest, objects)),
+    };
+  }
+
+  async begin(ctx: Ctx, request: ProjectRollbackRequest): Promise<BegunRollback> {
+    const deps = this.#deps;
+    const { project, snapshot, keepData, onDisk } = request;
+    const running = await this.#findRunning(ctx, request);
     if (running) return running;
     return this.#locks.run(ctx, project, async () => {
-      const target = await this.#deps.store.getComplete(project, snapshot);
-      // Docker would follow a changed link when the containers start again.
-      const inspected = await deps.tracker.inspect(ctx, project);
-      if (inspected) rejectChangedPaths(inspected);
-      const interruption = await findRollbackToFinish(ctx, deps, target, onDisk);
+      const saved = await this.#savedOf(request);
+      await this.#checkPaths(ctx, project);
+      const interruption = await findRollbackToFinish(ctx, deps, request);
       if (interruption) {
-        const { operation, firstKeptAs } = interruption;
-        return { ...begunRollback(operation, interruption, firstKeptAs), lacksOnlyFiles: true };
+        const { operation, firstKeptAs, kept } = interruption;
+        const target = targetOf(saved, interruption);
+        return { ...begunRollback(operation, { target, kept }, firstKeptAs), lacksOnlyFiles: true };
       }
-      const firstKeptAs = await this.#keptByFailed(ctx, target);
-      // The failed rollback may have consumed snapshots. This one skips those volumes, and completes the
-      // rest.
-      const finished = firstKeptAs === undefined ? [] : await findExchanged(ctx, deps, target);
-      const rest = { ...target, volumes: target.volumes.filter((volume) => !finished.includes(volume)) };
-      const preparations = await prepareRollback(
-        ctx,
-        deps,
-        rest,
-        await observeContainers(ctx, deps.engine, project),
-      );
+      if (request.onlyFinishes)
+        throw new AppError(
+          'conflict',
+          `the earlier rollback of project ${project} has ended meanwhile: "docker openebs operation ls" shows how`,
+        );
+      const { target, rest, finished, firstKeptAs } = await this.#findWork(ctx, saved, request);
+      const now = await observeContainers(ctx, deps.engine, project);
+      const preparations = await prepareRollback(ctx, deps, rest, now);
       const kept = await this.#saveNewerState(ctx, target, onDisk, finished);
-      const parameters = { project, snapshot, keptAs: kept.name, firstKeptAs };
+      const parameters = { project, snapshot, keepData, keptAs: kept.name, firstKeptAs };
       const operation = await this.#locks.begin(ctx, this.kind, parameters);
       return { ...begunRollback(operation, { target, kept }, firstKeptAs), preparations };
     });
@@ -98,17 +128,40 @@ export class ProjectRollbacks implements RollbackRequests {
     return confirmFiles(ctx, this.#deps, parseProjectName(project), operation);
   }
 
-  async #runningRollback(ctx: Ctx, project: string, snapshot: string): Promise<BegunRollback | null> {
-    const { node, operations } = this.#deps;
+  checkStartup(ctx: Ctx, containers: readonly string[]): Promise<Startup> {
+    return checkStartup(ctx, this.#deps.engine, containers);
+  }
+
+  #savedOf({ project, snapshot }: RollbackChoice): Promise<Manifest> {
+    return this.#deps.store.getComplete(parseProjectName(project), snapshot);
+  }
+
+  /** Docker would follow a changed link when the containers start again. */
+  async #checkPaths(ctx: Ctx, project: string): Promise<void> {
+    const inspected = await this.#deps.tracker.inspect(ctx, project);
+    if (inspected) rejectChangedPaths(inspected);
+  }
+
+  async #findWork(ctx: Ctx, saved: Manifest, choice: RollbackChoice): Promise<Work> {
+    if (choice.keepData) await requirePresentVolumes(ctx, this.#deps, saved);
+    const target = targetOf(saved, choice);
+    const firstKeptAs = await this.#keptByFailed(ctx, target);
+    const finished = firstKeptAs === undefined ? [] : await findExchanged(ctx, this.#deps, target);
+    const rest = { ...target, volumes: target.volumes.filter((volume) => !finished.includes(volume)) };
+    return { target, rest, finished, firstKeptAs };
+  }
+
+  async #findRunning(ctx: Ctx, choice: RollbackChoice): Promise<BegunRollback | null> {
+    const { node, operations, store } = this.#deps;
+    const { project, snapshot, keepData = false } = choice;
     const running = (await operations.runningOf(ctx, this.kind)).find(
       (one) => one.node === node && one.parameters.project === project,
     );
     if (running?.parameters.snapshot !== snapshot) return null;
     const begun = running.parameters;
-    const [target, kept] = [
-      await this.#deps.store.getComplete(project, snapshot),
-      await this.#deps.store.find(project, begun.keptAs),
-    ];
+    if ((begun.keepData ?? false) !== keepData) return null;
+    const target = targetOf(await this.#savedOf(choice), choice);
+    const kept = await store.find(project, begun.keptAs);
     // Without that draft, the rollback has failed and is about to end.
     return kept && begunRollback(running.id, { target, kept }, begun.firstKeptAs);
   }
@@ -159,6 +212,10 @@ export class ProjectRollbacks implements RollbackRequests {
   }
 }
 
+function startedBy({ containers }: Manifest): string[] {
+  return containers.filter(({ wasRunning }) => wasRunning).map(({ name }) => name);
+}
+
 function begunRollback(
   operation: string,
   rollback: RollbackStates,
@@ -186,6 +243,7 @@ function begunRollback(
     handover: FILES_HANDOVER,
     lastStep: FILES_CHECK,
     files: deployment.files,
+    started: startedBy(target),
     missingServices: missing.map(({ name }) => name),
   };
 }

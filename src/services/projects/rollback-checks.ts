@@ -15,17 +15,16 @@ import { findSavedVolume, knownVolume } from './volume-operations.js';
 type Now = Pick<Manifest, 'containers'>;
 
 /**
- * Checks that everything the snapshot needs exists, and that nothing blocks the rollback. Only then restores
- * its volumes from the trash.
- * @returns one sentence for each restored volume
+ * Checks that everything the snapshot needs exists, and that nothing blocks the rollback. Changes nothing.
+ * @returns its volumes that are in the trash
  * @throws `conflict` with the remedy; `unavailable` if the host of a volume is down
  */
-export async function prepareRollback(
+export async function checkRollback(
   ctx: Ctx,
   deps: ProjectDeps,
   target: Manifest,
   now: Now,
-): Promise<string[]> {
+): Promise<SavedVolume[]> {
   const volumes = target.volumes.filter(({ id }) => id !== null);
   const removed: SavedVolume[] = [];
   for (const volume of volumes) {
@@ -38,6 +37,20 @@ export async function prepareRollback(
   for (const volume of volumes)
     if (removed.includes(volume) || knownVolume(deps, volume))
       await checkVolume(ctx, deps, { target, now }, volume);
+  return removed;
+}
+
+/**
+ * Does `checkRollback`, and only then restores the volumes from the trash.
+ * @returns one sentence for each restored volume
+ */
+export async function prepareRollback(
+  ctx: Ctx,
+  deps: ProjectDeps,
+  target: Manifest,
+  now: Now,
+): Promise<string[]> {
+  const removed = await checkRollback(ctx, deps, target, now);
   const restored: string[] = [];
   try {
     for (const volume of removed) restored.push(await restore(ctx, deps, target, volume));
@@ -50,6 +63,23 @@ export async function prepareRollback(
       cause,
     });
   }
+}
+
+/**
+ * For a rollback that keeps the data. Docker would give the containers a new, empty volume.
+ * @throws `conflict` if no volume has the name of one that they mount
+ */
+export async function requirePresentVolumes(
+  ctx: Ctx,
+  { engine }: ProjectDeps,
+  target: Manifest,
+): Promise<void> {
+  for (const { id, isMounted, name } of target.volumes)
+    if (id !== null && isMounted && (await engine.inspect(ctx, 'volumes', name)) === null)
+      throw refusal(
+        target,
+        `its volume ${name} was removed, so it has no data to keep: leave out --keep-data`,
+      );
 }
 
 async function rejectUnusable(ctx: Ctx, deps: ProjectDeps, target: Manifest): Promise<void> {

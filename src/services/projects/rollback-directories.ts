@@ -8,7 +8,6 @@ import type { ProjectDeps } from './deps.js';
 import { findPlaces } from './draft.js';
 import type { ProjectObjects } from './model/definition.js';
 import { existingDirectories, type Manifest, type SavedDirectory } from './model/manifest.js';
-import { observeProject } from './observation.js';
 import {
   copySmallDirectories,
   type DirectoryCopies,
@@ -17,14 +16,18 @@ import {
 import type { RollbackStates } from './replacement.js';
 
 /**
- * A rollback replaces only what it can keep. Returns a sentence for each directory of the snapshot that it
- * would leave as it is.
+ * A rollback replaces only what it can keep. Returns the directories that it would leave as they are, each
+ * with the reason.
  */
-export async function findUnrestorable(ctx: Ctx, deps: ProjectDeps, target: Manifest): Promise<string[]> {
-  const wanted = existingDirectories(target);
-  const objects = await observeProject(ctx, deps, target.project);
-  const { refusals } = await copyAgain(ctx, deps, { ...target, directories: wanted }, objects);
-  return describeRefusals(wanted, refusals);
+export async function findUnrestorable(
+  ctx: Ctx,
+  deps: ProjectDeps,
+  target: Manifest,
+  objects: ProjectObjects,
+): Promise<DirectoryCopies['refusals']> {
+  const directories = existingDirectories(target);
+  if (directories.length === 0) return new Map();
+  return (await copyAgain(ctx, deps, { ...target, directories }, objects)).refusals;
 }
 
 /**
@@ -50,7 +53,7 @@ async function copyAgain(
   return copySmallDirectories(ctx, deps, { project, deployment, places }, directories);
 }
 
-function describeRefusals(
+export function describeRefusals(
   wanted: readonly SavedDirectory[],
   refusals: ReadonlyMap<string, string>,
 ): string[] {

@@ -22,6 +22,7 @@ import { type Manifest, volumesWithSnapshot } from './model/manifest.js';
 import type { SavedVolume } from './model/definition.js';
 import { completeSnapshot, holdsReplacedData, settleUnfinished } from './removal.js';
 import { replaceContainers, type RollbackStates, unchangedContainers } from './replacement.js';
+import { type RollbackChoice, rollbackCommand } from './rollback-command.js';
 import { keepDirectories, restoreDirectories } from './rollback-directories.js';
 import { haveSnapshots, snapshotVolumes } from './volume-operations.js';
 import { restoreVolumeNames, setAsideVolumes } from './volume-names.js';
@@ -37,6 +38,7 @@ export const PROJECT_ROLLBACK = 'project rollback';
 export const rollbackParameters = z.object({
   project: z.string(),
   snapshot: z.string(),
+  keepData: z.boolean().optional(),
   /** The draft with the newer state. */
   keptAs: z.string().regex(SNAPSHOT_NAME),
   /**
@@ -111,6 +113,15 @@ async function awaitFiles(ctx: Ctx, { operations }: ProjectDeps, id: string): Pr
   }
 }
 
+/**
+ * Returns what a rollback takes from a snapshot. With `keepData`, that is a snapshot that has kept no data.
+ * The present volumes then count as added ones: they stay as they are, and get a snapshot.
+ */
+export function targetOf(saved: Manifest, { keepData }: RollbackChoice): Manifest {
+  if (!keepData) return saved;
+  return { ...saved, volumes: saved.volumes.map((one) => ({ ...one, id: null })), directories: [] };
+}
+
 export function projectRollbackKind(deps: ProjectDeps): OperationKind<RollbackParameters, Checkpoint> {
   const step = (
     name: string,
@@ -120,7 +131,7 @@ export function projectRollbackKind(deps: ProjectDeps): OperationKind<RollbackPa
     async run(ctx, operation) {
       const { project, snapshot, keptAs } = operation.parameters;
       const [target, kept] = [await deps.store.get(project, snapshot), await deps.store.get(project, keptAs)];
-      await run(ctx, { target, kept }, operation);
+      await run(ctx, { target: targetOf(target, operation.parameters), kept }, operation);
     },
   });
   const directories = step('restoring the directories', async (ctx, rollback, operation) => {
@@ -266,13 +277,13 @@ async function stop(
   rollback: RollbackStates,
   operation: Running,
 ): Promise<void> {
-  const { kept, target } = rollback;
+  const { kept } = rollback;
   await rejectNewContainers(ctx, deps, kept);
   const unchanged = unchangedContainers(rollback);
   const replaced = kept.containers.filter(({ id }) => !unchanged.has(id));
   await operation.containers.suspend(ctx, kept.containers, {
     withoutRestart: replaced,
-    danger: `its rollback has not finished, and may have replaced the data. Run "docker openebs snapshot rollback -p ${target.project} --at ${target.name}"`,
+    danger: `its rollback has not finished, and may have replaced the data. Run "${rollbackCommand(operation.parameters)}"`,
   });
   await keepDirectories(ctx, deps, kept);
   // The undo of this rollback needs these snapshots, from the same point in time as those of the replaced
@@ -326,20 +337,24 @@ async function checkFiles(
   if (hasRestoredFiles(await deps.operations.get(ctx, operation.id))) return;
   await deps.store.saveInterruptedRollback(project, { ...operation.parameters, operation: operation.id });
   const files = differingFiles(target.deployment.files, kept.deployment.files);
-  if (files.length > 0) throw new AppError('conflict', describeUnrestoredFiles(target, files));
+  if (files.length > 0) throw new AppError('conflict', describeUnrestoredFiles(operation.parameters, files));
 }
 
 /** Says what an interrupted rollback has left undone, and how to finish it. */
-export function describeUnrestoredFiles({ project, name }: Manifest, files: readonly string[]): string {
+export function describeUnrestoredFiles(rollback: RollbackChoice, files: readonly string[]): string {
   return (
-    `the data and the containers are rolled back, but not ${few(files)}, so "docker compose up" would repeat the update: ` +
-    `run "docker openebs snapshot rollback -p ${project} --at ${name}" to restore the files`
+    `${describeRolledBack(rollback)}, but not ${few(files)}, so "docker compose up" would repeat the update: ` +
+    `run "${rollbackCommand(rollback)}" to restore the files`
   );
+}
+
+export function describeRolledBack({ keepData }: RollbackChoice): string {
+  return `${keepData ? '' : 'the data and '}the containers are rolled back`;
 }
 
 function askToRepeat(reason: unknown): never {
   if (!hasCode(reason, 'conflict', 'internal', 'in_use')) throw reason;
-  const text = `${reason.message.trim()}. The volumes are rolled back already: remove the cause, and repeat the command`;
+  const text = `${reason.message.trim()}. The project is partly rolled back already: remove the cause, and repeat the command`;
   throw new AppError(reason.code, text, { cause: reason });
 }
 

@@ -24,6 +24,7 @@ const interruptedShape = z.object({
   snapshot: z.string(),
   keptAs: z.string(),
   firstKeptAs: z.string().optional(),
+  keepData: z.boolean().optional(),
 });
 /** A rollback that has ended without its command, which restores the files. */
 export type InterruptedRollback = z.infer<typeof interruptedShape>;

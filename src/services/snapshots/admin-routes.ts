@@ -65,6 +65,12 @@ export function snapshotRoutes(ctx: Ctx, core: Core, snapshots: SnapshotService,
         return { id };
       },
     }),
+    post('/v1/snapshots/rollback-checks', {
+      input: z.strictObject({ volume: z.string(), restart: z.boolean() }),
+      async handle({ volume, restart }) {
+        await core.users.check(ctx, [await requireVolume(ctx, core, { name: volume })], restart);
+      },
+    }),
     post('/v1/snapshots/rollback', {
       input: z.strictObject({
         snapshot: reference,

@@ -75,7 +75,7 @@ describe('with pages of 16 KiB, and no cgroup for memory', { timeout: 2 * EMULAT
   test('a rollback brings back a deleted file', async () => {
     await machine.run('docker openebs snapshot create direct before');
     await runOn('direct', 'rm /data/file');
-    await machine.run('docker openebs snapshot rollback direct@before');
+    await machine.run('docker openebs snapshot rollback direct@before --yes');
     expect(await runOn('direct', READ)).toBe(checksums.get('direct'));
   });
 

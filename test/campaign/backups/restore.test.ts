@@ -65,7 +65,7 @@ test('restores owners, links, attributes and holes, into a new volume and over o
   for (const volume of ['db-copy', 'db']) expect(await inVolume(volume, DESCRIBE)).toBe(saved);
   const [kept] = /db@before-restore-\S+/.exec(printed) ?? [];
   await host.ok('rm', '-f', 'app');
-  await openebsOk(host, `snapshot rollback ${kept!}`);
+  await openebsOk(host, `snapshot rollback ${kept!} --yes`);
   expect(await runOn(host, 'db', 'cat /data/sparse')).toBe('x');
 });
 

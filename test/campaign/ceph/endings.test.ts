@@ -70,9 +70,9 @@ it('the rollback of a project is refused unless Ceph has room for all its volume
   await openebsOk(main, 'project snapshot shop good --yes');
   await inside(main, await shop.containers(), 'touch /a/later /b/later');
   await limitSpace();
-  expect((await openebs(main, 'project rollback shop')).stderr).toContain('all of them together');
+  expect((await openebs(main, 'project rollback shop --yes')).stderr).toContain('all of them together');
   await inside(main, await shop.containers(), 'rm /a/later /b/later');
-  await openebsOk(main, 'snapshot rollback shop_b@good --restart');
+  await openebsOk(main, 'snapshot rollback shop_b@good --restart --yes');
 });
 
 it('a restore in place is refused unless Ceph also has room to undo it', async () => {
@@ -104,7 +104,7 @@ it('a host cannot leave in the middle of its rollback', async () => {
   await runOn(guest, 'db', 'echo new >/data/word');
   await waitFor('it is released', async () => (await statusOf(guest, 'db')).attachedTo === '');
   arm(guest, { action: 'wait', point: 'before image rollback' });
-  const rollback = openebs(guest, 'snapshot rollback db@old');
+  const rollback = openebs(guest, 'snapshot rollback db@old --yes');
   await waitFor('the rollback has begun', () => hasFired(guest));
   const { stderr } = await openebs(guest, 'cluster leave --yes');
   disarm(guest);

@@ -77,7 +77,7 @@ it('is a volume like any other afterwards, and the same command changes nothing'
   await runOn(host, 'shop', 'rm /data/orders');
   await host.ok('volume', 'create', '-d', 'openebs', '-o', 'from=shop@first', 'copy');
   expect(await runOn(host, 'copy', SHOW)).toBe(SHOWN);
-  await openebsOk(host, 'snapshot rollback shop@first');
+  await openebsOk(host, 'snapshot rollback shop@first --yes');
   await imported('shop');
   await host.ok('volume', 'rm', 'shop');
   await openebsOk(host, 'volume restore shop');
@@ -182,6 +182,6 @@ it('a new cluster takes the pool of a lost one only by force, and imports its vo
   );
   await openebsOk(next, `volume import db --rbd-image ${image}`);
   await runOn(next, 'db', 'grep order /data/file; rm /data/file');
-  await openebsOk(next, 'snapshot rollback db@first');
+  await openebsOk(next, 'snapshot rollback db@first --yes');
   expect(await runOn(next, 'db', 'cat /data/file')).toBe('order');
 });

@@ -263,7 +263,7 @@ it('fences a suspended host before its volume is rolled back without a mount', a
   await openebsOk(one, 'snapshot create rolled before --yes');
   await inside(one, 'app', write('second'));
   await suspendDuringWrite();
-  await openebsOk(two, 'snapshot rollback rolled@before');
+  await openebsOk(two, 'snapshot rollback rolled@before --yes');
   await expectBlockedForGood(address);
   expect(await wakeUp()).not.toBe('0');
   expect(await runOn(two, 'rolled', READ)).toBe('first');

@@ -101,7 +101,7 @@ it.each([
     for (const words of [
       'snapshot rm db@old',
       'snapshot create db new --yes',
-      'snapshot rollback db@old --restart',
+      'snapshot rollback db@old --restart --yes',
       'volume resize db 256M',
     ])
       expect.soft((await openebs(two, words)).stderr, words).toContain(advice);

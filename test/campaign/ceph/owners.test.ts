@@ -128,7 +128,7 @@ it('an import fences the suspended writer of the former cluster, also if its loc
 });
 
 it.each([
-  'snapshot rollback kept@first',
+  'snapshot rollback kept@first --yes',
   'snapshot rm kept@first',
   'volume move kept --pool default',
   'volume rm --now kept',

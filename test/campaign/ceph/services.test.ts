@@ -109,8 +109,10 @@ test('a volume in use gets snapshots, clones and a rollback from another host', 
   await writer.finish();
   expect(await snapshotOk(two, 'ls')).toMatch(/^SNAPSHOT .*\ndb@first .* manual +128 MiB +shared$/);
 
-  expect((await openebs(two, 'snapshot rollback db@first')).stderr).toContain('in use by app on host one');
-  const printed = await openebsOk(two, 'snapshot rollback db@first --restart');
+  expect((await openebs(two, 'snapshot rollback db@first --yes')).stderr).toContain(
+    'in use by app on host one',
+  );
+  const printed = await openebsOk(two, 'snapshot rollback db@first --restart --yes');
   expect(await inside(one, 'app', READ)).toBe('old');
   await expect.poll(() => statusOf(one, 'db')).toMatchObject({ snapshots: 2 });
 
@@ -135,7 +137,7 @@ test('a volume grows, used or not, keeps that size in a rollback, and returns fr
   await resize(two, 'db', '2G');
   expect(await mibIn(one, 'app')).toBeGreaterThan(1900);
   await one.ok('rm', '-f', 'app');
-  await snapshotOk(one, 'rollback db@small');
+  await snapshotOk(one, 'rollback db@small --yes');
 
   await one.ok('volume', 'rm', 'db');
   await untilDeleted(two, 'db');
@@ -162,7 +164,7 @@ test('the rollback of a project restores a volume in Ceph together with one of i
   await deploy('old');
   await openebsOk(one, 'project snapshot shop good --yes');
   await deploy('new');
-  await openebsOk(one, 'project rollback shop');
+  await openebsOk(one, 'project rollback shop --yes');
   expect(await inside(one, await shop.containers(), 'echo $WORD; cat /data/note /files/note')).toBe(
     'old\nold\nold',
   );
@@ -225,7 +227,7 @@ test('moves and a rollback go on after the plugin is killed in the middle of the
   await write('new');
   const steps = [
     ['before image adoption', 'volume move db --pool ceph', 'new'],
-    ['after image rollback', 'snapshot rollback db@first', 'old'],
+    ['after image rollback', 'snapshot rollback db@first --yes', 'old'],
     ['before move record', 'volume move db --pool default', 'old'],
   ] as const;
   for (const [point, command, note] of steps) {
@@ -279,6 +281,6 @@ test('a drained host keeps no Ceph volume, and its loss in the middle of a snaps
   await waitFor('the schedule has taken a snapshot', async () => (await snapshotNames()).length === 2, {
     everyMs: 2000,
   });
-  await snapshotOk(two, 'rollback db@first');
+  await snapshotOk(two, 'rollback db@first --yes');
   expect(await runOnceReleased(two, 'db', READ)).toBe('kept');
 });

@@ -82,8 +82,8 @@ async function shoot(name: string): Promise<void> {
 /** Runs the commands of an entry of the timeline. */
 async function goBack(entry: Locator, directory = '/'): Promise<void> {
   const script = (await entry.locator('.command code').textContent())!.replaceAll('sudo ', '');
-  // The test has no terminal, so it cannot answer the question of a project's restore.
-  const unasked = script.replace('--files replace', '--files replace --yes');
+  // The test has no terminal, so it cannot answer the question of a rollback or a restore.
+  const unasked = script.replace(/--files replace|snapshot rollback/, '$& --yes');
   await web1.shellOk(`export DOCKER_CONFIG=/run/docker-config; cd ${directory}; ${unasked}`, {
     timeoutMs: LONG_WAIT_MS,
   });

@@ -31,6 +31,7 @@ it('installs, protects a project, undoes an update, rehearses a restore and star
   await shop.run(
     blockOf('tutorial', 'snapshot rollback')
       .replace('protect shop', 'protect shop --yes')
+      .replace('snapshot rollback', '$& --yes')
       .replace('up -d', 'up -d && docker compose exec web rm /data/orders'),
   );
   expect(await shop.run('docker compose exec web cat /data/orders')).toBe('tea');

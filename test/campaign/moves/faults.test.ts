@@ -132,7 +132,7 @@ test('a volume in use is refused, and moves there and back with --restart, with 
     expect(await inSnapshot(host, 'db@first', 'cat note')).toBe('old');
     await untilOnlyOn(host, 'db');
   }
-  await openebsOk(other, 'snapshot rollback db@first --restart');
+  await openebsOk(other, 'snapshot rollback db@first --restart --yes');
   expect(await inside(frail, 'app', 'cat /data/note')).toBe('old');
 });
 

@@ -140,7 +140,7 @@ withCompose(
     expect(await containersOn(one, '-a')).toBe('');
     expect(await openebsOk(one, 'project ls -q')).toBe('');
     await inside(two, 'shop-db-1', 'touch /data/later');
-    await inProject(two, 'docker openebs snapshot rollback -p shop --at good');
+    await inProject(two, 'docker openebs snapshot rollback -p shop --at good --yes');
     expect(await inside(two, 'shop-db-1', 'ls /data')).toBe('rows');
   },
 );
@@ -242,7 +242,7 @@ withCompose('snapshots go along although the new host cannot write the Compose f
   await two.shellOk('mkdir -p /var/lib/sites/chat; mount -t tmpfs -o ro none /var/lib/sites/chat');
   const { code, stderr } = await openebs(one, 'project move chat two');
   await two.shellOk('umount /var/lib/sites/chat');
-  await openebsOk(two, 'snapshot rollback -p chat --at good');
+  await openebsOk(two, 'snapshot rollback -p chat --at good --yes');
   expect(code).toBe(1);
   expect(stderr).toEqual(expect.stringMatching(/runs on host two.*compose\.yaml/));
 });

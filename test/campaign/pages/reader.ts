@@ -25,7 +25,7 @@ function inLab(host: LabHost, script: string): string {
     .replaceAll('sudo ', '')
     .replaceAll(/\b10\.0\.0\.1\b/g, host.address)
     .replaceAll(/\b(\d+)G\b/g, (_, size: string) => `${size}0M`)
-    .replaceAll(/project (un)?protect shop/g, '$& --yes');
+    .replaceAll(/project (un)?protect shop|snapshot rollback/g, '$& --yes');
   return `exec 2>&1; export DOCKER_CONFIG=/run/docker-config; cd /srv/shop\n${changed}`;
 }
 

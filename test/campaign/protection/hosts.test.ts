@@ -45,7 +45,7 @@ it('has undo, backups and one host, from wherever its user works', async ({ skip
   for (const user of [atHome, there]) {
     await atHome.run(`echo VERSION=2 >.env; ${COMPOSE} up -d`);
     await there.inside('app', 'echo migrated >/data/post');
-    await user.run('docker openebs snapshot rollback -p blog');
+    await user.run('docker openebs snapshot rollback -p blog --yes');
     expect(await read()).toBe('1 first');
     expect(await atHome.run('cat .env')).toBe('VERSION=1');
   }

@@ -71,10 +71,10 @@ test('volumes of two hosts are taken at one moment, and both return although a p
   expect([0, 1]).toContain(near - far);
 
   await killAt(second, 'before rollback switch', () =>
-    project.try('docker openebs snapshot rollback -p shop first'),
+    project.try('docker openebs snapshot rollback -p shop first --yes'),
   );
   await untilNothingRuns();
-  await project.run('docker openebs snapshot rollback -p shop first');
+  await project.run('docker openebs snapshot rollback -p shop first --yes');
   expect(await inside(main, 'app', 'tail -qn1 /data/n /far/n')).toBe(`${String(near)}\n${String(far)}`);
 });
 

@@ -35,7 +35,7 @@ it('a container runs again if a rollback is canceled while the container is slow
   const startedAt = () => host.ok('inspect', '-f', '{{.State.StartedAt}}', 'shop-db-1');
   const before = await startedAt();
 
-  const rollback = shop.try('docker openebs snapshot rollback -p shop');
+  const rollback = shop.try('docker openebs snapshot rollback -p shop --yes');
   await waitFor(
     'the container is told to stop',
     async () => (await host.docker('exec', 'shop-db-1', 'ls', '/stopping')).code === 0,

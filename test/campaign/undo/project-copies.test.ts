@@ -49,7 +49,7 @@ it('copies for a rollback while the project runs, and exchanges the data in a fu
   const before = await states();
 
   arm(host, { action: 'wait', point: 'after rollback: preparing the data' });
-  const canceled = shop.try('docker openebs snapshot rollback -p shop');
+  const canceled = shop.try('docker openebs snapshot rollback -p shop --yes');
   const operations = () => shop.run('docker openebs operation ls');
   await waitFor('the rollback copies', async () =>
     / rollback +project shop .*running +preparing/.test(await operations()),
@@ -61,7 +61,7 @@ it('copies for a rollback while the project runs, and exchanges the data in a fu
   expect(await states()).toEqual(before);
   expect(await inDb('cat /data/word')).toBe('new');
 
-  await shop.run('docker openebs snapshot rollback -p shop');
+  await shop.run('docker openebs snapshot rollback -p shop --yes');
   expect(await inDb('cat /data/word')).toBe('old');
   expect(await askAdmin(host, '/metrics')).toContain(
     'openebs_events_total{type="project",action="rollback"} 1',
@@ -71,7 +71,7 @@ it('copies for a rollback while the project runs, and exchanges the data in a fu
   );
 
   // Without room for a copy, a rollback exchanges the data with its snapshot, also in a pool that is full.
-  const rollBack = (name: string) => shop.run(`docker openebs snapshot rollback -p shop --at ${name}`);
+  const rollBack = (name: string) => shop.run(`docker openebs snapshot rollback -p shop --at ${name} --yes`);
   const wayBack = (output: string) => /to return to it: .* (\S+)$/m.exec(output)?.[1] ?? '';
   await inDb('echo newest > /data/word; sync /data/word');
   await leave(20);

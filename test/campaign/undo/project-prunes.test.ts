@@ -85,7 +85,7 @@ describe.skipIf(whyNoConda !== null)('a suspended project', () => {
   });
 
   it('stays away after "compose down"', async () => {
-    const rollback = 'docker openebs snapshot rollback --restart shop_data@good';
+    const rollback = 'docker openebs snapshot rollback --restart shop_data@good --yes';
     const { code, stdout } = await meanwhile(rollback, () => shop.run('docker compose down'));
     expect(code).toBe(0);
     expect(stdout).toEqual(expect.stringContaining('shop-db-1 meanwhile, so it stays removed'));
@@ -94,7 +94,7 @@ describe.skipIf(whyNoConda !== null)('a suspended project', () => {
 
   it('keeps its image and its local volume through a power failure and a prune', async () => {
     arm(host, { action: 'wait', point: 'after a container has stopped' });
-    void shop.try('docker openebs snapshot rollback --restart shop_data@good').catch(() => undefined);
+    void shop.try('docker openebs snapshot rollback --restart shop_data@good --yes').catch(() => undefined);
     await waitFor('the project is stopped', () => hasFired(host));
     await shop.run('docker container prune --force --filter label=prunable; sync');
     await host.reboot();

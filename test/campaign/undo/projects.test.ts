@@ -269,11 +269,11 @@ it('finishes a rollback after the plugin or the command was killed, or the engin
   expect(await readData()).toBe('old old');
 }, 900_000);
 
-/** Returns the first command in the output that begins with these words. */
+/** Returns the first command in the output that begins with these words, with the answer to its question. */
 function advised(output: string, start: string): string {
   const [command] = new RegExp(`${start}[^"\\n]*`).exec(output) ?? [];
   expect(command, output).toBeDefined();
-  return command ?? '';
+  return command?.includes('rollback') ? `${command} --yes` : (command ?? '');
 }
 
 async function openSmallShop(name: string): Promise<void> {
@@ -291,7 +291,7 @@ it('sets a new volume aside, and each way back that it prints returns to the new
     'docker openebs snapshot create -p shop good --yes; docker-compose down -v; docker-compose up -d',
   );
   await inService('db', 'echo new > /data/word');
-  const said = await shop.run('docker openebs snapshot rollback -p shop');
+  const said = await shop.run('docker openebs snapshot rollback -p shop --yes');
   const aside = /it is now (\S+),/.exec(said)?.[1] ?? said;
   expect(await word()).toBe('old');
   expect(await shop.run(`docker run --rm -v ${aside}:/data lab cat /data/word`)).toBe('new');
@@ -314,9 +314,9 @@ it('sets a new volume aside, and each way back that it prints returns to the new
   await shop.run(
     'docker-compose down -v; docker volume create shop_data; docker run --rm -v shop_data:/d lab touch /d/local',
   );
-  const refused = await shop.try('docker openebs snapshot rollback -p shop');
+  const refused = await shop.try('docker openebs snapshot rollback -p shop --yes');
   await shop.run(advised(refused.stdout, 'docker openebs volume import'));
-  await shop.run('docker openebs snapshot rollback -p shop');
+  await shop.run('docker openebs snapshot rollback -p shop --yes');
   expect(await word()).toBe('old');
   await shop.run('docker volume rm $(docker volume ls -q | grep ^shop_data-)');
 }, 900_000);
@@ -327,7 +327,7 @@ it('reports an interrupted rollback, and a snapshot that cannot be used', async 
   shop.write('.env', 'WORD=new\n');
   await shop.run('docker-compose up -d');
   arm(host, { action: 'wait', point: 'before project rollback: stopping the containers' });
-  const command = host.spawn(`${cliFolder}/docker-openebs`, ['project', 'rollback', 'shop']);
+  const command = host.spawn(`${cliFolder}/docker-openebs`, ['project', 'rollback', 'shop', '--yes']);
   await waitFor('the rollback has begun', () => command.output().includes('repeat it'));
   await command.stop();
   disarm(host);

@@ -56,7 +56,7 @@ test.each(['default', 'instant'])(
     await snapshotOk(host, 'create db one');
     await write('two');
     await snapshotOk(host, 'create db two');
-    await snapshotOk(host, 'rollback db@one');
+    await snapshotOk(host, 'rollback db@one --yes');
     const before = await names();
     await withoutPlugin('rm -r local && mv /var/lib/older local');
 
@@ -67,7 +67,7 @@ test.each(['default', 'instant'])(
       expect(shown).toContain(before.at(-1));
       return true;
     });
-    await snapshotOk(host, 'rollback db@two');
+    await snapshotOk(host, 'rollback db@two --yes');
     expect(await read()).toBe('two');
   },
 );
@@ -124,7 +124,7 @@ test('a volume with 1,000 snapshots lists them in order, returns to the first, a
   await write('later');
   for (const name of all.slice(997)) await takeSnapshot(host, 'db', name);
   expect(await names()).toEqual(all);
-  await snapshotOk(host, 'rollback db@s0');
+  await snapshotOk(host, 'rollback db@s0 --yes');
   expect(await read()).toBe('first');
   await host.ok('volume', 'rm', 'db');
   await waitFor('the pool is empty', async () => (await host.shellOk(`ls ${POOLS}/instant`)) === '');

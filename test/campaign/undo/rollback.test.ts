@@ -62,19 +62,19 @@ test('names the containers on another host, restarts only those that ran, and ca
   const untouched = () => Promise.all([stateOf(other, 'stopped'), stateOf(other, 'neighbour')]);
   const before = await untouched();
 
-  const refused = await openebs(storing, 'snapshot rollback db@first');
+  const refused = await openebs(storing, 'snapshot rollback db@first --yes');
   expect(refused.stderr).toContain('volume db is in use by app on host rollback-other');
   expect(refused.code).toBe(1);
   expect(await inside(other, 'app', 'cat /data/v')).toBe('new');
 
   await inside(other, 'app', 'echo newest > /data/v');
-  const printed = await openebsOk(storing, 'snapshot rollback db@first --restart');
+  const printed = await openebsOk(storing, 'snapshot rollback db@first --restart --yes');
   expect(await inside(other, 'app', 'cat /data/v')).toBe('old');
   expect(await untouched()).toEqual(before);
   expect(await statusOf(other, 'db')).toMatchObject({ state: 'ready', error: '', mountsHere: 1 });
 
   const [kept = ''] = /db@before-rollback-[\d-]+/.exec(printed) ?? [];
-  await openebsOk(other, `snapshot rollback ${kept} --restart`);
+  await openebsOk(other, `snapshot rollback ${kept} --restart --yes`);
   expect(await inside(other, 'app', 'cat /data/v')).toBe('newest');
   await other.ok('stop', 'app');
   expect(await runOn(storing, 'db', 'cat /data/v')).toBe('newest');
@@ -98,18 +98,18 @@ test('stops nothing if a container would vanish, and restarts one that keeps cra
   await storing.ok(...run, '-v', 'crash:/data', 'lab', 'sh', '-c', script);
   await startApp(storing, 'once', 'crash', '--rm');
   const before = await stateOf(storing, 'once');
-  const refused = await openebs(other, 'snapshot rollback crash@first --restart');
+  const refused = await openebs(other, 'snapshot rollback crash@first --restart --yes');
   expect(refused.stderr).toContain('container once on host rollback-storing was started with --rm');
   expect(await stateOf(storing, 'once')).toBe(before);
   await storing.ok('rm', '-f', 'once');
-  await openebsOk(other, 'snapshot rollback crash@first --restart');
+  await openebsOk(other, 'snapshot rollback crash@first --restart --yes');
   expect(await inside(storing, 'app', 'cat /data/v')).toBe('old');
 });
 
 test('a container that starts while the data is replaced gets an error, and starts afterwards', async () => {
   await createChanged('late');
   arm(storing, { action: 'wait', point: 'before rollback: replacing the data' });
-  const command = openebsOk(other, 'snapshot rollback late@first');
+  const command = openebsOk(other, 'snapshot rollback late@first --yes');
   await waitFor('the rollback has the volume', () => hasFired(storing));
   const starting = startApp(other, 'app', 'late', '--restart', 'always');
   await expect(starting).rejects.toThrow('volume late is busy with a rollback on host rollback-storing');
@@ -122,7 +122,9 @@ test('a container that starts while the data is replaced gets an error, and star
 test('a volume without its backing file is refused with a way to the data of its snapshot', async () => {
   await createChanged('lost');
   await storing.shellOk(`rm ${POOLS}/default/${(await statusOf(storing, 'lost')).id}/*.img`);
-  expect((await openebs(other, 'snapshot rollback lost@first')).stderr).toContain('-o from=NAME@first NEW');
+  expect((await openebs(other, 'snapshot rollback lost@first --yes')).stderr).toContain(
+    '-o from=NAME@first NEW',
+  );
   await other.ok('volume', 'create', '-d', 'openebs', '-o', 'from=lost@first', 'found');
   expect(await runOn(storing, 'found', 'cat /data/v')).toBe('old');
 });
@@ -133,7 +135,7 @@ test.each(['ext4', 'xfs'])('an %s keeps its size in a rollback across a resize',
   await openebsOk(other, `snapshot create ${fs} small`);
   await resize(other, fs, '900M');
   await runOn(storing, fs, 'rm /data/seed');
-  await openebsOk(other, `snapshot rollback ${fs}@small`);
+  await openebsOk(other, `snapshot rollback ${fs}@small --yes`);
   await startApp(other, 'app', fs);
   await waitFor('the file system has grown', async () => (await checkedMib(other, fs)) > 700);
   expect(await statusOf(other, fs)).toMatchObject({ state: 'ready', error: '', sizeBytes: 900 * 2 ** 20 });
@@ -147,7 +149,7 @@ test.each<FailPoint>([
 ])('finishes and starts the container after the plugin was killed %s', async (point) => {
   await createChanged('killed');
   await startApp(storing, 'app', 'killed');
-  await killAt(storing, point, () => openebs(other, 'snapshot rollback killed@first --restart'));
+  await killAt(storing, point, () => openebs(other, 'snapshot rollback killed@first --restart --yes'));
   expect(await untilEnded()).toBe('succeeded');
   expect(await inside(storing, 'app', 'cat /data/v')).toBe('old');
   expect((await openebsOk(other, 'snapshot ls -q killed')).trim().split('\n')).toHaveLength(2);
@@ -160,7 +162,7 @@ test.each([
   await createChanged('power');
   await startApp(storing, 'app', 'power');
   arm(storing, { action: 'kill', point });
-  const command = openebs(other, 'snapshot rollback power@first --restart');
+  const command = openebs(other, 'snapshot rollback power@first --restart --yes');
   await waitFor(`the plugin stops ${point}`, () => hasFired(storing));
   const cancel = await openebs(other, `operation cancel ${(await lastOperation()).id}`);
   expect(cancel.code).toBe(state === 'canceled' ? 0 : 1);
@@ -177,7 +179,7 @@ test.each([
 ])('starts the container of another host after a prune of %s', async (_what, prune) => {
   await createChanged('pruned');
   await startPrunable(other, 'pruned');
-  await whileSuspended(other, openebsOk(storing, 'snapshot rollback pruned@first --restart'), prune);
+  await whileSuspended(other, openebsOk(storing, 'snapshot rollback pruned@first --restart --yes'), prune);
   await expectResumed(other);
   expect(await inside(other, 'app', 'cat /data/v')).toBe('old');
 });
@@ -186,7 +188,7 @@ test('exits with 1, and keeps a problem in the status, if a prune takes a contai
   await createChanged('gone');
   await startPrunable(storing, 'gone');
   const removePins = 'docker ps -q --filter label=openebs.role=pin | xargs docker rm -f';
-  const command = openebs(storing, 'snapshot rollback gone@first --restart');
+  const command = openebs(storing, 'snapshot rollback gone@first --restart --yes');
   const { code, stderr } = await whileSuspended(storing, command, `${removePins}; ${PRUNE_ALL}`);
   const problem = 'container app does not run: it was removed, and so was its image prunable';
   expect(code).toBe(1);

@@ -113,10 +113,10 @@ test.each([
     await inside(host, 'on-db', 'echo new > /data/word');
     await host.shellOk(`fallocate -l $(($(df -m --output=avail ${POOL} | tail -1) - 280))M ${POOL}/filler`);
 
-    const printed = await ok('snapshot rollback db@before --restart');
+    const printed = await ok('snapshot rollback db@before --restart --yes');
     expect(printed).toContain('db@before became the live data');
     expect(await read()).toBe('old');
-    await ok(`snapshot rollback ${/db@before-rollback-[\d-]+/.exec(printed)?.[0] ?? ''} --restart`);
+    await ok(`snapshot rollback ${/db@before-rollback-[\d-]+/.exec(printed)?.[0] ?? ''} --restart --yes`);
     expect(await read()).toBe('new');
   },
 );

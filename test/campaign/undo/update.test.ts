@@ -70,7 +70,7 @@ it('undoes an update that has changed the tables, also the second time', async (
     expect(await total()).toContain('column "price" does not exist');
     await registry.stop();
     await host.ok('image', 'prune', '--force');
-    await shop.run(rollback);
+    await shop.run(rollback.replace(' shop ', ' shop --yes '));
     await migrated();
     expect(await total()).toBe(sum);
     const containers = await shop.containers();
@@ -93,7 +93,9 @@ it('undoes an update that has changed the tables, also the second time', async (
   expect(await total()).toBe('9');
   await breakAndUndo('');
 
-  expect(await shop.run(blockOf('undo', '# with a name').replace(' good ', ' good --yes '))).toMatch(
-    /^good +\d+ \w+ ago +manual +yes +shop_data /m,
-  );
+  expect(
+    await shop.run(
+      blockOf('undo', '# with a name').replace(' good ', ' good --yes ').replace('--at good', '$& --yes'),
+    ),
+  ).toMatch(/^good +\d+ \w+ ago +manual +yes +shop_data /m);
 }, 900_000);

@@ -210,7 +210,7 @@ test('snapshots survive the trash and a power failure, and a purge that is kille
   await host.reboot();
   await untilUsable(host);
   await command('volume restore db');
-  await command('snapshot rollback db@first');
+  await command('snapshot rollback db@first --yes');
   expect(await runOn(host, 'db', 'cat /data/note')).toBe('kept');
   expect(await snapshotsOf(host, 'db')).toMatchObject([{ name: 'first' }, { kind: 'rollback' }]);
   await killAt(host, 'after snapshot withdrawal', () => openebs(host, 'volume rm --now db'));

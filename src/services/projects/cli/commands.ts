@@ -61,15 +61,16 @@ export const snapshotCommandsWithProjects: readonly Command[] = [
     projectAlias: 'project rollback',
     summary: 'Take a project or a volume back to a snapshot',
     details:
-      'A project gets its data, images, containers and files back, and starts again. That needs no registry. For a day after an\n' +
-      'update, the default is the snapshot from before that update.',
+      'A project gets its data, images, containers and files back, and starts again. That needs no registry. The command fails\n' +
+      'if a container does not come up. For a week after an update, the default is the snapshot of that update.',
     examples: [
       'snapshot rollback --project shop   # undo the last update',
-      'snapshot rollback --project shop --at 3h',
+      'snapshot rollback --project shop --keep-data',
+      'snapshot rollback --project shop --at 3h --dry-run',
       'snapshot rollback db --at before-update --restart',
     ],
     arguments: [optionalVolume],
-    options: { project, yes: flag('Do not ask if directories or local volumes keep their newer data', 'y') },
+    options: { project, keepData: flag('Take back only the images and files of a project, not its data') },
     wrap: async (run) => (await import('./either.js')).rollBackEither(run),
   }),
   extend(snapshotCommands, 'snapshot rm', {

@@ -6,14 +6,14 @@ import type { WhyOption } from '../../../cli/output/why-kept.js';
 import { quote } from '../../../lib/text.js';
 import type { YesOption } from '../../../cli/consent.js';
 import { withProjectHint } from './open-project.js';
-import { rollBackProject } from './rollback.js';
+import { type RollbackOptions, rollBackProject } from './rollback.js';
 import { listProjectSnapshots, removeProjectSnapshots, snapshotProject } from './snapshots.js';
 
 interface ProjectOption {
   readonly project: string | undefined;
 }
 
-interface RollbackOptions extends YesOption, ProjectOption {
+interface EitherRollbackOptions extends RollbackOptions, ProjectOption {
   readonly at: string | undefined;
 }
 
@@ -53,11 +53,19 @@ export function removeForEither(ofVolume: Run): Run<ForceOption & ProjectOption>
 }
 
 /** As in the other commands, the name of a snapshot can also follow that of the project. */
-export function rollBackEither(ofVolume: Run): Run<RollbackOptions> {
-  const ofProject: Run<RollbackOptions> = ({ names, options }: Call<RollbackOptions>, context) => {
+export function rollBackEither(ofVolume: Run): Run<EitherRollbackOptions> {
+  const ofProject: Run<EitherRollbackOptions> = (
+    { names, options }: Call<EitherRollbackOptions>,
+    context,
+  ) => {
     if (options.at !== undefined && names.length > 1)
       throw new Failure(exitCodes.usage, `${quote(names[1] ?? '')} already names a snapshot: leave out --at`);
     return rollBackProject({ names: [...names, ...[options.at ?? []].flat()], options }, context);
   };
-  return either({ ofVolume, ofProject, maxNames: 1 });
+  const run = either({ ofVolume, ofProject, maxNames: 1 });
+  return (call, context) => {
+    if (call.options.keepData && call.options.project === undefined)
+      throw new Failure(exitCodes.usage, 'a volume has nothing but data: --keep-data needs --project');
+    return run(call, context);
+  };
 }

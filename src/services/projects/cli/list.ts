@@ -3,7 +3,7 @@ import { getIfAnswered } from '../../../admin/client.js';
 import { existsSync } from 'node:fs';
 import type { CommandContext, Run } from '../../../cli/command.js';
 import { listOf, type ListOptions } from '../../../cli/output/listing.js';
-import { span } from '../../../cli/output/table.js';
+import { timeSince } from '../../../cli/point-in-time.js';
 import { isWithin } from '../../../lib/paths.js';
 import { few } from '../../../lib/text.js';
 import type { ListedProject, ListedSnapshot, ProjectSnapshotView } from '../project-requests.js';
@@ -64,8 +64,8 @@ function countSnapshots({ snapshots, damaged }: ListedProject): string {
   return unusable === 0 ? all : `${all} (${String(unusable)} unusable)`;
 }
 
-export function ageOf({ createdAt }: ProjectSnapshotView): string {
-  return `${span(Math.max(0, Date.now() - Date.parse(createdAt)) / 1000)} ago`;
+export function ageOf({ createdAt }: Pick<ProjectSnapshotView, 'createdAt'>): string {
+  return `${timeSince(createdAt)} ago`;
 }
 
 /**

@@ -3,6 +3,7 @@ import {
   type CommandContext,
   exitCodes,
   Failure,
+  type Output,
   printLines,
   printProgress,
   type Run,
@@ -10,134 +11,152 @@ import {
 import { requireConsent, type YesOption } from '../../../cli/consent.js';
 import { notFound } from '../../../cli/inspect.js';
 import { followOperation } from '../../../cli/operations.js';
-import { table } from '../../../cli/output/table.js';
 import { findPoint } from '../../../cli/point-in-time.js';
+import { waitFor } from '../../../cli/wait.js';
+import type { Startup } from '../../../docker/startup.js';
 import { isWithin } from '../../../lib/paths.js';
 import { few } from '../../../lib/text.js';
-import type {
-  BegunRollback,
-  ProjectRollbackRequest,
-  ProjectSnapshotView,
-  ProjectView,
-} from '../project-requests.js';
+import type { BegunRollback, ProjectSnapshotView, ProjectView, RollbackPlan } from '../project-requests.js';
+import { rollbackCommand } from '../rollback-command.js';
 import { readDeployment, toComposeProject } from './deployment.js';
-import { ageOf, missingPaths } from './list.js';
+import { missingPaths } from './list.js';
 import { type OpenProject, openProject } from './open-project.js';
 import { type RestoredFiles, restoreFiles, restoreFilesOn } from './project-files.js';
+import { describePlan, questionOf } from './rollback-plan.js';
+import { defaultSnapshot, earlierChoice } from './rollback-target.js';
 import { CHANGE_TIMEOUT_MS, damagedNote, OPERATION_TIMEOUT_MS } from './snapshots.js';
 
-/** For this time after an update, a rollback without a name undoes that update. */
-const RECENT_MS = 24 * 3_600_000;
+export interface RollbackOptions extends YesOption {
+  readonly dryRun: boolean;
+  readonly keepData: boolean;
+}
 
 /**
  * Takes the name of the project, and a point in time. The plugin finishes the data and the containers without
  * this command, but not the files.
  */
-export const rollBackProject: Run<YesOption> = async ({ names: [project = '', name], options }, context) => {
+export const rollBackProject: Run<RollbackOptions> = async (call, context) => {
+  const [project = '', at] = call.names;
+  const { dryRun, keepData, yes } = call.options;
   const open = await openProject(context, project);
-  const snapshot = chooseSnapshot(open.view, name);
-  const [blocker] = open.isHere ? missingPaths(snapshot) : [];
+  const snapshot = chooseSnapshot(open.view, at, keepData);
+  if (open.isHere) rejectMissingPaths(project, keepData ? { ...snapshot, directories: [] } : snapshot);
+  const readRequest = async () => {
+    const paths = snapshot.files.map(({ path }) => path);
+    const { onDisk } = await readDeployment(open, toComposeProject(open), open.view.mounted, paths);
+    return { project, snapshot: snapshot.name, keepData, onDisk };
+  };
+  const request = await readRequest();
+  const plan = await open.admin.post('/v1/projects/rollback-plans', request, CHANGE_TIMEOUT_MS);
+  const text = describePlan(
+    plan,
+    at === undefined ? earlierChoice(open.view.snapshots, snapshot) : undefined,
+  );
+  if (dryRun) return { document: plan, text };
+  printLines(context, text);
+  await requireConsent(context, { yes }, { question: questionOf(plan), outcome: 'nothing was rolled back' });
+  // The snapshot of the newer state must have what the user has edited during the question.
+  const agreed = { ...(yes ? request : await readRequest()), onlyFinishes: plan.isBegun };
+  const begun = await open.admin.post('/v1/projects/rollbacks', agreed, CHANGE_TIMEOUT_MS);
+  return carryOut(context, open, { snapshot, plan, begun });
+};
+
+function rejectMissingPaths(project: string, snapshot: ProjectSnapshotView): void {
+  const [blocker] = missingPaths(snapshot);
   if (blocker !== undefined)
     throw new Failure(
       exitCodes.failed,
       `cannot roll project ${project} back to ${snapshot.name}: ${blocker}`,
     );
-  await confirmLeftBehind(context, open, snapshot, options);
-  const { onDisk } = await readDeployment(
-    open,
-    toComposeProject(open),
-    open.view.mounted,
-    snapshot.files.map(({ path }) => path),
-  );
-  const request: ProjectRollbackRequest = { project, snapshot: snapshot.name, onDisk };
-  const forbidden = await confirmOutsideChanges(context, open, { request, snapshot }, options);
-  const begun = await open.admin.post('/v1/projects/rollbacks', request, CHANGE_TIMEOUT_MS);
+}
+
+interface Rollback {
+  readonly snapshot: ProjectSnapshotView;
+  readonly plan: RollbackPlan;
+  readonly begun: BegunRollback;
+}
+
+async function carryOut(context: CommandContext, open: OpenProject, rollback: Rollback): Promise<Output> {
+  const { begun, plan, snapshot } = rollback;
+  const { keepData, project } = plan;
   const { keptAs, firstKeptAs, volumes, unchangedVolumes, skippedVolumes, setAside } = begun;
   for (const done of begun.preparations) printProgress(context, done);
   if (!begun.lacksOnlyFiles)
     printProgress(
       context,
-      `rolling ${project}${open.isHere ? '' : ` on host ${open.host}`} back to ${snapshot.name} of ${ageOf(snapshot)}; if this command is interrupted, repeat it`,
+      `rolling ${project}${open.isHere ? '' : ` on host ${open.host}`} back to ${snapshot.name}; if this command is interrupted, repeat it`,
     );
-  const { changed, problems, remarks = [] } = await finishRollback(context, open, begun, forbidden);
+  const {
+    changed,
+    problems,
+    remarks = [],
+  } = await finishRollback(context, open, begun, forbiddenFiles(rollback));
+  // Without its files, the project is not yet the one of the snapshot.
+  const startup = await awaitStartup(context, open, problems.length > 0 ? [] : begun.started);
+  const isUp = startup.failed.length === 0;
   const done = {
     volumes: begun.lacksOnlyFiles ? [] : volumes,
     unchangedVolumes,
     skippedVolumes,
     setAside,
     changedFiles: changed,
+    failedContainers: startup.failed,
   };
   return {
-    document: { project, snapshot: snapshot.name, keptAs, firstKeptAs, ...done },
+    document: { project, snapshot: snapshot.name, keepData, keptAs, firstKeptAs, ...done },
     text: `${snapshot.name}\n`,
-    sentence: `rolled project ${project} back to snapshot ${snapshot.name}`,
+    sentence: `rolled project ${project} back to snapshot ${snapshot.name}${isUp ? '' : ', but it has not come up'}`,
     notes: [
       ...notesOnVolumes(begun),
       ...changed.map((file) => `rolled back ${file}`),
       ...snapshot.notes,
       ...notesOnContainers(begun, snapshot, changed),
       ...remarks,
-      ...waysBack(project, begun),
+      ...notesOnStartup(open, plan, startup),
+      ...waysBack(plan, begun),
       ...problems,
     ],
-    exitCode: problems.length > 0 ? exitCodes.failed : exitCodes.ok,
+    exitCode: isUp && problems.length === 0 ? exitCodes.ok : exitCodes.failed,
   };
-};
-
-/** An older version of an application can fail on newer data, or damage it. */
-async function confirmLeftBehind(
-  context: CommandContext,
-  { admin, view: { name: project } }: OpenProject,
-  { directories, leftBehind, name }: ProjectSnapshotView,
-  options: YesOption,
-): Promise<void> {
-  const request = { project, snapshot: name };
-  const { reasons } =
-    directories.length > 0
-      ? await admin.post('/v1/projects/unrestorable-directories', request, CHANGE_TIMEOUT_MS)
-      : { reasons: [] };
-  if (leftBehind.length + reasons.length === 0) return;
-  printLines(context, [
-    ...(leftBehind.length > 0 ? [`Snapshot ${name} does not have ${few(leftBehind, 20)}.`] : []),
-    ...reasons.map((reason) => `Not restored: ${reason}.`),
-    'The containers of the snapshot would start on the data that is there now.',
-    `For later snapshots, "docker openebs project protect ${project}" turns such a place into a volume with --convert, or leaves it out with --exclude.`,
-  ]);
-  await requireConsent(context, options, {
-    question: 'Roll back without that data?',
-    outcome: 'nothing was rolled back',
-  });
 }
 
 /**
- * Other projects and the host itself can use a file outside of the project's directory.
- * @returns the real paths of those that the rollback must leave as they are
+ * Other projects and the host itself can use a file outside of the project's directory. Returns the real
+ * paths of those that the plan has not shown.
  */
-async function confirmOutsideChanges(
+function forbiddenFiles({ plan, snapshot }: Rollback): string[] {
+  return snapshot.files
+    .filter(({ isOutside, realPath }) => isOutside && !plan.files.some((one) => one.realPath === realPath))
+    .map(({ realPath }) => realPath);
+}
+
+/** The retries of the health checks, and the number of restarts, limit the wait. */
+function awaitStartup(
   context: CommandContext,
   { admin }: OpenProject,
-  { request, snapshot }: { readonly request: ProjectRollbackRequest; readonly snapshot: ProjectSnapshotView },
-  options: YesOption,
-): Promise<string[]> {
-  const outside = snapshot.files.filter(({ isOutside }) => isOutside).map(({ realPath }) => realPath);
-  if (outside.length === 0) return [];
-  const { changes } = await admin.post('/v1/projects/outside-changes', request);
-  if (changes.length > 0) {
-    const rows = changes.map(({ action, path, realPath }) => [
-      realPath,
-      action,
-      path === realPath ? '' : path,
-    ]);
-    context.printError(
-      `The rollback changes files outside of the directory of project ${request.project}:\n`,
-    );
-    printLines(context, table(['FILE', 'ACTION', 'LINK'], rows));
-    await requireConsent(context, options, {
-      question: 'Change these files?',
-      outcome: 'nothing was rolled back',
-    });
-  }
-  return outside.filter((realPath) => !changes.some((one) => one.realPath === realPath));
+  containers: readonly string[],
+): Promise<Startup> {
+  return waitFor(context, {
+    timeoutMs: OPERATION_TIMEOUT_MS,
+    poll: (limitMs) => admin.post('/v1/projects/startup', { containers }, limitMs),
+    missing: ({ failed, starting }) =>
+      failed.length === 0 && starting.length > 0 ? `waiting for ${few(starting)} to come up` : null,
+  });
+}
+
+function notesOnStartup(
+  { host, isHere }: OpenProject,
+  { keepData, project, snapshot }: RollbackPlan,
+  { failed, unchecked }: Startup,
+): string[] {
+  if (failed.length === 0)
+    return unchecked.length > 0 ? [`started, without a health check: ${few(unchecked)}`] : [];
+  const where = isHere ? '' : ` on host ${host}`;
+  const withData = rollbackCommand({ project, snapshot: snapshot.name });
+  return [
+    ...failed.map(({ fault, name }) => `container ${name} ${fault}. To see why${where}: docker logs ${name}`),
+    ...(keepData ? [`if it cannot read the newer data, take the data back too: ${withData}`] : []),
+  ];
 }
 
 /** Restores the files when the operation waits for them, and follows it to its end. */
@@ -165,7 +184,7 @@ async function finishRollback(
 function notesOnVolumes(begun: BegunRollback): string[] {
   const { keptAs, lacksOnlyFiles, volumes, unchangedVolumes, skippedVolumes, setAside } = begun;
   const earlier =
-    'the interrupted rollback had finished the data and the containers, so they stay as they are now. To roll them back again, repeat the command';
+    'the interrupted rollback had finished all but the files, so the data and the containers stay as they are now. To roll them back again, repeat the command';
   return [
     ...setAside.map(
       ({ name, newName }) =>
@@ -201,39 +220,16 @@ function notesOnContainers(
   return notes;
 }
 
-function waysBack(project: string, { keptAs, firstKeptAs }: BegunRollback): string[] {
-  const newer = `the newer state is kept; to return to it: docker openebs snapshot rollback -p ${project} --at ${firstKeptAs ?? keptAs}`;
+function waysBack({ keepData, project }: RollbackPlan, { keptAs, firstKeptAs }: BegunRollback): string[] {
+  // The rollback that has failed may have replaced the data.
+  const way = firstKeptAs === undefined ? { snapshot: keptAs, keepData } : { snapshot: firstKeptAs };
+  const command = rollbackCommand({ project, ...way });
+  const newer = `the newer state is kept; to return to it: ${command}`;
   if (firstKeptAs === undefined) return [newer];
   return [`what the project has written since the rollback that failed is in snapshot ${keptAs}`, newer];
 }
 
-/**
- * Returns the snapshot for a rollback without a name: the newest one that no rollback has made. After a
- * recent update, it skips the scheduled snapshots of the updated project. So a repeated command picks the
- * same one.
- */
-export function defaultSnapshot(
-  { snapshots, version }: Pick<ProjectView, 'snapshots' | 'version'>,
-  nowMs: number,
-): ProjectSnapshotView | undefined {
-  const newest = snapshots.findLast(({ kind }) => kind !== 'rollback');
-  if (newest === undefined) return undefined;
-  const earlier = snapshots.slice(0, snapshots.indexOf(newest) + 1);
-  const updated = snapshots[earlier.length]?.version ?? version;
-  const before = earlier.findLast(
-    (one) =>
-      one.kind !== 'schedule' || one.version !== updated || nowMs - Date.parse(one.createdAt) > RECENT_MS,
-  );
-  if (before === undefined || before.kind === 'rollback') return newest;
-  const ageMs = nowMs - Date.parse(before.createdAt);
-  // An update can fail after its migration, and before it replaces a container.
-  if (before.kind === 'update' && ageMs <= RECENT_MS) return before;
-  // A daily snapshot can be a day older than the update. If later ones have expired, so can any other one.
-  const isLast = earlier[earlier.indexOf(before) + 1]?.sequence === before.sequence + 1;
-  return before.version !== updated && (isLast || ageMs <= 2 * RECENT_MS) ? before : newest;
-}
-
-function chooseSnapshot(view: ProjectView, name?: string): ProjectSnapshotView {
+function chooseSnapshot(view: ProjectView, name: string | undefined, keepData: boolean): ProjectSnapshotView {
   const { name: project, snapshots, damaged } = view;
   // The time of a damaged one is unknown, so only a name is safe.
   const isNamed = snapshots.some((one) => one.name === name);
@@ -242,7 +238,7 @@ function chooseSnapshot(view: ProjectView, name?: string): ProjectSnapshotView {
     throw new Failure(exitCodes.failed, `${damagedNote(project, damaged)}, or name another snapshot`);
   const found =
     name === undefined
-      ? defaultSnapshot(view, Date.now())
+      ? defaultSnapshot(view, Date.now(), keepData)
       : findPoint(snapshots, name, `snapshot of project ${project}`);
   if (found) return found;
   if (name !== undefined && snapshots.length > 0)

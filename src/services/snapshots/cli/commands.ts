@@ -56,13 +56,15 @@ export const snapshotCommands: readonly Command[] = [
     commonRank: 8,
     examples: ['snapshot rollback db --at 3h --restart'],
     details:
-      'Works on any host. What it replaces is kept as a new snapshot, so you can undo the rollback. A volume keeps its size and\n' +
-      'its snapshots. While containers use a volume, the command names them and changes nothing.\n' +
+      'Shows its plan, and asks. What it replaces is kept as a new snapshot, so you can undo the rollback. Works on any host.\n' +
+      'A volume keeps its size and its snapshots. While containers use a volume, the command names them and changes nothing.\n' +
       ABOUT_POINT,
     arguments: [{ type: volume }],
     options: {
       at: optional(point, 'Take this snapshot (default: the newest one that no rollback has made)'),
       restart: flag('Stop the containers that use a volume, and start them again afterwards'),
+      dryRun: flag('Only show the plan'),
+      yes: flag('Do not ask', 'y'),
     },
     load: async () => (await import('./snapshots.js')).rollBack,
   }),

@@ -2,7 +2,7 @@
 import { parseSnapshotName, parseSnapshotReference } from '../../../lib/snapshot-names.js';
 import type { SnapshotMessage } from '../admin-routes.js';
 import type { AdminClient } from '../../../admin/client.js';
-import { exitCodes, Failure, NotFound, type Run } from '../../../cli/command.js';
+import { exitCodes, Failure, NotFound, printLines, type Run } from '../../../cli/command.js';
 import {
   type ForceOption,
   type InspectOptions,
@@ -13,10 +13,10 @@ import {
 import { explainInterrupt, followOperation } from '../../../cli/operations.js';
 import { type ListOptions, listOf } from '../../../cli/output/listing.js';
 import { type WhyOption, withWhyKept } from '../../../cli/output/why-kept.js';
-import { facts, size, span } from '../../../cli/output/table.js';
-import { findPoint } from '../../../cli/point-in-time.js';
+import { facts, size } from '../../../cli/output/table.js';
+import { describeTime, findPoint, timeSince } from '../../../cli/point-in-time.js';
 import { confirmSnapshotCost } from './cost.js';
-import type { YesOption } from '../../../cli/consent.js';
+import { requireConsent, type YesOption } from '../../../cli/consent.js';
 
 /** A copy of a large volume takes hours. */
 const COPY_TIMEOUT_MS = 24 * 3_600_000;
@@ -39,37 +39,70 @@ export const createSnapshot: Run<YesOption> = async ({ names: [volume = '', name
   throw new Failure(exitCodes.failed, `somebody has already removed the new snapshot of volume ${volume}`);
 };
 
-interface RollbackOptions {
+interface RollbackOptions extends YesOption {
   readonly at: string | undefined;
   readonly restart: boolean;
+  readonly dryRun: boolean;
 }
 
 /** Runs `snapshot rollback`. The rollback continues if the command is interrupted. */
 export const rollBack: Run<RollbackOptions> = async ({ names: [typed = ''], options }, context) => {
-  const snapshot = await chooseSnapshot(context.admin, typed, options.at);
-  const { volume, name } = asUsage(() => parseSnapshotReference(snapshot));
-  const { id } = await context.admin.post('/v1/snapshots/rollback', { snapshot, restart: options.restart });
+  const { admin } = context;
+  const { at, dryRun, restart } = options;
+  const snapshot = await chooseSnapshot(admin, typed, at);
+  const { createdAt, name, volume } = snapshot;
+  await admin.post('/v1/snapshots/rollback-checks', { volume, restart });
+  const text = describeRollback(snapshot, restart);
+  if (dryRun) return { document: { volume, snapshot, restart }, text };
+  printLines(context, text);
+  await requireConsent(context, options, {
+    question: `Roll ${volume} back, and set aside its data of the last ${timeSince(createdAt)}?`,
+    outcome: 'nothing was rolled back',
+  });
+  const { id } = await admin.post('/v1/snapshots/rollback', { snapshot: referenceOf(snapshot), restart });
   explainInterrupt(context, `rollback to ${name}`, id);
   const rollback = await followOperation(context, id, COPY_TIMEOUT_MS);
   const sentence = `rolled volume ${volume} back to snapshot ${name}`;
   return { document: rollback, text: `${volume}\n`, sentence, notes: rollback.remarks };
 };
 
-/**
- * Returns VOLUME@NAME.
- * @param typed a volume, or a snapshot as `snapshot ls` shows it
- */
-async function chooseSnapshot(admin: AdminClient, typed: string, at: string | undefined): Promise<string> {
+function describeRollback(
+  { createdAt, kind, name, project, volume }: SnapshotMessage,
+  restart: boolean,
+): string {
+  return facts([
+    ['volume', volume],
+    ['back to', describeTime(createdAt)],
+    ['snapshot', `${name} (${kind})`],
+    ['sets aside', 'all that was written since then'],
+    ['keeps', project && `the images, the files and the other volumes of project ${project} as they are now`],
+    ['restarts', restart ? 'the containers that use the volume' : ''],
+    ['way back', `the present data becomes the snapshot ${volume}@before-rollback-TIME`],
+  ]);
+}
+
+/** @param typed a volume, or a snapshot as `snapshot ls` shows it */
+async function chooseSnapshot(
+  admin: AdminClient,
+  typed: string,
+  at: string | undefined,
+): Promise<SnapshotMessage> {
   if (typed.includes('@')) {
-    if (at === undefined) return typed;
-    throw new Failure(exitCodes.usage, `${typed} already names a snapshot: leave out --at`);
+    if (at !== undefined)
+      throw new Failure(exitCodes.usage, `${typed} already names a snapshot: leave out --at`);
+    const named = await findSnapshot(
+      admin,
+      asUsage(() => parseSnapshotReference(typed)),
+    );
+    if (named instanceof Failure) throw named;
+    return named;
   }
   const all = await snapshotsOf(admin, typed);
   const found =
     at === undefined
       ? all.findLast(({ kind }) => kind !== 'rollback')
       : findPoint(all, at.replace(`${typed}@`, ''), `snapshot of volume ${typed}`);
-  if (found) return referenceOf(found);
+  if (found) return found;
   if (at === undefined) throw new NotFound(`volume ${typed} has no snapshot to go back to`);
   throw notFound(
     'snapshot',
@@ -98,12 +131,7 @@ export const listSnapshots: Run<ListOptions & WhyOption> = async ({ names, optio
 
 export const inspectSnapshots: Run<InspectOptions> = async (call, { admin }) => {
   const references = call.names.map((text) => asUsage(() => parseSnapshotReference(text)));
-  const results = references.map(async ({ volume, name }) => {
-    const all = await snapshotsOf(admin, volume);
-    return (
-      all.find((one) => one.name === name) ?? notFound('snapshot', `${volume}@${name}`, all.map(referenceOf))
-    );
-  });
+  const results = references.map((reference) => findSnapshot(admin, reference));
   return showFound(call, await Promise.all(results.map((result) => result.catch(asFailure))), detailsOf);
 };
 
@@ -117,6 +145,16 @@ export const removeSnapshots: Run<ForceOption> = (call, { admin }) => {
 
 async function snapshotsOf(admin: AdminClient, volume: string): Promise<readonly SnapshotMessage[]> {
   return (await admin.get('/v1/snapshots', { volume })).snapshots;
+}
+
+async function findSnapshot(
+  admin: AdminClient,
+  { name, volume }: Pick<SnapshotMessage, 'name' | 'volume'>,
+): Promise<SnapshotMessage | Failure> {
+  const all = await snapshotsOf(admin, volume);
+  return (
+    all.find((one) => one.name === name) ?? notFound('snapshot', `${volume}@${name}`, all.map(referenceOf))
+  );
 }
 
 async function volumesWithSnapshots(admin: AdminClient): Promise<string[]> {
@@ -143,7 +181,7 @@ function referenceOf({ volume, name }: SnapshotMessage): string {
 }
 
 function ageOf({ createdAt }: SnapshotMessage): string {
-  return `${span(Math.max(0, Date.now() - Date.parse(createdAt)) / 1000)} ago`;
+  return `${timeSince(createdAt)} ago`;
 }
 
 function onDisk({ isCopy, allocatedBytes }: SnapshotMessage): string {

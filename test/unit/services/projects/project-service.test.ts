@@ -189,9 +189,8 @@ describe('a rollback', () => {
       }),
     );
     const now = { ...onDisk, files: [same, at('added.env', '/etc/added.env')] };
-    expect(
-      await shop.service.rollbacks.findOutsideChanges({ project: 'shop', snapshot: 'good', onDisk: now }),
-    ).toMatchObject([
+    const plan = await shop.service.rollbacks.plan(ctx, { project: 'shop', snapshot: 'good', onDisk: now });
+    expect(plan.files.filter(({ isOutside }) => isOutside)).toMatchObject([
       { realPath: '/etc/shared.env', action: 'write' },
       { realPath: '/etc/added.env', action: 'delete' },
     ]);

@@ -47,10 +47,14 @@ async function snapshot(name: string): Promise<ProjectSnapshotView> {
   return begun.snapshot;
 }
 
-async function rollBack(name: string): Promise<Partial<OperationRecord> & { keptAs: string }> {
+async function rollBack(
+  name: string,
+  keepData = false,
+): Promise<Partial<OperationRecord> & { keptAs: string }> {
   const { keptAs, operation } = await shop.service.rollbacks.begin(ctx, {
     project: 'shop',
     snapshot: name,
+    keepData,
     onDisk,
   });
   await shop.service.rollbacks.confirmFiles(ctx, 'shop', operation);
@@ -135,6 +139,25 @@ it('brings back a directory that was deleted', async () => {
   expect(listing()).toEqual(before);
 });
 
+it('leaves them as they are if the rollback keeps the data', async () => {
+  await snapshot('good');
+  write(SETTINGS, 'new');
+  write(`${CONFIG}/added`, 'new');
+  const newer = listing();
+  expect(await rollBack('good', true)).toMatchObject({ state: 'succeeded', remarks: [] });
+  expect(listing()).toEqual(newer);
+});
+
+it.each(['consume', 'Inbox'])('deletes no file that another program has put into ./%s', async (name) => {
+  const inbox = `/srv/shop/${name}`;
+  write(`${inbox}/first.pdf`, 'scan');
+  await shop.up({ db: { ...file.db, binds: [...binds, `${inbox}:/in`] } });
+  expect((await snapshot('good')).leftBehind).toEqual([inbox]);
+  for (const directory of [inbox, CONFIG]) write(`${directory}/second.pdf`, 'scan');
+  await rollBack('good');
+  expect([inbox, CONFIG].map((one) => fs.existsSync(at(`${one}/second.pdf`)))).toEqual([true, false]);
+});
+
 const refusals: Record<string, () => unknown> = {
   'it has more than 1 MiB': () => {
     write(`${CONFIG}/log`, TOO_LARGE);
@@ -169,9 +192,13 @@ it.each(Object.entries(refusals))('neither keeps nor replaces it if %s', async (
   expect(notes.join()).toContain(`not kept: bind mount ${CONFIG} of service db, because ${reason}`);
   expect(withoutUndo()).toEqual([CONFIG]);
 
-  expect(await shop.service.rollbacks.findUnrestorable(ctx, 'shop', 'good')).toEqual([
-    expect.stringContaining(reason),
-  ]);
+  expect(await shop.service.rollbacks.plan(ctx, { project: 'shop', snapshot: 'good', onDisk })).toMatchObject(
+    {
+      directories: [SETTINGS],
+      unchanged: [CONFIG],
+      refusals: [expect.stringContaining(reason)],
+    },
+  );
   expect((await rollBack('good')).remarks?.[0]).toContain(`not rolled back: ${CONFIG}`);
   expect([contentOf(`${CONFIG}/app.conf`), contentOf(SETTINGS)]).toEqual(['new', 'old']);
 });

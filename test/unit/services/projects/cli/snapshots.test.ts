@@ -2,16 +2,18 @@
 import { existsSync, mkdtempSync, realpathSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { expect, it, onTestFinished } from 'vitest';
+import { beforeEach, expect, it, onTestFinished, vi } from 'vitest';
 import { adminClientOf } from '../../../../../src/admin/client.js';
 import { type CommandContext, exitCodes } from '../../../../../src/cli/command.js';
-import { defaultSnapshot, rollBackProject } from '../../../../../src/services/projects/cli/rollback.js';
+import { type RollbackOptions, rollBackProject } from '../../../../../src/services/projects/cli/rollback.js';
+import { defaultSnapshot, earlierChoice } from '../../../../../src/services/projects/cli/rollback-target.js';
+import type { Startup } from '../../../../../src/docker/startup.js';
 import { listProjectSnapshots } from '../../../../../src/services/projects/cli/snapshots.js';
 import { listProjects } from '../../../../../src/services/projects/cli/list.js';
 import type {
   BegunRollback,
   ListedSnapshot,
-  OutsideChange,
+  RollbackPlan,
 } from '../../../../../src/services/projects/project-requests.js';
 import { stub } from '../../../../support/stub.js';
 
@@ -46,15 +48,45 @@ const rollback: BegunRollback = {
   handover: 'restoring',
   lastStep: 'checking',
   files: [],
+  started: ['shop-db'],
   missingServices: [],
 };
+const plan: RollbackPlan = {
+  project: 'shop',
+  snapshot: good,
+  keepData: false,
+  isBegun: false,
+  updates: [],
+  services: [],
+  started: ['shop-db'],
+  files: [],
+  volumes: ['data'],
+  directories: [],
+  unchanged: [],
+  refusals: [],
+};
+const UP: Startup = { failed: [], starting: [], unchecked: [] };
+
+interface Plugin {
+  readonly begun?: Partial<BegunRollback>;
+  readonly planned?: Partial<RollbackPlan>;
+  /** One for each time that the command asks. */
+  readonly startups?: Startup[];
+  /** The user's answer. Without it, there is no terminal. */
+  readonly typed?: string;
+}
+
+let printed: string;
+let calls: { readonly path: string; readonly input: unknown }[];
+
+beforeEach(() => {
+  [printed, calls] = ['', []];
+});
 
 /** A plugin whose rollback has failed for lack of its files, until the command confirms them. */
 function contextWith(
   snapshot: Partial<ListedSnapshot>,
-  begun: Partial<BegunRollback> = {},
-  changes: OutsideChange[] = [],
-  unrestorable: string[] = [],
+  { begun, planned, startups = [], typed }: Plugin = {},
 ): CommandContext {
   const project = {
     name: 'shop',
@@ -73,41 +105,118 @@ function contextWith(
     '/v1/projects/read-files': { source: project.source, files: [] },
     '/v1/projects/:name': project,
     '/v1/projects/rollbacks': { ...rollback, ...begun },
-    '/v1/projects/outside-changes': { changes },
-    '/v1/projects/unrestorable-directories': { reasons: unrestorable },
+    '/v1/projects/rollback-plans': { ...plan, ...planned },
     '/v1/operations': { operations: [operation] },
   };
-  const admin = adminClientOf(({ path }) => {
+  const admin = adminClientOf(({ path, input }) => {
+    calls.push({ path, input });
+    if (path === '/v1/projects/startup') return Promise.resolve(startups.shift() ?? UP);
     if (path === '/v1/projects/restored-files') operation.state = 'succeeded';
     return Promise.resolve(answers[path]);
   });
   return stub<CommandContext>({
     admin,
-    input: { isTerminal: false, readLine: () => Promise.resolve(null) },
-    printError: () => undefined,
+    input: { isTerminal: typed !== undefined, readLine: () => Promise.resolve(typed ?? null) },
+    printError: (text) => (printed += text),
   });
 }
 
-const rollBack = (context: CommandContext, yes = false) =>
-  rollBackProject({ names: ['shop'], options: { yes } }, context);
+const rollBack = (context: CommandContext, options: Partial<RollbackOptions> = { yes: true }) =>
+  rollBackProject(
+    { names: ['shop'], options: { yes: false, dryRun: false, keepData: false, ...options } },
+    context,
+  );
+const callsOf = (route: string) => calls.filter(({ path }) => path === `/v1/projects/${route}`);
 const list = (context: CommandContext, ...names: string[]) =>
   (names.length > 0 ? listProjectSnapshots : listProjects)(
     { names, options: { filter: [], quiet: false, why: false } },
     context,
   );
 
-it('asks before a rollback that leaves data behind', async () => {
-  const context = contextWith({ leftBehind: ['/srv/shop/data'] });
-  await expect(rollBack(context)).rejects.toThrow(
-    'nothing was rolled back: read the lines above, and add --yes',
-  );
-  expect((await rollBack(context, true)).exitCode).toBe(0);
+it.each([
+  ['without a terminal', undefined, exitCodes.usage],
+  ['after the answer no', 'n', exitCodes.failed],
+])('rolls nothing back %s', async (_when, typed, exitCode) => {
+  await expect(rollBack(contextWith({}, { ...(typed && { typed }) }), {})).rejects.toMatchObject({
+    exitCode,
+  });
+  expect(callsOf('rollbacks')).toEqual([]);
 });
 
-it('asks about a small directory only if the rollback cannot restore it', async () => {
-  const snapshot = { directories: ['/no/such/config'], boundPaths: ['/no/such/config'] };
-  expect((await rollBack(contextWith(snapshot))).exitCode).toBe(0);
-  await expect(rollBack(contextWith(snapshot, {}, [], ['it has grown']))).rejects.toThrow('add --yes');
+it('only returns the plan with --dry-run', async () => {
+  expect((await rollBack(contextWith({}), { dryRun: true, yes: true })).document).toEqual(plan);
+  expect(callsOf('rollbacks')).toEqual([]);
+});
+
+it('shows one plan, asks once, and reads the files again after the answer', async () => {
+  vi.setSystemTime(new Date(2026, 0, 1, 17, 30));
+  onTestFinished(() => void vi.useRealTimers());
+  const createdAt = new Date(2026, 0, 1, 3, 0).toISOString();
+  const snapshot = {
+    name: 'good',
+    kind: 'update' as const,
+    createdAt,
+    update: { services: ['web'], isLate: true },
+  };
+  const image = (reference: string, id: string) => ({ reference, id: `sha256:${id}` });
+  const planned: Partial<RollbackPlan> = {
+    snapshot,
+    updates: [snapshot],
+    services: [
+      { service: 'web', now: image('web:2', 'b'), after: image('web:1', 'a') },
+      { service: 'db', now: image('db', 'd'), after: image('db', 'c') },
+      { service: 'mail', now: image('mail', 'e'), after: image('mail', 'e') },
+      { service: 'cache', now: image('cache', 'f'), after: null },
+    ],
+    files: [{ path: '/srv/shop/.env', realPath: '/srv/shop/.env', isOutside: false, action: 'write' }],
+    directories: ['/srv/shop/config'],
+    unchanged: ['/srv/photos'],
+  };
+  await rollBack(contextWith({}, { planned, typed: 'y' }), {});
+  expect(printed.split('[y/N]')[0]).toBe(
+    [
+      'project      shop',
+      'back to      2026-01-01 03:00, 14 h ago',
+      'snapshot     good (during update of web)',
+      'warning      the new containers may have written to its data already',
+      'undoes       the update of web, 14 h ago',
+      'services     web: web:2 -> web:1',
+      '             db: db (d) -> db (c)',
+      '             mail: its former configuration',
+      '             cache: cache -> no container',
+      'files        restores /srv/shop/.env',
+      'sets aside   all that was written since then to data, /srv/shop/config',
+      'keeps        the present data of /srv/photos',
+      'warning      older software may not read data that a newer version has migrated, or may damage it',
+      'way back     the present state becomes a snapshot, and the rollback prints the command that returns to it',
+      'instead      --keep-data takes back only the images and files',
+      'Roll shop back, and set aside its data of the last 14 h? ',
+    ].join('\n'),
+  );
+  expect(printed.split('[y/N]')).toHaveLength(2);
+  expect(callsOf('read-files')).toHaveLength(2);
+});
+
+it('waits for the containers, and fails with the ways on if one does not come up', async () => {
+  const failed = [{ name: 'shop-db', fault: 'is unhealthy' }];
+  const startups = [
+    { ...UP, starting: ['shop-db'] },
+    { ...UP, failed },
+  ];
+  const context = contextWith({}, { planned: { keepData: true }, startups });
+  const { exitCode, notes = [] } = await rollBack(context, { keepData: true, yes: true });
+  expect(exitCode).toBe(exitCodes.failed);
+  expect(notes.slice(-3)).toEqual([
+    'container shop-db is unhealthy. To see why: docker logs shop-db',
+    expect.stringMatching(/rollback -p shop --at good$/),
+    expect.stringMatching(/rollback -p shop --at kept --keep-data$/),
+  ]);
+});
+
+it('needs a deleted small directory only if it keeps the data', async () => {
+  const context = contextWith({ directories: ['/no/such/config'], boundPaths: ['/no/such/config'] });
+  expect((await rollBack(context)).exitCode).toBe(exitCodes.ok);
+  await expect(rollBack(context, { keepData: true, yes: true })).rejects.toThrow('no longer exists');
 });
 
 it('changes a file outside of the project only after a question that shows its real path', async () => {
@@ -120,19 +229,30 @@ it('changes a file outside of the project only after a question that shows its r
   writeFileSync(realPath, 'newer');
   const snapshot = { files: [{ path, realPath, isOutside: true }] };
   const begun = { files: [{ path, realPath, copy: null }] };
-  const printed: string[] = [];
-  const asking = contextWith(snapshot, begun, [{ path, realPath, action: 'delete' }]);
-  Object.assign(asking, { printError: (text: string) => printed.push(text) });
+  const asking = contextWith(snapshot, {
+    begun,
+    planned: { files: [{ path, realPath, isOutside: true, action: 'delete' }] },
+  });
 
-  await expect(rollBack(asking)).rejects.toMatchObject({ exitCode: exitCodes.usage });
-  expect(printed.join('')).toContain(realPath);
+  await expect(rollBack(asking, {})).rejects.toMatchObject({ exitCode: exitCodes.usage });
+  expect(printed).toContain(`deletes ${realPath}, OUTSIDE`);
   // The file has changed only after the plugin compared it.
-  expect((await rollBack(contextWith(snapshot, begun), true)).exitCode).toBe(exitCodes.failed);
+  expect((await rollBack(contextWith(snapshot, { begun }))).exitCode).toBe(exitCodes.failed);
   expect(existsSync(realPath)).toBe(true);
-  expect((await rollBack(asking, true)).exitCode).toBe(exitCodes.ok);
+  expect((await rollBack(asking)).exitCode).toBe(exitCodes.ok);
   expect(existsSync(realPath)).toBe(false);
-  expect((await rollBack(contextWith(snapshot, begun))).exitCode).toBe(exitCodes.ok);
+  expect((await rollBack(contextWith(snapshot, { begun }))).exitCode).toBe(exitCodes.ok);
 });
+
+/** Each line has the kind, the version, and the hours before the time 0. */
+function snapshotsOf(history: readonly string[]): ListedSnapshot[] {
+  return history.map((line) => {
+    const [kind, version = '', hours, late] = line.split(' ');
+    const createdAt = new Date(-Number(hours) * 3_600_000).toISOString();
+    const update = kind === 'update' ? { services: ['db'], isLate: late !== undefined } : undefined;
+    return { ...good, kind: kind as ListedSnapshot['kind'], version, createdAt, update };
+  });
+}
 
 it.each([
   ['the newest one if nothing was updated', 'a', ['manual a 9', 'schedule a 2', 'schedule a 1'], 2],
@@ -142,10 +262,17 @@ it.each([
     ['manual a 9', 'schedule a 3', 'schedule b 2', 'schedule b 1'],
     1,
   ],
-  ['the newest one a day after an update', 'b', ['schedule a 40', 'schedule b 30', 'schedule b 1'], 2],
+  ['that of an update six days ago', 'b', ['update a 144', 'schedule b 30', 'schedule b 1'], 0],
+  ['the newest one a week after an update', 'b', ['update a 170', 'schedule b 30', 'schedule b 1'], 2],
+  ['that of the last of several updates', 'c', ['update a 3', 'update b 2', 'schedule c 1'], 1],
+  [
+    'that of an update after an undone one',
+    'c',
+    ['update a 4', 'rollback b 3', 'update a 2', 'schedule c 1'],
+    2,
+  ],
+  ['no older update if it is repeated', 'b', ['update a 3', 'update b 2', 'rollback c 1'], 1],
   ['one that the user has taken after an update', 'b', ['schedule a 3', 'manual b 2', 'schedule b 1'], 2],
-  ['none from months ago', 'b', ['update a 2000 1', 'schedule b 5 90', 'schedule b 1 91'], 2],
-  ['the last one before an update, however old', 'b', ['schedule a 200 1', 'schedule b 1 2'], 0],
   ['the one before a migration that has replaced no container', 'a', ['update a 2', 'schedule a 1'], 0],
   ['the same one again after a rollback', 'a', ['schedule a 3', 'schedule b 2', 'rollback b 1'], 0],
   [
@@ -155,18 +282,23 @@ it.each([
     3,
   ],
 ])('without a name, a rollback takes %s', (_title, version, history, index) => {
-  const snapshots = history.map((line) => {
-    const [kind, ofSnapshot = '', hours, sequence] = line.split(' ');
-    const createdAt = new Date(-Number(hours) * 3_600_000).toISOString();
-    return {
-      ...good,
-      kind: kind as ListedSnapshot['kind'],
-      version: ofSnapshot,
-      createdAt,
-      sequence: Number(sequence),
-    };
-  });
+  const snapshots = snapshotsOf(history);
   expect(defaultSnapshot({ snapshots, version }, 0)).toBe(snapshots[index]);
+});
+
+it('undoes an update of any age if it keeps the data', () => {
+  const snapshots = snapshotsOf(['update a 2000', 'schedule b 1']);
+  expect(defaultSnapshot({ snapshots, version: 'b' }, 0, true)).toBe(snapshots[0]);
+});
+
+it.each([
+  ['the first update of that day', ['update a 50', 'update b 4', 'update c 3', 'update d 2'], 1],
+  ['no update of another day', ['update a 50', 'update b 2'], -1],
+  ['the last update beside a later snapshot', ['update a 900', 'update b 800', 'schedule c 2'], 1],
+  ['the snapshot before a late one', ['update a 9', 'schedule b 3', 'update b 2 late'], 1],
+])('the plan suggests %s', (_title, history, index) => {
+  const snapshots = snapshotsOf(history);
+  expect(earlierChoice(snapshots, snapshots.at(-1)!)).toBe(snapshots[index]);
 });
 
 it('says which volumes a rollback has set aside, rolled back and skipped', async () => {
@@ -183,9 +315,12 @@ it('says which volumes a rollback has set aside, rolled back and skipped', async
 });
 
 it('does not claim to have rolled back volumes if it has restored only the files', async () => {
-  const { notes, document } = await rollBack(contextWith({}, { lacksOnlyFiles: true }));
+  const { notes, document } = await rollBack(
+    contextWith({}, { begun: { lacksOnlyFiles: true }, planned: { isBegun: true } }),
+  );
   expect(notes?.join()).not.toContain('rolled back volume');
   expect(document).toMatchObject({ volumes: [] });
+  expect(callsOf('rollbacks')).toMatchObject([{ input: { onlyFinishes: true } }]);
 });
 
 it('marks a snapshot that cannot be used in both lists, and names the way to its data', async () => {

@@ -6,6 +6,7 @@ import {
   createSnapshot,
   listSnapshots,
   removeSnapshots,
+  rollBack,
 } from '../../../../../src/services/snapshots/cli/snapshots.js';
 import type { SnapshotCost } from '../../../../../src/dataplane/pools/snapshots.js';
 import { runAsUser } from '../../../../support/run-as-user.js';
@@ -104,6 +105,20 @@ it('removes nothing if one argument is wrong', () => {
     'use VOLUME@NAME',
   );
   expect(posted).toEqual([]);
+});
+
+it.each([
+  ['the user agrees', 'y', {}, true],
+  ['--yes is given', undefined, { yes: true }, true],
+  ['the user declines', 'n', {}, false],
+  ['there is no terminal', undefined, {}, false],
+  ['--dry-run is given', 'y', { dryRun: true }, false],
+])('a rollback shows its plan, and if %s (%s, %j), begins: %s', async (_how, typed, given, begins) => {
+  const { context, posted, printed } = setUp({}, typed);
+  const options = { at: undefined, restart: false, dryRun: false, yes: false, ...given };
+  const { text } = await rollBack({ names: ['db'], options }, context).catch(() => ({ text: '' }));
+  expect(printed.join('') + text).toMatch(/^back to +202.* ago\nsnapshot +first \(schedule\)$/m);
+  expect(posted.some((input) => 'snapshot' in input)).toBe(begins);
 });
 
 it('a rollback needs root', async () => {

@@ -1,0 +1,81 @@
+/** Compares a project with a snapshot, to say what a rollback would change. */
+import type { Ctx } from '../../context.js';
+import type { SavedContainer } from '../../docker/saved-container.js';
+import { areSameContainers, differingFiles } from './comparison.js';
+import type { ProjectDeps } from './deps.js';
+import { findPlaces } from './draft.js';
+import { ownVolumeNames, type ProjectObjects } from './model/definition.js';
+import { type Deployment, isOutside } from './model/deployment.js';
+import { existingDirectories, type Manifest, volumesWithSnapshot } from './model/manifest.js';
+import { describePlace, isLeftBehind } from './places/place.js';
+import type { FileChange, RollbackPlan, ServiceChange, SnapshotSummary } from './project-requests.js';
+import { describeRefusals, findUnrestorable } from './rollback-directories.js';
+
+/** What a rollback does to the data. */
+export type DataChanges = Pick<RollbackPlan, 'volumes' | 'directories' | 'unchanged' | 'refusals'>;
+
+export const NO_DATA_CHANGES: DataChanges = { volumes: [], directories: [], unchanged: [], refusals: [] };
+
+/** @param target the snapshot, with only the data that the rollback takes from it */
+export async function findDataChanges(
+  ctx: Ctx,
+  deps: ProjectDeps,
+  target: Manifest,
+  objects: ProjectObjects,
+): Promise<DataChanges> {
+  const { deployment, leftBehind = [], project } = target;
+  const volumes = volumesWithSnapshot({ volumes: target.volumes }).map(({ name }) => name);
+  const saved = existingDirectories(target);
+  const refusals = await findUnrestorable(ctx, deps, target, objects);
+  const directories = saved.map(({ path }) => path).filter((path) => !refusals.has(path));
+  const places = await findPlaces(ctx, deps, { project, deployment, objects });
+  const written = [
+    ...ownVolumeNames(objects),
+    ...places.filter(isLeftBehind).map(describePlace),
+    ...leftBehind,
+  ];
+  return {
+    volumes,
+    directories,
+    unchanged: [...new Set(written)].filter((one) => !volumes.includes(one) && !directories.includes(one)),
+    refusals: describeRefusals(saved, refusals),
+  };
+}
+
+export function fileChanges({ deployment }: Manifest, onDisk: Deployment): FileChange[] {
+  const differing = differingFiles(deployment.files, onDisk.files);
+  return deployment.files
+    .filter(({ path }) => differing.includes(path))
+    .map((file) => ({
+      path: file.path,
+      realPath: file.realPath,
+      isOutside: isOutside(file, deployment),
+      action: file.copy === null ? 'delete' : 'write',
+    }));
+}
+
+export function serviceChanges(
+  present: readonly SavedContainer[],
+  saved: readonly SavedContainer[],
+): ServiceChange[] {
+  const services = new Set([...saved, ...present].map(({ service }) => service));
+  return [...services].flatMap((service) => {
+    const isOwn = (one: SavedContainer) => one.service === service;
+    const [now, after] = [present.filter(isOwn), saved.filter(isOwn)];
+    if (areSameContainers(now, after)) return [];
+    return { service, now: now[0]?.image ?? null, after: after[0]?.image ?? null };
+  });
+}
+
+/** Leaves out the updates from before the last rollback, which may have undone them already. */
+export function undoneUpdates(manifests: readonly Manifest[], target: Manifest): SnapshotSummary[] {
+  const complete = manifests.filter(({ state }) => state === 'complete');
+  return complete
+    .slice(complete.findLastIndex(({ kind }) => kind === 'rollback') + 1)
+    .filter(({ kind, sequence }) => kind === 'update' && sequence >= target.sequence)
+    .map(summaryOf);
+}
+
+export function summaryOf({ name, kind, createdAt, update }: Manifest): SnapshotSummary {
+  return { name, kind, createdAt, update };
+}

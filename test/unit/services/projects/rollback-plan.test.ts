@@ -1,0 +1,172 @@
+/** The plan of a rollback, a rollback that keeps the data, and the check of the started containers. */
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import type { BegunRollback } from '../../../../src/services/projects/project-requests.js';
+import {
+  type ComposeFile,
+  deploymentOf,
+  ProjectHost,
+} from '../../../fakes/services/projects/project-host.js';
+import { ctx } from '../../../fakes/volume-host.js';
+
+const web = { image: 'web:1', binds: ['/srv/photos:/photos'], password: 'top-secret' };
+const first: ComposeFile = { db: { image: 'db:1', binds: ['data:/data'] }, web };
+const second: ComposeFile = { db: { image: 'db:2', binds: ['data:/data'] }, web, cache: { image: 'db:2' } };
+const request = { project: 'shop', snapshot: 'good', onDisk: deploymentOf(second) };
+
+let shop: ProjectHost;
+
+const plan = (keepData = false) => shop.service.rollbacks.plan(ctx, { ...request, keepData });
+const stateOf = () => [shop.engine.containers.get('shop-db')?.spec.Image, shop.contents.get('data')];
+const problems = async () => (await shop.service.problems(ctx)).map(({ todo }) => todo);
+
+async function rollBack(snapshot: string, keepData: boolean): Promise<BegunRollback> {
+  const begun = await shop.service.rollbacks.begin(ctx, { ...request, snapshot, keepData });
+  await shop.service.rollbacks.confirmFiles(ctx, 'shop', begun.operation);
+  await shop.settled();
+  return begun;
+}
+
+async function rollBackWithoutCommand(): Promise<void> {
+  const now = performance.now.bind(performance);
+  let skippedMs = 0;
+  vi.spyOn(performance, 'now').mockImplementation(() => now() + (skippedMs += 31_000));
+  await shop.service.rollbacks.begin(ctx, { ...request, keepData: true });
+  await shop.settled();
+}
+
+beforeEach(async () => {
+  shop = new ProjectHost();
+  await shop.start();
+  for (const image of ['db:1', 'db:2', 'web:1']) shop.pull(image, '');
+  await shop.createVolume('data', 'old rows');
+  await shop.up(first);
+  await shop.service.snapshot(ctx, { project: 'shop', name: 'good', onDisk: deploymentOf(first) });
+  await shop.settled();
+  await shop.up(second);
+  shop.contents.set('data', 'new rows');
+});
+
+afterEach(async () => {
+  vi.restoreAllMocks();
+  await shop.host.close();
+});
+
+describe('the plan', () => {
+  it('names the images, the files and the data, and no secret', async () => {
+    const found = await plan();
+    expect(found).toMatchObject({
+      isBegun: false,
+      services: [
+        { service: 'db', now: { reference: 'db:2' }, after: { reference: 'db:1' } },
+        { service: 'cache', now: { reference: 'db:2' }, after: null },
+      ],
+      files: [{ path: '/srv/shop/compose.yaml', action: 'write' }],
+      volumes: ['data'],
+      unchanged: ['/srv/photos'],
+    });
+    expect(JSON.stringify(found)).not.toContain('top-secret');
+    expect(await plan(true)).toMatchObject({ volumes: [], unchanged: ['data', '/srv/photos'] });
+  });
+
+  it('names an update until a rollback has undone it', async () => {
+    const { store } = shop.service.deps;
+    const update = { services: ['db'], isLate: false };
+    await store.save({ ...(await store.get('shop', 'good')), kind: 'update', update });
+    expect((await plan()).updates).toMatchObject([{ name: 'good', update }]);
+    await rollBack('good', false);
+    expect((await plan()).updates).toEqual([]);
+  });
+
+  it('changes nothing, and leaves a volume in the trash', async () => {
+    await shop.downWithVolumes();
+    shop.engine.changes.length = 0;
+    expect((await plan()).volumes).toEqual(['data']);
+    expect(shop.engine.changes).toEqual([]);
+    expect(shop.service.deps.records.volume('data')).toBeNull();
+    expect((await shop.service.deps.store.list('shop')).manifests).toHaveLength(1);
+  });
+
+  it('fails where the rollback would', async () => {
+    shop.snapshots.delete('data');
+    await expect(plan()).rejects.toThrow('data@good was removed');
+  });
+});
+
+it('begins no rollback if the user has agreed only to finish one', async () => {
+  const finishing = shop.service.rollbacks.begin(ctx, { ...request, onlyFinishes: true });
+  await expect(finishing).rejects.toMatchObject({ code: 'conflict' });
+});
+
+describe('a rollback that keeps the data', () => {
+  it('can be undone, with or without what the older version has written', async () => {
+    const { keptAs, volumes } = await rollBack('good', true);
+    expect([volumes, ...stateOf()]).toEqual([[], 'db:1', 'new rows']);
+    shop.contents.set('data', 'damaged rows');
+    await rollBack(keptAs, true);
+    expect(stateOf()).toEqual(['db:2', 'damaged rows']);
+    await rollBack(keptAs, false);
+    expect(stateOf()).toEqual(['db:2', 'new rows']);
+  });
+
+  it('needs neither the snapshots of the volumes nor room for new ones', async () => {
+    shop.snapshots.delete('data');
+    shop.room = 0;
+    await rollBack('good', true);
+    expect(stateOf()).toEqual(['db:1', 'new rows']);
+  });
+
+  it('refuses to start on an empty volume, and takes a new one of that name', async () => {
+    await shop.downWithVolumes();
+    await expect(rollBack('good', true)).rejects.toThrow('its volume data was removed');
+    await shop.createVolume('data', 'other rows');
+    expect((await rollBack('good', true)).setAside).toEqual([]);
+    expect(stateOf()).toEqual(['db:1', 'other rows']);
+  });
+
+  it('is not taken for a running one that takes the data', async () => {
+    const copying = Promise.withResolvers<undefined>();
+    shop.whileCopying = () => copying.promise;
+    const { operation } = await shop.service.rollbacks.begin(ctx, request);
+    await shop.service.rollbacks.confirmFiles(ctx, 'shop', operation);
+    expect([(await plan()).isBegun, (await plan(true)).isBegun]).toEqual([true, false]);
+    copying.resolve(undefined);
+    await shop.settled();
+  });
+
+  it('gives advice that keeps the data if its command was killed', async () => {
+    await rollBackWithoutCommand();
+    expect((await shop.settled())?.error).toContain('--at good --keep-data"');
+    expect(await problems()).toEqual([expect.stringMatching(/--at good --keep-data$/)]);
+    expect(await rollBack('good', true)).toMatchObject({ lacksOnlyFiles: true });
+    expect([await problems(), ...stateOf()]).toEqual([[], 'db:1', 'new rows']);
+  });
+
+  it('does not stand in for one that takes the data if its command was killed', async () => {
+    await rollBackWithoutCommand();
+    await rollBack('good', false);
+    expect(stateOf()).toEqual(['db:1', 'old rows']);
+  });
+});
+
+const ranFor = (seconds: number) => ({ Running: true, seconds });
+
+it.each([
+  ['unchecked', ranFor(3), 0],
+  ['starting', ranFor(1), 0],
+  ['starting', ranFor(3), 1],
+  ['unchecked', ranFor(11), 1],
+  ['starting', { ...ranFor(60), Restarting: true }, 7],
+  ['failed', { ...ranFor(60), Restarting: true }, 8],
+  ['starting', { ...ranFor(60), Health: { Status: 'starting' } }, 0],
+  ['failed', { ...ranFor(60), Health: { Status: 'unhealthy' } }, 0],
+  ['', { ...ranFor(0), Health: { Status: 'healthy' } }, 0],
+  ['failed', { ...ranFor(0), Running: false, ExitCode: 1 }, 0],
+  ['', { ...ranFor(0), Running: false, ExitCode: 0 }, 0],
+])('a container counts as "%s" with the state %j and %i restarts', async (wanted, state, RestartCount) => {
+  vi.spyOn(Date, 'now').mockReturnValue(Date.now());
+  const StartedAt = new Date(Date.now() - state.seconds * 1000).toISOString();
+  shop.engine.troubles.set('shop-web', { RestartCount, State: { ...state, StartedAt } });
+  const startup = await shop.service.rollbacks.checkStartup(ctx, ['shop-web']);
+  const lists = (['failed', 'starting', 'unchecked'] as const).filter((list) => startup[list].length > 0);
+  expect(lists.join()).toBe(wanted);
+});
