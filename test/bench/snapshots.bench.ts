@@ -79,8 +79,8 @@ test('measures the rollback of three services', async () => {
   }
   atMost('rollback of a project of three services', median(rollbacks), {
     unit: 'ms',
-    goal: median(updates) + 3000,
-    yardstick: `compose up, ${median(updates).toFixed(0)} ms, plus 3 s`,
+    goal: 2 * median(updates),
+    yardstick: `twice compose up (${median(updates).toFixed(0)} ms)`,
   });
 });
 

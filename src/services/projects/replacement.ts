@@ -4,19 +4,24 @@
  */
 import type { Ctx } from '../../context.js';
 import { isOwnNetwork, removeIfUnused } from '../../docker/compose-objects.js';
-import { usedContainersOf, networksOf } from '../../docker/container-spec.js';
+import { usedContainersOf, networksOf, volumesOf } from '../../docker/container-spec.js';
 import { labelsOf } from '../../docker/container-labels.js';
+import { forEachConcurrently } from '../../lib/concurrently.js';
 import { failPoint } from '../../lib/fail-points.js';
 import type { ProjectDeps } from './deps.js';
 import { restoreReferences } from './kept-images.js';
 import type { Manifest } from './model/manifest.js';
 import {
+  declaresDependencies,
   HASH_LABEL,
   type SavedContainer,
   type SavedNetwork,
+  uses,
   withNewIds,
 } from '../../docker/saved-container.js';
 import { createNetworks, restoreContainer, type TaggingDeps } from '../../docker/creation.js';
+
+const AT_ONCE = 8;
 
 /** The two states of a rollback. */
 export interface RollbackStates {
@@ -40,10 +45,11 @@ export async function replaceContainers(
   // A prune may have removed some of them.
   for (const id of unchangedContainers(rollback))
     if (await engine.inspect(ctx, 'containers', id)) unchanged.add(id);
-  for (const { id } of kept.containers.toReversed()) {
-    if (!unchanged.has(id)) await engine.remove(ctx, 'containers', id);
+  const outdated = kept.containers.filter(({ id }) => !unchanged.has(id));
+  await forEachConcurrently(outdated.toReversed(), AT_ONCE, async ({ id }) => {
+    await engine.remove(ctx, 'containers', id);
     await failPoint('after project has removed a container');
-  }
+  });
   await restoreNetworks(ctx, deps, rollback);
   return createContainers(ctx, deps, target, unchanged);
 }
@@ -67,10 +73,19 @@ export async function createContainers(
   // images.
   await restoreReferences(ctx, deps, target);
   const newIds = new Map<string, string>();
-  for (const container of target.containers.filter(({ id }) => !unchanged.has(id))) {
+  const missing = target.containers.filter(({ id }) => !unchanged.has(id));
+  const creations = new Map<SavedContainer, Promise<void>>();
+  const create = async (container: SavedContainer) => {
+    const earlier = [...creations].filter(([other]) => mustFollow(container, other));
+    await Promise.all(earlier.map(([, created]) => created));
     const spec = withNewIds(container.spec, newIds);
     newIds.set(container.id, await restoreContainer(ctx, deps, { ...container, spec }));
-  }
+  };
+  await forEachConcurrently(missing, AT_ONCE, (container) => {
+    const creation = create(container);
+    creations.set(container, creation);
+    return creation;
+  });
   // Restores the tags again, because creating each container has moved the tag to its own image.
   await restoreReferences(ctx, deps, target);
   return target.containers.map((one) => ({
@@ -78,6 +93,16 @@ export async function createContainers(
     id: newIds.get(one.id) ?? one.id,
     spec: withNewIds(one.spec, newIds),
   }));
+}
+
+/** True if a container cannot be created at the same time as one before it in the list. */
+function mustFollow(container: SavedContainer, earlier: SavedContainer): boolean {
+  const { image, spec } = container;
+  const needsSameTag = image.reference === earlier.image.reference && image.id !== earlier.image.id;
+  // The engine copies the files of each image into an empty volume, without a lock.
+  const sharesVolume = volumesOf(spec).some((name) => volumesOf(earlier.spec).includes(name));
+  // Without declared dependencies, later starts follow the order of creation.
+  return !declaresDependencies(container) || uses(container, earlier) || needsSameTag || sharesVolume;
 }
 
 /**

@@ -1,4 +1,5 @@
 /** The plan of a rollback, a rollback that keeps the data, and the check of the started containers. */
+import { setImmediate } from 'node:timers/promises';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import type { BegunRollback } from '../../../../src/services/projects/project-requests.js';
 import {
@@ -95,6 +96,28 @@ describe('the plan', () => {
 it('begins no rollback if the user has agreed only to finish one', async () => {
   const finishing = shop.service.rollbacks.begin(ctx, { ...request, onlyFinishes: true });
   await expect(finishing).rejects.toMatchObject({ code: 'conflict' });
+});
+
+it('creates containers at the same time, unless they share a volume', async () => {
+  const file = { ...first, backup: { image: 'db:1', binds: ['data:/data'] } };
+  shop.engine.containers.clear();
+  await shop.up(file);
+  await shop.service.snapshot(ctx, { project: 'shop', name: 'three', onDisk: deploymentOf(file) });
+  await shop.settled();
+  shop.engine.containers.clear();
+  const create = shop.engine.create.bind(shop.engine);
+  const webExists = Promise.withResolvers<undefined>();
+  vi.spyOn(shop.engine, 'create').mockImplementation(async (_ctx, kind, name, spec) => {
+    if (name === 'shop-web')
+      await setImmediate().then(() => {
+        webExists.resolve(undefined);
+      });
+    if (name === 'shop-db') await webExists.promise;
+    await create(ctx, kind, name, spec);
+  });
+  await rollBack('three', false);
+  const created = [...shop.engine.containers.keys()];
+  expect(created.filter((name) => name !== 'shop-web')).toEqual(['shop-db', 'shop-backup']);
 });
 
 describe('a rollback that keeps the data', () => {
