@@ -20,12 +20,12 @@ function entriesOf(section: string): string[][] {
  * glossary.
  */
 const plain = new Set(
-  `action add address and anonymous answer at attributes belongs by cancel commands completion container create created
-  damaged dashboard data default deleted details directory doctor down download error expires explain file for free from goes health
-  here history id in init inspect install into its join joined kept kind label last leave limit logs ls maintenance mode mounted
+  `action add address and anonymous answer aside at attributes back begun belongs by cancel commands completion container create created
+  damaged dashboard data default deleted details directory doctor down download earlier error expires explain file for free from goes health
+  here history id in init inspect install instead into its join joined keeps kept kind label last leave limit logs ls maintenance mode mounted
   mounts name network newest notes notified notify object of on other owner plan problem progress prune reads reason remove repair
-  replaces repositories resize restarts revoke rm rule server set since size skipped started state status step stops subject system tags test time to token type
-  undo update upgrade upload url used verified version writes`.split(/\s+/),
+  replaces repositories resize restarts revoke rm rule server set since size skipped started state status step stopped stops subject system tags test time to token type
+  undo update upgrade upload url used verified version warning way writes`.split(/\s+/),
 );
 
 /** Column headings, the labels of `facts`, and the titles of the dashboard. */
