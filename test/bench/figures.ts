@@ -117,6 +117,8 @@ export const figures = {
     'second backup of an unchanged volume: added': {},
   },
   protect: {
+    'update of a protected project with directories': { slack: 1.3 },
+    'update of a protected project with volumes': { slack: 1.3 },
     'protect, 6 local volumes: stop': { isWork: true },
     'protect, 6 local volumes: own containers started during the stop': {},
     'protect, 24 local volumes: stop': { isWork: true },

@@ -1,11 +1,15 @@
-/** Measures how long `project protect` stops a quiet project of three services with many small places. */
+/**
+ * Measures how long `project protect` stops a quiet project of three services, and what it adds to an update.
+ */
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { withCli } from '../support/cli.js';
 import { ComposeProject } from '../support/compose-project.js';
+import { sleep } from '../support/exec.js';
 import type { LabHost } from '../support/lab.js';
 import { NO_TRASH, startProductHost } from '../support/product.js';
 import { makeSharingPool } from '../support/snapshots.js';
-import { atMost, report, sized } from './table.js';
+import { updatesOf } from '../support/updates.js';
+import { atMost, median, report, sized, timedMs } from './table.js';
 
 const SERVICES = ['db', 'cache', 'web'];
 let host: LabHost;
@@ -38,6 +42,52 @@ async function eventsDuring(shop: ComposeProject, script: string): Promise<Conta
     .split('\n')
     .map((line) => JSON.parse(line) as ContainerEvent);
 }
+
+/** The plugin finishes its bookkeeping after an update, which must not slow the next measurement down. */
+const PAUSE_MS = sized(4000, 0);
+
+test.each(['directories', 'volumes'])('measures the update of one service with %s', async (kind) => {
+  const prefix = kind === 'directories' ? './' : '';
+  const open = async (project: string) => {
+    const shop = new ComposeProject(host, project);
+    const serviceOf = (name: string) => ({
+      image: 'lab',
+      stop_signal: 'SIGKILL',
+      environment: name === 'web' ? ['VERSION=${VERSION}'] : [],
+      volumes: [`${prefix}${name}:/data`],
+    });
+    shop.write('docker-compose.yml', {
+      services: Object.fromEntries(SERVICES.map((name) => [name, serviceOf(name)])),
+      volumes: Object.fromEntries(prefix === '' ? SERVICES.map((name) => [name, {}]) : []),
+    });
+    const compose =
+      (await shop.try('docker compose version')).code === 0 ? 'docker compose' : 'docker-compose';
+    const update = (version: number) => {
+      shop.write('.env', `COMPOSE_PROJECT_NAME=${project}\nVERSION=${String(version)}\n`);
+      return timedMs(() => shop.run(`${compose} up -d`));
+    };
+    await shop.run('mount --bind .. ..');
+    await update(0);
+    return { shop, update, times: new Array<number>(), stop: () => shop.run(`${compose} stop`) };
+  };
+  const [plain, guarded] = [await open(`plain-${kind}`), await open(`protected-${kind}`)];
+  const converted = prefix === '' ? '' : SERVICES.map((name) => `--convert ./${name}`).join(' ');
+  await guarded.shop.run(`docker openebs project protect --yes -o pool=instant -o backup=none ${converted}`);
+  for (let version = 1; version <= sized(5, 1); version += 1)
+    for (const { times, update } of [plain, guarded]) {
+      await sleep(PAUSE_MS);
+      times.push(await update(version));
+    }
+  expect((await updatesOf(host, `protected-${kind}`)).at(-1)).toMatchObject({
+    update: { services: ['web'] },
+  });
+  atMost(`update of a protected project with ${kind}`, median(guarded.times), {
+    unit: 'ms',
+    goal: median(plain.times) + 500,
+    yardstick: `without the plugin, ${median(plain.times).toFixed(0)} ms, plus 0.5 s`,
+  });
+  await Promise.all([plain.stop(), guarded.stop()]);
+});
 
 test.each([
   { count: 6, kind: 'local volumes', goal: 5 },

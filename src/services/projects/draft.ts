@@ -61,6 +61,10 @@ export async function saveDraft(ctx: Ctx, deps: ProjectDeps, request: DraftReque
   const directories = await copySmallDirectories(ctx, deps, facts, restored);
   const copied = directories.copies.map(({ path }) => path);
   if (kind !== 'rollback') await deps.tracker.noteSmallDirectories(ctx, project, copied);
+  const containers = await Promise.all(
+    objects.containers.map((one) => withCopiedFiles(ctx, deps, one, request.deployment)),
+  );
+  const described = { ...request, objects: { ...objects, containers } };
   const draft: Manifest = {
     schema: 1,
     project,
@@ -75,7 +79,7 @@ export async function saveDraft(ctx: Ctx, deps: ProjectDeps, request: DraftReque
     volumes,
     incoming,
     finished,
-    ...(await describeContents(ctx, deps, request, places, directories)),
+    ...(await describeContents(ctx, deps, described, places, directories)),
   };
   await deps.store.save(draft);
   return draft;
@@ -93,9 +97,7 @@ export async function describeContents(
   const deployment = withoutForeignMounts(request.deployment);
   const others = places.filter(({ source }) => !copies.some(({ path }) => path === source));
   return {
-    containers: await Promise.all(
-      containers.map(async (one) => withCopiedFiles(ctx, deps, await withDigest(ctx, deps, one), deployment)),
-    ),
+    containers: await Promise.all(containers.map((one) => withDigest(ctx, deps, one))),
     deployment,
     directories: copies,
     notes: [

@@ -37,7 +37,7 @@ async function addTags(
   set: TagSet,
   images: readonly SavedImage[],
 ): Promise<void> {
-  for (const image of images)
+  for (const image of new Map(images.map((one) => [one.id, one])).values())
     if (await engine.inspect(ctx, 'images', image.id)) await engine.tag(ctx, image.id, tagOf(set, image));
 }
 

@@ -11,6 +11,7 @@ import type { SavedImage } from '../../docker/saved-container.js';
 import type { Startup } from '../../docker/startup.js';
 import type { Deployment } from './model/deployment.js';
 import type { Manifest } from './model/manifest.js';
+import type { Update } from './model/update.js';
 import type { RollbackChoice } from './rollback-command.js';
 
 /**
@@ -80,10 +81,7 @@ export interface ProjectView {
 }
 
 /** A project snapshot. It has no secrets. */
-export interface ProjectSnapshotView extends Pick<
-  Manifest,
-  'name' | 'kind' | 'sequence' | 'createdAt' | 'notes' | 'update'
-> {
+export interface ProjectSnapshotView extends SnapshotSummary, Pick<Manifest, 'sequence' | 'notes'> {
   readonly volumes: readonly string[];
   readonly images: readonly string[];
   /** As in `ProjectView`. */
@@ -183,7 +181,9 @@ export interface RollbackPlan {
   readonly refusals: readonly string[];
 }
 
-export type SnapshotSummary = Pick<Manifest, 'name' | 'kind' | 'createdAt' | 'update'>;
+export interface SnapshotSummary extends Pick<Manifest, 'name' | 'kind' | 'createdAt'> {
+  readonly update?: Pick<Update, 'services' | 'isLate' | 'failure'> | undefined;
+}
 
 /** The image of a service before and after a rollback. Null: it has no container. */
 export interface ServiceChange {

@@ -34,6 +34,7 @@ import type {
 import { problemsOf } from './problems.js';
 import { ProjectLocks } from './project-locks.js';
 import { ProjectRollbacks } from './project-rollbacks.js';
+import { summaryOf } from './rollback-plan.js';
 import { removeSnapshot } from './removal.js';
 import { projectSnapshotKind, type ProjectSnapshotParameters } from './snapshot-kind.js';
 import { explainRetention } from './retention.js';
@@ -220,14 +221,11 @@ export class ProjectService implements ProjectRequests {
 }
 
 function viewOf(manifest: Manifest): ProjectSnapshotView {
-  const { name, kind, sequence, createdAt, notes, leftBehind = [], containers, deployment } = manifest;
+  const { sequence, notes, leftBehind = [], containers, deployment } = manifest;
   const images = containers.length > 0 ? containers.map(({ image }) => image) : imagesOf(manifest);
   return {
-    name,
-    kind,
-    update: manifest.update,
+    ...summaryOf(manifest),
     sequence,
-    createdAt,
     notes,
     leftBehind,
     version: versionOf(containers),

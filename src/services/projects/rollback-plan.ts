@@ -77,5 +77,10 @@ export function undoneUpdates(manifests: readonly Manifest[], target: Manifest):
 }
 
 export function summaryOf({ name, kind, createdAt, update }: Manifest): SnapshotSummary {
-  return { name, kind, createdAt, update };
+  return {
+    name,
+    kind,
+    createdAt,
+    update: update && { services: update.services, isLate: update.isLate, failure: update.failure },
+  };
 }

@@ -88,6 +88,8 @@ export class WritePauses {
     if (!isUrgent && this.#urgent.has(name)) throw new InterruptedError(name, 'another snapshot has begun');
     await this.#pauses.get(name)?.close('another snapshot has begun');
     const freeze = await this.#openFreeze(ctx, volume, isUrgent);
+    if (ctx.signal.aborted) await freeze?.close();
+    ctx.signal.throwIfAborted();
     this.#pauses.set(name, new Pause({ volume: name, id }, this.#deps.paths.mountpoint(volume.id), freeze));
     return freeze !== null;
   }

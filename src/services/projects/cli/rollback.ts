@@ -43,7 +43,7 @@ export const rollBackProject: Run<RollbackOptions> = async (call, context) => {
   if (open.isHere) rejectMissingPaths(project, keepData ? { ...snapshot, directories: [] } : snapshot);
   const readRequest = async () => {
     const paths = snapshot.files.map(({ path }) => path);
-    const { onDisk } = await readDeployment(open, toComposeProject(open), open.view.mounted, paths);
+    const onDisk = await readDeployment(open, toComposeProject(open), open.view.mounted, paths);
     return { project, snapshot: snapshot.name, keepData, onDisk };
   };
   const request = await readRequest();

@@ -16,7 +16,15 @@ export function meaningOf({ kind, update }: Pick<ProjectSnapshotView, 'kind' | '
     const label = kind === 'rollback' ? 'before rollback' : kind;
     return { label, text: label, warning: '' };
   }
-  const { isLate, services } = update;
+  const { failure, isLate, services } = update;
+  if (failure !== undefined) {
+    const text = `update of ${few(services)}, without data`;
+    return {
+      label: 'without data',
+      text,
+      warning: `it has only the images, containers and files: ${failure}`,
+    };
+  }
   const label = isLate ? 'during update' : 'before update';
   return {
     label,

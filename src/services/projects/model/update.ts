@@ -1,4 +1,7 @@
-/** What the snapshot of an update knows about that update. Nothing here is a secret. */
+/**
+ * What the snapshot of an update knows about that update. Its hashes cover secrets, so it stays in the
+ * manifest.
+ */
 import { z } from 'zod';
 
 const newContainerShape = z.object({
@@ -21,10 +24,10 @@ export const updateShape = z.object({
   /** Why it has no snapshots of the volumes, but only images, containers and files. It is late then. */
   failure: z.string().optional(),
   /** The oldest is first. */
-  containers: z.array(newContainerShape).default([]),
+  containers: z.array(newContainerShape),
   /** When the last of them was noticed, RFC 3339. */
-  noticedAt: z.string().default(''),
+  noticedAt: z.string(),
   /** A hash of the Compose files and env files that it has applied. */
-  files: z.string().default(''),
+  files: z.string(),
 });
 export type Update = z.infer<typeof updateShape>;

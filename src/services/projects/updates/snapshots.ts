@@ -103,7 +103,11 @@ export async function commitCaptures(
   ctx.signal.throwIfAborted();
   const hasFailed = directories instanceof AppError;
   await keepImages(ctx, deps, pending);
-  if (hasFailed) await removeParts(ctx, deps, pending);
+  // The cause of the failure, such as a host that is down, must not keep it from users.
+  if (hasFailed)
+    await removeParts(ctx, deps, pending).catch((err: unknown) => {
+      ctx.log.warn({ snapshot: pending.name, err }, 'cannot look for the remains of a failed snapshot');
+    });
   const volumes = pending.volumes.map((volume) => describeVolume(deps, volume, hasFailed));
   const request = {
     project: pending.project,

@@ -152,6 +152,8 @@ export class Updates {
     const { actorId, attributes: Labels } = event;
     const { definition } = watched.project;
     const isRun = isOneOff({ Labels });
+    // An image that Compose has built gives the labels of its project and service to any container.
+    if (serviceOf({ Labels }) !== '' && !isRun && !(HASH_LABEL in Labels)) return;
     if (engine.isCreating(Labels['name'] ?? '')) watched.own.add(actorId);
     if (watched.own.has(actorId) || (isRun && watched.harmlessRuns.has(runOf(event)))) return;
     this.#joinableSnapshot(watched).join(actorId);

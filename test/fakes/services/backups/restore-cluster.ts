@@ -1,4 +1,5 @@
 /** Two hosts in memory with one repository. The command `backup restore` runs on host one. */
+import { parseInspection } from '../../../../src/docker/shapes.js';
 import { writeFileSync } from 'node:fs';
 import { type BackupIdentity, VOLUME_FILE } from '../../../../src/services/backups/format.js';
 import type {
@@ -178,8 +179,8 @@ export class RestoreCluster extends UndoCluster {
       jobs: stub({ run }),
       engine: stub<BackupDeps['engine']>({
         registerVolume: register,
-        inspect: (_ctx, _collection, name) =>
-          Promise.resolve(stub({ Labels: this.registered.get(name)?.labels ?? {} })),
+        inspect: (_ctx, collection, name) =>
+          Promise.resolve(parseInspection(collection, { Labels: this.registered.get(name)?.labels })),
         list: () => Promise.resolve([]),
       }),
       userDisk: this.disk,

@@ -72,7 +72,11 @@ describe('the plan', () => {
   it('names an update until a rollback has undone it', async () => {
     const { store } = shop.service.deps;
     const update = { services: ['db'], isLate: false };
-    await store.save({ ...(await store.get('shop', 'good')), kind: 'update', update });
+    await store.save({
+      ...(await store.get('shop', 'good')),
+      kind: 'update',
+      update: { ...update, containers: [], noticedAt: '', files: '' },
+    });
     expect((await plan()).updates).toMatchObject([{ name: 'good', update }]);
     await rollBack('good', false);
     expect((await plan()).updates).toEqual([]);

@@ -6,6 +6,7 @@ import { basename, dirname } from 'node:path';
 import { describe, expect, it, vi } from 'vitest';
 import { z } from 'zod';
 import type { Ctx } from '../../../../src/context.js';
+import { parseInspection } from '../../../../src/docker/shapes.js';
 import { AppError } from '../../../../src/errors.js';
 import type { FailPoint } from '../../../../src/lib/fail-points.js';
 import { unlessAborted } from '../../../../src/lib/sleep.js';
@@ -79,7 +80,7 @@ class PopulatingCluster extends UndoCluster {
     let labels = {};
     const engine = stub<PopulatingKindDeps['engine']>({
       registerVolume: register,
-      inspect: () => Promise.resolve(stub({ Labels: labels })),
+      inspect: (_ctx, collection) => Promise.resolve(parseInspection(collection, { Labels: labels })),
       volumeUsers: () => Promise.resolve([]),
     });
     const denyVolumeOnce = async (_name: string, call: () => Promise<void>) => {
