@@ -181,7 +181,8 @@ compiled() {
         plugin/roles/path-mount.c plugin/roles/path-mount.h \
         plugin/roles/windows.c plugin/roles/windows.h plugin/roles/chunks.c plugin/roles/chunks.h plugin/roles/send.c plugin/roles/receive.c plugin/roles/transfer.h \
         plugin/roles/copy.c plugin/roles/copy.h plugin/roles/waiting-room.c plugin/roles/waiting-room.h plugin/roles/portal.c plugin/roles/gate.c \
-        plugin/roles/mon.c plugin/roles/queue.c plugin/roles/reopen.c plugin/roles/full.c plugin/roles/draft.c plugin/roles/draft.h
+        plugin/roles/mon.c plugin/roles/queue.c plugin/roles/reopen.c plugin/roles/full.c plugin/roles/draft.c plugin/roles/draft.h \
+        plugin/roles/defragment.c plugin/roles/defragment.h
 }
 
 # ceph_reference: prints the name of the Ceph client image. It is a hash of the inputs, so the plugin knows it without the image.

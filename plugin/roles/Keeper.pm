@@ -8,6 +8,7 @@ package Keeper;
 #   write DISK    writes to the directory that it receives, and then closes the connection
 #   sync DISK     like write, but waits until the disk has the change
 #   duplicate ... copies the file that it receives, for a snapshot, a rollback or a clone (copy.h)
+#   defragment ...   rewrites the most fragmented parts of the file that it receives (defragment.h)
 #   send ..., receive ...   move a file into another pool (transfer.h)
 #   erase         deletes the files in the directory that it receives
 use strict;

@@ -17,7 +17,7 @@ package Role;
 #   freeze   hold a freeze of the volume whose ID follows, in a process of its own (freeze.c)
 #   write    keeper: write to a pool, in a process of its own (Keeper.pm)
 #   sync     like write, but wait until the disk has the change
-#   duplicate, erase  keeper: copy or delete files of a pool, in a process of its own (Keeper.pm)
+#   duplicate, defragment, erase  keeper: copy, rewrite or delete files of a pool, in a process of its own (Keeper.pm)
 #   run      Ceph client: run one of Ceph's programs, in a process of its own (CephClient.pm)
 #   end      stop as on SIGTERM, but within a second, even if the role is in use: for a container that the engine cannot stop
 #
@@ -314,7 +314,7 @@ sub answer {
         $self->run_mounter($client, $command, 'freeze');
         return;
     }
-    if ($command =~ /\A(?:write|sync|duplicate|erase|send|receive)\b/) {
+    if ($command =~ /\A(?:write|sync|duplicate|defragment|erase|send|receive)\b/) {
         $self->use_disk($client, split / /, $command);
         return;
     }

@@ -217,11 +217,8 @@ static int copy_data(struct copy *copy)
     return copy->failure ? -1 : 0;
 }
 
-/*
- * btrfs shares blocks only between files that agree in the attribute NOCOW, and a volume needs it to overwrite in a full pool
- * (replica-directory.ts). Only an empty file can get or lose it. It excludes compression.
- */
-static void copy_nocow(int source, int file)
+/* Only an empty file can get or lose the attribute. It excludes compression. */
+void copy_nocow(int source, int file)
 {
     int wanted = 0, flags = 0;
     if (ioctl(source, FS_IOC_GETFLAGS, &wanted) < 0 || ioctl(file, FS_IOC_GETFLAGS, &flags) < 0 || !((wanted ^ flags) & FS_NOCOW_FL))

@@ -14,6 +14,12 @@ int measure_file(int file, struct file_measure *found);
 /* Returns 1 if files in the file system of this open file or directory can share blocks. */
 int can_share_blocks(int file);
 
+/*
+ * Gives the empty `file` the attribute NOCOW of `source`. btrfs shares blocks only between files that agree in it, and a volume needs it
+ * to overwrite in a full pool (replica-directory.ts).
+ */
+void copy_nocow(int source, int file);
+
 /* What `duplicate_file` is to do. */
 struct duplication {
     /*

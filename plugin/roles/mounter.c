@@ -3,6 +3,7 @@
  *                                                              openebs-mounter hold [DEVICE TYPE OPTIONS [BYTES]]
  *                                                              openebs-mounter write|sync
  *                                                              openebs-mounter duplicate MODE LEAST RESERVE | erase (see copy.h)
+ *                                                              openebs-mounter defragment EXTENTS MOST RESERVE (see defragment.h)
  *                                                              openebs-mounter send final|live BYTES (see transfer.h)
  *                                                              openebs-mounter receive thick|thin BYTES RESERVE
  *                                                              openebs-mounter freeze (see freeze.c)
@@ -94,6 +95,7 @@
 #include <unistd.h>
 #include "confine.h"
 #include "copy.h"
+#include "defragment.h"
 #include "freeze.h"
 #include "grow.h"
 #include "path-mount.h"
@@ -582,6 +584,15 @@ static int do_job(char **arguments)
         wait_until_closed(reports);
         return result < 0 ? FAILED : 0;
     }
+    if (strcmp(arguments[0], "defragment") == 0) {
+        const struct defragmentation request = {.extents = atoll(arguments[1]),
+                                                .most_bytes = atoll(arguments[2]),
+                                                .reserve_bytes = atoll(arguments[3]),
+                                                .file = source,
+                                                .directory = directory,
+                                                .reports = reports};
+        return defragment_file(&request) < 0 ? FAILED : 0;
+    }
     const struct duplication request = {.mode = arguments[1],
                                         .least_bytes = atoll(arguments[2]),
                                         .reserve_bytes = atoll(arguments[3]),
@@ -950,6 +961,8 @@ int main(int count, char **arguments)
     if ((count == 5 || count == 6) && strcmp(arguments[1], "hold") == 0)
         return hold(arguments[2], arguments[3], arguments[4], arguments[5]);
     if ((count == 5 && strcmp(arguments[1], "duplicate") == 0) || (count == 2 && strcmp(arguments[1], "erase") == 0))
+        return do_job(arguments + 1);
+    if (count == 5 && strcmp(arguments[1], "defragment") == 0)
         return do_job(arguments + 1);
     if ((count == 4 && strcmp(arguments[1], "send") == 0) || (count == 5 && strcmp(arguments[1], "receive") == 0))
         return do_job(arguments + 1);

@@ -96,7 +96,7 @@ export class PoolHost {
   }
 
   /** True while a process of the keeper does such a job. */
-  hasJob(kind: 'duplicate' | 'erase' | 'send' | 'receive'): boolean {
+  hasJob(kind: 'duplicate' | 'defragment' | 'erase' | 'send' | 'receive'): boolean {
     const job = `${join(this.#programs, 'openebs-mounter')}\0${kind}\0`;
     const commandOf = (pid: string) => attempt(() => readFileSync(`/proc/${pid}/cmdline`, 'utf8'));
     return readdirSync('/proc').some((pid) => commandOf(pid)?.startsWith(job) === true);

@@ -68,6 +68,7 @@ const sourcesOf = {
     'sharing.c',
     'copy.c',
     'draft.c',
+    'defragment.c',
     'freeze.c',
     'pool.c',
     'read.c',

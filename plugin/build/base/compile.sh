@@ -24,9 +24,10 @@ mv "$tree/tmp/libopenebs-portal.so" "$tree/tmp/openebs-gate" "$output/"
 cp "$sources/mounter.c" "$sources/watcher.c" "$sources/host-mount.c" "$sources/grow.c" "$sources/grow.h" "$sources/sharing.c" "$sources/sharing.h" \
     "$sources/copy.c" "$sources/copy.h" "$sources/freeze.c" "$sources/freeze.h" "$sources/pool.c" "$sources/pool.h" "$sources/read.c" "$sources/read.h" \
     "$sources/windows.c" "$sources/windows.h" "$sources/chunks.c" "$sources/chunks.h" "$sources/send.c" "$sources/receive.c" "$sources/transfer.h" \
-    "$sources/confine.c" "$sources/confine.h" "$sources/draft.c" "$sources/draft.h" "$sources/path-mount.c" "$sources/path-mount.h" "$tree/tmp/"
+    "$sources/confine.c" "$sources/confine.h" "$sources/draft.c" "$sources/draft.h" "$sources/path-mount.c" "$sources/path-mount.h" \
+    "$sources/defragment.c" "$sources/defragment.h" "$tree/tmp/"
 chroot "$tree" gcc -O2 -Wall -Wextra -Werror -static -s -o /tmp/openebs-mounter /tmp/mounter.c /tmp/watcher.c /tmp/host-mount.c /tmp/grow.c /tmp/sharing.c /tmp/copy.c /tmp/freeze.c /tmp/pool.c \
-    /tmp/windows.c /tmp/chunks.c /tmp/send.c /tmp/receive.c /tmp/read.c /tmp/confine.c /tmp/draft.c /tmp/path-mount.c
+    /tmp/windows.c /tmp/chunks.c /tmp/send.c /tmp/receive.c /tmp/read.c /tmp/confine.c /tmp/draft.c /tmp/path-mount.c /tmp/defragment.c
 mv "$tree/tmp/openebs-mounter" "$output/"
 cp "$sources/mon.c" "$tree/tmp/"
 chroot "$tree" gcc -O2 -Wall -Wextra -Werror -s -o /tmp/openebs-ceph-mon /tmp/mon.c
