@@ -77,6 +77,8 @@ export interface HostPaths {
   readonly recordCache: string;
   /** How long each deleted volume has been in the trash. */
   readonly trashAges: string;
+  /** How fast each pool has copied snapshots. */
+  readonly copySpeeds: string;
   /** Reports about purges that are not delivered yet. */
   readonly earlyDeletions: string;
   /** Where the plugin mounts a volume: a path in the plugin, below the `propagatedMount` of config.json. */
@@ -142,6 +144,7 @@ export function createHostPaths(
     cache: path.join(state, 'cache'),
     recordCache: path.join(state, 'cache', 'records.json'),
     trashAges: path.join(state, 'cache', 'trash-ages.json'),
+    copySpeeds: path.join(state, 'cache', 'copy-speeds.json'),
     earlyDeletions: path.join(state, 'cache', 'early-deletions.json'),
     mountpoint: (volumeId: string) => childOf(mountRoot, volumeId),
   };

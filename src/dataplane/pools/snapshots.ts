@@ -33,6 +33,13 @@ export interface Snapshots {
    */
   estimate(ctx: Ctx, replica: Replica): Promise<SnapshotCost>;
   /**
+   * Rearranges the blocks of the replica until `estimate` gives about `holdMs`, as far as the pool can
+   * spare the space. Writers go on meanwhile, and no data changes. A capture, a rollback or the removal of
+   * the replica interrupts it.
+   * @throws `no_space` if others have taken that space meanwhile
+   */
+  defragment?(ctx: Ctx, replica: Replica, holdMs: number): Promise<'ended' | 'interrupted'>;
+  /**
    * Does a part of the work of the next `capture` with this name while the replica still has writers.
    * `estimate` counts on that. `discard` deletes the result too.
    * @throws as `capture`
@@ -217,8 +224,12 @@ export interface SnapshotCost {
   readonly isInstant: boolean;
   /** Bytes that it would copy, and take from the pool. 0 if it is instant. */
   readonly copyBytes: number;
-  /** How long the capture would probably take. */
+  /** How long the capture would probably take. For a copy, that is at the best speed of the pool. */
   readonly holdMs: number;
+  /** For a copy: how long it takes at the usual speed of the pool. */
+  readonly usualHoldMs?: number | undefined;
+  /** True if most of `holdMs` is due to the fragments of the data. */
+  readonly isFragmented?: boolean | undefined;
 }
 
 /** Gets reports while data is copied. The last one has `doneBytes === totalBytes`. */

@@ -63,7 +63,7 @@ export class FileClaims implements Claims {
       const replica = { pool, volumeId };
       const record = open.ledger.beginCount(volumeId);
       // A replica that cannot be read keeps its last count.
-      if (await this.#isCounted(replica)) await this.#count(open, replica).catch(() => undefined);
+      if (await this.isCounted(replica)) await this.#count(open, replica).catch(() => undefined);
       else record(0);
     });
   }
@@ -81,17 +81,17 @@ export class FileClaims implements Claims {
     return this.#locks.run(`${pool}/${volumeId}`, NEVER, async () => {
       const record = ledger.beginCount(volumeId);
       const counts = await this.#readCounts(replica, type);
-      const sharedBytes = (await this.#isCounted(replica)) ? counts.sharedBytes : 0;
+      const sharedBytes = (await this.isCounted(replica)) ? counts.sharedBytes : 0;
       record(sharedBytes);
       return { ...counts, sharedBytes };
     });
   }
 
   /**
-   * A replica with snapshots is counted even without a marker, because the pool may have come from another
-   * host.
+   * True if the plugin has shared the blocks of this replica. One with snapshots is counted even without a
+   * marker, because the pool may have come from another host.
    */
-  async #isCounted(replica: ReplicaKey): Promise<boolean> {
+  async isCounted(replica: ReplicaKey): Promise<boolean> {
     const { paths } = this.#options;
     if (await exists(this.#markerOf(replica))) return true;
     return onPool(replica.pool, () => exists(paths.view(snapshotsDirectory(paths, replica))));

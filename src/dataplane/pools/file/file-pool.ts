@@ -109,12 +109,14 @@ function createFilePool(name: string, options: FilePoolOptions, parts: SharedPar
     allocatedBytes: async (replica) => (await usedBytes(paths, replica)) ?? null,
     readHead: (replica) => readHead(paths, replica),
     async delete(replica) {
+      snapshots.stopDefragmenting(replica);
       await deleteBacking(paths, replica);
       await claims.drop(replica);
     },
 
     // The trash.
     async trash(replica, label) {
+      snapshots.stopDefragmenting(replica);
       await claims.noteShared(replica);
       await moveToTrash(paths, replica, label);
       await claims.forget(replica);

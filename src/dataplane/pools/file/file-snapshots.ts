@@ -9,7 +9,6 @@ import type { Ctx } from '../../../context.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import { KeyedMutex } from '../../../lib/keyed-mutex.js';
 import type { Mounter } from '../../mounts/mounter.js';
-import type { Claims } from '../claims.js';
 import {
   type CloneSource,
   missingCapture,
@@ -22,7 +21,10 @@ import {
   type Snapshots,
 } from '../snapshots.js';
 import type { Replica, ReplicaKey } from '../pool.js';
+import type { FileClaims } from './claims.js';
 import { clone } from './clone.js';
+import { CopySpeeds } from './copy-speeds.js';
+import { Defragmenter } from './defragmenter.js';
 import { type Copy, copyFile, type CopyRequest } from './keeper-jobs.js';
 import { BACKING_FILE, backingFile } from './layout.js';
 import { requireDisk } from './pool-identity.js';
@@ -67,15 +69,11 @@ const SHARED_EXTENTS_PER_MS = 40;
 const COMPARED_EXTENTS_PER_MS = 160;
 /** With fewer, a draft would save less time than it takes. */
 const MIN_EXTENTS_FOR_DRAFT = 4000;
-/** The speed to assume until a copy in the pool has been measured: 200 MB/s. */
-const COPIED_BYTES_PER_MS = 200_000;
-/** A smaller copy says little about the speed of its disk. */
-const MIN_MEASURED_BYTES = 64 * 2 ** 20;
 
 export class FileSnapshots implements Snapshots {
   readonly rollsBackInPlace = false;
   readonly #parts: Parts;
-  readonly #claims: Pick<Claims, 'count'>;
+  readonly #claims: Pick<FileClaims, 'count'>;
   /** By the directory that the snapshot will have. */
   readonly #captures = new StagedItems<Capture>();
   /** The first passes of captures (plugin/roles/draft.h), by the same key. */
@@ -89,13 +87,15 @@ export class FileSnapshots implements Snapshots {
   readonly #readers = new KeyedMutex();
   /** IDs of the volumes that have no leftovers of a rollback, as far as this process knows. */
   readonly #tidied = new Set<string>();
-  /** Pool -> bytes per ms of its last large copy. */
-  readonly #speeds = new Map<string, number>();
+  readonly #speeds: CopySpeeds;
+  readonly #defragmenter: Defragmenter;
 
-  constructor(parts: Omit<Parts, 'prepared'>, claims: Pick<Claims, 'count'>) {
+  constructor(parts: Omit<Parts, 'prepared'>, claims: Pick<FileClaims, 'count' | 'isCounted'>) {
     this.#claims = claims;
     const { mounter, paths, staging } = parts;
     this.#parts = { mounter, paths, staging, prepared: new StagedItems() };
+    this.#speeds = new CopySpeeds(paths.view(paths.copySpeeds));
+    this.#defragmenter = new Defragmenter({ paths, staging, claims });
   }
 
   async sharesBlocks(pool: string): Promise<boolean> {
@@ -111,9 +111,13 @@ export class FileSnapshots implements Snapshots {
     const canShare = await this.sharesBlocks(pool);
     const { dataBytes, extents } = await mounter.measureFile(ctx, paths.view(backingFile(paths, replica)));
     if (!canShare) return this.#costOfCopy(pool, dataBytes);
-    const speed = (await this.#needsDraft(pool, extents)) ? COMPARED_EXTENTS_PER_MS : SHARED_EXTENTS_PER_MS;
-    const holdMs = MIN_HOLD_MS + Math.round(extents / speed);
-    return { isInstant: !isThick, copyBytes: isThick ? dataBytes : 0, holdMs };
+    const extentsMs = Math.round(extents / (await this.#extentsPerMs(pool, extents)));
+    return {
+      isInstant: !isThick,
+      copyBytes: isThick ? dataBytes : 0,
+      holdMs: MIN_HOLD_MS + extentsMs,
+      ...(extentsMs > MIN_HOLD_MS && { isFragmented: true }),
+    };
   }
 
   async estimateIn(pool: string, dataBytes: number): Promise<SnapshotCost> {
@@ -123,9 +127,14 @@ export class FileSnapshots implements Snapshots {
       : this.#costOfCopy(pool, dataBytes);
   }
 
-  #costOfCopy(pool: string, copyBytes: number): SnapshotCost {
-    const speed = this.#speeds.get(pool) ?? COPIED_BYTES_PER_MS;
-    return { isInstant: false, copyBytes, holdMs: MIN_HOLD_MS + Math.round(copyBytes / speed) };
+  async #costOfCopy(pool: string, copyBytes: number): Promise<SnapshotCost> {
+    const { best, usual } = await this.#speeds.of(pool);
+    const holdMsAt = (speed: number) => MIN_HOLD_MS + Math.round(copyBytes / speed);
+    return { isInstant: false, copyBytes, holdMs: holdMsAt(best), usualHoldMs: holdMsAt(usual) };
+  }
+
+  async #extentsPerMs(pool: string, extents: number): Promise<number> {
+    return (await this.#needsDraft(pool, extents)) ? COMPARED_EXTENTS_PER_MS : SHARED_EXTENTS_PER_MS;
   }
 
   async #needsDraft(pool: string, extents: number): Promise<boolean> {
@@ -134,10 +143,27 @@ export class FileSnapshots implements Snapshots {
     return (await onPool(pool, () => statfs(paths.view(paths.pool(pool))))).type === XFS_MAGIC;
   }
 
+  defragment(ctx: Ctx, replica: Replica, holdMs: number): Promise<'ended' | 'interrupted'> {
+    const { mounter, paths } = this.#parts;
+    return this.#defragmenter.run(ctx, replica, async () => {
+      await verify(paths, replica);
+      if (!(await this.sharesBlocks(replica.pool))) return 0;
+      const { extents } = await mounter.measureFile(ctx, paths.view(backingFile(paths, replica)));
+      return extents - Math.round((holdMs - MIN_HOLD_MS) * (await this.#extentsPerMs(replica.pool, extents)));
+    });
+  }
+
+  /** Call it before the data of a replica leaves its directory. */
+  stopDefragmenting(replica: ReplicaKey): void {
+    this.#defragmenter.interrupt(replica);
+  }
+
   async prepareCapture(ctx: Ctx, replica: Replica, name: string): Promise<void> {
     const { mounter, paths, staging } = this.#parts;
     const { pool } = replica;
     const source = paths.view(backingFile(paths, replica));
+    // The writers would wait for each range that is rewritten after the draft.
+    this.#defragmenter.interrupt(replica);
     if (!(await this.sharesBlocks(pool))) return;
     if (!(await this.#needsDraft(pool, (await mounter.measureFile(ctx, source)).extents))) return;
     const fill = async (directory: string) => {
@@ -151,6 +177,7 @@ export class FileSnapshots implements Snapshots {
   async capture(ctx: Ctx, replica: Replica, name: string, progress: Progress): Promise<void> {
     const { paths, staging } = this.#parts;
     const key = directoryOf(paths, replica, name);
+    this.#defragmenter.interrupt(replica);
     await this.#captures.discard(key);
     await verify(paths, replica);
     await checkPool(paths, replica.pool);
@@ -183,8 +210,8 @@ export class FileSnapshots implements Snapshots {
       report(doneBytes, totalBytes);
     };
     const copy = await copyFile(ctx, paths, { pool, source, directory, mode, progress });
-    if (copiedBytes >= MIN_MEASURED_BYTES)
-      this.#speeds.set(pool, copiedBytes / (performance.now() - startedAt));
+    // The writers must not wait for the file of the speeds.
+    void this.#speeds.note(pool, copiedBytes, performance.now() - startedAt);
     return copy;
   }
 
@@ -266,6 +293,7 @@ export class FileSnapshots implements Snapshots {
   }
 
   async wipe(ctx: Ctx, replica: Replica): Promise<void> {
+    this.#defragmenter.interrupt(replica);
     await this.#locks.run(replica.volumeId, ctx.signal, () => wipe(ctx, this.#parts, replica));
     await this.#claims.count(replica);
   }
@@ -282,6 +310,7 @@ export class FileSnapshots implements Snapshots {
 
   async rollBack(ctx: Ctx, replica: Replica, rollback: ReplicaRollback): Promise<number> {
     const { volumeId } = replica;
+    this.#defragmenter.interrupt(replica);
     // The cleanup after a failure can fail too.
     this.#tidied.delete(volumeId);
     const work = () =>

@@ -67,13 +67,46 @@ export async function copyFile(ctx: Ctx, paths: PoolPaths, request: CopyRequest)
   return { isShared: await wait(ctx, taken), synced: (caller) => wait(caller, synced) };
 }
 
+/** What to defragment (plugin/roles/defragment.h). The paths are those of the plugin. */
+export interface DefragmentationRequest {
+  readonly pool: string;
+  readonly file: string;
+  /** For the scratch file. */
+  readonly directory: string;
+  /** How many to remove. */
+  readonly extents: number;
+  readonly maxBytes: number;
+  readonly reserveBytes: number;
+}
+
+/**
+ * Rewrites the most fragmented parts of a file. The work stops when the context ends.
+ * @throws as `copyFile`
+ */
+export async function defragmentFile(
+  ctx: Ctx,
+  paths: PoolPaths,
+  request: DefragmentationRequest,
+): Promise<void> {
+  const { pool, file, directory, extents, maxBytes, reserveBytes } = request;
+  const command = `defragment ${String(extents)} ${String(maxBytes)} ${String(reserveBytes)}`;
+  const socket = await paths.letKeeperWork?.(command, directory, file);
+  if (socket === undefined) throw noKeeper();
+  const { taken } = followReports(socket, request, reserveBytes);
+  await whileDiskAnswers(ctx, { paths, pool, socket }, taken).finally(() => socket.destroy());
+}
+
 interface Steps {
   /** True if the files share their blocks. */
   readonly taken: Promise<boolean>;
   readonly synced: Promise<undefined>;
 }
 
-function followReports(socket: Socket, { pool, progress }: CopyRequest, reserveBytes: number): Steps {
+function followReports(
+  socket: Socket,
+  { pool, progress }: Pick<CopyRequest, 'pool' | 'progress'>,
+  reserveBytes: number,
+): Steps {
   const [taken, synced] = [Promise.withResolvers<boolean>(), Promise.withResolvers<undefined>()];
   // Nobody waits for the sync of a capture that is discarded.
   synced.promise.catch(() => undefined);
