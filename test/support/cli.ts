@@ -53,6 +53,7 @@ export function tokenIn(printed: string): string {
 interface StatusFinding {
   readonly object: string;
   readonly what: string;
+  readonly todo: string;
   readonly level: string;
   readonly consequences?: readonly StatusFinding[];
 }

@@ -9,6 +9,7 @@ import type { BackupDeps } from './deps.js';
 import { type Backup, backupShape, byTime } from './format.js';
 import type { BackupService } from './making/backup-service.js';
 import { listPlans } from './plan-list.js';
+import { findLongHolds } from './watch/long-holds.js';
 import type { Rehearsals } from './projects/rehearsal.js';
 import type { Catalog } from './repositories/catalog.js';
 import type { Integrity } from './repositories/integrity.js';
@@ -158,8 +159,13 @@ export function backupRunRoutes(ctx: Ctx, deps: BackupDeps, service: BackupServi
   ];
 }
 
-export function backupPlanRoutes(deps: BackupDeps) {
-  return [get('/v1/backup-plans', { isReadOnly: true, handle: () => listPlans(deps, new Date()) })];
+export function backupPlanRoutes(ctx: Ctx, deps: BackupDeps) {
+  return [
+    get('/v1/backup-plans', {
+      isReadOnly: true,
+      handle: async () => ({ ...listPlans(deps, new Date()), longHolds: await findLongHolds(ctx, deps) }),
+    }),
+  ];
 }
 
 export function backupWatchRoutes(ctx: Ctx, integrity: Integrity, verifications: Verifications) {

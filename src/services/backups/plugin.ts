@@ -79,7 +79,7 @@ export const plugin: ServicePlugin<BackupsHealth> = {
           backups: making.service,
         }),
         ...backupWatchRoutes(ctx, integrity, verifications),
-        ...backupPlanRoutes(deps),
+        ...backupPlanRoutes(ctx, deps),
         ...restoreRoutes(ctx, deps, restores, projectRestores),
         ...projectRoutes,
       ],

@@ -6,11 +6,13 @@ import { span } from '../../lib/duration.js';
 import {
   about,
   type Finding,
+  local,
   type ServiceStatus,
   type StatusPart,
   type StatusSources,
   wrong,
 } from '../../admin/status/finding.js';
+import type { LongHold } from '../snapshots/front.js';
 import { MAX_BACKUPS } from './limits.js';
 import type { ListedProjectPlan } from './plan-list.js';
 import type { AppendOnlyRepository } from './repositories/append-only.js';
@@ -40,7 +42,11 @@ async function read({ admin, documents }: StatusSources): Promise<StatusPart> {
   const { volumes } = known.volumes;
   const appendOnly = plans?.appendOnly ?? [];
   return {
-    findings: [...backupFindings(volumes), ...appendOnlyFindings(appendOnly)],
+    findings: [
+      ...backupFindings(volumes),
+      ...local((plans?.longHolds ?? []).map(longHoldFinding)),
+      ...appendOnlyFindings(appendOnly),
+    ],
     lines: [
       ['backups', backupsLine(volumes, Date.now())],
       ['append-only', appendOnlyLine(appendOnly)],
@@ -79,6 +85,14 @@ export function* backupFindings(volumes: readonly VolumeMessage[]): Generator<Fi
       kind === 'overdue' || kind === 'failed' ? affected.map((one) => one.status.host ?? '') : [];
     yield about({ volumes: names, causedBy }, finding);
   }
+}
+
+function longHoldFinding({ todo, volumes, what }: LongHold): Finding {
+  const object = `${volumes.length === 1 ? 'volume' : 'volumes'} ${few(volumes.toSorted())}`;
+  return about(
+    { volumes },
+    wrong(object, `each scheduled backup ${what}`, `${todo}. Or raise the setting BACKUP_MAX_HOLD`),
+  );
 }
 
 /** Announces the limit early: from there on, scheduled backups fail. */

@@ -2,12 +2,15 @@
  * Says for the projects of all hosts what was promised, and where that is not kept. It reads only from
  * memory, so any host can report a project whose host is down.
  */
+import { parseSchedule } from '../../lib/time-schedule.js';
 import type { VolumeRecords } from '../../volumes/records/volume-records.js';
+import { findLongHold } from '../snapshots/front.js';
 import { describeChanges } from './agreed-paths.js';
 import type { ProjectExtension } from './extension.js';
 import { ownerOf, type ProjectRecord, type ProjectRecords, volumesOf } from './hosts/records.js';
 import { describePlace, type ProjectFinding, gapOf, isLeftBehind } from './places/place.js';
 import type { Place } from './model/place.js';
+import { MAX_SCHEDULED_HOLD_MS } from './limits.js';
 
 /** One project of any host, for `status`. */
 export interface ProjectReport {
@@ -99,9 +102,19 @@ export class ProjectReports {
       problems: [
         ...(isPromised ? changedPathsOf(record) : []),
         ...skippedSnapshot(record),
+        ...this.#longHold(record),
         ...reports.flatMap(({ problems }) => problems),
       ],
     };
+  }
+
+  /** The report of a skip has the same remedy. */
+  #longHold(record: ProjectRecord): ProjectFinding[] {
+    const schedule = parseSchedule(record.protection?.options['snapshots'] ?? '');
+    if (!schedule?.size || record.snapshotSkip !== undefined) return [];
+    const volumes = volumesOf(record).flatMap((name) => this.#records.readableVolume(name) ?? []);
+    const hold = findLongHold(volumes, MAX_SCHEDULED_HOLD_MS);
+    return hold ? [{ what: `each scheduled snapshot ${hold.what}`, todo: hold.todo }] : [];
   }
 
   /** A volume keeps the label of the project that has created it, also after that one was renamed. */

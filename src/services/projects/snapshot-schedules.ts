@@ -14,14 +14,12 @@ import { duePeriods } from '../../lib/time-schedule.js';
 import type { DueRun, Outcome, Schedule } from '../../operations/schedules.js';
 import type { ProjectDeps } from './deps.js';
 import type { ProjectRecord } from './hosts/records.js';
+import { MAX_SCHEDULED_HOLD_MS } from './limits.js';
 import { ownVolumeNames } from './model/definition.js';
 import { observeProject, rejectIfJustUpdated } from './observation.js';
 import { isInterrupted, ProjectBusyError } from './project-locks.js';
 import type { ProjectService } from './project-service.js';
 import { removeExpired, snapshotScheduleOf } from './retention.js';
-
-/** As long as `project snapshot` lets writers wait without a question. */
-export const MAX_SCHEDULED_HOLD_MS = 5000;
 
 export class ProjectSnapshotSchedules implements Schedule {
   readonly what = 'follow the snapshot schedule of a project';

@@ -21,6 +21,7 @@ import type { VolumeKey } from '../../volumes/records/volume-records.js';
 import { keyOf, requireVolume } from '../../volumes/lookup.js';
 import { runningController, runningUser } from './hosts.js';
 import type { PrivateSnapshot } from './private-snapshots.js';
+import { remedyForLongHold } from './schedule-limits.js';
 import {
   type AttemptKey,
   beginPauseRoute,
@@ -237,7 +238,9 @@ class Attempt {
     const { maxHoldMs = Infinity } = this.#plan;
     if (sumOf(mounted, ({ cost }) => cost?.holdMs ?? 0) <= maxHoldMs) return;
     const text = `the snapshot would hold the writers of ${namesOf(mounted)} for more than ${String(maxHoldMs / 1000)} s: ${this.#plan.consent}, or stop the containers first`;
-    throw new AppError('conflict', text);
+    const [slowest] = mounted.toSorted((one, other) => (other.cost?.holdMs ?? 0) - (one.cost?.holdMs ?? 0));
+    const remedy = slowest?.cost ? remedyForLongHold(slowest.volume.name, slowest.cost) : '';
+    throw new AppError('conflict', [text, remedy].filter(Boolean).join('. '));
   }
 
   /** Returns a check that rejects if the writers have waited for too long since this call. */

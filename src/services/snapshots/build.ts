@@ -61,6 +61,7 @@ async function estimate(ctx: Ctx, core: Core, volumes: readonly string[]): Promi
     isInstant: costs.every(({ isInstant }) => isInstant),
     copyBytes: costs.reduce((sum, { copyBytes }) => sum + copyBytes, 0),
     holdMs: costs.reduce((sum, { holdMs }) => sum + holdMs, 0),
+    ...(costs.some(({ isFragmented }) => isFragmented) && { isFragmented: true }),
   };
 }
 

@@ -30,7 +30,10 @@ export const plugin: ServicePlugin<SnapshotsApi> = {
       kinds: [kind, ...undo.kinds],
       routes: snapshotRoutes(ctx, core, snapshots, rollbacks),
       schedules: [undo.schedules],
-      tasks: [{ name: 'snapshots', pace: 'repairs', run: (limited) => summaries.check(limited) }],
+      tasks: [
+        { name: 'snapshots', pace: 'repairs', run: (limited) => summaries.check(limited) },
+        { name: 'holds', pace: 'searches', run: () => Promise.resolve(void undo.holds.checkAll()) },
+      ],
     };
   },
 };

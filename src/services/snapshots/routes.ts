@@ -63,7 +63,12 @@ const ANSWER_MS = 15_000;
 const volume = z.object({ name: z.string(), id: z.string() });
 const name = z.string().regex(SNAPSHOT_NAME);
 export const attemptKey = z.object({ volume, attempt: z.string() });
-const cost = z.object({ isInstant: z.boolean(), copyBytes: z.number(), holdMs: z.number() });
+const cost = z.object({
+  isInstant: z.boolean(),
+  copyBytes: z.number(),
+  holdMs: z.number(),
+  isFragmented: z.boolean().optional(),
+});
 const nothing = z.undefined();
 
 /** For the host that uses a volume: writes its cached data to the disk, as far as that is quick. */

@@ -1,15 +1,17 @@
 /**
  * Rejects a schedule that would skip every snapshot while containers use its volume. The amount of data
  * decides, not the volume's size, so an empty volume can have a schedule in any pool. If it outgrows the
- * limit later, schedules.ts records the skips, and `status` reports them.
+ * limit later, `status` warns before (`findLongHold`), and reports the skips that schedules.ts records.
  */
 import type { Ctx } from '../../context.js';
 import type { Pool } from '../../dataplane/pools/pool.js';
 import type { SnapshotCost } from '../../dataplane/pools/snapshots.js';
 import { AppError, hasCode } from '../../errors.js';
 import { formatDuration } from '../../lib/duration.js';
+import { few } from '../../lib/text.js';
 import { parseSchedule } from '../../lib/time-schedule.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
+import { replicaOf } from '../../volumes/records/volume.js';
 import { keyOf } from '../../volumes/lookup.js';
 import { runningController, runningUser } from './hosts.js';
 import { checkRoutineSpaceRoute, estimateRoute, flushRoute } from './routes.js';
@@ -19,7 +21,8 @@ import { snapshotFields } from './volume-fields.js';
 /** How long a scheduled snapshot may hold the writers of its volume. */
 export const MAX_HOLD_MS = 1000;
 
-const GIB = 2 ** 30;
+/** `status` warns from this part of a limit on. */
+const NEAR_LIMIT = 2 / 3;
 
 /** Says that a snapshot would exceed `MAX_HOLD_MS`. */
 export function describeLongHold({ holdMs }: SnapshotCost): string {
@@ -27,15 +30,54 @@ export function describeLongHold({ holdMs }: SnapshotCost): string {
   return `its containers could not write for about ${hold}, and a schedule allows ${formatDuration(MAX_HOLD_MS)}`;
 }
 
-/** Returns the remedy for a volume whose snapshots exceed `MAX_HOLD_MS`. */
-export function remedyForLongHold(volume: string, { copyBytes, isInstant }: SnapshotCost): string {
-  if (isInstant) return 'Take snapshots by hand, at a quiet time';
-  // The pool needs the data, twice as much free for a scheduled snapshot, and its reserve.
-  const gib = String(Math.ceil((4 * copyBytes) / GIB) + 1);
+/** Returns the cause and the remedy for a volume whose snapshots exceed a limit; empty if there is none. */
+export function remedyForLongHold(volume: string, { isFragmented, isInstant }: SnapshotCost): string {
+  if (isFragmented !== true)
+    return isInstant
+      ? ''
+      : `The pool of ${volume} copies snapshots. To make them instant, run "${moveCommand(volume)}"`;
   return (
-    'Its pool copies snapshots: take them by hand, or move the volume to a pool with instant snapshots. On its host, run ' +
-    `"docker openebs pool create instant --size ${gib}G" and "docker openebs volume move ${volume} --pool instant --restart"`
+    `The data of ${volume} is fragmented. The plugin rewrites it in the background, if its pool has room for that: ` +
+    'remove snapshots, or make the pool larger'
   );
+}
+
+function moveCommand(volume: string): string {
+  return `docker openebs volume move ${volume} --pool instant --restart`;
+}
+
+/** Returns about how long the copy for a snapshot holds the writers (hold-watch.ts); 0 if that is short. */
+export function copyHoldMsOf(volume: VolumeRecord): number {
+  const { copyHold } = snapshotFields.of(volume);
+  return copyHold?.pool === replicaOf(volume).pool ? copyHold.ms : 0;
+}
+
+/** A warning about a schedule that nears its limit, or is beyond it. */
+export interface LongHold {
+  /** The names of the volumes that are copied, the slowest first. */
+  readonly volumes: readonly string[];
+  /** Completes a message that starts with "each scheduled backup". */
+  readonly what: string;
+  readonly todo: string;
+}
+
+/** Returns the warning if one snapshot of all these volumes nears the limit. It reads only their records. */
+export function findLongHold(all: readonly VolumeRecord[], maxHoldMs: number): LongHold | undefined {
+  const copied = all.filter((volume) => copyHoldMsOf(volume) > 0);
+  const holdMs = copied.reduce((sum, volume) => sum + copyHoldMsOf(volume), 0);
+  const volumes = copied
+    .toSorted((one, other) => copyHoldMsOf(other) - copyHoldMsOf(one))
+    .map(({ name }) => name);
+  const [slowest] = volumes;
+  if (slowest === undefined || holdMs < NEAR_LIMIT * maxHoldMs) return undefined;
+  const seconds = (ms: number) =>
+    `${String(ms < 10_000 ? Math.round(ms / 100) / 10 : Math.round(ms / 1000))} s`;
+  const limit = `${holdMs > maxHoldMs ? 'which is beyond' : 'and will fail beyond'} the limit of ${seconds(maxHoldMs)}`;
+  return {
+    volumes,
+    what: `needs to hold writers for about ${seconds(holdMs)}, ${limit}: it copies ${few(volumes)}`,
+    todo: `make its snapshots instant: ${moveCommand(slowest)}`,
+  };
 }
 
 /**
@@ -58,7 +100,8 @@ export async function checkNewSchedule(
     const controller = runningController(deps, volume);
     await flush(ctx, deps, volume).catch(() => undefined);
     const cost = await deps.link.request(ctx, controller, estimateRoute, keyOf(volume));
-    if (cost.holdMs > MAX_HOLD_MS)
+    // The schedule cures fragments itself.
+    if (cost.holdMs > MAX_HOLD_MS && cost.isFragmented !== true)
       throw new AppError(
         'conflict',
         `${refusal} while it is in use: ${describeLongHold(cost)}. ${remedyForLongHold(volume.name, cost)}`,

@@ -10,7 +10,7 @@
  * - Between two full hours, a check reads only from memory.
  */
 import type { Ctx } from '../../context.js';
-import type { Snapshot } from '../../dataplane/pools/snapshots.js';
+import type { Snapshot, SnapshotCost } from '../../dataplane/pools/snapshots.js';
 import { AppError } from '../../errors.js';
 import { expiredOf } from '../../lib/retention.js';
 import {
@@ -22,6 +22,7 @@ import {
 import type { DueRun, Outcome, Schedule } from '../../operations/schedules.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import { isControlledBy, isRestoring } from '../../volumes/records/volume.js';
+import { type HoldWatch, needsCure } from './hold-watch.js';
 import { snapshotRetention } from './retention.js';
 import { describeLongHold, MAX_HOLD_MS, remedyForLongHold } from './schedule-limits.js';
 import type { SnapshotService } from './snapshot-service.js';
@@ -35,10 +36,12 @@ export class SnapshotSchedules implements Schedule {
   readonly slotMs = 300_000;
   readonly #core: Core;
   readonly #snapshots: SnapshotService;
+  readonly #holds: Pick<HoldWatch, 'cure'>;
 
-  constructor(core: Core, snapshots: SnapshotService) {
+  constructor(core: Core, snapshots: SnapshotService, holds: Pick<HoldWatch, 'cure'>) {
     this.#core = core;
     this.#snapshots = snapshots;
+    this.#holds = holds;
   }
 
   subjects(): string[] {
@@ -103,14 +106,27 @@ export class SnapshotSchedules implements Schedule {
     return skip === undefined ? 'done' : 'failed';
   }
 
-  async #takeIfDue(ctx: Ctx, { name }: VolumeRecord, schedule: TimeSchedule): Promise<void> {
-    const due = duePeriods(schedule, await this.#scheduled(ctx, name), new Date());
-    if (due.length > 0) await this.#take(ctx, name, due);
+  async #takeIfDue(ctx: Ctx, volume: VolumeRecord, schedule: TimeSchedule): Promise<void> {
+    const due = duePeriods(schedule, await this.#scheduled(ctx, volume.name), new Date());
+    if (due.length > 0) await this.#take(ctx, volume, due);
   }
 
-  async #take(ctx: Ctx, name: string, periods: readonly Period[]): Promise<void> {
+  /** A burst of writes can fragment a volume between two checks of `HoldWatch`. */
+  async #estimateAfterCure(ctx: Ctx, volume: VolumeRecord): Promise<SnapshotCost> {
+    const estimate = () => this.#snapshots.estimate(ctx, [volume.name]);
+    const cost = await estimate();
+    if (!needsCure(cost)) return cost;
+    // The hold may be short enough without the cure.
+    await this.#holds.cure(ctx, volume).catch((err: unknown) => {
+      ctx.log.warn({ volume: volume.name, err }, 'cannot defragment a volume');
+    });
+    return estimate();
+  }
+
+  async #take(ctx: Ctx, volume: VolumeRecord, periods: readonly Period[]): Promise<void> {
+    const { name } = volume;
     const { operations } = this.#core;
-    const cost = await this.#snapshots.estimate(ctx, [name]);
+    const cost = await this.#estimateAfterCure(ctx, volume);
     if (cost.holdMs > MAX_HOLD_MS)
       throw new AppError('conflict', `${describeLongHold(cost)}. ${remedyForLongHold(name, cost)}`);
     const request = {

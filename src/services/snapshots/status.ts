@@ -25,7 +25,11 @@ async function read({ documents }: StatusSources): Promise<StatusPart> {
 }
 
 export function snapshotFindings(volumes: readonly VolumeMessage[]): Finding[] {
-  return [...skippedSnapshotFindings(volumes), ...snapshotDropFindings(volumes)];
+  return [
+    ...skippedSnapshotFindings(volumes),
+    ...longHoldFindings(volumes),
+    ...snapshotDropFindings(volumes),
+  ];
 }
 
 function* skippedSnapshotFindings(volumes: readonly VolumeMessage[]): Generator<Finding> {
@@ -40,6 +44,18 @@ function* skippedSnapshotFindings(volumes: readonly VolumeMessage[]): Generator<
           'its earlier snapshots stay, and the plugin retries at least once an hour',
         ),
       );
+}
+
+/** The report of a skip has the same remedy. */
+function* longHoldFindings(volumes: readonly VolumeMessage[]): Generator<Finding> {
+  for (const { name, status } of volumes) {
+    const { longSnapshotHold: hold, skippedSnapshot } = status;
+    if (hold && skippedSnapshot === undefined)
+      yield about(
+        { volumes: [name] },
+        wrong(`volume ${name}`, `each scheduled snapshot ${hold.what}`, hold.todo),
+      );
+  }
 }
 
 function* snapshotDropFindings(volumes: readonly VolumeMessage[]): Generator<Finding> {

@@ -1,5 +1,5 @@
 import type { VolumeExtension } from '../../volumes/extensions.js';
-import { checkNewSchedule } from './schedule-limits.js';
+import { checkNewSchedule, findLongHold, MAX_HOLD_MS } from './schedule-limits.js';
 import { snapshotFields, type SnapshotFields, snapshotOptions } from './volume-fields.js';
 
 export const volumeExtension: VolumeExtension<SnapshotFields> = {
@@ -11,8 +11,10 @@ export const volumeExtension: VolumeExtension<SnapshotFields> = {
   afterUpdate: (volume, { snapshotSchedule }) =>
     snapshotSchedule === undefined ? volume : snapshotFields.with(volume, { snapshotSkip: undefined }),
   status(_host, volume) {
-    const { snapshots, snapshotSkip: skip } = snapshotFields.of(volume);
+    const { snapshots, snapshotSchedule, snapshotSkip: skip } = snapshotFields.of(volume);
+    const hold = snapshotSchedule === '' ? undefined : findLongHold([volume], MAX_HOLD_MS);
     return {
+      ...(hold && { longSnapshotHold: { what: hold.what, todo: hold.todo } }),
       ...(skip && { skippedSnapshot: `at ${skip.at}: ${skip.reason}` }),
       ...(snapshots && {
         snapshots: snapshots.count,

@@ -44,6 +44,8 @@ const shape = z.object({
   snapshots: snapshotSummary.optional(),
   /** When (RFC 3339) and why the schedule last skipped a snapshot. Missing once it has taken one again. */
   snapshotSkip: z.object({ at: z.string(), reason: z.string() }).optional(),
+  /** About how long a snapshot holds its writers in this pool, which copies. Missing if that is short. */
+  copyHold: z.object({ pool: z.string(), ms: z.number().nonnegative() }).optional(),
 });
 
 export type SnapshotFields = z.infer<typeof shape>;

@@ -7,6 +7,8 @@ declare module '../../volumes/requests/volume-service.js' {
     readonly snapshotSchedule?: string;
     /** When and why its schedule has taken no snapshot; missing: it has taken the last one that was due. */
     readonly skippedSnapshot?: string;
+    /** Missing unless its scheduled snapshots hold writers for nearly as long as they may, or longer. */
+    readonly longSnapshotHold?: { readonly what: string; readonly todo: string };
     /** Number of its snapshots. This and the next two are missing if it has none. */
     readonly snapshots?: number;
     /** Name of the snapshot that was taken last. */

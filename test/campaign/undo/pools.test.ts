@@ -332,7 +332,7 @@ test('a schedule that a pool with copies cannot run is refused, and runs after t
   await inside(host, 'app', 'head -c 250M /dev/urandom > /data/rows');
   const refusal = await refusalOf('volume update db -o snapshots=daily:7');
   const remedies = [...refusal.matchAll(/"docker openebs (.*?)"/g)].map(([, words = '']) => words);
-  expect(remedies).toHaveLength(2);
+  expect(remedies).toHaveLength(1);
   for (const words of remedies) await ok(words);
   await ok('volume update db -o snapshots=daily:7');
   await waitFor('the schedule has run', async () => (await ok('snapshot ls db')).includes('schedule'), {

@@ -101,8 +101,7 @@ const MAX_RESULTS = 100;
 
 const CONSENTS = {
   manual: 'make the backup with --yes',
-  schedule:
-    'move the data to a pool with instant snapshots ("docker openebs volume move --pool"), raise the setting BACKUP_MAX_HOLD',
+  schedule: 'raise the setting BACKUP_MAX_HOLD',
 };
 
 /** The work of one operation on this host. It keeps no state of its own. */

@@ -4,6 +4,8 @@ import type { ProjectRecord } from '../../../../src/services/projects/hosts/reco
 import type { Place } from '../../../../src/services/projects/model/place.js';
 import type { Protection } from '../../../../src/services/projects/model/state.js';
 import { ProjectReports } from '../../../../src/services/projects/reports.js';
+import { snapshotFields } from '../../../../src/services/snapshots/volume-fields.js';
+import { readyVolume } from '../../../fakes/volume.js';
 import { stub } from '../../../support/stub.js';
 
 const protection = stub<Protection>({ options: {}, converted: [] });
@@ -42,4 +44,23 @@ it.each<[string, Place, ProjectRecord[], string[]]>([
     stub({ known: () => [shop, ...others] }),
   );
   expect(reports.reportOn(shop).gaps.map(({ what }) => what.split(',')[0])).toEqual(expected);
+});
+
+it.each([
+  ['daily:2', 1600, []],
+  ['daily:2', 1700, ['each scheduled snapshot needs to hold writers for about 3.4 s']],
+  ['none', 1700, []],
+])('sums up the copies of its two volumes: %s, %i ms each', (snapshots, ms, expected) => {
+  const places = ['db', 'mail'].map((source) => ({ ...owned, source }));
+  const shop = recordOf('shop', owned, {
+    places,
+    protection: { ...protection, options: { snapshots }, converted: [] },
+  });
+  const readableVolume = (name: string) =>
+    snapshotFields.with({ ...readyVolume, name }, { copyHold: { pool: 'default', ms } });
+  const reports = new ProjectReports(
+    stub({ nodeName: (node) => node, readableVolume, usedBy: () => 'one' }),
+    stub({ known: () => [shop] }),
+  );
+  expect(reports.reportOn(shop).problems.map(({ what }) => what.split(',')[0])).toEqual(expected);
 });

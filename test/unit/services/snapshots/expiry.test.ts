@@ -41,6 +41,7 @@ async function deletedByCheck(): Promise<string[]> {
   const schedules = new SnapshotSchedules(
     stub({ node: 'one', records: host.records, operations, events: new OwnEvents() }),
     snapshots,
+    stub({}),
   );
   await new ScheduleQueue(ctx, host.deps, schedules).check();
   return deleted;

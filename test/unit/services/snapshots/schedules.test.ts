@@ -1,12 +1,13 @@
 /**
  * Schedules and `volume update` on two hosts in memory. Host one stores the volume. The tests set the clock.
  */
-import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { afterEach, beforeEach, expect, it, onTestFinished, vi } from 'vitest';
 import { volumeFindings } from '../../../../src/admin/status/volume-findings.js';
 import type { Documents } from '../../../../src/admin/status/finding.js';
 import { snapshotFindings } from '../../../../src/services/snapshots/status.js';
 import { updateVolume } from '../../../../src/volumes/requests/update.js';
 import { VolumeUse } from '../../../../src/volumes/space/volume-use.js';
+import { COPY_BYTES_PER_MS } from '../../../fakes/snapshots.js';
 import { UndoCluster } from '../../../fakes/services/snapshots/undo-cluster.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { stub } from '../../../support/stub.js';
@@ -174,6 +175,76 @@ it('skips rather than hold writers for seconds, says so, and goes on when it can
   expect(findingsOf(cluster)).toEqual([]);
 });
 
+/** Returns a function that gives the volume this hold, and lets its host check it a while later. */
+function watchHolds(cluster: UndoCluster): (holdMs: number) => Promise<void> {
+  const now = performance.now.bind(performance);
+  let skippedMs = 0;
+  const later = vi.spyOn(performance, 'now').mockImplementation(() => now() + skippedMs);
+  onTestFinished(() => {
+    later.mockRestore();
+  });
+  return async (holdMs) => {
+    const cost = { isInstant: false, copyBytes: holdMs * COPY_BYTES_PER_MS, holdMs: 1, usualHoldMs: holdMs };
+    vi.spyOn(cluster.hosts.one.plane.pool.snapshots, 'estimate').mockResolvedValue(cost);
+    skippedMs += 300_000;
+    await cluster.on('one', () => cluster.undo('one').holds.checkAll());
+  };
+}
+
+it('warns at two thirds of the limit, and ends that only if the hold is clearly shorter', async () => {
+  const cluster = await start('hourly:1');
+  cluster.world.sharesBlocks = false;
+  await cluster.run('one', 'app', 'db');
+  const check = watchHolds(cluster);
+  const warnings: boolean[] = [];
+  for (const holdMs of [600, 680, 650, 690, 600, 500, 650]) {
+    await check(holdMs);
+    warnings.push(findingsOf(cluster).length > 0);
+  }
+  expect(warnings).toEqual([false, true, true, true, true, false, false]);
+  await check(800);
+  expect(snapshotFindings(cluster.plugin('one').service.inspectAll())).toMatchObject([
+    {
+      level: 'wrong',
+      what: expect.stringContaining('about 0.8 s, and will fail beyond the limit of 1 s') as string,
+      todo: expect.stringContaining('docker openebs volume move db --pool instant --restart') as string,
+    },
+  ]);
+  await update(cluster, { snapshots: 'none' });
+  expect(findingsOf(cluster)).toEqual([]);
+});
+
+it('keeps the warning during a restart of the containers, but not for a volume that stays unused', async () => {
+  const cluster = await start('hourly:1');
+  cluster.world.sharesBlocks = false;
+  await cluster.run('one', 'app', 'db');
+  const check = watchHolds(cluster);
+  await check(800);
+  await cluster.stop('app');
+  await check(800);
+  expect(findingsOf(cluster)).toHaveLength(1);
+  await check(800);
+  expect(findingsOf(cluster)).toEqual([]);
+});
+
+it.each([
+  ['cures fragments before it takes a snapshot', 300, []],
+  ['names the fragments if the pool cannot cure them', 1500, [/db is fragmented.*make the pool larger/]],
+])('%s', async (_, curedMs, findings) => {
+  const cluster = await start('hourly:1');
+  await cluster.run('one', 'app', 'db');
+  const { snapshots } = cluster.hosts.one.plane.pool;
+  const cost = { isInstant: true, copyBytes: 0, holdMs: 2000, isFragmented: true };
+  vi.spyOn(snapshots, 'estimate').mockImplementation(() => Promise.resolve({ ...cost }));
+  snapshots.defragment = () => {
+    cost.holdMs = curedMs;
+    return Promise.resolve('ended');
+  };
+  await checkAt(cluster, '2026-03-01T01');
+  expect(findingsOf(cluster)).toEqual(findings.map((text) => expect.stringMatching(text) as string));
+  expect(await snapshotsOf(cluster)).toHaveLength(1 - findings.length);
+});
+
 it('skips rather than fill a pool, and deletes nothing to make room', async () => {
   const cluster = await start('hourly:1');
   await checkAt(cluster, '2026-03-01T01');
@@ -222,7 +293,7 @@ it.each([true, false])(
     cluster.world.sharesBlocks = false;
     if (isUsed) await cluster.run('two', 'app', 'db');
     await expect(update(cluster, { snapshots: 'daily:7', autogrow: '5G' })).rejects.toThrow(
-      /would take no snapshot of volume db.*about 5s.*pool create instant --size 5G.*volume move db --pool instant --restart/,
+      /would take no snapshot of volume db.*about 5s.*volume move db --pool instant --restart/,
     );
     expect(await cluster.read('db')).toMatchObject({ snapshotSchedule: '', autogrowBytes: 0 });
     cluster.world.sharesBlocks = true;

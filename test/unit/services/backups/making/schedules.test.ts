@@ -298,7 +298,9 @@ it('fails with the remedy if a copy would hold the writers for too long', async 
   await cluster.run('one', 'app', 'db');
   await checkOn(cluster, '2026-03-01');
   expect(cluster.reported).toEqual([
-    expect.stringMatching(/^failed db: .*more than 30 s.*volume move --pool.*BACKUP_MAX_HOLD/),
+    expect.stringMatching(
+      /^failed db: .*more than 30 s.*BACKUP_MAX_HOLD.*volume move db --pool instant --restart/,
+    ),
   ]);
 });
 

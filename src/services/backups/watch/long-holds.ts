@@ -1,0 +1,56 @@
+/**
+ * Finds the scheduled backups that come near `BACKUP_MAX_HOLD`. Only the host that stores a volume knows that
+ * setting. While no backup is near it, this reads only from memory.
+ */
+import type { VolumeRecord } from '../../../cluster/state/records.js';
+import { type Ctx, withDeadline } from '../../../context.js';
+import { isControlledBy } from '../../../volumes/records/volume.js';
+import { findLongHold, type LongHold } from '../../snapshots/front.js';
+import type { BackupDeps } from '../deps.js';
+import { volumePlanOf } from '../making/due.js';
+import { findLabeledAmong } from '../making/labeled-containers.js';
+
+const ENGINE_MS = 5000;
+
+export async function findLongHolds(ctx: Ctx, deps: BackupDeps): Promise<LongHold[]> {
+  const { maxHoldMs, node, projects, records } = deps;
+  const scheduled = records
+    .volumes()
+    .filter((volume) => isControlledBy(volume, node) && volumePlanOf(records, volume).schedule.size > 0);
+  const projectOf = new Map(
+    projects
+      .owners()
+      .flatMap((project) =>
+        project.places
+          .filter(({ kind }) => kind === 'volume')
+          .map(({ source }) => [source, project] as const),
+      ),
+  );
+  const holds: LongHold[] = [];
+  // One snapshot takes all volumes of a project.
+  for (const volumes of Map.groupBy(scheduled, ({ name }) => projectOf.get(name) ?? name).values()) {
+    if (findLongHold(volumes, maxHoldMs) === undefined) continue;
+    const held: VolumeRecord[] = [];
+    for (const volume of volumes) if (!(await isStoppedForBackup(ctx, deps, volume))) held.push(volume);
+    const hold = findLongHold(held, maxHoldMs);
+    if (hold) holds.push(hold);
+  }
+  return holds;
+}
+
+/** No writer waits then, so the limit does not apply. False if the engine does not answer. */
+async function isStoppedForBackup(caller: Ctx, deps: BackupDeps, { name }: VolumeRecord): Promise<boolean> {
+  const ctx = withDeadline(caller, ENGINE_MS);
+  const read = async () => {
+    const running = await deps.engine.volumeUsers(ctx, name);
+    // A backup may have stopped them just now.
+    const names = running.length > 0 ? running : await deps.engine.volumeUsers(ctx, name, 'all');
+    return findLabeledAmong(
+      ctx,
+      deps,
+      names.map((one) => ({ id: one, name: one })),
+    );
+  };
+  const users = await read().catch(() => []);
+  return users.length > 0 && users.every(({ stop }) => stop !== null);
+}
