@@ -46,9 +46,14 @@ export async function startCrashHost(
 }
 
 /** Restarts the engine of a host, so that its plugin has fail points from then on. */
-export async function enableFailPoints(host: LabHost): Promise<void> {
+export function enableFailPoints(host: LabHost): Promise<void> {
+  return addPluginVariable(host, `OPENEBS_FAIL_POINTS=/host/run/${orderFile}`);
+}
+
+/** Restarts the engine of a host, so that its plugin has this `NAME=VALUE` in its environment. */
+export async function addPluginVariable(host: LabHost, variable: string): Promise<void> {
   await host.stopEngine();
-  addVariable(join(host.dataRoot, 'plugins'), `OPENEBS_FAIL_POINTS=/host/run/${orderFile}`);
+  addVariable(join(host.dataRoot, 'plugins'), variable);
   await host.startEngine();
 }
 

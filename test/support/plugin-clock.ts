@@ -1,0 +1,42 @@
+/**
+ * Lets a test set the calendar of a plugin, and makes its regular checks come every few seconds. Its other
+ * timers, its monotonic clock, and the clocks of the engine and of etcd stay as they are.
+ */
+import { renameSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { addPluginVariable } from './crash.js';
+import type { LabHost } from './lab.js';
+
+const PRELOAD = `
+const { readFileSync } = require('node:fs');
+const timers = require('node:timers/promises');
+const RealDate = Date;
+let offsetMs = 0;
+const read = () => { offsetMs = Number(readFileSync('/host/run/openebs/clock-offset', 'utf8')); };
+read();
+setInterval(read, 250).unref();
+const now = () => RealDate.now() + offsetMs;
+globalThis.Date = new Proxy(RealDate, {
+  construct: (target, values, derived) => Reflect.construct(target, values.length > 0 ? values : [now()], derived),
+  get: (target, name) => (name === 'now' ? now : target[name]),
+});
+const delay = timers.setTimeout;
+const isCheck = (ms) => ms > 3000 && ms <= 61_000 && new Error().stack.includes('untilDue');
+timers.setTimeout = (ms, ...rest) => delay(isCheck(ms) ? 3000 : ms, ...rest);
+require('node:module').syncBuiltinESMExports();
+`;
+
+/** Call it before the plugin is enabled. The host must not reboot. */
+export async function enablePluginClock(host: LabHost): Promise<void> {
+  await host.shellOk('mkdir -p -m 700 /run/openebs');
+  writeFileSync(join(host.run, 'openebs/clock.cjs'), PRELOAD);
+  setPluginClock(host, Date.now());
+  await addPluginVariable(host, 'NODE_OPTIONS=--require=/host/run/openebs/clock.cjs');
+}
+
+/** The clock runs on from this time. */
+export function setPluginClock(host: LabHost, timeMs: number): void {
+  const file = join(host.run, 'openebs/clock-offset');
+  writeFileSync(`${file}.new`, String(timeMs - Date.now()));
+  renameSync(`${file}.new`, file);
+}
