@@ -178,7 +178,7 @@ compiled() {
         plugin/roles/preload.h plugin/roles/trim.c plugin/roles/space.c plugin/roles/reconnect.c plugin/roles/confine.c plugin/roles/confine.h \
         plugin/roles/lock.c plugin/roles/login.c plugin/roles/login.h plugin/roles/writer.c plugin/roles/mounter.c plugin/roles/watcher.c \
         plugin/roles/host-mount.c plugin/roles/grow.c plugin/roles/grow.h plugin/roles/sharing.c plugin/roles/sharing.h plugin/roles/pool.c plugin/roles/pool.h \
-        plugin/roles/path-mount.c plugin/roles/path-mount.h \
+        plugin/roles/path-mount.c plugin/roles/path-mount.h plugin/roles/file-time.c plugin/roles/file-time.h \
         plugin/roles/windows.c plugin/roles/windows.h plugin/roles/chunks.c plugin/roles/chunks.h plugin/roles/send.c plugin/roles/receive.c plugin/roles/transfer.h \
         plugin/roles/copy.c plugin/roles/copy.h plugin/roles/waiting-room.c plugin/roles/waiting-room.h plugin/roles/portal.c plugin/roles/gate.c \
         plugin/roles/mon.c plugin/roles/queue.c plugin/roles/reopen.c plugin/roles/full.c plugin/roles/draft.c plugin/roles/draft.h \

@@ -24,6 +24,7 @@
  *                                         bytes, and answers with its path
  *   grow-file FILE BYTES                  see grow.h
  *   trim-file FILE                        see grow.h
+ *   renew-time FILE IDENTITY              see file-time.h
  *   grow-device DEVICE                    see grow.h
  *   count-blocks FILE                     answers with its written, unwritten and shared bytes (sharing.h)
  *   unshare-single-blocks FILE            see sharing.h
@@ -96,6 +97,7 @@
 #include "confine.h"
 #include "copy.h"
 #include "defragment.h"
+#include "file-time.h"
 #include "freeze.h"
 #include "grow.h"
 #include "path-mount.h"
@@ -262,7 +264,7 @@ static int attach(int connection, const char *name, const char *bytes, const cha
     if (has_writer(name))
         return answer(connection, LOCKED, "another program has opened the volume's backing file for writing");
     /* Without O_DIRECT, which would force direct I/O even on disks with larger sectors, where it fails. */
-    const int file = open(name, O_RDWR | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
+    int file = open(name, O_RDWR | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
     if (file < 0)
         return answer(connection, CANNOT_OPEN, strerror(errno));
     struct stat found;
@@ -270,6 +272,7 @@ static int attach(int connection, const char *name, const char *bytes, const cha
         return fail(connection, "check", name);
     if (!S_ISREG(found.st_mode) || found.st_size < atoll(bytes))
         return answer(connection, FAILED, "the volume's backing file is not a regular file, or is too small: restore the file");
+    file = reopen_untimed(file, name);
     if (flock(file, LOCK_EX | LOCK_NB) == 0)
         return make_device(connection, file, UNREACHED_BYTES, atoi(sector_bytes), volume);
     if (errno == EWOULDBLOCK)
@@ -869,6 +872,8 @@ static int serve(int connection)
         return grow_file(fields[1], atoll(fields[2])) < 0 ? fail(connection, "extend", "the backing file") : answer(connection, 0, "");
     if (count == 2 && strcmp(fields[0], "trim-file") == 0)
         return trim_file(fields[1]) < 0 ? fail(connection, "trim", "the backing file") : answer(connection, 0, "");
+    if (count == 3 && strcmp(fields[0], "renew-time") == 0)
+        return renew_time(fields[1], fields[2]) < 0 ? fail(connection, "set the time of", "the backing file") : answer(connection, 0, "");
     if (count == 2 && strcmp(fields[0], "grow-device") == 0)
         return grow_device(fields[1]) < 0 ? fail(connection, "extend", fields[1]) : answer(connection, 0, "");
     if (count == 5 && strcmp(fields[0], "mount") == 0)

@@ -35,6 +35,7 @@ function startFilePool(beforeMount?: (paths: HostPaths) => void): FileGuardUnder
     pool: createFilePools({ paths, mounter: poolMounter }).of('default'),
     fileGuard: createFileGuard(paths, {
       ...poolMounter,
+      renewTime: () => Promise.reject(new Error('unused')),
       guard: () => Promise.reject(new Error('unused')),
     }),
     async replaceInUse(replica) {

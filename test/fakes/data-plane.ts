@@ -184,6 +184,7 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
     preventMounts: () => Promise.resolve(),
     isUsedBy: () => Promise.resolve(false),
     markOverwritten: ({ volumeId }) => Promise.resolve(void world.replaced.add(volumeId)),
+    renewTime: () => Promise.resolve(),
     removeSecondName: () => Promise.resolve(),
   };
 

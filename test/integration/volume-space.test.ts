@@ -40,6 +40,7 @@ const fileSystems = createFileSystems({
   flush: unused,
   growFile: unused,
   trimFile: unused,
+  renewTime: unused,
   countBlocks: unused,
   canShareBlocks: unused,
   measureFile: unused,

@@ -66,6 +66,7 @@ const sourcesOf = {
     'path-mount.c',
     'grow.c',
     'sharing.c',
+    'file-time.c',
     'copy.c',
     'draft.c',
     'defragment.c',

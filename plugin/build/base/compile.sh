@@ -25,9 +25,9 @@ cp "$sources/mounter.c" "$sources/watcher.c" "$sources/host-mount.c" "$sources/g
     "$sources/copy.c" "$sources/copy.h" "$sources/freeze.c" "$sources/freeze.h" "$sources/pool.c" "$sources/pool.h" "$sources/read.c" "$sources/read.h" \
     "$sources/windows.c" "$sources/windows.h" "$sources/chunks.c" "$sources/chunks.h" "$sources/send.c" "$sources/receive.c" "$sources/transfer.h" \
     "$sources/confine.c" "$sources/confine.h" "$sources/draft.c" "$sources/draft.h" "$sources/path-mount.c" "$sources/path-mount.h" \
-    "$sources/defragment.c" "$sources/defragment.h" "$tree/tmp/"
+    "$sources/defragment.c" "$sources/defragment.h" "$sources/file-time.c" "$sources/file-time.h" "$tree/tmp/"
 chroot "$tree" gcc -O2 -Wall -Wextra -Werror -static -s -o /tmp/openebs-mounter /tmp/mounter.c /tmp/watcher.c /tmp/host-mount.c /tmp/grow.c /tmp/sharing.c /tmp/copy.c /tmp/freeze.c /tmp/pool.c \
-    /tmp/windows.c /tmp/chunks.c /tmp/send.c /tmp/receive.c /tmp/read.c /tmp/confine.c /tmp/draft.c /tmp/path-mount.c /tmp/defragment.c
+    /tmp/windows.c /tmp/chunks.c /tmp/send.c /tmp/receive.c /tmp/read.c /tmp/confine.c /tmp/draft.c /tmp/path-mount.c /tmp/defragment.c /tmp/file-time.c
 mv "$tree/tmp/openebs-mounter" "$output/"
 cp "$sources/mon.c" "$tree/tmp/"
 chroot "$tree" gcc -O2 -Wall -Wextra -Werror -s -o /tmp/openebs-ceph-mon /tmp/mon.c

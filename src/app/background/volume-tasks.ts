@@ -90,7 +90,7 @@ export class VolumeTasks {
     const { autogrow, upkeep } = this.#parts.volumes;
     const { use } = this.#parts.core;
     const { isIdle, reporter } = this.#options;
-    for (const name of await use.measure(this.#ctx)) upkeep.changes.note(name);
+    for (const name of await use.measure(this.#ctx)) upkeep.noteActivity(this.#ctx, name);
     // Report early, so that a mount on another host can name the problem before it times out.
     if (!isIdle()) reporter.reportVolumes();
     for (const name of await autogrow.check(this.#ctx)) upkeep.followGrowth(name);

@@ -11,7 +11,7 @@ import { AppError } from '../../errors.js';
 import { sleep } from '../../lib/sleep.js';
 import { reportsErrno } from '../command.js';
 import { CannotOpenError, type Mounter, type OpenDevice } from '../mounts/mounter.js';
-import { releaseFile, holdFile, isBackingFile } from '../pools/file/identity.js';
+import { releaseFile, holdFile, isBackingFile, renewTime } from '../pools/file/identity.js';
 import { backingFile } from '../pools/file/layout.js';
 import { probePool, type PoolPaths } from '../pools/file/pool-probe.js';
 import { GUARD_BYTES } from '../pools/file/other-devices.js';
@@ -27,7 +27,7 @@ import {
 } from './access.js';
 
 export interface DirectAccessOptions {
-  readonly mounter: Pick<Mounter, 'attach' | 'abandon' | 'cutOff' | 'fileOf' | 'growDevice'>;
+  readonly mounter: Pick<Mounter, 'attach' | 'abandon' | 'cutOff' | 'fileOf' | 'growDevice' | 'renewTime'>;
   readonly paths: PoolPaths;
   /** Returns the pool in which a mount hides this file of the volume, if there is one. */
   readonly findHiddenPool?: (volumeId: string, file: string) => Promise<string | undefined>;
@@ -195,6 +195,11 @@ class KnownDevices {
     const { pool, file } = devices.get(volumeId) ?? {};
     if (pool === undefined) return;
     await probePool(this.#paths, pool);
+    // A file that is gone or has failed must not keep the volume attached.
+    if (file !== undefined)
+      await renewTime({ paths: this.#paths, mounter: this.#mounter }, { pool, volumeId }, file).catch(
+        () => undefined,
+      );
     await releaseFile(this.#paths, { pool, volumeId }, file);
     devices.delete(volumeId);
   }

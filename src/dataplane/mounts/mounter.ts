@@ -82,6 +82,8 @@ interface DeviceRequests {
   readonly growFile: (ctx: Ctx, file: string, sizeBytes: number) => Promise<void>;
   /** Frees the blocks that are reserved beyond the end of a backing file. */
   readonly trimFile: (ctx: Ctx, file: string) => Promise<void>;
+  /** Sets the modification time of a file to now, if it has this identity. */
+  readonly renewTime: (file: string, identity: string) => Promise<void>;
   /** Gives a loop device the size that its file has now. */
   readonly growDevice: (ctx: Ctx, device: string) => Promise<void>;
   /** Lets all reads and writes of a loop device fail, if it still uses the file with this identity. */
@@ -312,6 +314,8 @@ function deviceRequests(life: Ctx, ask: Ask): DeviceRequests {
     growFile: (ctx: Ctx, file: string, sizeBytes: number): Promise<void> =>
       ask(ctx, ['grow-file', file, String(sizeBytes)], done),
     trimFile: (ctx: Ctx, file: string): Promise<void> => ask(ctx, ['trim-file', file], done),
+    renewTime: (file: string, identity: string): Promise<void> =>
+      ask(life, ['renew-time', file, identity], done),
     growDevice: (ctx: Ctx, device: string): Promise<void> => ask(ctx, ['grow-device', device], done),
     cutOff: (ctx: Ctx, device: string, identity: string) => ask(ctx, ['cut', device, identity], done),
     abandon: (ctx: Ctx, device: string, identity: string) => ask(ctx, ['abandon', device, identity], done),

@@ -73,6 +73,19 @@ export class BackingFileWatch {
     });
   }
 
+  /** Call it for a volume that was written to. Never rejects. */
+  async noteWrites(ctx: Ctx, name: string): Promise<void> {
+    const { access, converger, fileGuard, records } = this.#deps;
+    const volume = records.readableVolume(name);
+    if (volume === null || converger.using.accessOf(volume.id) !== 'direct') return;
+    try {
+      const { file } = await access.observe(ctx, volume.id);
+      if (file !== undefined) await fileGuard.renewTime(replicaOf(volume), file);
+    } catch (err) {
+      ctx.log.debug({ volume: name, err }, 'cannot set the time of the backing file');
+    }
+  }
+
   async #check(): Promise<VolumeRecord[]> {
     const { converger, node, records, sensors, work } = this.#deps;
     const isServed = (id: string) =>

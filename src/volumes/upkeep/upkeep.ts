@@ -264,6 +264,12 @@ export class Upkeep {
     );
   }
 
+  /** Call it for each volume whose device was busy since the last measurement. */
+  noteActivity(ctx: Ctx, name: string): void {
+    this.changes.note(name);
+    void this.#files.noteWrites(ctx, name);
+  }
+
   /** Returns true if an initiator uses a target of this host. */
   isServing(): boolean {
     return this.#files.isServing;

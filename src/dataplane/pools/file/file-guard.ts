@@ -12,6 +12,7 @@ import {
   markOutdated,
   markOverwritten,
   removeSecondName,
+  renewTime,
 } from './identity.js';
 import { backingFile } from './layout.js';
 import { createGuards, rejectOtherDevice } from './other-devices.js';
@@ -52,11 +53,16 @@ export interface FileGuard {
    * containers used it.
    */
   markOverwritten(replica: ReplicaKey): Promise<void>;
+  /** Lets the time of the backing file show that a device of this host has written to `openFile`. */
+  renewTime(replica: ReplicaKey, openFile: string): Promise<void>;
   /** Removes the second name of the backing file if a crash has left it behind. Nobody may use the volume. */
   removeSecondName(replica: ReplicaKey): Promise<void>;
 }
 
-export function createFileGuard(paths: PoolPaths, mounter: Pick<Mounter, 'fileOf' | 'guard'>): FileGuard {
+export function createFileGuard(
+  paths: PoolPaths,
+  mounter: Pick<Mounter, 'fileOf' | 'guard' | 'renewTime'>,
+): FileGuard {
   const setGuard = createGuards(mounter);
   return {
     identify: (replica) => identifyBacking(paths, replica),
@@ -76,6 +82,7 @@ export function createFileGuard(paths: PoolPaths, mounter: Pick<Mounter, 'fileOf
     isUsedBy: (replica, openFile) => isUsedBy(paths, replica, openFile),
     markOutdated: (replica, openFile) => markOutdated(paths, replica, openFile),
     markOverwritten: (replica) => markOverwritten(paths, replica),
+    renewTime: (replica, openFile) => renewTime({ paths, mounter }, replica, openFile),
     removeSecondName: (replica) => removeSecondName(paths, replica),
   };
 }

@@ -14,18 +14,19 @@
  * the data, and no longer counts once a deliberate change has raised that (generation.ts).
  */
 import { type BigIntStats, constants } from 'node:fs';
-import { link, lstat, readdir, rm } from 'node:fs/promises';
+import { link, lstat, readdir, rm, statfs } from 'node:fs/promises';
 import path from 'node:path';
 import { AppError } from '../../../errors.js';
 import { unlessMissing, exists } from '../../../lib/files.js';
 import { hasEntry, openUntrusted } from '../../../lib/untrusted-files.js';
 import type { HostPaths } from '../../host-paths.js';
+import type { Mounter } from '../../mounts/mounter.js';
 import { deviceNumbers } from '../../sysfs.js';
 import type { ReplicaKey } from '../pool.js';
 import { readGeneration, readNumber } from './generation.js';
 import { BACKING_FILE, backingFile, backingDirectory } from './layout.js';
 import { type PoolPaths, probePool } from './pool-probe.js';
-import { onPool, identify } from './pool-directory.js';
+import { onPool, identify, XFS_MAGIC } from './pool-directory.js';
 
 const USED_FILE = /^used-(\d+)\.img$/;
 /**
@@ -133,6 +134,22 @@ export async function withSecondName(
   } finally {
     if (!isUsed) await removeSecondName(paths, volume);
   }
+}
+
+/**
+ * Sets the time of a backing file to now, if a loop device of this host uses it (`openFile`). On xfs, its
+ * writes do not (plugin/roles/file-time.c). That time tells older copies from the file, here and for backup
+ * programs.
+ */
+export async function renewTime(
+  { paths, mounter }: { readonly paths: PoolPaths; readonly mounter: Pick<Mounter, 'renewTime'> },
+  replica: ReplicaKey,
+  openFile: string,
+): Promise<void> {
+  const file = paths.view(backingFile(paths, replica));
+  if ((await onPool(replica.pool, () => statfs(file))).type !== XFS_MAGIC) return;
+  await probePool(paths, replica.pool);
+  await onPool(replica.pool, () => mounter.renewTime(usedName(file, openFile), openFile));
 }
 
 /**

@@ -22,6 +22,7 @@ it('direct access searches for devices again if the first search has failed', as
       cutOff: vi.fn(),
       abandon: vi.fn(),
       growDevice: vi.fn(),
+      renewTime: vi.fn(),
       fileOf: () => Promise.resolve({ identity: '', volumeId: '' }),
     },
     paths: createHostPaths(root, '/mnt'),

@@ -38,6 +38,7 @@ const refuse = (...request: string[]) => {
 const fileSystems = createFileSystems({
   growFile: () => refuse('grow'),
   trimFile: () => refuse('trim'),
+  renewTime: () => refuse('trim'),
   countBlocks: () => refuse('count'),
   canShareBlocks: () => refuse('count'),
   measureFile: () => refuse('count'),
