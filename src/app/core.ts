@@ -78,6 +78,7 @@ export function buildCore({ cluster, driver, host, trashRequests, volumes }: Cor
     restoreVolume: (id, name) => trashRequests.restore(id, name),
     denyVolumeOnce: (name, call) => driver.denyOnce(name, call),
 
+    instantPool: volumes.instantPool,
     cephPools: volumes.cephPools,
     ceph: volumes.ceph,
   };

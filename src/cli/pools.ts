@@ -42,7 +42,8 @@ function row(pool: PoolView): readonly string[] {
   const { name, host, kind, sizeBytes, freeBytes, claimedBytes, volumes, hasInstantSnapshots } = pool;
   const space = [sizeBytes, freeBytes, claimedBytes].map((bytes) => (sizeBytes === 0 ? '-' : size(bytes)));
   const snapshots = hasInstantSnapshots === null ? '-' : hasInstantSnapshots ? 'instant' : 'copy';
-  return [name, host || '(all)', kind || '-', ...space, String(volumes), snapshots];
+  const present = pool.growthBytes > 0 ? ` (now ${size(sizeBytes - pool.growthBytes)})` : '';
+  return [name, host || '(all)', (kind || '-') + present, ...space, String(volumes), snapshots];
 }
 
 export const createPool: Run<CreateOptions> = async (call, context) => {

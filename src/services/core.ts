@@ -13,6 +13,7 @@ import type { Operations } from '../operations/operations.js';
 import type { VolumeUsers } from '../operations/volume-users.js';
 import type { PathMounts } from '../volumes/paths/path-mounts.js';
 import type { CephPools } from '../volumes/pools/ceph-pools.js';
+import type { InstantPool } from '../volumes/pools/instant-pool.js';
 import type { LocalVolumeService } from '../volumes/requests/local-service.js';
 import type { Scheduling } from '../volumes/scheduling.js';
 import type { Notifications } from '../cluster/notifications/notifications.js';
@@ -67,6 +68,7 @@ export interface Core extends ConnectedDeps {
   readonly denyVolumeOnce: (name: string, call: () => Promise<void>) => Promise<void>;
 
   // The data plane.
+  readonly instantPool: InstantPool;
   readonly cephPools: CephPools;
   readonly ceph: CephClient;
 }

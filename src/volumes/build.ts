@@ -19,6 +19,7 @@ import { followHostMounts } from '../dataplane/mounts/host-mounts.js';
 import type { HostMounts } from '../dataplane/mounts/host-view.js';
 import { createMounter, type Mounter } from '../dataplane/mounts/mounter.js';
 import { HostPathMounter } from '../dataplane/mounts/path-mounter.js';
+import { ManagedPools } from '../dataplane/pools/file/disks/managed-pools.js';
 import type { PoolMounts } from '../dataplane/pools/file/disks/pool-mounts.js';
 import type { RoleContainers } from '../dataplane/roles/role-container.js';
 import { createSensors } from '../dataplane/sensors.js';
@@ -49,6 +50,8 @@ import { PathMounts } from './paths/path-mounts.js';
 import { followMonitors } from './pools/ceph-monitors.js';
 import { CephPools } from './pools/ceph-pools.js';
 import { type ImageImport, importImage } from './pools/image-import.js';
+import { HostInstantPool, type InstantPool } from './pools/instant-pool.js';
+import { PoolGrowth } from './pools/pool-growth.js';
 import { PoolService } from './pools/pool-service.js';
 import { createScheduling, type Scheduling } from './scheduling.js';
 import type { Liveness } from './records/liveness.js';
@@ -121,6 +124,7 @@ export interface ConnectedVolumes {
 
 export interface Volumes extends ConnectedVolumes {
   readonly poolService: PoolService;
+  readonly instantPool: InstantPool;
   readonly ceph: CephClient;
   readonly cephPools: CephPools;
   readonly importImage: (ctx: Ctx, request: ImageImport) => Promise<string[]>;
@@ -163,7 +167,12 @@ type Helpers = Pick<
 export async function buildVolumes(ctx: Ctx, parts: VolumesParts): Promise<Volumes> {
   const { link, liveness, node, paths, records, roles } = parts;
   const bootId = (await readFile('/proc/sys/kernel/random/boot_id', 'utf8')).trim();
-  const plane = buildDataPlane(ctx, parts, bootId);
+  const mounts = parts.poolMounts;
+  const managed = new ManagedPools(mounts);
+  const recountClaims = (pool: string): Promise<void> => plane.pools.of(pool).recountClaims();
+  const growth = new PoolGrowth({ paths, mounts, managed, recountClaims });
+  const plane = buildDataPlane(ctx, parts, bootId, growth);
+  growth.follow(ctx);
   void plane.freezer.thawLeftovers();
   const helpers = await buildHelpers(ctx, parts, plane, bootId);
   const deps = collectDeps(ctx, parts, plane, helpers);
@@ -178,16 +187,26 @@ export async function buildVolumes(ctx: Ctx, parts: VolumesParts): Promise<Volum
     updateInitiator: (caller, id, pool) => sendMonitors(caller, paths, id, pool),
   });
   const importing = { ...connected.deps, ceph, service: connected.service };
+  const poolService = new PoolService(ctx, {
+    node,
+    paths,
+    mounts,
+    managed,
+    growth,
+    pools,
+    records,
+    link,
+    cephPools,
+  });
   return {
     ...connected,
-    poolService: new PoolService(ctx, {
-      node,
+    poolService,
+    instantPool: new HostInstantPool(ctx, {
       paths,
-      mounts: parts.poolMounts,
       pools,
-      records,
       link,
-      cephPools,
+      poolService,
+      defaultPool: deps.defaults.pool,
     }),
     ceph,
     cephPools,
@@ -207,10 +226,10 @@ function serveOtherHosts(ctx: Ctx, deps: VolumeDeps): void {
   serveIo(ctx, link, deps);
 }
 
-function buildDataPlane(ctx: Ctx, parts: VolumesParts, bootId: string): DataPlane {
+function buildDataPlane(ctx: Ctx, parts: VolumesParts, bootId: string, growth: PoolGrowth): DataPlane {
   const { cache, cluster, config, engine, image, paths, roles } = parts;
   const mounter = createMounter(ctx, paths);
-  const { poolPaths, direct, hiddenFiles } = buildPools(ctx, parts, mounter);
+  const { poolPaths, direct, hiddenFiles } = buildPools(ctx, parts, mounter, growth);
   // This is rounded up, because the engine accepts only whole seconds as a container's stop timeout.
   const drainSeconds = Math.ceil(config.drainTimeoutMs / 1000);
   const fileSystems = createFileSystems(mounter, followUserRemap(ctx, engine));
@@ -267,7 +286,7 @@ interface LocalPools {
   readonly hiddenFiles: HiddenFiles;
 }
 
-function buildPools(ctx: Ctx, parts: VolumesParts, mounter: Mounter): LocalPools {
+function buildPools(ctx: Ctx, parts: VolumesParts, mounter: Mounter, growth: PoolGrowth): LocalPools {
   const { hostMounts, node, paths, records, roles } = parts;
   const isUsed = (volume: VolumeRecord) =>
     isStoredOn(volume, node) && records.holder(volume.id) !== undefined;
@@ -284,6 +303,7 @@ function buildPools(ctx: Ctx, parts: VolumesParts, mounter: Mounter): LocalPools
     letKeeperWrite: mounter.letKeeperWrite,
     letKeeperWork: mounter.letKeeperWork,
     rejectCovered: (pool) => hiddenFiles.rejectCovered(pool),
+    makeRoom: (caller, pool, bytes) => growth.makeRoom(caller, pool, bytes),
   };
   const findHiddenPool = (id: string, file: string) => hiddenFiles.findPool(id, file);
   const direct = createDirectAccess({ paths: poolPaths, mounter, findHiddenPool });

@@ -113,6 +113,7 @@ function createFakePool(name: string, world: PoolWorld, effect: Effect, parts: P
     transfers,
     moveMarks,
     rejectUnsupported: () => undefined,
+    makeRoom: () => Promise.resolve(),
     sharesBlocks: () => Promise.resolve(world.sharesBlocks),
     estimateSnapshot: (dataBytes) => Promise.resolve(costOfSnapshot(world, dataBytes)),
     recountClaims: () => Promise.resolve(),

@@ -15,7 +15,8 @@ export const poolCommands: readonly Command[] = [
     examples: ['pool ls'],
     details:
       'SNAPSHOTS is instant if the pool shares blocks, and otherwise copy. RESERVED is the space that volumes need to overwrite\n' +
-      'data which they share with snapshots and clones. FREE does not include it.',
+      'data which they share with snapshots and clones. FREE does not include it. SIZE and FREE of a growing image include what\n' +
+      'it can still get from its disk.',
     options: listOptions('names'),
     isReadOnly: true,
     load: async () => (await import('../pools.js')).listPools,
@@ -25,7 +26,8 @@ export const poolCommands: readonly Command[] = [
     summary: 'Create a pool on this host, or add a Ceph pool to the cluster',
     examples: ['pool create fast --device /dev/sdb'],
     details:
-      'With --size or --device, the plugin formats it with XFS, which has instant snapshots, and mounts it at each start.\n' +
+      'Without options, the pool is an image file that grows as far as its disk allows, and never shrinks. The plugin formats\n' +
+      'an image or a device with XFS, which has instant snapshots, and mounts it at each start.\n' +
       'With --rbd-pool, it tries each right that it needs in Ceph, and all hosts get the key. It finds the files of Proxmox and\n' +
       'MicroCeph. Repeat the command for a new key or new monitors. Use the pool with: docker volume create -o pool=NAME',
     arguments: [{ type: text('NAME') }],

@@ -32,6 +32,27 @@ export interface PoolDisk extends PoolSpace {
    * root. Volumes can use them: the kernel writes their files as root.
    */
   readonly rootFreeBytes: number;
+  /**
+   * What the image of a growing pool can still get from the disk below it. The size and the free space
+   * include it, so call `Pool.makeRoom` before you take much at once.
+   */
+  readonly growthBytes?: number;
+}
+
+/** An image grows by multiples of this. */
+export const GROWTH_UNIT_BYTES = 64 * 2 ** 20;
+
+/** With less free space in its image, a growing pool is not ahead of its writers. */
+export const MIN_READY_BYTES = 2 * 2 ** 30;
+
+/** Returns a disk with only the free space that writes can use at once. */
+export function withoutGrowth(disk: PoolDisk): PoolDisk {
+  const { freeBytes, rootFreeBytes, growthBytes = 0 } = disk;
+  return {
+    ...disk,
+    freeBytes: Math.max(0, freeBytes - growthBytes),
+    rootFreeBytes: rootFreeBytes - growthBytes,
+  };
 }
 
 /**

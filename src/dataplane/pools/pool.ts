@@ -58,6 +58,12 @@ export interface Pool {
    */
   requireSpace(): Promise<void>;
   /**
+   * Lets a growing pool get this much of the free space that `disk` reports, so that it can be claimed or
+   * allocated at once. Does nothing in other pools.
+   * @throws `no_space` if the disk below it has just lost that space
+   */
+  makeRoom(ctx: Ctx, bytes: number): Promise<void>;
+  /**
    * Checks from memory that this kind of pool can store such a replica.
    * @throws `invalid_argument`
    */

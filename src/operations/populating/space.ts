@@ -48,7 +48,10 @@ export async function rejectUnlessRoom(
     // A rollback must stay clear of the reserve.
     const usableBytes = includesUndo ? -shortfallOf(disk) : disk.freeBytes - reserveOf(disk);
     const room = Math.max(0, usableBytes);
-    if (needed <= room) continue;
+    if (needed <= room) {
+      await pool.makeRoom(ctx, needed);
+      continue;
+    }
     const text = `${what} need ${formatSize(needed)} more, but pool ${pool.name} has room for ${formatSize(room)}: free space on its disk, or ${otherwise}`;
     throw new AppError('no_space', text + (await trash.hint(pool.name, needed - usableBytes)));
   }

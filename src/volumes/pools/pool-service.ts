@@ -5,13 +5,16 @@ import { poolPattern } from '../../config/values.js';
 import type { Ctx } from '../../context.js';
 import type { HostPaths } from '../../dataplane/host-paths.js';
 import { findPoolImage } from '../../dataplane/pools/file/disks/image-identity.js';
-import { ManagedPools } from '../../dataplane/pools/file/disks/managed-pools.js';
+import { resolveDirectory } from '../../dataplane/pools/file/disks/image.js';
+import type { ManagedPools, PoolMedium } from '../../dataplane/pools/file/disks/managed-pools.js';
 import { findMemoryProblems } from '../../dataplane/pools/file/disks/memory.js';
 import type { PoolMounts } from '../../dataplane/pools/file/disks/pool-mounts.js';
 import { sourceFile } from '../../dataplane/pools/file/disks/sources.js';
 import { MIN_POOL_BYTES } from '../../dataplane/pools/file/disks/xfs.js';
+import { availableBytesIn } from '../../dataplane/pools/file/growing-images.js';
 import type { Pools } from '../../dataplane/pools/pools.js';
 import { AppError } from '../../errors.js';
+import { locateOnHost } from '../../lib/host-root.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { formatSize, parseSize, sizeSyntax } from '../../lib/size.js';
 import { few, quote } from '../../lib/text.js';
@@ -20,12 +23,16 @@ import type { NodeRecord, VolumeRecord } from '../../cluster/state/records.js';
 import { volumeOptions } from '../../config/volume-options/options.js';
 import type { VolumeRecords } from '../records/volume-records.js';
 import type { CephPools, CephPoolView } from './ceph-pools.js';
+import { firstSizeOf } from './growth-plan.js';
+import type { PoolGrowth } from './pool-growth.js';
 import { rejectIfUsed } from './pool-usage.js';
 
 export interface PoolServiceDeps {
   readonly node: string;
   readonly paths: HostPaths;
   readonly mounts: PoolMounts;
+  readonly managed: ManagedPools;
+  readonly growth: PoolGrowth;
   readonly pools: Pools;
   readonly records: VolumeRecords;
   readonly link: Link;
@@ -34,7 +41,7 @@ export interface PoolServiceDeps {
 
 const poolFacts = z.object({
   name: z.string(),
-  /** `image`, `device`, `directory`, `replicated` or `ceph`; empty if its host does not answer. */
+  /** `image`, `growing image`, `device`, `directory`, `replicated` or `ceph`; empty if it is unknown. */
   kind: z.string(),
   /** The path of the image, the device or the directory, or the RBD pool. */
   source: z.string(),
@@ -43,6 +50,8 @@ const poolFacts = z.object({
   freeBytes: z.number(),
   /** What its volumes need to overwrite data that they share with snapshots and clones. */
   claimedBytes: z.number(),
+  /** What a growing image can still get from its disk. The size and the free space include it. */
+  growthBytes: z.number(),
   /** Null if that is not known. */
   hasInstantSnapshots: z.boolean().nullable(),
   /** Why it cannot be used, or gets no new volumes; empty if there is no problem. */
@@ -59,7 +68,7 @@ export interface PoolView extends PoolFacts {
   readonly volumes: number;
 }
 
-/** What a new pool is made of, as the user has typed it. Exactly one of `size` and `device` is allowed. */
+/** A new pool, as the user has typed it. Without `size` and `device`, it is a growing image. */
 export interface PoolRequest {
   readonly name: string;
   readonly size?: string | undefined;
@@ -86,19 +95,20 @@ const UNKNOWN = {
   sizeBytes: 0,
   freeBytes: 0,
   claimedBytes: 0,
+  growthBytes: 0,
   hasInstantSnapshots: null,
 };
 
 export class PoolService {
   readonly #deps: PoolServiceDeps;
-  readonly #managed: ManagedPools;
+  readonly #life: Ctx;
   /** One change at a time, so that two pools get neither the same device nor the same space. */
   readonly #locks = new KeyedMutex();
 
   /** @param life this host lists its pools for other hosts until its signal aborts */
   constructor(life: Ctx, deps: PoolServiceDeps) {
     this.#deps = deps;
-    this.#managed = new ManagedPools(deps.mounts);
+    this.#life = life;
     deps.link.serveRequest(life, poolsRoute, () => this.#describeAll());
   }
 
@@ -161,7 +171,7 @@ export class PoolService {
       const pool = pools.of(name);
       await pool.requireDisk();
       await pool.recountClaims();
-      const { sizeBytes, freeBytes, claimedBytes = 0 } = await pool.disk();
+      const { sizeBytes, freeBytes, claimedBytes = 0, growthBytes = 0 } = await pool.disk();
       const hasInstantSnapshots = await pool.sharesBlocks();
       return {
         name,
@@ -169,6 +179,7 @@ export class PoolService {
         sizeBytes,
         freeBytes,
         claimedBytes,
+        growthBytes,
         hasInstantSnapshots,
         problem: (await findMemoryProblems(paths, [name]))[0] ?? '',
       };
@@ -183,7 +194,10 @@ export class PoolService {
     if (source === undefined) return { kind: 'directory', source: paths.pool(name) };
     if (source.kind === 'device') return { kind: 'device', source: mounts.deviceAt(name) ?? '' };
     const image = await findPoolImage(paths, source).catch(() => null);
-    return { kind: 'image', source: image?.onHost ?? sourceFile(paths, source) };
+    return {
+      kind: source.isGrowing === true ? 'growing image' : 'image',
+      source: image?.onHost ?? sourceFile(paths, source),
+    };
   }
 
   /**
@@ -198,15 +212,24 @@ export class PoolService {
       );
     if (this.#deps.cephPools.has(name))
       throw new AppError('conflict', `pool ${name} exists, and is in Ceph: choose another name`);
-    if ((size === undefined) === (device === undefined))
+    if (size !== undefined && device !== undefined)
       throw new AppError('invalid_argument', `pool ${name} needs either --size, for an image, or --device`);
     if (device !== undefined && directory !== undefined)
       throw new AppError(
         'invalid_argument',
-        `--directory is the place of an image: for pool ${name}, give --size instead of --device`,
+        `--directory is the place of an image: for pool ${name}, leave out --device`,
       );
-    const medium = device === undefined ? { sizeBytes: parsePoolSize(size ?? ''), directory } : { device };
-    await this.#withLock(ctx, () => this.#managed.create(ctx, name, medium, this.#usageCheck(name)));
+    const medium = device === undefined ? await this.#imageOf(size, directory) : { device };
+    await this.#withLock(ctx, () => this.#deps.managed.create(ctx, name, medium, this.#usageCheck(name)));
+    this.#deps.growth.follow(this.#life);
+  }
+
+  async #imageOf(size: string | undefined, directory: string | undefined): Promise<PoolMedium> {
+    if (size !== undefined) return { sizeBytes: parsePoolSize(size), directory };
+    const { paths } = this.#deps;
+    const onHost = directory === undefined ? paths.state : await resolveDirectory(paths, directory);
+    const availableBytes = await availableBytesIn((await locateOnHost(paths.view, onHost)).inPlugin);
+    return { sizeBytes: firstSizeOf(availableBytes), isGrowing: true, directory };
   }
 
   /**
@@ -226,7 +249,7 @@ export class PoolService {
       if (source.kind === 'image' && size === undefined) throw reject('an image: give its new size');
       if (source.kind === 'device' && size !== undefined)
         throw reject('a device: extend the device, and then run this command without a size');
-      await this.#managed.resize(ctx, source, size === undefined ? undefined : parsePoolSize(size));
+      await this.#deps.managed.resize(ctx, source, size === undefined ? undefined : parsePoolSize(size));
     });
   }
 
@@ -250,7 +273,7 @@ export class PoolService {
           'invalid_argument',
           'pool default cannot be removed: each host has this directory',
         );
-      return this.#managed.remove(ctx, name, this.#usageCheck(name));
+      return this.#deps.managed.remove(ctx, name, this.#usageCheck(name));
     });
   }
 
@@ -284,7 +307,9 @@ export class PoolService {
    * @throws the first problem of a pool
    */
   async maintain(ctx: Ctx): Promise<void> {
-    await this.#managed.maintain(ctx);
+    // Somebody may have put an image back.
+    this.#deps.growth.follow(this.#life);
+    await this.#deps.managed.maintain(ctx);
     const [problem] = await findMemoryProblems(this.#deps.paths, await this.#names());
     if (problem !== undefined) throw new AppError('conflict', problem);
   }

@@ -8,7 +8,12 @@
  * trash can replace a part of the reserve (`loanFromReserve`).
  */
 import type { FileSystemSpace } from '../../dataplane/file-systems/balloon.js';
-import { type PoolSpace, reserveOf } from '../../dataplane/pools/pool-space.js';
+import {
+  MIN_READY_BYTES,
+  type PoolDisk,
+  type PoolSpace,
+  reserveOf,
+} from '../../dataplane/pools/pool-space.js';
 import type { ReplicaUsage } from '../../dataplane/pools/pool.js';
 
 /** How much space a mounted volume offers, and how much of the disk it can still take. */
@@ -52,10 +57,15 @@ const UNLENT_BYTES = 32 * MIB;
 
 /**
  * Returns the free space above which no volume needs a balloon, however much space the volumes promise in
- * total. Nothing fills that much space within the seconds that a killed plugin needs to restart.
+ * total. Nothing fills that much space within the seconds that a killed plugin needs to restart. For a
+ * growing pool, this is the space in its image: it may leave most of it on the disk below.
  */
-export function enoughFreeBytes({ sizeBytes }: PoolSpace): number {
-  return Math.min(64 * GIB, Math.max(8 * GIB, sizeBytes * 0.1));
+export function enoughFreeBytes({
+  sizeBytes,
+  growthBytes = 0,
+}: Pick<PoolDisk, 'sizeBytes' | 'growthBytes'>): number {
+  const inTotal = Math.min(64 * GIB, Math.max(8 * GIB, sizeBytes * 0.1));
+  return Math.max(MIN_READY_BYTES, inTotal - growthBytes);
 }
 
 /**

@@ -12,7 +12,7 @@
  */
 import { type Ctx, withDeadline } from '../../context.js';
 import type { FileSystemSpace } from '../../dataplane/file-systems/balloon.js';
-import { type PoolDisk, reserveOf } from '../../dataplane/pools/pool-space.js';
+import { type PoolDisk, reserveOf, withoutGrowth } from '../../dataplane/pools/pool-space.js';
 import type { Pools } from '../../dataplane/pools/pools.js';
 import { forEachConcurrently } from '../../lib/concurrently.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
@@ -180,10 +180,10 @@ export class Balloons {
    * plenty of space.
    */
   async mounted(ctx: Ctx, volume: VolumeRecord): Promise<void> {
-    const { node, pools } = this.#deps;
+    const { node } = this.#deps;
     this.#usedPools = null;
     if (!isStoredOn(volume, node)) return this.#remote.mounted(ctx, volume);
-    const disk = await poolOf(pools, volume).disk();
+    const disk = await this.#diskOf(activeReplica(volume).pool);
     const [space] = await this.#measure([volume]);
     if (space && disk.freeBytes < enoughFreeBytes(disk)) await this.#prepareHuge(ctx, volume, disk, space);
     if (disk.freeBytes < enoughFreeBytes(disk) || (space?.balloon ?? 0) > 0)
@@ -239,7 +239,7 @@ export class Balloons {
    */
   async adjust(ctx: Ctx, pool: string): Promise<void> {
     try {
-      const disk = await this.#deps.pools.of(pool).disk();
+      const disk = await this.#diskOf(pool);
       if (disk.freeBytes < enoughFreeBytes(disk))
         await this.#rebalanceAndWait(withDeadline(ctx, RESIZE_MS), disk.id, pool);
     } catch (err) {
@@ -313,12 +313,14 @@ export class Balloons {
     return isSame && !hasChanged && performance.now() < plan.validUntilMs;
   }
 
+  /** Volumes never get space that the image of a growing pool does not have yet. */
+  async #diskOf(pool: string): Promise<PoolDisk> {
+    return withoutGrowth(await this.#deps.pools.of(pool).disk());
+  }
+
   /** Returns null if the pool cannot be read. */
   #findDisk(pool: string): Promise<PoolDisk | null> {
-    return this.#deps.pools
-      .of(pool)
-      .disk()
-      .catch(() => null);
+    return this.#diskOf(pool).catch(() => null);
   }
 
   #hasTrash(): boolean {
@@ -458,9 +460,8 @@ export class Balloons {
 
   /** The disk of the pool, and all volumes on it that are mounted here or on other hosts. */
   async #measureDisk(pool: string): Promise<{ disk: PoolDisk; volumes: MountedVolume[] }> {
-    const { pools } = this.#deps;
     const own = this.#ownVolumes();
-    const disk = await pools.of(pool).disk();
+    const disk = await this.#diskOf(pool);
     const sharing = await this.#poolsOn(disk.id, pool);
     const here = own.filter(
       ({ volume }) => sharing.has(activeReplica(volume).pool) && !this.#preparing.has(volume.id),

@@ -115,7 +115,7 @@ export class SnapshotSpace {
     const { replica } = need;
     const pool = pools.of(replica.pool);
     const { id } = await pool.disk();
-    const claim = await this.#locks.run(id, ctx.signal, async () => this.#claim(need, await measure()));
+    const claim = await this.#locks.run(id, ctx.signal, async () => this.#claim(ctx, need, await measure()));
     const release = () => {
       claim.release();
       // A clone that has failed has no data to count, and a move has none yet.
@@ -139,15 +139,16 @@ export class SnapshotSpace {
     this.#deps.balloons.claimsFell(pool);
   }
 
-  async #claim(need: Request, { newBytes, ...bytes }: Demand): Promise<Claim> {
+  async #claim(ctx: Ctx, need: Request, { newBytes, ...bytes }: Demand): Promise<Claim> {
     const { replica } = need;
     const pool = this.#deps.pools.of(replica.pool);
     const missingOn = (disk: PoolDisk) => neededBytes(need, disk, newBytes) - disk.freeBytes;
     const before = await pool.disk();
     // Recounts only if space is short, because counting takes time and the last counts can only be too high.
-    if (missingOn(before) > -enoughFreeBytes(before)) await pool.recountClaims();
+    if (missingOn(before) + (before.growthBytes ?? 0) > -enoughFreeBytes(before)) await pool.recountClaims();
     const disk = await pool.disk();
     if (missingOn(disk) > 0) throw await this.#refusal(need, bytes, missingOn(disk));
+    await pool.makeRoom(ctx, newBytes);
     return pool.claims.add(replica, bytes);
   }
 
@@ -169,6 +170,7 @@ export class SnapshotSpace {
     const pool = pools.of(replica.pool);
     const { sharedBytes } = await pool.claims.count(replica);
     if (sharedBytes === 0) return;
+    await pool.makeRoom(ctx, 0);
     await balloons.adjust(ctx, replica.pool);
     const disk = await pool.disk();
     if (disk.freeBytes < minFreeBytes(disk))

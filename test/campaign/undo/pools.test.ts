@@ -154,7 +154,6 @@ test('bad requests change nothing', async () => {
   const refusals = {
     'create Fast --size 1G': 'pool name "Fast" is not allowed',
     'create ../x --size 1G': 'is not allowed',
-    'create fast': 'needs either --size',
     'create fast --size 1G --device /dev/sdz': 'needs either --size',
     'create fast --size 100': 'from 512 MiB',
     'create fast --size 10T': 'available',

@@ -75,6 +75,7 @@ function createCephPool(name: string, parts: Parts): Pool {
     rejectUnsupported: ({ isThick }) => {
       rejectThick({ pool: name, isThick });
     },
+    makeRoom: () => Promise.resolve(),
     sharesBlocks: () => Promise.resolve(true),
     estimateSnapshot: () => Promise.resolve(SNAPSHOT_COST),
     recountClaims: () => Promise.resolve(),

@@ -86,6 +86,7 @@ export async function allocateBacking(
       `pool ${pool} has ${formatSize(available)} available, but a volume with provision=thick needs ${formatSize(wanted)} ` +
         'now: free some space on its disk, or choose a smaller size',
     );
+  await paths.makeRoom?.(ctx, pool, wanted);
   const file = paths.view(backingFile(paths, { pool, volumeId }));
   // fallocate would follow a link that the target puts in place of the file.
   await using handle = await onPool(pool, () => openUntrusted(file, constants.O_RDONLY));

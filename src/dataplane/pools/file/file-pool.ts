@@ -70,6 +70,7 @@ function createFilePool(name: string, options: FilePoolOptions, parts: SharedPar
     requireData: () => requireData(paths, name),
     requireDisk: () => requireDisk(paths, name),
     requireSpace: () => requireSpace(paths, name),
+    makeRoom: async (ctx, bytes) => paths.makeRoom?.(ctx, name, bytes),
     // Only an attempt shows whether the file system can reserve space.
     rejectUnsupported: () => undefined,
     sharesBlocks: () => snapshots.sharesBlocks(name),

@@ -8,6 +8,7 @@ import { findLinkProblem, type HostPaths } from '../../host-paths.js';
 import { readMounts } from '../../../lib/mount-info.js';
 import { ext4BlocksForRoot } from '../../sysfs.js';
 import { type PoolSpace, type PoolDisk, type ReportedPool, reserveOf } from '../pool-space.js';
+import { growthBytesOf } from './growing-images.js';
 import { backingDirectory } from './layout.js';
 import { claimedBytesOn } from './ledger.js';
 
@@ -49,7 +50,7 @@ export async function readPools(paths: HostPaths): Promise<Record<string, Report
   const entries = await readdir(paths.view(paths.pools), { withFileTypes: true });
   const read = async (name: string): Promise<[string, ReportedPool]> => {
     await paths.awaitMounts(paths.pool(name));
-    const { id, rootFreeBytes: _, ...space } = await diskOf(paths, name);
+    const { id, rootFreeBytes: _, growthBytes: __, ...space } = await diskOf(paths, name);
     return [name, { ...space, disk: id }];
   };
   const pools = entries
@@ -78,7 +79,8 @@ export async function findPool(paths: HostPaths, volumeId: string): Promise<stri
   });
 }
 
-const EXT4 = 0xef53;
+/** The type that statfs(2) reports for ext4. */
+export const EXT4_MAGIC = 0xef53;
 /** The type that statfs(2) reports for xfs. */
 export const XFS_MAGIC = 0x58465342;
 /** The type that statfs(2) reports for btrfs. */
@@ -93,14 +95,16 @@ export async function diskOf(paths: HostPaths, pool: string): Promise<PoolDisk> 
   const [{ dev }, space] = await onPool(pool, () => Promise.all([stat(directory), statfs(directory)]));
   const { type, blocks, bavail, bsize, files, ffree } = space;
   const claimedBytes = claimedBytesOn(String(dev));
-  const freeBytes = Math.max(0, bavail * bsize - claimedBytes);
-  const found = { id: String(dev), sizeBytes: blocks * bsize, freeBytes };
-  const isFullExt4 = type === EXT4 && found.freeBytes < reserveOf(found);
+  const growthBytes = await onPool(pool, () => growthBytesOf(directory, blocks * bsize));
+  const freeBytes = Math.max(0, bavail * bsize + growthBytes - claimedBytes);
+  const found = { id: String(dev), sizeBytes: blocks * bsize + growthBytes, freeBytes };
+  const isFullExt4 = type === EXT4_MAGIC && found.freeBytes < reserveOf(found);
   return {
     ...found,
     ...(claimedBytes > 0 && { claimedBytes }),
     ...(files > 0 && { freeFiles: ffree }),
-    rootFreeBytes: (isFullExt4 ? await ext4BlocksForRoot(BigInt(dev), space) : bavail) * bsize,
+    ...(growthBytes > 0 && { growthBytes }),
+    rootFreeBytes: (isFullExt4 ? await ext4BlocksForRoot(BigInt(dev), space) : bavail) * bsize + growthBytes,
   };
 }
 

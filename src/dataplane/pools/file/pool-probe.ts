@@ -5,6 +5,7 @@
  * it. Not even SIGKILL ends such a process, and the plugin could neither stop nor start again. So the keeper
  * writes first (vsm/keeper.ts).
  */
+import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
 import { onDisk } from '../../../lib/on-disk.js';
 import { sleep } from '../../../lib/sleep.js';
@@ -22,6 +23,8 @@ export interface PoolPaths extends HostPaths, Partial<Pick<Mounter, 'letKeeperWr
    * @throws `conflict` while a mount hides a file of the pool that containers were using (hidden-files.ts)
    */
   readonly rejectCovered?: (pool: string) => Promise<'clear' | 'unknown'>;
+  /** See `Pool.makeRoom`. */
+  readonly makeRoom?: (ctx: Ctx, pool: string, bytes: number) => Promise<void>;
 }
 
 /**

@@ -4,7 +4,7 @@ import type { Ctx } from '../../../context.js';
 import type { HostPaths } from '../../../dataplane/host-paths.js';
 import { sizeOfDisk } from '../../../dataplane/pools/file/disks/block-devices.js';
 import { requireBlankDevice, resolveDevice } from '../../../dataplane/pools/file/disks/device.js';
-import { availableBytesIn } from '../../../dataplane/pools/file/disks/image.js';
+import { availableBytesIn } from '../../../dataplane/pools/file/growing-images.js';
 import { findMemoryProblems, rejectMediumInMemory } from '../../../dataplane/pools/file/disks/memory.js';
 import { allocatedBytesOf } from '../../../dataplane/pools/file/usage.js';
 import { AppError } from '../../../errors.js';

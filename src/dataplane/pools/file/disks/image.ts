@@ -4,12 +4,12 @@
  * INVARIANT: an image is fully allocated. On a full disk, the XFS of a sparse image would fail, and so would
  * all its volumes.
  */
-import { link, lstat, open, rm, stat, statfs, symlink, truncate } from 'node:fs/promises';
+import { link, lstat, open, rm, stat, symlink, truncate } from 'node:fs/promises';
 import path from 'node:path';
 import type { Ctx } from '../../../../context.js';
 import { AppError } from '../../../../errors.js';
 import { failPoint } from '../../../../lib/fail-points.js';
-import { removeDurably, syncPath, unlessMissing } from '../../../../lib/files.js';
+import { removeDurably, syncPath, unlessMissing, writeFileAtomic } from '../../../../lib/files.js';
 import { type HostFile, locateOnHost } from '../../../../lib/host-root.js';
 import { onDisk } from '../../../../lib/on-disk.js';
 import { formatSize } from '../../../../lib/size.js';
@@ -19,20 +19,20 @@ import { mustSucceed, reportsErrno, reportsUnsupported, runCommand } from '../..
 import { makeDirectory } from '../../../directories.js';
 import type { HostPaths } from '../../../host-paths.js';
 import { contains } from '../../../../lib/mount-info.js';
-import { claimedBytesOn } from '../ledger.js';
+import { availableBytesIn } from '../growing-images.js';
 import { identify } from '../pool-directory.js';
 import { overwriteInPlace } from '../replica-directory.js';
 import { allocatedBytesOf } from '../usage.js';
-import { shortfallOf } from '../../pool-space.js';
 import {
   commitSource,
+  growthMarker,
   imageNote,
   type PoolSource,
   sourceFile,
   syncSources,
   unfinishedFile,
 } from './sources.js';
-import { makeXfs } from './xfs.js';
+import { layoutForGrowth, makeXfs } from './xfs.js';
 
 /** ext4 needs some seconds for each TiB. */
 const ALLOCATE_MS = 10 * 60_000;
@@ -43,6 +43,8 @@ export interface Image extends HostFile {
 
 export interface ImageMedium {
   readonly sizeBytes: number;
+  /** Then `sizeBytes` is only its first size. */
+  readonly isGrowing?: boolean;
   /** A directory of the host, in place of `HostPaths.poolImages`. */
   readonly directory?: string | undefined;
 }
@@ -73,7 +75,7 @@ export async function createImage(
   ctx: Ctx,
   paths: HostPaths,
   source: PoolSource,
-  { directory, sizeBytes }: ImageMedium,
+  { directory, sizeBytes, isGrowing = false }: ImageMedium,
 ): Promise<void> {
   await makeDirectory(paths, paths.poolImages);
   await discardUnfinishedImage(paths, source);
@@ -84,9 +86,10 @@ export async function createImage(
     await overwriteInPlace(ctx, image.inPlugin);
     await allocate(ctx, image, sizeBytes);
     await failPoint('before pool mkfs');
-    await makeXfs(ctx, image.inPlugin, ['-s', 'size=4096']);
+    await makeXfs(ctx, image.inPlugin, ['-s', 'size=4096', ...(isGrowing ? layoutForGrowth(sizeBytes) : [])]);
     // mkfs may zero a range by freeing its blocks.
     await allocate(ctx, image, sizeBytes);
+    if (isGrowing) await writeFileAtomic(paths.view(growthMarker(paths, source)), '');
     await failPoint('before pool commit');
     await (directory === undefined ? commitSource(paths, source) : commitLink(paths, source, image));
   } finally {
@@ -143,6 +146,7 @@ export async function discardUnfinishedImage(paths: HostPaths, source: PoolSourc
   const identity = await identify(unfinished.inPlugin);
   const isCommitted = await hasEntry(paths.view(sourceFile(paths, source)));
   if (!isCommitted && identity !== null && identity === (await identify(finished))) await rm(finished);
+  if (!isCommitted) await rm(paths.view(growthMarker(paths, source)), { force: true });
   await rm(unfinished.inPlugin, { force: true });
   await rm(paths.view(unfinishedFile(paths, source)), { force: true });
 }
@@ -153,6 +157,7 @@ export async function deleteImage(paths: HostPaths, source: PoolSource): Promise
   await removeDurably(paths.view(imageNote(paths, source)));
   await rm(image.inPlugin, { force: true });
   await removeDurably(paths.view(sourceFile(paths, source)));
+  await rm(paths.view(growthMarker(paths, source)), { force: true });
 }
 
 /** Returns the size of an image. */
@@ -199,13 +204,6 @@ export async function allocate(ctx: Ctx, image: Image, sizeBytes: number): Promi
   await using handle = await open(file, 'r+');
   if ((await handle.stat()).size < sizeBytes) await handle.truncate(sizeBytes);
   await handle.sync();
-}
-
-/** Returns the free bytes of a disk, without its reserve and the claims of pools on it. */
-export async function availableBytesIn(directory: string): Promise<number> {
-  const [{ dev }, { bavail, blocks, bsize }] = await Promise.all([stat(directory), statfs(directory)]);
-  const freeBytes = bavail * bsize - claimedBytesOn(String(dev));
-  return Math.max(0, -shortfallOf({ sizeBytes: blocks * bsize, freeBytes }));
 }
 
 async function requireRoom({ pool, onHost, inPlugin }: Image, bytes: number): Promise<void> {

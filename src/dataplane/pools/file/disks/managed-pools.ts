@@ -39,7 +39,7 @@ export type PoolMedium = ImageMedium | { readonly device: string };
 /** Throws if the records name volumes in the pool. It is called while no volume can be created there. */
 export type RejectUsed = () => void;
 
-/** Changes the pools of this host. Call one method at a time, except `maintain`. */
+/** Changes the pools of this host. Call one method at a time, except `maintain` and `grow`. */
 export class ManagedPools {
   readonly #mounts: PoolMounts;
   /** Images whose last growth is known to be complete. */
@@ -70,7 +70,10 @@ export class ManagedPools {
     await mounts.whileClosed(ctx, pool, async () => {
       rejectUsed();
       await this.#requireEmptyDirectory(pool);
-      const source: PoolSource = { pool, kind: 'device' in medium ? 'device' : 'image' };
+      const source: PoolSource =
+        'device' in medium
+          ? { pool, kind: 'device' }
+          : { pool, kind: 'image', isGrowing: medium.isGrowing === true };
       if ('device' in medium) await formatDevice(ctx, paths, source, medium.device);
       else await createImage(ctx, paths, source, medium);
       await this.#mountNew(ctx, source, medium);
@@ -106,7 +109,7 @@ export class ManagedPools {
 
   async #createAgain(ctx: Ctx, source: PoolSource, medium: PoolMedium): Promise<void> {
     const { paths } = this.#mounts;
-    const { pool, kind } = source;
+    const { pool, kind, isGrowing = false } = source;
     let what = 'a device';
     if (kind === 'image') {
       await this.#mounts.require(paths.pool(pool));
@@ -115,11 +118,11 @@ export class ManagedPools {
       const directory = path.dirname((await findPoolImage(paths, source)).onHost);
       if (
         'sizeBytes' in medium &&
-        medium.sizeBytes === sizeBytes &&
+        (medium.isGrowing === true ? isGrowing : !isGrowing && medium.sizeBytes === sizeBytes) &&
         (medium.directory ?? directory) === directory
       )
         return;
-      what = `an image of ${formatSize(sizeBytes)} in ${directory}`;
+      what = `${isGrowing ? 'a growing' : 'an'} image of ${formatSize(sizeBytes)} in ${directory}`;
     } else if ('device' in medium && (await isDeviceOf(ctx, paths, source, medium.device)))
       return this.#mounts.require(paths.pool(pool));
     throw new AppError(
@@ -171,6 +174,26 @@ export class ManagedPools {
       if (sizeBytes >= present) return this.#growImage(ctx, source, device, sizeBytes);
       const text = `pool ${source.pool} has ${formatSize(present)}, and cannot shrink: choose a larger size`;
       throw new AppError('invalid_argument', text);
+    });
+  }
+
+  /**
+   * Extends a mounted image.
+   * @param measure returns by how many bytes. It is called when no other growth is in progress or unfinished
+   * @throws `no_space`
+   */
+  grow(ctx: Ctx, pool: string, measure: () => Promise<number>): Promise<void> {
+    const mounts = this.#mounts;
+    return mounts.withLock(ctx, pool, async () => {
+      const source = mounts.sourceOf(pool);
+      if (source?.kind !== 'image') return;
+      const device = await this.#ownDevice(ctx, source);
+      const present = await sizeOfImage(mounts.paths, source);
+      if (!this.#complete.has(pool)) await this.#growImage(ctx, source, device, present);
+      const bytes = await measure();
+      if (bytes === 0) return;
+      await this.#growImage(ctx, source, device, present + bytes);
+      ctx.log.info({ pool, sizeBytes: present + bytes }, 'extended the image of the pool');
     });
   }
 

@@ -16,6 +16,7 @@ import { runCommand } from '../../../command.js';
 import { makeDirectory } from '../../../directories.js';
 import type { HostPaths } from '../../../host-paths.js';
 import type { HostView } from '../../../mounts/host-view.js';
+import { setGrowingImage } from '../growing-images.js';
 import { listDisks } from './block-devices.js';
 import { findDevice } from './device.js';
 import {
@@ -94,11 +95,16 @@ export class PoolMounts {
           this.#life.log.warn({ pool: source.pool, err }, 'cannot delete the unfinished image of the pool');
         });
     await this.reload();
-    const mounts = this.#sources.map(({ pool }) =>
-      this.require(paths.pool(pool)).catch((err: unknown) => {
+    const mounts = this.#sources.map(async (source) => {
+      const { pool } = source;
+      try {
+        await this.require(paths.pool(pool));
+        // It may have stayed mounted since an earlier process.
+        await this.#noteGrowth(source);
+      } catch (err) {
         this.#life.log.error({ pool, err }, 'cannot mount the pool: its volumes are unavailable');
-      }),
-    );
+      }
+    });
     const waiting = new AbortController();
     await Promise.race([Promise.all(mounts), sleep(START_MS, waiting.signal)]);
     waiting.abort();
@@ -106,7 +112,19 @@ export class PoolMounts {
 
   /** Reads again which pools the plugin has created. Somebody may have restored an image. */
   async reload(): Promise<void> {
-    this.#sources = await listSources(this.paths);
+    const { paths } = this;
+    const before = this.#sources;
+    this.#sources = await listSources(paths);
+    for (const { pool } of before)
+      if (this.sourceOf(pool)?.isGrowing !== true) setGrowingImage(paths.view(paths.pool(pool)), null);
+  }
+
+  /** Lets a mounted pool count the space that its image can still get. */
+  async #noteGrowth(source: PoolSource): Promise<void> {
+    if (source.isGrowing !== true) return;
+    const { paths } = this;
+    const { inPlugin } = await findPoolImage(paths, source);
+    setGrowingImage(paths.view(paths.pool(source.pool)), path.dirname(inPlugin));
   }
 
   /** Returns the pools that the plugin has created, from memory. */
@@ -253,6 +271,7 @@ export class PoolMounts {
     const image = await findPoolImage(paths, source);
     await rejectOtherImage(paths, source, image);
     await this.#run(ctx, 'mount-image', image.onHost, paths.pool(pool));
+    await this.#noteGrowth(source);
     // A full system disk must not stop the volumes of an image. `renewNote` retries.
     await noteImage(paths, source, image).catch((err: unknown) => {
       ctx.log.warn({ pool, err }, 'cannot note which file the image of the pool is: retrying');

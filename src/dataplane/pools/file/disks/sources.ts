@@ -17,12 +17,15 @@ import type { HostPaths } from '../../../host-paths.js';
 export interface PoolSource {
   readonly pool: string;
   readonly kind: 'image' | 'device';
+  /** An image that grows by itself, as far as its disk allows. */
+  readonly isGrowing?: boolean;
 }
 
 /** Not `.img`, by which the plugin recognizes the loop devices of volumes. */
 const ENDINGS = { image: '.xfs', device: '.uuid' } as const;
 const UNFINISHED = '.new';
 const NOTE = '.id';
+const GROWS = '.grows';
 
 function directoryOf(paths: HostPaths, kind: PoolSource['kind']): string {
   return kind === 'image' ? paths.poolImages : paths.poolDevices;
@@ -38,6 +41,11 @@ export function imageNote(paths: HostPaths, { pool }: PoolSource): string {
   return path.join(paths.poolImageIds, `${pool}${NOTE}`);
 }
 
+/** Returns the path on the host of the empty file that makes an image a growing one. */
+export function growthMarker(paths: HostPaths, { pool }: PoolSource): string {
+  return path.join(paths.poolImages, `${pool}${GROWS}`);
+}
+
 /** Returns the path that `sourceFile` has until its file system is complete. */
 export function unfinishedFile(paths: HostPaths, source: PoolSource): string {
   return `${sourceFile(paths, source)}${UNFINISHED}`;
@@ -46,11 +54,13 @@ export function unfinishedFile(paths: HostPaths, source: PoolSource): string {
 /** Lists the complete pools, or with `isUnfinished` those whose creation was interrupted. */
 export async function listSources(paths: HostPaths, { isUnfinished = false } = {}): Promise<PoolSource[]> {
   const sources: PoolSource[] = [];
+  const growing = await listPools(paths, paths.poolImages, GROWS);
   for (const kind of ['image', 'device'] as const) {
     const ending = `${ENDINGS[kind]}${isUnfinished ? UNFINISHED : ''}`;
     const present = await listPools(paths, directoryOf(paths, kind), ending);
     const noted = kind === 'image' && !isUnfinished ? await listPools(paths, paths.poolImageIds, NOTE) : [];
-    for (const pool of new Set([...present, ...noted])) sources.push({ pool, kind });
+    for (const pool of new Set([...present, ...noted]))
+      sources.push({ pool, kind, ...(kind === 'image' && growing.includes(pool) && { isGrowing: true }) });
   }
   return sources;
 }

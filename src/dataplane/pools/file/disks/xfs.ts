@@ -7,6 +7,8 @@ import { mustRun, mustSucceed, runCommand } from '../../../command.js';
 /** XFS needs 300 MiB, and a pool keeps a reserve of 128 MiB. */
 export const MIN_POOL_BYTES = 512 * 2 ** 20;
 
+const SECOND_GROUP_BYTES = 128 * 2 ** 20;
+
 /** A hard disk needs some time for the log of a large file system. */
 const MKFS_MS = 10 * 60_000;
 
@@ -18,6 +20,14 @@ export async function makeXfs(ctx: Ctx, target: string, options: readonly string
   const always = ['-q', '-K', '-L', 'openebs', '-m', 'reflink=1,rmapbt=0', '-i', 'nrext64=0'];
   const result = await runCommand(ctx, 'mkfs.xfs', [...always, ...options, target], { timeoutMs: MKFS_MS });
   mustSucceed('mkfs.xfs', result);
+}
+
+/**
+ * Returns the options for an XFS that will grow a lot. It grows by groups of the size that its first one has,
+ * and thousands of groups make it slow. So the first one gets all but the small second one that mkfs demands.
+ */
+export function layoutForGrowth(sizeBytes: number): string[] {
+  return ['-d', `agsize=${String(sizeBytes - SECOND_GROUP_BYTES)}`, '-l', 'agnum=0'];
 }
 
 /** Extends the XFS that is mounted at this directory of the plugin to the size of its device. Idempotent. */

@@ -1,0 +1,37 @@
+/**
+ * Knows how much the image of each growing pool can still get from its disk. Like the ledger it is global,
+ * because all readers of a pool's space must see the same numbers.
+ */
+import { stat, statfs } from 'node:fs/promises';
+import { unlessMissing } from '../../../lib/files.js';
+import { GROWTH_UNIT_BYTES, shortfallOf } from '../pool-space.js';
+import { claimedBytesOn } from './ledger.js';
+
+/** ext4 cannot store a file of 16 TiB. */
+const MAX_IMAGE_BYTES = 2 ** 44 - 2 ** 32;
+
+/** The directory of a growing pool -> that of its image. Both are paths in the plugin. */
+const images = new Map<string, string>();
+
+/** @param imageDirectory null for a pool that does not grow, or not any more */
+export function setGrowingImage(poolDirectory: string, imageDirectory: string | null): void {
+  if (imageDirectory === null) images.delete(poolDirectory);
+  else images.set(poolDirectory, imageDirectory);
+}
+
+/** Returns 0 for a pool that does not grow. */
+export async function growthBytesOf(poolDirectory: string, sizeBytes: number): Promise<number> {
+  const directory = images.get(poolDirectory);
+  if (directory === undefined) return 0;
+  // The pool still works if somebody has moved that directory.
+  const availableBytes = (await unlessMissing(availableBytesIn(directory))) ?? 0;
+  const bytes = Math.min(availableBytes, Math.max(0, MAX_IMAGE_BYTES - sizeBytes));
+  return bytes - (bytes % GROWTH_UNIT_BYTES);
+}
+
+/** Returns the free bytes of a disk, without its reserve and the claims of pools on it. */
+export async function availableBytesIn(directory: string): Promise<number> {
+  const [{ dev }, { bavail, blocks, bsize }] = await Promise.all([stat(directory), statfs(directory)]);
+  const freeBytes = bavail * bsize - claimedBytesOn(String(dev));
+  return Math.max(0, -shortfallOf({ sizeBytes: blocks * bsize, freeBytes }));
+}

@@ -1,0 +1,103 @@
+/**
+ * Extends the images of growing pools before their space is needed.
+ *
+ * Such a pool counts what its image can still get as free (`PoolDisk.growthBytes`). So each check of its
+ * space admits what the disk below it can store. Writers rely on the loop in this file. Whoever takes much
+ * space at once calls `makeRoom` first. If growth stops, the balloons hand out only what the image has.
+ */
+import type { Ctx } from '../../context.js';
+import type { HostPaths } from '../../dataplane/host-paths.js';
+import type { ManagedPools } from '../../dataplane/pools/file/disks/managed-pools.js';
+import type { PoolMounts } from '../../dataplane/pools/file/disks/pool-mounts.js';
+import { diskOf } from '../../dataplane/pools/file/pool-directory.js';
+import { MIN_READY_BYTES, type PoolDisk, withoutGrowth } from '../../dataplane/pools/pool-space.js';
+import { hasCode } from '../../errors.js';
+import { sleepToNextTick } from '../../lib/sleep.js';
+import { RecentWrites } from '../space/recent-writes.js';
+import { unwrittenBytes } from '../trash/demand.js';
+import { type Expected, nextGrowth } from './growth-plan.js';
+
+export interface PoolGrowthDeps {
+  readonly paths: HostPaths;
+  readonly mounts: PoolMounts;
+  readonly managed: ManagedPools;
+  readonly recountClaims: (pool: string) => Promise<void>;
+}
+
+/** The pause between two checks: while a pool is being filled, and otherwise. */
+const PAUSE_MS = { filling: 200, idle: 1000 };
+/** Less than this in the last seconds is no reason for more checks. */
+const FILLING_BYTES = 64 * 2 ** 20;
+const RETRY_MS = 10_000;
+const WRITES_MS = 30_000;
+
+export class PoolGrowth {
+  readonly #deps: PoolGrowthDeps;
+  /** By pool. */
+  readonly #writes = new RecentWrites(WRITES_MS);
+  /** The pools that have a loop. Each has its own, because its disk may hang. */
+  readonly #followed = new Set<string>();
+
+  constructor(deps: PoolGrowthDeps) {
+    this.#deps = deps;
+  }
+
+  /** Keeps each growing pool ahead of its writers, until the signal aborts. Call it again for a new pool. */
+  follow(ctx: Ctx): void {
+    for (const { pool, isGrowing } of this.#deps.mounts.sources()) {
+      if (isGrowing !== true || this.#followed.has(pool)) continue;
+      this.#followed.add(pool);
+      void this.#keepAhead(ctx, pool);
+    }
+  }
+
+  async #keepAhead(ctx: Ctx, pool: string): Promise<void> {
+    while (!ctx.signal.aborted && this.#isGrowing(pool)) {
+      const pauseMs = await this.#check(ctx, pool).catch((err: unknown) => {
+        // Another program has just taken the space, which the next check knows.
+        if (hasCode(err, 'no_space')) return PAUSE_MS.idle;
+        if (!ctx.signal.aborted) ctx.log.warn({ pool, err }, 'cannot extend the image of the pool: retrying');
+        return RETRY_MS;
+      });
+      await sleepToNextTick(pauseMs, ctx.signal);
+    }
+    this.#followed.delete(pool);
+    this.#writes.forget(pool);
+  }
+
+  #isGrowing(pool: string): boolean {
+    return this.#deps.mounts.sourceOf(pool)?.isGrowing === true;
+  }
+
+  /** Returns the pause until the next check. */
+  async #check(ctx: Ctx, pool: string): Promise<number> {
+    const { mounts, paths, recountClaims } = this.#deps;
+    if (!mounts.isAvailable(pool)) return PAUSE_MS.idle;
+    const disk = await diskOf(paths, pool);
+    const recentBytes = this.#writes.note(pool, disk.sizeBytes - unwrittenBytes(disk));
+    if (nextGrowth(disk, { recentBytes }) > 0) {
+      // Shared blocks that were overwritten count twice until then, and the image would never lose that size.
+      if (isReady(disk, 0)) await recountClaims(pool);
+      await this.#grow(ctx, pool, { recentBytes });
+    }
+    return recentBytes > FILLING_BYTES ? PAUSE_MS.filling : PAUSE_MS.idle;
+  }
+
+  /** Implements `Pool.makeRoom`. */
+  async makeRoom(ctx: Ctx, pool: string, neededBytes: number): Promise<void> {
+    if (!this.#isGrowing(pool)) return;
+    const disk = await diskOf(this.#deps.paths, pool);
+    if (!isReady(disk, neededBytes) && nextGrowth(disk, { neededBytes }) > 0)
+      await this.#grow(ctx, pool, { neededBytes });
+  }
+
+  #grow(ctx: Ctx, pool: string, expected: Expected): Promise<void> {
+    const { managed, paths } = this.#deps;
+    return managed.grow(ctx, pool, async () => nextGrowth(await diskOf(paths, pool), expected));
+  }
+}
+
+/** True if the image has enough space left after these bytes, so that it can grow in the background. */
+function isReady(disk: PoolDisk, neededBytes: number): boolean {
+  return withoutGrowth(disk).freeBytes - neededBytes >= MIN_READY_BYTES;
+}

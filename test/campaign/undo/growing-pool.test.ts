@@ -1,0 +1,145 @@
+/** A pool whose image grows by itself. */
+import { expect, onTestFinished, test } from 'vitest';
+import type { FailPoint } from '../../../src/lib/fail-points.js';
+import { openebs, openebsOk, withCli } from '../../support/cli.js';
+import { killAt, startCrashHost } from '../../support/crash.js';
+import { waitFor } from '../../support/exec.js';
+import { fillDisk, GIB, measureImage, STATE } from '../../support/instant-pool.js';
+import type { LabHost } from '../../support/lab.js';
+import { createVolume, inside, startIdle, untilUsable } from '../../support/product.js';
+
+async function startHost(name: string): Promise<LabHost> {
+  const host = await startCrashHost({ name, bootScript: withCli() });
+  onTestFinished(() => host.close());
+  return host;
+}
+
+test('the image keeps ahead of a writer, a snapshot, a clone and a thick volume', async () => {
+  const host = await startHost('ahead');
+  await openebsOk(host, 'pool create instant');
+  await openebsOk(host, 'pool create instant');
+  await createVolume(host, 'db', { pool: 'instant', size: '100G', fs: 'xfs' });
+  await startIdle(host, 'app', 'db');
+  expect((await measureImage(host)).sizeBytes).toBeLessThan(5 * GIB);
+  await inside(host, 'app', 'dd if=/dev/zero of=/data/rows bs=1M count=5120 conv=fsync');
+  await openebsOk(host, 'snapshot create db first');
+  expect((await measureImage(host)).fileSystemBytes).toBeGreaterThan(10 * GIB);
+  await createVolume(host, 'copy', { from: 'db@first', size: '100G' });
+  expect((await measureImage(host)).fileSystemBytes).toBeGreaterThan(15 * GIB);
+  await createVolume(host, 'thick', { pool: 'instant', size: '20G', provision: 'thick' });
+  const { allocatedBytes, sizeBytes } = await measureImage(host);
+  expect(sizeBytes).toBeGreaterThan(35 * GIB);
+  expect(sizeBytes).toBeLessThan(48 * GIB);
+  expect(allocatedBytes).toBeGreaterThanOrEqual(sizeBytes);
+  const tooLarge = { pool: 'instant', size: '30G', provision: 'thick' };
+  await expect(createVolume(host, 'large', tooLarge)).rejects.toThrow('available');
+});
+
+test('when the disk below fills, writes fail with "no space" in the containers, and nothing is damaged', async () => {
+  const host = await startHost('full');
+  await fillDisk(host, 4.5);
+  await openebsOk(host, 'pool create instant');
+  const volumes = ['ext4', 'xfs'];
+  for (const fs of volumes) {
+    await createVolume(host, fs, { pool: 'instant', size: '64G', fs });
+    await startIdle(host, `on-${fs}`, fs);
+    await inside(
+      host,
+      `on-${fs}`,
+      'cd /data; head -c 100M /dev/urandom >kept; sha256sum <kept >sum; head -c 100M /dev/zero >rows',
+    );
+    await openebsOk(host, `snapshot create ${fs} first`);
+  }
+  const first = await measureImage(host);
+  const fill = (fs: string) =>
+    inside(host, `on-${fs}`, 'cat /dev/zero 2>&1 >>/data/filler || true; sync /data/filler');
+  await waitFor('the pool has all that its disk can give', async () => {
+    for (const printed of await Promise.all(volumes.map(fill))) expect(printed).toContain('No space left');
+    return (await openebs(host, 'status')).stdout.includes('pool instant is full');
+  });
+  expect((await measureImage(host)).sizeBytes).toBeGreaterThan(first.sizeBytes);
+  const leftBytes = Number(await host.shellOk('df --output=avail -B1 /var/lib | tail -1'));
+  expect(leftBytes, 'the default pool keeps its reserve').toBeGreaterThan(GIB);
+
+  // Even on a disk without any space, the volumes can overwrite what they share with their snapshots.
+  await host.shell('fallocate -l 10G /var/lib/rest; cat /dev/zero >>/var/lib/rest');
+  for (const fs of volumes)
+    await inside(host, `on-${fs}`, 'dd if=/data/kept of=/data/rows bs=1M conv=notrunc,fsync');
+  await host.shellOk('rm /var/lib/filler /var/lib/rest');
+  for (const fs of volumes) {
+    const write = () =>
+      inside(host, `on-${fs}`, 'dd if=/dev/zero of=/data/more bs=1M count=200 conv=fsync; echo done');
+    await waitFor('the volume has space again', write, { ignoreErrors: true, everyMs: 1000 });
+  }
+
+  await host.ok('rm', '--force', ...volumes.map((fs) => `on-${fs}`));
+  await host.reboot();
+  await untilUsable(host);
+  for (const [fs, check] of Object.entries({ ext4: 'e2fsck -fn', xfs: 'xfs_repair -nf' })) {
+    const id = await host.ok('volume', 'inspect', '--format', '{{.Status.id}}', fs);
+    await host.shellOk(`${check} ${STATE}/pools/instant/${id}/disk.img`);
+    await startIdle(host, `on-${fs}`, fs);
+    await inside(host, `on-${fs}`, 'cd /data; sha256sum -c sum <kept; sha256sum -c sum <rows');
+  }
+});
+
+test('killed in each step of a growth, the pool has one size again, and grows on', async () => {
+  const host = await startHost('killed');
+  await openebsOk(host, 'pool create instant');
+  const points: FailPoint[] = ['after pool allocation', 'after pool extension', 'before pool growth'];
+  for (const [index, point] of points.entries()) {
+    const before = await measureImage(host);
+    await killAt(host, point, () => host.shell(`fallocate -l 2G ${STATE}/pools/instant/${String(index)}`));
+    await untilUsable(host);
+    await waitFor(`the pool has grown, after a kill ${point}`, async () => {
+      const { allocatedBytes, fileSystemBytes, sizeBytes } = await measureImage(host);
+      expect(sizeBytes).toBeGreaterThan(before.sizeBytes + GIB);
+      for (const bytes of [allocatedBytes, fileSystemBytes])
+        expect(Math.abs(sizeBytes - bytes)).toBeLessThan(GIB / 8);
+      return true;
+    });
+  }
+});
+
+test('a commit that overwrites needs no more flushes than in a pool on ext4, and the backing file shows its time', async () => {
+  const host = await startHost('flushes');
+  const disk = `${STATE}/pools/plain`;
+  // The disk of a lab host sends no flushes.
+  const device =
+    await host.shellOk(`truncate -s 8G /var/lib/model; mkfs.ext4 -q -E lazy_itable_init=0 /var/lib/model
+    mkdir -p ${disk} /run/model; mount -o loop /var/lib/model /run/model; cd /run/model; mkdir -m 700 pool image directory
+    mount --bind pool ${disk}; basename $(findmnt -no SOURCE /run/model)`);
+  await openebsOk(host, 'pool create instant --directory /run/model/image');
+  const flushesIn = async (directory: string) => {
+    const count = `awk '{ print $16 }' /sys/block/${device.trim()}/stat`;
+    // The pause lets the clock of the file systems advance, as it does during a commit on a real disk.
+    const script = `xfs_io -f -c 'pwrite 0 1m' -c fsync ${directory}/log >/dev/null; before=$(${count})
+      for n in $(seq 100); do xfs_io -c "pwrite $((n * 8))k 8k" -c fdatasync ${directory}/log >/dev/null; sleep 0.01; done
+      echo $(($(${count}) - before))`;
+    return Number(await host.shellOk(script)) / 100;
+  };
+  const flushes = [await flushesIn('/run/model/directory')];
+  for (const pool of ['plain', 'instant']) {
+    await createVolume(host, pool, { pool, size: '1G', fs: 'xfs' });
+    await startIdle(host, `on-${pool}`, pool);
+    const pid = await host.ok('inspect', '--format', '{{.State.Pid}}', `on-${pool}`);
+    flushes.push(await flushesIn(`/proc/${pid}/root/data`));
+  }
+  expect(flushes.map(Math.round), flushes.join()).toEqual([1, 2, 2]);
+
+  const changedAt = async () => Number(await host.shellOk(`stat -c %.3Y ${STATE}/pools/instant/v*/disk.img`));
+  const write = async () => {
+    await inside(host, 'on-instant', 'date >/data/log; sync /data/log');
+    return Date.now() / 1000;
+  };
+  const whileUsed = await write();
+  await waitFor(
+    'the file has the time of a write',
+    async () => (await write()) > 0 && (await changedAt()) > whileUsed,
+  );
+  const last = await write();
+  await host.ok('rm', '--force', 'on-instant');
+  await waitFor('the file has the time of its release', async () => (await changedAt()) > last);
+  // The plugin has not taken its own change for that of another program.
+  await startIdle(host, 'on-instant', 'instant');
+});
