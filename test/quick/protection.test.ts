@@ -39,6 +39,7 @@ describe.skipIf(whyNoConda !== null)('project protect', () => {
   it('undoes an update with three commands, after a plan that names the directory without undo', async () => {
     const printed = await wiki.run('cd config; docker openebs project protect --yes');
     expect(printed).toMatch(/\/srv\/wiki\/data .*becomes volume wiki_data\n/);
+    expect(printed).toContain('creates pool instant');
     expect(printed).toMatch(/\/srv\/wiki\/library .*no +in place\n/);
     expect(printed).toMatch(/\/srv\/wiki\/config .*stays with undo up to 1 MiB/);
     expect(printed).toMatch(/\/srv\/wiki\/config .*yes, as files +in place\n/);

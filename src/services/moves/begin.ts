@@ -9,6 +9,7 @@ import { quote } from '../../lib/text.js';
 import { childId } from '../../cluster/state/operation-record.js';
 import type { OperationRecord, VolumeRecord } from '../../cluster/state/records.js';
 import { rankFor } from '../../volumes/placement.js';
+import { INSTANT_POOL } from '../../volumes/pools/instant-pool.js';
 import { isUnavailable } from '../../volumes/records/liveness.js';
 import { isAt, type ReplicaLocation } from '../../volumes/records/moving.js';
 import { activeReplica, isShared, replicaOf, storingNode } from '../../volumes/records/volume.js';
@@ -79,9 +80,29 @@ async function chooseEndpoints(
   const { node, pool } = completeLocation(requested, from);
   if (node !== undefined && isAt(from, { node, pool })) return null;
   rejectIfUnavailable(core, volume.name, host);
+  if (pool === INSTANT_POOL)
+    return { from, to: await chooseInstantLocation(ctx, core, volume, { ...requested, node }) };
   if (node !== host) return { from, to: { node: await chooseHost(ctx, core, volume, { node, pool }), pool } };
   await rejectUnlessPoolExists(ctx, core, volume.name, { node, pool });
   return { from, to: { node, pool } };
+}
+
+/** Creates the pool `instant` on the new host. Unless the user has named it, the default pool may do. */
+async function chooseInstantLocation(
+  ctx: Ctx,
+  core: Core,
+  volume: VolumeRecord,
+  requested: RequestedLocation,
+): Promise<ReplicaLocation> {
+  const { instantPool } = core;
+  const chooseFor = (pool: string) => chooseHost(ctx, core, volume, { node: requested.node, pool });
+  const node =
+    requested.node === storingNode(volume)
+      ? requested.node
+      : await chooseFor(INSTANT_POOL).catch(() => chooseFor('default'));
+  if (requested.pool === undefined) return { node, pool: await instantPool.chooseOn(ctx, node) };
+  await instantPool.create(ctx, node);
+  return { node, pool: INSTANT_POOL };
 }
 
 /** Leaves the host open only if the user has named neither a host nor a pool. */
@@ -110,12 +131,11 @@ async function chooseSharedEndpoints(
   const destination = core.pools.of(pool);
   destination.rejectUnsupported(replicaOf(volume));
   const isEntering = !destination.hasHost;
+  const wanted = requested.node ?? core.records.usedBy(volume) ?? core.node;
+  if (!isEntering && pool === INSTANT_POOL) await core.instantPool.create(ctx, wanted);
   const node = isEntering
     ? (storingNode(volume) ?? core.node)
-    : await chooseHost(ctx, core, volume, {
-        node: requested.node ?? core.records.usedBy(volume) ?? core.node,
-        pool,
-      });
+    : await chooseHost(ctx, core, volume, { node: wanted, pool });
   rejectIfUnavailable(core, name, node);
   const endpoints = {
     from: { node, pool: present, isShared: isShared(volume) },

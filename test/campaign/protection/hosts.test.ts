@@ -93,6 +93,7 @@ it('unmounts a directory in order whose volume is on another host, and moves it'
   await here.run(`docker compose up -d; docker openebs project protect --yes -o size=1G
     docker openebs volume move shop_data store --restart`);
   await untilRead(here, 'first');
+  expect(await there.run('docker openebs pool ls')).toMatch(/^instant +store .* 1 +instant$/m);
 
   // Only the unmount writes this to the other host.
   await here.run('echo unflushed >data/row');

@@ -103,7 +103,7 @@ describe.skipIf(whyNoConda !== null)('a converted directory', () => {
 
   it('gets a new volume when its pool has lost the former one', async () => {
     await shop.run(
-      `rm -r ${POOLS}/default/$(docker volume inspect -f '{{.Status.id}}' shop_data); sync -f /var/lib`,
+      `rm -r ${POOLS}/instant/$(docker volume inspect -f '{{.Status.id}}' shop_data); sync -f ${POOLS}/instant`,
     );
     await fresh.powerOff();
     await fresh.powerOn();

@@ -4,6 +4,7 @@ import { AppError, hasCode } from '../../../errors.js';
 import { quote } from '../../../lib/text.js';
 import { hasName } from '../../../cluster/scheduler/built-in.js';
 import { lineageOf } from '../backup-plan.js';
+import { INSTANT_POOL } from '../../../volumes/pools/instant-pool.js';
 import { queryHostPools } from '../../../volumes/space/pool-query.js';
 import type { Backup } from '../format.js';
 import type { Repository } from '../restic/restic.js';
@@ -118,7 +119,8 @@ async function rejectUnknownHostOrPool(
   const { records } = deps;
   if (node !== undefined && !records.nodeRecords().some((one) => hasName(one, node)))
     throw new AppError('not_found', `there is no host ${quote(node)}: "docker openebs host ls" lists all`);
-  if (pool === undefined) return;
+  // The restore creates the pool `instant`.
+  if (pool === undefined || pool === INSTANT_POOL) return;
   const hasPool = await poolCheckOf(ctx, deps, node ?? deps.node);
   if (hasPool(pool)) return;
   const host = node ?? records.nodeName(deps.node);

@@ -4,11 +4,13 @@ import { AppError } from '../../../errors.js';
 import { notificationKinds } from '../../../cluster/notifications/notification-kinds.js';
 import type { OperationKind } from '../../../operations/operation.js';
 import type { PopulatingKind, PopulatingRequest } from '../../../operations/populating/populating-kind.js';
+import { hasName } from '../../../cluster/scheduler/built-in.js';
+import { INSTANT_POOL } from '../../../volumes/pools/instant-pool.js';
 import { lostSchedulesOf, parseSchedules } from '../backup-plan.js';
 import type { VolumeDescription } from '../format.js';
 import { openBackup, readVolumeDescription, recreationOf } from './descriptions.js';
 import { type Extraction, extractionKind, restoreKind, type RestoreSource } from './restore-kinds.js';
-import type { BeginRequest, BegunRestore, PlannedRestore } from './restore-requests.js';
+import type { BeginRequest, BegunRestore, PlannedRestore, RestoreRequest } from './restore-requests.js';
 import { knownDefault } from '../records.js';
 import { formattedOptionNames } from '../../../config/volume-options/options.js';
 import { backupFields } from '../volume-fields.js';
@@ -67,21 +69,40 @@ export class Restores {
     }
 
     const { extensions, node, repositories } = this.#deps;
+    const pool = await this.#poolFor(ctx, request, description);
     const { notes, ...creation } = recreationOf(backup, description, {
       name: volume,
       node: request.node,
-      pool: request.pool,
+      pool,
       size: request.size,
       knownOptions: formattedOptionNames(extensions.options),
       hasPool: await poolCheckOf(ctx, this.#deps, request.node ?? node),
       repositories: (await repositories.list(ctx)).map(({ name }) => name),
       repository,
     });
+    const isElsewhere = request.pool === undefined && pool !== undefined && pool !== INSTANT_POOL;
+    const ofPool = isElsewhere
+      ? [`volume ${volume} is in pool ${pool}, because its host has no pool ${INSTANT_POOL}`]
+      : [];
     return {
       population: { volume, source, target: { isNew: true, ...creation } },
       replacesLost: lostWith !== undefined,
-      notes: [...notes, ...lostSettings],
+      notes: [...notes, ...ofPool, ...lostSettings],
     };
+  }
+
+  /** A volume that had instant snapshots gets them again. Undefined: the description decides. */
+  async #poolFor(
+    ctx: Ctx,
+    request: RestoreRequest,
+    { options }: VolumeDescription,
+  ): Promise<string | undefined> {
+    const { instantPool, node: here, records } = this.#deps;
+    if ((request.pool ?? options['pool']) !== INSTANT_POOL) return request.pool;
+    const node = records.nodeRecords().find((one) => hasName(one, request.node ?? here))?.id ?? here;
+    if (request.pool === undefined) return instantPool.chooseOn(ctx, node);
+    await instantPool.create(ctx, node);
+    return INSTANT_POOL;
   }
 
   async beginPrepared(

@@ -19,6 +19,7 @@ import type { OperationKind, RunningOperation } from '../../../operations/operat
 import { mayAbandonLater, type Population } from '../../../operations/populating/populator.js';
 import type { OperationRecord, VolumeRecord } from '../../../cluster/state/records.js';
 import { backupPlanOf, lineageOf } from '../backup-plan.js';
+import { INSTANT_POOL } from '../../../volumes/pools/instant-pool.js';
 import { activeReplica, isReachableFrom, replicaOf, storingNode } from '../../../volumes/records/volume.js';
 import type { BackupDeps } from '../deps.js';
 import {
@@ -121,7 +122,9 @@ export class Verifications {
     if (running) return running;
     const planned = backupPlanOf(volume, knownDefault(records)).repository;
     const repository = await repositories.get(ctx, summaryOf(volume).last?.repository ?? planned);
-    const pool = request.pool ?? activeReplica(volume).pool;
+    const present = activeReplica(volume).pool;
+    // That pool would keep the space of the temporary copy for good.
+    const pool = request.pool ?? (present === INSTANT_POOL ? 'default' : present);
     const node = await this.#chooseHost(ctx, volume, request.node, pool);
     const parameters = { volume: { name, id: volume.id }, repository: repository.name, pool, readsAll };
     return operations.begin(ctx, this.kind, { subject: name, volumes: [], node, parameters });

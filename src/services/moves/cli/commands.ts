@@ -14,7 +14,10 @@ export const volumeMove: Command = withOptions({
     'that uses the volume, or else this one.',
   arguments: [{ type: volumeName }, { type: hostName, isOptional: true }],
   options: {
-    pool: optional(text('POOL'), 'The new pool, if it has another name than the present one'),
+    pool: optional(
+      text('POOL'),
+      'The new pool, if it has another name. Creates the pool "instant" if needed',
+    ),
     restart: flag('Stop the containers that use the volume, and start them again afterwards'),
   },
   load: async () => (await import('./move.js')).moveVolume,

@@ -163,7 +163,7 @@ export const projectProtect: Command = withOptions({
   options: {
     pool: optional(
       text('POOL'),
-      'Put all its volumes into this pool. In a replicated pool or Ceph, also turn failover on',
+      'Put all its volumes into this pool, not into "instant". In a replicated pool or Ceph, also turn failover on',
     ),
     keep: repeated(place, 'Do not turn this place into a volume, but back it up'),
     convert: repeated(place, 'Turn this place into a volume, although it looks like media or settings'),

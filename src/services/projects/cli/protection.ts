@@ -47,7 +47,7 @@ export const protectProject: Run<ProtectOptions> = async ({ names: [project = ''
       'an earlier command had begun this: if this one has other options, repeat it',
     ]);
   }
-  const text = describePlan(open, plan, pool);
+  const text = describePlan(open, plan);
   if (options.dryRun) return { document: plan, text };
   const nothingNew = [`project ${project} is protected already, and has nothing new`];
   if (!plan.isNew) return report(open, nothingNew);
@@ -72,8 +72,9 @@ async function report({ admin, view }: OpenProject, notes: readonly string[]): P
   };
 }
 
-function describePlan({ view }: OpenProject, plan: ProtectionPlan, pool = ''): string {
+function describePlan({ view }: OpenProject, plan: ProtectionPlan): string {
   const { moved, places, protection } = plan;
+  const pool = plan.pool ?? '';
   const rows = places
     .filter(({ place }) => place.kind !== 'no data')
     .map((one) => [
@@ -84,12 +85,21 @@ function describePlan({ view }: OpenProject, plan: ProtectionPlan, pool = ''): s
     ]);
   const lines = facts([
     ['snapshots', describeSnapshots(protection)],
-    ['pool', pool],
+    ['pool', describePool(plan)],
     ...factsOnPaths(plan),
     ...plan.facts,
     ...factsOnContainers(plan),
   ]);
   return `${table(['PLACE', 'USED BY', 'SIZE', 'PLAN'], rows)}\n${lines}`;
+}
+
+function describePool({ createsPool, pool, poolObstacle }: ProtectionPlan): string {
+  if (poolObstacle !== null) return `the default one, where snapshots are copies: ${poolObstacle}`;
+  if (pool === null || !createsPool) return pool ?? '';
+  return (
+    `creates pool ${pool}, for instant snapshots: an image file that takes twice the size of the data and some GiB more. ` +
+    'It grows by itself, and never shrinks. To do without it, add --pool default'
+  );
 }
 
 function factsOnPaths({ places }: ProtectionPlan): ProtectionPlan['facts'] {

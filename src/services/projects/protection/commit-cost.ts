@@ -4,11 +4,13 @@ import type { Core } from '../../core.js';
 
 const COSTS = {
   local: 'a database does 70 to 90 % of its present transactions, and about half on a disk with slow flushes',
-  image:
-    'the pool is an image file, so a commit needs four times the flushes. On a disk with slow flushes, a database does about 40 % of its present transactions',
   replicated: 'each commit waits for three hosts. A database does about a sixth of its present transactions',
   ceph: 'each commit waits for Ceph and the network. A database is usually much slower than on a local disk',
 };
+
+export const COST_IN_IMAGE =
+  "a database's commit needs 2 flushes of the disk instead of 1, and up to 4 after a snapshot. One that appends needs 5 instead of 2. " +
+  'On a disk with slow flushes, expect half of the present transactions, or less';
 
 /** Returns the sentence for data that comes from a plain directory into this pool. */
 export async function commitCostIn(
@@ -17,5 +19,5 @@ export async function commitCostIn(
 ): Promise<string> {
   if (!pools.of(pool).hasHost) return cephPools.isReplicated(pool) ? COSTS.replicated : COSTS.ceph;
   const source = (await listSources(paths)).find((one) => one.pool === pool);
-  return source?.kind === 'image' ? COSTS.image : COSTS.local;
+  return source?.kind === 'image' ? COST_IN_IMAGE : COSTS.local;
 }

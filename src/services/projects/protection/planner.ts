@@ -1,5 +1,6 @@
 /** Works out what `project protect` has to do. It changes nothing. */
 import { dirname } from 'node:path';
+import type { VolumeRecord } from '../../../cluster/state/records.js';
 import { poolPattern } from '../../../config/values.js';
 import type { Ctx } from '../../../context.js';
 import { isOwnContainer } from '../../../docker/container-labels.js';
@@ -10,7 +11,7 @@ import { isWithin } from '../../../lib/paths.js';
 import { quote } from '../../../lib/text.js';
 import { normalizeSchedule, scheduleSyntax } from '../../../lib/time-schedule.js';
 import type { PathMount } from '../../../volumes/paths/list.js';
-import { activeReplica } from '../../../volumes/records/volume.js';
+import { INSTANT_POOL } from '../../../volumes/pools/instant-pool.js';
 import {
   type Imports,
   type ImportPlan,
@@ -31,6 +32,7 @@ import { MAX_SCHEDULED_HOLD_MS } from '../limits.js';
 import type { Project } from '../model/project.js';
 import { type Answers, applyAnswers, chooseConversions, volumeNameOf } from './choice.js';
 import { findGitReasons } from './git.js';
+import { choosePool, defaultPoolOf, type PoolChoice } from './pool-choice.js';
 import type { ProtectParameters } from './protect-kind.js';
 
 /** Asks for the protection of a project. */
@@ -50,7 +52,13 @@ export interface ProtectionPlan {
   readonly stopped: readonly string[];
   /** Those among them that it creates again. */
   readonly recreated: readonly string[];
-  /** The openebs volumes that it moves to the pool of the request. */
+  /** Where its new and its moved volumes go; null: to the default pool. */
+  readonly pool: string | null;
+  /** It creates that pool first. */
+  readonly createsPool: boolean;
+  /** Why the project cannot have the pool with instant snapshots that it needs. */
+  readonly poolObstacle: string | null;
+  /** The openebs volumes that it moves to that pool. */
   readonly moved: readonly string[];
   /** The other containers that it restarts, because they mount a parent of a directory. */
   readonly restarted: readonly string[];
@@ -93,8 +101,11 @@ export class ProtectionPlanner {
     this.#imports = imports;
   }
 
-  /** @throws `not_found`; `invalid_argument`; `conflict` if the user wants a conversion that is impossible */
-  async plan(ctx: Ctx, request: ProtectRequest): Promise<Planned> {
+  /**
+   * @param poolFailure why the pool of an earlier plan could not be created
+   * @throws `not_found`; `invalid_argument`; `conflict` if the user wants a conversion that is impossible
+   */
+  async plan(ctx: Ctx, request: ProtectRequest, poolFailure?: string): Promise<Planned> {
     const { project } = request;
     const inspected = await this.#inspect(ctx, project);
     const { definition, scans, state } = inspected;
@@ -108,20 +119,24 @@ export class ProtectionPlanner {
     const newVolumes = await this.#newVolumesOf(ctx, project, converted);
     const sources = newVolumes.map(({ source }) => source);
     const paths = await this.#pathsToRenew(ctx, definition);
-    const moves = this.#movesTo(request.pool, places);
-    const moved = moves.map(({ volume }) => volume);
+    const newBytes = converted.reduce((sum, { source }) => sum + (scans.get(source)?.bytes ?? 0), 0);
+    const data = {
+      volumes: this.#volumesOf(places),
+      newBytes: converted.length > 0 ? newBytes : null,
+      isProtected: state.protection !== undefined,
+    };
+    const choice: PoolChoice =
+      poolFailure === undefined
+        ? await choosePool(this.#deps, request, data)
+        : { moved: [], obstacle: poolFailure };
+    const { moved, pool } = choice;
+    const moves = pool === undefined ? [] : moved.map((volume) => ({ volume, pool }));
 
     // The default schedule is chosen once, when the project has a volume that a snapshot could keep.
     const options = { ...ofPool, ...savedProtection.options, ...ofProject };
     const hasVolumes = newVolumes.length + ownVolumeNames(definition).length > 0;
-    if (options['snapshots'] === undefined && hasVolumes) {
-      const newBytes = converted.reduce((sum, { source }) => sum + (scans.get(source)?.bytes ?? 0), 0);
-      options['snapshots'] = await this.#defaultSchedule(ctx, definition, {
-        newBytes,
-        pool: ofVolumes['pool'],
-        moved,
-      });
-    }
+    if (options['snapshots'] === undefined && hasVolumes)
+      options['snapshots'] = await this.#defaultSchedule(ctx, definition, choice, newBytes);
 
     // All that root agrees to. The operation saves it in the state file of this host.
     const protection: Protection = {
@@ -150,21 +165,29 @@ export class ProtectionPlanner {
         definition,
         converted.filter(({ kind }) => kind === 'local volume'),
       ),
+      pool: pool ?? null,
+      createsPool: choice.isMissing === true,
+      poolObstacle: choice.obstacle ?? null,
       moved,
       restarted: parents.filter((name) => !stopped.includes(name)),
       protection,
       facts: await this.#askLaterServices(this.#recordOf(project, { ...state, protection }, places)),
       isNew: isChanged || sources.length + moves.length + paths.length > 0,
     };
+    const lacksXfs = poolFailure !== undefined && !(await this.#deps.instantPool.hasXfs());
     const importPlan: ImportPlan = {
       sources,
-      options: withoutSizeLimit(ofVolumes),
+      options: withoutSizeLimit({
+        ...(lacksXfs && { fs: 'ext4' }),
+        ...ofVolumes,
+        ...(pool !== undefined && { pool }),
+      }),
       project,
       copiedPaths: copiedPathsOf(definition),
       recreate: false,
       protection,
     };
-    return { shown, parameters: { project, protection, paths, importPlan, moves } };
+    return { shown, parameters: { project, protection, paths, importPlan, moves, poolFailure } };
   }
 
   /** Returns the project with its files as they are now. */
@@ -281,27 +304,22 @@ export class ProtectionPlanner {
         'invalid_argument',
         `invalid pool ${quote(pool)}: name one of "docker openebs pool ls", and only once`,
       );
-    await pools.of(pool).disk();
+    // `choosePool` checks that one, because it may be missing.
+    if (pool !== INSTANT_POOL) await pools.of(pool).disk();
     if (pools.of(pool).hasHost) return {};
     return Object.fromEntries(
       this.#deps.reports.extensions.flatMap((one) => Object.entries(one.optionsInSharedPool ?? {})),
     );
   }
 
-  #movesTo(pool: string | undefined, places: readonly Place[]): ProtectParameters['moves'] {
-    if (pool === undefined) return [];
+  #volumesOf(places: readonly Place[]): VolumeRecord[] {
     return places
       .filter(({ isLeftOut, kind }) => kind === 'volume' && !isLeftOut)
-      .flatMap(({ source }) => this.#deps.records.readableVolume(source) ?? [])
-      .filter((volume) => activeReplica(volume).pool !== pool)
-      .map(({ name }) => ({ volume: name, pool }));
+      .flatMap(({ source }) => this.#deps.records.readableVolume(source) ?? []);
   }
 
   /** @throws `invalid_argument` */
-  #splitOptions({
-    options,
-    pool,
-  }: ProtectRequest): Record<'ofProject' | 'ofVolumes', Record<string, string>> {
+  #splitOptions({ options }: ProtectRequest): Record<'ofProject' | 'ofVolumes', Record<string, string>> {
     const readers = new Map([
       ['snapshots', readSnapshotSchedule],
       ['updates', readKeptUpdates],
@@ -313,7 +331,6 @@ export class ProtectionPlanner {
       if (read) ofProject[name] = read(text);
       else ofVolumes[name] = text;
     }
-    if (pool !== undefined) ofVolumes['pool'] = pool;
     return { ofProject, ofVolumes };
   }
 
@@ -321,20 +338,16 @@ export class ProtectionPlanner {
   async #defaultSchedule(
     ctx: Ctx,
     definition: Definition,
-    added: {
-      readonly newBytes: number;
-      readonly pool: string | undefined;
-      readonly moved: readonly string[];
-    },
+    { isMissing = false, moved, pool = defaultPoolOf(this.#deps) }: PoolChoice,
+    newBytes: number,
   ): Promise<string> {
-    const { defaults, pools } = this.#deps;
-    const { snapshots } = this.#deps;
-    const volumes = ownVolumeNames(definition).filter((name) => !added.moved.includes(name));
+    const { pools, snapshots } = this.#deps;
+    const volumes = ownVolumeNames(definition).filter((name) => !moved.includes(name));
+    // A pool that the plugin is about to create has instant snapshots.
+    const asksPool = !isMissing && (newBytes > 0 || volumes.length === 0);
     const costs = [
       ...(volumes.length > 0 ? [await snapshots.estimate(ctx, volumes)] : []),
-      ...(added.newBytes > 0 || volumes.length === 0
-        ? [await pools.of(added.pool ?? defaults.pool).estimateSnapshot(added.newBytes)]
-        : []),
+      ...(asksPool ? [await pools.of(pool).estimateSnapshot(newBytes)] : []),
     ];
     if (costs.every(({ isInstant }) => isInstant)) return 'hourly:24,daily:7';
     // Leaves room for the data to grow.

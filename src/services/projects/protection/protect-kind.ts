@@ -31,6 +31,8 @@ const parametersShape = z.object({
   ),
   importPlan: importPlanShape,
   moves: z.array(z.object({ volume: z.string(), pool: z.string() })),
+  /** Why the pool of the plan could not be created. The volumes are in the default pool then. */
+  poolFailure: z.string().optional(),
 });
 export type ProtectParameters = z.infer<typeof parametersShape>;
 type Running = RunningOperation<ProtectParameters>;
@@ -201,6 +203,8 @@ async function remarksOfChildren(ctx: Ctx, { children, parameters }: Running): P
     remarks.push(
       `the originals are kept; when everything works, free their space: docker openebs project prune ${parameters.project}`,
     );
+  if (parameters.poolFailure !== undefined)
+    remarks.push(`the project is in the default pool, where snapshots are copies: ${parameters.poolFailure}`);
   for (const { volume } of parameters.moves) {
     const move = await children.find(ctx, moveOf(volume));
     if (move && move.state !== 'succeeded') remarks.push(...move.remarks);

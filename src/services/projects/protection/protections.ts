@@ -5,9 +5,16 @@ import type { OperationKind } from '../../../operations/operation.js';
 import type { OperationWith } from '../../../operations/operations.js';
 import type { Imports, ExportPlan } from '../../imports/front.js';
 import type { ProjectService } from '../project-service.js';
-import { commitCostIn } from './commit-cost.js';
+import { commitCostIn, COST_IN_IMAGE } from './commit-cost.js';
 import { ProjectOriginals } from './originals.js';
-import { copiedPathsOf, ProtectionPlanner, type ProtectRequest, type ProtectionPlan } from './planner.js';
+import {
+  copiedPathsOf,
+  type Planned,
+  ProtectionPlanner,
+  type ProtectRequest,
+  type ProtectionPlan,
+} from './planner.js';
+import { defaultPoolOf } from './pool-choice.js';
 import { protectKind, type ProtectParameters, saveWithImport, UNLOCKED_STEPS } from './protect-kind.js';
 import { describeUnmountedData } from './unmounted-data.js';
 import { unprotectKind } from './unprotect-kind.js';
@@ -56,14 +63,15 @@ export class Protections {
   /** Only the user needs these, so `protect` does not wait for them again. */
   async #warningsOf(
     ctx: Ctx,
-    { options, pool, project }: ProtectRequest,
-    { places, recreated }: ProtectionPlan,
+    { project }: ProtectRequest,
+    { createsPool, moved, places, pool, recreated }: ProtectionPlan,
   ): Promise<ProtectionPlan['facts']> {
     const { deps } = this.#projects;
     const { containers = [] } = (await deps.store.findDefinition(project)) ?? {};
     const unmounted = await describeUnmountedData(ctx, deps.engine, containers, recreated);
-    if (places.every(({ volume }) => volume === null)) return unmounted;
-    return [['speed', await commitCostIn(deps, pool ?? options['pool'] ?? deps.defaults.pool)], ...unmounted];
+    if (moved.length === 0 && places.every(({ volume }) => volume === null)) return unmounted;
+    const speed = createsPool ? COST_IN_IMAGE : await commitCostIn(deps, pool ?? defaultPoolOf(deps));
+    return [['speed', speed], ...unmounted];
   }
 
   /**
@@ -75,14 +83,12 @@ export class Protections {
     const { node, operations } = this.#projects.deps;
     const { project } = request;
     return this.#projects.locks.run(ctx, project, async () => {
-      const { parameters, shown } = await this.#planner.plan(ctx, request);
-      if (shown.places.some(({ place, volume }) => volume !== null && !agreed.includes(place.key)))
-        throw new AppError(
-          'conflict',
-          `project ${project} has changed since its plan was shown: repeat the command`,
-        );
+      const planned = await this.#planAsAgreed(ctx, request, agreed);
+      const failure =
+        planned.shown.isNew && planned.shown.createsPool ? await this.#createPool(ctx, request) : null;
+      const { parameters, shown } =
+        failure === null ? planned : await this.#planAsAgreed(ctx, request, agreed, failure);
       if (!shown.isNew) return null;
-      if (parameters.importPlan.sources.length > 0) await this.#imports.check(ctx, parameters.importPlan);
       const { id } = await operations.begin(ctx, this.#protectKind, {
         subject: project,
         volumes: [],
@@ -91,6 +97,37 @@ export class Protections {
       });
       return id;
     });
+  }
+
+  async #planAsAgreed(
+    ctx: Ctx,
+    request: ProtectRequest,
+    agreed: readonly string[],
+    poolFailure?: string,
+  ): Promise<Planned> {
+    const { parameters, shown } = await this.#planner.plan(ctx, request, poolFailure);
+    if (shown.places.some(({ place, volume }) => volume !== null && !agreed.includes(place.key)))
+      throw new AppError(
+        'conflict',
+        `project ${request.project} has changed since its plan was shown: repeat the command`,
+      );
+    if (parameters.importPlan.sources.length > 0) await this.#imports.check(ctx, parameters.importPlan);
+    return { parameters, shown };
+  }
+
+  /**
+   * Returns why the pool `instant` could not be created, or null.
+   * @throws that failure, if the user has named the pool
+   */
+  async #createPool(ctx: Ctx, { options, pool }: ProtectRequest): Promise<string | null> {
+    const { instantPool, node } = this.#projects.deps;
+    try {
+      await instantPool.create(ctx, node);
+      return null;
+    } catch (reason) {
+      if (ctx.signal.aborted || (pool ?? options['pool']) !== undefined) throw reason;
+      return AppError.from(reason).message;
+    }
   }
 
   /**

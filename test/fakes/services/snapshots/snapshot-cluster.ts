@@ -31,6 +31,7 @@ import { SnapshotChanges } from '../../../../src/volumes/snapshot-changes.js';
 import { volumeExtension } from '../../../../src/services/snapshots/volume-extension.js';
 import type { Core } from '../../../../src/services/core.js';
 import { VolumeUsers } from '../../../../src/operations/volume-users.js';
+import { FakeInstantPool } from '../../instant-pool.js';
 import { RollbackReplicas } from '../../../../src/operations/rollback-replicas.js';
 
 export const NODES = ['one', 'two'] as const;
@@ -58,6 +59,7 @@ export class SnapshotCluster {
   /** The hosts whose heartbeat is gone. */
   readonly away = new Set<string>();
   readonly hosts = { one: this.#createHost('one'), two: this.#createHost('two') };
+  readonly instantPool = new FakeInstantPool();
   /** What all hosts have reported for the journal. */
   readonly events: OwnEvent[] = [];
   /** Awaited before each call on the link. It can reject, as a network that fails. */
@@ -134,6 +136,7 @@ export class SnapshotCluster {
         duplicate: stub(deps.duplicate),
         state: this.memory,
         events,
+        instantPool: this.instantPool,
         link,
         snapshotChanges,
         users: new VolumeUsers({ ...process, deps: { ...process.deps, link } }),

@@ -191,6 +191,13 @@ it.each(['first', 'last'])(
   },
 );
 
+it('creates the pool "instant" where the user names it, and fails if that host cannot have it', async () => {
+  cluster.instantPool.failure = new Error('the disk is too small');
+  for (const node of [undefined, 'two'])
+    await expect(cluster.beginMove({ node, pool: 'instant' })).rejects.toThrow('the disk is too small');
+  expect(cluster.instantPool.askedHosts).toEqual(['one', 'two']);
+});
+
 it('moves a volume out of a full pool', async () => {
   cluster.worldOf('one').fullPool = true;
   expect(await cluster.move()).toMatchObject({ state: 'succeeded' });

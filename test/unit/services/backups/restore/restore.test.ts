@@ -63,6 +63,22 @@ const downloads = ({ restic }: RestoreCluster) => restic.calls.filter((call) => 
 describe('a volume that is missing', () => {
   const labels = { 'com.docker.compose.project': 'shop', team: 'a' };
 
+  it.each([
+    ['instant', null],
+    ['default', new Error('the disk is too small')],
+  ])(
+    'asks its new host for the pool "instant" in which it was, and goes into pool %s',
+    async (pool, failure) => {
+      const cluster = await start({ options: { pool: 'instant' } });
+      const space = { sizeBytes: DISK_BYTES, freeBytes: DISK_BYTES };
+      serveHostPools(ctx, cluster.undo('two').link, () => Promise.resolve({ [pool]: space }));
+      cluster.instantPool.failure = failure;
+      await cluster.restore('db --host two');
+      expect(cluster.instantPool.askedHosts).toEqual(['two']);
+      expect((await cluster.read('db'))?.replicas).toMatchObject([{ node: 'two', pool }]);
+    },
+  );
+
   it.each(['db --host two', 'db --host two --pool fast'])(
     'goes into a pool that its host has not recorded yet: %s',
     async (words) => {

@@ -6,7 +6,8 @@ import { protectProject, unprotectProject } from '../../../../../src/services/pr
 import { stub } from '../../../../support/stub.js';
 
 const empty = { places: [], facts: [], protection: { options: {} } };
-const NEW = { ...empty, stopped: [], recreated: [], restarted: [], moved: ['db'], isNew: true };
+const inPool = { pool: 'safe', createsPool: false, poolObstacle: null };
+const NEW = { ...empty, ...inPool, stopped: [], recreated: [], restarted: [], moved: ['db'], isNew: true };
 const RUNNING = { running: 'op' };
 
 /** Returns the last word of each route that the command calls after its plan, and when it prints that. */
