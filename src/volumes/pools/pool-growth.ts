@@ -21,6 +21,7 @@ export interface PoolGrowthDeps {
   readonly paths: HostPaths;
   readonly mounts: PoolMounts;
   readonly managed: ManagedPools;
+  /** Until this call, shared blocks that were overwritten count twice. An image never loses such a size. */
   readonly recountClaims: (pool: string) => Promise<void>;
 }
 
@@ -76,7 +77,7 @@ export class PoolGrowth {
     const disk = await diskOf(paths, pool);
     const recentBytes = this.#writes.note(pool, disk.sizeBytes - unwrittenBytes(disk));
     if (nextGrowth(disk, { recentBytes }) > 0) {
-      // Shared blocks that were overwritten count twice until then, and the image would never lose that size.
+      // Counting takes time, which an image that has fallen behind does not have.
       if (isReady(disk, 0)) await recountClaims(pool);
       await this.#grow(ctx, pool, { recentBytes });
     }
@@ -87,8 +88,9 @@ export class PoolGrowth {
   async makeRoom(ctx: Ctx, pool: string, neededBytes: number): Promise<void> {
     if (!this.#isGrowing(pool)) return;
     const disk = await diskOf(this.#deps.paths, pool);
-    if (!isReady(disk, neededBytes) && nextGrowth(disk, { neededBytes }) > 0)
-      await this.#grow(ctx, pool, { neededBytes });
+    if (isReady(disk, neededBytes) || nextGrowth(disk, { neededBytes }) === 0) return;
+    await this.#deps.recountClaims(pool);
+    await this.#grow(ctx, pool, { neededBytes });
   }
 
   #grow(ctx: Ctx, pool: string, expected: Expected): Promise<void> {

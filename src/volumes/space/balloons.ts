@@ -579,8 +579,11 @@ function planOf(
   volumes: readonly MountedVolume[],
   isComplete: boolean,
 ): Omit<Plan, 'validUntilMs'> {
+  // An image that is ahead of its writers needs no more plans than its whole disk would.
+  const growthBytes = disk.freeBytes < enoughFreeBytes(disk) ? 0 : (disk.growthBytes ?? 0);
   // A volume gets more space after it has used a part of its share.
-  const smallestShare = Math.max(0, disk.freeBytes - reserveOf(disk)) / Math.max(1, volumes.length);
+  const smallestShare =
+    Math.max(0, disk.freeBytes + growthBytes - reserveOf(disk)) / Math.max(1, volumes.length);
   // It takes several checks to notice a writer and to give it more.
   const fillMs = usableBytes(disk, volumes) / Math.max(1, volumes.length) / BYTES_PER_MS / ROUNDS;
   const minPauseMs = Math.max(WATCH.minPauseMs, WATCH.msForEachVolume * volumes.length);

@@ -145,7 +145,7 @@ export class SnapshotSpace {
     const missingOn = (disk: PoolDisk) => neededBytes(need, disk, newBytes) - disk.freeBytes;
     const before = await pool.disk();
     // Recounts only if space is short, because counting takes time and the last counts can only be too high.
-    if (missingOn(before) + (before.growthBytes ?? 0) > -enoughFreeBytes(before)) await pool.recountClaims();
+    if (missingOn(before) > -enoughFreeBytes(before)) await pool.recountClaims();
     const disk = await pool.disk();
     if (missingOn(disk) > 0) throw await this.#refusal(need, bytes, missingOn(disk));
     await pool.makeRoom(ctx, newBytes);
