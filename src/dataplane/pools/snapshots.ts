@@ -232,7 +232,10 @@ export interface SnapshotCost {
   readonly isFragmented?: boolean | undefined;
 }
 
-/** Gets reports while data is copied. The last one has `doneBytes === totalBytes`. */
+/**
+ * Gets reports while data is copied. The last one has `doneBytes === totalBytes`. A capture that shares
+ * blocks for long reports them with a total of 0.
+ */
 export type Progress = (doneBytes: number, totalBytes: number) => void;
 
 export interface ReplicaRollback {

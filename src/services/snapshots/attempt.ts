@@ -83,7 +83,7 @@ const RENEW_MS = 1000;
 const OVERRUN = { factor: 3, graceMs: 2000 };
 /**
  * A capture counts as stalled if it copies nothing for this long. A longer estimate raises the limit, because
- * sharing blocks reports no progress.
+ * completing a draft reports no progress.
  */
 const STALL_MS = 30_000;
 /** How long to try to tell other hosts that the attempt is over. They also find that out by themselves. */

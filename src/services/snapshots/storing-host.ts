@@ -189,7 +189,7 @@ class Captures {
         capture.name,
         (done, total) => {
           capture.doneBytes = done;
-          capture.room?.progress(done, total);
+          if (total > 0) capture.room?.progress(done, total);
         },
       );
     });

@@ -6,7 +6,7 @@
  * INVARIANTS
  * - A capture counts only if its pause has held to its end, and no other host has attached the volume.
  * - No pause ends before all have begun, so the captures are of one point in time.
- * - Containers wait for it. So it ends when none of its steps has ended for `STALL_MS`, or after `LIMIT_MS`.
+ * - Containers wait for it. So it ends when it has made no progress for `STALL_MS`, or after `LIMIT_MS`.
  */
 import { randomBytes } from 'node:crypto';
 import type { VolumeRecord } from '../../cluster/state/records.js';
@@ -46,6 +46,7 @@ interface Part {
   readonly pausedOn: string;
   isPaused: boolean;
   isPrepared: boolean;
+  doneBytes: number;
   /** As it was during the pause. */
   volume: VolumeRecord;
 }
@@ -53,7 +54,7 @@ interface Part {
 const STALL_MS = 2000;
 /** Less than the 10 s that Docker gives a container to stop, and than the lease of a pause. */
 const LIMIT_MS = 8000;
-const RENEW_MS = 1000;
+const RENEW_MS = 500;
 /** How long a commit waits for an operation that has reserved a volume, such as a backup. */
 const RESERVED_MS = 30_000;
 const RESERVED_POLL_MS = 200;
@@ -148,6 +149,7 @@ export class UrgentAttempt implements UrgentSnapshot {
       pausedOn: runningUser(core, volume) ?? core.node,
       isPaused: true,
       isPrepared: false,
+      doneBytes: 0,
       volume,
     };
     this.#parts.push(part);
@@ -221,8 +223,16 @@ export class UrgentAttempt implements UrgentSnapshot {
 
   async #renewCaptures(): Promise<void> {
     const { signal } = this.#ctx;
-    const renew = ({ controller, key }: Part) =>
-      this.#core.link.request(this.#ctx, controller, renewCaptureRoute, key);
+    const renew = async (part: Part) => {
+      const doneBytes = await this.#core.link.request(
+        this.#ctx,
+        part.controller,
+        renewCaptureRoute,
+        part.key,
+      );
+      if (part.isPaused && doneBytes > part.doneBytes && !signal.aborted) this.#stall.refresh();
+      part.doneBytes = doneBytes;
+    };
     for (;;) {
       await sleep(RENEW_MS, signal);
       if (signal.aborted) return;

@@ -3,7 +3,7 @@
  * can do that, and is a sparse copy elsewhere. A thick replica keeps no shared blocks, because to overwrite
  * one takes new space.
  */
-import { statfs } from 'node:fs/promises';
+import { lstat, statfs } from 'node:fs/promises';
 import path from 'node:path';
 import type { Ctx } from '../../../context.js';
 import { failPoint } from '../../../lib/fail-points.js';
@@ -61,6 +61,8 @@ interface Capture extends Staged {
   readonly copy: Copy;
 }
 
+const SHARING_POLL_MS = 400;
+const STAT_BLOCK_BYTES = 512;
 /** The duration of a capture of an empty file. */
 const MIN_HOLD_MS = 20;
 /** Measured: 20 on a busy host, 100 on an idle one. */
@@ -209,10 +211,29 @@ export class FileSnapshots implements Snapshots {
       copiedBytes = doneBytes;
       report(doneBytes, totalBytes);
     };
-    const copy = await copyFile(ctx, paths, { pool, source, directory, mode, progress });
+    const copying = copyFile(ctx, paths, { pool, source, directory, mode, progress });
+    using _watch = mode === 'share' ? this.#watchSharing(pool, directory, report) : null;
+    const copy = await copying;
     // The writers must not wait for the file of the speeds.
     void this.#speeds.note(pool, copiedBytes, performance.now() - startedAt);
     return copy;
+  }
+
+  /** One call of the kernel shares all blocks, so only the growth of the new file shows its progress. */
+  #watchSharing(pool: string, directory: string, report: Progress): Disposable {
+    let isOver = false;
+    const look = async () => {
+      if (!(await this.sharesBlocks(pool))) return;
+      const { blocks } = await onPool(pool, () => lstat(path.join(directory, BACKING_FILE)));
+      if (!isOver) report(blocks * STAT_BLOCK_BYTES, 0);
+    };
+    const timer = setInterval(() => void look().catch(() => undefined), SHARING_POLL_MS);
+    return {
+      [Symbol.dispose]() {
+        isOver = true;
+        clearInterval(timer);
+      },
+    };
   }
 
   commit(ctx: Ctx, replica: Replica, label: SnapshotLabel): Promise<Snapshot> {
