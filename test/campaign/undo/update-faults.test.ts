@@ -96,10 +96,11 @@ describe.skipIf(whyNoConda !== null)('a protected project', () => {
 
   it('is updated although its snapshot hangs, and status says so', async () => {
     await pull();
-    await shop.run('docker pause openebs-keeper; docker compose up -d; docker unpause openebs-keeper');
+    await shop.run('docker pause openebs-keeper; docker compose up -d');
     await order('milk');
     expect(await read()).toBe(`${String(version)} milk`);
     expect(await newest()).toMatchObject({ update: { isLate: true, failure: expect.any(String) as string } });
+    await host.ok('unpause', 'openebs-keeper');
     expect(await problems()).toMatch(/the update of app at \S+ has no snapshot of its data: .*no progress/);
     await shop.run('docker openebs snapshot create -p shop');
     expect(await problems()).not.toContain('has no snapshot of its data');
