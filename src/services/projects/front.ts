@@ -29,4 +29,5 @@ export { describePlace, gapOf, isBackedUpInPlace, mountPathOf, type ProjectFindi
 export { hasNoData } from './places/places.js';
 export { jobMountOf } from './places/scan.js';
 export { isForProject } from './project-locks.js';
+export { PROJECT_UNPROTECT } from './protection/unprotect-kind.js';
 export { hasFixedAddress } from './sending/subnets.js';

@@ -13,7 +13,7 @@ import { isUnavailable } from '../../../volumes/records/liveness.js';
 import type { VolumeKey } from '../../../volumes/records/volume-records.js';
 import { controllerOf } from '../../../volumes/records/volume.js';
 import type { Repository } from '../restic/restic.js';
-import { isForProject } from '../../projects/front.js';
+import { isForProject, PROJECT_UNPROTECT } from '../../projects/front.js';
 import type { BackupDeps } from '../deps.js';
 import { PROJECT_RESTORE } from '../restore/project/request.js';
 import { findProject, projectOfVolume } from './projects.js';
@@ -29,6 +29,8 @@ interface DueBackup {
   /** The time of the host that asks. */
   readonly dueAt: string;
 }
+
+const REPLACING_KINDS = [PROJECT_RESTORE, PROJECT_UNPROTECT];
 
 /** Answers with the ID of the operation. */
 export const beginRoute: RequestRoute<DueBackup, string> = {
@@ -95,9 +97,10 @@ export class ScheduledBackups {
     // Two runs would read the directories of the project at the same time.
     const ofProject = project && (await this.#runningFor(ctx, project.name));
     if (ofProject) return ofProject;
-    // The run would save directories that are half restored. The schedule waits, and asks again.
-    const restore = project && (await this.#runningRestoreOf(ctx, project.name));
-    if (restore) return restore;
+    // The run would save directories that are half restored, or lose its volumes. The schedule waits, and
+    // asks again.
+    const replacement = project && (await this.#runningReplacementOf(ctx, project.name));
+    if (replacement) return replacement;
     const others = isAlone
       ? []
       : (project?.volumes ?? []).filter((name) =>
@@ -118,10 +121,10 @@ export class ScheduledBackups {
     );
   }
 
-  async #runningRestoreOf(ctx: Ctx, project: string): Promise<OperationRecord | undefined> {
+  async #runningReplacementOf(ctx: Ctx, project: string): Promise<OperationRecord | undefined> {
     const { node, operations } = this.#deps;
     return (await operations.running(ctx)).find(
-      (one) => one.kind === PROJECT_RESTORE && one.node === node && isForProject(one, project),
+      (one) => REPLACING_KINDS.includes(one.kind) && one.node === node && isForProject(one, project),
     );
   }
 

@@ -5,20 +5,32 @@
 import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
 import { type OperationKind, RETRY_ALWAYS, type RunningOperation } from '../../../operations/operation.js';
+import type { VolumeKey } from '../../../volumes/records/volume-records.js';
 import { type ExportPlan, exportPlanShape, type Imports } from '../../imports/front.js';
 import type { ProjectDeps } from '../deps.js';
 import { releaseImages } from '../kept-images.js';
 import { removeSnapshot } from '../removal.js';
 import { setPaths } from '../sending/path-mounts.js';
 
+export const PROJECT_UNPROTECT = 'project unprotect';
+
 const REMOVING = 'preparing the switch';
 
 export function unprotectKind(deps: ProjectDeps, imports: Imports): OperationKind<ExportPlan> {
   return {
-    name: 'project unprotect',
+    name: PROJECT_UNPROTECT,
     parameters: exportPlanShape,
+    queuesWhenBusy: true,
+    reservesItself: true,
     steps: [
-      { name: 'copying the files', run: (ctx, operation) => imports.exportOf(operation).copy(ctx) },
+      { name: 'waiting for other operations', run: (ctx, operation) => awaitOthers(ctx, deps, operation) },
+      {
+        name: 'copying the files',
+        async run(ctx, operation) {
+          await operation.reserve(ctx);
+          await imports.exportOf(operation).copy(ctx);
+        },
+      },
       { name: 'comparing the files', run: (ctx, operation) => imports.exportOf(operation).compare(ctx) },
       {
         name: REMOVING,
@@ -38,6 +50,25 @@ export function unprotectKind(deps: ProjectDeps, imports: Imports): OperationKin
       if (!operation.hasReached(REMOVING)) await imports.exportOf(operation).undo(ctx);
     },
   };
+}
+
+/**
+ * A backup does not reserve its volumes during its upload, but it would fail if they were removed. Nothing is
+ * reserved here, because such an operation may still have to reserve them.
+ */
+async function awaitOthers(
+  ctx: Ctx,
+  { operations }: ProjectDeps,
+  operation: RunningOperation<ExportPlan>,
+): Promise<void> {
+  const isOwn = ({ id }: VolumeKey) => operation.volumes.some((one) => one.id === id);
+  for (const { id, kind, subject, volumes } of await operations.running(ctx)) {
+    if (id === operation.id || !volumes.some(isOwn)) continue;
+    const activity = `waiting for the ${kind} of ${subject}, which "docker openebs operation cancel ${id}" ends`;
+    await operation.awaitOther(ctx, id, ({ progress }) => {
+      operation.reportProgress(progress?.doneBytes ?? 0, progress?.totalBytes ?? 0, activity);
+    });
+  }
 }
 
 async function endProtection(

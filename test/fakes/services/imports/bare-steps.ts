@@ -164,6 +164,7 @@ export class BareSteps {
       hasReached: (step) => hasReached(kind, current, step),
       checkpoint: () => checkpoint,
       saveCheckpoint: (_ctx, changes) => Promise.resolve(void (checkpoint = { ...checkpoint, ...changes })),
+      reserve: () => Promise.resolve(),
       release: () => Promise.resolve(void this.calls.push('release')),
       remark: (_ctx, ...remarks) => Promise.resolve(void (this.remarks = remarks)),
       reportProgress: () => undefined,
@@ -242,6 +243,7 @@ export class BareSteps {
     return stub<ProjectDeps>({
       engine: asEngine(this.engine),
       events: new OwnEvents(),
+      operations: stub<ProjectDeps['operations']>({ running: () => Promise.resolve([]) }),
       pathMounts: this.core.pathMounts,
       tracker: stub<ProjectDeps['tracker']>({
         change: (_ctx, _project, change) => Promise.resolve(void (this.state = change(this.state))),

@@ -316,15 +316,16 @@ it('tells any host why the backups stay, in the repository of the schedule and i
 });
 
 it.each([
-  ['shop', []],
-  ['blog', ['01']],
-])('during a restore of %s, makes the scheduled backups %j', async (project, days) => {
+  ['project restore', 'shop', []],
+  ['project unprotect', 'shop', []],
+  ['project restore', 'blog', ['01']],
+])('during a %s of %s, makes the scheduled backups %j', async (kind, project, days) => {
   const cluster = await start({ backup: 'daily:2' });
   await protect(cluster);
   const { operations } = cluster.plugin('one');
   const restore = stub<OperationRecord>({
     id: 'restore',
-    kind: 'project restore',
+    kind,
     node: 'one',
     volumes: [],
     parameters: { projects: [project] },

@@ -296,6 +296,38 @@ it('goes back to plain Docker with the present data', async () => {
   await expect(unprotect(host)).rejects.toThrow('project wiki is not protected');
 });
 
+it.each([
+  ['has reserved', false],
+  ['uploads, and no longer reserves', true],
+])('waits with the way back for an operation that %s a volume', async (_what, isReleased) => {
+  const host = await startWiki();
+  await protect(host);
+  host.allowRemovals();
+  const [working, end] = [Promise.withResolvers<undefined>(), Promise.withResolvers<undefined>()];
+  host.duringMove = async (operation) => {
+    if (isReleased) await operation.release(ctx);
+    working.resolve(undefined);
+    await end.promise;
+    await operation.reserve(ctx);
+  };
+  const other = await host.on('one', () =>
+    host.projects.deps.moves.begin(ctx, { volume: 'wiki_data', restart: true }),
+  );
+  await working.promise;
+  const id = await host.on('one', () => host.protections.unprotect(ctx, 'wiki'));
+  await eventually(async () => {
+    const { progress } = (await host.operations()).find((one) => one.id === id)!;
+    expect(progress?.activity).toContain('waiting for the move of wiki_data');
+  });
+  expect(await dataOf(host)).toEqual(converted);
+  end.resolve(undefined);
+  expect([await host.ended(other), await host.ended({ id })]).toMatchObject([
+    { state: 'succeeded' },
+    { state: 'succeeded' },
+  ]);
+  expect(await dataOf(host)).toEqual(plain);
+});
+
 it('mounts the volume at its path again if the way back fails', async () => {
   const host = await startWiki();
   await protect(host);
