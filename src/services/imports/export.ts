@@ -142,15 +142,15 @@ export class Export {
   }
 
   /** Creates the directory or the local volume for the copy. */
-  async #pairOf(ctx: Ctx, one: Exported): Promise<CopyPair> {
+  async #pairOf(ctx: Ctx, one: Exported, directory = this.#copyOf(one)): Promise<CopyPair> {
     const { engine, records } = this.#core;
     // For a job, Docker would create an empty volume in place of one that is gone.
     if ((await records.fetch(ctx, one.volume))?.id !== one.id)
       throw new AppError('not_found', `volume ${one.volume} was removed meanwhile`);
     const from = { directory: one.volume, identity: '', volume: one.volume, isVolumeItself: true };
     if (one.path !== undefined) {
-      await this.#directories.create(ctx, this.#copyOf(one));
-      return { from, to: this.#copyOf(one) };
+      await this.#directories.create(ctx, directory);
+      return { from, to: directory };
     }
     const spec = { Driver: 'local', DriverOpts: NEVER_PRUNED, Labels: { [COPY_LABEL]: this.#operation.id } };
     if ((await this.#findCopy(ctx, one)) === null)
@@ -202,9 +202,11 @@ export class Export {
     if ((await this.#directories.inspect(ctx, this.#copyOf(one))) !== null) return;
     const isRenamed = (await this.#directories.inspect(ctx, to))?.isEmpty === false;
     if (isRenamed || (await records.fetch(ctx, one.volume))?.id !== one.id) return;
-    const pair = await this.#pairOf(ctx, one);
+    // Under another name, or the next attempt would take an unfinished copy for the final one.
+    const pair = await this.#pairOf(ctx, one, `${this.#copyOf(one)}-unfinished`);
     await this.#makeEqual(ctx, pair);
     await this.#directories.flush(ctx, pair.to);
+    await this.#directories.rename(ctx, { from: pair.to, to: this.#copyOf(one) });
   }
 
   async #switch(ctx: Ctx, one: Exported): Promise<void> {

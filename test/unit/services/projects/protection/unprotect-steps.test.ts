@@ -83,6 +83,18 @@ it('copies a volume again whose copy is deleted after the last comparison', asyn
   expect(host.seenBy('app')).toEqual(DATA);
 });
 
+it('puts no unfinished second copy in place of the volume', async () => {
+  await steps.run('preparing the switch');
+  host.engine.directories.delete('/srv/shop/db.from-openebs-op');
+  host.afterJob = (job) => {
+    if (job === 'create') throw new AppError('internal', 'the disk has failed');
+  };
+  await expect(steps.run()).rejects.toMatchObject({ code: 'internal' });
+  host.afterJob = () => undefined;
+  await steps.run();
+  expect(host.seenBy('app')).toEqual(DATA);
+});
+
 it('stops no container for the first copy, and flushes each copy before it removes a volume', async () => {
   await steps.run(COPY);
   expect(host.engine.directories.get('/srv/shop/db.from-openebs-op')).toBe('db');
