@@ -20,6 +20,8 @@ export interface PathWorld {
   readonly guards: Set<string>;
   /** Path on the host -> the volume that is mounted there. */
   readonly bound: Map<string, BoundVolume>;
+  /** Process -> where it gets each mount of a volume, also a later one, through a bind with `rslave`. */
+  propagated?: ReadonlyMap<number, string>;
 }
 
 export function createPathWorld(): PathWorld {
@@ -65,8 +67,12 @@ export function createFakePathMounter(
         isBound,
         findRenamed: (volumeId, directory) =>
           pathsOf(volumeId).find((one) => one !== directory && basename(one) === basename(directory)) ?? null,
-        isSeenBy: (volumeId, pid) =>
-          Promise.resolve(pid === 0 || pathsOf(volumeId).some((one) => world.bound.get(one)!.pid < pid)),
+        isSeenBy(volumeId, pid, ignored) {
+          const view = world.propagated?.get(pid);
+          const isPropagated = view !== undefined && !ignored.includes(view);
+          const isSeen = (one: string) => isPropagated || world.bound.get(one)!.pid < pid;
+          return Promise.resolve(pid === 0 || pathsOf(volumeId).some(isSeen));
+        },
       }),
     isGuard: (directory) => Promise.resolve(world.guards.has(directory) && !world.bound.has(directory)),
     leadsTo: (named, directory) =>

@@ -97,6 +97,20 @@ describe('the mount', () => {
     expect(boundPaths()).toEqual([]);
   });
 
+  it('is renewed for a problem of its volume, and again if that problem returns later', async () => {
+    const mountedAt = () => host.plane.world.bound.get(PATH)?.pid ?? 0;
+    await mountNow();
+    for (const round of [1, 2]) {
+      const before = mountedAt();
+      plugin.work.problems.set('db', { text: 'it has errors', isLost: false, hasDeadDevice: false });
+      await afterChecks(() => [round, mountedAt() > before], [round, true]);
+      expect(plugin.work.problems.size).toBe(0);
+      const observe = vi.spyOn(host.plane.pathMounter, 'observe');
+      await afterChecks(() => observe.mock.calls.length > 5, true);
+      observe.mockRestore();
+    }
+  });
+
   it('overlaps with no other one', async () => {
     for (const path of [PATH, `${PATH}/wal`, '/srv']) {
       const other = { ...mount, volume: 'other', path, named: path };
@@ -218,6 +232,14 @@ describe('a running container', () => {
     await run('later', PATH);
     await afterChecks(starts, ['start app', 'start sidecar', 'start manager']);
     expect(problems()).toEqual([]);
+  });
+
+  it('is restarted if it has the guard, although a mount of the root shows it the volume', async () => {
+    await run('monitor', '/', { Binds: ['/:/host'] });
+    await run('app', PATH, { Binds: ['/:/host', `${PATH}:/data`] });
+    const pids = [...host.engine.containers.values()].map(({ pid }) => pid);
+    host.plane.world.propagated = new Map(pids.map((pid) => [pid!, `/host${PATH}`]));
+    await afterChecks(starts, ['start app']);
   });
 
   it('is restarted only once, and then reported', async () => {
