@@ -11,9 +11,7 @@
  */
 import { type Ctx, withDeadline } from '../../context.js';
 import type { DockerClient } from '../../docker/client.js';
-import { networksOf, volumesOf } from '../../docker/container-spec.js';
-import { startFailureOf } from '../../docker/container-state.js';
-import { createNetworks, restoreContainer } from '../../docker/creation.js';
+import { networksOf } from '../../docker/container-spec.js';
 import { disableRestarts, stopContainers } from '../../docker/lifecycle.js';
 import type { OwnEvents } from '../../docker/own-events.js';
 import {
@@ -22,24 +20,20 @@ import {
   observeNetwork,
   type SavedContainer,
   type SavedNetwork,
-  withNewIds,
 } from '../../docker/saved-container.js';
-import { AppError, isTemporary } from '../../errors.js';
+import { AppError } from '../../errors.js';
 import { forEachConcurrently } from '../../lib/concurrently.js';
 import { failPoint } from '../../lib/fail-points.js';
 import { sleep } from '../../lib/sleep.js';
 import { few } from '../../lib/text.js';
 import type { PathMounts } from '../../volumes/paths/path-mounts.js';
 import type { VolumeRecords } from '../../volumes/records/volume-records.js';
-import {
-  EMPTY_RECORD,
-  type SuspendedContainer,
-  type SuspensionFiles,
-  type SuspensionRecord,
-} from './files.js';
+import type { SuspendedContainer, SuspensionFiles, SuspensionRecord } from './files.js';
 import { type DockerObjects, objectsOf, type Pins } from './pins.js';
 import { findRemover, isReplaced } from './removals.js';
-import { reconnect, restoreRestartPolicy, startInOrder } from './starting.js';
+import { Restarter } from './restarter.js';
+import { restoreRestartPolicy } from './starting.js';
+import { StoredSuspension } from './stored.js';
 
 export interface SuspensionDeps {
   readonly engine: DockerClient;
@@ -70,10 +64,6 @@ export interface Resumption {
   readonly notes: string[];
 }
 
-/** A container that starts much later would surprise its user, who may have moved its service meanwhile. */
-const MAX_FAILED_STARTS = 60;
-/** A prune can also remove what the plugin has just created. */
-const MAX_PRUNED_STARTS = 5;
 const UNDECIDED_POLL_MS = 200;
 const FETCH_MS = 3000;
 const UNMOUNTS_AT_ONCE = 8;
@@ -82,30 +72,30 @@ const UNMOUNTS_AT_ONCE = 8;
 export class Suspension {
   readonly #deps: SuspensionDeps;
   readonly #operation: string;
-  #record: SuspensionRecord;
-  #hasFile: boolean;
+  readonly #stored: StoredSuspension;
+  readonly #restarter: Restarter;
 
   /** @param record null for a new suspension */
   constructor(deps: SuspensionDeps, operation: string, record: SuspensionRecord | null) {
     this.#deps = deps;
     this.#operation = operation;
-    this.#record = record ?? EMPTY_RECORD;
-    this.#hasFile = record !== null;
+    this.#stored = new StoredSuspension(deps, operation, record);
+    this.#restarter = new Restarter(deps, this.#stored);
   }
 
   get record(): SuspensionRecord {
-    return this.#record;
+    return this.#stored.record;
   }
 
   /** False before the first change, and when nothing is left to do. */
   get exists(): boolean {
-    return this.#hasFile;
+    return this.#stored.hasFile;
   }
 
   /** Says why the plugin has given up on containers. */
   get problems(): string[] {
     const file = this.#deps.files.pathOf(this.#operation);
-    const sentences = this.#record.containers.flatMap(({ problem, state }) => {
+    const sentences = this.record.containers.flatMap(({ problem, state }) => {
       if (problem === null) return [];
       return state === 'kept' ? problem : `${problem}. The saved configuration is in ${file}`;
     });
@@ -123,7 +113,7 @@ export class Suspension {
     { withoutRestart = [], danger, volumes = [] }: SuspendOptions & { readonly volumes?: readonly string[] },
   ): Promise<void> {
     const { engine, pins } = this.#deps;
-    const before = this.#record;
+    const before = this.record;
     const added = containers.map((container): SuspendedContainer => {
       const known: SuspendedContainer = this.#find(container) ?? { ...INITIAL_STATE, ...container };
       return {
@@ -137,7 +127,7 @@ export class Suspension {
     const others = before.containers.filter(({ id, name }) =>
       added.every((one) => one.id !== id && one.name !== name),
     );
-    await this.#commit({
+    await this.#stored.commit({
       volumes: [...new Set([...before.volumes, ...volumes])],
       containers: inDependencyOrder([...others, ...added]),
       networks: await this.#withNetworksOf(ctx, added, before.networks),
@@ -155,10 +145,10 @@ export class Suspension {
       await stopContainers(ctx, engine, inDependencyOrder(added));
     } catch (reason) {
       // After a cancellation, `resume` must not stop those that still run.
-      if (ctx.signal.aborted) await this.#update(ctx, { isStopping: before.isStopping });
+      if (ctx.signal.aborted) await this.#stored.update(ctx, { isStopping: before.isStopping });
       throw reason;
     }
-    await this.#update(ctx, { isStopping: false });
+    await this.#stored.update(ctx, { isStopping: false });
     const names = added.map(({ name }) => name);
     ctx.log.info({ operation: this.#operation, containers: names }, 'suspended containers for an operation');
   }
@@ -171,13 +161,13 @@ export class Suspension {
     const { engine, pathMounts } = this.#deps;
     const withPath = volumes.filter((volume) => engine.pathMounts.of(volume) !== undefined);
     if (withPath.length === 0) return;
-    await this.#commit({ unmounted: [...new Set([...this.#record.unmounted, ...withPath])] });
+    await this.#stored.commit({ unmounted: [...new Set([...this.record.unmounted, ...withPath])] });
     await forEachConcurrently(withPath, UNMOUNTS_AT_ONCE, (volume) => pathMounts.unmount(ctx, volume));
   }
 
   async pin(ctx: Ctx, objects: DockerObjects): Promise<void> {
     // Without a record, nobody would remove the pins after a crash.
-    if (!this.#hasFile) await this.#commit({});
+    if (!this.exists) await this.#stored.commit({});
     await this.#deps.pins.add(ctx, this.#operation, objects);
   }
 
@@ -188,7 +178,7 @@ export class Suspension {
   /** Returns the containers that `resume` would bring back. */
   async containers(ctx: Ctx): Promise<SuspendedContainer[]> {
     while ((await this.checkRemovals(ctx)).length > 0) await pause(ctx);
-    return this.#record.containers.filter(({ state }) => state !== 'removed');
+    return this.record.containers.filter(({ state }) => state !== 'removed');
   }
 
   /**
@@ -203,29 +193,29 @@ export class Suspension {
     const containers = successors.map((one): SuspendedContainer => {
       return { ...INITIAL_STATE, ...this.#find(one), ...one, state: 'toCreate' };
     });
-    const known = [...this.#record.networks, ...networks];
-    await this.#commit({ containers, networks: await this.#withNetworksOf(ctx, containers, known) });
+    const known = [...this.record.networks, ...networks];
+    await this.#stored.commit({ containers, networks: await this.#withNetworksOf(ctx, containers, known) });
     await this.#deps.pins.add(ctx, this.#operation, objectsOf(containers));
   }
 
   /** Lets `resume` create these containers in place of the suspended ones with the same names. */
   async replaceSome(ctx: Ctx, successors: readonly SavedContainer[]): Promise<void> {
-    const containers = this.#record.containers.map((one): SuspendedContainer => {
+    const containers = this.record.containers.map((one): SuspendedContainer => {
       const successor = successors.find(({ name }) => name === one.name);
       return successor ? { ...one, ...successor, state: 'toCreate' } : one;
     });
-    await this.#commit({ containers });
+    await this.#stored.commit({ containers });
     await this.#deps.pins.add(ctx, this.#operation, objectsOf(containers));
   }
 
   /** Leaves these containers to somebody else. */
   async forget(isForgotten: (container: SuspendedContainer) => boolean): Promise<void> {
-    if (!this.#record.containers.some(isForgotten)) return;
-    await this.#commit({ containers: this.#record.containers.filter((one) => !isForgotten(one)) });
+    if (!this.record.containers.some(isForgotten)) return;
+    await this.#stored.commit({ containers: this.record.containers.filter((one) => !isForgotten(one)) });
   }
 
   async endDanger(ctx: Ctx): Promise<void> {
-    if (this.#record.danger !== null) await this.#update(ctx, { danger: null });
+    if (this.record.danger !== null) await this.#stored.update(ctx, { danger: null });
   }
 
   /**
@@ -235,27 +225,27 @@ export class Suspension {
   async checkRemovals(ctx: Ctx): Promise<SuspendedContainer[]> {
     const { engine } = this.#deps;
     const undecided: SuspendedContainer[] = [];
-    for (const container of this.#record.containers) {
+    for (const container of this.record.containers) {
       const { id, name, problem, state, wasRunning } = container;
       const mayBeOwn = state === 'creating' && problem === null;
       if (state === 'removed' || mayBeOwn || (await engine.inspect(ctx, 'containers', id)) !== null) continue;
       // A container that was already stopped is not recreated: a prune would have removed it anyway.
       if ((state === 'kept' && !wasRunning) || (await isReplaced(ctx, engine, container))) {
-        await this.#change(ctx, container, { state: 'removed' });
+        await this.#stored.change(ctx, container, { state: 'removed' });
         continue;
       }
       if (state !== 'kept') continue;
       const remover = await findRemover(ctx, engine, container);
       if (remover === 'undecided') undecided.push(container);
       else if (remover === 'user') {
-        await this.#change(ctx, container, { state: 'removed' });
-        await this.#reportNote(
+        await this.#stored.change(ctx, container, { state: 'removed' });
+        await this.#stored.reportNote(
           ctx,
           name,
           'drop',
           `somebody has removed container ${name} meanwhile, so it stays removed`,
         );
-      } else await this.#change(ctx, container, { state: 'toCreate', isPruned: true });
+      } else await this.#stored.change(ctx, container, { state: 'toCreate', isPruned: true });
     }
     return undecided;
   }
@@ -267,22 +257,22 @@ export class Suspension {
   async resume(ctx: Ctx): Promise<Resumption> {
     await this.#finishStops(ctx);
     await this.#fetchVolumes(ctx);
-    if (this.#record.danger === null) await this.#mountPaths(ctx);
+    if (this.record.danger === null) await this.#mountPaths(ctx);
     const retried = new Map<string, string>();
     const givenUp = new Set<string>();
     for (;;) {
       const undecided = await this.checkRemovals(ctx);
       await this.#dropSettled(ctx);
       const isDue = (one: SuspendedContainer) => one.problem === null && !retried.has(one.name);
-      const due = this.#record.containers.filter((one) => isDue(one) && !undecided.includes(one));
-      if (this.#record.danger !== null) await this.#leaveStopped(ctx, this.#record.danger, due);
-      else if (due.length > 0) await this.#bringBack(ctx, due, retried);
+      const due = this.record.containers.filter((one) => isDue(one) && !undecided.includes(one));
+      if (this.record.danger !== null) await this.#leaveStopped(ctx, this.record.danger, due);
+      else if (due.length > 0) await this.#restarter.bringBack(ctx, due, retried);
       for (const problem of this.problems) givenUp.add(problem);
-      if (!this.#record.containers.some(isDue)) break;
+      if (!this.record.containers.some(isDue)) break;
       if (undecided.length > 0) await pause(ctx);
     }
-    const resumption = { problems: [...retried.values(), ...givenUp], notes: [...this.#record.notes] };
-    if (this.#record.containers.length === 0)
+    const resumption = { problems: [...retried.values(), ...givenUp], notes: [...this.record.notes] };
+    if (this.record.containers.length === 0)
       await this.end(ctx).catch((err: unknown) => {
         ctx.log.warn({ operation: this.#operation, err }, 'cannot remove the pins of an operation: retrying');
       });
@@ -291,21 +281,19 @@ export class Suspension {
 
   /** Removes the pins and the record, and leaves the containers as they are. */
   async end(ctx: Ctx): Promise<void> {
-    if (!this.#hasFile) return;
-    const { files, pathMounts, pins } = this.#deps;
-    const { unmounted } = this.#record;
+    if (!this.exists) return;
+    const { pathMounts, pins } = this.#deps;
+    const { unmounted } = this.record;
     await pins.removeAll(ctx, this.#operation);
-    await files.remove(this.#operation);
-    this.#record = EMPTY_RECORD;
-    this.#hasFile = false;
+    await this.#stored.remove();
     for (const volume of unmounted) pathMounts.check(volume);
   }
 
   /** The plugin retries a mount that fails, and the start of a container reports it. */
   async #mountPaths(ctx: Ctx): Promise<void> {
-    const { unmounted } = this.#record;
+    const { unmounted } = this.record;
     if (unmounted.length === 0) return;
-    await this.#update(ctx, { unmounted: [] });
+    await this.#stored.update(ctx, { unmounted: [] });
     await this.#deps.pathMounts.mount(ctx, unmounted).catch((err: unknown) => {
       ctx.log.warn({ operation: this.#operation, err }, 'cannot mount a volume at its path yet');
     });
@@ -316,18 +304,18 @@ export class Suspension {
    * until then.
    */
   async #finishStops(ctx: Ctx): Promise<void> {
-    if (!this.#record.isStopping) return;
-    await stopContainers(ctx, this.#deps.engine, this.#record.containers).catch((reason: unknown) => {
+    if (!this.record.isStopping) return;
+    await stopContainers(ctx, this.#deps.engine, this.record.containers).catch((reason: unknown) => {
       // A container that the engine refuses to stop must not keep the others from starting.
       if (AppError.from(reason).code === 'unavailable' || ctx.signal.aborted) throw reason;
     });
-    await this.#update(ctx, { isStopping: false });
+    await this.#stored.update(ctx, { isStopping: false });
   }
 
   /** Refreshes the cache, because a mount fails while it still shows the operation's exclusive hold. */
   async #fetchVolumes(caller: Ctx): Promise<void> {
     const ctx = withDeadline(caller, FETCH_MS);
-    const { unmounted, volumes } = this.#record;
+    const { unmounted, volumes } = this.record;
     await Promise.allSettled(
       [...new Set([...volumes, ...unmounted])].map((name) => this.#deps.records.fetch(ctx, name)),
     );
@@ -336,18 +324,18 @@ export class Suspension {
   /** Drops the containers that a user has removed, or has started after the plugin gave up. */
   async #dropSettled(ctx: Ctx): Promise<void> {
     const { engine } = this.#deps;
-    const settled = this.#record.containers.filter(({ state }) => state === 'removed');
-    for (const container of this.#record.containers.filter(({ problem }) => problem !== null)) {
+    const settled = this.record.containers.filter(({ state }) => state === 'removed');
+    for (const container of this.record.containers.filter(({ problem }) => problem !== null)) {
       if (!isRunning(await engine.inspect(ctx, 'containers', container.id))) continue;
       await restoreRestartPolicy(ctx, engine, container);
       settled.push(container);
     }
-    await this.#drop(ctx, settled);
+    await this.#stored.drop(ctx, settled);
   }
 
   async #leaveStopped(ctx: Ctx, danger: string, containers: readonly SuspendedContainer[]): Promise<void> {
     const missed = containers.filter(({ state, wasRunning }) => wasRunning || state !== 'kept');
-    await this.#drop(
+    await this.#stored.drop(
       ctx,
       containers.filter((one) => !missed.includes(one)),
     );
@@ -355,145 +343,11 @@ export class Suspension {
       missed.map(({ name }) => name),
       10,
     )}: ${danger}`;
-    for (const container of missed) await this.#giveUp(ctx, container, problem);
-  }
-
-  /** @param retried gets a sentence for each container that is left to a later call, by its name */
-  async #bringBack(
-    ctx: Ctx,
-    due: readonly SuspendedContainer[],
-    retried: Map<string, string>,
-  ): Promise<void> {
-    const failures = new Map<string, AppError>();
-    const current = () => this.#record.containers.filter(({ name }) => due.some((one) => one.name === name));
-    const attempt = (name: string, work: Promise<void>) =>
-      work.catch((reason: unknown) => void failures.set(name, AppError.from(reason)));
-    await this.#restoreNetworks(ctx, due);
-    for (const { name } of due) await attempt(name, this.#prepare(ctx, name));
-    const prepared = current().filter(({ name }) => !failures.has(name));
-    await startInOrder(ctx, this.#deps.engine, prepared, attempt);
-    ctx.signal.throwIfAborted();
-    await this.#drop(
-      ctx,
-      current().filter(({ name }) => !failures.has(name)),
-    );
-    for (const container of current()) {
-      const error = failures.get(container.name);
-      if (error !== undefined) await this.#noteFailure(ctx, container, error, retried);
-    }
-  }
-
-  /**
-   * Only logs failures: the network may belong to a Swarm and return by itself. Otherwise the start reports
-   * it.
-   */
-  async #restoreNetworks(ctx: Ctx, containers: readonly SuspendedContainer[]): Promise<void> {
-    const { engine } = this.#deps;
-    const needing = containers.filter(({ state, wasRunning }) => wasRunning || state !== 'kept');
-    for (const network of this.#networksOf(needing))
-      if ((await engine.inspect(ctx, 'networks', network.name)) === null)
-        await createNetworks(ctx, { engine }, [network]).catch((err: unknown) => {
-          ctx.log.warn({ network: network.name, err }, 'cannot create the network of a container again');
-        });
-  }
-
-  /** Leaves the container stopped, but ready to start. */
-  async #prepare(ctx: Ctx, name: string): Promise<void> {
-    const { engine, pathMounts } = this.#deps;
-    // The creation of another container may have changed its spec.
-    const container = this.#record.containers.find((one) => one.name === name);
-    if (container === undefined) return;
-    if (container.state !== 'kept' && (await engine.inspect(ctx, 'containers', container.id)) === null)
-      await this.#create(ctx, container);
-    else {
-      await restoreRestartPolicy(ctx, engine, container);
-      await reconnect(ctx, engine, container, this.#networksOf([container]));
-    }
-    if (container.wasRunning) await pathMounts.mountFor(ctx, [container.spec]);
-  }
-
-  async #create(ctx: Ctx, container: SuspendedContainer): Promise<void> {
-    const { engine, records } = this.#deps;
-    const { image, name, spec } = container;
-    if ((await engine.inspect(ctx, 'images', image.id)) === null)
-      throw new AppError('conflict', `it was removed, and so was its image ${image.reference}`);
-    for (const volume of volumesOf(spec))
-      if (
-        (await engine.inspect(ctx, 'volumes', volume)) === null &&
-        (await records.fetch(ctx, volume)) === null
-      )
-        throw new AppError('conflict', `it was removed, and so was its volume ${volume}`);
-    await this.#change(ctx, container, { state: 'creating' });
-    // The tag may name a newer image by now. The container keeps its old image, and the tag does not move.
-    const id = await restoreContainer(ctx, { engine, isTagKept: () => true }, container);
-    const newIds = new Map([[container.id, id]]);
-    const containers = this.#record.containers.map((one): SuspendedContainer => {
-      if (one.name === name) return { ...one, id, state: 'kept', isRestartOff: false };
-      return { ...one, spec: withNewIds(one.spec, newIds) };
-    });
-    await this.#update(ctx, { containers });
-    if (container.isPruned) await this.#reportNote(ctx, name, 'recreate', describeRecreation(name));
-  }
-
-  async #noteFailure(
-    ctx: Ctx,
-    container: SuspendedContainer,
-    err: AppError,
-    retried: Map<string, string>,
-  ): Promise<void> {
-    const { id, name } = container;
-    const inspected = await this.#deps.engine.inspect(ctx, 'containers', id);
-    if (isRunning(inspected)) return this.#drop(ctx, [container]);
-    const failedStarts = container.failedStarts + 1;
-    await this.#change(
-      ctx,
-      container,
-      inspected === null ? { failedStarts } : { failedStarts, state: 'kept' },
-    );
-    const text = `container ${name} does not run: ${err.message.trim()}`;
-    const isPruned = inspected === null || (await this.#lacksNetwork(ctx, container));
-    if (isPruned && failedStarts < MAX_PRUNED_STARTS) return;
-    // A volume, another container or the engine itself may be available a moment later.
-    const mayPass = startFailureOf(err.message) !== null || isTemporary(err);
-    if (!mayPass || failedStarts >= MAX_FAILED_STARTS) {
-      const remedy = inspected === null ? 'Create it yourself' : `Start it with "docker start ${name}"`;
-      return this.#giveUp(ctx, container, `${text}. ${remedy}`);
-    }
-    ctx.log.warn({ container: name, err }, 'cannot resume a container: retrying');
-    retried.set(name, `${text}. The plugin retries for some minutes`);
-  }
-
-  async #lacksNetwork(ctx: Ctx, container: SuspendedContainer): Promise<boolean> {
-    for (const { name } of this.#networksOf([container]))
-      if ((await this.#deps.engine.inspect(ctx, 'networks', name)) === null) return true;
-    return false;
-  }
-
-  async #giveUp(ctx: Ctx, container: SuspendedContainer, problem: string): Promise<void> {
-    const { name } = container;
-    ctx.log.error({ operation: this.#operation, container: name }, problem);
-    this.#noteEvent(name, 'fail', problem);
-    await this.#change(ctx, container, { problem });
-  }
-
-  async #reportNote(ctx: Ctx, container: string, action: string, note: string): Promise<void> {
-    ctx.log.warn({ operation: this.#operation, container }, note);
-    this.#noteEvent(container, action, note);
-    await this.#update(ctx, { notes: [...new Set([...this.#record.notes, note])] });
-  }
-
-  #noteEvent(container: string, action: string, text: string): void {
-    const attributes = { operation: this.#operation, text };
-    this.#deps.events.note({ type: 'suspension', action, actorId: container, attributes });
+    for (const container of missed) await this.#stored.giveUp(ctx, container, problem);
   }
 
   #find({ id }: SavedContainer): SuspendedContainer | undefined {
-    return this.#record.containers.find((one) => one.id === id);
-  }
-
-  #networksOf(containers: readonly SavedContainer[]): SavedNetwork[] {
-    const keys = containers.flatMap(({ spec }) => networksOf(spec));
-    return this.#record.networks.filter(({ id, name }) => keys.includes(id) || keys.includes(name));
+    return this.record.containers.find((one) => one.id === id);
   }
 
   async #withNetworksOf(
@@ -506,34 +360,6 @@ export class Suspension {
       for (const one of await observeNetwork(ctx, this.#deps, key)) networks.set(one.name, one);
     return [...networks.values()];
   }
-
-  #change(ctx: Ctx, { id }: SuspendedContainer, changes: Partial<SuspendedContainer>): Promise<void> {
-    const containers = this.#record.containers.map((one) => (one.id === id ? { ...one, ...changes } : one));
-    return this.#update(ctx, { containers });
-  }
-
-  async #drop(ctx: Ctx, dropped: readonly SuspendedContainer[]): Promise<void> {
-    const containers = this.#record.containers.filter(({ id }) => dropped.every((one) => one.id !== id));
-    if (dropped.length > 0) await this.#update(ctx, { containers });
-  }
-
-  /** Throws if the write fails. For changes that must be on the disk before they take effect. */
-  async #commit(changes: Partial<SuspensionRecord>): Promise<void> {
-    const record = { ...this.#record, ...changes };
-    await this.#deps.files.write(this.#operation, record).catch((reason: unknown) => {
-      throw AppError.from(reason, 'internal', 'cannot record which containers it stops');
-    });
-    this.#record = record;
-    this.#hasFile = true;
-  }
-
-  /** Only logs a failed write. For changes that the next process can derive again. */
-  async #update(ctx: Ctx, changes: Partial<SuspensionRecord>): Promise<void> {
-    this.#record = { ...this.#record, ...changes };
-    await this.#deps.files.write(this.#operation, this.#record).catch((err: unknown) => {
-      ctx.log.warn({ operation: this.#operation, err }, 'cannot update the record of suspended containers');
-    });
-  }
 }
 
 const INITIAL_STATE = {
@@ -543,10 +369,6 @@ const INITIAL_STATE = {
   failedStarts: 0,
   problem: null,
 } as const;
-
-function describeRecreation(name: string): string {
-  return `a prune has removed container ${name} meanwhile: the plugin has created it again, without its logs and the files outside of its volumes`;
-}
 
 async function pause(ctx: Ctx): Promise<void> {
   await sleep(UNDECIDED_POLL_MS, ctx.signal);
