@@ -14,8 +14,6 @@ export interface ComposeSource {
 
 /** The socket for the whole cluster sets this label to the ID of the node on which Compose ran. */
 export const HOME_LABEL = 'openebs.home';
-/** The Compose files, with commas between them. */
-export const FILES_LABEL = 'com.docker.compose.project.config_files';
 
 /** Reads the paths from the labels of a container. An image can have set them: see container-labels.ts. */
 export function composeSourceOf(labels: JsonObject): ComposeSource {

@@ -128,11 +128,6 @@ function stateOf({ Running, Restarting }: Container['State']): ContainerState['s
   return Running ? 'running' : 'stopped';
 }
 
-/** True for the engine's error about a container that could not be created or started because of a volume. */
-export function isFailedMount(error: string): boolean {
-  return FAILED_MOUNT.test(error);
-}
-
 /** Reads from the engine's error why a container has not started. */
 export function startFailureOf(error: string): StartFailure | null {
   if (FAILED_MOUNT.test(error)) return 'mount';

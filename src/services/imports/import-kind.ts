@@ -21,7 +21,15 @@ import type { Directories, DirectoriesOf } from './directories.js';
 import type { KeptOriginal } from './kept-originals.js';
 import { Originals } from './originals.js';
 import { chooseSize, type ImportPlan, importPlanShape, type Source } from './plan.js';
-import { finalErrorOf, findUsers, localNames, RecreatedUsers, removeUsers } from './users.js';
+import {
+  finalErrorOf,
+  findUsers,
+  hasSource,
+  inspectUsers,
+  localNames,
+  RecreatedUsers,
+  saveAll,
+} from './users.js';
 import { describeSize } from './volume-size.js';
 
 /** The steps that matter to the undo. */
@@ -181,7 +189,9 @@ class Import {
   async replace(ctx: Ctx): Promise<void> {
     const { engine } = this.#core;
     const sources = this.#sources();
-    await removeUsers(ctx, engine, this.#users, this.#plan);
+    // It rejects no container that was created since the stop, because the import must continue.
+    const { users } = await inspectUsers(ctx, engine, (one) => hasSource(one, this.#plan));
+    await this.#users.remove(ctx, saveAll(users), localNames(this.#plan));
     for (const source of sources)
       if (await this.#isStillWritable(ctx, source)) await this.#catchUpOrWarn(ctx, source);
     for (const source of sources) await this.#addPath(ctx, source);

@@ -72,7 +72,7 @@ export function localNames({ sources }: ImportPlan): string[] {
   return sources.filter(({ local }) => local !== undefined).map(({ name }) => name);
 }
 
-function hasSource(container: Container, plan: ImportPlan): boolean {
+export function hasSource(container: Container, plan: ImportPlan): boolean {
   const names = localNames(plan);
   const paths = plan.sources.flatMap(({ atPath, directory }) => (atPath ? [directory, atPath.named] : []));
   return container.Mounts.some(
@@ -124,10 +124,9 @@ async function rejectWriters(
  * it, because a manager such as Dockge mounts the directory of all projects.
  */
 function reaches(mounted: string, { atPath, directory, keptAs }: Source): boolean {
-  const isInside = (inner: string, outer: string) => `${inner}/`.startsWith(`${outer}/`);
-  if (isInside(mounted, directory)) return true;
+  if (isWithin(mounted, directory)) return true;
   const staysInUse = (keptAs ?? atPath) === undefined;
-  return staysInUse && !['', '/'].includes(mounted) && isInside(directory, mounted);
+  return staysInUse && mounted !== '/' && isWithin(directory, mounted);
 }
 
 async function rejectForeignContainers(
@@ -202,17 +201,6 @@ export class RecreatedUsers {
     const paths = new Map(Object.entries(this.#copiedPaths)).get(container.service) ?? [];
     return { ...container, copiedFiles: await readCopiedFiles(ctx, this.#engine, container, paths) };
   }
-}
-
-/** Removes the users of an import, including those created since their stop, because it must continue. */
-export async function removeUsers(
-  ctx: Ctx,
-  engine: DockerClient,
-  recreated: RecreatedUsers,
-  plan: ImportPlan,
-): Promise<void> {
-  const { users } = await inspectUsers(ctx, engine, (one) => hasSource(one, plan));
-  await recreated.remove(ctx, saveAll(users), localNames(plan));
 }
 
 /** Returns the error, or throws it if another attempt may succeed. */
