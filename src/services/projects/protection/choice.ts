@@ -52,7 +52,7 @@ const SHARED_NAME =
   /^(media|library|movies?|films?|tv|(tv)?shows|series|anime|videos?|music|audio(books)?|podcasts?|photos?|pictures?|images|originals|(e-?)?books?|comics|manga|roms|downloads?|torrents?|usenet|consume|imports?|exports?|watch|inbox|backups?|shares?|public|home|mnt)$/i;
 /** Users edit the files in directories with these names. */
 const EDITED_NAME =
-  /^(etc|conf|conf\.d|configs?|onDisk|settings|templates|scripts|hooks|themes|src|html|www|site|.*\.d)$/i;
+  /^(etc|conf|conf\.d|configs?|configuration|settings|templates|scripts|hooks|themes|src|html|www|site|.*\.d)$/i;
 /** And those below these, such as `./conf/postfix`. */
 const EDITED_PARENT = /(^|\/)(etc|conf|configs?|hooks)\//i;
 

@@ -162,6 +162,7 @@ it.each<[string, Partial<Scan>, string | null]>([
   ['/srv/wiki/library', {}, 'other programs may use it, by its name'],
   ['/srv/wiki/library', { database: 'metadata.db' }, 'other programs may use it, by its name'],
   ['/srv/wiki/conf.d', {}, 'you may edit its files'],
+  ['/srv/wiki/configuration', {}, 'you may edit its files'],
   ['/srv/wiki/mail/conf/postfix', {}, 'you may edit its files'],
   ['/srv/wiki/hooks/postfix', { files: 0 }, 'you may edit its files'],
   ['/srv/wiki/config/app', { database: 'app.db' }, null],
@@ -321,7 +322,7 @@ it.each([
   });
   expect(await dataOf(host)).toEqual(converted);
   end.resolve(undefined);
-  expect([await host.ended(other), await host.ended({ id })]).toMatchObject([
+  expect([await host.ended(other!), await host.ended({ id })]).toMatchObject([
     { state: 'succeeded' },
     { state: 'succeeded' },
   ]);
