@@ -5,6 +5,7 @@ import { stopContainers } from '../../../docker/lifecycle.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import { few } from '../../../lib/text.js';
 import type { RunningOperation } from '../../../operations/operation.js';
+import { describeLeftGuards } from '../../../volumes/paths/guards.js';
 import { isUnavailable } from '../../../volumes/records/liveness.js';
 import { releaseSentImages } from '../kept-images.js';
 import { isRunning, type SavedContainer } from '../../../docker/saved-container.js';
@@ -43,7 +44,9 @@ export async function undoMove(
     plan.phase === 'copying'
       ? [`project ${project} stays on host ${here}`]
       : await returnHere(ctx, deps, plan, operation);
-  await operation.remark(ctx, ...remarks);
+  const paths =
+    plan.phase === 'copying' ? [] : projectPathsOf(plan.definition).volumes.map(({ path }) => path);
+  await operation.remark(ctx, ...remarks, ...describeLeftGuards(paths, there));
   if (deps.records.isOfCluster(plan.node) && !isUnavailable(deps.liveness, plan.node))
     await releaseSentImages(ctx, deps.hosts.engineOf(plan.node), project).catch(unlessRefused);
   await deps.store.deleteMove(project);

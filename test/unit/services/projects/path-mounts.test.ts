@@ -4,6 +4,7 @@ import { saveContainer } from '../../../../src/docker/saved-container.js';
 import type { FailPoint } from '../../../../src/lib/fail-points.js';
 import type { Projects } from '../../../../src/services/projects/projects.js';
 import { type Node, ProjectCluster } from '../../../fakes/services/projects/project-cluster.js';
+import { deploymentOf } from '../../../fakes/services/projects/project-host.js';
 import { projectsOf } from '../../../fakes/services/projects/projects.js';
 import { ctx } from '../../../fakes/volume-host.js';
 
@@ -21,13 +22,7 @@ beforeEach(async () => {
   cluster.connectDisks();
   const { one, files } = cluster;
   one.pull('db:1', '');
-  await one.createVolume('data', 'rows');
-  const { id } = one.service.deps.records.volume('data')!;
-  await one.process.call(async () => {
-    await one.process.pathMounts.add(ctx, { volume: 'data', id, project: 'shop', path: PATH, named: PATH });
-    await one.process.pathMounts.mount(ctx, ['data']);
-  });
-  await one.up({ db: { image: 'db:1', binds: [`${PATH}:/data`] } });
+  await startWithVolume('rows');
   files.one.set('/srv/shop/compose.yaml', 'services');
   startsOnGuard = [];
   cluster.onEvent = (event) => {
@@ -35,6 +30,17 @@ beforeEach(async () => {
       if (event === `${node}: start shop-db` && stateOf(node).bound.length === 0) startsOnGuard.push(node);
   };
 });
+
+async function startWithVolume(content: string): Promise<void> {
+  const { one } = cluster;
+  await one.createVolume('data', content);
+  const { id } = one.service.deps.records.volume('data')!;
+  await one.process.call(async () => {
+    await one.process.pathMounts.add(ctx, { volume: 'data', id, project: 'shop', path: PATH, named: PATH });
+    await one.process.pathMounts.mount(ctx, ['data']);
+  });
+  await one.up({ db: { image: 'db:1', binds: [`${PATH}:/data`] } });
+}
 
 function stateOf(node: Node) {
   const { host, process } = cluster[node];
@@ -74,7 +80,9 @@ describe('a move', () => {
 
   it('leaves no path on the new host if the project does not start there', async () => {
     cluster.two.engine.troubles.set('shop-db', EXITED);
-    expect(await move()).toMatchObject({ state: 'failed' });
+    const { remarks, state } = await move();
+    expect(state).toBe('failed');
+    expect(remarks.at(-1)).toMatch(`host two may keep an empty, immutable directory at ${PATH}`);
     expectOnlyOn('one');
   });
 
@@ -102,6 +110,27 @@ describe('a move', () => {
     expect(await move()).toMatchObject({ state: 'succeeded' });
     expectOnlyOn('two');
   });
+});
+
+it('a rollback mounts the former volume at the path, if a newer one has taken its name', async () => {
+  const { one } = cluster;
+  const file = { db: { image: 'db:1', binds: [`${PATH}:/data`] } };
+  const request = { project: 'shop', onDisk: deploymentOf(file) };
+  const idOf = (name: string) => one.service.deps.records.volume(name)!.id;
+  const former = idOf('data');
+  await one.service.snapshot(ctx, { ...request, name: 'good' });
+  expect(await one.settled()).toMatchObject({ state: 'succeeded' });
+
+  await one.engine.stopContainer(ctx, 'shop-db');
+  await one.process.pathMounts.remove(ctx, 'data');
+  await one.downWithVolumes();
+  await startWithVolume('new rows');
+
+  const { operation } = await one.service.rollBack(ctx, { ...request, snapshot: 'good' });
+  await one.service.confirmFiles(ctx, 'shop', operation);
+  expect(await one.process.operations.awaitEnd(ctx, operation)).toMatchObject({ error: '' });
+  expect([idOf('data'), one.host.plane.world.bound.get(PATH)?.volumeId]).toEqual([former, former]);
+  expectOnlyOn('one');
 });
 
 describe('a failover', () => {

@@ -12,6 +12,7 @@ import { splitLines } from '../../../../lib/text.js';
 import { describeStall } from '../../../../operations/children.js';
 import type { OperationKind, Retry, RunningOperation } from '../../../../operations/operation.js';
 import { Attempts } from '../../../../operations/retries.js';
+import { describeLeftGuards } from '../../../../volumes/paths/guards.js';
 import { isProjectName } from '../../../projects/front.js';
 import type { BackupDeps } from '../../deps.js';
 import { openBackup, readProjectBackup } from '../descriptions.js';
@@ -68,9 +69,10 @@ export function projectRestoreKind(deps: BackupDeps, restores: Restores): Projec
       },
       {
         name: LAST_STEP,
-        run(_ctx, operation) {
+        async run(ctx, operation) {
+          await steps.noteGuards(ctx, operation);
           steps.forgetAttempts(operation);
-          return rejectIfIncomplete(operation);
+          await rejectIfIncomplete(operation);
         },
       },
     ],
@@ -79,9 +81,16 @@ export function projectRestoreKind(deps: BackupDeps, restores: Restores): Projec
       return operation.remark(
         ctx,
         'only a part of the data may be restored: repeat the command before you start a project',
+        ...describeGuards(deps, operation.parameters),
       );
     },
   };
+}
+
+function describeGuards({ node, pathMounts, records }: BackupDeps, { paths }: ProjectRestore): string[] {
+  const mounted = pathMounts.all().map(({ path }) => path);
+  const left = paths.map(({ target }) => target).filter((target) => !mounted.includes(target));
+  return describeLeftGuards(left, records.nodeName(node));
 }
 
 /** Returns the names of the projects that a restore locks. */
@@ -235,6 +244,12 @@ class Steps {
         adoptProject(ctx, this.#deps, { repository: request.repository, backup, directory }, agreed),
       );
     }
+  }
+
+  async noteGuards(ctx: Ctx, operation: Running): Promise<void> {
+    if (operation.checkpoint().problems.length === 0) return;
+    const notes = describeGuards(this.#deps, operation.parameters);
+    await this.#once(ctx, operation, { key: 'guards', failure: '' }, () => Promise.resolve({ notes }));
   }
 
   forgetAttempts({ id }: Running): void {

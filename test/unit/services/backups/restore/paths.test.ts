@@ -52,7 +52,8 @@ describe('a path that is missing, and one with files', () => {
       seen.add(seenAt('rows'));
       throw new AppError('conflict', 'failed');
     };
-    expect(await cluster.restore(RESTORE_SHOP)).toMatchObject({ exitCode: 1 });
+    const { exitCode, notes } = await cluster.restore(RESTORE_SHOP);
+    expect([exitCode, notes?.join()]).toEqual([1, expect.stringContaining('run "chattr -i" first')]);
     expect([...seen, seenAt('rows'), seenAt('uploads')]).toEqual(['guard', 'guard', undefined]);
     expect(filesIn(shop)['uploads/file']).toBe('newer');
     expect(listed()).toEqual([]);
