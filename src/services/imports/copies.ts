@@ -177,7 +177,8 @@ export class Copies {
   async #copy(ctx: Ctx, source: Measured, from: string, equality: Equality): Promise<void> {
     const { bytes, size } = source;
     const progress = (share: number) => {
-      this.#operation.reportProgress(Math.round(share * bytes), bytes);
+      // A pass that finds nothing to copy stays at 0.
+      if (share > 0) this.#operation.reportProgress(Math.round(share * bytes), bytes);
     };
     const copy = (pair: CopyPair) => this.#directories.copy(ctx, pair, equality, progress);
     await this.#withBoth(ctx, source, from, copy).catch((cause: unknown) => {

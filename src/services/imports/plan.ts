@@ -2,6 +2,7 @@
 import path from 'node:path';
 import { z } from 'zod';
 import { AppError } from '../../errors.js';
+import { shortNameOf } from '../../lib/anonymous-volumes.js';
 import { placementOptions } from '../../lib/placement.js';
 import { formatSize, parseSize } from '../../lib/size.js';
 import { quote } from '../../lib/text.js';
@@ -134,7 +135,7 @@ export function boundDirectoryOf({ Options: { device, o = '' } }: Volume): strin
 /** Returns the name with a suffix, and with a number if Docker has such a volume already. */
 export function freeName(name: string, suffix: string, all: readonly Volume[]): string {
   const taken = new Set(all.map((one) => one.Name));
-  const first = `${name.slice(0, MAX_NAME_LENGTH)}-${suffix}`;
+  const first = `${shortNameOf(name).slice(0, MAX_NAME_LENGTH)}-${suffix}`;
   let kept = first;
   for (let number = 2; taken.has(kept); number += 1) kept = `${first}-${String(number)}`;
   return kept;

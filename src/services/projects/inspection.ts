@@ -130,7 +130,9 @@ export function notesOnDefinition({
       : []),
     ...(unset.length > 0
       ? [
-          `no file sets the variable ${few(unset, 20)}: if your shell does, move it to .env, which backups have`,
+          unset.length === 1
+            ? `no file sets the variable ${few(unset)}: if your shell does, move it to .env, which backups have`
+            : `no file sets the variables ${few(unset, 20)}: if your shell does, move them to .env, which backups have`,
         ]
       : []),
     ...(local.length > 0

@@ -5,6 +5,7 @@ import { requireConsent, type YesOption } from '../../../cli/consent.js';
 import { followMove, followOperation } from '../../../cli/operations.js';
 import { facts, size, table } from '../../../cli/output/table.js';
 import { parseOptArguments } from '../../../cli/volume-options.js';
+import { shownNameOf } from '../../../lib/anonymous-volumes.js';
 import { few, plain } from '../../../lib/text.js';
 import type { ExportPlan } from '../../imports/front.js';
 import type { PlannedPlace, ProtectionPlan } from '../protection/planner.js';
@@ -163,7 +164,10 @@ export const unprotectProject: Run<YesOption> = async ({ names: [project = ''], 
 };
 
 function describeExport({ conversions, lost = [] }: ExportPlan): string {
-  const rows = conversions.map(({ path, volume }) => [volume, path ? plain(path) : 'a local volume']);
+  const rows = conversions.map(({ path, volume }) => [
+    shownNameOf(volume),
+    path ? plain(path) : 'a local volume',
+  ]);
   const ofVolumes =
     'The containers with these volumes stop, and those with a local volume are created again. The volumes go to the trash with their snapshots.\n';
   return [

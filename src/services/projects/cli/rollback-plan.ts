@@ -2,6 +2,7 @@
 import { type Fact, facts } from '../../../cli/output/table.js';
 import { describeTime, timeSince } from '../../../cli/point-in-time.js';
 import type { SavedImage } from '../../../docker/saved-container.js';
+import { shownNameOf } from '../../../lib/anonymous-volumes.js';
 import { few } from '../../../lib/text.js';
 import type { FileChange, RollbackPlan, ServiceChange, SnapshotSummary } from '../project-requests.js';
 import { ageOf } from './list.js';
@@ -37,7 +38,7 @@ export function questionOf(plan: RollbackPlan): string {
 }
 
 function setAsideBy({ directories, volumes }: RollbackPlan): string[] {
-  return [...volumes, ...directories];
+  return [...volumes.map(shownNameOf), ...directories];
 }
 
 function factsOnData(plan: RollbackPlan): Fact[] {

@@ -14,6 +14,7 @@ import { followOperation } from '../../../cli/operations.js';
 import { findPoint } from '../../../cli/point-in-time.js';
 import { waitFor } from '../../../cli/wait.js';
 import type { Startup } from '../../../docker/startup.js';
+import { shownNameOf } from '../../../lib/anonymous-volumes.js';
 import { isWithin } from '../../../lib/paths.js';
 import { few } from '../../../lib/text.js';
 import type { BegunRollback, ProjectSnapshotView, ProjectView, RollbackPlan } from '../project-requests.js';
@@ -190,7 +191,7 @@ function notesOnVolumes(begun: BegunRollback): string[] {
       ({ name, newName }) =>
         `the newer volume ${name} was another one than that of the snapshot: it is now ${newName}, and stays until you remove it`,
     ),
-    ...(lacksOnlyFiles ? [earlier] : volumes.map((volume) => `rolled back volume ${volume}`)),
+    ...(lacksOnlyFiles ? [earlier] : volumes.map((volume) => `rolled back volume ${shownNameOf(volume)}`)),
     ...setAside
       .filter(({ name }) => volumes.includes(name))
       .map(({ name }) => `the last data of the former volume ${name} is kept as snapshot ${name}@${keptAs}`),

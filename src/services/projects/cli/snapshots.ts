@@ -1,6 +1,7 @@
 /** The commands that take, list and remove the snapshots of Compose projects. */
 import type { InputOf } from '../../../admin/contract.js';
 
+import { shownNameOf } from '../../../lib/anonymous-volumes.js';
 import { describeDataRecovery } from '../../../lib/snapshot-names.js';
 import { few } from '../../../lib/text.js';
 import type { ListedProject, ListedSnapshot } from '../project-requests.js';
@@ -79,7 +80,7 @@ function listSnapshots(
     ageOf(one),
     meaningOf(one).label,
     one.usable,
-    few(one.volumes),
+    few(one.volumes.map(shownNameOf)),
     few(one.images),
   ];
   return {

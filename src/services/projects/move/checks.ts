@@ -6,7 +6,7 @@ import type { Ctx } from '../../../context.js';
 import type { DockerClient } from '../../../docker/client.js';
 import { GRAPHICS_CARD, pathsOf } from '../../../docker/container-spec.js';
 import { isSameImage } from '../../../docker/images.js';
-import { isAnonymousVolume } from '../../../lib/anonymous-volumes.js';
+import { shownNameOf } from '../../../lib/anonymous-volumes.js';
 import { few, forShell } from '../../../lib/text.js';
 import type { Definition, SavedVolume } from '../model/definition.js';
 import type { SavedImage, SavedNetwork } from '../../../docker/saved-container.js';
@@ -238,7 +238,7 @@ function checkForeignVolume(
     name,
     spec: { Driver },
   } = volume;
-  const shown = isAnonymousVolume(name) ? `${name.slice(0, 12)} (anonymous)` : name;
+  const shown = shownNameOf(name);
   const instead = isThere ? `that of host ${host}` : 'a new one';
   const remedy =
     Driver === 'local'

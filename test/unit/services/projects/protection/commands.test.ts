@@ -10,9 +10,12 @@ const inPool = { pool: 'safe', createsPool: false, poolObstacle: null };
 const NEW = { ...empty, ...inPool, stopped: [], recreated: [], restarted: [], moved: ['db'], isNew: true };
 const RUNNING = { running: 'op' };
 
+let printed: string[];
+
 /** Returns the last word of each route that the command calls after its plan, and when it prints that. */
 async function callsOf(command: typeof protectProject, plan: object, given: object): Promise<string> {
   const calls: string[] = [];
+  printed = [];
   const answers: Record<string, unknown> = {
     ':name': { name: 'shop', host: 'one', source: { directory: '/srv', files: [] } },
     'protection-plans': plan,
@@ -48,7 +51,11 @@ async function callsOf(command: typeof protectProject, plan: object, given: obje
     ...given,
   };
   const input = stub<CommandContext['input']>({ isTerminal: false });
-  const context = stub<CommandContext>({ admin, input, printError: () => void calls.push('prints') });
+  const printError = (text: string) => {
+    calls.push('prints');
+    printed.push(text);
+  };
+  const context = stub<CommandContext>({ admin, input, printError });
   await command(stub<Call<typeof options>>({ names: ['shop'], options }), context).catch(
     (reason: unknown) => {
       if (!(reason instanceof Failure)) throw reason;
@@ -77,4 +84,17 @@ it('unprotect needs consent, and follows one operation', async () => {
   expect(await callsOf(unprotectProject, { conversions: [] }, { yes: true })).toBe(
     'prints exports operations originals',
   );
+});
+
+it.each([
+  [{ snapshots: 'none' }, true],
+  [{}, false],
+])('the plan with the options %j advises a snapshot before each update: %s', async (options, advises) => {
+  await callsOf(protectProject, { ...NEW, protection: { options } }, {});
+  expect(printed.join().includes('snapshot create')).toBe(advises);
+});
+
+it('unprotect shortens the name of an anonymous volume', async () => {
+  await callsOf(unprotectProject, { conversions: [{ volume: 'a'.repeat(64) }] }, {});
+  expect(printed.join('\n')).toMatch(/^a{12} \(anonymous\) +a local volume$/m);
 });

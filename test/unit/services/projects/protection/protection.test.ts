@@ -61,6 +61,10 @@ it('converts a directory, a named and an anonymous volume, and then has nothing 
     spec: { HostConfig: { RestartPolicy: { Name: 'always' } } },
   });
   expect(originalsOf(host)).toEqual(['data']);
+  expect([...host.engine.volumes.keys()].toSorted()).toEqual([
+    'aaaaaaaaaaaa-original',
+    'wiki_cache-original',
+  ]);
   expect(host.disk.files).toEqual(files);
   expect(await planOf(host)).toMatchObject({ isNew: false, stopped: [], recreated: [] });
   await expectGaps(host);
