@@ -89,6 +89,7 @@ export function noPathMounts(): PathMounts {
     leaveToService: () => undefined,
     blockerOf: () => Promise.resolve(null),
     findParents: () => Promise.resolve([]),
+    findWaiting: () => Promise.resolve([]),
     unguard: () => Promise.resolve(),
     mount: () => Promise.resolve(),
     mountFor: () => Promise.resolve(),

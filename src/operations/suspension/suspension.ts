@@ -112,13 +112,15 @@ export class Suspension {
     containers: readonly (SavedContainer | SuspendedContainer)[],
     { withoutRestart = [], danger, volumes = [] }: SuspendOptions & { readonly volumes?: readonly string[] },
   ): Promise<void> {
-    const { engine, pins } = this.#deps;
+    const { engine, pathMounts, pins } = this.#deps;
     const before = this.record;
+    // After a boot, an operation can be faster than the mount. Nothing else would start these afterwards.
+    const waiting = containers.every(({ wasRunning }) => wasRunning) ? [] : await pathMounts.findWaiting(ctx);
     const added = containers.map((container): SuspendedContainer => {
       const known: SuspendedContainer = this.#find(container) ?? { ...INITIAL_STATE, ...container };
       return {
         ...known,
-        wasRunning: known.wasRunning || container.wasRunning,
+        wasRunning: known.wasRunning || container.wasRunning || waiting.includes(container.id),
         isRestartOff: known.isRestartOff || withoutRestart.some(({ id }) => id === container.id),
         failedStarts: 0,
         problem: null,

@@ -82,13 +82,16 @@ export class PathContainers {
     return left;
   }
 
-  /**
-   * Starts the containers that would run if these volumes had been mounted all the time. Like the engine, it
-   * tries each once.
-   */
+  /** Starts the waiting containers that have all their volumes. Like the engine, it tries each once. */
   async startWaiting(ctx: Ctx, mounts: readonly PathMount[]): Promise<void> {
-    const { engine, pathList, pathMounter, paths } = this.#deps;
-    const mounted = await pathMounter.observe();
+    const mounted = await this.#deps.pathMounter.observe();
+    const ready = (await this.findWaiting(ctx, mounts)).filter((one) => this.#hasItsVolumes(one, mounted));
+    await this.#startWithDependants(ctx, ready, new Set());
+  }
+
+  /** Returns the stopped containers that would run if these volumes had been mounted all the time. */
+  async findWaiting(ctx: Ctx, mounts: readonly PathMount[]): Promise<Container[]> {
+    const { engine, pathList, paths } = this.#deps;
     const held = await findHeldContainers({
       view: paths.view,
       dataRoot: pathList.dataRoot,
@@ -97,13 +100,12 @@ export class PathContainers {
     const waiting: Container[] = [];
     for (const listed of await engine.list(ctx, 'containers', { status: ['created', 'exited'] })) {
       const used = mounts.filter((one) => bindSourcesOf(listed).some((source) => isInMount(source, one)));
-      if (used.length === 0 || used.some(this.isHeldByService) || !this.#hasItsVolumes(listed, mounted))
-        continue;
+      if (used.length === 0 || used.some(this.isHeldByService)) continue;
       const container = await engine.inspect(ctx, 'containers', listed.Id);
       const hold = held.find(({ id }) => id === listed.Id);
       if (container && isWaiting(container, hold)) waiting.push(container);
     }
-    await this.#startWithDependants(ctx, waiting, new Set());
+    return waiting;
   }
 
   /** The engine gives up on a container if the one whose network it shares does not run. */

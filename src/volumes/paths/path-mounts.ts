@@ -140,6 +140,15 @@ export class PathMounts {
       .map(nameOf);
   }
 
+  /** Returns the IDs of the stopped containers that the plugin is about to start, as after a boot. */
+  async findWaiting(ctx: Ctx): Promise<string[]> {
+    const awaited = this.all().filter(
+      ({ volume }) => this.#isSuspended === null || this.#awaited.has(volume),
+    );
+    if (awaited.length === 0) return [];
+    return (await this.#containers.findWaiting(ctx, awaited)).map(({ Id }) => Id);
+  }
+
   /** Returns the paths of this host. */
   all(): PathMount[] {
     return this.#deps.pathList.all();

@@ -1,5 +1,6 @@
 /** The volume `db` belongs at a path of a host in memory. The tests let the time pass. */
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { saveContainer } from '../../../../src/docker/saved-container.js';
 import type { HostConfig } from '../../../../src/docker/shapes.js';
 import type { PathMount } from '../../../../src/volumes/paths/list.js';
 import { createVolumeHost, ctx, type VolumeHost, type VolumeProcess } from '../../../fakes/volume-host.js';
@@ -268,6 +269,21 @@ describe('a stopped container', () => {
     await createFailed('both', PATH, { ...ALWAYS, Binds: [`${PATH}:/data`, '/srv/gone:/gone'] });
     await createFailed('app', PATH);
     await afterChecks(starts, ['start app']);
+  });
+
+  it('counts as running for an operation that takes its path before the mount', async () => {
+    await create('stopped', PATH, ALWAYS);
+    await createFailed('app', PATH);
+    host.plane.world.directories.set(PATH, 'keeps the volume from its path');
+    await afterChecks(() => problems().length, 1);
+    const inspected = ['stopped', 'app'].map((name) => host.engine.inspect(ctx, 'containers', name));
+    const saved = (await Promise.all(inspected)).map((one) => saveContainer(one!));
+    await plugin.suspensions.use('op', async (suspension) => {
+      await suspension.suspend(ctx, saved, {});
+      await plugin.pathMounts.remove(ctx, 'db');
+      await suspension.resume(ctx);
+    });
+    expect(starts()).toEqual(['start app']);
   });
 
   it('is left to a service that holds its project', async () => {
