@@ -1,5 +1,6 @@
 /** The new volumes of an import: creates them, fills them from the originals, and opens or deletes them. */
 import type { Ctx } from '../../context.js';
+import { reserveOf } from '../../dataplane/pools/pool-space.js';
 import { AppError, hasCode } from '../../errors.js';
 import { forEachConcurrently } from '../../lib/concurrently.js';
 import { formatSize, parseSize } from '../../lib/size.js';
@@ -10,7 +11,7 @@ import type { Population } from '../../operations/populating/populator.js';
 import { rejectUnlessRoom } from '../../operations/populating/space.js';
 import type { Core } from '../core.js';
 import { checkScheduleOfNewVolume } from '../snapshots/front.js';
-import { poolOf } from '../../volumes/records/volume.js';
+import { poolOf, replicaOf } from '../../volumes/records/volume.js';
 import type { Comparison, CopyPair, Directories, Equality, Series } from './directories.js';
 import { keptDirectoryOf, type Original, type Originals } from './originals.js';
 import type { ImportPlan, Source } from './plan.js';
@@ -79,7 +80,7 @@ export class Copies {
   ): Promise<void> {
     if (sources.length === 0) return work();
     const populations = sources.map((source) => this.#populationOf(source));
-    await this.#core.populator.writeAll(ctx, populations, async (mounted) => {
+    const writing = this.#core.populator.writeAll(ctx, populations, async (mounted) => {
       const isAside = stage === 'setting aside';
       const series: Series = {
         read: sources.map(({ directory }) => directory),
@@ -90,6 +91,10 @@ export class Copies {
       };
       this.#mounted = mounted;
       await this.#directories.inSeries(ctx, series, work).finally(() => (this.#mounted = undefined));
+    });
+    await writing.catch(async (cause: unknown) => {
+      if (hasCode(cause, 'conflict', 'internal')) await this.#rejectIfPoolIsFull(ctx, sources, cause);
+      throw cause;
     });
   }
 
@@ -168,6 +173,20 @@ export class Copies {
       `the original of ${name} was removed during the import. The copy may lack changes or be torn, ` +
       `so it is now the volume ${this.#unverifiedNameOf(name)}: check its files, or restore a backup`
     );
+  }
+
+  /** If others have filled the pool, the file system of a copy fails with errors that do not say so. */
+  async #rejectIfPoolIsFull(ctx: Ctx, sources: readonly Source[], cause: AppError): Promise<void> {
+    const { pools, records } = this.#core;
+    for (const { name } of sources) {
+      const volume = await records.fetch(ctx, name);
+      if (volume === null || replicaOf(volume).isThick) continue;
+      const pool = poolOf(pools, volume);
+      const disk = await pool.disk();
+      if (disk.freeBytes >= reserveOf(disk)) continue;
+      const text = `${cause.message}. Pool ${pool.name} is full: free space on its disk, and repeat the command`;
+      throw new AppError('no_space', text, { cause });
+    }
   }
 
   #unverifiedNameOf(name: string): string {
