@@ -128,6 +128,11 @@ function stateOf({ Running, Restarting }: Container['State']): ContainerState['s
   return Running ? 'running' : 'stopped';
 }
 
+/** True for the engine's error if its own disk is full. */
+export function isEngineDiskFull(error: string): boolean {
+  return error.includes('no space left on device');
+}
+
 /** Reads from the engine's error why a container has not started. */
 export function startFailureOf(error: string): StartFailure | null {
   if (FAILED_MOUNT.test(error)) return 'mount';

@@ -2,7 +2,7 @@
 import type { Ctx } from '../../context.js';
 import type { DockerClient } from '../../docker/client.js';
 import { networksOf, volumesOf } from '../../docker/container-spec.js';
-import { startFailureOf } from '../../docker/container-state.js';
+import { isEngineDiskFull, startFailureOf } from '../../docker/container-state.js';
 import { createNetworks, restoreContainer } from '../../docker/creation.js';
 import {
   isRunning,
@@ -129,8 +129,8 @@ export class Restarter {
     const text = `container ${name} does not run: ${err.message.trim()}`;
     const isPruned = inspected === null || (await this.#lacksNetwork(ctx, container));
     if (isPruned && failedStarts < MAX_PRUNED_STARTS) return;
-    // A volume, another container or the engine itself may be available a moment later.
-    const mayPass = startFailureOf(err.message) !== null || isTemporary(err);
+    // A volume, another container, disk space or the engine itself may be available a moment later.
+    const mayPass = startFailureOf(err.message) !== null || isEngineDiskFull(err.message) || isTemporary(err);
     if (!mayPass || failedStarts >= MAX_FAILED_STARTS) {
       const remedy = inspected === null ? 'Create it yourself' : `Start it with "docker start ${name}"`;
       return this.#stored.giveUp(ctx, container, `${text}. ${remedy}`);
