@@ -110,9 +110,7 @@ step('undo, backups and the way back to plain Docker work in the pool', async ()
   await sql(one, 'delete from orders');
   await shop.run('docker openebs snapshot rollback -p shop --yes');
   expect(await untilOrders(one)).toBe('3');
-  // A scheduled backup would reserve the volumes at a random time, and unprotect refuses then.
   await shop.run(`
-    docker openebs project protect shop -o backup=none --yes
     mkdir /srv/backups; docker openebs backup repo add nas /srv/backups
     docker openebs backup create --project shop; docker openebs backup verify shop_uploads
     docker openebs project unprotect shop --yes`);
@@ -120,5 +118,27 @@ step('undo, backups and the way back to plain Docker work in the pool', async ()
   await waitFor(
     'it has no standby',
     async () => !/web[23]$/m.test(await typeOk(one, 'docker openebs project ls')),
+  );
+});
+
+// The daemons of the pool are containers of the very engines that stop.
+step('all hosts shut down at once, and a converted directory is unmounted in order', async () => {
+  const notes = new Application(lab.host(1), 'notes');
+  await notes.write({
+    'compose.yaml': { services: { app: idleService({ volumes: ['./data:/data'] }) } },
+    'data/row': 'first\n',
+  });
+  await notes.run('docker compose up -d; docker openebs project protect --pool safe -o failover=false --yes');
+  // Only the unmount writes this to the pool.
+  await notes.run('echo unflushed >data/row');
+  await Promise.all(lab.hosts.map((host) => host.stopEngine()));
+  expect(await notes.run('ls -A data; findmnt /srv/notes/data || true')).toBe('');
+  expect(await notes.run('cat /var/lib/docker/containers/*/*-json.log')).not.toMatch(
+    /giving up|still in use after/,
+  );
+  await Promise.all(lab.hosts.map((host) => host.reboot()));
+  const read = () => notes.inside('app', 'cat /data/row');
+  expect(await waitFor('it runs again', read, { ignoreErrors: true, timeoutMs: LONG_WAIT_MS })).toBe(
+    'unflushed',
   );
 });
