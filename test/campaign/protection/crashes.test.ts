@@ -207,7 +207,11 @@ step('the disk of the host fills up while the path has no data, and has space ag
   for (const [script, point, state] of cases) {
     const logged = host.log().length;
     const { command } = await fillAt(point, '/var/lib', script);
-    await waitFor('the plugin lacks space', () => /no space|ENOSPC/i.test(host.log().slice(logged)));
+    // The removal of a volume frees some space, which can be enough.
+    let hasEnded = false;
+    void command.finally(() => (hasEnded = true));
+    const lacksSpace = () => /no space|ENOSPC/i.test(host.log().slice(logged));
+    await waitFor('the plugin lacks space, or has finished', () => hasEnded || lacksSpace());
     await expectOnePlace(point);
     await host.shellOk('rm /var/lib/filler');
     await command;
