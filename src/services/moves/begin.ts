@@ -54,8 +54,9 @@ export async function beginMove(
   if (volume === null) throw new AppError('not_found', `volume ${name} does not exist`);
   const endpoints = await chooseEndpoints(ctx, core, volume, requested);
   if (endpoints === null) return null;
-  const { from, to } = endpoints;
   if (parent?.step === undefined) await users.check(ctx, [volume], restart);
+  const { from } = endpoints;
+  const to = await withInstantPool(ctx, core, endpoints.to, requested);
   const parameters = { from, to, restart };
   return operations.begin(ctx, kind, {
     subject: name,
@@ -80,29 +81,25 @@ async function chooseEndpoints(
   const { node, pool } = completeLocation(requested, from);
   if (node !== undefined && isAt(from, { node, pool })) return null;
   rejectIfUnavailable(core, volume.name, host);
-  if (pool === INSTANT_POOL)
-    return { from, to: await chooseInstantLocation(ctx, core, volume, { ...requested, node }) };
   if (node !== host) return { from, to: { node: await chooseHost(ctx, core, volume, { node, pool }), pool } };
-  await rejectUnlessPoolExists(ctx, core, volume.name, { node, pool });
+  if (pool !== INSTANT_POOL) await rejectUnlessPoolExists(ctx, core, volume.name, { node, pool });
   return { from, to: { node, pool } };
 }
 
-/** Creates the pool `instant` on the new host. Unless the user has named it, the default pool may do. */
-async function chooseInstantLocation(
+/**
+ * Creates the pool `instant` on the new host. Unless the user has named it, the default pool may do. Call it
+ * after all checks, because the image stays if the move is refused.
+ */
+async function withInstantPool(
   ctx: Ctx,
-  core: Core,
-  volume: VolumeRecord,
+  { instantPool, pools }: Core,
+  to: Endpoints['to'],
   requested: RequestedLocation,
-): Promise<ReplicaLocation> {
-  const { instantPool } = core;
-  const chooseFor = (pool: string) => chooseHost(ctx, core, volume, { node: requested.node, pool });
-  const node =
-    requested.node === storingNode(volume)
-      ? requested.node
-      : await chooseFor(INSTANT_POOL).catch(() => chooseFor('default'));
-  if (requested.pool === undefined) return { node, pool: await instantPool.chooseOn(ctx, node) };
-  await instantPool.create(ctx, node);
-  return { node, pool: INSTANT_POOL };
+): Promise<Endpoints['to']> {
+  if (to.pool !== INSTANT_POOL || !pools.of(to.pool).hasHost) return to;
+  if (requested.pool === undefined) return { ...to, pool: await instantPool.chooseOn(ctx, to.node) };
+  await instantPool.create(ctx, to.node);
+  return to;
 }
 
 /** Leaves the host open only if the user has named neither a host nor a pool. */
@@ -131,11 +128,12 @@ async function chooseSharedEndpoints(
   const destination = core.pools.of(pool);
   destination.rejectUnsupported(replicaOf(volume));
   const isEntering = !destination.hasHost;
-  const wanted = requested.node ?? core.records.usedBy(volume) ?? core.node;
-  if (!isEntering && pool === INSTANT_POOL) await core.instantPool.create(ctx, wanted);
   const node = isEntering
     ? (storingNode(volume) ?? core.node)
-    : await chooseHost(ctx, core, volume, { node: wanted, pool });
+    : await chooseHost(ctx, core, volume, {
+        node: requested.node ?? core.records.usedBy(volume) ?? core.node,
+        pool,
+      });
   rejectIfUnavailable(core, name, node);
   const endpoints = {
     from: { node, pool: present, isShared: isShared(volume) },
@@ -229,6 +227,8 @@ async function chooseHost(
   const others = ranked.filter(({ host }) => host !== former);
   const best = others.find(({ isPossible }) => isPossible);
   if (best) return best.host;
+  // The move creates that pool, on the disk of the default one.
+  if (pool === INSTANT_POOL) return chooseHost(ctx, core, volume, { node, pool: 'default' });
   const reasons = others.map(({ hostname, reason }) => `host ${hostname} ${reason}`);
   const why =
     reasons.length === 0

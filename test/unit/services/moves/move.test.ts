@@ -198,6 +198,12 @@ it('creates the pool "instant" where the user names it, and fails if that host c
   expect(cluster.instantPool.askedHosts).toEqual(['one', 'two']);
 });
 
+it('creates no pool "instant" for a move that is refused', async () => {
+  await cluster.run('one', 'app', 'db');
+  await expect(cluster.beginMove({ node: undefined, pool: 'instant' })).rejects.toThrow('is in use by app');
+  expect(cluster.instantPool.askedHosts).toEqual([]);
+});
+
 it('moves a volume out of a full pool', async () => {
   cluster.worldOf('one').fullPool = true;
   expect(await cluster.move()).toMatchObject({ state: 'succeeded' });
