@@ -20,6 +20,20 @@ export interface VerificationSpace {
 const WATCH_MS = 250;
 const REMEDY = 'Make room, or use another place: "docker openebs backup verify" takes --pool and --host';
 
+type MeasuredPool = Pick<Pool, 'name' | 'disk'>;
+
+/**
+ * Returns the name of the volume's own pool, unless that is an image which would grow for the copy, and never
+ * shrink. The other pool must have as much room: it may be on a small system disk.
+ */
+export async function poolForTemporaryCopy(own: MeasuredPool, other: MeasuredPool): Promise<string> {
+  // The verification itself reports a pool that cannot be read.
+  const measure = (pool: MeasuredPool) => pool.disk().catch(() => null);
+  const growthBytes = (await measure(own))?.growthBytes ?? 0;
+  if (growthBytes === 0) return own.name;
+  return ((await measure(other))?.freeBytes ?? 0) >= growthBytes ? other.name : own.name;
+}
+
 /**
  * Runs `work`, which may use half of the pool's free space above the reserve. Aborts it if less than the
  * other half is left, whoever used the space: the estimate may be too low, and containers keep writing.

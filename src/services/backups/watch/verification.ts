@@ -31,7 +31,7 @@ import {
 } from '../format.js';
 import { throwUnlessIntact } from '../repositories/integrity.js';
 import type { Repository } from '../restic/restic.js';
-import { withinHalfOfPool } from './verification-space.js';
+import { poolForTemporaryCopy, withinHalfOfPool } from './verification-space.js';
 import { knownDefault } from '../records.js';
 import { summaryOf } from '../volume-fields.js';
 
@@ -122,12 +122,18 @@ export class Verifications {
     if (running) return running;
     const planned = backupPlanOf(volume, knownDefault(records)).repository;
     const repository = await repositories.get(ctx, summaryOf(volume).last?.repository ?? planned);
-    const present = activeReplica(volume).pool;
-    // That pool would keep the space of the temporary copy for good.
-    const pool = request.pool ?? (present === INSTANT_POOL ? 'default' : present);
+    const pool = request.pool ?? (await this.#choosePool(volume, request.node));
     const node = await this.#chooseHost(ctx, volume, request.node, pool);
     const parameters = { volume: { name, id: volume.id }, repository: repository.name, pool, readsAll };
     return operations.begin(ctx, this.kind, { subject: name, volumes: [], node, parameters });
+  }
+
+  /** Of the pools of other hosts, only the name tells which one grows. */
+  async #choosePool(volume: VolumeRecord, wanted: string | undefined): Promise<string> {
+    const { node, pools } = this.#deps;
+    const { pool } = activeReplica(volume);
+    if (wanted !== undefined || storingNode(volume) !== node) return pool === INSTANT_POOL ? 'default' : pool;
+    return poolForTemporaryCopy(pools.of(pool), pools.of('default'));
   }
 
   /**

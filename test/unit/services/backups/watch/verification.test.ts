@@ -2,6 +2,7 @@
 import { once } from 'node:events';
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import { RepositoryError } from '../../../../../src/services/backups/restic/restic.js';
+import { poolForTemporaryCopy } from '../../../../../src/services/backups/watch/verification-space.js';
 import type { FailPoint } from '../../../../../src/lib/fail-points.js';
 import { DISK_BYTES } from '../../../../fakes/pool.js';
 import { ctx } from '../../../../fakes/volume-host.js';
@@ -161,6 +162,19 @@ it('takes no newer backup of another volume for the last one either', async () =
 });
 
 describe('the space of the pool', () => {
+  it.each([
+    ['default', 'a growing image on the same disk', 50 * GIB, 52 * GIB],
+    ['instant', 'a growing image on a larger disk', 900 * GIB, 10 * GIB],
+    ['instant', 'a device', 0, 10 * GIB],
+  ])('is taken from pool %s if the pool "instant" is %s', async (expected, _, growthBytes, defaultBytes) => {
+    const poolWith = (name: string, space: { freeBytes: number; growthBytes?: number }) => ({
+      name,
+      disk: () => Promise.resolve({ id: name, sizeBytes: 1000 * GIB, rootFreeBytes: 0, ...space }),
+    });
+    const own = poolWith('instant', { freeBytes: growthBytes + 4 * GIB, growthBytes });
+    expect(await poolForTemporaryCopy(own, poolWith('default', { freeBytes: defaultBytes }))).toBe(expected);
+  });
+
   it('is not touched for a backup that needs more than half of it', async () => {
     const cluster = await start({ size: '4G' });
     Object.assign(cluster.restic.stored[0]!.backup, { sizeBytes: 2 * GIB });
