@@ -4,9 +4,9 @@ import type { SavedContainer } from '../../docker/saved-container.js';
 import { areSameContainers, differingFiles } from './comparison.js';
 import type { ProjectDeps } from './deps.js';
 import { findPlaces } from './draft.js';
-import { ownVolumeNames, type ProjectObjects } from './model/definition.js';
+import { ownVolumeNames, type ProjectObjects, type SavedVolume } from './model/definition.js';
 import { type Deployment, isOutside } from './model/deployment.js';
-import { existingDirectories, type Manifest, volumesWithSnapshot } from './model/manifest.js';
+import { existingDirectories, type Manifest } from './model/manifest.js';
 import { describePlace, isLeftBehind } from './places/place.js';
 import type { FileChange, RollbackPlan, ServiceChange, SnapshotSummary } from './project-requests.js';
 import { describeRefusals, findUnrestorable } from './rollback-directories.js';
@@ -24,7 +24,10 @@ export async function findDataChanges(
   objects: ProjectObjects,
 ): Promise<DataChanges> {
   const { deployment, leftBehind = [], project } = target;
-  const volumes = volumesWithSnapshot({ volumes: target.volumes }).map(({ name }) => name);
+  // A volume without a snapshot still takes the place of a newer one with its name.
+  const staysAsItIs = ({ id, lacksSnapshot, name }: SavedVolume) =>
+    lacksSnapshot === true && objects.volumes.some((one) => one.id === id && one.name === name);
+  const volumes = ownVolumeNames({ volumes: target.volumes.filter((one) => !staysAsItIs(one)) });
   const saved = existingDirectories(target);
   const refusals = await findUnrestorable(ctx, deps, target, objects);
   const directories = saved.map(({ path }) => path).filter((path) => !refusals.has(path));

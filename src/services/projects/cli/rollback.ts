@@ -196,8 +196,7 @@ function notesOnVolumes(begun: BegunRollback): string[] {
       .filter(({ name }) => volumes.includes(name))
       .map(({ name }) => `the last data of the former volume ${name} is kept as snapshot ${name}@${keptAs}`),
     ...unchangedVolumes.map(
-      (volume) =>
-        `volume ${volume} has the data that it had last: it has no such snapshot, because an earlier rollback had no room for a copy`,
+      (volume) => `volume ${volume} has the data that it had last, because it has no such snapshot`,
     ),
     ...skippedVolumes.map(
       (volume) => `not rolled back: volume ${volume}, which was removed and is no longer in the trash`,

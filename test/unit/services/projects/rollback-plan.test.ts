@@ -91,6 +91,19 @@ describe('the plan', () => {
     expect((await shop.service.deps.store.list('shop')).manifests).toHaveLength(1);
   });
 
+  it('keeps the data of a volume without a snapshot, unless a newer volume has its name', async () => {
+    const { store } = shop.service.deps;
+    const good = await store.get('shop', 'good');
+    await store.save({ ...good, volumes: good.volumes.map((one) => ({ ...one, lacksSnapshot: true })) });
+    expect(await plan()).toMatchObject({ volumes: [], unchanged: ['data', '/srv/photos'] });
+    await shop.downWithVolumes();
+    await shop.createVolume('data', 'other rows');
+    await shop.up(second);
+    expect(await plan()).toMatchObject({ volumes: ['data'], unchanged: ['/srv/photos'] });
+    await rollBack('good', false);
+    expect(stateOf()).toEqual(['db:1', 'new rows']);
+  });
+
   it('fails where the rollback would', async () => {
     shop.snapshots.delete('data');
     await expect(plan()).rejects.toThrow('data@good was removed');
