@@ -78,6 +78,8 @@ export interface ProjectView {
   readonly snapshots: readonly ProjectSnapshotView[];
   /** The names of snapshots whose manifest cannot be read. */
   readonly damaged: readonly string[];
+  /** The snapshot of an update is not among `snapshots` yet. */
+  readonly isSavingUpdate: boolean;
 }
 
 /** A project snapshot. It has no secrets. */

@@ -119,6 +119,7 @@ export class ProjectService implements ProjectRequests {
       version: versionOf(lastContainers),
       snapshots: snapshots.map(viewOf),
       damaged,
+      isSavingUpdate: manifests.some(({ state }) => state === 'pending'),
     };
   }
 

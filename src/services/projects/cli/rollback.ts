@@ -236,6 +236,11 @@ function chooseSnapshot(view: ProjectView, name: string | undefined, keepData: b
   const mayBeDamaged = damaged.length > 0 && !isNamed;
   if (mayBeDamaged)
     throw new Failure(exitCodes.failed, `${damagedNote(project, damaged)}, or name another snapshot`);
+  if (name === undefined && view.isSavingUpdate)
+    throw new Failure(
+      exitCodes.failed,
+      `the snapshot of the last update of project ${project} is still being saved: repeat the command in a minute, or name an older one with --at`,
+    );
   const found =
     name === undefined
       ? defaultSnapshot(view, Date.now(), keepData)

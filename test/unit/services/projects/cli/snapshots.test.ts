@@ -74,6 +74,7 @@ interface Plugin {
   readonly startups?: Startup[];
   /** The user's answer. Without it, there is no terminal. */
   readonly typed?: string;
+  readonly isSavingUpdate?: boolean;
 }
 
 let printed: string;
@@ -86,7 +87,7 @@ beforeEach(() => {
 /** A plugin whose rollback has failed for lack of its files, until the command confirms them. */
 function contextWith(
   snapshot: Partial<ListedSnapshot>,
-  { begun, planned, startups = [], typed }: Plugin = {},
+  { begun, isSavingUpdate, planned, startups = [], typed }: Plugin = {},
 ): CommandContext {
   const project = {
     name: 'shop',
@@ -96,6 +97,7 @@ function contextWith(
     containers: ['db'],
     snapshots: [{ ...good, ...snapshot }],
     damaged: [],
+    isSavingUpdate,
   };
   const operation = { id: 'op', state: 'failed', step: 'checking', error: 'no files', progress: null };
   const answers: Record<string, unknown> = {
@@ -140,6 +142,11 @@ it.each([
   await expect(rollBack(contextWith({}, { ...(typed && { typed }) }), {})).rejects.toMatchObject({
     exitCode,
   });
+  expect(callsOf('rollbacks')).toEqual([]);
+});
+
+it('chooses no older snapshot while that of an update is being saved', async () => {
+  await expect(rollBack(contextWith({}, { isSavingUpdate: true }))).rejects.toThrow('still being saved');
   expect(callsOf('rollbacks')).toEqual([]);
 });
 
