@@ -39,19 +39,33 @@ export function describeContainer({ image, service, spec }: SavedContainer, isOn
   return { service, image: image.id, configuration: digestOf([variables, rest]), isOneOff };
 }
 
+/** True if no container of the service had this image and configuration. */
+export function isChanged(container: NewContainer, former: Definition): boolean {
+  const present = settledContainers(former).map((one) => describeContainer(one, false));
+  return !present.some((one) => isSame(one, container));
+}
+
 /**
- * True if no container of the service had this image and configuration.
- * @param manifests a one-off that one of their updates had is not new, unless a rollback has followed
+ * True if the project runs what a one-off runs, or an update since the last rollback has. With the same
+ * files, only its image counts: a job can get other variables each night.
+ * @param files as in `Update`
  */
-export function isChanged(
-  container: NewContainer,
-  former: readonly SavedContainer[],
+export function isRoutine(
+  oneOff: NewContainer,
+  files: string,
+  former: Definition,
   manifests: readonly Manifest[],
 ): boolean {
   const sinceRollback = manifests.slice(manifests.findLastIndex(({ kind }) => kind === 'rollback') + 1);
-  const earlier = container.isOneOff ? sinceRollback.flatMap(({ update }) => update?.containers ?? []) : [];
-  const present = former.map((one) => describeContainer(one, container.isOneOff));
-  return ![...present, ...earlier].some((one) => isSame(one, container));
+  const present = {
+    files: digestOfFiles(former.deployment),
+    containers: settledContainers(former).map((one) => describeContainer(one, true)),
+  };
+  return [present, ...sinceRollback.flatMap(({ update }) => update ?? [])].some((known) =>
+    known.containers.some((one) =>
+      known.files === files ? one.image === oneOff.image : isSame(one, oneOff),
+    ),
+  );
 }
 
 function isSame(one: NewContainer, other: NewContainer): boolean {

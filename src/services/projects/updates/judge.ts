@@ -18,7 +18,7 @@ import type { ProjectLocks } from '../project-locks.js';
 import { completeSnapshot } from '../removal.js';
 import { keptUpdatesOf } from '../model/kept-updates.js';
 import { PROJECT_SNAPSHOT } from '../snapshot-kind.js';
-import { continues, describeContainer, digestOfFiles, isChanged, settledContainers } from './changes.js';
+import { continues, describeContainer, digestOfFiles, isChanged, isRoutine } from './changes.js';
 import type { EarlySnapshot, Started } from './early-snapshot.js';
 import { type Captured, commitCaptures, savePending } from './snapshots.js';
 
@@ -141,15 +141,16 @@ export class UpdateJudge {
 
   async #findChanged(
     ctx: Ctx,
-    { areOneOffs, containers, stored }: Creation,
+    { areOneOffs, containers, deployment, stored }: Creation,
     manifests: readonly Manifest[],
   ): Promise<Changed[]> {
-    const former = settledContainers(stored);
+    const files = digestOfFiles(deployment);
     const changed: Changed[] = [];
     for (const container of containers) {
       const { id, image } = container;
       const described = describeContainer(container, areOneOffs);
-      if (!isChanged(described, former, manifests)) continue;
+      if (areOneOffs ? isRoutine(described, files, stored, manifests) : !isChanged(described, stored))
+        continue;
       const inspected = await this.#deps.engine.inspect(ctx, 'containers', id);
       // The engine shows the year 1 for a container that has never started.
       const startedAtMs = Date.parse(inspected?.State.StartedAt ?? '');

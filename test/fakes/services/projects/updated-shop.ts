@@ -150,12 +150,11 @@ export class UpdatedShop extends ProjectHost {
   }
 
   /** Does what `compose run --rm` does, with a command that writes to the database. */
-  async composeRun(service: string): Promise<void> {
+  async composeRun(service: string, variables: readonly string[] = []): Promise<void> {
     const name = `shop-${service}-run`;
-    await this.#create(name, {
-      ...this.#specOf(service, { [`${COMPOSE}.oneoff`]: 'True' }),
-      Cmd: ['migrate'],
-    });
+    const Env = [...(this.#services[service]?.environment ?? []), ...variables];
+    const labels = { [`${COMPOSE}.oneoff`]: 'True', [HASH_LABEL]: hashOf([this.#services[service], Env]) };
+    await this.#create(name, { ...this.#specOf(service, labels), Env, Cmd: ['migrate'] });
     await this.#start(this.engine.containers.get(name)!, false);
     this.contents.set('data', 'migrated');
     await this.#remove(name);

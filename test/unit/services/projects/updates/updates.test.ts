@@ -221,6 +221,27 @@ describe('"compose run"', () => {
     expect(counts).toEqual([1, 1, 1, 2, 2]);
   });
 
+  it('with other variables each night is an update once for each edit', async () => {
+    const shop = await UpdatedShop.open();
+    const counts: number[] = [];
+    for (const night of [1, 2, 3, 4]) {
+      shop.wait(24 * HOUR_MS);
+      if (night === 3) shop.edit({ web: { ...web, ...edited('new') } });
+      await shop.composeRun('web', [`NIGHT=${String(night)}`]);
+      counts.push((await shop.updates()).length);
+    }
+    expect(counts).toEqual([0, 0, 1, 1]);
+  });
+
+  it('of a job is no second update in the night after that of its image', async () => {
+    const shop = await UpdatedShop.open({ db, web, job: { ...web, profiles: ['jobs'] } }, {}, ['job']);
+    shop.pull(web.image, 'new');
+    await shop.composeUp();
+    shop.wait(12 * HOUR_MS);
+    await shop.composeRun('job');
+    expect(await servicesOf(shop)).toEqual([['web']]);
+  });
+
   it('is an update again after a rollback', async () => {
     const shop = await UpdatedShop.open();
     shop.pull(web.image, 'new');
