@@ -106,6 +106,19 @@ export class ProjectStore {
     return this.#write(manifest.project, fileOf(manifest.name), manifest);
   }
 
+  /**
+   * Saves a manifest for a caller without the lock of the project. Returns false, and saves nothing, if the
+   * stored one is gone or has left this state.
+   */
+  saveIfStill(state: Manifest['state'], manifest: Manifest): Promise<boolean> {
+    const { name, project } = manifest;
+    return this.#writes.run(project, new AbortController().signal, async () => {
+      if ((await this.find(project, name))?.state !== state) return false;
+      await writeFileAtomic(this.#pathOf(project, fileOf(name)), JSON.stringify(manifest));
+      return true;
+    });
+  }
+
   /** Deletes a manifest if it exists. */
   delete(project: string, name: string): Promise<void> {
     return rm(this.#pathOf(project, fileOf(name)), { force: true });

@@ -8,6 +8,7 @@ import { failPoint } from '../../../lib/fail-points.js';
 import { KeyedMutex } from '../../../lib/keyed-mutex.js';
 import { RecentMap } from '../../../lib/recent-map.js';
 import type { ProjectDeps } from '../deps.js';
+import { noteEvent } from '../events.js';
 import type { Definition } from '../model/definition.js';
 import type { Deployment } from '../model/deployment.js';
 import type { Manifest } from '../model/manifest.js';
@@ -15,7 +16,6 @@ import type { NewContainer, Update } from '../model/update.js';
 import { PROJECT_GATHERING, PROJECT_MOVE } from '../move/plan.js';
 import { repositoryOf } from '../observation.js';
 import type { ProjectLocks } from '../project-locks.js';
-import { completeSnapshot } from '../removal.js';
 import { keptUpdatesOf } from '../model/kept-updates.js';
 import { PROJECT_SNAPSHOT } from '../snapshot-kind.js';
 import { continues, describeContainer, digestOfFiles, isChanged, isRoutine } from './changes.js';
@@ -92,7 +92,9 @@ export class UpdateJudge {
         const { update } = (await deps.store.find(project, pending.name)) ?? {};
         if (update === undefined) return;
         const isLate = update.isLate || failure !== undefined;
-        await completeSnapshot(deps, { ...pending, ...contents, update: { ...update, isLate, failure } });
+        const complete = { ...pending, ...contents, update: { ...update, isLate, failure } };
+        if (!(await deps.store.saveIfStill('pending', { ...complete, state: 'complete' }))) return;
+        noteEvent(deps, 'snapshot', complete);
         ctx.log.info({ project, snapshot: pending.name, isLate, failure }, 'saved the snapshot of an update');
       });
       this.#captured.delete(key);
@@ -127,8 +129,8 @@ export class UpdateJudge {
       const isSameSnapshot = last.name === early?.name;
       if (isSameSnapshot || this.#continues(last.update, changed, files)) {
         const update = { ...last.update, isLate: last.update.isLate || (isSameSnapshot && isLate) };
-        await store.save({ ...last, update: withContainers(update, changed) });
-        return true;
+        if (await store.saveIfStill(last.state, { ...last, update: withContainers(update, changed) }))
+          return true;
       }
     }
     const update = withContainers({ services: [], isLate, containers: [], noticedAt: '', files }, changed);

@@ -183,6 +183,28 @@ describe('two pieces of work at the same time', () => {
     expect(await shop.updates()).toMatchObject([{ state: 'complete', update: { isLate: false } }]);
   });
 
+  it('do not bring back a snapshot that is removed while its update goes on', async () => {
+    const shop = await UpdatedShop.open();
+    const [newDb] = [db, web].map(({ image }) => shop.pull(image, 'new'));
+    await shop.composeUp({ only: ['db'] });
+    const [first] = await shop.updates();
+    const { locks } = shop.service;
+    await locks.run(ctx, 'shop', () => Promise.resolve());
+    const gate = createGate();
+    // The judge asks this after it has read the manifests.
+    vi.spyOn(locks, 'running').mockImplementationOnce(() => gate.pass());
+    shop.awaitsJudge = false;
+    shop.wait(5000);
+    await shop.composeUp();
+    await gate.reached;
+    await shop.service.remove(ctx, 'shop', first!.name);
+    gate.open();
+    await shop.judged();
+    const manifests = await shop.updates();
+    expect(manifests).toMatchObject([{ state: 'complete', update: { services: ['web'], isLate: false } }]);
+    expect(shop.dataOf(manifests[0]!)).toEqual([newDb, 'first']);
+  });
+
   it('do not block each other if a one-off comes with a file that cannot be parsed', async () => {
     const shop = await UpdatedShop.open();
     const { definitions } = shop.tracking;
