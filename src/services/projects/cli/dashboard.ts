@@ -157,14 +157,15 @@ function describeChange({ images }: Version, next: Version): string {
 }
 
 function wayBackTo(
-  { leftBehind, name, blockers, usable }: ListedSnapshot,
+  { leftBehind, name, blockers, update, usable }: ListedSnapshot,
   project: string,
   host: string,
 ): WayBack {
   if (usable === 'no') return { text: `This snapshot cannot be used: ${blockers.join('; ')}`, commands: [] };
   const exception = leftBehind.length === 0 ? '' : ` It does not restore ${few(leftBehind)}.`;
+  const restored = update?.failure === undefined ? 'the data, the images' : 'no data, only the images';
   return {
-    text: `This restores the data, the images and the Compose files, and keeps the newer state as a snapshot.${exception} It shows its plan, and asks. Run it on ${host}:`,
+    text: `This restores ${restored} and the Compose files, and keeps the newer state as a snapshot.${exception} It shows its plan, and asks. Run it on ${host}:`,
     commands: [['openebs', 'snapshot', 'rollback', '--project', project, '--at', name]],
   };
 }

@@ -66,6 +66,14 @@ it('lists each snapshot of a project once, marks its updates, and offers no comm
   ]);
 });
 
+it('promises no data for an update whose snapshot has failed', async () => {
+  const update = { services: ['web'], isLate: true, failure: 'the pool is full' };
+  const failed = { ...snapshotOf('failed', 'update', '1'), update };
+  const project = { name: 'shop', containers: ['web'], version: '4', snapshots: [failed] };
+  const { points } = await readHistory(() => Promise.resolve({ projects: [project] }));
+  expect(points[0]?.wayBack.text).toContain('restores no data');
+});
+
 it('says why it cannot ask the host of a project, and offers no rollback of a part of it', async () => {
   const { points, problems } = await readHistory(() => Promise.reject(new Error('CLUSTER_API is off')));
   expect(problems).toEqual(['only host web2 has the snapshots of project shop, and CLUSTER_API is off']);
