@@ -19,12 +19,12 @@ import { isWithin } from '../../../lib/paths.js';
 import { few } from '../../../lib/text.js';
 import type { BegunRollback, ProjectSnapshotView, ProjectView, RollbackPlan } from '../project-requests.js';
 import { rollbackCommand } from '../rollback-command.js';
+import { defaultSnapshot, earlierChoice } from '../rollback-target.js';
 import { readDeployment, toComposeProject } from './deployment.js';
 import { missingPaths } from './list.js';
 import { type OpenProject, openProject } from './open-project.js';
 import { type RestoredFiles, restoreFiles, restoreFilesOn } from './project-files.js';
 import { describePlan, questionOf } from './rollback-plan.js';
-import { defaultSnapshot, earlierChoice } from './rollback-target.js';
 import { CHANGE_TIMEOUT_MS, damagedNote, OPERATION_TIMEOUT_MS } from './snapshots.js';
 
 export interface RollbackOptions extends YesOption {

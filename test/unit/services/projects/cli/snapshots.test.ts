@@ -6,7 +6,7 @@ import { beforeEach, expect, it, onTestFinished, vi } from 'vitest';
 import { adminClientOf } from '../../../../../src/admin/client.js';
 import { type CommandContext, exitCodes } from '../../../../../src/cli/command.js';
 import { type RollbackOptions, rollBackProject } from '../../../../../src/services/projects/cli/rollback.js';
-import { defaultSnapshot, earlierChoice } from '../../../../../src/services/projects/cli/rollback-target.js';
+import { defaultSnapshot, earlierChoice } from '../../../../../src/services/projects/rollback-target.js';
 import type { Startup } from '../../../../../src/docker/startup.js';
 import { listProjectSnapshots } from '../../../../../src/services/projects/cli/snapshots.js';
 import { listProjects } from '../../../../../src/services/projects/cli/list.js';

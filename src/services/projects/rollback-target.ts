@@ -1,5 +1,5 @@
 /** Chooses the snapshot for a rollback without `--at`. */
-import type { ProjectSnapshotView, ProjectView } from '../project-requests.js';
+import type { ProjectSnapshotView, ProjectView } from './project-requests.js';
 
 const DAY_MS = 24 * 3_600_000;
 /** An update on Friday night is noticed on Monday. After a week, a rollback is for another mistake. */
