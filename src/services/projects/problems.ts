@@ -2,12 +2,14 @@
 import type { Ctx } from '../../context.js';
 import { describeDataRecovery } from '../../lib/snapshot-names.js';
 import { few } from '../../lib/text.js';
+import { versionOf } from './comparison.js';
 import type { ProjectDeps } from './deps.js';
 import { findInterruption } from './interrupted-rollback.js';
 import type { Manifest } from './model/manifest.js';
 import type { ProjectProblem } from './project-requests.js';
 import { rollbackCommand } from './rollback-command.js';
 import { describeRolledBack } from './rollback-kind.js';
+import { defaultSnapshot } from './rollback-target.js';
 import type { UsabilityCheck } from './usability.js';
 
 const FAILED_UPDATE_MS = 24 * 3_600_000;
@@ -24,8 +26,10 @@ export async function problemsOf(
 ): Promise<ProjectProblem[]> {
   const { manifests, damaged } = await deps.store.list(project);
   const complete = manifests.filter(({ state }) => state === 'complete');
+  const snapshots = complete.map((one) => ({ ...one, version: versionOf(one.containers) }));
+  const version = versionOf((await deps.store.findDefinition(project))?.containers ?? []);
   const reliedOn = [
-    complete.findLast(({ kind }) => kind !== 'rollback'),
+    defaultSnapshot({ snapshots, version }, Date.now()),
     complete.findLast(({ kind }) => kind === 'rollback'),
   ].filter((manifest) => manifest !== undefined);
   const ofSnapshots = await Promise.all(reliedOn.map((manifest) => snapshotProblems(check, manifest)));
@@ -60,7 +64,7 @@ async function snapshotProblems(check: UsabilityCheck, manifest: Manifest): Prom
   const which =
     kind === 'rollback'
       ? `snapshot ${name}, which has the state before the last rollback,`
-      : `its newest snapshot ${name}`;
+      : `snapshot ${name}, to which a rollback would go,`;
   const what =
     usable === 'no'
       ? `${which} cannot be used: ${[...blockers, ...warnings].join('; ')}`

@@ -1,5 +1,5 @@
 /** Chooses the snapshot for a rollback without `--at`. */
-import type { ProjectSnapshotView, ProjectView } from './project-requests.js';
+import type { ProjectSnapshotView } from './project-requests.js';
 
 const DAY_MS = 24 * 3_600_000;
 /** An update on Friday night is noticed on Monday. After a week, a rollback is for another mistake. */
@@ -10,11 +10,11 @@ const RECENT_MS = 7 * DAY_MS;
  * the newest one that no rollback has made. A repeated command gets the same one.
  * @param keepData no data is at stake, so the age of the update does not matter
  */
-export function defaultSnapshot(
-  { snapshots, version }: Pick<ProjectView, 'snapshots' | 'version'>,
+export function defaultSnapshot<Snapshot extends Pick<ProjectSnapshotView, 'createdAt' | 'kind' | 'version'>>(
+  { snapshots, version }: { readonly snapshots: readonly Snapshot[]; readonly version: string },
   nowMs: number,
   keepData = false,
-): ProjectSnapshotView | undefined {
+): Snapshot | undefined {
   const earlier = snapshots.slice(0, snapshots.findLastIndex(({ kind }) => kind !== 'rollback') + 1);
   const newest = earlier.at(-1);
   // If rollbacks have followed, the first one has kept the updated project.

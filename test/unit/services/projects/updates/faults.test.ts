@@ -297,6 +297,18 @@ describe('an update without a snapshot of its data', () => {
   });
 });
 
+it('reports that the snapshot of an update cannot be used, although a scheduled one has followed', async () => {
+  const shop = await UpdatedShop.open();
+  shop.pull(web.image, 'new');
+  await shop.composeUp();
+  const { name } = (await shop.updates())[0]!;
+  shop.wait(HOUR_MS);
+  await shop.service.snapshot(ctx, { project: 'shop', periods: ['hourly'] });
+  await shop.settled();
+  shop.snapshots.get('data')!.shift();
+  expect(await problemsOf(shop)).toEqual([expect.stringContaining(`data@${name} was removed`)]);
+});
+
 it('completes the snapshot of an update after the engine has failed once', async () => {
   const shop = await UpdatedShop.open();
   const gate = createGate();
