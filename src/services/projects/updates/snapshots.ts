@@ -4,6 +4,7 @@
  */
 import type { Ctx } from '../../../context.js';
 import { projectFilter } from '../../../docker/client.js';
+import { volumesOf } from '../../../docker/container-spec.js';
 import { AppError } from '../../../errors.js';
 import { nameByTime } from '../../../lib/snapshot-names.js';
 import { areSameContainers } from '../comparison.js';
@@ -55,11 +56,25 @@ export async function savePending(ctx: Ctx, deps: ProjectDeps, noticed: NoticedU
     createdAt: now.toISOString(),
     state: 'pending',
     containers,
+    volumes: [...former.volumes, ...volumesInTrash(deps, former, manifests)],
     deployment: withLastMountedFiles({ ...former, containers }, manifests),
     notes: [],
   };
   await deps.store.save(pending);
   return pending;
+}
+
+/** After `down -v`, only the last snapshot still knows the volumes that the former containers had. */
+function volumesInTrash(
+  deps: ProjectDeps,
+  { containers, volumes }: Definition,
+  manifests: readonly Manifest[],
+): SavedVolume[] {
+  const mounted = containers.flatMap(({ spec }) => volumesOf(spec));
+  const missing = mounted.filter((name) => !volumes.some((one) => one.name === name));
+  return (manifests.at(-1)?.volumes ?? []).filter(
+    (one) => missing.includes(one.name) && findDeletedVolume(deps, one) !== undefined,
+  );
 }
 
 /** Users edit a mounted file long after its container was created, and again for the update. */

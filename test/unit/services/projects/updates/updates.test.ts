@@ -157,6 +157,20 @@ describe('an update', () => {
     expect(await servicesOf(shop)).toEqual([['web'], ['web']]);
   });
 
+  it('after "down -v" is undone with the volume from the trash', async () => {
+    const shop = await UpdatedShop.open();
+    await shop.takeSnapshot('protected');
+    shop.contents.set('files', 'last');
+    await shop.composeDown();
+    await shop.removeVolume('files');
+    await shop.inspect();
+    await shop.createVolume('files', '');
+    shop.pull(web.image, 'new');
+    await shop.composeUp();
+    expect(await shop.rollBack((await shop.updates())[0]!.name)).toBe('');
+    expect([shop.contents.get('data'), shop.contents.get('files')]).toEqual(['first', 'last']);
+  });
+
   it('does not follow from the containers of a rollback that has failed', async () => {
     const shop = await UpdatedShop.open();
     for (const { image } of [db, web]) shop.pull(image, 'new');
