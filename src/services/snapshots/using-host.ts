@@ -35,13 +35,16 @@ export function servePauses(life: Ctx, link: LinkRoutes, core: Core): void {
 }
 
 async function beginPause(ctx: Ctx, core: Core, input: AttemptKey): Promise<boolean> {
-  const { pauses, stopping, work } = core;
+  const { counts, pauses, stopping, work } = core;
   const volume = await requireVolume(ctx, core, input.volume);
   const key = { volume: volume.name, id: input.attempt };
   // Waits for stopping containers. A freeze would use up their time for a clean shutdown.
   while (!pauses.isUrgent(key) && !ctx.signal.aborted && (await stopping.anyUses(ctx, volume.name)))
     await sleep(POLL_MS, ctx.signal);
-  const isMounted = await work.locks.run(ctx, volume.name, () => pauses.begin(ctx, volume, input.attempt));
+  const skipsLock = pauses.isUrgent(key) && counts.total(volume.id) > 0;
+  const isMounted =
+    (skipsLock && (await pauses.beginIfMounted(ctx, volume, key.id))) ||
+    (await work.locks.run(ctx, volume.name, () => pauses.begin(ctx, volume, key.id)));
   await pauses.sync(ctx, key);
   return isMounted;
 }

@@ -15,6 +15,7 @@ import { type Freeze, type Freezer, InterruptedError } from '../../dataplane/fil
 import type { HostPaths } from '../../dataplane/host-paths.js';
 import type { Targets } from '../../dataplane/vsm/targets.js';
 import { AppError } from '../../errors.js';
+import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { sleep } from '../../lib/sleep.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import type { StoppingContainers } from './stopping-containers.js';
@@ -48,6 +49,8 @@ export class WritePauses {
    * the reason.
    */
   readonly #pauses = new Map<string, Pause>();
+  /** By volume name: a pause that is beginning counts already. */
+  readonly #beginnings = new KeyedMutex();
   /** By volume name: the urgent pause that has begun, or is about to. */
   readonly #urgent = new Map<string, { readonly id: string; readonly ended: AbortSignal }>();
 
@@ -82,7 +85,24 @@ export class WritePauses {
    * @returns true if the volume is mounted
    * @throws `unavailable` if something writes that cannot be frozen; `conflict` if the file system has failed
    */
-  async begin(ctx: Ctx, volume: VolumeRecord, id: string): Promise<boolean> {
+  begin(ctx: Ctx, volume: VolumeRecord, id: string): Promise<boolean> {
+    return this.#beginnings.run(volume.name, ctx.signal, () => this.#begin(ctx, volume, id));
+  }
+
+  /**
+   * Like `begin`, without the volume's lock, which slow work on its VSM can hold. Call it only while the
+   * volume has a user, so that no unmount is in progress.
+   * @returns false if it has begun no pause, because the volume is not mounted yet
+   */
+  beginIfMounted(ctx: Ctx, volume: VolumeRecord, id: string): Promise<boolean> {
+    return this.#beginnings.run(volume.name, ctx.signal, async () => {
+      const isMounted = await this.#begin(ctx, volume, id).catch(() => false);
+      if (!isMounted) await this.cancel({ volume: volume.name, id });
+      return isMounted;
+    });
+  }
+
+  async #begin(ctx: Ctx, volume: VolumeRecord, id: string): Promise<boolean> {
     const { name } = volume;
     const isUrgent = this.isUrgent({ volume: name, id });
     if (!isUrgent && this.#urgent.has(name)) throw new InterruptedError(name, 'another snapshot has begun');
@@ -151,6 +171,7 @@ export class WritePauses {
    * unmounts or writes.
    */
   async giveWay(volume: string): Promise<void> {
+    await this.#beginnings.run(volume, new AbortController().signal, () => Promise.resolve());
     const pause = this.#pauses.get(volume);
     if (!pause) return;
     await sleep(this.isUrgent(pause.key) ? LEASE_MS : GIVE_WAY_MS, pause.closed);

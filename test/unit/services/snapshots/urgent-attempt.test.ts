@@ -68,6 +68,16 @@ async function expectFailure(urgent: UrgentSnapshot, text: string): Promise<void
 }
 
 describe('an urgent snapshot', () => {
+  it('does not wait for the lock of a volume that is in use', async () => {
+    const done = Promise.withResolvers<undefined>();
+    const locked = cluster.plugin('one').process.work.locks.run(ctx, 'db', () => done.promise);
+    const urgent = await take();
+    await urgent.commit();
+    done.resolve(undefined);
+    await locked;
+    expect(savedIn('db')).toEqual(['old db']);
+  });
+
   it('holds all writers before its first capture, and keeps the data of that moment', async () => {
     const whenHeld: number[] = [];
     const { captures, frozen } = worldOf('one');
