@@ -4,12 +4,13 @@ import type { Readable } from 'node:stream';
 import type Docker from 'dockerode';
 import type { Ctx } from '../context.js';
 import { AppError } from '../errors.js';
-import { type JsonObject, parseJson } from '../lib/json.js';
+import { asObject, asText, type JsonObject, parseJson } from '../lib/json.js';
 import { type EngineInfo, readInfo } from './about-engine.js';
 import { DockerClient, type EventQuery, type Filters, type VolumeMetadata } from './client.js';
 import { execInContainer, type ShellCommand } from './container-commands.js';
 import { type ChangedPath, readChangedPaths, readFileBytes, readLayerBytes } from './container-layer.js';
 import { type DockerEvent, parseDockerEvent } from './docker-event.js';
+import { RecentMap } from '../lib/recent-map.js';
 import {
   call,
   openStream,
@@ -35,6 +36,7 @@ import {
 } from './shapes.js';
 import { writeTar } from './tar.js';
 
+const REMEMBERED_CONTAINERS = 256;
 const PING_TIMEOUT_MS = 1000;
 /** A change of a container can mount or unmount its volumes. This is long enough for one or two. */
 const CHANGE_TIMEOUT_MS = 120_000;
@@ -50,6 +52,8 @@ export class HttpDockerClient extends DockerClient {
   readonly #docker: Docker;
   /** The names of the containers that it creates now. */
   readonly #creating = new Set<string>();
+  /** By the IDs of the last ones that it has created. */
+  readonly #created = new RecentMap<string, true>(REMEMBERED_CONTAINERS);
 
   /** @param docker from `openEngine` */
   constructor(docker: Docker) {
@@ -109,17 +113,22 @@ export class HttpDockerClient extends DockerClient {
   async create(ctx: Ctx, collection: Collection, name: string, spec: JsonObject): Promise<void> {
     const isContainer = collection === 'containers';
     const options = isContainer ? { query: { name }, body: spec } : { body: { ...spec, Name: name } };
-    if (isContainer) this.#creating.add(name);
+    const create = () =>
+      this.#post(ctx, `create ${nounOf(collection)} ${name}`, `/${collection}/create`, options);
+    if (!isContainer) return create().then(() => undefined);
+    this.#creating.add(name);
     try {
-      await this.#post(ctx, `create ${nounOf(collection)} ${name}`, `/${collection}/create`, options);
+      this.#created.set(asText(asObject(await create())['Id']), true);
     } finally {
-      if (isContainer) this.#creating.delete(name);
+      this.#creating.delete(name);
     }
   }
 
-  /** True while this client creates the container. The engine sends its event before it answers. */
-  isCreating(container: string): boolean {
-    return this.#creating.has(container);
+  /**
+   * True if this client is creating the container, or has just done so. Its event can come before the answer.
+   */
+  hasCreated({ id, name }: { readonly id: string; readonly name: string }): boolean {
+    return this.#creating.has(name) || this.#created.has(id);
   }
 
   async remove(ctx: Ctx, collection: Collection, key: string): Promise<void> {
@@ -131,7 +140,7 @@ export class HttpDockerClient extends DockerClient {
 
   async startContainer(ctx: Ctx, container: string): Promise<void> {
     await this.#rejectUnknownName(ctx, 'containers', container);
-    return this.#post(ctx, `start container ${container}`, `${pathOf('containers', container)}/start`);
+    await this.#post(ctx, `start container ${container}`, `${pathOf('containers', container)}/start`);
   }
 
   stopContainer(ctx: Ctx, container: string): Promise<void> {
@@ -153,10 +162,10 @@ export class HttpDockerClient extends DockerClient {
     await call(ctx, `${verb} container ${container}`, stop, graceMs + CHANGE_TIMEOUT_MS);
   }
 
-  setRestartPolicy(ctx: Ctx, container: string, policy: RestartPolicy): Promise<void> {
+  async setRestartPolicy(ctx: Ctx, container: string, policy: RestartPolicy): Promise<void> {
     const path = `${pathOf('containers', container)}/update`;
     const body = { RestartPolicy: policy };
-    return this.#post(ctx, `change the restart policy of container ${container}`, path, { body });
+    await this.#post(ctx, `change the restart policy of container ${container}`, path, { body });
   }
 
   async connect(ctx: Ctx, network: string, container: string, endpoint: Endpoint): Promise<void> {
@@ -164,13 +173,13 @@ export class HttpDockerClient extends DockerClient {
     await this.#rejectUnknownName(ctx, 'containers', container);
     const path = `${pathOf('networks', network)}/connect`;
     const body = { Container: container, EndpointConfig: endpoint };
-    return this.#post(ctx, `connect container ${container} to network ${network}`, path, { body });
+    await this.#post(ctx, `connect container ${container} to network ${network}`, path, { body });
   }
 
   /** Also works for a stopped container, and if the network is gone. */
-  disconnect(ctx: Ctx, network: string, containerId: string): Promise<void> {
+  async disconnect(ctx: Ctx, network: string, containerId: string): Promise<void> {
     const body = { Container: containerId, Force: true };
-    return this.#post(
+    await this.#post(
       ctx,
       `disconnect a container from network ${network}`,
       `${pathOf('networks', network)}/disconnect`,
@@ -239,11 +248,11 @@ export class HttpDockerClient extends DockerClient {
     return readFileBytes(ctx, this.#docker, containerId, path);
   }
 
-  tag(ctx: Ctx, imageId: string, reference: string): Promise<void> {
+  async tag(ctx: Ctx, imageId: string, reference: string): Promise<void> {
     // A colon before the last slash belongs to the port of a registry.
     const [, repo = reference, tag = 'latest'] = /^(.*):([^/]*)$/.exec(reference) ?? [];
     const path = `${pathOf('images', imageId)}/tag`;
-    return this.#post(ctx, `tag image ${reference}`, path, { query: { repo, tag } });
+    await this.#post(ctx, `tag image ${reference}`, path, { query: { repo, tag } });
   }
 
   /** Returns what `docker save` writes, as soon as it begins. */
@@ -319,12 +328,12 @@ export class HttpDockerClient extends DockerClient {
    * Sends a change. The engine answers 404 if an image or a network is missing. That is a final error: an
    * operation must not retry it as it retries while the engine is down.
    */
-  async #post(ctx: Ctx, what: string, path: string, options: RequestOptions = {}): Promise<void> {
+  async #post(ctx: Ctx, what: string, path: string, options: RequestOptions = {}): Promise<unknown> {
     const post = (signal: AbortSignal) =>
       request(this.#docker, path, signal, { ...options, method: 'POST' }).catch((cause: unknown) => {
         throw statusOf(cause) === 404 ? AppError.from(cause, 'conflict', `cannot ${what}`) : cause;
       });
-    await call(ctx, what, post, CHANGE_TIMEOUT_MS);
+    return call(ctx, what, post, CHANGE_TIMEOUT_MS);
   }
 }
 

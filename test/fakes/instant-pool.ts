@@ -2,7 +2,7 @@
 import type { InstantPool, InstantPoolState } from '../../src/volumes/pools/instant-pool.js';
 
 export class FakeInstantPool implements InstantPool {
-  state: InstantPoolState = { obstacle: 'the disk is too small' };
+  state: InstantPoolState = { blocker: 'the disk is too small' };
   /** Why each creation fails. */
   failure: Error | null = null;
   kernelHasXfs = true;

@@ -112,7 +112,10 @@ export class UpdateJudge {
       if (containers.some(({ id }) => early.has(id))) early.former ??= stored;
     const { manifests } = await store.list(project);
     const changed = await this.#findChanged(ctx, creation, manifests);
-    if (changed.length === 0 || (await this.#isOwnWork(ctx, project))) return false;
+    if (changed.length === 0) return false;
+    // The plugin takes no early snapshot for its own containers, but forgets them when it restarts.
+    const isOfUser = earlySnapshots.some((one) => changed.some(({ id }) => one.has(id)));
+    if (!isOfUser && (await this.#isOwnWork(ctx, project))) return false;
 
     // An earlier container that is not judged yet, or is gone already, may have begun this update.
     const unjudgedOf = (one: EarlySnapshot) =>
@@ -133,7 +136,11 @@ export class UpdateJudge {
           return true;
       }
     }
-    const update = withContainers({ services: [], isLate, containers: [], noticedAt: '', files }, changed);
+    const isMigrated = last?.update !== undefined && hasMigratedWith(last.update, changed, stored);
+    const update = withContainers(
+      { services: [], isLate: isLate || isMigrated, containers: [], noticedAt: '', files },
+      changed,
+    );
     const former = early?.former ?? stored;
     const { name } = await savePending(ctx, this.#deps, { former, update, early, manifests });
     if (early) this.#captured.set(`${project}@${name}`, { early, containers: writers });
@@ -181,6 +188,15 @@ export class UpdateJudge {
       nowMs: Date.now(),
     });
   }
+}
+
+/** True if a migration has run one of the new images, too long ago to count as the same update. */
+function hasMigratedWith({ containers }: Update, changed: readonly Changed[], stored: Definition): boolean {
+  const isNew = (image: string) => !stored.containers.some((one) => one.image.id === image);
+  return containers.some(
+    ({ image, isOneOff }) =>
+      isOneOff && isNew(image) && changed.some(({ described }) => described.image === image),
+  );
 }
 
 function withContainers(update: Update, changed: readonly Changed[]): Update {

@@ -154,7 +154,7 @@ export class Updates {
     const isRun = isOneOff({ Labels });
     // An image that Compose has built gives the labels of its project and service to any container.
     if (serviceOf({ Labels }) !== '' && !isRun && !(HASH_LABEL in Labels)) return;
-    if (engine.isCreating(Labels['name'] ?? '')) watched.own.add(actorId);
+    if (engine.hasCreated({ id: actorId, name: Labels['name'] ?? '' })) watched.own.add(actorId);
     if (watched.own.has(actorId) || (isRun && watched.harmlessRuns.has(runOf(event)))) return;
     this.#joinableSnapshot(watched).join(actorId);
     if (isRun) {

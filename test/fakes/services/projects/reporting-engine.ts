@@ -14,7 +14,7 @@ export class ReportingEngine extends MemoryEngine {
   readonly secrets = new Map<string, string>();
   readonly #creating = new Set<string>();
 
-  isCreating(container: string): boolean {
+  hasCreated({ name: container }: { readonly name: string }): boolean {
     return this.#creating.has(container);
   }
 

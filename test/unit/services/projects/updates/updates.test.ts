@@ -256,6 +256,15 @@ describe('"compose run"', () => {
     expect(await servicesOf(shop)).toEqual([['web']]);
   });
 
+  it('makes the snapshot of an up with its image late, if that follows hours later', async () => {
+    const shop = await UpdatedShop.open();
+    shop.pull(web.image, 'new');
+    await shop.composeRun('web');
+    shop.wait(2 * HOUR_MS);
+    await shop.composeUp();
+    expect((await shop.updates()).map(({ update }) => update?.isLate)).toEqual([false, true]);
+  });
+
   it('is an update again after a rollback', async () => {
     const shop = await UpdatedShop.open();
     shop.pull(web.image, 'new');
