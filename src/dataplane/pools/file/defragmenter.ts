@@ -8,7 +8,7 @@
 import type { Ctx } from '../../../context.js';
 import { KeyedMutex } from '../../../lib/keyed-mutex.js';
 import type { BlockCounts } from '../claims.js';
-import { type PoolSpace, reserveOf, shortfallOf } from '../pool-space.js';
+import { type PoolDisk, reserveOf, shortfallOf } from '../pool-space.js';
 import type { ReplicaKey } from '../replica.js';
 import type { FileClaims } from './claims.js';
 import { defragmentFile } from './keeper-jobs.js';
@@ -25,6 +25,8 @@ interface Parts {
 
 /** This part of a pool stays free for its volumes to grow. */
 const SPARED_PART = 0.1;
+/** A growing pool never gives space back to its disk, which Docker needs too. */
+const SPARED_PART_OF_GROWING = 0.25;
 
 export class Defragmenter {
   readonly #parts: Parts;
@@ -86,7 +88,8 @@ export class Defragmenter {
  * Returns how much may be rewritten. A scheduled snapshot needs twice as much free space as it shares anew
  * (volumes/space/snapshot-space.ts).
  */
-function spareBytes(space: PoolSpace, { shareableBytes, sharedBytes }: BlockCounts): number {
-  const freeBytes = -shortfallOf(space) - SPARED_PART * space.sizeBytes;
+function spareBytes(space: PoolDisk, { shareableBytes, sharedBytes }: BlockCounts): number {
+  const spared = space.growthBytes === undefined ? SPARED_PART : SPARED_PART_OF_GROWING;
+  const freeBytes = -shortfallOf(space) - spared * space.sizeBytes;
   return Math.floor(freeBytes / 2 - Math.max(0, shareableBytes - sharedBytes));
 }
