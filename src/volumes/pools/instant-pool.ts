@@ -37,7 +37,7 @@ export interface InstantPool {
   hasXfs(): Promise<boolean>;
 }
 
-export type InstantPoolState = { readonly exists: boolean } | { readonly obstacle: string };
+export type InstantPoolState = { readonly exists: boolean } | { readonly blocker: string };
 
 export interface InstantPoolDeps {
   readonly paths: HostPaths;
@@ -92,10 +92,10 @@ export class HostInstantPool implements InstantPool {
       const neededBytes = 2 * dataBytes + (exists ? 0 : SPARE_BYTES);
       if (neededBytes <= availableBytes) return { exists };
       return {
-        obstacle: `pool ${INSTANT_POOL} needs ${formatSize(neededBytes)}, but its disk has only ${formatSize(availableBytes)} available`,
+        blocker: `pool ${INSTANT_POOL} needs ${formatSize(neededBytes)}, but its disk has only ${formatSize(availableBytes)} available`,
       };
     } catch (reason) {
-      return { obstacle: AppError.from(reason).message };
+      return { blocker: AppError.from(reason).message };
     }
   }
 
@@ -138,7 +138,7 @@ export class HostInstantPool implements InstantPool {
   async #createHere(ctx: Ctx): Promise<string> {
     if (await this.#exists()) return INSTANT_POOL;
     const state = await this.check(0);
-    if ('obstacle' in state) throw new AppError('conflict', state.obstacle);
+    if ('blocker' in state) throw new AppError('conflict', state.blocker);
     const creation = this.#deps.poolService.create(ctx, { name: INSTANT_POOL });
     this.#creation = creation.catch(() => undefined);
     await creation;

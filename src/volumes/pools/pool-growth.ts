@@ -26,9 +26,9 @@ export interface PoolGrowthDeps {
 }
 
 /** The pause between two checks: while a pool is being filled, and otherwise. */
-const PAUSE_MS = { filling: 200, idle: 1000 };
+const PAUSE_MS = { busy: 200, idle: 1000 };
 /** Less than this in the last seconds is no reason for more checks. */
-const FILLING_BYTES = 64 * 2 ** 20;
+const BUSY_BYTES = 64 * 2 ** 20;
 const RETRY_MS = 10_000;
 const WRITES_MS = 30_000;
 
@@ -81,7 +81,7 @@ export class PoolGrowth {
       if (isReady(disk, 0)) await recountClaims(pool);
       await this.#grow(ctx, pool, { recentBytes });
     }
-    return recentBytes > FILLING_BYTES ? PAUSE_MS.filling : PAUSE_MS.idle;
+    return recentBytes > BUSY_BYTES ? PAUSE_MS.busy : PAUSE_MS.idle;
   }
 
   /** Implements `Pool.makeRoom`. */

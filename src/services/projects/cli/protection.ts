@@ -94,8 +94,8 @@ function describePlan({ view }: OpenProject, plan: ProtectionPlan): string {
   return `${table(['PLACE', 'USED BY', 'SIZE', 'PLAN'], rows)}\n${lines}`;
 }
 
-function describePool({ createsPool, pool, poolObstacle }: ProtectionPlan): string {
-  if (poolObstacle !== null) return `the default one, where snapshots are copies: ${poolObstacle}`;
+function describePool({ createsPool, pool, poolBlocker }: ProtectionPlan): string {
+  if (poolBlocker !== null) return `the default one, where snapshots are copies: ${poolBlocker}`;
   if (pool === null || !createsPool) return pool ?? '';
   return (
     `creates pool ${pool}, for instant snapshots: an image file that takes twice the size of the data and some GiB more. ` +

@@ -57,7 +57,7 @@ export interface ProtectionPlan {
   /** It creates that pool first. */
   readonly createsPool: boolean;
   /** Why the project cannot have the pool with instant snapshots that it needs. */
-  readonly poolObstacle: string | null;
+  readonly poolBlocker: string | null;
   /** The openebs volumes that it moves to that pool. */
   readonly moved: readonly string[];
   /** The other containers that it restarts, because they mount a parent of a directory. */
@@ -128,7 +128,7 @@ export class ProtectionPlanner {
     const choice: PoolChoice =
       poolFailure === undefined
         ? await choosePool(this.#deps, request, data)
-        : { moved: [], obstacle: poolFailure };
+        : { moved: [], blocker: poolFailure };
     const { moved, pool } = choice;
     const moves = pool === undefined ? [] : moved.map((volume) => ({ volume, pool }));
 
@@ -167,7 +167,7 @@ export class ProtectionPlanner {
       ),
       pool: pool ?? null,
       createsPool: choice.isMissing === true,
-      poolObstacle: choice.obstacle ?? null,
+      poolBlocker: choice.blocker ?? null,
       moved,
       restarted: parents.filter((name) => !stopped.includes(name)),
       protection,

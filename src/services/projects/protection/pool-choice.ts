@@ -13,7 +13,7 @@ export interface PoolChoice {
   /** The pool has to be created first. */
   readonly isMissing?: boolean;
   /** Why the project stays in a pool that copies snapshots. */
-  readonly obstacle?: string;
+  readonly blocker?: string;
 }
 
 export interface ProjectData {
@@ -41,7 +41,7 @@ export async function choosePool(
   const moved = request.pool === undefined ? [] : others.map(({ name }) => name);
   if (pool !== INSTANT_POOL || !core.pools.of(pool).hasHost) return { pool, moved };
   const state = await core.instantPool.check(0);
-  if ('obstacle' in state) throw new AppError('conflict', state.obstacle);
+  if ('blocker' in state) throw new AppError('conflict', state.blocker);
   return { pool, moved, isMissing: !state.exists };
 }
 
@@ -61,7 +61,7 @@ async function chooseForUser(
   let dataBytes = newBytes ?? 0;
   for (const volume of copied) dataBytes += (await ordinary.allocatedBytes(replicaOf(volume))) ?? 0;
   const state = await instantPool.check(dataBytes);
-  if ('obstacle' in state) return { ...UNCHANGED, ...state };
+  if ('blocker' in state) return { ...UNCHANGED, ...state };
   return { pool: INSTANT_POOL, moved: copied.map(({ name }) => name), isMissing: !state.exists };
 }
 

@@ -6,7 +6,7 @@ import { protectProject, unprotectProject } from '../../../../../src/services/pr
 import { stub } from '../../../../support/stub.js';
 
 const empty = { places: [], facts: [], protection: { options: {} } };
-const inPool = { pool: 'safe', createsPool: false, poolObstacle: null };
+const inPool = { pool: 'safe', createsPool: false, poolBlocker: null };
 const NEW = { ...empty, ...inPool, stopped: [], recreated: [], restarted: [], moved: ['db'], isNew: true };
 const RUNNING = { running: 'op' };
 

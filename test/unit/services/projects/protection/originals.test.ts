@@ -154,9 +154,9 @@ it('deletes only what the user has seen', async () => {
   expect(await namesOn(host)).toEqual([hidden]);
 });
 
-type Obstacle = (host: ImportHost, source: string, directory: string) => unknown;
+type Blocker = (host: ImportHost, source: string, directory: string) => unknown;
 
-it.each<[string, Obstacle]>([
+it.each<[string, Blocker]>([
   ['is in use by reader', (host, source) => addService(host, 'reader', [`${source}:/old`])],
   ['has other file systems in it', ({ engine }, _source, directory) => engine.mounts.set(directory, ['nas'])],
   ['is no longer the directory', ({ engine }, _source, directory) => engine.identities.set(directory, 'new')],

@@ -41,7 +41,7 @@ it('needs no pool if the default one shares blocks, or if the user names one', a
   expect(await planOf(host, { pool: 'default' })).toMatchObject({ ...STAYS, pool: 'default' });
   expect(await planOf(host, { options: { pool: 'fast' } })).toMatchObject({ ...STAYS, pool: 'fast' });
   host.hosts.one.plane.world.sharesBlocks = true;
-  expect(await planOf(host)).toMatchObject({ ...STAYS, poolObstacle: null });
+  expect(await planOf(host)).toMatchObject({ ...STAYS, poolBlocker: null });
 });
 
 it('leaves a protected project in the default pool, until the user names the other', async () => {
@@ -53,8 +53,8 @@ it('leaves a protected project in the default pool, until the user names the oth
 
 it('says why the host cannot have the pool, and fails only if the user has named it', async () => {
   const host = await start();
-  host.instantPool.state = { obstacle: 'the disk is too small' };
-  expect(await planOf(host)).toMatchObject({ ...STAYS, poolObstacle: 'the disk is too small' });
+  host.instantPool.state = { blocker: 'the disk is too small' };
+  expect(await planOf(host)).toMatchObject({ ...STAYS, poolBlocker: 'the disk is too small' });
   await expect(planOf(host, { pool: 'instant' })).rejects.toThrow('the disk is too small');
 });
 
