@@ -70,7 +70,7 @@ async function expectFailure(urgent: UrgentSnapshot, text: string): Promise<void
 describe('an urgent snapshot', () => {
   it('does not wait for the lock of a volume that is in use', async () => {
     const done = Promise.withResolvers<undefined>();
-    const locked = cluster.plugin('one').process.work.locks.run(ctx, 'db', () => done.promise);
+    const locked = cluster.plugin('one').work.locks.run(ctx, 'db', () => done.promise);
     const urgent = await take();
     await urgent.commit();
     done.resolve(undefined);
