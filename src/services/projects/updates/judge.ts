@@ -81,8 +81,7 @@ export class UpdateJudge {
   async complete(ctx: Ctx, project: string): Promise<boolean> {
     const deps = this.#deps;
     // With the lock, because a manifest gets its captures only after it was saved.
-    const { manifests } = await this.#locks.run(project, ctx.signal, () => deps.store.list(project));
-    const all = manifests.filter(({ state }) => state === 'pending');
+    const all = await this.#locks.run(project, ctx.signal, () => this.#listPending(project));
     for (const pending of all) {
       const key = `${project}@${pending.name}`;
       const { contents, failure } = await commitCaptures(ctx, deps, pending, this.#captured.get(key));
@@ -100,6 +99,16 @@ export class UpdateJudge {
       this.#captured.delete(key);
     }
     return all.length > 0;
+  }
+
+  /** Also forgets the captures whose manifest a move or `unprotect` has removed. */
+  async #listPending(project: string): Promise<Manifest[]> {
+    const { manifests } = await this.#deps.store.list(project);
+    const pending = manifests.filter(({ state }) => state === 'pending');
+    for (const key of this.#captured.keys())
+      if (key.startsWith(`${project}@`) && !pending.some(({ name }) => key === `${project}@${name}`))
+        this.#captured.delete(key);
+    return pending;
   }
 
   async #judge(ctx: Ctx, creation: Creation): Promise<boolean> {
