@@ -55,6 +55,7 @@ async function targetWith(env: Record<string, string>): Promise<RoleContainer | 
     image: { reference: 'image' },
     link: { serveRequest: () => undefined, serveTunnel: () => undefined },
     extensions: new VolumeExtensions([]),
+    poolMounts: { sources: () => [] },
     cache,
     records: new VolumeRecords(state, cache),
     // To create a volume takes no other part. A missing one would throw.

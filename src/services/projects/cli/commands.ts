@@ -163,14 +163,14 @@ export const projectProtect: Command = withOptions({
   options: {
     pool: optional(
       text('POOL'),
-      'Put all its volumes into this pool, not into "instant". In a replicated pool or Ceph, also turn failover on',
+      'Put all its volumes into this pool. In a replicated pool or Ceph, also turn failover on',
     ),
     keep: repeated(place, 'Do not turn this place into a volume, but back it up'),
     convert: repeated(place, 'Turn this place into a volume, although it looks like media or settings'),
     exclude: repeated(place, 'Do not protect this place, and do not report it'),
     opt: repeated(
       text('KEY=VALUE'),
-      'Set a schedule, such as snapshots=daily:3 or backup=daily:7; updates=5 for the number of updates to undo; or an option of new volumes',
+      'Set snapshots=daily:3, backup=daily:7, updates=5 (how many to keep), or an option of new volumes',
       'o',
     ),
     dryRun: flag('Only show the plan'),

@@ -87,11 +87,12 @@ it('unprotect needs consent, and follows one operation', async () => {
 });
 
 it.each([
-  [{ snapshots: 'none' }, true],
-  [{}, false],
-])('the plan with the options %j advises a snapshot before each update: %s', async (options, advises) => {
+  [{ snapshots: 'daily:2' }, /^snapshots:? +before each update, and daily:2$/m],
+  [{ snapshots: 'none' }, /^snapshots:? +before each update$/m],
+  [{ updates: 'none' }, /^snapshots:? +no schedule$/m],
+])('the plan with the options %j says when the project gets a snapshot', async (options, line) => {
   await callsOf(protectProject, { ...NEW, protection: { options } }, {});
-  expect(printed.join().includes('snapshot create')).toBe(advises);
+  expect(printed.join('\n')).toMatch(line);
 });
 
 it('unprotect shortens the name of an anonymous volume', async () => {

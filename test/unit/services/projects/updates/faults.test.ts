@@ -191,8 +191,9 @@ describe('two pieces of work at the same time', () => {
     const { locks } = shop.service;
     await locks.run(ctx, 'shop', () => Promise.resolve());
     const gate = createGate();
-    // The judge asks this after it has read the manifests.
-    vi.spyOn(locks, 'running').mockImplementationOnce(() => gate.pass());
+    const { store } = shop.service.deps;
+    const save = store.saveIfStill.bind(store);
+    vi.spyOn(store, 'saveIfStill').mockImplementationOnce((...args) => gate.pass().then(() => save(...args)));
     shop.awaitsJudge = false;
     shop.wait(5000);
     await shop.composeUp();
