@@ -127,6 +127,25 @@ describe.skipIf(whyNoConda !== null)('a protected project', () => {
     version = Number(former);
   });
 
+  it('does not call a snapshot "before update" after a migration that ran without the plugin', async () => {
+    const last = await newest();
+    await pull();
+    // Compose itself would ask the plugin for the volume of the other service.
+    const labels = [
+      'project=shop',
+      'service=app',
+      'oneoff=True',
+      'image=$(docker images -q --no-trunc shop)',
+    ];
+    await shop.run(`docker plugin disable --force openebs
+      docker run --rm ${labels.map((one) => `-l com.docker.compose.${one}`).join(' ')} shop true
+      docker plugin enable openebs`);
+    await untilUsable(host);
+    await shop.run('docker compose up -d');
+    const found = (await updatesOf(host, 'shop')).filter(({ createdAt }) => createdAt > last!.createdAt);
+    expect(found).toMatchObject([{ update: { isLate: true, failure: expect.any(String) as string } }]);
+  });
+
   it('follows the option updates, and leaves no pin after unprotect', async () => {
     const [ten = '', none = ''] = blockOf('updates', 'updates=10').split('\n');
     await shop.run(`${none} --yes`);

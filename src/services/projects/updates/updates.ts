@@ -6,9 +6,11 @@
  * INVARIANTS
  * - Between the event and the freeze, it reads only memory.
  * - No stored definition changes before its new containers are judged. So an update whose event was missed is
- *   noticed too, and its manifest says that it has no data.
+ *   noticed too, and its manifest says that it has no data. No definition has a one-off: missed ones come
+ *   from the engine's past events.
  */
 import { type Ctx, withDeadline } from '../../../context.js';
+import { projectFilter } from '../../../docker/client.js';
 import { hasOwnComposeLabels, PROJECT_LABEL } from '../../../docker/container-labels.js';
 import { isOneOff, serviceOf } from '../../../docker/container-spec.js';
 import type { DockerEvent, StreamItem } from '../../../docker/docker-event.js';
@@ -47,6 +49,8 @@ interface OneOff {
 /** What this process remembers about a protected project. */
 interface Watched {
   project: Project;
+  /** When this process began to watch it, in ms since 1970. Null once the earlier one-offs are judged. */
+  missedUntilMs: number | null;
   /** The newest is last. */
   earlySnapshots: EarlySnapshot[];
   /** The names that its last early snapshots had. */
@@ -123,6 +127,7 @@ export class Updates {
       const empty = { earlySnapshots: [], names: [], oneOffs: [] };
       this.#watched.set(name, {
         project,
+        missedUntilMs: Date.now(),
         ...empty,
         harmlessRuns: new Set(),
         unstarted: new Set(),
@@ -204,6 +209,7 @@ export class Updates {
     // No container can join these, so this run judges all of theirs.
     const closed = earlySnapshots.filter(({ joinableMs }) => joinableMs === 0);
     try {
+      if (watched) await this.#judgeMissedOneOffs(ctx, watched);
       // Until then, the processors are needed for the freeze.
       await Promise.all(earlySnapshots.map(({ released }) => released));
       if (watched) await this.#judgeOneOffs(ctx, watched);
@@ -221,6 +227,28 @@ export class Updates {
     return null;
   }
 
+  /**
+   * Without this, the `up` after a migration that ran while the plugin was down would get a snapshot of the
+   * migrated data, under the name "before update".
+   */
+  async #judgeMissedOneOffs(ctx: Ctx, watched: Watched): Promise<void> {
+    const { engine, store } = this.#deps;
+    const { missedUntilMs, project } = watched;
+    if (missedUntilMs === null) return;
+    const name = project.definition.project;
+    // A job from before the last update has run images that the project no longer has.
+    const last = (await store.list(name)).manifests.findLast(({ kind }) => kind !== 'schedule');
+    const sinceMs = last ? Date.parse(last.update?.noticedAt ?? last.createdAt) : 1000;
+    const untilMs = Math.min(missedUntilMs, Date.now());
+    const filters = { ...projectFilter(name), type: ['container'], event: ['create'] };
+    const events = sinceMs < untilMs ? await engine.pastEvents(ctx, { sinceMs, untilMs, filters }) : [];
+    for (const event of events.filter(({ attributes }) => isOneOff({ Labels: attributes }))) {
+      const inspected = engine.inspect(ctx, 'containers', event.actorId);
+      await this.#judgeOneOff(ctx, { project, earlySnapshots: [] }, { event, inspected });
+    }
+    watched.missedUntilMs = null;
+  }
+
   async #judgeOneOffs(ctx: Ctx, watched: Watched): Promise<void> {
     const { harmlessRuns, oneOffs } = watched;
     for (const oneOff of [...oneOffs]) {
@@ -231,7 +259,11 @@ export class Updates {
     }
   }
 
-  async #judgeOneOff(ctx: Ctx, { earlySnapshots, project }: Watched, oneOff: OneOff): Promise<boolean> {
+  async #judgeOneOff(
+    ctx: Ctx,
+    { earlySnapshots, project }: Pick<Watched, 'earlySnapshots' | 'project'>,
+    oneOff: OneOff,
+  ): Promise<boolean> {
     const { definitions, engine, store } = this.#deps;
     const inspected = await oneOff.inspected;
     const stored = await store.findDefinition(project.definition.project);

@@ -1,4 +1,5 @@
 /** An engine in memory that reports its changes as Docker's events, and runs pins. */
+import type { EventQuery } from '../../../../src/docker/client.js';
 import type { DockerEvent } from '../../../../src/docker/docker-event.js';
 import type { PinSpec } from '../../../../src/docker/own-containers.js';
 import type { Collection } from '../../../../src/docker/shapes.js';
@@ -13,6 +14,7 @@ export class ReportingEngine extends MemoryEngine {
   /** By the ID of a container: what each of its files has. */
   readonly secrets = new Map<string, string>();
   readonly #creating = new Set<string>();
+  readonly #creations: DockerEvent[] = [];
 
   hasCreated({ name: container }: { readonly name: string }): boolean {
     return this.#creating.has(container);
@@ -50,6 +52,15 @@ export class ReportingEngine extends MemoryEngine {
     this.#report('destroy', container);
   }
 
+  /** Only the creations of containers have their labels. */
+  override async pastEvents(_ctx?: unknown, query?: EventQuery): Promise<DockerEvent[]> {
+    if (!query?.filters?.['event']?.includes('create')) return super.pastEvents();
+    return this.#creations.filter(({ timeNano }) => {
+      const atMs = Number(BigInt(timeNano) / 1_000_000n);
+      return atMs >= query.sinceMs && atMs <= query.untilMs;
+    });
+  }
+
   override readFile(_ctx: unknown, id: string): Promise<Buffer | null> {
     const secret = this.secrets.get(id);
     const exists = secret !== undefined && this.containers.has(this.nameOf(id));
@@ -72,6 +83,9 @@ export class ReportingEngine extends MemoryEngine {
     if (container === undefined) return;
     const { id: actorId, name, spec } = container;
     const attributes = { ...spec.Labels, name, image: spec.Image ?? '' };
-    this.onReport({ type: 'container', action, actorId, attributes });
+    const report = { type: 'container', action, actorId, attributes };
+    this.onReport(report);
+    const timeNano = String(BigInt(Date.now()) * 1_000_000n);
+    if (action === 'create') this.#creations.push({ ...report, scope: 'local', timeNano });
   }
 }

@@ -298,6 +298,32 @@ describe('an update without a snapshot of its data', () => {
   });
 });
 
+describe('a one-off that has run while the plugin was down', () => {
+  it('begins an update without data, which the following "up" joins', async () => {
+    const shop = await UpdatedShop.open();
+    shop.pull(web.image, 'new');
+    shop.reports = false;
+    await shop.restart(() => shop.composeRun('web'));
+    shop.reports = true;
+    await shop.composeUp();
+    const manifests = await shop.updates();
+    expect(manifests).toMatchObject([{ update: { services: ['web'], isLate: true } }]);
+    expect(shop.dataOf(manifests[0]!)).toEqual([undefined, undefined]);
+  });
+
+  it('is no update if it is a job, also one from before the last update', async () => {
+    const shop = await UpdatedShop.open();
+    await shop.composeRun('web');
+    shop.pull(web.image, 'new');
+    await shop.composeUp();
+    const before = await shop.updates();
+    shop.wait(HOUR_MS);
+    shop.reports = false;
+    await shop.restart(() => shop.composeRun('web'));
+    expect(await shop.updates()).toEqual(before);
+  });
+});
+
 it('reports that the snapshot of an update cannot be used, although a scheduled one has followed', async () => {
   const shop = await UpdatedShop.open();
   shop.pull(web.image, 'new');
