@@ -437,7 +437,16 @@ export const parts: readonly Part[] = [
       'docs/replicated-pool.md',
       'docs/recovery.md',
     ],
-    steps: [folder('replication'), shortBench('replication')],
+    steps: [
+      folder('replication'),
+      {
+        name: 'the snapshots of updates',
+        projects: ['campaign'],
+        files: ['undo/update-race'],
+        env: { ...withImage, POOL: 'safe', UPDATES: '5' },
+      },
+      shortBench('replication'),
+    ],
   },
   {
     name: 'services',

@@ -1,7 +1,7 @@
 /**
  * The race between the plugin and an update whose new container writes in its first millisecond.
- * `UPDATES=200` sets the number of updates of each kind, `BUSY=2` adds busy loops and a loop of `status`, and
- * `VOLUMES=20` sets the number of volumes.
+ * `UPDATES=200` sets the number of updates of each kind, `BUSY=2` adds busy loops and a loop of `status`,
+ * `VOLUMES=20` sets the number of volumes, and `POOL=safe` puts them into a replicated pool of three hosts.
  */
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { Application, idleService, startApplicationHost } from '../../support/applications.js';
@@ -9,6 +9,7 @@ import { openebsOk } from '../../support/cli.js';
 import { whyNoConda } from '../../support/conda.js';
 import { waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
+import { PoolLab, typeOk, untilHealed } from '../../support/replicated-pool.js';
 import { say } from '../../support/say.js';
 import { inSnapshot } from '../../support/snapshots.js';
 import { replaceOverApi, updatesOf } from '../../support/updates.js';
@@ -16,6 +17,7 @@ import { replaceOverApi, updatesOf } from '../../support/updates.js';
 const UPDATES = Number(process.env['UPDATES'] ?? 10);
 const BUSY = Number(process.env['BUSY'] ?? 0);
 const VOLUMES = Number(process.env['VOLUMES'] ?? 2);
+const POOL = process.env['POOL'] === 'safe' ? 'safe' : 'instant';
 /** A few updates say little about a share. */
 const MIN_TRUE_SHARE = UPDATES >= 100 ? 0.99 : 0.8;
 
@@ -42,26 +44,23 @@ const composeFile = {
     }),
   },
   volumes: Object.fromEntries(
-    ['db', ...others].map((name) => [
-      name,
-      { driver: 'openebs', driver_opts: { size: '32M', pool: 'instant' } },
-    ]),
+    ['db', ...others].map((name) => [name, { driver: 'openebs', driver_opts: { size: '32M', pool: POOL } }]),
   ),
 };
 
+const lab = new PoolLab({ start: ({ name = '' }) => startApplicationHost(name) });
 let host: LabHost;
 let shop: Application;
 let version = 0;
 
 beforeAll(async () => {
   if (whyNoConda !== null) return;
-  host = await startApplicationHost('race');
+  host = POOL === 'safe' ? await startWithReplicatedPool() : await startWithImagePool();
   shop = new Application(host, 'shop');
-  await openebsOk(host, 'pool create instant --size 4G');
   const text = JSON.stringify(composeFile).replaceAll('echo $VERSION', () => 'echo $$VERSION');
   await shop.write({ 'compose.yaml': text, '.env': 'APP=0\nCLIENT=0\n' });
   await shop.run(`mkdir -p /run/sql; mkfifo /run/sql/pipe; docker compose up -d
-    docker openebs project protect shop --yes --pool instant --convert ./data --exclude /run/sql -o size=32M`);
+    docker openebs project protect shop --yes --pool ${POOL} --convert ./data --exclude /run/sql -o size=32M -o failover=false`);
   for (let loop = 0; loop < BUSY; loop += 1) host.spawn('sh', ['-c', 'while :; do :; done']);
   if (BUSY > 0)
     host.spawn('sh', [
@@ -70,9 +69,28 @@ beforeAll(async () => {
     ]);
 });
 
-afterAll(async () => {
-  if (whyNoConda === null) await host.close();
-});
+afterAll(() => lab.close());
+
+async function startWithImagePool(): Promise<LabHost> {
+  const only = await startApplicationHost('race');
+  lab.hosts.push(only);
+  await openebsOk(only, 'pool create instant --size 4G');
+  return only;
+}
+
+async function startWithReplicatedPool(): Promise<LabHost> {
+  await lab.form();
+  await typeOk(lab.host(1), 'docker openebs pool create safe --replicas 3 --size 4G');
+  await untilHealed(lab.host(1));
+  return lab.host(1);
+}
+
+/** A snapshot in Ceph is no file, so that needs a clone, which is slower. */
+function versionIn(snapshot: string): Promise<string> {
+  if (POOL === 'instant') return inSnapshot(host, snapshot, 'cat version');
+  return host.shellOk(`docker volume create -d openebs -o from=${snapshot} copy >/dev/null
+    docker run --rm --network none -v copy:/data lab cat /data/version; docker volume rm copy >/dev/null`);
+}
 
 const edit = (variable: string) => `sed -i 's/^${variable}=.*/${variable}=${String(version)}/' .env`;
 const kinds = [
@@ -108,7 +126,7 @@ it.for(kinds)(
       const { failure, isLate } = snapshot!.update!;
       if (failure !== undefined) say(failure);
       results[failure === undefined ? (isLate ? 'late' : 'true') : 'failed'] += 1;
-      if (!isLate) expect(await inSnapshot(host, `${volume}@${snapshot!.name}`, 'cat version')).toBe(before);
+      if (!isLate) expect(await versionIn(`${volume}@${snapshot!.name}`)).toBe(before);
     }
     say(`${kind}: ${JSON.stringify(results)}`);
     expect(results.true / UPDATES).toBeGreaterThanOrEqual(MIN_TRUE_SHARE);
