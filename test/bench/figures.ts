@@ -106,7 +106,8 @@ export const figures = {
     'PostgreSQL over iSCSI, 8 clients': { slack: 1.2 },
   },
   snapshots: {
-    'rollback of a project of three services': { slack: 1.1 },
+    // It watches containers without a health check for 2 s, which `compose up` does not.
+    'rollback of a project of three services': { slack: 2 },
     'snapshot of a mounted 10 GiB volume': { isWork: true },
     'writers held, fresh volume': { isWork: true },
     'clone of a snapshot of 10 GiB, ready to mount': { isWork: true },

@@ -22,7 +22,7 @@ globalThis.Date = new Proxy(RealDate, {
 });
 const delay = timers.setTimeout;
 const isCheck = (ms) => ms > 3000 && ms <= 61_000 && new Error().stack.includes('untilDue');
-timers.setTimeout = (ms, ...rest) => delay(isCheck(ms) ? 3000 : ms, ...rest);
+timers.setTimeout = (ms, ...rest) => delay(isCheck(ms) ? (ms > 50_000 ? 500 : 3000) : ms, ...rest);
 require('node:module').syncBuiltinESMExports();
 `;
 

@@ -72,7 +72,7 @@ describe.skipIf(whyNoConda !== null)('a protected project', { timeout: 900_000 }
 
   it('keeps its containers, and says what changes', async () => {
     const containers = await life.run('docker compose ps -q');
-    const printed = await life.run('docker openebs project protect --yes');
+    const printed = await life.run('docker openebs project protect -o backup=none --yes');
     expect(printed).toMatch(/\/srv\/life\/postgres .*becomes volume life_postgres\n/);
     expect(printed).toMatch(/\/srv\/life\/functions .*git tracks/);
     expect(printed).toMatch(/^mounts .*one file system/m);

@@ -17,7 +17,7 @@ it('brings back a directory that is still mounted, and one that is empty', async
   for (const project of [mounted, empty]) {
     await project.write({ 'compose.yaml': { services: { app } } });
     await project.run(`install -d -o 1234 -m 750 data; docker compose up -d
-      docker openebs project protect --yes`);
+      docker openebs project protect -o backup=none --yes`);
     await project.inside('app', 'echo protected >/data/row; sync /data/row');
   }
   const expectPlain = async (project: Application) => {

@@ -20,6 +20,7 @@ const HOURS = Number(process.env['WEAR_HOURS'] ?? 10);
 const GIB = Number(process.env['WEAR_GIB'] ?? 2);
 const UPDATES = Number(process.env['WEAR_UPDATES'] ?? 20_000);
 
+const REPORT_EVERY = Math.ceil(HOURS / 60);
 const HOUR_MS = 3_600_000;
 const SLOW_MS = GIB * 600_000;
 /** Each unit has 15 MiB. */
@@ -82,7 +83,7 @@ function awaitSnapshot(startMs: number): Promise<string> {
     if (skippedSnapshot !== undefined) throw new Error(`skipped ${skippedSnapshot}`);
     return (await snapshotsOf(host, 'db')).find(({ createdAt }) => Date.parse(createdAt) >= startMs)?.name;
   };
-  return waitFor('the hour has its snapshot', find, { everyMs: 1000, timeoutMs: SLOW_MS });
+  return waitFor('the hour has its snapshot', find, { everyMs: 400, timeoutMs: SLOW_MS });
 }
 
 test('hourly snapshots under pgbench skip none', { timeout: HOURS * SLOW_MS }, async () => {
@@ -90,19 +91,15 @@ test('hourly snapshots under pgbench skip none', { timeout: HOURS * SLOW_MS }, a
   setPluginClock(host, firstMs);
   await openebsOk(host, 'volume update db -o snapshots=hourly:3');
   await awaitSnapshot(firstMs);
-  let addedExtents = 0;
   for (let hour = 1; hour <= HOURS; hour += 1) {
-    const before = await countExtents();
-    await update(UPDATES / 2);
-    // The rest of the writes go on during the cure and the snapshot.
-    const load = update(UPDATES / 2);
-    const extents = await countExtents();
+    // The writes go on during the cure and the snapshot.
+    const load = update(UPDATES);
     setPluginClock(host, firstMs + hour * HOUR_MS);
     const [name] = await Promise.all([awaitSnapshot(firstMs + hour * HOUR_MS), load]);
+    if (hour % REPORT_EVERY !== 0) continue;
     await inDatabase('psql -h /tmp -d postgres -c checkpoint');
-    const [after, heldMs] = [await countExtents(), await heldMsOf(host, `db@${name}`)];
-    addedExtents += Math.max(0, extents - before, after - before);
-    console.log(JSON.stringify({ hour, before, extents, after, heldMs, addedExtents }));
+    const [extents, heldMs] = [await countExtents(), await heldMsOf(host, `db@${name}`)];
+    console.log(JSON.stringify({ hour, extents, heldMs }));
   }
   expect(await countExtents()).toBeLessThan(MAX_EXTENTS);
 });

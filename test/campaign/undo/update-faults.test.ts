@@ -141,6 +141,7 @@ describe.skipIf(whyNoConda !== null)('a protected project', () => {
       docker run --rm ${labels.map((one) => `-l com.docker.compose.${one}`).join(' ')} shop true
       docker plugin enable openebs`);
     await untilUsable(host);
+    await waitFor('the plugin has noticed the migration', async () => (await newest())?.name !== last?.name);
     await shop.run('docker compose up -d');
     const found = (await updatesOf(host, 'shop')).filter(({ createdAt }) => createdAt > last!.createdAt);
     expect(found).toMatchObject([{ update: { isLate: true, failure: expect.any(String) as string } }]);

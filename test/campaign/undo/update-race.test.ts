@@ -33,7 +33,8 @@ const composeFile = {
       volumes: ['./data:/data'],
     }),
     db: idleService({
-      command: ['sh', '-c', `while read VERSION </run/sql/pipe; do ${MIGRATE}; done`],
+      // With the pipe open for writing too, a client that closes it does not end the loop.
+      command: ['sh', '-c', `while read VERSION; do ${MIGRATE}; done <>/run/sql/pipe`],
       volumes: ['db:/data', '/run/sql:/run/sql', ...others.map((name) => `${name}:/${name}`)],
     }),
     client: idleService({

@@ -75,6 +75,19 @@ export class UpdateImages {
     replaced.set(image, pinning);
   }
 
+  /**
+   * Call it after a pull that may have taken the tags of these images. An updater can remove them within a
+   * second, so this does not wait for the queue.
+   */
+  async pinUntagged(project: string, images: readonly SavedImage[]): Promise<void> {
+    const pinning = images.map(async (image) => {
+      if (await this.#hasLostItsTag(this.#life, image)) await this.#pin(this.#life, project, image.id);
+    });
+    // The check repeats what has failed.
+    await Promise.allSettled(pinning);
+    this.check(project);
+  }
+
   /** Call it when the manifests show all updates that were noticed. */
   async settle(project: string): Promise<void> {
     const replaced = this.#replaced.get(project);

@@ -187,13 +187,11 @@ export class Updates {
   #onNewImage(event: DockerEvent): void {
     const reference = event.attributes['name'] ?? '';
     this.#judge.notePull(reference, timeMsOf(event));
-    for (const [name, { project }] of this.#watched)
-      if (
-        project.definition.containers.some(
-          ({ image }) => repositoryOf(image.reference) === repositoryOf(reference),
-        )
-      )
-        this.#images.check(name);
+    for (const [name, { project }] of this.#watched) {
+      const images = new Map(project.definition.containers.map(({ image }) => [image.id, image]));
+      const affected = [...images.values()].filter((one) => repositoryOf(one.reference) === repositoryOf(reference));
+      if (affected.length > 0) void this.#images.pinUntagged(name, affected);
+    }
   }
 
   #onSnapshotEvent({ action, actorId, attributes }: DockerEvent): void {
