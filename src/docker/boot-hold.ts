@@ -8,7 +8,7 @@
  *
  * These files are private to Docker. The plugin reads and changes only those whose format it knows.
  */
-import { type FileHandle, open, readdir } from 'node:fs/promises';
+import { type FileHandle, open, readdir, readFile } from 'node:fs/promises';
 import path from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { AppError } from '../errors.js';
@@ -71,6 +71,19 @@ export async function findHeldContainers(query: HoldQuery): Promise<HeldContaine
       found.push({ id, isManuallyStopped: config['HasBeenManuallyStopped'] === true });
   }
   return found;
+}
+
+/**
+ * True if a user or a program has stopped the container since its last start. Null if its file is missing, or
+ * has an unknown format.
+ */
+export async function isManuallyStopped(
+  { dataRoot, view }: Omit<HoldQuery, 'includes'>,
+  id: string,
+): Promise<boolean | null> {
+  const file = path.join(await findHostRoot(view), dataRoot, 'containers', id, CONFIG_FILE);
+  const config = asObject(parseJson((await unlessMissing(readFile(file, 'utf8'))) ?? ''));
+  return hasKnownFormat(config, id) ? config['HasBeenManuallyStopped'] === true : null;
 }
 
 /** True if the engine would have started the container, whatever its exit code. */

@@ -136,7 +136,7 @@ export const containerShape = objectOf({
     StartedAt: text,
     FinishedAt: text,
     /** The status is empty without a health check. */
-    Health: objectOf({ Status: text }),
+    Health: objectOf({ Status: text, FailingStreak: number }),
   }),
   Config: objectOf(configFields),
   HostConfig: objectOf(hostConfigFields),

@@ -8,6 +8,9 @@ export interface Application {
   readonly node: string;
   /** Their names. */
   readonly containers: readonly string[];
+  /** Those that do not run, except those that are meant to end. */
+  readonly stopped: readonly string[];
+  readonly state: 'running' | 'partly running' | 'stopped';
   readonly volumes: readonly string[];
 }
 
@@ -19,6 +22,7 @@ export function applicationsOf({ containers, node }: ListedInventory): Applicati
     kind,
     node,
     containers: members.map((member) => member.name),
+    ...stateOf(members),
     volumes: [...new Set(members.flatMap(({ volumes }) => volumes))].toSorted(),
   });
   return [
@@ -31,4 +35,12 @@ export function applicationsOf({ containers, node }: ListedInventory): Applicati
     ),
     ...singles.map((container) => describe(container.name, 'container', [container])),
   ];
+}
+
+function stateOf(members: ListedInventory['containers']): Pick<Application, 'state' | 'stopped'> {
+  const stopped = members
+    .filter(({ isOneTime, isRunning }) => !isRunning && !isOneTime)
+    .map(({ name }) => name);
+  if (!members.some(({ isRunning }) => isRunning)) return { state: 'stopped', stopped };
+  return { state: stopped.length === 0 ? 'running' : 'partly running', stopped };
 }

@@ -10,6 +10,8 @@ export const projectMetrics: MetricGroup<WithReports> = {
   prefix: 'openebs_project_',
   label: 'project',
   metrics: {
+    protected: '1 after `project protect`.',
+    down: '1 if it is protected, and a container of it has failed, keeps restarting or is unhealthy.',
     gaps: 'Places whose data was promised protection, and has none. Each host reports the projects of all hosts.',
     problems:
       'Other problems, such as a failed backup of its directories. `docker openebs status` names them.',
@@ -21,8 +23,10 @@ export const projectMetrics: MetricGroup<WithReports> = {
       Array.from(byName, ([name, same]) => [
         name,
         {
+          protected: same.some(({ isProtected }) => isProtected),
+          down: same.some(({ problems }) => problems.some(({ isOutage }) => isOutage)),
           gaps: same.flatMap(({ gaps }) => gaps).length,
-          problems: same.flatMap(({ problems }) => problems).length,
+          problems: same.flatMap(({ problems }) => problems.filter(({ isNote }) => !isNote)).length,
         },
       ]),
     );

@@ -11,6 +11,7 @@ import { projectHostRoutes, projectRoutes, retirementRoutes } from './admin-rout
 import { buildProjects } from './build.js';
 import { Definitions } from './definition/definitions.js';
 import { createParser } from './definition/parser.js';
+import { HealthWatch } from './health/watch.js';
 import { Forwarding } from './hosts/forwarding.js';
 import { clusterExtension, createProjectRecords } from './hosts/records.js';
 import { projectMetrics, type WithReports } from './metrics.js';
@@ -75,6 +76,7 @@ export const plugin: ServicePlugin<Projects & WithReports> = {
     core.events.subscribe((item) => {
       service.updates.onEvent(item);
     });
+    const health = new HealthWatch(ctx, deps, projectRecords);
     const projectMoves = new ProjectMoves(deps, service.locks);
     projectMoves.serve(ctx, link);
     const protections = new Protections(service, apiOf(importsPlugin));
@@ -98,6 +100,7 @@ export const plugin: ServicePlugin<Projects & WithReports> = {
       onDockerEvent(item) {
         service.updates.onEvent(item);
         tracker.onEvent(item);
+        health.onEvent(item);
       },
     };
   },

@@ -245,6 +245,6 @@ function viewOf(manifest: Manifest): ProjectSnapshotView {
 function missingProjectError(project: string): AppError {
   return new AppError(
     'not_found',
-    `this host has no containers or volumes of a Compose project ${project}: "docker openebs project ls" lists its projects`,
+    `this host has no containers or volumes of a Compose project ${project}: "docker openebs project ls" lists the projects`,
   );
 }

@@ -7,8 +7,10 @@ import type { VolumeRecords } from '../../volumes/records/volume-records.js';
 import { findLongHold } from '../snapshots/front.js';
 import { describeChanges } from './agreed-paths.js';
 import type { ProjectExtension } from './extension.js';
+import { describeFailure } from './health/finding.js';
 import { ownerOf, type ProjectRecord, type ProjectRecords, volumesOf } from './hosts/records.js';
 import { describePlace, type ProjectFinding, gapOf, isLeftBehind } from './places/place.js';
+import { keptUpdatesOf } from './model/kept-updates.js';
 import type { Place } from './model/place.js';
 import { MAX_SCHEDULED_HOLD_MS } from './limits.js';
 
@@ -25,6 +27,8 @@ export interface ProjectReport {
   readonly volumes: readonly string[];
   /** The option `snapshots` of `project protect`; missing: it is not protected, or has no volumes. */
   readonly snapshotSchedule?: string | undefined;
+  /** Each update gets a snapshot. */
+  readonly undoesUpdates: boolean;
   /** The keys of the places whose data a rollback does not restore. */
   readonly placesWithoutUndo: readonly string[];
   readonly isPromised: boolean;
@@ -73,6 +77,7 @@ export class ProjectReports {
       isProtected: protection !== undefined,
       volumes: volumesOf(record),
       snapshotSchedule: protection?.options['snapshots'],
+      undoesUpdates: keptUpdatesOf(record) > 0,
       placesWithoutUndo: places
         .filter(({ isLeftOut, isSmall, kind }) => !isLeftOut && !isSmall && KINDS_WITHOUT_UNDO.includes(kind))
         .map(({ key }) => key),
@@ -100,6 +105,7 @@ export class ProjectReports {
       isPromised,
       gaps: isPromised ? [...formerPlacesInUse(record), ...gaps] : [],
       problems: [
+        ...(protection && record.failure ? describeFailure(name, record.failure) : []),
         ...(isPromised ? changedPathsOf(record) : []),
         ...skippedSnapshot(record),
         ...this.#longHold(record),

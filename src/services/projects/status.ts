@@ -1,6 +1,7 @@
 /**
- * Finds the gaps of Compose projects, those whose snapshot, rollback or move is in progress or has failed,
- * the snapshots that cannot be used, and the hosts whose `cluster leave --to` is not complete.
+ * Finds the Compose projects that do not work or have gaps, those whose snapshot, rollback or move is in
+ * progress or has failed, the snapshots that cannot be used, and the hosts whose `cluster leave --to` is not
+ * complete.
  */
 import {
   about,
@@ -28,8 +29,9 @@ async function read({ admin, documents, readSlow }: StatusSources): Promise<Stat
   ]);
   const broken = (reported?.projects ?? []).flatMap(({ gaps, host, name, problems }) => {
     const object = host === reported?.host ? `project ${name}` : `project ${name} on host ${host}`;
-    const scope = { application: name, causedBy: [host] };
-    return [...problems, ...gaps].map(({ todo, what }) => about(scope, wrong(object, what, todo)));
+    return [...problems, ...gaps].map(({ isNote = false, isOutage = false, todo, what }) =>
+      about({ application: name, isOutage, causedBy: [host] }, (isNote ? note : wrong)(object, what, todo)),
+    );
   });
   return {
     findings: [...broken, ...projectFindings(known, answer?.problems ?? []), ...retirementFindings(known)],

@@ -381,7 +381,11 @@ export class ProjectTracker {
   }
 
   async #publish(ctx: Ctx, summary: ProjectSummary): Promise<void> {
-    const former = await this.#deps.projectRecords.change(ctx, summary.name, () => summary);
+    // The failure is the part of health/watch.ts.
+    const former = await this.#deps.projectRecords.change(ctx, summary.name, (now) => ({
+      ...summary,
+      failure: now?.failure,
+    }));
     const text = JSON.stringify(summary);
     // A listener may inspect the project, which must not call it again.
     if (former !== undefined && this.#published.get(summary.name) === text) return;

@@ -7,6 +7,7 @@ import type { ClusterExtension } from '../../../cluster/extension.js';
 import { codec } from '../../../cluster/state/codec.js';
 import { keys } from '../../../cluster/state/keys.js';
 import type { VolumeRecords } from '../../../volumes/records/volume-records.js';
+import { failureShape } from '../model/failure.js';
 import { isProjectName } from '../model/name.js';
 import { placeShape } from '../model/place.js';
 import { projectStateShape } from '../model/state.js';
@@ -26,6 +27,7 @@ const summaryShape = projectStateShape
     hasContainers: z.boolean(),
     /** Only those that can have data. */
     places: z.array(placeShape),
+    failure: failureShape.optional(),
   });
 /** One project of a host. */
 export type ProjectSummary = z.infer<typeof summaryShape>;

@@ -7,6 +7,6 @@ testUntrustedFields({
   kinds: {},
   harmless: {
     projectList:
-      'node id lineage since at reason service target key volume database composeKey kept excluded converted directory path agreed now',
+      'node id lineage since at reason service target key volume database composeKey kept excluded converted directory path agreed now update',
   },
 });

@@ -1,0 +1,65 @@
+/**
+ * Decides whether a container of a project has failed. These functions only read their arguments.
+ *
+ * A fault must have lasted, because each one pages somebody. Many programs crash a few times until their
+ * database is up, and some exit on purpose each hour.
+ */
+import { containerStateOf } from '../../../docker/container-state.js';
+import type { Container } from '../../../docker/shapes.js';
+import type { FailedContainer } from '../model/failure.js';
+
+/** A run that has ended with an error. Times are in ms since 1970. */
+export interface Crash {
+  readonly atMs: number;
+  readonly runMs: number;
+}
+
+/** What is known about a container besides its inspection. */
+export interface History {
+  /** Those that this process has seen, the oldest first. */
+  readonly crashes: readonly Crash[];
+  /** True if the last check has found that it keeps restarting. */
+  readonly wasRestarting: boolean;
+  readonly isManuallyStopped: boolean;
+}
+
+/** `undecided`: it may get a fault without a further event of Docker. */
+export type Verdict = Omit<FailedContainer, 'name'> | 'undecided' | null;
+
+/** A crash counts for this long. */
+export const CRASH_MEMORY_MS = 10 * 60_000;
+const MIN_CRASHES = 3;
+/** For this long, a container must have been crashing or stopped. */
+const LASTING_MS = 20_000;
+/** A container has recovered when it has run this long, and twice as long as before its last crashes. */
+const RECOVERY_MS = 15_000;
+
+export function judgeContainer(container: Container, history: History, nowMs: number): Verdict {
+  const { State } = container;
+  if (!State.Running) return judgeStopped(container, history, nowMs);
+  if (keepsRestarting(container, history, nowMs)) return { fault: 'keeps restarting' };
+  // Docker also calls a paused container unhealthy, and a resumed one until its next check.
+  const isChecked = !State.Paused && !State.Restarting && State.Health.FailingStreak > 0;
+  return isChecked && State.Health.Status === 'unhealthy' ? { fault: 'unhealthy' } : null;
+}
+
+function judgeStopped(container: Container, { isManuallyStopped }: History, nowMs: number): Verdict {
+  const { ExitCode: exitCode, FinishedAt } = container.State;
+  const { error, failure } = containerStateOf(container);
+  // The plugin repeats the other failed starts by itself, and reports them.
+  if (error !== '') return failure === null ? { fault: 'cannot start' } : null;
+  // Docker would have restarted it, unless a user or the plugin has stopped it.
+  const wouldRestart = ['always', 'unless-stopped'].includes(container.HostConfig.RestartPolicy?.Name ?? '');
+  if (exitCode === 0 || wouldRestart || isManuallyStopped) return null;
+  return Math.abs(nowMs - Date.parse(FinishedAt)) < LASTING_MS ? 'undecided' : { fault: 'exited', exitCode };
+}
+
+function keepsRestarting({ RestartCount, State }: Container, history: History, nowMs: number): boolean {
+  // A start by a user resets this count.
+  if (RestartCount === 0) return false;
+  const crashes = history.crashes.filter(({ atMs }) => nowMs - atMs < CRASH_MEMORY_MS).slice(-RestartCount);
+  const spanMs = (crashes.at(-1)?.atMs ?? 0) - (crashes[0]?.atMs ?? 0);
+  const isLoop = history.wasRestarting || (crashes.length >= MIN_CRASHES && spanMs >= LASTING_MS);
+  const recoveryMs = Math.max(RECOVERY_MS, ...crashes.slice(-MIN_CRASHES).map(({ runMs }) => 2 * runMs));
+  return isLoop && (State.Restarting || Math.abs(nowMs - Date.parse(State.StartedAt)) < recoveryMs);
+}

@@ -1,0 +1,158 @@
+/**
+ * Watches the containers of the protected projects of this host, and writes their failure into the project's
+ * record. So `status` on any host reports it.
+ *
+ * INVARIANT: while a project works and Docker reports nothing about it, this does nothing.
+ */
+import { uptime } from 'node:os';
+import { isDeepStrictEqual } from 'node:util';
+import type { Ctx } from '../../../context.js';
+import { isManuallyStopped } from '../../../docker/boot-hold.js';
+import { projectFilter } from '../../../docker/client.js';
+import { PROJECT_LABEL } from '../../../docker/container-labels.js';
+import { isOneOff } from '../../../docker/container-spec.js';
+import { nameOf } from '../../../docker/containers.js';
+import type { DockerEvent, StreamItem } from '../../../docker/docker-event.js';
+import type { Container } from '../../../docker/shapes.js';
+import { RecentMap } from '../../../lib/recent-map.js';
+import { WorkQueue } from '../../../lib/work-queue.js';
+import type { ProjectDeps } from '../deps.js';
+import type { ProjectRecords } from '../hosts/records.js';
+import type { FailedContainer, ProjectFailure } from '../model/failure.js';
+import { CRASH_MEMORY_MS, type Crash, judgeContainer, type Verdict } from './faults.js';
+
+const DEBOUNCE_MS = 1000;
+/** The end of a loop of crashes has no event. */
+const RECHECK_MS = 5000;
+/** After a boot, all containers start at once, and many fail until their database is up. */
+const BOOT_MS = 3 * 60_000;
+/** An update is the likely cause of a failure for this long. */
+const AFTER_UPDATE_MS = 24 * 3_600_000;
+const MAX_RECORDED_CONTAINERS = 5;
+const REMEMBERED_CONTAINERS = 1000;
+
+/** What Docker's events have said about a container. */
+interface Runs {
+  /** Of its present run, in ms since 1970. */
+  readonly startedAtMs: number | null;
+  readonly crashes: readonly Crash[];
+}
+
+export class HealthWatch {
+  readonly #deps: ProjectDeps;
+  readonly #projectRecords: ProjectRecords;
+  readonly #queue: WorkQueue;
+  readonly #protected = new Set<string>();
+  /** The projects that may have had an update since their last check. */
+  readonly #inspected = new Set<string>();
+  /** By the ID of a container. */
+  readonly #runs = new RecentMap<string, Runs>(REMEMBERED_CONTAINERS);
+
+  constructor(life: Ctx, deps: ProjectDeps, projectRecords: ProjectRecords) {
+    this.#deps = deps;
+    this.#projectRecords = projectRecords;
+    this.#queue = new WorkQueue(life, {
+      what: 'check whether a project works',
+      run: (project) => this.check(life, project),
+      concurrency: 2,
+      debounceMs: DEBOUNCE_MS,
+    });
+    // The tracker inspects each project at the start, and after a gap in the events.
+    deps.tracker.onInspection((name, project) => {
+      const wasProtected = this.#protected.delete(name);
+      if (project?.state.protection) this.#protected.add(name);
+      if (!wasProtected && !this.#protected.has(name)) return;
+      this.#inspected.add(name);
+      this.#queue.add(name);
+    });
+  }
+
+  onEvent(item: StreamItem): void {
+    if (item.kind !== 'event' || item.event.type !== 'container') return;
+    const { action, attributes } = item.event;
+    const project = attributes[PROJECT_LABEL] ?? '';
+    if (!this.#protected.has(project) || isOneOff({ Labels: attributes })) return;
+    if (action === 'start' || action === 'die') this.#noteRun(item.event);
+    if (['start', 'die', 'stop', 'destroy'].includes(action) || action.startsWith('health_status'))
+      this.#queue.add(project);
+  }
+
+  /** Updates the record of a project. Returns in how many ms to do that again; null: after the next event. */
+  async check(ctx: Ctx, project: string): Promise<number | null> {
+    const { node } = this.#deps;
+    const records = this.#projectRecords;
+    const known = records.known().find((one) => one.node === node && one.name === project)?.failure;
+    const verdicts = this.#protected.has(project) ? await this.#judgeAll(ctx, project, known) : [];
+    const containers = verdicts
+      .flatMap(([name, verdict]): FailedContainer[] =>
+        verdict === null || verdict === 'undecided' ? [] : [{ name, ...verdict }],
+      )
+      .slice(0, MAX_RECORDED_CONTAINERS);
+    const isBooting = known === undefined && uptime() * 1000 < BOOT_MS;
+    const mayHaveUpdate = this.#inspected.delete(project) && known !== undefined;
+    if (!isBooting && (mayHaveUpdate || !isDeepStrictEqual(containers, known?.containers ?? []))) {
+      const failure =
+        containers.length > 0 ? { containers, update: await this.#lastUpdate(project) } : undefined;
+      await records.change(ctx, project, (now) => now && { ...now, failure });
+    }
+    const isOpen =
+      verdicts.some(([, verdict]) => verdict === 'undecided') ||
+      containers.some(({ fault }) => isBooting || fault === 'keeps restarting');
+    return isOpen ? RECHECK_MS : null;
+  }
+
+  #noteRun({ action, actorId, attributes }: DockerEvent): void {
+    const nowMs = Date.now();
+    const { crashes = [], startedAtMs } = this.#runs.get(actorId) ?? {};
+    const recent = crashes.filter(({ atMs }) => nowMs - atMs < CRASH_MEMORY_MS);
+    const runMs = nowMs - (startedAtMs ?? nowMs);
+    // A program that prints its usage ends with 0, and is restarted like any other.
+    const isCrash = action === 'die' && (attributes['exitCode'] !== '0' || runMs < 1000);
+    this.#runs.set(actorId, {
+      startedAtMs: action === 'start' ? nowMs : null,
+      crashes: isCrash ? [...recent, { atMs: nowMs, runMs }] : recent,
+    });
+  }
+
+  /** Returns the name of each container with its verdict, in the order of the names. */
+  async #judgeAll(
+    ctx: Ctx,
+    project: string,
+    known: ProjectFailure | undefined,
+  ): Promise<(readonly [name: string, verdict: Verdict])[]> {
+    const { engine } = this.#deps;
+    const verdicts: (readonly [string, Verdict])[] = [];
+    for (const listed of await engine.list(ctx, 'containers', projectFilter(project))) {
+      const container = isOneOff(listed) ? null : await engine.inspect(ctx, 'containers', listed.Id);
+      if (container === null) continue;
+      const name = nameOf(container);
+      const history = {
+        crashes: this.#runs.get(container.Id)?.crashes ?? [],
+        wasRestarting: (known?.containers ?? []).some(
+          (one) => one.name === name && one.fault === 'keeps restarting',
+        ),
+        isManuallyStopped: await this.#isManuallyStopped(ctx, container),
+      };
+      verdicts.push([name, judgeContainer(container, history, Date.now())]);
+    }
+    return verdicts.toSorted(([one], [other]) => (one < other ? -1 : 1));
+  }
+
+  /** Docker's API does not say that. If its file does not either, the signals of `docker stop` count. */
+  async #isManuallyStopped(ctx: Ctx, { Id, State }: Container): Promise<boolean> {
+    if (State.Running || State.ExitCode === 0) return false;
+    const { engine, paths } = this.#deps;
+    const { dataRoot } = await engine.info(ctx);
+    return (
+      (await isManuallyStopped({ view: paths.view, dataRoot }, Id)) ?? [137, 143].includes(State.ExitCode)
+    );
+  }
+
+  /** A later rollback or snapshot by hand shows that the user has dealt with an update. */
+  async #lastUpdate(project: string): Promise<ProjectFailure['update']> {
+    const { manifests } = await this.#deps.store.list(project);
+    const last = manifests.findLast(({ kind }) => kind !== 'schedule');
+    const isRecent = last?.kind === 'update' && Date.now() - Date.parse(last.createdAt) <= AFTER_UPDATE_MS;
+    return isRecent ? last.name : undefined;
+  }
+}
