@@ -13,7 +13,7 @@ export function workloadRoutes(ctx: Ctx, state: State, deps: VolumeDeps) {
   return [
     get('/v1/inventory', { handle: async () => ({ hosts: await listInventories(ctx, state) }) }),
     get('/v1/applications', {
-      // Only the names of projects, containers and volumes.
+      // Only the names of projects, containers and volumes, and what runs.
       isReadOnly: true,
       async handle() {
         const hosts = await listInventories(ctx, state);

@@ -10,6 +10,7 @@ import { isOnlyVoter, ownMemberFailure } from './member-failure.js';
 import { earlyDeletionFindings, volumeFindings, remoteUseFindings } from './volume-findings.js';
 import { diskFindings, nodeFindings, removedHostFindings } from './host-findings.js';
 import { observationFindings } from './registrator-findings.js';
+import { spaceFindings } from './space-findings.js';
 
 /**
  * Returns the problems first, then the notes. In each group the most serious finding is first, because it may
@@ -25,6 +26,7 @@ export function findingsOf(documents: Status): Finding[] {
     ...removedHostFindings(documents),
     ...cephFindings(documents),
     ...volumeFindings(documents),
+    ...spaceFindings(documents),
     ...earlyDeletionFindings(documents),
     ...waitingContainerFindings(documents),
     ...local(pathFindings(documents.health)),

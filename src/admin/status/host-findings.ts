@@ -1,6 +1,6 @@
 /** Finds the problems of the hosts of a cluster and of their pools. */
 import type { NodeMessage, VolumeMessage } from '../messages.js';
-import { adviseOnSilentHost } from '../../volumes/silent-hosts.js';
+import { adviseOnSilentHost, MAY_BE_LOST_SECONDS } from '../../volumes/silent-hosts.js';
 import { count, few } from '../../lib/text.js';
 import { namesOfNodes } from '../host-names.js';
 import { span } from '../../lib/duration.js';
@@ -135,6 +135,7 @@ function unavailableNode(
   // Leaves out volumes that the unavailable node itself stores, because no host can mount them.
   const held = volumes.filter(({ status }) => status.attachedTo === id && status.node !== id);
   const data = stored.length > 0 ? `; it stores ${count(stored.length, 'volume')}: ${names(stored)}` : '';
+  const mayBeLost = (unavailableSeconds ?? Infinity) >= MAY_BE_LOST_SECONDS;
   const takeover =
     held.length > 0
       ? `other hosts can mount ${names(held)} when that host has been unavailable for FAILOVER_AFTER (a setting, default 45 s)`
@@ -144,9 +145,14 @@ function unavailableNode(
     `is unavailable: no heartbeat${since}${data}`,
     'start that host again: Docker must run there, and the plugin must be enabled. "docker openebs doctor" on that host shows problems. ' +
       adviseOnSilentHost(name, unavailableSeconds) +
-      (stored.length > 0 ? '. To go on without it, see "A host died" in hosts.md' : ''),
+      (stored.length > 0 && mayBeLost ? `. ${adviseOnLostData(name)}` : ''),
     takeover,
   );
+}
+
+function adviseOnLostData(host: string): string {
+  const commands = `"docker openebs host rm --force ${host}", "docker openebs backup restore --project NAME" and "docker compose up -d"`;
+  return `To give up its volumes, and go on with the last backups, run ${commands}`;
 }
 
 /** Reports hosts that were removed, or have left with --force, and still store volumes. */

@@ -393,7 +393,15 @@ describe('the text of the status', () => {
 
 describe('the problems', () => {
   const application = (name: string, host: string, ...volumes: string[]) =>
-    ({ name, kind: 'project', node: host, containers: [`${name}-1`], volumes }) as const;
+    ({
+      name,
+      kind: 'project',
+      node: host,
+      containers: [`${name}-1`],
+      state: 'running',
+      stopped: [],
+      volumes,
+    }) as const;
   const applications = [application('shop', 'ID-A', 'db'), application('wiki', 'ID-B', 'web')];
   const standbyLost = about(
     { application: 'shop', causedBy: ['b'] },

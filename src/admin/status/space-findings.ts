@@ -1,0 +1,94 @@
+/**
+ * Warns before a volume or the disk of a pool is full.
+ *
+ * Each limit is a note first, and then a problem. The notifier does not end a problem that has become a note,
+ * so a value that swings around the limit sends one message.
+ */
+import { reserveOf } from '../../dataplane/pools/pool-space.js';
+import { size } from '../../lib/size.js';
+import { few } from '../../lib/text.js';
+import { namesOfNodes } from '../host-names.js';
+import type { NodeMessage, VolumeMessage } from '../messages.js';
+import { about, type Documents, type Finding, wrong } from './finding.js';
+
+const PROBLEM_FREE_SHARE = 0.1;
+/** A note begins with this much more free space than the problem. */
+const NOTE_FACTOR = 1.5;
+/** A tenth of a disk for media is still much. */
+const AMPLE_BYTES = 50 * 2 ** 30;
+
+export function* spaceFindings({ nodes: { nodes }, volumes: { volumes } }: Documents): Generator<Finding> {
+  const nameOf = namesOfNodes(nodes);
+  for (const node of nodes.filter(({ state }) => state === 'alive'))
+    yield* diskFindings(node, nameOf(node.id), volumes);
+  for (const volume of volumes.filter(({ status }) => status.state === 'ready'))
+    for (const finding of [...nearlyFull(volume), ...nearlyOutOfFiles(volume)]) {
+      const isWritten = (volume.status.attachedTo ?? '') !== '';
+      yield about({ volumes: [volume.name] }, isWritten ? finding : { ...finding, level: 'note' });
+    }
+}
+
+/** Returns the finding with the level for what is free, or nothing if that is plenty. */
+function graded(free: number, limit: number, finding: Finding): Finding[] {
+  if (free >= NOTE_FACTOR * limit) return [];
+  return [{ ...finding, level: free < limit ? 'wrong' : 'note' }];
+}
+
+function limitOf(sizeBytes: number): number {
+  return Math.min(AMPLE_BYTES, PROBLEM_FREE_SHARE * sizeBytes);
+}
+
+/** Does not use `freeBytes`, because a full pool lowers that too. */
+function nearlyFull({ name, status }: VolumeMessage): Finding[] {
+  const { autogrowBytes = 0, sizeBytes = 0, usedBytes = 0 } = status;
+  if (autogrowBytes > sizeBytes) return [];
+  return graded(
+    Math.max(0, sizeBytes - usedBytes),
+    limitOf(sizeBytes),
+    wrong(
+      `volume ${name}`,
+      `is nearly full: ${size(usedBytes)} of ${size(sizeBytes)} are used`,
+      `delete files, or let it grow as far as its disk allows: docker openebs volume update ${name} -o autogrow=disk`,
+    ),
+  );
+}
+
+function nearlyOutOfFiles({ name, status: { files = 0, freeFiles = 0 } }: VolumeMessage): Finding[] {
+  return graded(
+    freeFiles,
+    PROBLEM_FREE_SHARE * (files + freeFiles),
+    wrong(
+      `volume ${name}`,
+      `has nearly as many files as it can store: ${String(files)} of ${String(files + freeFiles)}`,
+      `delete files, or make it larger: docker openebs volume resize ${name} SIZE`,
+    ),
+  );
+}
+
+/** Reports the pools of one disk together. host-findings.ts reports those that are full. */
+function* diskFindings(
+  { fullPools = [], id, pools }: NodeMessage,
+  host: string,
+  volumes: readonly VolumeMessage[],
+): Generator<Finding> {
+  const all = Object.entries(pools).map(([name, space]) => ({ ...space, name, disk: space.disk ?? name }));
+  for (const first of all) {
+    const ofDisk = all.filter(({ disk }) => disk === first.disk);
+    const names = ofDisk.map(({ name }) => name);
+    if (ofDisk[0] !== first || first.sizeBytes === 0 || names.some((name) => fullPools.includes(name)))
+      continue;
+    const stored = volumes.filter(({ status }) => status.node === id && names.includes(status.pool ?? ''));
+    const freeBytes = Math.max(0, first.freeBytes - reserveOf(first));
+    const finding = wrong(
+      `host ${host}`,
+      `the disk of ${names.length === 1 ? 'pool' : 'the pools'} ${few(names)} is nearly full: volumes can write ${size(freeBytes)} more`,
+      'free some space there, or make the disk larger. "docker openebs snapshot ls" and "docker system df" show what may go',
+    );
+    if (stored.length > 0)
+      yield* graded(
+        freeBytes,
+        limitOf(first.sizeBytes),
+        about({ volumes: stored.map(({ name }) => name) }, finding),
+      );
+  }
+}
