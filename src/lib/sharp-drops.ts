@@ -34,6 +34,27 @@ const SHARP_SHARE = 0.5;
 /** A lock file or a short log that disappears from a tiny volume is no loss of data. */
 const MIN_LOSS_BYTES = 4096;
 
+const MIB = 2 ** 20;
+
+/**
+ * True if a drop is worth an alarm: the data has gone altogether, or nearly, or a GiB of it. Smaller drops
+ * are ordinary, as when SQLite closes its log, or logs are rotated.
+ */
+export function isLargeLoss({
+  fromBytes,
+  toBytes,
+}: {
+  readonly fromBytes: number;
+  readonly toBytes: number;
+}): boolean {
+  const lostBytes = fromBytes - toBytes;
+  return (
+    toBytes < MIN_LOSS_BYTES ||
+    lostBytes >= 1024 * MIB ||
+    (lostBytes >= 64 * MIB && toBytes <= fromBytes / 10)
+  );
+}
+
 /**
  * Returns each sharp drop, the oldest first.
  * @param copies only complete ones, the oldest first

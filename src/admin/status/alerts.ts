@@ -30,6 +30,8 @@ export const observationShape = z.object({
   alerts: z.array(alertShape).max(MAX_ALERTS),
   /** The IDs of all findings. One that has become a note, or the consequence of another, has not ended. */
   present: z.array(z.string()),
+  /** Those of `present` that are notes. */
+  notes: z.array(z.string()).optional(),
   /** False if a request has failed, so that problems may be missing. */
   isComplete: z.boolean(),
 });
@@ -61,7 +63,9 @@ export function observationOf(problems: readonly Problem[], host: string, isComp
       };
     });
   const findings = problems.flatMap((problem) => [problem, ...problem.consequences]);
-  return { alerts, present: findings.map((finding) => idOf(finding, host)), isComplete };
+  const idsOf = (some: readonly Finding[]) => some.map((finding) => idOf(finding, host));
+  const notes = problems.filter(({ isRestart, level }) => level === 'note' && !isRestart);
+  return { alerts, present: idsOf(findings), notes: idsOf(notes), isComplete };
 }
 
 function subjectOf({ application, host, object, volumes = [] }: Finding): string {
@@ -102,8 +106,11 @@ export class Source {
     return this.#last.length === 2;
   }
 
-  hasEnded(id: string): boolean {
-    return this.isKnown && this.#last.every((one) => one.isComplete && !one.present.includes(id));
+  /** @param endsAsNote a problem that has become a note counts as ended */
+  hasEnded(id: string, endsAsNote = false): boolean {
+    const isOver = ({ alerts, notes = [], present }: Observation) =>
+      !present.includes(id) || (endsAsNote && notes.includes(id) && !alerts.some((one) => one.id === id));
+    return this.isKnown && this.#last.every((one) => one.isComplete && isOver(one));
   }
 }
 
@@ -118,14 +125,19 @@ export interface Changes {
 /**
  * Compares what a receiver knows with what the checks have found.
  * @param sources by node ID, or by '' for the cluster. The problems of any other node have ended
+ * @param endsAsNote as for `Source.hasEnded`
  */
-export function changesOf(announced: readonly Announcement[], sources: ReadonlyMap<string, Source>): Changes {
+export function changesOf(
+  announced: readonly Announcement[],
+  sources: ReadonlyMap<string, Source>,
+  endsAsNote = false,
+): Changes {
   const lasting = [...sources].flatMap(([node, source]) => source.lasting().map((one) => ({ ...one, node })));
   const distinct = lasting.filter((one) => lasting.find(({ id }) => id === one.id) === one);
   const begun = distinct.filter(
     ({ id, isOutage }) => !announced.some((one) => one.id === id && (one.isOutage || !isOutage)),
   );
-  const over = announced.filter(({ id, node }) => sources.get(node)?.hasEnded(id) ?? true);
+  const over = announced.filter(({ id, node }) => sources.get(node)?.hasEnded(id, endsAsNote) ?? true);
   const replaced = over.filter(({ subject }) =>
     begun.some((one) => one.subject.split(', ').some((part) => subject.split(', ').includes(part))),
   );

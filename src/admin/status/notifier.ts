@@ -3,8 +3,7 @@
  *
  * INVARIANTS
  * - One host sends for the cluster: the first one that is alive. The record of each URL says which problems
- * it
- *   knows, so the next host continues where a dead one has stopped.
+ *   it knows, so the next host continues where a dead one has stopped.
  * - A notification is sent before it is recorded. So a crash can repeat one, but never loses one.
  * - While no host can use etcd, the first one that runs reports that, with the URLs in its cache.
  */
@@ -136,7 +135,8 @@ export class Notifier {
     const { notifications } = this.#deps;
     const { kind, secretUrl } = receiver;
     const announced = this.#unsaved.get(secretUrl) ?? receiver.announced ?? [];
-    const { begun, ended, replaced } = changesOf(announced, this.#sources);
+    // A check of healthchecks that stays down for a note could not report the death of this host.
+    const { begun, ended, replaced } = changesOf(announced, this.#sources, kind === 'healthchecks');
     const known = new Map(announced.map((one) => [one.id, one]));
     const deliver = (notice: Notice) => notifications.deliver(this.#ctx, receiver, notice, []);
     for (const { id } of replaced) known.delete(id);

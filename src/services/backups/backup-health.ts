@@ -4,6 +4,7 @@
  * INVARIANT: it needs only the records and the clock. So any host notices a missing backup, even if the host
  * with the data is down or its schedule is stuck.
  */
+import { isLargeLoss } from '../../lib/sharp-drops.js';
 import { roundSize } from '../../lib/size.js';
 import { type Period, periods } from '../../lib/time-schedule.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
@@ -23,9 +24,11 @@ export interface BackupProblem {
   readonly kind:
     | 'damaged'
     | 'failed'
+    | 'lost'
     | 'overdue'
     | 'schedule lost'
     | 'shrunk'
+    | 'shrunk a little'
     | 'verification failed'
     | 'verification overdue'
     | 'retention failed';
@@ -113,6 +116,18 @@ export function describeDrop({ before, fromBytes, toBytes }: SizeDrop): string {
   return `its files have shrunk ${sizes}, so backup ${before.id.slice(0, 8)} of ${before.at} does not expire`;
 }
 
+/**
+ * Describes that the last backup is gone from its repository. Undefined if it is not, or if no schedule has
+ * promised one.
+ */
+export function describeLoss(
+  { last, lost }: Pick<BackupSummary, 'last' | 'lost'>,
+  plan: BackupPlan,
+): string | undefined {
+  if (last !== undefined || lost === undefined || plan.schedule.size === 0) return undefined;
+  return `its last backup is gone: repository ${lost.repository} no longer has that of ${lost.at}`;
+}
+
 function problemsOf(
   volume: VolumeRecord,
   plan: BackupPlan,
@@ -129,9 +144,10 @@ function problemsOf(
       verifyFailure && `the verification of its backup failed ${describe(verifyFailure)}`,
     ],
     ['failed', failure && `its backup failed ${describe(failure)}`],
+    ['lost', describeLoss(summaryOf(volume), plan)],
     ['overdue', describeLateBackup(volume, plan, nowMs)],
     ['schedule lost', lost === '' ? undefined : `the restore has not brought back ${lost}`],
-    ['shrunk', drops?.map(describeDrop).join('. Also, ')],
+    [drops?.some(isLargeLoss) ? 'shrunk' : 'shrunk a little', drops?.map(describeDrop).join('. Also, ')],
     ['verification overdue', describeLateVerification(volume, plan, nowMs)],
     ['retention failed', describeFailedRetention(volume, plan)],
   ];

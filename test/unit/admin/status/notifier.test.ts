@@ -249,3 +249,14 @@ it('pings healthchecks every minute, with a failure while there is a problem', a
   cluster.problems.clear();
   expect(await pathsIn(2)).toEqual(['/secret']);
 });
+
+it('ends a problem that has become a note only for healthchecks, which could report no other one', async () => {
+  await add('healthchecks');
+  await add('ntfy');
+  cluster.problems.set('', [problem('volume db', 'is nearly full')]);
+  await sentIn(4);
+  cluster.problems.set('', [problem('volume db', 'is nearly full', { level: 'note' })]);
+  expect(await sentIn(3)).not.toContainEqual(expect.stringContaining('has ended'));
+  await cluster.pass(4);
+  expect(server.calls.map(({ path }) => path)).toEqual(['/secret']);
+});
