@@ -133,6 +133,10 @@ if (accepted === null)
     log.warn({ err }, 'cannot note that the settings are valid: the next start takes longer');
   });
 
+const { useDayStart } = await import('./lib/day-start.js');
+const { findHostTimeZone } = await import('./app/startup/time-zone.js');
+useDayStart({ ...config.dayStart, timeZone: config.dayStart.timeZone || (await findHostTimeZone(view)) });
+
 const { StartingService } = await import('./volumes/requests/starting-service.js');
 const { createDriverRouter } = await import('./volumes/driver/router.js');
 const { startApp } = await import('./app/app.js');

@@ -5,6 +5,7 @@ import {
   accessModes,
   address,
   type BuiltInName,
+  dayStart,
   directoryPath,
   duration,
   endpoint,
@@ -27,6 +28,7 @@ import {
   wholeNumber,
 } from './values.js';
 import { AppError } from '../errors.js';
+import type { DayStart } from '../lib/day-start.js';
 import { parsePlacementDefaults } from '../lib/placement.js';
 import { formatSize } from '../lib/size.js';
 import { logLevels } from '../log.js';
@@ -79,6 +81,8 @@ export interface Config extends VolumeConfig {
   readonly metricsListen: ListenAddress | null;
   readonly memberGraceMs: number;
   readonly discovery: 'multicast' | 'none';
+  /** In minutes after midnight. An empty time zone means that of the host. */
+  readonly dayStart: DayStart;
   readonly stateBackup: { readonly everyMs: number; readonly keep: number };
   readonly events: { readonly maxCount: number; readonly maxAgeMs: number; readonly includeRoutine: boolean };
   readonly policies: {
@@ -191,6 +195,7 @@ function readSettings(read: Read, ofServices: readonly Setting<unknown>[]): Conf
     metricsListen: read('METRICS_LISTEN', listenAddressOrNone),
     memberGraceMs: read('MEMBER_GRACE', duration('5s', '30d')),
     discovery: read('DISCOVERY', z.enum(['multicast', 'none'])),
+    dayStart: read('DAY_START', text(dayStart)),
     stateBackup: {
       everyMs: read('STATE_BACKUP_EVERY', duration('0s', '30d')),
       keep: read('STATE_BACKUP_KEEP', wholeNumber(1, 1000)),

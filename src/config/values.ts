@@ -2,6 +2,7 @@
 import { isIP } from 'node:net';
 import { z } from 'zod';
 import { AppError } from '../errors.js';
+import { type DayStart, isTimeZone } from '../lib/day-start.js';
 import { parseDuration } from '../lib/duration.js';
 import { quote } from '../lib/text.js';
 import { formatSize, MAX_VOLUME_BYTES, parseSize, sizeSyntax } from '../lib/size.js';
@@ -52,6 +53,14 @@ export function matching(pattern: RegExp, allowed: string) {
     if (!pattern.test(value)) throw notAllowed(value, allowed);
     return value;
   });
+}
+
+/** Reads a time of day with an optional time zone. */
+export function dayStart(value: string): DayStart {
+  const [, hours, minutes, timeZone = ''] = /^([01]?\d|2[0-3]):([0-5]\d)(?: (\S+))?$/.exec(value) ?? [];
+  if (hours === undefined || (timeZone !== '' && !isTimeZone(timeZone)))
+    throw notAllowed(value, 'a time such as 03:00, or with a time zone, such as "04:30 Europe/Berlin"');
+  return { minutes: Number(hours) * 60 + Number(minutes), timeZone };
 }
 
 /** A setting that is a decimal number from `min` to `max`. */

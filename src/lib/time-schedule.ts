@@ -1,9 +1,10 @@
 /**
  * Schedules such as `hourly:24,daily:7`: says when the next copy of a volume is due. retention.ts says which
- * copies stay. Pure functions.
+ * copies stay.
  */
+import { inScheduleTime } from './day-start.js';
 
-/** How often a schedule can take a copy. Each is a period of the calendar in UTC; weeks begin on Monday. */
+/** How often a schedule can take a copy. day-start.ts says when days begin; weeks begin on Monday. */
 export const periods = ['hourly', 'daily', 'weekly', 'monthly'] as const;
 
 export type Period = (typeof periods)[number];
@@ -55,15 +56,15 @@ export function normalizeSchedule(text: string): string | null {
 
 /** Returns the number of the hour, day, week or month that contains this time. */
 export function periodNumber(period: Period, time: Date): number {
+  if (period === 'hourly') return Math.floor(time.getTime() / HOUR_MS);
+  const shifted = inScheduleTime(time);
   switch (period) {
-    case 'hourly':
-      return Math.floor(time.getTime() / HOUR_MS);
     case 'daily':
-      return Math.floor(time.getTime() / DAY_MS);
+      return Math.floor(shifted.getTime() / DAY_MS);
     case 'weekly':
-      return Math.floor((time.getTime() / DAY_MS + DAYS_SINCE_MONDAY) / 7);
+      return Math.floor((shifted.getTime() / DAY_MS + DAYS_SINCE_MONDAY) / 7);
     case 'monthly':
-      return time.getUTCFullYear() * 12 + time.getUTCMonth();
+      return shifted.getUTCFullYear() * 12 + shifted.getUTCMonth();
   }
 }
 

@@ -76,6 +76,7 @@ describe('settings', () => {
       trashKeepMs: 259_200_000,
       memberGraceMs: 300_000,
       discovery: 'multicast',
+      dayStart: { minutes: 180, timeZone: '' },
       stateBackup: { everyMs: 21_600_000, keep: 8 },
       events: { maxCount: 10_000, maxAgeMs: 604_800_000, includeRoutine: false },
       policies: { defaults: ['objects', 'services', 'vsm'], directory: '/var/lib/openebs/policies' },
