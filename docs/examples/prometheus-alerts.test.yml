@@ -228,6 +228,20 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: openebs_project_down{job="openebs", instance="web1", project="shop"}
+        values: 0+0x4 1+0x9
+    alert_rule_test:
+      - { alertname: OpenEBSProjectDown, eval_time: 6m, exp_alerts: [] }
+      - alertname: OpenEBSProjectDown
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: openebs, project: shop }
+            exp_annotations:
+              summary: Project shop does not work
+              description: Run "docker openebs status".
+
+  - interval: 1m
+    input_series:
       - series: openebs_projects_failover_unready{job="openebs", instance="web1"}
         values: 0+0x19 1+0x20
       - series: openebs_projects_failover_unready{job="openebs", instance="web2"}

@@ -115,6 +115,14 @@ groups:
           summary: 'Pool {{ $labels.pool }} has fewer than three copies'
           description: Reboot no host. Run "docker openebs status".
 
+      - alert: OpenEBSProjectDown
+        expr: max by (job, project) (openebs_project_down) > 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: 'Project {{ $labels.project }} does not work'
+          description: Run "docker openebs status".
+
       - alert: OpenEBSProjectCannotFailOver
         expr: max by (job) (openebs_projects_failover_unready) > 0
         for: 15m

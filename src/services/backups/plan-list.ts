@@ -31,7 +31,8 @@ export interface PlanList {
   readonly appendOnly: readonly AppendOnlyRepository[];
 }
 
-const HOUR_MS = 3_600_000;
+const MINUTE_MS = 60_000;
+const LONGEST_PERIOD_MINUTES = 32 * 24 * 60;
 
 export function listPlans({ projects, records, summaries }: BackupDeps, now: Date): PlanList {
   const defaults = knownDefault(records);
@@ -71,9 +72,13 @@ export function nextRunOf(schedule: Schedule, lastAt: string | undefined, now: D
   const isDue = (copyAt: string, time: Date) =>
     duePeriods(schedule, [{ createdAt: copyAt, periods }], time).length > 0;
   if (lastAt === undefined || isDue(lastAt, now)) return 'due';
-  // Each period begins with an hour, and each longer one with a day.
-  const stepMs = schedule.has('hourly') ? HOUR_MS : 24 * HOUR_MS;
-  let nextMs = (Math.floor(now.getTime() / stepMs) + 1) * stepMs;
-  while (!isDue(lastAt, new Date(nextMs))) nextMs += stepMs;
-  return new Date(nextMs).toISOString();
+  // A binary search for the minute, because days can begin at any one, and differ in length.
+  let notYet = Math.floor(now.getTime() / MINUTE_MS);
+  let due = notYet + LONGEST_PERIOD_MINUTES;
+  while (due - notYet > 1) {
+    const middle = Math.floor((notYet + due) / 2);
+    if (isDue(lastAt, new Date(middle * MINUTE_MS))) due = middle;
+    else notYet = middle;
+  }
+  return new Date(due * MINUTE_MS).toISOString();
 }

@@ -22,7 +22,8 @@ import {
 import type { BackupDeps } from './deps.js';
 import { startMaking } from './making/build.js';
 import { UPLOADS_DIRECTORY } from './making/open-uploads.js';
-import { backupMetrics, type BackupsHealth } from './metrics.js';
+import { backupMetrics, type BackupsHealth, projectBackupMetrics } from './metrics.js';
+import { listPlans } from './plan-list.js';
 import { createCatalog } from './repositories/catalog.js';
 import { createRepositories, type Repositories } from './repositories/repositories.js';
 import { RepositoryService } from './repositories/repository-service.js';
@@ -35,6 +36,7 @@ import { volumeExtension } from './volume-extension.js';
 import { clusterExtension } from './records.js';
 import { Integrity } from './repositories/integrity.js';
 import { status } from './status.js';
+import { LostBackups } from './watch/lost-backups.js';
 import { Reports } from './watch/reports.js';
 import { VerificationSchedules } from './watch/verification-schedules.js';
 import { Verifications } from './watch/verification.js';
@@ -49,7 +51,7 @@ export const plugin: ServicePlugin<BackupsHealth> = {
   files: [ALLOWED_FILE, UPLOADS_DIRECTORY],
   volumes: volumeExtension,
   cluster: clusterExtension,
-  metrics: [backupMetrics],
+  metrics: [backupMetrics, projectBackupMetrics],
   start(ctx, core, apiOf) {
     const deps = collectDeps(ctx, core, apiOf);
     const { allowed, integrity, node, records, repositories, summaries } = deps;
@@ -57,6 +59,8 @@ export const plugin: ServicePlugin<BackupsHealth> = {
     const restores = new Restores(deps);
     const projectRestores = new ProjectRestores(deps, restores);
     const verifications = new Verifications(deps);
+    const catalog = createCatalog(ctx, deps);
+    const lostBackups = new LostBackups(deps, catalog);
     const rehearsals = new Rehearsals(deps);
     const rejectUnlessAllowed = async (name: string) =>
       allowed.rejectForHostFiles(records.nodeName(node), await repositories.get(ctx, name || undefined));
@@ -67,7 +71,10 @@ export const plugin: ServicePlugin<BackupsHealth> = {
       lockingKind: projectRestores.kind.name,
     });
     return {
-      api: { health: () => backupHealthOfAll(records) },
+      api: {
+        health: () => backupHealthOfAll(records),
+        projectPlans: () => listPlans(deps, new Date()).projects,
+      },
       kinds: [...making.kinds, ...restores.kinds, projectRestores.kind, verifications.kind, rehearsals.kind],
       routes: [
         ...backupRunRoutes(ctx, deps, making.service),
@@ -75,10 +82,10 @@ export const plugin: ServicePlugin<BackupsHealth> = {
           ctx,
           service: new RepositoryService(deps),
           repositories,
-          catalog: createCatalog(ctx, deps),
+          catalog,
           backups: making.service,
         }),
-        ...backupWatchRoutes(ctx, integrity, verifications),
+        ...backupWatchRoutes(ctx, integrity, verifications, lostBackups),
         ...backupPlanRoutes(ctx, deps),
         ...restoreRoutes(ctx, deps, restores, projectRestores),
         ...projectRoutes,
@@ -88,6 +95,7 @@ export const plugin: ServicePlugin<BackupsHealth> = {
         making.schedules,
         making.projectSchedules,
         new RehearsalSchedules(deps, rehearsals),
+        lostBackups,
       ],
     };
   },

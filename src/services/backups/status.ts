@@ -23,8 +23,10 @@ const remedies: Readonly<Record<Problem['kind'], (volume: string) => string>> = 
   damaged: () => 'run that command, and follow what it says. Until then, no old backup is removed',
   'schedule lost': (volume) =>
     `give these options to "docker openebs backup default", or with -o to "docker openebs volume update ${volume}". The value none ends this report too`,
-  shrunk: (volume) =>
-    `to look at the former files: docker openebs backup restore ${volume} --at ID --as ${volume}-before. If nothing is missing: docker openebs backup release ${volume}`,
+  shrunk: remedyForDrop,
+  'shrunk a little': remedyForDrop,
+  lost: (volume) =>
+    `check that the disk of the repository is mounted, and who can delete there. Then: docker openebs backup create ${volume}`,
   failed: (volume) =>
     `remove the cause, then: docker openebs backup create ${volume}. If it needs no backups: docker openebs volume update ${volume} -o backup=none`,
   overdue: (volume) =>
@@ -34,6 +36,10 @@ const remedies: Readonly<Record<Problem['kind'], (volume: string) => string>> = 
   'retention failed': () =>
     'remove the cause before the repository is full. The next scheduled backup tries again',
 };
+
+function remedyForDrop(volume: string): string {
+  return `to look at the former files: docker openebs backup restore ${volume} --at ID --as ${volume}-before. If nothing is missing: docker openebs backup release ${volume}`;
+}
 
 export const status: ServiceStatus = { read };
 
@@ -83,7 +89,8 @@ export function* backupFindings(volumes: readonly VolumeMessage[]): Generator<Fi
     );
     const causedBy =
       kind === 'overdue' || kind === 'failed' ? affected.map((one) => one.status.host ?? '') : [];
-    yield about({ volumes: names, causedBy }, finding);
+    const level = kind === 'shrunk a little' ? 'note' : 'wrong';
+    yield about({ volumes: names, causedBy }, { ...finding, level });
   }
 }
 
@@ -120,7 +127,7 @@ function withoutConsequences(problems: readonly Problem[]): Problem[] {
   const has = (wanted: Problem['kind']) => problems.some(({ kind }) => kind === wanted);
   return problems.filter(
     ({ kind }) =>
-      !(kind === 'overdue' && has('failed')) &&
+      !(kind === 'overdue' && (has('failed') || has('lost'))) &&
       !(kind === 'retention failed' && has('damaged')) &&
       !(kind === 'verification overdue' && has('verification failed')),
   );

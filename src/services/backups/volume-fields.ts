@@ -95,6 +95,8 @@ export type SizeDrop = z.infer<typeof sizeDrop>;
 const backupSummary = z.object({
   /** The last one that succeeded, or the one from which the volume was restored. */
   last: knownBackup.optional(),
+  /** The former `last`, which its repository no longer has. It counts only while there is no `last`. */
+  lost: knownBackup.optional(),
   /** Missing once a backup has succeeded again. */
   failure: failedRun.extend({ project: z.string().optional() }).optional(),
   /** When a backup was last restored and compared without a difference, RFC 3339. */

@@ -5,6 +5,7 @@
 import type { Ctx } from '../../../context.js';
 import { AppError, hasCode } from '../../../errors.js';
 import { expiredOf } from '../../../lib/retention.js';
+import { isLargeLoss } from '../../../lib/sharp-drops.js';
 import { roundSize } from '../../../lib/size.js';
 import { duePeriods, periodNumber, periods, type Schedule } from '../../../lib/time-schedule.js';
 import { isBackedUpInPlace } from '../../projects/front.js';
@@ -254,7 +255,8 @@ async function reportDrops(
       .map(({ after, before }) => {
         const sizes = `from ${roundSize(before.sizeBytes).text} to ${roundSize(after.sizeBytes).text}`;
         const text = `${name} has shrunk ${sizes}, so its backup ${before.id.slice(0, 8)} of ${before.time} does not expire`;
-        return { name, text, sequence: after.sequence ?? 0 };
+        const isLarge = isLargeLoss({ fromBytes: before.sizeBytes, toBytes: after.sizeBytes });
+        return { name, text, sequence: after.sequence ?? 0, isLarge };
       }),
   );
   await changeSummary(ctx, deps, key, (now) => ({ ...now, drops: drops.length > 0 ? drops : undefined }));

@@ -9,12 +9,18 @@ import {
   type ProjectFinding,
   type ProjectRecord,
 } from '../../projects/front.js';
-import { describeLast, isOverdue } from '../backup-health.js';
+import { describeLast, describeLoss, isOverdue } from '../backup-health.js';
 import { type BackupPlan, backupPlanOf, checkRepositoryOption } from '../backup-plan.js';
 import { backupKeys, knownDefault, knownRepositoryNames } from '../records.js';
 import { repositoryRecord } from '../repositories/repository-record.js';
 import { backupFields, readBackupSchedule, summaryOf } from '../volume-fields.js';
-import { type PlanRecords, projectPlanOf, volumeRecordsOf } from './plan.js';
+import {
+  type PlanRecords,
+  projectPlanOf,
+  rehearsesByDefault,
+  volumeRecordsOf,
+  wantedScheduleOf,
+} from './plan.js';
 import { knownSummary, type ProjectBackupSummary, type ProjectSummaries } from './summaries.js';
 
 export interface ExtensionDeps {
@@ -84,10 +90,22 @@ function reportOn({ records, summaries }: ExtensionDeps, project: ProjectRecord)
     ],
     gaps: isPromised && project.protection === undefined ? volumesWithoutSchedule(records, project) : [],
     problems: [
+      ...missingRepository(records, project),
       ...backupProblems(records, project, plan, summary),
       ...rehearsalProblems(project, plan, summary),
     ],
   };
+}
+
+function missingRepository(records: PlanRecords, { name, protection }: ProjectRecord): ProjectFinding[] {
+  if (protection === undefined || knownRepositoryNames(records).length > 0) return [];
+  if (wantedScheduleOf(records, protection).size === 0) return [];
+  return [
+    {
+      what: 'it has no backup: there is no repository, so its data and its snapshots are lost with their disk',
+      todo: `docker openebs backup repo add NAME URL. If it needs none, or has another backup: docker openebs project protect ${name} -o backup=none`,
+    },
+  ];
 }
 
 /** `backup=none` is the user's answer, so it is no gap. */
@@ -112,12 +130,15 @@ function backupProblems(
   const { name, places, protection } = project;
   const { drops = [], failure, last } = summary;
   const create = `docker openebs backup create --project ${name}`;
-  const shrunk = drops.map(({ text }) => ({
+  const shrunk = drops.map(({ isLarge, text }) => ({
     what: text,
+    isNote: !isLarge,
     todo: `check that its disk is mounted. If nothing is missing: docker openebs backup release --project ${name}`,
   }));
   const volumes = volumeRecordsOf(records, places);
-  const isReportedByVolume = volumes.some((volume) => summaryOf(volume).failure !== undefined);
+  const isReportedByVolume = volumes
+    .map(summaryOf)
+    .some((one) => (one.failure ?? describeLoss(one, plan)) !== undefined);
   const hasOwnData = protection !== undefined || places.some(isBackedUpInPlace);
   if (isReportedByVolume || !hasOwnData) return shrunk;
   if (failure)
@@ -125,6 +146,15 @@ function backupProblems(
       {
         what: `its backup failed at ${failure.at}: ${failure.reason}`,
         todo: `remove the cause, then: ${create}`,
+      },
+      ...shrunk,
+    ];
+  const loss = describeLoss(summary, plan);
+  if (loss !== undefined)
+    return [
+      {
+        what: loss,
+        todo: `check that the disk of the repository is mounted, and who can delete there. Then: ${create}`,
       },
       ...shrunk,
     ];
@@ -147,22 +177,28 @@ function startOf({ cache }: PlanRecords, { since }: BackupPlan): string {
 }
 
 function rehearsalProblems(
-  { name }: ProjectRecord,
+  project: ProjectRecord,
   plan: BackupPlan,
   summary: ProjectBackupSummary,
 ): ProjectFinding[] {
+  const { name } = project;
   const { last, rehearsal, rehearsalFailure: failure } = summary;
+  const isDefault = project.protection !== undefined && rehearsesByDefault(project);
   const verify = `docker openebs backup verify --project ${name}`;
   if (failure)
     return [
       {
         what: `its rehearsal failed at ${failure.at}: ${failure.reason}`,
-        todo: `remove the cause, then: ${verify}`,
+        todo: `remove the cause, then: ${verify}. To end its rehearsals: docker openebs project protect ${name} -o backup-verify=none`,
+        isNote:
+          project.protection?.options['backup-verify'] === 'none' ||
+          (isDefault && failure.lacksRoom === true),
       },
     ];
   const { verification: period, verificationSince } = plan;
   if (
     period === null ||
+    isDefault ||
     last === undefined ||
     !isOverdue(period, rehearsal?.at, verificationSince, Date.now())
   )

@@ -1,6 +1,12 @@
 /** When and where a whole project is backed up and rehearsed. It needs only the records. */
 import type { VolumeRecord } from '../../../cluster/state/records.js';
-import { formatSchedule, parseSchedule, type Period, periods } from '../../../lib/time-schedule.js';
+import {
+  formatSchedule,
+  parseSchedule,
+  type Period,
+  periods,
+  type Schedule,
+} from '../../../lib/time-schedule.js';
 import type { KnownVolumes } from '../../../volumes/records/known-volumes.js';
 import type { ProjectRecord } from '../../projects/front.js';
 import { type BackupPlan, backupPlanOf } from '../backup-plan.js';
@@ -22,16 +28,30 @@ export function projectPlanOf(records: PlanRecords, { places, protection }: Plan
     return unionOf(volumeRecordsOf(records, places).map((volume) => backupPlanOf(volume, defaults)));
   }
   const { options, since } = protection;
-  const text = [options['backup'], defaults?.backupSchedule].find(Boolean) ?? DEFAULT_SCHEDULE;
   const hasRepository = knownRepositoryNames(records).length > 0;
-  const verification = options['backup-verify'] ?? '';
+  const schedule = hasRepository ? wantedScheduleOf(records, protection) : new Map<Period, number>();
+  const verification = options['backup-verify'] ?? (schedule.size > 0 ? 'monthly' : 'none');
   return {
-    schedule: (hasRepository ? parseSchedule(text) : null) ?? new Map<Period, number>(),
+    schedule,
     repository: [options['backup-repo'], defaults?.backupRepository].find(Boolean) ?? '',
     verification: periods.find((period) => period === verification) ?? null,
     since,
     verificationSince: since,
   };
+}
+
+/** True if nobody has asked for its rehearsals. These wait for room, and are not repeated after a failure. */
+export function rehearsesByDefault({ protection }: PlannedProject): boolean {
+  return protection?.options['backup-verify'] === undefined;
+}
+
+/** Returns the schedule that a protected project has as soon as there is a repository. */
+export function wantedScheduleOf(
+  records: PlanRecords,
+  { options }: NonNullable<PlannedProject['protection']>,
+): Schedule {
+  const text = [options['backup'], knownDefault(records)?.backupSchedule].find(Boolean) ?? DEFAULT_SCHEDULE;
+  return parseSchedule(text) ?? new Map<Period, number>();
 }
 
 export function volumeRecordsOf(records: PlanRecords, places: PlannedProject['places']): VolumeRecord[] {

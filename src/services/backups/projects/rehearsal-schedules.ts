@@ -1,9 +1,11 @@
-/** Begins the rehearsals of the protected projects of this host that have the option `backup-verify`. */
+/**
+ * Begins the rehearsals of the protected projects of this host, monthly or by their option `backup-verify`.
+ */
 import type { Ctx } from '../../../context.js';
 import { periodNumber } from '../../../lib/time-schedule.js';
 import type { DueRun, Outcome, Schedule } from '../../../operations/schedules.js';
 import type { BackupDeps } from '../deps.js';
-import { projectPlanOf } from './plan.js';
+import { projectPlanOf, rehearsesByDefault } from './plan.js';
 import type { Rehearsals } from './rehearsal.js';
 import { knownSummary } from './summaries.js';
 
@@ -30,9 +32,11 @@ export class RehearsalSchedules implements Schedule {
     const { verification: period } = projectPlanOf(records, project);
     const { last, rehearsal, rehearsalFailure } = knownSummary(summaries, project);
     if (period === null || last === undefined) return null;
-    const isCurrent =
-      rehearsal && periodNumber(period, new Date(rehearsal.at)) === periodNumber(period, new Date());
-    if (isCurrent && !rehearsalFailure) return null;
+    const isCurrent = (at: string | undefined) =>
+      at !== undefined && periodNumber(period, new Date(at)) === periodNumber(period, new Date());
+    if (isCurrent(rehearsal?.at) && !rehearsalFailure) return null;
+    if (rehearsesByDefault(project) && [project.protection?.since, rehearsalFailure?.at].some(isCurrent))
+      return null;
     return {
       // A failed or canceled rehearsal is repeated the next day, not the next week or month.
       period: period === 'hourly' ? period : 'daily',

@@ -16,7 +16,7 @@ import { poolPattern } from '../../../config/values.js';
 import { type Ctx, withDeadline } from '../../../context.js';
 import { startContainers } from '../../../docker/lifecycle.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';
-import { AppError } from '../../../errors.js';
+import { AppError, hasCode } from '../../../errors.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import { formatSize } from '../../../lib/size.js';
 import { sleep } from '../../../lib/sleep.js';
@@ -67,6 +67,7 @@ const checkpointShape = z.object({
   /** The services that it has not started. */
   skipped: z.array(z.string()).default([]),
   results: z.array(z.string()).default([]),
+  lacksRoom: z.boolean().default(false),
   isFailureReported: z.boolean().default(false),
 });
 type Checkpoint = z.infer<typeof checkpointShape>;
@@ -93,7 +94,11 @@ export class Rehearsals {
       {
         name: 'restoring and starting',
         retry: { ...RETRY, attempts: 3 },
-        run: (ctx, one) => this.#rehearse(ctx, one),
+        run: (ctx, one) =>
+          this.#rehearse(ctx, one).catch(async (reason: unknown) => {
+            if (hasCode(reason, 'no_space')) await one.saveCheckpoint(ctx, { lacksRoom: true });
+            throw reason;
+          }),
       },
       { name: 'finishing', isPointOfNoReturn: true, retry: RETRY, run: (ctx, one) => this.#finish(ctx, one) },
     ],
@@ -339,7 +344,11 @@ export class Rehearsals {
     // The runner retries the clean-up, which must not send the notifications again each time.
     if (reason !== null && !operation.checkpoint().isFailureReported) {
       await this.#report(ctx, operation, {
-        rehearsalFailure: { at: new Date().toISOString(), reason: reason.slice(0, 1000) },
+        rehearsalFailure: {
+          at: new Date().toISOString(),
+          reason: reason.slice(0, 1000),
+          lacksRoom: operation.checkpoint().lacksRoom,
+        },
       });
       await this.#deps.reports.rehearsed(ctx, parameters.project, { isSuccess: false, text: reason });
       await operation.saveCheckpoint(ctx, { isFailureReported: true });

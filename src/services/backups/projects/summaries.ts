@@ -15,19 +15,25 @@ const summaryShape = z.object({
   id: z.string(),
   /** The backup of its files in the last run that has succeeded. */
   last: knownBackup.optional(),
+  /** As in the summary of a volume. */
+  lost: knownBackup.optional(),
   /** Missing once a backup has succeeded again. */
   failure: failedRun.optional(),
   /** When (RFC 3339) the repository last had all backups that the schedule requires. */
   scheduled: z.object({ at: z.string(), repositoryId: z.string() }).optional(),
   /** The directories that have shrunk sharply. `sequence` is that of the first smaller backup. */
-  drops: z.array(z.object({ name: z.string(), text: z.string(), sequence: z.int() })).optional(),
+  drops: z
+    .array(
+      z.object({ name: z.string(), text: z.string(), sequence: z.int(), isLarge: z.boolean().default(true) }),
+    )
+    .optional(),
   /** The name of a directory's backups -> the sequence number up to which the user has released its drops. */
   releasedDrops: z.record(z.string(), z.int()).optional(),
   /** The last rehearsal that has succeeded, with the services that it could not start. */
   rehearsal: z
     .object({ at: z.string(), seconds: z.number(), skipped: z.array(z.string()).optional() })
     .optional(),
-  rehearsalFailure: failedRun.optional(),
+  rehearsalFailure: failedRun.extend({ lacksRoom: z.boolean().optional() }).optional(),
 });
 export type ProjectBackupSummary = z.infer<typeof summaryShape>;
 

@@ -219,8 +219,17 @@ function viewOf(repository: Repository, isDefault: boolean): RepositoryView {
  * and an empty repository may get the same name.
  */
 async function forgetBackupsIn(ctx: Ctx, records: BackupDeps['records'], name: string): Promise<void> {
-  const isAffected = (volume: VolumeRecord) => summaryOf(volume).last?.repository === name;
-  const forgotten = { last: undefined, verifiedAt: undefined, damage: undefined, drops: undefined };
+  const isAffected = (volume: VolumeRecord) => {
+    const { last, lost } = summaryOf(volume);
+    return (last ?? lost)?.repository === name;
+  };
+  const forgotten = {
+    last: undefined,
+    lost: undefined,
+    verifiedAt: undefined,
+    damage: undefined,
+    drops: undefined,
+  };
   for (const volume of records.volumes().filter(isAffected))
     await records.change(ctx, volume, (now) =>
       isAffected(now) ? withSummary(now, (summary) => ({ ...summary, ...forgotten })) : now,

@@ -30,7 +30,12 @@ export class Reports implements BackupReports {
 
   async backedUp(ctx: Ctx, subject: string, backups: readonly VolumeBackup[]): Promise<void> {
     for (const { volume, backup } of backups) {
-      await this.#change(ctx, volume, (now) => ({ ...now, last: backup, failure: undefined }));
+      await this.#change(ctx, volume, (now) => ({
+        ...now,
+        last: backup,
+        lost: undefined,
+        failure: undefined,
+      }));
       this.#note('create', volume, { backup: backup.id, repository: backup.repository });
     }
     await this.#announce(ctx, `The backup of ${subject} has succeeded.`);

@@ -38,6 +38,7 @@ import { UndoCluster } from '../snapshots/undo-cluster.js';
 import { ctx, type Extensions } from '../../volume-host.js';
 import { volumeExtension } from '../../../../src/services/backups/volume-extension.js';
 import { clusterExtension } from '../../../../src/services/backups/records.js';
+import { LostBackups } from '../../../../src/services/backups/watch/lost-backups.js';
 import { Reports } from '../../../../src/services/backups/watch/reports.js';
 import { VerificationSchedules } from '../../../../src/services/backups/watch/verification-schedules.js';
 import type { PathChange } from '../../../../src/services/projects/model/state.js';
@@ -75,6 +76,7 @@ interface BackupWatch {
   readonly reports: Reports;
   readonly verifications: Verifications;
   readonly schedules: VerificationSchedules;
+  readonly lostBackups: LostBackups;
 }
 
 export class WatchCluster extends UndoCluster {
@@ -251,7 +253,12 @@ export class WatchCluster extends UndoCluster {
     });
     const rehearsals = new Rehearsals(deps);
     const verifications = new Verifications(deps);
-    const watch = { reports, verifications, schedules: new VerificationSchedules(deps, verifications) };
+    const watch = {
+      reports,
+      verifications,
+      schedules: new VerificationSchedules(deps, verifications),
+      lostBackups: new LostBackups(deps, restic),
+    };
     if (parts.node === 'one') this.#rehearsals = rehearsals;
     this.#watches.set(parts.node, watch);
     return [...kinds, watch.verifications.kind, rehearsals.kind];

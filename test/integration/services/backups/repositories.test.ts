@@ -258,7 +258,7 @@ it('lists the backups of all repositories that answer, by volume and by project'
   ];
   expect(await backup('ls -q shop')).toEqual([0, ids[0]]);
   expect(await backup('ls -q --project shop')).toEqual([0, ids.slice(1).join('')]);
-  expect((await backup('ls'))[1]).toMatch(/\(project files\) +shop +\S+Z +manual/);
+  expect((await backup('ls'))[1]).toMatch(/\(whole project\) +shop +\S+Z +manual/);
   await backup('repo add away /mnt/away');
   const list = restic.listAll.bind(restic);
   restic.listAll = (caller, one) =>

@@ -1,5 +1,5 @@
 /** When a project is rehearsed by its schedule, and what users hear of its rehearsals. */
-import { expect, it } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import type { Operations } from '../../../../../src/operations/operations.js';
 import type { ScheduledAttempt } from '../../../../../src/operations/schedules.js';
 import type { OperationRecord } from '../../../../../src/cluster/state/records.js';
@@ -10,9 +10,12 @@ import type {
   ProjectBackupSummary,
   ProjectSummaries,
 } from '../../../../../src/services/backups/projects/summaries.js';
+import { backupKeys } from '../../../../../src/services/backups/records.js';
+import { repositoryRecord } from '../../../../../src/services/backups/repositories/repository-record.js';
 import { projectsLine } from '../../../../../src/services/backups/status.js';
 import type { ProjectRecord } from '../../../../../src/services/projects/hosts/records.js';
 import type { VolumeRecords } from '../../../../../src/volumes/records/volume-records.js';
+import { fakeRepository } from '../../../../fakes/services/backups/restic.js';
 import { ctx } from '../../../../fakes/volume-host.js';
 import { stub } from '../../../../support/stub.js';
 
@@ -29,7 +32,7 @@ const shop: ProjectRecord = {
   places: [],
   protection: {
     since: LONG_AGO,
-    options: { 'backup-verify': 'monthly' },
+    options: { 'backup-verify': 'monthly', backup: 'none' },
     kept: [],
     excluded: [],
     converted: [],
@@ -106,4 +109,47 @@ it('says which projects were not rehearsed whole', () => {
       { name: 'wiki' },
     ]),
   ).toBe('2 of 4 rehearsed; only in part: shop; not rehearsed: blog; no backup: wiki');
+});
+
+it('reports a protected project while there is no repository, unless the user needs no backup', () => {
+  const problemsWith = (options: Record<string, string>) =>
+    createProjectExtension(depsWith({})).reportOn!({ ...shop, protection: { ...shop.protection!, options } })
+      .problems;
+  expect(problemsWith({})).toMatchObject([{ what: expect.stringMatching(/^it has no backup/) as string }]);
+  expect(problemsWith({ backup: 'none' })).toEqual([]);
+});
+
+describe('without the option backup-verify', () => {
+  const repositories = [
+    { key: `${backupKeys.repositories}main`, value: repositoryRecord.encode(fakeRepository()) },
+  ];
+  const lacksRoom = { at: NOW, reason: 'too little free space', lacksRoom: true };
+
+  it.each<[string, string, Partial<ProjectBackupSummary>, boolean, (boolean | undefined)[]]>([
+    ['is not rehearsed in the month of its protection', NOW, { last }, false, []],
+    ['is rehearsed in a later month, and is never overdue', LONG_AGO, { last }, true, []],
+    ['has only a note if there is no room', LONG_AGO, { last, rehearsalFailure: lacksRoom }, false, [true]],
+    [
+      'has a problem after another failure',
+      LONG_AGO,
+      { last, rehearsalFailure: { at: NOW, reason: '' } },
+      false,
+      [false],
+    ],
+  ])('a project %s', (_, since, summary, isDue, areNotes) => {
+    const project = { ...shop, protection: { ...shop.protection!, since, options: {} } };
+    const cache = stub<VolumeRecords['cache']>({
+      get: () => null,
+      list: () => repositories.map((one) => stub(one)),
+    });
+    const deps = { ...depsWith(summary), records: stub<VolumeRecords>({ cache }) };
+    const schedules = new RehearsalSchedules(
+      stub({ ...deps, projects: stub({ protectedHere: () => [project] }) }),
+      stub({}),
+    );
+    expect(schedules.dueRun('shop') !== null).toBe(isDue);
+    expect(createProjectExtension(deps).reportOn!(project).problems.map(({ isNote }) => isNote)).toEqual(
+      areNotes,
+    );
+  });
 });

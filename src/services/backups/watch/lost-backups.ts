@@ -1,0 +1,109 @@
+/**
+ * Checks each hour that the repositories still have the last backup of each volume and project of this host.
+ * Somebody may have emptied one, and the next scheduled backup can be a week away.
+ */
+import type { Ctx } from '../../../context.js';
+import type { DueRun, Outcome, Schedule } from '../../../operations/schedules.js';
+import { isControlledBy } from '../../../volumes/records/volume.js';
+import type { BackupDeps } from '../deps.js';
+import type { Catalog } from '../repositories/catalog.js';
+import { hasProblem } from '../restic/restic.js';
+import { type BackupSummary, type KnownBackup, summaryOf, withSummary } from '../volume-fields.js';
+
+type LastBackup = Pick<BackupSummary, 'last' | 'lost'>;
+
+/** A newer backup has just shown that the repository works. */
+const FRESH_MS = 30 * 60_000;
+
+/** Its subjects are the names of the repositories. */
+export class LostBackups implements Schedule {
+  readonly what = 'look for the last backups in a repository';
+  readonly #deps: BackupDeps;
+  readonly #catalog: Catalog;
+
+  constructor(deps: BackupDeps, catalog: Catalog) {
+    this.#deps = deps;
+    this.#catalog = catalog;
+  }
+
+  subjects(): string[] {
+    return this.#deps.repositories.known().map(({ name }) => name);
+  }
+
+  dueRun(repository: string): DueRun | null {
+    const isOld = ({ at }: KnownBackup) => Math.abs(Date.now() - Date.parse(at)) > FRESH_MS;
+    if (!this.#expectedIn(repository).some(isOld)) return null;
+    return { period: 'hourly', settings: '', run: (ctx) => this.#check(ctx, repository) };
+  }
+
+  /**
+   * Deletes backups for a user, so that their absence is no loss. If one was the last of a project on another
+   * host, that host still reports it.
+   * @throws RepositoryError, also for an append-only repository
+   */
+  async remove(ctx: Ctx, name: string, ids: readonly string[]): Promise<void> {
+    const { records, repositories, restic, summaries } = this.#deps;
+    const repository = await repositories.get(ctx, name);
+    const all = await restic.list(ctx, repository);
+    await restic.forget(ctx, repository, ids);
+    const isRemoved = ({ last }: LastBackup) => ids.includes(last?.id ?? '');
+    const withPrevious = <Summary extends LastBackup>(summary: Summary): Summary => {
+      if (!isRemoved(summary)) return summary;
+      const { lineage, type } = all.find(({ id }) => id === summary.last?.id) ?? {};
+      const previous = all.findLast(
+        (one) => one.lineage === lineage && one.type === type && !ids.includes(one.id),
+      );
+      return {
+        ...summary,
+        last: previous && { id: previous.id, repository: name, at: previous.time },
+        lost: undefined,
+      };
+    };
+    for (const volume of records.volumes().filter((one) => isRemoved(summaryOf(one))))
+      await records.change(ctx, volume, (now) => withSummary(now, withPrevious));
+    for (const project of this.#ownProjects().filter(isRemoved))
+      await summaries.change(ctx, project.name, (now) => now && withPrevious(now));
+  }
+
+  #ownVolumes() {
+    const { node, records } = this.#deps;
+    return records.volumes().filter((volume) => isControlledBy(volume, node));
+  }
+
+  #ownProjects() {
+    const { node, summaries } = this.#deps;
+    return summaries.known().filter((summary) => summary.node === node);
+  }
+
+  #expectedIn(repository: string): KnownBackup[] {
+    return [...this.#ownVolumes().map(summaryOf), ...this.#ownProjects()]
+      .flatMap(({ last, lost }) => last ?? lost ?? [])
+      .filter((backup) => backup.repository === repository);
+  }
+
+  async #check(ctx: Ctx, name: string): Promise<Outcome> {
+    const { records, repositories, summaries } = this.#deps;
+    // A backup that ends during the listing may be missing from it.
+    const expected = this.#expectedIn(name).map(({ id }) => id);
+    const listed = await this.#catalog
+      .listAll(ctx, await repositories.get(ctx, name))
+      .catch((reason: unknown) => {
+        // A server that does not answer proves nothing. The next backup reports it.
+        if (hasProblem(reason, 'missing')) return [];
+        throw reason;
+      });
+    const present = new Set(listed.map(({ id }) => id));
+    const changesOf = ({ last, lost }: LastBackup): LastBackup | null => {
+      const backup = last ?? lost;
+      if (backup === undefined || !expected.includes(backup.id)) return null;
+      // The disk with the repository may be mounted again.
+      if (present.has(backup.id)) return last ? null : { last: backup, lost: undefined };
+      return last ? { last: undefined, lost: backup } : null;
+    };
+    for (const volume of this.#ownVolumes().filter((one) => changesOf(summaryOf(one))))
+      await records.change(ctx, volume, (now) => withSummary(now, (one) => ({ ...one, ...changesOf(one) })));
+    for (const project of this.#ownProjects().filter(changesOf))
+      await summaries.change(ctx, project.name, (now) => now && { ...now, ...changesOf(now) });
+    return 'done';
+  }
+}
