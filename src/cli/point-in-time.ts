@@ -7,7 +7,7 @@ const TIME = /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d)(:\d\d(?:\.\d{1,9})?)?)? ?(Z|U
 
 /** Completes an error about a value of `--at`. */
 export const TIME_FORMS =
-  'a date such as 2026-12-24, a time such as "2026-12-24 18:30", or an age such as 3h';
+  'yesterday, a date such as 2026-12-24, a time such as "2026-12-24 18:30", or an age such as 3h';
 
 /**
  * Returns the last millisecond that the user means, or undefined if the text is no time. So `03:00` includes
@@ -16,11 +16,26 @@ export const TIME_FORMS =
 export function parsePointInTime(typed: string, nowMs: number): number | undefined {
   const agoMs = parseDuration(typed);
   if (agoMs !== undefined) return Math.max(0, nowMs - agoMs);
-  const [, date = '', minute = '23:59', second = ':59', zone = ''] = TIME.exec(typed) ?? [];
+  const [, date = '', minute = '23:59', second = ':59', zone = ''] = TIME.exec(withDate(typed, nowMs)) ?? [];
   // Date.parse turns February 30 into March 2.
   if (new Date(date).toJSON() !== `${date}T00:00:00.000Z`) return undefined;
   const ms = Date.parse(`${date}T${minute}${second.slice(0, 3)}.999${zone.replace('UTC', 'Z')}`);
   return Number.isNaN(ms) ? undefined : ms;
+}
+
+/** Replaces `today` or `yesterday` with its local date. A time may follow the word. */
+function withDate(typed: string, nowMs: number): string {
+  return typed.replace(/^(today|yesterday)\b/, (word) => {
+    const day = new Date(nowMs);
+    if (word === 'yesterday') day.setDate(day.getDate() - 1);
+    return localTimeOf(day).slice(0, 10);
+  });
+}
+
+/** Such as `2026-12-24 18:30`. */
+function localTimeOf(date: Date): string {
+  const local = new Date(date.getTime() - date.getTimezoneOffset() * 60_000);
+  return local.toISOString().slice(0, 16).replace('T', ' ');
 }
 
 /** Such as `14 h`. */
@@ -30,9 +45,7 @@ export function timeSince(time: string): string {
 
 /** Such as `2026-12-24 18:30, 14 h ago`. The time is local, as `--at` takes it. */
 export function describeTime(time: string): string {
-  const date = new Date(time);
-  const local = new Date(date.getTime() - date.getTimezoneOffset() * 60_000).toISOString();
-  return `${local.slice(0, 16).replace('T', ' ')}, ${timeSince(time)} ago`;
+  return `${localTimeOf(new Date(time))}, ${timeSince(time)} ago`;
 }
 
 /** A state to which something can return. */

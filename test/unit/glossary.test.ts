@@ -20,7 +20,7 @@ function entriesOf(section: string): string[][] {
  * glossary.
  */
 const plain = new Set(
-  `action add address and anonymous answer aside at attributes back begun belongs by cancel commands completion container create created
+  `action add address and anonymous answer aside at attributes back begun belongs browse by cancel commands completion container create created
   damaged dashboard data default deleted details directory doctor down download earlier error expires explain file for free from goes health
   here history id in init inspect install instead into its join joined keeps kept kind label last leave limit logs ls maintenance mode mounted
   mounts name network newest notes notified notify object of on other owner plan problem progress prune reads reason remove repair

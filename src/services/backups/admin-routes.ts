@@ -10,11 +10,13 @@ import { type Backup, backupShape, byTime } from './format.js';
 import type { BackupService } from './making/backup-service.js';
 import { listPlans } from './plan-list.js';
 import { findLongHolds } from './watch/long-holds.js';
+import type { LostBackups } from './watch/lost-backups.js';
 import type { Rehearsals } from './projects/rehearsal.js';
 import type { Catalog } from './repositories/catalog.js';
 import type { Integrity } from './repositories/integrity.js';
 import { chooseRepository, type Repositories } from './repositories/repositories.js';
 import type { RepositoryService } from './repositories/repository-service.js';
+import { browse, browseRequestShape } from './restore/browsing.js';
 import { planRestore } from './restore/plan.js';
 import type { Restores } from './restore/restores.js';
 import { beginRequestShape, restoreRequestShape } from './restore/restore-requests.js';
@@ -168,8 +170,17 @@ export function backupPlanRoutes(ctx: Ctx, deps: BackupDeps) {
   ];
 }
 
-export function backupWatchRoutes(ctx: Ctx, integrity: Integrity, verifications: Verifications) {
+export function backupWatchRoutes(
+  ctx: Ctx,
+  integrity: Integrity,
+  verifications: Verifications,
+  lostBackups: LostBackups,
+) {
   return [
+    post('/v1/backup-removals', {
+      input: z.strictObject({ repository: repositoryName, ids: z.array(backupShape.shape.id).min(1) }),
+      handle: ({ repository, ids }) => lostBackups.remove(ctx, repository, ids),
+    }),
     post('/v1/verifications', {
       input: z.strictObject({
         volume: z.string(),
@@ -212,6 +223,7 @@ export function restoreRoutes(ctx: Ctx, deps: BackupDeps, restores: Restores, pr
       input: restoreRequestShape,
       handle: (request) => planRestore(ctx, deps, request),
     }),
+    post('/v1/backup-files', { input: browseRequestShape, handle: (request) => browse(ctx, deps, request) }),
     post('/v1/restores/project', {
       input: z.strictObject({ repository: z.string(), backup: backupShape }),
       handle: (request) => projects.read(ctx, request),

@@ -121,7 +121,7 @@ it(
     await inside(host, DB, 'rm /uploads/first');
     await run(
       host,
-      `cd /srv/shop; echo SHOP_NAME=other > .env\n${blockOf('restore', 'restore --project').replace('--project', '--yes --project')}`,
+      `cd /srv/shop; echo SHOP_NAME=other > .env\n${blockOf('restore', '--files replace').replace('--project', '--yes --project')}`,
     );
     expect(await inside(host, DB, 'echo $SHOP; cat /uploads/first')).toBe('corner\npicture');
 

@@ -1,5 +1,6 @@
 import type { CliExtension } from '../../../cli/extension.js';
 import { backupCommands } from './commands/all.js';
+import { createFilesApi } from './dashboard/files.js';
 import { dashboard } from './dashboard/part.js';
 import { status } from '../status.js';
 import { volumeColumns, volumeFacts } from './volumes.js';
@@ -13,6 +14,9 @@ export const cli: CliExtension = {
   volumeColumns,
   volumeFacts,
   dashboard,
+  createPageApi: createFilesApi,
+  offerAfterProtect: async (context, options) =>
+    (await import('./offer.js')).offerRepository(context, options),
   async notesOnLeaving(admin, node) {
     const { repositories } = await admin.get('/v1/repositories');
     return repositories

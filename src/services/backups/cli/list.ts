@@ -1,5 +1,6 @@
 /** The command `backup ls`. */
 import type { BackupMessage } from '../admin-routes.js';
+import { joinRuns } from '../runs.js';
 import { exitCodes, type Run } from '../../../cli/command.js';
 import { type ListOptions, listOf } from '../../../cli/output/listing.js';
 import { type WhyOption, withWhyKept } from '../../../cli/output/why-kept.js';
@@ -22,16 +23,20 @@ export const listBackups: Run<BackupListOptions> = async ({ names: [volume], opt
     .filter(({ project }) => options.project === undefined || project === options.project);
   const backups = selected.filter(({ incomplete }) => options.all || incomplete === undefined);
   const hidden = selected.length - backups.length;
+  const showsParts = options.all || volume !== undefined;
   // 8 digits are few enough to forge a second backup that begins with them.
   const fullIds = new Map(answer.backups.map((backup) => [shortId(backup), backup.id]));
   const ambiguous = new Set(
     answer.backups.filter((backup) => fullIds.get(shortId(backup)) !== backup.id).map(shortId),
   );
   const idOf = (backup: BackupMessage) => (ambiguous.has(shortId(backup)) ? backup.id : shortId(backup));
-  const rowOf = (backup: BackupMessage) => [idOf(backup), ...cellsOf(backup)];
+  const rowOf = (backup: BackupMessage) => [idOf(backup), ...cellsOf(backup, showsParts)];
   const heads = ['ID', 'VOLUME', 'PROJECT', 'TIME', 'KIND', 'SIZE', 'ADDED', 'REPOSITORY'];
   return {
-    ...listOf(withWhyKept({ items: backups, heads, rowOf }, options), options),
+    ...listOf(
+      withWhyKept({ items: showsParts ? backups : joinRuns(backups), heads, rowOf }, options),
+      options,
+    ),
     notes: [
       ...answer.problems,
       ...(hidden > 0 ? [`not shown: ${count(hidden, 'incomplete backup')}. To list all, add --all`] : []),
@@ -51,9 +56,10 @@ function shortId({ id }: BackupMessage): string {
 
 const INCOMPLETE = { marked: 'marked as incomplete', 'lacks files': 'lacks files' };
 
-function cellsOf(backup: BackupMessage): readonly string[] {
+function cellsOf(backup: BackupMessage, showsParts: boolean): readonly string[] {
   const { addedBytes, isKept, kind, name, project = '-', repository, sizeBytes, time, type } = backup;
-  const content = { volume: name, directory: `${name} (in place)`, project: '(project files)' }[type];
+  const ofProject = showsParts ? '(project files)' : '(whole project)';
+  const content = { volume: name, directory: `${name} (in place)`, project: ofProject }[type];
   const toSecond = time.replace(/\.\d+Z$/, 'Z');
   const remark = backup.incomplete ? INCOMPLETE[backup.incomplete] : isKept && 'kept';
   const why = remark ? `${kind} (${remark})` : kind;

@@ -69,6 +69,17 @@ export const addRepository: Run<AddOptions> = async ({ names: [name = '', url = 
   return { document, text: `${name}\n`, notes: notesOn(repository) };
 };
 
+/** Creates the repository `backups` in a directory, and prints its password. */
+export async function addFirstRepository(context: CommandContext, directory: string): Promise<void> {
+  const password = newSecret();
+  const body = { name: 'backups', url: directory, password, credentials: {} };
+  // This fails for a missing directory, before a password is shown that would be of no use.
+  await context.admin.post('/v1/repositories', { ...body, creates: false }, CHANGE_MS);
+  await context.print(`Password: ${password}\n`);
+  printLines(context, WARNING);
+  await context.admin.post('/v1/repositories', { ...body, creates: true }, CHANGE_MS);
+}
+
 function notesOn({ hostKeys, kind, name, url }: RepositoryView): string[] {
   const allow = `docker openebs backup repo update ${name} --url ${forShell(url)}`;
   if (kind === 'directory')

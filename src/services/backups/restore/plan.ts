@@ -29,7 +29,7 @@ import { planVolume } from './volume-plan.js';
  */
 export async function planRestore(ctx: Ctx, deps: BackupDeps, request: RestoreRequest): Promise<RestorePlan> {
   await rejectUnknownHostOrPool(ctx, deps, request);
-  const repository = await deps.repositories.get(ctx, request.repository ?? repositoryOf(deps, request));
+  const repository = await repositoryFor(ctx, deps, request);
   const chosen = await chooseCurrentBackups(ctx, deps, request, repository);
   const planning = { request, repository, operations: await deps.operations.running(ctx) };
   const restores: PlannedRestore[] = [];
@@ -54,7 +54,7 @@ export async function planRestore(ctx: Ctx, deps: BackupDeps, request: RestoreRe
 }
 
 /** Leaves out what has a newer backup in another repository, unless the user has named it. */
-async function chooseCurrentBackups(
+export async function chooseCurrentBackups(
   ctx: Ctx,
   deps: BackupDeps,
   request: RestoreRequest,
@@ -94,17 +94,21 @@ function directoriesToExtract(request: RestoreRequest, { directories: [backup] }
   if (request.directory !== undefined) return [backup];
   throw new AppError(
     'invalid_argument',
-    `the backup of ${backup.name} has a directory or a local volume: add --to DIRECTORY, or use --project ${backup.project ?? ''}`,
+    `the backup of ${backup.name} has a directory or a local volume: add --to DIRECTORY, or restore the whole project with --project ${backup.project ?? ''}`,
   );
 }
 
-/** Prefers the repository that has the last backup of an existing volume. */
-function repositoryOf(deps: BackupDeps, { volume }: RestoreRequest): string | undefined {
+/** Unless the user has named one, prefers the repository that has the last backup of an existing volume. */
+export function repositoryFor(
+  ctx: Ctx,
+  deps: BackupDeps,
+  { repository, volume }: RestoreRequest,
+): Promise<Repository> {
   const { records, repositories } = deps;
   const record = volume === undefined ? null : records.readableVolume(volume);
   const last = record && summaryOf(record).last?.repository;
   const wanted = last ?? knownDefault(records)?.backupRepository;
-  return repositories.known().find(({ name }) => name === wanted)?.name;
+  return repositories.get(ctx, repository ?? repositories.known().find(({ name }) => name === wanted)?.name);
 }
 
 /**

@@ -16,7 +16,7 @@ export const restoreCommand: Command = withOptions({
   commonRank: 11,
   examples: [
     'backup restore --project shop',
-    'backup restore db --at 7d --path etc/app.conf --to /var/tmp/old   # one file of last week',
+    'backup restore --project shop --at 7d --path uploads/17.txt --to .   # one file of last week',
     'backup restore --all   # on a new host',
   ],
   details:
@@ -30,9 +30,12 @@ export const restoreCommand: Command = withOptions({
     all: flag('Restore all volumes that are missing, and the files of all projects'),
     repo: optional(repositoryName, 'Read this repository'),
     at: repeated(point, 'Take this backup, or the newest one up to this time'),
-    path: repeated(text('PATH'), 'Restore only this file or directory of the volume'),
+    path: repeated(
+      text('PATH'),
+      'Restore only this path: in the volume, or with --project on the host or in a container',
+    ),
     as: optional(text('NAME'), 'Restore into a new volume with this name'),
-    to: optional(text('DIRECTORY'), 'Restore into a new directory of this host, and into no volume'),
+    to: optional(text('DIRECTORY'), 'Restore into a directory of this host, and into no volume'),
     host: optional(hostName, 'Store new volumes on this host'),
     pool: optional(text('POOL'), 'Store new volumes in this pool'),
     size: optional(text('SIZE'), 'Give the new volume this size (default: its former one)'),

@@ -11,6 +11,7 @@ import {
 } from '../../../../cli/dashboard/messages.js';
 import { size } from '../../../../cli/output/table.js';
 import type { BackupMessage, BackupsMessage } from '../../admin-routes.js';
+import { joinRuns } from '../../runs.js';
 
 /** The kinds of the operations that make backups. */
 export const BACKUP_KINDS = ['backup', 'scheduled backup'];
@@ -65,25 +66,6 @@ export function listRuns(
   return { rows, problems };
 }
 
-/** Replaces the backups of each run of a project by that of its files, with the size of all. */
-function joinRuns(backups: readonly BackupMessage[]): BackupMessage[] {
-  const keyOf = ({ project, repository, run }: BackupMessage) => JSON.stringify([repository, run, project]);
-  const runs = new Map(
-    backups
-      .filter(({ type }) => type === 'project')
-      .map((one) => [keyOf(one), { ...one, sizeBytes: 0, addedBytes: 0 }]),
-  );
-  const singles: BackupMessage[] = [];
-  for (const backup of backups) {
-    const run = runs.get(keyOf(backup));
-    if (run) {
-      run.sizeBytes += backup.sizeBytes;
-      run.addedBytes += backup.addedBytes;
-    } else singles.push(backup);
-  }
-  return [...runs.values(), ...singles];
-}
-
 function shortId({ id }: BackupMessage): string {
   return id.slice(0, 8);
 }
@@ -95,7 +77,8 @@ function pointOf(backup: BackupMessage): Omit<PointInTime, 'wayBack'> {
     ...(type === 'volume' ? [`volume ${name}`] : []),
     `${size(sizeBytes)} in ${repository}`,
   ];
-  return { label: 'Backup', tone: 'good', name: shortId(backup), time, details: details.join(', ') };
+  const files = { [type === 'project' ? 'project' : 'volume']: name, repository, id: backup.id };
+  return { label: 'Backup', tone: 'good', name: shortId(backup), time, details: details.join(', '), files };
 }
 
 function restoreOf(backup: BackupMessage, ...subject: readonly string[]): string[] {

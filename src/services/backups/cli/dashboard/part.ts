@@ -140,7 +140,9 @@ async function readOverview(admin: AdminClient, documents: Documents): Promise<O
       // The plugin would back up the project of this host.
       const nameConflict =
         host !== self && isOnThisHost(name) && `host ${self} has a project with the same name`;
+      const ofVolumes = plans.volumes.filter((one) => volumes.some((volume) => volume.name === one.name));
       return {
+        isProtected: [plan, ...ofVolumes].some((one) => one?.schedule),
         safeguards: {
           [BACKUPS]: backupsOf(plan, volumes, plans.volumes),
           [REHEARSAL]: rehearsalOf(plan, volumes),

@@ -50,7 +50,7 @@ export function rehearsalOf(project: ListedProjectPlan | undefined, volumes: rea
 }
 
 function runProblemOf({ status }: VolumeMessage): string | undefined {
-  const kinds = ['damaged', 'verification failed', 'failed', 'overdue'];
+  const kinds = ['damaged', 'verification failed', 'failed', 'lost', 'overdue'];
   return status.backupProblems?.find(({ kind }) => kinds.includes(kind))?.kind;
 }
 

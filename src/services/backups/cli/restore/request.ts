@@ -10,6 +10,9 @@ import type { FileChoices } from './compose-files.js';
 import type { ConsentOptions } from './consent.js';
 import type { RestoreCommand } from '../../restore/project/request.js';
 
+/** The plugin has its own, shorter limits for a repository that does not answer. */
+export const READ_TIMEOUT_MS = 30 * 60_000;
+
 export interface RestoreOptions extends FileChoices, ConsentOptions {
   readonly project: string | undefined;
   readonly all: boolean;
@@ -33,13 +36,20 @@ export function requestOf({ names: [volume], options }: Call<RestoreOptions>): R
   const { project, all, repo, at, as, to, host, pool, size, restart } = options;
   if ([volume !== undefined, project !== undefined, all].filter(Boolean).length !== 1)
     throw new Failure(exitCodes.usage, 'say what to restore: either VOLUME, --project NAME or --all');
-  if (volume === undefined)
+  if (project !== undefined && options.path.length > 0)
     reject(
       options,
-      ['path', 'as', 'to', 'size', 'restart'],
-      'works only with one VOLUME: "docker openebs backup ls" lists them',
+      ['as', 'host', 'pool', 'size', 'files', 'filesIn'],
+      'does not work with --project and --path',
     );
-  else reject(options, ['files', 'filesIn'], 'works only with --project or --all');
+  else if (volume === undefined) {
+    reject(options, ['path', 'to', 'restart'], 'works only with one VOLUME, or with --project and --path');
+    reject(
+      options,
+      ['as', 'size'],
+      'works only with one VOLUME: "docker openebs backup ls --all" lists them',
+    );
+  } else reject(options, ['files', 'filesIn'], 'works only with --project or --all');
   if (to !== undefined) reject(options, ['as', 'host', 'pool', 'size', 'restart'], 'does not work with --to');
   const directory = to === undefined ? undefined : path.resolve(to, volume ?? '');
   return {
@@ -64,7 +74,7 @@ export function commandOf({ at, files, filesIn, host, pool, project, repo }: Res
 }
 
 /** The values of `--at` are IDs, and at most one time. */
-function readPoints(typed: readonly string[]): Pick<RestoreRequest, 'atMs' | 'ids'> {
+export function readPoints(typed: readonly string[]): Pick<RestoreRequest, 'atMs' | 'ids'> {
   // An ID such as 1234567d also looks like an age. A shorter one could be an age without its unit.
   const ids = typed.filter((text) => /^[0-9a-f]{8,}$/.test(text));
   const times = typed.filter((text) => !ids.includes(text));

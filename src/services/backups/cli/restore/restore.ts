@@ -32,12 +32,12 @@ import {
 } from './project-directories.js';
 import { agreedPathsOf, type PathsPlan, planPaths } from './project-paths.js';
 import { prepareDirectory } from './directory.js';
-import { commandOf, type RestoreOptions, requestOf } from './request.js';
+import { requestFor } from '../files.js';
+import { copyFiles, findFiles } from './project-files.js';
+import { commandOf, READ_TIMEOUT_MS, type RestoreOptions, requestOf } from './request.js';
 import { findMountpoints } from '../../restore/project/mountpoints.js';
 import type { AgreedDirectory, ProjectRestore } from '../../restore/project/request.js';
 
-/** The plugin has its own, shorter limits for a repository that does not answer. */
-const READ_TIMEOUT_MS = 30 * 60_000;
 /** A large volume over a slow line takes days. */
 const RESTORE_TIMEOUT_MS = 14 * 24 * 3_600_000;
 
@@ -53,16 +53,32 @@ interface PlannedProject {
 
 export const restoreBackups: Run<RestoreOptions> = async (call, context) => {
   const request = requestOf(call);
+  const { directory, paths, project, restart } = request;
   const { dryRun } = call.options;
   if (context.input.isTerminal && !dryRun) await allowDirectory(context, request, call.options);
+  if (project === undefined || paths.length === 0) return carryOut(context, request, call.options);
+  const listings = await findFiles(context, request);
+  if (directory !== undefined && listings.every(({ found }) => found?.type === 'file'))
+    return copyFiles(context, listings, { directory, dryRun });
+  const ofVolume = requestFor(listings);
+  const target = directory && path.join(directory, ofVolume.volume ?? '');
+  return carryOut(context, { ...ofVolume, directory: target, restart }, call.options);
+};
+
+async function carryOut(
+  context: CommandContext,
+  request: RestoreRequest,
+  options: RestoreOptions,
+): Promise<Output> {
+  const { dryRun } = options;
   const isOfProjects = request.volume === undefined;
   const { operation: running } =
     isOfProjects && !dryRun
-      ? await context.admin.post('/v1/project-restores/running', commandOf(call.options))
+      ? await context.admin.post('/v1/project-restores/running', commandOf(options))
       : { operation: null };
   const plan = await context.admin.post('/v1/restores/plan', request, READ_TIMEOUT_MS);
   const restore = new Restore(context, { ...request, repository: plan.repository }, plan);
-  const projects = await restore.planProjects(call.options);
+  const projects = await restore.planProjects(options);
   const warnings = projects.flatMap(({ backup }) => backup.warnings ?? []);
   if (warnings.length > 0) printLines(context, lines(warnings));
   if (dryRun) return restore.preview(projects);
@@ -71,14 +87,14 @@ export const restoreBackups: Run<RestoreOptions> = async (call, context) => {
   await confirmFiles(
     context,
     projects.map(({ files }) => files),
-    call.options,
+    options,
     projects.flatMap(({ directories }) => directories.directories),
     projects.flatMap(({ paths }) => paths.paths),
   );
-  await confirmLostVolumes(context, plan, call.options);
+  await confirmLostVolumes(context, plan, options);
   if (!isOfProjects) return restore.restoreVolume();
-  return restore.followProjects(await restore.beginProjects(projects, call.options), projects);
-};
+  return restore.followProjects(await restore.beginProjects(projects, options), projects);
+}
 
 /**
  * The host that takes a project over has often never used its repository. Another host has recorded the path,

@@ -20,6 +20,6 @@ it('tells an ID from an age', () => {
   expect(read('12d')).toMatchObject({ ids: [], atMs: expect.any(Number) as number });
 });
 
-it.each([['7'], ['yesterday'], ['1h', '2h']])('rejects --at %s', (...points) => {
+it.each([['7'], ['tomorrow'], ['1h', '2h']])('rejects --at %s', (...points) => {
   expect(() => read(...points)).toThrow('--at');
 });

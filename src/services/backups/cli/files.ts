@@ -1,0 +1,114 @@
+/** The command `backup browse`, and the way to single files of a backup. */
+import { randomUUID } from 'node:crypto';
+import { type FileHandle, mkdtemp, open, realpath, rm, writeFile } from 'node:fs/promises';
+import path from 'node:path';
+import { type CommandContext, exitCodes, Failure, type Run } from '../../../cli/command.js';
+import { followMove } from '../../../cli/operations.js';
+import { type ListOptions, listOf } from '../../../cli/output/listing.js';
+import { size } from '../../../cli/output/table.js';
+import { describeTime } from '../../../cli/point-in-time.js';
+import type { FileListing } from '../restore/browsing.js';
+import type { RestoreRequest } from '../restore/restore-requests.js';
+import { prepareDirectory } from './restore/directory.js';
+import { READ_TIMEOUT_MS, readPoints } from './restore/request.js';
+
+interface FilesOptions extends ListOptions {
+  readonly project: string | undefined;
+  readonly repo: string | undefined;
+  readonly at: readonly string[];
+  readonly path: string | undefined;
+}
+
+/** Unlike /tmp, it is on a disk. */
+const STAGING = '/var/tmp/openebs-restore-';
+
+export const listFiles: Run<FilesOptions> = async ({ names: [volume], options }, { admin }) => {
+  const { at, project, repo: repository } = options;
+  if ((volume === undefined) === (project === undefined))
+    throw new Failure(exitCodes.usage, 'say which backup to list: either VOLUME or --project NAME');
+  const request = { repository, volume, project, ...readPoints(at), path: options.path };
+  const { backup, entries } = await admin.post(
+    '/v1/backup-files',
+    { ...request, workingDirectory: process.cwd() },
+    READ_TIMEOUT_MS,
+  );
+  const listing = {
+    items: entries,
+    heads: ['PATH', 'TYPE', 'SIZE'],
+    rowOf: ({ path: shown, sizeBytes, type }: (typeof entries)[number]) => [
+      shown,
+      type === 'dir' ? 'directory' : type,
+      type === 'file' || sizeBytes > 0 ? size(sizeBytes) : '',
+    ],
+  };
+  return {
+    ...listOf(listing, options),
+    notes: options.quiet ? [] : [`backup of ${describeTime(backup.time)}`],
+  };
+};
+
+/** Returns the request that restores what these listings have found. They must be of one backup. */
+export function requestFor([first, ...others]: readonly FileListing[]): RestoreRequest {
+  if (first === undefined || others.some(({ backup }) => backup.id !== first.backup.id))
+    throw new Failure(
+      exitCodes.usage,
+      'these paths are in different volumes or directories: restore them one by one',
+    );
+  const paths = [first, ...others].map(({ found }) => found?.path ?? '/');
+  const { backup, repository } = first;
+  return {
+    repository,
+    volume: backup.name,
+    ids: [backup.id],
+    paths: paths.includes('/') ? [] : paths,
+    restart: false,
+  };
+}
+
+/**
+ * Downloads the regular file that a listing has found, and passes it to `use`. It stays in a directory that
+ * only root can enter, because a backup decides on the rights of its files.
+ */
+export async function withFile<Result>(
+  context: CommandContext,
+  listing: FileListing,
+  use: (file: FileHandle) => Promise<Result>,
+): Promise<Result> {
+  const { backup, found } = listing;
+  const name = listing.entries[0]?.path ?? backup.name;
+  if (found?.type !== 'file') throw new Failure(exitCodes.failed, `${name} is no regular file`);
+  const staging = await realpath(await mkdtemp(STAGING));
+  try {
+    const target = path.join(staging, 'data');
+    await prepareDirectory(target);
+    const request = { ...requestFor([listing]), directory: target };
+    const body = { request, planned: { backup, target, action: 'extract' }, queue: randomUUID() } as const;
+    await followMove(context, (await context.admin.post('/v1/restores', body, READ_TIMEOUT_MS)).operation);
+    const file = path.join(target, path.resolve('/', found.path));
+    if ((await realpath(file)) !== file)
+      throw new Failure(exitCodes.failed, `${name} is behind a link in its backup`);
+    const handle = await open(file, 'r');
+    return await use(handle).finally(() => handle.close());
+  } finally {
+    await rm(staging, { recursive: true, force: true });
+  }
+}
+
+/**
+ * Writes a new file for the user who has typed the command, without a bit such as setuid.
+ * @throws Failure if it exists
+ */
+export async function copyOut({ sudoUser }: CommandContext, file: FileHandle, target: string): Promise<void> {
+  const copy = await open(target, 'wx', (await file.stat()).mode & 0o755).catch((cause: unknown) => {
+    throw new Failure(exitCodes.failed, `cannot create ${target}: ${(cause as Error).message}`, { cause });
+  });
+  try {
+    if (sudoUser) await copy.chown(sudoUser.uid, sudoUser.gid);
+    await writeFile(copy, file.createReadStream());
+  } catch (cause) {
+    await rm(target, { force: true });
+    throw new Failure(exitCodes.failed, `cannot write ${target}: ${(cause as Error).message}`, { cause });
+  } finally {
+    await copy.close();
+  }
+}

@@ -1,0 +1,68 @@
+/** The command `backup rm`. */
+import { exitCodes, Failure, NotFound, printLines, type Run } from '../../../cli/command.js';
+import { requireConsent, type YesOption } from '../../../cli/consent.js';
+import { count, lines, size, table } from '../../../cli/output/table.js';
+import { describeTime } from '../../../cli/point-in-time.js';
+import { quote } from '../../../lib/text.js';
+import type { BackupMessage } from '../admin-routes.js';
+import { runKeyOf } from '../runs.js';
+import { READ_TIMEOUT_MS } from './restore/request.js';
+
+interface RemoveOptions extends YesOption {
+  readonly force: boolean;
+  readonly repo: string | undefined;
+}
+
+const SHORT_ID_LENGTH = 8;
+
+export const removeBackups: Run<RemoveOptions> = async ({ names, options }, context) => {
+  const { admin } = context;
+  const { backups, problems } = await admin.get(
+    '/v1/repositories/backups',
+    { repository: options.repo },
+    READ_TIMEOUT_MS,
+  );
+  if (problems.length > 0)
+    throw new Failure(exitCodes.failed, [...problems, 'To read only one repository, add --repo']);
+  const ids = names.filter((id) => !options.force || backups.some((one) => one.id.startsWith(id)));
+  if (ids.length === 0) return { document: { removed: [] }, text: '' };
+  const named = ids.map((id) => findBackup(backups, id));
+  const runs = new Set(named.filter(({ type }) => type === 'project').map(runKeyOf));
+  const removed = backups.filter((one) => named.includes(one) || runs.has(runKeyOf(one)));
+  const isLast = (backup: BackupMessage) =>
+    !backups.some(
+      (one) =>
+        one.name === backup.name && one.type === backup.type && !one.incomplete && !removed.includes(one),
+    );
+  const rows = removed.map((one) => [
+    one.id.slice(0, SHORT_ID_LENGTH),
+    `${one.type} ${one.name}`,
+    describeTime(one.time),
+    size(one.sizeBytes),
+    isLast(one) ? 'IT HAS NO OTHER BACKUP' : '',
+  ]);
+  printLines(context, table(['ID', 'BACKUP OF', 'TIME', 'SIZE', ''], rows));
+  const question = `Delete ${count(removed.length, 'backup')} for good?`;
+  await requireConsent(context, options, { question, outcome: 'nothing was deleted' });
+  for (const repository of new Set(removed.map((one) => one.repository))) {
+    const own = removed.filter((one) => one.repository === repository).map(({ id }) => id);
+    await admin.post('/v1/backup-removals', { repository, ids: own }, READ_TIMEOUT_MS);
+  }
+  return {
+    document: { removed: removed.map(({ id }) => id) },
+    text: lines(ids),
+    sentence: `deleted ${count(removed.length, 'backup')}`,
+    notes: ['their data stays in the repository until a schedule removes its own old backups there'],
+  };
+};
+
+function findBackup(backups: readonly BackupMessage[], id: string): BackupMessage {
+  const [found, ...others] = backups.filter((one) => id.length >= SHORT_ID_LENGTH && one.id.startsWith(id));
+  if (found === undefined)
+    throw new NotFound(`there is no backup ${quote(id, 64)}: use an ID from "docker openebs backup ls"`);
+  if (others.length === 0) return found;
+  throw new Failure(
+    exitCodes.failed,
+    `several backups have the ID ${id}: give more of its digits, or add --repo`,
+  );
+}

@@ -1,0 +1,28 @@
+/** A run of a project makes several backups, which users see as one. The command uses this module too. */
+import type { Backup } from './format.js';
+
+type InRepository = Backup & { readonly repository: string };
+
+/** Returns a text that is equal for the backups of one run. */
+export function runKeyOf({ project, repository, run }: InRepository): string {
+  return JSON.stringify([repository, run, project]);
+}
+
+/**
+ * Replaces the backups of each run of a project by that of its files, with the size of all. Keeps the order.
+ */
+export function joinRuns<One extends InRepository>(backups: readonly One[]): One[] {
+  const projectRuns = new Set(backups.filter(({ type }) => type === 'project').map(runKeyOf));
+  const totals = new Map<string, Pick<Backup, 'addedBytes' | 'sizeBytes'>>();
+  for (const backup of backups) {
+    const { addedBytes = 0, sizeBytes = 0 } = totals.get(runKeyOf(backup)) ?? {};
+    totals.set(runKeyOf(backup), {
+      addedBytes: addedBytes + backup.addedBytes,
+      sizeBytes: sizeBytes + backup.sizeBytes,
+    });
+  }
+  return backups.flatMap((backup) => {
+    if (backup.type === 'project') return { ...backup, ...totals.get(runKeyOf(backup)) };
+    return projectRuns.has(runKeyOf(backup)) ? [] : backup;
+  });
+}
