@@ -41,13 +41,10 @@ const reportCommands: readonly Command[] = [
     name: 'dashboard',
     summary: 'Print a link to a web page that shows the cluster',
     commonRank: 2,
-    examples: [
-      'dashboard',
-      'dashboard --listen 127.0.0.1:876 --secret-file /etc/openebs-dashboard --idle never',
-    ],
+    examples: ['dashboard', 'dashboard --service --url https://openebs.example.com'],
     details:
       'Serves the page until you press Ctrl-C, or nobody looks at it any more. The link contains a secret: whoever has it and\n' +
-      'reaches the port can see the cluster, take snapshots and backups, resize volumes, and restore them from the trash.',
+      'reaches the port can see the cluster, use its buttons, which can roll a project back, and read the files in backups.',
     options: {
       listen: optional(listenAddress, 'Listen here instead of on a random port of 127.0.0.1'),
       url: optional(publicUrl, 'The address at which your proxy serves the page'),
@@ -56,6 +53,7 @@ const reportCommands: readonly Command[] = [
         'Keep the secret in this file, and create the file if it is missing',
       ),
       idle: withDefault(idleTime, 'End when no browser has shown the page for this long, or "never"', '15m'),
+      service: flag('Let systemd keep it running, by default on 127.0.0.1:876'),
     },
     load: async () => (await import('../dashboard/command.js')).runDashboard,
   }),

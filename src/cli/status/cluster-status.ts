@@ -2,11 +2,14 @@
 import type { ClusterMessage, NodeMessage, RegistryMessage, VolumeMessage } from '../../admin/messages.js';
 import type { NameOf } from '../../lib/host-names.js';
 import { few, plain } from '../../lib/text.js';
+import { describeUnprotected, judgeApplications, readOverviewParts } from '../applications.js';
+import type { ApplicationRow } from '../dashboard/messages.js';
 import { exitCodes, type Run } from '../command.js';
 import { listPlugins } from '../engine-client.js';
 import { untilStarted } from '../install/usable.js';
 import { shownState } from '../nodes.js';
 import { namesOfNodes } from '../../admin/host-names.js';
+import type { Colour } from '../output/screen.js';
 import { count, type Fact, facts, lines, size, span, table } from '../output/table.js';
 import { type Space, cephSpaceOf } from '../../admin/status/ceph-findings.js';
 import { leadOf, type Problem, problemsOf, verdictOf } from '../../admin/status/problems.js';
@@ -26,12 +29,26 @@ export const showStatus: Run<StatusOptions> = async (call, context) => {
   const documents = await readStatus(context.admin, context.services);
   const findings = problemsOf(documents, pluginFindings(await listing));
   const healthy = !findings.some(({ level }) => level === 'wrong');
+  const parts = await readOverviewParts(context.admin, context.services, documents);
+  const applications = judgeApplications(documents, parts, findings);
   return {
-    document: { healthy, findings, ...summaryOf(documents) },
-    text: textOf(documents, findings, Date.now(), call.options.verbose),
+    document: { healthy, findings, applications, ...summaryOf(documents) },
+    text: textOf({ ...documents, applications }, findings, Date.now(), call.options.verbose),
+    colourOf: colouringOf(findings),
     exitCode: healthy ? exitCodes.ok : exitCodes.failed,
   };
 };
+
+/** Colours the verdict, and the first line of each problem. */
+function colouringOf(problems: readonly Problem[]): (line: string) => Colour | undefined {
+  const wrong = problems.filter(({ level }) => level === 'wrong');
+  const heads = new Set(wrong.map((problem) => `  ${plain(linesOf(problem, false)[0] ?? '')}`));
+  const verdict = verdictOf(problems);
+  return (line) => {
+    if (line === `${verdict}.`) return 'green';
+    return line === `${verdict}:` || heads.has(line) ? 'red' : undefined;
+  };
+}
 
 /** Collects the facts for `--format json`. */
 function summaryOf({ health, cluster, nodes, volumes: { volumes }, ceph, parts = [] }: Status) {
@@ -67,7 +84,7 @@ function summaryOf({ health, cluster, nodes, volumes: { volumes }, ceph, parts =
  * @param isVerbose also shows the consequences of each problem, and the parts of the plugin
  */
 export function textOf(
-  documents: Status,
+  documents: Status & { readonly applications?: readonly ApplicationRow[] | null },
   findings: readonly Problem[],
   now = Date.now(),
   isVerbose = false,
@@ -78,6 +95,7 @@ export function textOf(
   const nameOf = namesOfNodes(nodes);
   const wrong = findings.filter(({ level }) => level === 'wrong');
   const notes = findings.filter(({ level }) => level === 'note');
+  const unprotected = describeUnprotected(documents.applications ?? []);
   const mechanism: Fact[] = [
     ['registrator', registratorLine(health.observed?.registrator ?? null)],
     ['etcd', etcdLine(cluster)],
@@ -85,7 +103,7 @@ export function textOf(
     ['plugin', health.version],
   ];
   return [
-    `${plain(verdictOf(findings))}${wrong.length === 0 ? '.' : ':'}\n${blocks(wrong, isVerbose)}`,
+    `${plain(verdictOf(findings))}${wrong.length === 0 ? '.' : ':'}\n${blocks(wrong, isVerbose)}${unprotected && lines([`${unprotected}.`])}`,
     facts([
       ['hosts', hostsLine(nodes, nameOf)],
       ['volumes', volumesLine(volumes, isVerbose)],

@@ -160,11 +160,14 @@ END
 
   test('`project ls` shows the standby of each project on all hosts, or why it has none', async () => {
     await run(one, 'blog-1', '--network none -l com.docker.compose.project=blog');
-    const listed = await openebsOk(one, 'project ls');
+    const listed = await waitFor('the inventory has it', async () => {
+      const text = await openebsOk(one, 'project ls');
+      return text.includes('blog') ? text : undefined;
+    });
     await one.ok('rm', '-f', 'blog-1');
-    expect(listed).toMatch(/^site +3 +0 +one +two$/m);
-    expect(listed).toMatch(/^blog +1 +0 +one +none: needs the label openebs.failover=true$/m);
-    expect(await openebsOk(three, 'project ls')).toMatch(/^site +one +two$/m);
+    expect(listed).toMatch(/^site +running .* one +two$/m);
+    expect(listed).toMatch(/^blog .* one +none$/m);
+    expect(await openebsOk(three, 'project ls')).toMatch(/^site +running .* one +two$/m);
     await untilStatus(two, 'all is well', ({ healthy }) => healthy);
     expect(await two.ok('ps', '-aq', '-f', 'name=site')).toBe('');
   });
@@ -228,7 +231,7 @@ END
     for (const [name, [, ...problems]] of Object.entries(cases)) await untilNone(name, ...problems);
     await untilNone('inherited', /does not count, because the image asks:1 has it too/);
     expect(await openebsOk(two, 'project ls')).toMatch(
-      /^local \(container\) +one +none: volume plain is a local/m,
+      /^local \(container\) .* one +none \(cannot fail over: volume plain is a local/m,
     );
     const status = await openebs(two, 'status');
     expect(status.code).toBe(1);

@@ -138,7 +138,7 @@ withCompose(
     await inProject(two, 'docker compose up -d');
     expect(await containersOn(two)).toEqual(before);
     expect(await containersOn(one, '-a')).toBe('');
-    expect(await openebsOk(one, 'project ls -q')).toBe('');
+    expect(await openebsOk(one, 'project ls -q --filter host=one')).toBe('');
     await inside(two, 'shop-db-1', 'touch /data/later');
     await inProject(two, 'docker openebs snapshot rollback -p shop --at good --yes');
     expect(await inside(two, 'shop-db-1', 'ls /data')).toBe('rows');

@@ -128,7 +128,10 @@ beforeAll(async () => {
   await new Application(two, 'shop').run('docker compose up -d');
   await Promise.all(
     [one, two].map((host) =>
-      typeOk(host, `docker openebs project protect ${host === one ? 'orders' : 'shop'} --pool safe --yes`),
+      typeOk(
+        host,
+        `docker openebs project protect ${host === one ? 'orders' : 'shop'} --pool safe -o backup=none --yes`,
+      ),
     ),
   );
   orders = client.spawn('sh', [

@@ -75,7 +75,9 @@ step('five commands give the project three copies and a standby', async () => {
   standby = await untilStandby(1);
   expect((await typeOk(one, 'docker openebs volume ls')).match(/^shop_\w+ .*\bsafe\b/gm)).toHaveLength(3);
   expect(await typeOk(one, 'docker openebs project protect shop --pool safe')).toContain('has nothing new');
-  await waitFor('all is well', async () => (await type(one, 'docker openebs status')).code === 0);
+  await waitFor('it lacks only a backup', async () =>
+    /^1 problem:\n.*\n.*it has no backup/.test((await type(one, 'docker openebs status')).stdout),
+  );
 });
 
 step('its host loses power, and the standby has each commit', async () => {
@@ -117,7 +119,7 @@ step('undo, backups and the way back to plain Docker work in the pool', async ()
   expect(await untilOrders(one)).toBe('3');
   await waitFor(
     'it has no standby',
-    async () => !/web[23]$/m.test(await typeOk(one, 'docker openebs project ls')),
+    async () => !/web1 +web[23]$/m.test(await typeOk(one, 'docker openebs project ls')),
   );
 });
 

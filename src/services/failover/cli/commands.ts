@@ -1,5 +1,4 @@
 import { type Command, flag, withOptions } from '../../../cli/command-line/declaration.js';
-import { listOptions } from '../../../cli/commands/shared.js';
 import { projectName } from '../../projects/cli/front.js';
 
 export const projectFailover: Command = withOptions({
@@ -12,17 +11,4 @@ export const projectFailover: Command = withOptions({
   arguments: [{ type: projectName }],
   options: { yes: flag('Do not ask', 'y') },
   load: async () => (await import('./failover.js')).failOverProject,
-});
-
-/** Adds the hosts and the standbys to the command of the service projects. */
-export const projectList: Command = withOptions({
-  name: 'project ls',
-  summary: 'List Compose projects',
-  commonRank: 3,
-  examples: ['project ls'],
-  details:
-    'Lists the projects of this host, and all projects and containers of the cluster that fail over, with their standbys.',
-  options: listOptions('names'),
-  isReadOnly: true,
-  load: async () => (await import('./list.js')).listProjectsWithStandbys,
 });

@@ -8,13 +8,24 @@ const STANDBY = 'Standby';
 
 export const dashboard: DashboardPart = {
   layout: { safeguards: [STANDBY] },
-  async readOverview(admin) {
+  async readOverview(admin, { nodes: { nodes } }) {
     const answer = await getIfAnswered(admin, '/v1/failovers');
     return {
+      // A container needs no volume to fail over.
+      unlisted: (answer?.failovers ?? [])
+        .filter(({ kind }) => kind === 'container')
+        .map(({ host, kind, name, state }) => ({
+          host,
+          kind,
+          name,
+          state: state === 'stopped' ? state : 'running',
+          volumes: [],
+        })),
       notesOnApplication({ host, kind, name }) {
         const view = answer?.failovers.find(
           (one) => one.host === host && one.kind === kind && one.name === name,
         );
+        if (view === undefined && nodes.length === 1) return {};
         const absent: Cell = { text: answer ? 'none' : 'unknown', tone: 'absent' };
         return { safeguards: { [STANDBY]: view ? standbyOf(view) : absent } };
       },
@@ -22,15 +33,14 @@ export const dashboard: DashboardPart = {
   },
 };
 
-/** The problems of the first screen give the causes. */
-function standbyOf({ hasLastVersion, standby, state }: FailoverView): Cell {
+function standbyOf({ hasLastVersion, problems, standby, state }: FailoverView): Cell {
   const cells: Record<FailoverView['state'], Cell> = {
     ready: { text: standby ?? '', tone: 'good' },
     preparing: { text: 'in preparation', tone: 'busy' },
     unready: {
       text: standby ?? 'none',
       tone: 'bad',
-      detail: hasLastVersion ? 'not ready' : 'cannot fail over',
+      detail: `${hasLastVersion ? 'not ready' : 'cannot fail over'}: ${problems.join('; ')}`,
     },
     down: { text: standby ?? 'none', tone: 'bad', detail: 'has an older version' },
     stopped: { text: 'none', tone: 'absent', detail: 'while it is stopped' },

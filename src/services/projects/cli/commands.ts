@@ -134,12 +134,14 @@ export const projectCommands: readonly Command[] = [
   }),
   withOptions({
     name: 'project ls',
-    summary: 'List the Compose projects of this host',
+    summary: 'List applications with their state, undo and backups',
     commonRank: 3,
-    examples: ['project ls'],
+    examples: ['project ls', 'project ls --filter state=down'],
+    details:
+      'Lists the Compose projects of all hosts, and the other containers that have an openebs volume or a standby.',
     options: listOptions('names'),
     isReadOnly: true,
-    load: async () => (await import('./list.js')).listProjects,
+    load: async () => (await import('./applications.js')).listProjects,
   }),
 ];
 

@@ -9,6 +9,7 @@ import {
   snapshotCommandsWithProjects,
 } from './commands.js';
 import { dashboard } from './dashboard.js';
+import { pageCommands } from './page-commands.js';
 import { status } from '../status.js';
 
 export const cli: CliExtension = {
@@ -18,4 +19,5 @@ export const cli: CliExtension = {
   eventTypes: ['project'],
   status,
   dashboard,
+  pageCommands,
 };

@@ -54,7 +54,7 @@ export function notesOnProject({ gaps, name, notes, problems, protection }: Proj
     ({ todo, what }: ProjectFinding) => [`${label}: ${what}`, `  to do: ${todo}`];
   return [
     ...gaps.flatMap(linesOf('gap')),
-    ...problems.flatMap(linesOf('problem')),
+    ...problems.flatMap((one) => linesOf(one.isNote ? 'note' : 'problem')(one)),
     ...notes.map((note) => `note: ${note}`),
     ...(protection === null ? [`to protect it: docker openebs project protect ${name}`] : []),
   ];

@@ -39,6 +39,10 @@ export interface ProjectFinding {
   /** Completes a message that starts with "project shop: ". */
   readonly what: string;
   readonly todo: string;
+  /** The project does not work. Otherwise it is only at risk. */
+  readonly isOutage?: boolean;
+  /** It only informs. */
+  readonly isNote?: boolean;
 }
 
 /** Returns what keeps a backup from bringing this place back; null if nothing does. */

@@ -1,10 +1,13 @@
 /** What `project ls` and `status` make of the records. */
 import { describe, expect, it } from 'vitest';
-import { withStandbys } from '../../../../src/services/failover/cli/standbys.js';
+import { adminClientOf } from '../../../../src/admin/client.js';
+import { dashboard } from '../../../../src/services/failover/cli/dashboard.js';
+import { standbyOf } from '../../../../src/services/failover/standby-text.js';
 import { failoverFindings } from '../../../../src/services/failover/status.js';
 import type { FailoverDeps } from '../../../../src/services/failover/deps.js';
 import { listFailovers } from '../../../../src/services/failover/view.js';
 import type { FailoverRecord } from '../../../../src/services/failover/failover-record.js';
+import { aliveNode } from '../../../support/messages.js';
 import { stub } from '../../../support/stub.js';
 
 const shop: FailoverRecord = {
@@ -19,8 +22,6 @@ const shop: FailoverRecord = {
   number: 0,
   nameConflicts: [],
 };
-
-const row = { name: 'shop', containers: '1', snapshots: '0', newest: '' };
 
 function messageOf(...changes: Partial<FailoverRecord>[]) {
   const failovers = listFailovers(
@@ -52,22 +53,28 @@ describe('the standby of a project', () => {
     ],
   ])('with %o is "%s"', (change, shown, levels) => {
     const failovers = messageOf(change);
-    expect(withStandbys([row], failovers)).toEqual([
-      { ...row, kind: 'project', host: 'one', standby: shown },
-    ]);
+    expect(failovers.failovers.map(standbyOf)).toEqual([shown]);
     expect([...failoverFindings(failovers.failovers)].map(({ level }) => level)).toEqual(levels);
   });
 
-  it('tells the projects of this host from those with the same name, and lists each problem', () => {
+  it('tells the projects of this host from those with the same name, and lists each problem', async () => {
     const message = messageOf(
       { node: 'two', standby: null, problems: ['first', 'second'] },
       { name: 'container.shop' },
       { name: 'lost', node: 'removed', standby: null, version: null },
     );
-    expect(withStandbys([row], message)).toMatchObject([
-      { ...row, host: 'one', standby: 'none: needs the label openebs.failover=true' },
-      { name: 'shop (container)', containers: '', host: 'one', standby: 'two' },
-      { name: 'shop', containers: '', host: 'two', standby: 'none: first; second' },
+    const nodes = ['one', 'two'].map((id) => aliveNode(id, id));
+    const { notesOnApplication, unlisted } = await dashboard.readOverview!(
+      adminClientOf(() => Promise.resolve(message)),
+      stub({ nodes: { nodes, problem: null } }),
+    );
+    const cellOf = (kind: 'project' | 'container', host: string) =>
+      notesOnApplication?.({ host, kind, name: 'shop' }, []).safeguards?.['Standby'];
+    expect([cellOf('project', 'one'), cellOf('container', 'one'), cellOf('project', 'two')]).toMatchObject([
+      { text: 'none', tone: 'absent' },
+      { text: 'two' },
+      { text: 'none', detail: 'cannot fail over: first; second' },
     ]);
+    expect(unlisted).toMatchObject([{ kind: 'container', name: 'shop', host: 'one' }]);
   });
 });
