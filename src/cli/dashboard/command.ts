@@ -11,6 +11,7 @@ import { createApi } from './api.js';
 import type { ListenAddress } from './options.js';
 import { readSecretFile } from './secret-file.js';
 import { serveDashboard } from './server.js';
+import { installService, SERVICE_LISTEN, SERVICE_SECRET_FILE } from './service.js';
 
 /** The build defines both from page/ (plugin/build/cli.sh). */
 declare const DASHBOARD_SCRIPT: string;
@@ -22,17 +23,28 @@ interface DashboardOptions {
   readonly secretFile: string | undefined;
   /** In milliseconds. Can be infinite. */
   readonly idle: number;
+  readonly service: boolean;
 }
 
 /** Prints the link, and serves the page until it has been idle for the given time. */
 export const runDashboard: Run<DashboardOptions> = async ({ options }, context) => {
   const { idle, listen = { address: '127.0.0.1', port: 0 }, secretFile } = options;
+  if (options.service) {
+    const settings = {
+      ...options,
+      listen: options.listen ?? SERVICE_LISTEN,
+      secretFile: secretFile ?? SERVICE_SECRET_FILE,
+    };
+    checkOptions(settings);
+    const output = await installService(settings);
+    return { ...output, notes: [...(output.notes ?? []), ...warningsOn(settings, settings.listen.port)] };
+  }
   checkOptions(options);
   // Without the plugin, or without the right to ask it, the link would lead to an error.
   await context.admin.get('/v1/health');
   const secret = secretFile === undefined ? newSecret() : await readSecretFile(secretFile);
   const { url, port, ended } = await serveDashboard({
-    api: createApi(context.admin, context.services),
+    api: createApi(context),
     script: DASHBOARD_SCRIPT,
     style: DASHBOARD_STYLE,
     secret,

@@ -14,6 +14,8 @@ export interface Overview {
   readonly layout: Layout;
   /** The first line of `status`. */
   readonly verdict: string;
+  /** Counts the applications that nothing protects. Empty if there is none. */
+  readonly unprotected: string;
   readonly problems: readonly ProblemCard[];
   readonly hosts: readonly HostCard[];
   readonly cephPools: readonly SharedPoolCard[];
@@ -24,7 +26,7 @@ export interface Overview {
   readonly operations: readonly OperationRow[] | null;
 }
 
-/** What the services add to the page. It does not change while the dashboard runs. */
+/** What the services add to the page. */
 export interface Layout {
   readonly times: readonly ShownTime[];
   /** The titles of what can bring an application back, such as undo and backups. */
@@ -60,6 +62,34 @@ export interface SubjectState {
   /** The `request` of an action -> another reason why it cannot work. */
   readonly disabled: Readonly<Record<string, string>>;
 }
+
+export type Query = Readonly<Record<string, string>>;
+
+/** A button that runs a command with its question: POST /api/runs?command=NAME&… answers with an `id`. */
+export interface RunButton {
+  readonly label: string;
+  /** Has `command`, which is a name in `ServiceActions.pageCommands`. */
+  readonly query: Query;
+}
+
+/** GET /api/run?id=ID */
+export interface RunState {
+  /** What the command has printed so far. */
+  readonly text: string;
+  /** It waits for POST /api/answer?id=ID&yes=true. */
+  readonly question: string | null;
+  /** Null until it has ended. */
+  readonly result: { readonly isSuccess: boolean; readonly text: string } | null;
+}
+
+/**
+ * GET /api/backup-files, with `PointInTime.files` and a `path`. GET /api/backup-file has the content of one.
+ */
+export type FileList = readonly {
+  readonly path: string;
+  readonly type: string;
+  readonly sizeBytes: number;
+}[];
 
 /** A button. It must not destroy data. */
 export interface Action {
@@ -217,6 +247,8 @@ export interface ApplicationRow extends Subject, SubjectState {
   readonly host: string;
   /** `down`: a problem keeps it from working. `unknown`: the plugin of its host does not report. */
   readonly state: 'running' | 'partly running' | 'stopped' | 'down' | 'unknown';
+  /** It gets snapshots or backups without a command. */
+  readonly isProtected: boolean;
   readonly containers: readonly string[];
   /** Those of its containers that do not run, except those that are meant to end. */
   readonly stopped: readonly string[];
@@ -224,6 +256,7 @@ export interface ApplicationRow extends Subject, SubjectState {
   /** By the title in `Layout.safeguards`. */
   readonly safeguards: Readonly<Record<string, Cell>>;
   readonly gaps: readonly Gap[];
+  readonly runs: readonly RunButton[];
   readonly commands: readonly ShownCommand[];
 }
 
@@ -255,6 +288,8 @@ export interface PointInTime {
   readonly wayBack: WayBack;
   /** Replaces `wayBack` while the present data is unavailable. */
   readonly withoutData?: WayBack;
+  /** Names the backup, if its files can be listed. */
+  readonly files?: Query;
 }
 
 export interface WayBack {
@@ -262,6 +297,7 @@ export interface WayBack {
   readonly text: string;
   /** Each has the arguments of `docker`. */
   readonly commands: readonly (readonly string[])[];
+  readonly runs?: readonly RunButton[];
 }
 
 /** How long an action makes the writers of a volume wait. */

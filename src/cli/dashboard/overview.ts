@@ -7,10 +7,16 @@ import { createSlowReader, readStatus } from '../../admin/status/documents.js';
 import { poolStatesOf } from '../../admin/status/finding.js';
 import { problemsOf, verdictOf } from '../../admin/status/problems.js';
 import { shareCalls } from '../../lib/shared-calls.js';
+import {
+  byName,
+  describeUnprotected,
+  judgeApplications,
+  readOverviewParts,
+  safeguardsOf,
+} from '../applications.js';
 import { shownState, stateOf } from '../nodes.js';
 import { detailsOf } from '../operations.js';
 import type { ServiceViews } from '../service-views.js';
-import { applicationRowsOf, COPIES } from './applications.js';
 import type {
   Action,
   ApplicationRow,
@@ -20,7 +26,7 @@ import type {
   VolumeNotes,
   VolumeRow,
 } from './messages.js';
-import type { DashboardPart, OverviewPart } from './part.js';
+import type { OverviewPart } from './part.js';
 import { cardOf } from './problem-cards.js';
 import { blockerOf, type Sources } from './sources.js';
 
@@ -34,25 +40,23 @@ export function createOverviewReader(
   admin: AdminClient,
   services: readonly ServiceViews[],
 ): () => Promise<Overview> {
-  const dashboards = services.flatMap(({ dashboard }) => dashboard ?? []);
-  const layout = layoutOf(dashboards);
   const readSlow = createSlowReader(admin, SLOW_EVERY_MS);
   return shareCalls(async () => {
     const status = await readStatus(admin, services, readSlow);
     const [trash, inventory, overviewParts] = await Promise.all([
       getIfAnswered(admin, '/v1/trash'),
       status.cluster.etcd.usable ? getIfAnswered(admin, '/v1/inventory') : undefined,
-      Promise.all(dashboards.flatMap(({ readOverview }) => readOverview?.(admin, status) ?? [])),
+      readOverviewParts(admin, services, status),
     ]);
-    return overviewOf({ ...status, trash, inventory, overviewParts }, layout);
+    return overviewOf({ ...status, trash, inventory, overviewParts }, services);
   });
 }
 
-function layoutOf(dashboards: readonly DashboardPart[]): Layout {
-  const layouts = dashboards.flatMap(({ layout }) => layout ?? []);
+function layoutOf(services: readonly ServiceViews[], applications: readonly ApplicationRow[]): Layout {
+  const layouts = services.flatMap(({ dashboard }) => dashboard?.layout ?? []);
   return {
     times: layouts.flatMap(({ times = [] }) => times),
-    safeguards: [...layouts.flatMap(({ safeguards = [] }) => safeguards), COPIES],
+    safeguards: safeguardsOf(services, applications),
     actions: [...layouts.flatMap(({ actions = [] }) => actions), RESIZE],
     histories: layouts.flatMap(({ histories = [] }) => histories),
     commands: layouts.flatMap(({ commands = [] }) => commands),
@@ -60,16 +64,18 @@ function layoutOf(dashboards: readonly DashboardPart[]): Layout {
   };
 }
 
-function overviewOf(sources: Sources, layout: Layout): Overview {
+function overviewOf(sources: Sources, services: readonly ServiceViews[]): Overview {
   const { ceph, health, inventory, nodes, operations, trash } = sources;
   const nameOf = namesOfNodes(nodes.nodes);
   const problems = problemsOf(sources);
-  const applications = applicationRowsOf(sources, problems)?.sort(byName) ?? null;
+  const applications = judgeApplications(sources, sources.overviewParts, problems);
+  const layout = layoutOf(services, applications ?? []);
   return {
     nowMs: Date.now(),
     version: health.version,
     layout,
     verdict: verdictOf(problems),
+    unprotected: describeUnprotected(applications ?? []),
     problems: problems.map((problem) => cardOf(problem, applications ?? [], layout.actions)),
     hosts: nodes.nodes.map((node) => hostOf(node, nameOf(node.id), inventory)).sort(byName),
     cephPools: (ceph?.pools ?? []).map((pool) => ({
@@ -82,12 +88,6 @@ function overviewOf(sources: Sources, layout: Layout): Overview {
     applications,
     operations: operations?.operations.map((one) => ({ ...one, details: detailsOf(one) })) ?? null,
   };
-}
-
-const collator = new Intl.Collator('en', { numeric: true });
-
-function byName(one: { readonly name: string }, other: { readonly name: string }): number {
-  return collator.compare(one.name, other.name);
 }
 
 function hostOf(node: NodeMessage, name: string, inventory: Sources['inventory']): HostCard {

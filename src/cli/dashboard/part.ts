@@ -2,15 +2,25 @@
 import type { VolumeMessage } from '../../admin/messages.js';
 import type { AdminClient } from '../../admin/client.js';
 import type { Documents } from '../../admin/status/finding.js';
+import type { Application } from '../../cluster/inventory/applications.js';
 import { count } from '../../lib/text.js';
 import { parseSchedule } from '../../lib/time-schedule.js';
-import type { ApplicationRow, Cell, Gap, Layout, ShownCommand, VolumeNotes } from './messages.js';
+import type {
+  ApplicationRow,
+  Cell,
+  Gap,
+  Layout,
+  Query,
+  RunButton,
+  ShownCommand,
+  VolumeNotes,
+} from './messages.js';
 
 /**
- * The handlers, by method and path: `GET /api/overview`. Each returns a JSON value, or rejects with a message
- * for the user.
+ * The handlers, by method and path: `GET /api/overview`. Each returns a JSON value or a Buffer, or rejects
+ * with a message for the user.
  */
-export type Api = Readonly<Record<string, (query: Readonly<Record<string, string>>) => Promise<unknown>>>;
+export type Api = Readonly<Record<string, (query: Query) => Promise<unknown>>>;
 
 export interface DashboardPart {
   readonly layout?: Partial<Layout>;
@@ -19,7 +29,10 @@ export interface DashboardPart {
    * data or read a key. A handler replaces that of an earlier service with the same path.
    */
   readonly createApi?: (admin: AdminClient) => Api;
-  /** Runs for each overview, every few seconds. A failed request must not hide the rest. */
+  /**
+   * Runs for each overview, every few seconds, and for `status` without root. A failed request must not hide
+   * the rest.
+   */
   readonly readOverview?: (admin: AdminClient, documents: Documents) => Promise<OverviewPart>;
 }
 
@@ -30,16 +43,23 @@ export interface OverviewPart {
     application: KnownApplication,
     volumes: readonly VolumeMessage[],
   ) => ApplicationNotes;
-  /** The Compose projects that have no containers now, and that users still expect to see. */
-  readonly stoppedProjects?: readonly Pick<ApplicationRow, 'host' | 'name' | 'volumes'>[];
+  /**
+   * Applications that users expect to see although the inventory may lack them, such as a stopped project.
+   */
+  readonly unlisted?: readonly UnlistedApplication[];
 }
+
+export interface UnlistedApplication extends KnownApplication, Pick<Application, 'state' | 'volumes'> {}
 
 export type KnownApplication = Pick<ApplicationRow, 'host' | 'kind' | 'name'>;
 
 export interface ApplicationNotes {
+  /** True if the service keeps copies of its data by itself. */
+  readonly isProtected?: boolean;
   /** By the title in `Layout.safeguards`. */
   readonly safeguards?: Readonly<Record<string, Cell>>;
   readonly gaps?: readonly Gap[];
+  readonly runs?: readonly RunButton[];
   readonly commands?: readonly ShownCommand[];
   /** See `SubjectState`. */
   readonly disabled?: Readonly<Record<string, string>>;

@@ -1,6 +1,6 @@
 /** Gives each problem of `status` its links and its buttons. */
 import { leadOf, type Problem } from '../../admin/status/problems.js';
-import { isAbout } from './applications.js';
+import { isAbout } from '../applications.js';
 import type { Action, ApplicationRow, ProblemCard, Subject } from './messages.js';
 
 /** A lost host can have a thousand volumes. Its own view lists them. */

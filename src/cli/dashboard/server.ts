@@ -147,8 +147,9 @@ async function answerTo(
     );
   const handler = api[call];
   if (!handler) return refusal(404, `The dashboard has no ${call}.`);
-  const body = JSON.stringify(await handler(Object.fromEntries(searchParams)));
-  return { status: 200, type: 'application/json', body };
+  const answer = await handler(Object.fromEntries(searchParams));
+  if (Buffer.isBuffer(answer)) return { status: 200, type: 'application/octet-stream', body: answer };
+  return { status: 200, type: 'application/json', body: JSON.stringify(answer) };
 }
 
 function refusal(status: number, body: string): Answer {
@@ -156,7 +157,7 @@ function refusal(status: number, body: string): Answer {
 }
 
 function send(response: ServerResponse, { status, type, body }: Answer, mayCompress: boolean): void {
-  const isCompressed = mayCompress && body.length > LARGE_CHARACTERS;
+  const isCompressed = mayCompress && type !== 'application/octet-stream' && body.length > LARGE_CHARACTERS;
   if (isCompressed) response.setHeader('content-encoding', 'gzip');
   response.writeHead(status, { ...HEADERS, 'content-type': `${type}; charset=utf-8` });
   response.end(isCompressed ? gzipSync(body, { level: 1 }) : body);

@@ -112,13 +112,13 @@ async function tabTo(text: string): Promise<void> {
 test('the first screen shows how each application is protected, and what the loss of each host would cost', async () => {
   await shows(
     page.locator('.verdict'),
-    'All is well 2 of 2 applications running · 3 of 3 hosts alive · 1 volume without a backup',
+    'All is well 2 of 2 applications running · 3 of 3 hosts alive · 1 volume without a backup Nothing protects 1 of 2 applications: blog',
   );
   expect(page.url()).not.toContain(dashboard.secret);
   await shows(card('web2'), /Pool default .*iB of .* no backup uploads Changes of the last .* posts$/);
   await shows(
     row('shop'),
-    /shop running web1 \w+ly.* last .* ago daily.* last .* ago .* ago restored in .* web\d 1 copy on web3/,
+    /shop running web1 updates, \w+ly.* last .* ago daily.* last .* ago .* ago restored in .* web\d 1 copy on web3/,
   );
   await shows(
     row('blog'),
@@ -162,7 +162,7 @@ test('the buttons and the timeline also work for a project on another host', asy
     region('Timeline'),
     /^Timeline \d+ \w+ ago Snapshot manual \S+ \d+ \w+ ago Backup manual, volume posts/,
   );
-  await shows(region('Commands'), 'project protect blog');
+  await button('Protect').waitFor();
   await open('projects/shop/web1');
   await confirm('Back up');
   await shows(region('Last operation'), 'backup of shop succeeded');
@@ -317,12 +317,18 @@ test('it shows services and routes, and HTML in labels as text', async () => {
 
 test('the service of docs/dashboard.md works behind Caddy, also below a path, and keeps its secret', async () => {
   const secretFile = '/run/openebs-dashboard';
-  const unit = join(web1.dir, 'openebs-dashboard.service');
-  writeFileSync(unit, blockOf('dashboard', 'ExecStart'));
-  await web1.shellOk(`systemd-analyze verify ${unit}`);
   const inLab = (text: string) =>
     text.replace('/etc/openebs-dashboard', secretFile).replace('https:', 'http:');
-  const command = inLab(/ExecStart=\S*\/(docker .*\n.*)/.exec(blockOf('dashboard', 'ExecStart'))![1]!);
+  // A lab host runs no systemd, so the test checks the unit, and starts its command.
+  const install = `${inLab(blockOf('dashboard', '--service')).replace('sudo ', '').trim()} --secret-file ${secretFile}`;
+  const unit = await web1.shellOk(
+    `mkdir /run/bin; ln -s /bin/echo /run/bin/systemctl; export PATH=/run/bin:$PATH; unshare -m sh -e`,
+    {
+      input: `mount -t tmpfs none /etc/systemd/system; ${install} >&2
+        systemd-analyze verify /etc/systemd/system/*; cat /etc/systemd/system/*`,
+    },
+  );
+  const command = /^ExecStart=(.*)/m.exec(unit)![1]!;
   const startService = async (line: string) => {
     const started = web1.spawn('sh', ['-c', `exec ${line}`]);
     await waitFor('the service listens', () => started.output().includes('enter the secret'));

@@ -1,9 +1,10 @@
 /** The buttons. None destroys data, and each first says in a dialog what it will do. */
 import type { ComponentChildren, VNode } from 'preact';
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
-import type { Action, Cost, Overview, Subject } from '../messages.js';
+import type { Action, Cost, Overview, RunButton, Subject } from '../messages.js';
 import { call, pathOf, usePolled } from './client.js';
 import { type OverviewProps, Problem } from './parts.js';
+import { RunButtons } from './runs.js';
 
 /** Returns why an action cannot work now, or undefined if it can. */
 function blockerTo(
@@ -19,7 +20,11 @@ function blockerTo(
 }
 
 /** Shows all buttons of a volume or a project, and why some are disabled. */
-export function Buttons({ subject, overview }: OverviewProps & { subject: Subject }): VNode {
+export function Buttons({
+  subject,
+  overview,
+  runs = [],
+}: OverviewProps & { subject: Subject; runs?: readonly RunButton[] }): VNode {
   const actions = overview.layout.actions.filter(({ kind }) => kind === subject.kind);
   const reasons = new Set(actions.flatMap((action) => blockerTo(action, subject, overview) ?? []));
   return (
@@ -27,6 +32,7 @@ export function Buttons({ subject, overview }: OverviewProps & { subject: Subjec
       {Array.from(reasons, (reason) => (
         <small>Disabled: {reason}</small>
       ))}
+      <RunButtons buttons={runs} />
       {actions.map((action) => (
         <ActionButton key={action.request} action={action} subject={subject} overview={overview} />
       ))}

@@ -41,8 +41,8 @@ function Name(application: ApplicationRow): VNode {
 const firstColumns: readonly Column<ApplicationRow>[] = [
   { title: 'Application', value: ({ name }) => name, show: Name },
   { title: 'State', value: ({ state }) => state, show: State },
-  { title: 'Host', value: ({ host }) => host },
 ];
+const hostColumn: Column<ApplicationRow> = { title: 'Host', value: ({ host }) => host };
 
 interface TableProps extends OverviewProps {
   /** Null: they are unknown. */
@@ -59,7 +59,7 @@ export function ApplicationTable({ applications, overview }: TableProps): VNode 
     <Table
       things="applications"
       rows={applications?.toSorted((one, other) => rankOf(one) - rankOf(other)) ?? []}
-      columns={[...firstColumns, ...columns]}
+      columns={[...firstColumns, ...(overview.hosts.length > 1 ? [hostColumn] : []), ...columns]}
       keyOf={({ host, kind, name }) => `${host} ${kind} ${name}`}
       empty={
         applications
@@ -98,7 +98,11 @@ export function ApplicationDetails({ subject, overview }: OverviewProps & { subj
           </h1>
           <Summary {...application} />
         </div>
-        <Buttons subject={application} overview={overview} />
+        <Buttons
+          subject={application}
+          overview={overview}
+          runs={application.blocker === null ? application.runs : []}
+        />
       </div>
       <Problems overview={overview} about={application} />
       {gaps

@@ -38,6 +38,21 @@ export function pathOf(name: string, query: Readonly<Record<string, string>> = {
 
 /** Sends a request. Rejects with a message for the user. */
 export async function call<Answer>(method: 'GET' | 'POST', path: string): Promise<Answer> {
+  return (await (await send(method, path)).json()) as Answer;
+}
+
+/** Lets the browser save the answer to a request. A link could not send the secret. */
+export async function download(path: string, name: string): Promise<void> {
+  const link = document.createElement('a');
+  link.href = URL.createObjectURL(await (await send('GET', path)).blob());
+  link.download = name;
+  link.click();
+  setTimeout(() => {
+    URL.revokeObjectURL(link.href);
+  }, TIMEOUT_MS);
+}
+
+async function send(method: 'GET' | 'POST', path: string): Promise<Response> {
   const tried = linked;
   // A header with other characters would fail before the server can reject it.
   const secret = (tried ?? localStorage.getItem(STORED) ?? '').replaceAll(/[^!-~]/g, '');
@@ -47,10 +62,10 @@ export async function call<Answer>(method: 'GET' | 'POST', path: string): Promis
   );
   if (tried !== null && response !== null && (response.ok || response.status === 401)) {
     if (linked === tried) linked = null;
-    if (!response.ok) return call(method, path);
+    if (!response.ok) return send(method, path);
     storeSecret(tried);
   }
-  if (response?.ok) return (await response.json()) as Answer;
+  if (response?.ok) return response;
   // Any other type comes from a proxy.
   const text = response?.headers.get('content-type')?.startsWith('text/plain') ? await response.text() : '';
   return Promise.reject(response?.status === 401 ? new Unauthorized(text) : new Error(text || NO_SERVER));

@@ -8,7 +8,7 @@ import { type OverviewProps, Section } from './parts.js';
 import { Problems, problemsFor } from './problems.js';
 
 export function FirstScreen({ overview, isOutdated }: OverviewProps & { isOutdated: boolean }): VNode {
-  const { applications, operations, verdict } = overview;
+  const { applications, operations, unprotected, verdict } = overview;
   const hasProblems = problemsFor({ overview }).length > 0;
   const running = (operations ?? []).filter(({ state }) => state === 'running');
   const isUncertain = isOutdated || (!hasProblems && overview.hosts.some(({ isWell }) => !isWell));
@@ -17,6 +17,7 @@ export function FirstScreen({ overview, isOutdated }: OverviewProps & { isOutdat
       <div class={`verdict ${isUncertain ? 'warn' : hasProblems ? 'bad' : 'good'}`}>
         <h1 aria-live="polite">{isOutdated ? 'State unknown' : verdict}</h1>
         <Totals overview={overview} />
+        {unprotected !== '' && <p class="toned warn">{unprotected}</p>}
       </div>
       {hasProblems && (
         <section aria-label="Problems">

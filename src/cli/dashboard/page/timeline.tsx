@@ -2,8 +2,10 @@
 import type { VNode } from 'preact';
 import type { History, HistorySource, PointInTime, Subject, SubjectState } from '../messages.js';
 import { pathOf, type Polled, usePolled, versionOf } from './client.js';
+import { FilesButton } from './files.js';
 import { Age, Command, Few, type OverviewProps, Section } from './parts.js';
 import { WithCommands } from './problems.js';
+import { RunButtons } from './runs.js';
 
 interface TimelineProps extends OverviewProps, Pick<SubjectState, 'blocker'> {
   readonly volumes: readonly string[];
@@ -78,8 +80,8 @@ function Missing(
 }
 
 function Point({ point, hasData }: { point: PointInTime; hasData: boolean }): VNode {
-  const { details, label, name, time, tone, wayBack, withoutData = wayBack } = point;
-  const { commands, text } = hasData ? wayBack : withoutData;
+  const { details, files, label, name, time, tone, wayBack, withoutData = wayBack } = point;
+  const { commands, runs = [], text } = hasData ? wayBack : withoutData;
   return (
     <details class={tone}>
       <summary>
@@ -98,6 +100,10 @@ function Point({ point, hasData }: { point: PointInTime; hasData: boolean }): VN
           <WithCommands text={text} />
         </p>
         {commands.length > 0 && <Command lines={commands} />}
+        <div class="buttons">
+          <RunButtons buttons={runs} />
+          {files && <FilesButton query={files} />}
+        </div>
       </div>
     </details>
   );

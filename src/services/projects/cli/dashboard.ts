@@ -6,10 +6,11 @@ import { type AdminClient, getIfAnswered } from '../../../admin/client.js';
 import { namesOfNodes } from '../../../admin/host-names.js';
 import type { VolumeMessage } from '../../../admin/messages.js';
 import { NotFound } from '../../../cli/command.js';
-import type { Cell, History, PointInTime, WayBack } from '../../../cli/dashboard/messages.js';
+import type { Cell, History, PointInTime, Query, WayBack } from '../../../cli/dashboard/messages.js';
 import {
   type ApplicationNotes,
   type DashboardPart,
+  type KnownApplication,
   SLOW_MS,
   volumesIn,
 } from '../../../cli/dashboard/part.js';
@@ -20,7 +21,6 @@ import type { ProjectReport } from '../reports.js';
 import { forwardingTo } from './open-project.js';
 import { meaningOf } from './snapshot-meaning.js';
 
-type Query = Readonly<Record<string, string>>;
 /** What ran at some time. */
 type Version = Pick<ListedSnapshot, 'images' | 'version'>;
 
@@ -58,30 +58,36 @@ export const dashboard: DashboardPart = {
   async readOverview(admin) {
     const { projects = [] } = (await getIfAnswered(admin, '/v1/project-reports')) ?? {};
     return {
-      stoppedProjects: projects.filter(({ hasContainers, isPromised }) => isPromised && !hasContainers),
-      notesOnApplication({ host, kind, name }, volumes) {
+      unlisted: projects
+        .filter(({ hasContainers, isPromised }) => isPromised && !hasContainers)
+        .map(({ host, name, volumes }) => ({ host, name, volumes, kind: 'project', state: 'stopped' })),
+      notesOnApplication(application, volumes) {
+        const { host, kind, name } = application;
         const report = projects.find((one) => one.name === name && one.host === host);
-        return kind === 'project' ? notesOn(name, report, volumes) : {};
+        return kind === 'project' ? notesOn(application, report, volumes) : {};
       },
     };
   },
 };
 
 function notesOn(
-  name: string,
+  { host, name }: KnownApplication,
   report: ProjectReport | undefined,
   volumes: readonly VolumeMessage[],
 ): ApplicationNotes {
   const { gaps = [], isProtected = false, placesWithoutUndo = [], snapshotSchedule } = report ?? {};
-  const undo = undoOf(volumes, snapshotSchedule);
+  const scheduled = undoOf(volumes, snapshotSchedule);
+  const periods = scheduled.tone === 'good' ? `, ${scheduled.text}` : '';
+  const undo: Cell = report?.undoesUpdates
+    ? { ...scheduled, tone: 'good', text: `updates${periods}` }
+    : scheduled;
   const partial: Cell = { ...undo, tone: 'warn', text: `${undo.text}, without ${few(placesWithoutUndo, 1)}` };
   return {
     safeguards: { [UNDO]: undo.tone === 'good' && placesWithoutUndo.length > 0 ? partial : undo },
+    isProtected,
     gaps,
-    commands: [
-      ...(isProtected ? [] : [{ purpose: 'Protect it', words: ['project', 'protect', name] }]),
-      { purpose: 'List all its data', words: ['project', 'inspect', name] },
-    ],
+    runs: isProtected ? [] : [{ label: 'Protect', query: { command: 'protect', project: name, host } }],
+    commands: [{ purpose: 'List all its data', words: ['project', 'inspect', name] }],
   };
 }
 
@@ -163,9 +169,16 @@ function wayBackTo(
 ): WayBack {
   if (usable === 'no') return { text: `This snapshot cannot be used: ${blockers.join('; ')}`, commands: [] };
   const exception = leftBehind.length === 0 ? '' : ` It does not restore ${few(leftBehind)}.`;
+  const query = { command: 'rollback', project, host, at: name };
   const restored = update?.failure === undefined ? 'the data, the images' : 'no data, only the images';
   return {
-    text: `This restores ${restored} and the Compose files, and keeps the newer state as a snapshot.${exception} It shows its plan, and asks. Run it on ${host}:`,
+    text: `This restores ${restored} and the Compose files, and keeps the newer state as a snapshot.${exception} It shows its plan, and asks. Use a button, or run this on ${host}:`,
     commands: [['openebs', 'snapshot', 'rollback', '--project', project, '--at', name]],
+    runs: [
+      { label: 'Roll back', query },
+      ...(update?.failure === undefined
+        ? [{ label: 'Roll back, but keep the data', query: { ...query, keepData: 'true' } }]
+        : []),
+    ],
   };
 }

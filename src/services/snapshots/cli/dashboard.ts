@@ -44,7 +44,10 @@ export const dashboard: DashboardPart = {
   readOverview: () =>
     Promise.resolve({
       notesOn,
-      notesOnApplication: (_application, volumes) => ({ safeguards: { [UNDO]: undoOf(volumes) } }),
+      notesOnApplication: (_application, volumes) => ({
+        isProtected: volumes.some(({ status }) => periodsOf(status.snapshotSchedule) !== ''),
+        safeguards: { [UNDO]: undoOf(volumes) },
+      }),
     }),
 };
 

@@ -68,6 +68,13 @@ it.each([
   [{ url: new URL('https://example.com') }, 'needs --listen'],
   [{ listen: { address: '0.0.0.0', port: 80 } }, 'has no TLS'],
 ])('rejects %j', async (given, cause) => {
-  const options = { idle: 60_000, listen: undefined, secretFile: undefined, url: undefined, ...given };
+  const options = {
+    idle: 60_000,
+    listen: undefined,
+    secretFile: undefined,
+    url: undefined,
+    service: false,
+    ...given,
+  };
   await expect(runDashboard({ names: [], options }, stub<CommandContext>({}))).rejects.toThrow(cause);
 });

@@ -142,7 +142,10 @@ it('joins what the services say, and reuses their slow answers', async () => {
               problems: [`${title} of ${name}`],
             }),
             notesOnApplication: () => ({ safeguards: { [title]: { text: 'yes' } } }),
-            stoppedProjects: title === 'One' ? [{ name: 'wiki', host: 'web2', volumes: [] }] : [],
+            unlisted:
+              title === 'One'
+                ? [{ name: 'wiki', host: 'web2', kind: 'project', state: 'stopped', volumes: [] }]
+                : [],
           }),
       },
       note(title, 'works'),

@@ -3,6 +3,7 @@ import { request } from 'node:http';
 import { connect } from 'node:net';
 import { afterAll, beforeAll, beforeEach, expect, it, onTestFinished, vi } from 'vitest';
 import type { AdminClient } from '../../../../src/admin/client.js';
+import { stub } from '../../../support/stub.js';
 import { createApi } from '../../../../src/cli/dashboard/api.js';
 import {
   type Dashboard,
@@ -18,7 +19,7 @@ const admin: AdminClient = { get: asked, post: asked, remove: asked };
 const SECRET = 'a-secret';
 const start = (port = 0, more: Partial<DashboardSettings> = {}) =>
   serveDashboard({
-    api: createApi(admin, extensions),
+    api: createApi(stub({ admin, services: extensions })),
     script: '',
     style: '',
     secret: SECRET,
@@ -53,7 +54,7 @@ async function statusOf(
   return (await callHttp(request, options, { maxBytes: Infinity })).status;
 }
 
-it.each(Object.keys(createApi(admin, extensions)))(
+it.each(Object.keys(createApi(stub({ admin, services: extensions }))))(
   '%s needs the secret, and the name of the loopback address',
   async (call) => {
     expect(await statusOf(call, {})).toBe(401);

@@ -1,0 +1,164 @@
+/** A person with one host: at a terminal, and with the buttons of the dashboard in a real Chromium. */
+import { readFileSync } from 'node:fs';
+import type { Browser, Locator, Page } from 'playwright-core';
+import { afterAll, beforeAll, describe, expect } from 'vitest';
+import { Application, idleService, startApplicationHost } from '../../support/applications.js';
+import { whyNoConda } from '../../support/conda.js';
+import { startBrowser, startDashboard } from '../../support/dashboard.js';
+import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
+import type { LabHost } from '../../support/lab.js';
+import { blockOf } from '../../support/pages.js';
+import { createSequence } from '../../support/sequence.js';
+
+let host: LabHost;
+let shop: Application;
+let browser: Browser | undefined;
+let page: Page;
+let origin: string;
+
+const deploy = async (application: Application, web: object = {}) => {
+  const services = { web: idleService({ volumes: ['./data:/data', './config:/etc/shop'], ...web }) };
+  await application.write({ 'compose.yaml': { services } });
+  await application.run('docker compose up -d');
+};
+const button = (name: string, within: Page | Locator = page) =>
+  within.getByRole('button', { name, exact: true });
+const dialog = () => page.getByRole('dialog');
+const point = (text: string) =>
+  page.locator('details', { has: page.locator('summary', { hasText: text }) }).first();
+
+/** Takes a screenshot for a desktop, and one for a phone, on which nothing may overflow. */
+async function shoot(name: string): Promise<void> {
+  await page.screenshot({ path: `build/screenshots/${name}.png` });
+  await page.setViewportSize({ width: 390, height: 844 });
+  await page.screenshot({ path: `build/screenshots/phone-${name}.png` });
+  expect.soft(await page.evaluate('document.documentElement.scrollWidth'), name).toBe(390);
+  await page.setViewportSize({ width: 1280, height: 800 });
+}
+
+describe.skipIf(whyNoConda !== null)('a person with one host', () => {
+  const it = createSequence();
+
+  beforeAll(async () => {
+    host = await startApplicationHost('tool');
+    shop = new Application(host, 'shop');
+    await shop.write({ 'data/orders': 'tea\n', 'config/theme': 'light\n' });
+    await deploy(shop);
+    const dashboard = await startDashboard(host);
+    origin = dashboard.origin;
+    browser = await startBrowser(host);
+    page = await browser.newPage({ viewport: { width: 1280, height: 800 } });
+    page.setDefaultTimeout(LONG_WAIT_MS);
+    await page.goto(dashboard.link);
+  });
+
+  afterAll(async () => {
+    await browser?.close();
+    await host.close();
+  });
+
+  it('protects an application after its plan, and not without an answer', async () => {
+    await page.getByText('Nothing protects 1 of 1 application: shop').waitFor();
+    expect(await page.locator('body').innerText()).not.toMatch(/standby|voter|placement|copies/i);
+    await page.getByRole('link', { name: 'shop' }).first().click();
+    await button('Protect').click();
+    await dialog().getByText('Protect shop?').waitFor();
+    expect(await dialog().innerText()).toMatch(/\/srv\/shop\/data .*becomes volume shop_data/);
+    await shoot('protect');
+    await button('Cancel').click();
+    expect(await host.ok('volume', 'ls', '-q')).toBe('');
+    await button('Protect').click();
+    await button('Protect', dialog()).click();
+    await dialog().getByRole('status').getByText('before each update').waitFor();
+    await button('Close').click();
+  });
+
+  it('is offered a repository and a notification at a terminal, where progress takes one line', async () => {
+    const blog = new Application(host, 'blog');
+    await blog.write({ 'data/post': 'text\n' });
+    await deploy(blog);
+    const answer = (prompt: string, text: string) =>
+      `until grep -qs '${prompt}' /run/typed; do sleep 0.2; done; echo ${text}`;
+    const printed = await blog.run(`mkdir /srv/backups
+      { ${answer('y/N', 'y')}; ${answer('Directory for backups', '/srv/backups')}; ${answer('URL of the topic', '')}; } |
+        TERM=xterm script -qefc 'stty cols 120; docker openebs project protect' /run/typed`);
+    expect(printed).toMatch(/Password: \S+/);
+    expect(printed).toContain('\r\u001B[K => ');
+    expect(printed).toMatch(/^backups +daily:7/m);
+    expect(await blog.run('docker openebs backup repo ls -q')).toBe('backups');
+  });
+
+  it('gets one file of a backup by any of its paths, as one row of the list', async () => {
+    await shop.run(
+      'docker openebs backup create --project shop; echo cake >data/orders; echo dark >config/theme',
+    );
+    const list = await shop.run('docker openebs backup ls -p shop --filter kind=manual');
+    expect(list.split('\n')).toEqual([
+      expect.stringMatching(/^ID/),
+      expect.stringContaining('(whole project)'),
+    ]);
+    const at = `--at ${list.split('\n')[1]!.slice(0, 8)}`;
+    const commands = blockOf('one-file', 'backup browse').replaceAll('--project shop', `$& ${at}`);
+    const printed = await shop.run(`export SUDO_UID=1234 SUDO_GID=1234\n${commands}`);
+    expect(printed).toMatch(/^\/srv\/shop\/data\/orders +file +4 bytes$/m);
+    expect(await shop.run('cat orders; stat -c %u orders')).toBe('tea\n1234');
+    const restore = `docker openebs backup restore -p shop ${at}`;
+    expect(await shop.try(`${restore} --path /data/orders --to .`)).toMatchObject({ code: 1 });
+    await shop.run(
+      `${restore} --path web:/etc/shop/theme --to /srv/old; ${restore} --path /data/orders --restart`,
+    );
+    expect(await shop.run('cat /srv/old/theme data/orders; ls /var/tmp | grep openebs-restore || true')).toBe(
+      'light\ntea',
+    );
+  });
+
+  it('browses a backup, and downloads a file', async () => {
+    await page.reload();
+    await point('manual, ').locator('summary').click();
+    await button('Browse files').click();
+    await button('/srv/shop/data/').click();
+    await button('orders').waitFor();
+    await shoot('files');
+    const downloading = page.waitForEvent('download');
+    await button('orders').click();
+    const download = await downloading;
+    expect([download.suggestedFilename(), readFileSync(await download.path(), 'utf8')]).toEqual([
+      'orders',
+      'tea\n',
+    ]);
+    await button('Close').click();
+    await page.goto(`${origin}/#/`);
+    await page.getByRole('heading', { name: 'All is well' }).waitFor();
+    await shoot('good-day');
+  });
+
+  it('sees that an update has broken the application, and rolls it back after the question', async () => {
+    await deploy(shop, { command: ['sh', '-c', 'rm -f /data/orders; exit 1'] });
+    await page.getByText('shop is down').waitFor();
+    await shoot('bad-day');
+    await page.getByRole('link', { name: 'shop' }).first().click();
+    await point('Before update').locator('summary').click();
+    await button('Roll back').click();
+    await dialog()
+      .getByText(/Roll shop back, and set aside its data/)
+      .waitFor();
+    await shoot('rollback');
+    await button('Roll back', dialog()).click();
+    await dialog().getByRole('status').getByText('rolled project shop back').waitFor();
+    expect(await shop.inside('web', 'cat /data/orders')).toBe('tea');
+  });
+
+  it('deletes a backup with its parts, which is no loss', async () => {
+    const idsOf = (words: string) =>
+      shop.run(`docker openebs backup ls -q -p shop --filter kind=manual ${words}`);
+    await waitFor(
+      'no backup runs',
+      async () => !(await shop.run('docker openebs operation ls')).includes('running'),
+    );
+    const id = await idsOf('');
+    expect(await shop.try(`docker openebs backup rm ${id}`)).toMatchObject({ code: 2 });
+    await shop.run(`docker openebs backup rm ${id} --yes`);
+    expect(await idsOf('--all')).toBe('');
+    expect(await shop.run('docker openebs status')).toMatch(/^All is well/);
+  });
+});
