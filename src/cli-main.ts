@@ -28,23 +28,34 @@ async function main(args: readonly string[]): Promise<number> {
   endWithDocker(process.env['DOCKER_CLI_PLUGIN_SOCKET'] ?? '');
   const { runProgram } = await import('./cli/run.js');
   const { loadCliExtensions } = await import('./services/list.js');
+  const { SUDO_GID, SUDO_UID } = process.env;
+  const isOnScreen = isatty(1) && isatty(2);
   return runProgram({
     args,
     env: process.env,
     extensions: await loadCliExtensions(),
     version,
     isRoot: process.getuid?.() === 0,
-    isOnScreen: isatty(1) && isatty(2),
+    sudoUser: SUDO_UID && SUDO_GID ? { uid: Number(SUDO_UID), gid: Number(SUDO_GID) } : undefined,
+    isOnScreen,
+    screen:
+      isOnScreen && process.env['TERM'] !== 'dumb'
+        ? { columns: process.stderr.columns || 80, hasColours: !process.env['NO_COLOR'] }
+        : undefined,
     input: {
       get isTerminal() {
         return isatty(0);
       },
       async readLine() {
         let text = '';
-        for await (const part of process.stdin.setEncoding('utf8')) {
+        // A command can ask again, so a terminal stays open, but must not keep the process running.
+        const { stdin } = process;
+        if (stdin.isTTY) stdin.ref();
+        for await (const part of stdin.setEncoding('utf8').iterator({ destroyOnReturn: !stdin.isTTY })) {
           text += String(part);
           if (text.includes('\n')) break;
         }
+        if (stdin.isTTY) stdin.unref();
         const [line = ''] = text.split('\n', 1);
         return line.trim() || null;
       },

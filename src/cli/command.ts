@@ -1,6 +1,9 @@
 /** What the code of a command gets, and what it returns or throws. */
 import type { AdminClient } from '../admin/client.js';
 import { type Lines, messageOf } from '../lib/text.js';
+import type { Query } from './dashboard/messages.js';
+import type { Api } from './dashboard/part.js';
+import { type Colour, PROGRESS_MARK, type Screen } from './output/screen.js';
 import type { ServiceViews } from './service-views.js';
 
 /**
@@ -27,6 +30,8 @@ export interface Output {
   readonly text: string;
   /** Replaces a `text` that is only a name, if a person reads the output. Scripts get the name. */
   readonly sentence?: string;
+  /** Returns the colour of a line of `text` at a terminal. */
+  readonly colourOf?: (line: string) => Colour | undefined;
   /** The output for programs, printed as JSON. If it is missing, each item is a line of JSON. */
   readonly document?: unknown;
   /** The objects to which a template of the user applies. By default it applies to the document. */
@@ -49,9 +54,13 @@ export interface ProcessContext {
   /** Version of `docker openebs`. */
   readonly version: string;
   readonly isRoot: boolean;
+  /** Who has typed `sudo`. Missing without it. */
+  readonly sudoUser?: { readonly uid: number; readonly gid: number } | undefined;
   readonly input: Input;
   /** True if both outputs go to a terminal, where results must look different from progress. */
   readonly isOnScreen?: boolean;
+  /** Missing unless that terminal can redraw a line. */
+  readonly screen?: Screen | undefined;
   /**
    * Writes one line to standard error: progress, or a question. A line break anywhere but at its end is
    * escaped: use `printLines` for several lines.
@@ -80,8 +89,26 @@ export interface CommandContext extends ProcessContext {
   readonly usesAllHosts?: boolean;
   /** Directory of the docker command's configuration. */
   readonly dockerConfig: string;
-  readonly services: readonly ServiceViews[];
+  readonly services: readonly (ServiceViews & ServiceActions)[];
 }
+
+/** What a service does within a command of another one, or of the core. */
+export interface ServiceActions {
+  /**
+   * Asks a person for what a project lacks that was just protected.
+   * @param options those of its protection
+   */
+  readonly offerAfterProtect?: (
+    context: CommandContext,
+    options: Readonly<Record<string, string>>,
+  ) => Promise<void>;
+  /** The commands that the dashboard can run, by the name in a `RunButton`. Each must ask before a change. */
+  readonly pageCommands?: Readonly<Record<string, PageCommand>>;
+  /** Handlers of the dashboard that follow an operation, as a command does. */
+  readonly createPageApi?: (context: CommandContext) => Api;
+}
+
+export type PageCommand = (query: Query, context: CommandContext) => Promise<Output>;
 
 /** The exit codes of the program, which the help lists. */
 export const exitCodes = {
@@ -123,7 +150,7 @@ export function printProgress(
   context: Pick<ProcessContext, 'isOnScreen' | 'printError'>,
   text: string,
 ): void {
-  context.printError(`${context.isOnScreen === true ? ' => ' : ''}${text}\n`);
+  context.printError(`${context.isOnScreen === true ? PROGRESS_MARK : ''}${text}\n`);
 }
 
 /** The user may not use the socket or the route that the command needs. */

@@ -8,6 +8,8 @@ export interface Question {
   readonly outcome: string;
 }
 
+export const QUESTION_END = ' [y/N] ';
+
 /**
  * Resolves if the user agrees, or has given `--yes`.
  * @throws Failure if the user declines, or cannot be asked
@@ -20,7 +22,7 @@ export async function requireConsent(
   if (yes) return;
   if (!context.input.isTerminal)
     throw new Failure(exitCodes.usage, `${outcome}: read the lines above, and add --yes`);
-  context.printError(`${question} [y/N] `);
+  context.printError(question + QUESTION_END);
   if (!/^y(es)?$/i.test((await context.input.readLine())?.trim() ?? ''))
     throw new Failure(exitCodes.failed, outcome);
 }

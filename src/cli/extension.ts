@@ -1,11 +1,12 @@
 /** What a service adds to the command. Its cli/index.ts exports this. */
 import type { Command } from './command-line/declaration.js';
+import type { ServiceActions } from './command.js';
 import type { ServiceViews } from './service-views.js';
 
 /**
  * Each start of the command loads this object, so keep it small: a command loads its code only when it runs.
  */
-export interface CliExtension extends ServiceViews {
+export interface CliExtension extends ServiceViews, ServiceActions {
   readonly commands?: readonly Command[];
   /** The summary of each new group in the help, by the first word of its commands. */
   readonly groups?: Readonly<Record<string, string>>;

@@ -1,6 +1,6 @@
 /** The commands `notify ...`. */
 import type { NotificationKind } from '../cluster/notifications/notification-kinds.js';
-import { exitCodes, Failure, type Run } from './command.js';
+import { type CommandContext, exitCodes, Failure, printLines, type Run } from './command.js';
 import { forEachName, type ForceOption, removeEach } from './inspect.js';
 import { type ListOptions, listOf } from './output/listing.js';
 import { readLine } from './secret-files.js';
@@ -22,6 +22,20 @@ export const addNotification: Run<AddOptions> = async ({ names: [name], options 
     notes: kind === 'healthchecks' ? [period] : [],
   };
 };
+
+/** Offers a notification at the end of `project protect`, unless there is one. */
+export async function offerNotification(context: CommandContext): Promise<void> {
+  if ((await context.admin.get('/v1/notifications')).notifications.length > 0) return;
+  printLines(context, [
+    '',
+    'To hear of problems, use a topic of ntfy.sh. For other services, see "docker openebs notify add --help".',
+  ]);
+  context.printError('URL of the topic (Enter: later): ');
+  const url = await context.input.readLine();
+  if (url === null) return;
+  await context.admin.post('/v1/notifications', { kind: 'ntfy', url, isForFailuresOnly: true });
+  context.printError('ntfy has accepted a test, and is called from now on\n');
+}
 
 export const listNotifications: Run<ListOptions> = async ({ options }, { admin }) => {
   const { notifications } = await admin.get('/v1/notifications');

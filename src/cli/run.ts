@@ -24,6 +24,7 @@ import { commandTableOf } from './commands/all.js';
 import { createEngineClient } from './engine-client.js';
 import type { CliExtension } from './extension.js';
 import { formatterFor } from './output/format.js';
+import { breakUp, paint, withOneProgressLine } from './output/screen.js';
 import { plain, splitLines } from '../lib/text.js';
 import { requireOwnEngine } from './own-host.js';
 import { needsRoot, withSudo } from './sudo.js';
@@ -43,14 +44,19 @@ const COMPLETION_MS = 1500;
 
 /** Runs the command line and resolves to its exit code. It prints a failure instead of rejecting. */
 export async function runProgram(program: CliProcess): Promise<ExitCode> {
+  const { screen } = program;
+  const printers = screen ? withOneProgressLine(program, screen) : program;
   const printError = (text: string) => {
-    program.printError(text.endsWith('\n') ? `${plain(text.slice(0, -1))}\n` : plain(text));
+    printers.printError(text.endsWith('\n') ? `${plain(text.slice(0, -1))}\n` : plain(text));
   };
   try {
-    return await run({ ...program, printError });
+    return await run({ ...program, print: (text) => printers.print(text), printError });
   } catch (reason) {
     if (reason instanceof Failure) {
-      printLines({ printError }, splitLines(reason.message));
+      const [first = '', ...more] = splitLines(reason.message)
+        .map(plain)
+        .flatMap((line) => (screen ? breakUp(line, screen) : line));
+      printLines(printers, [paint(first, 'red', screen), ...more]);
       return reason.exitCode;
     }
     const text = `docker openebs failed because of a bug in it, or because the plugin has another version. Compare both with "docker openebs version"; if they are equal, please report this text: ${String((reason as Error).stack)}`;
@@ -92,7 +98,12 @@ async function run(program: CliProcess): Promise<ExitCode> {
   await using _directory = isReadOnlyCall(command, call) ? null : await watchWorkingDirectory(program);
   const output = await runCommand(call, context);
   const hasSentence = program.isOnScreen === true && output.sentence !== undefined;
-  await program.print(format(hasSentence ? { ...output, text: `${plain(output.sentence)}\n` } : output));
+  const text = format(hasSentence ? { ...output, text: `${plain(output.sentence)}\n` } : output);
+  const painted = (line: string) => {
+    const colour = call.options.format === undefined ? output.colourOf?.(line) : undefined;
+    return colour ? paint(line, colour, program.screen) : line;
+  };
+  await program.print(text.split('\n').map(painted).join('\n'));
   printLines(program, output.notes ?? []);
   return output.exitCode ?? exitCodes.ok;
 }

@@ -26,6 +26,13 @@ export type Parsed =
 /** Commands of `docker volume` that users also try here. */
 const DOCKER_VOLUME_COMMANDS = ['create', 'prune'];
 
+/** Words that users try, for which the most similar command would be the wrong one. */
+const INTENTS = new Map([
+  ['undo', 'to undo an update, run: sudo docker openebs snapshot rollback --project NAME'],
+  ['uninstall', 'to remove the plugin, run: sudo /var/lib/openebs-cli/uninstall.sh'],
+  ['upgrade', 'to upgrade the plugin, use "docker plugin upgrade", or install.sh of the new release'],
+]);
+
 /** Other names that users try for options. The help does not show them. */
 const OPTION_SYNONYMS: Readonly<Record<string, readonly string[]>> = {
   host: ['--node', '--nodes'],
@@ -185,6 +192,8 @@ class Subcommand extends commander.Command {
     if (first === '--version' && words.length === 0) return parseCommandLine(this.#table, ['version']);
     if (words.join(' ') === 'volume' && DOCKER_VOLUME_COMMANDS.includes(first))
       throw this.#usage(`use Docker's own command instead: docker volume ${first}`);
+    const intent = words.length === 0 ? INTENTS.get(first) : undefined;
+    if (intent !== undefined) throw this.#usage(`unknown command ${quote(first)}; ${intent}`);
     const withVerb =
       words.length === 0 ? this.#table.commands.filter(({ name }) => name.endsWith(` ${first}`)) : [];
     if (withVerb.length > 0)

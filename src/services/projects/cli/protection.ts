@@ -1,7 +1,15 @@
 /** The commands `project protect` and `project unprotect`. Each asks, follows one operation, and prints. */
 import type { InputOf } from '../../../admin/contract.js';
-import { exitCodes, type Output, printLines, type Run } from '../../../cli/command.js';
+import {
+  type CommandContext,
+  exitCodes,
+  Failure,
+  type Output,
+  printLines,
+  type Run,
+} from '../../../cli/command.js';
 import { requireConsent, type YesOption } from '../../../cli/consent.js';
+import { offerNotification } from '../../../cli/notify.js';
 import { followMove, followOperation } from '../../../cli/operations.js';
 import { facts, size, table } from '../../../cli/output/table.js';
 import { parseOptArguments } from '../../../cli/volume-options.js';
@@ -60,8 +68,22 @@ export const protectProject: Run<ProtectOptions> = async ({ names: [project = ''
     { ...request, agreed },
     CHANGE_TIMEOUT_MS,
   );
-  return report(open, operation === null ? nothingNew : (await followMove(context, operation)).remarks);
+  const notes = operation === null ? nothingNew : (await followMove(context, operation)).remarks;
+  const asksPerson = context.isOnScreen === true && context.input.isTerminal && !options.yes;
+  return report(open, [...notes, ...(asksPerson ? await offerTheRest(context, plan) : [])]);
 };
+
+/** Returns why an offer has failed. The project is protected all the same. */
+async function offerTheRest(context: CommandContext, { protection }: ProtectionPlan): Promise<string[]> {
+  const failures: string[] = [];
+  const ofServices = context.services.flatMap(({ offerAfterProtect }) => offerAfterProtect ?? []);
+  for (const offer of [...ofServices, offerNotification])
+    await offer(context, protection.options).catch((reason: unknown) => {
+      if (!(reason instanceof Failure)) throw reason;
+      failures.push(`nothing was added: ${reason.message}`);
+    });
+  return failures;
+}
 
 async function report({ admin, view }: OpenProject, notes: readonly string[]): Promise<Output> {
   const inspection = await admin.post('/v1/projects/inspections', { project: view.name }, CHANGE_TIMEOUT_MS);

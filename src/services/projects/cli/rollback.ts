@@ -252,6 +252,6 @@ function chooseSnapshot(view: ProjectView, name: string | undefined, keepData: b
       name,
       snapshots.map((one) => one.name),
     );
-  const text = `project ${project} has no snapshot to go back to: "docker openebs project ls" lists all`;
+  const text = `project ${project} has no snapshot to go back to: take one with "docker openebs snapshot create -p ${project}"`;
   throw new Failure(exitCodes.failed, text);
 }

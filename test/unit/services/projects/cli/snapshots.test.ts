@@ -1,4 +1,4 @@
-/** What `project rollback` and `project ls` print. */
+/** What `snapshot rollback` and `snapshot ls` of a project print. */
 import { existsSync, mkdtempSync, realpathSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -9,7 +9,6 @@ import { type RollbackOptions, rollBackProject } from '../../../../../src/servic
 import { defaultSnapshot, earlierChoice } from '../../../../../src/services/projects/rollback-target.js';
 import type { Startup } from '../../../../../src/docker/startup.js';
 import { listProjectSnapshots } from '../../../../../src/services/projects/cli/snapshots.js';
-import { listProjects } from '../../../../../src/services/projects/cli/list.js';
 import type {
   BegunRollback,
   ListedSnapshot,
@@ -130,10 +129,7 @@ const rollBack = (context: CommandContext, options: Partial<RollbackOptions> = {
   );
 const callsOf = (route: string) => calls.filter(({ path }) => path === `/v1/projects/${route}`);
 const list = (context: CommandContext, ...names: string[]) =>
-  (names.length > 0 ? listProjectSnapshots : listProjects)(
-    { names, options: { filter: [], quiet: false, why: false } },
-    context,
-  );
+  listProjectSnapshots({ names, options: { filter: [], quiet: false, why: false } }, context);
 
 it.each([
   ['without a terminal', undefined, exitCodes.usage],
@@ -330,9 +326,8 @@ it('does not claim to have rolled back volumes if it has restored only the files
   expect(callsOf('rollbacks')).toMatchObject([{ input: { onlyFinishes: true } }]);
 });
 
-it('marks a snapshot that cannot be used in both lists, and names the way to its data', async () => {
+it('marks a snapshot that cannot be used, and names the way to its data', async () => {
   const context = contextWith({ usable: 'no', blockers: ['its image was removed'] });
-  expect((await list(context)).text).toContain('1 (1 unusable)');
   const { text, notes } = await list(context, 'shop');
   expect(text).toMatch(/^good .* manual +no /m);
   expect(notes).toEqual([
