@@ -28,10 +28,7 @@ export interface HealthReport {
    * changed.
    */
   readonly recordsComplete?: boolean;
-  /**
-   * A host without a cluster is making its first attempt to import its image, to start etcd, and to write its
-   * record.
-   */
+  /** The plugin is importing its image, starting etcd, or writing its record for the first time. */
   readonly isStarting?: boolean;
   /** The tasks among `problems` that have failed in a call to etcd. */
   readonly blockedByEtcd?: readonly string[];

@@ -12,11 +12,21 @@ import { diskFindings, nodeFindings, removedHostFindings } from './host-findings
 import { observationFindings } from './registrator-findings.js';
 import { spaceFindings } from './space-findings.js';
 
+/** It replaces the other findings: they would advise repairs of parts that have not run yet. */
+const STARTING = wrong(
+  'this host',
+  'its plugin is still starting',
+  `wait. If that takes more than five minutes, the plugin's log shows why: ${LOG_COMMAND}`,
+  'no volume can be created or attached',
+);
+
 /**
  * Returns the problems first, then the notes. In each group the most serious finding is first, because it may
  * cause the others.
  */
 export function findingsOf(documents: Status): Finding[] {
+  if (documents.health.isStarting === true && !documents.cluster.etcd.usable)
+    return [...diskFindings(documents), ...local([STARTING])];
   const found = [
     ...diskFindings(documents),
     ...etcdFindings(documents),

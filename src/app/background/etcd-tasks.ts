@@ -26,6 +26,7 @@ export class EtcdTasks {
   readonly #deps: EtcdTasksDeps;
   readonly #pause = new InterruptiblePause();
   readonly #firstAttempt = Promise.withResolvers<undefined>();
+  readonly #firstAnswer = Promise.withResolvers<undefined>();
 
   constructor(deps: EtcdTasksDeps) {
     this.#deps = deps;
@@ -34,6 +35,11 @@ export class EtcdTasks {
   /** Resolves after the first attempt to start etcd, whatever its result. */
   get firstAttempt(): Promise<undefined> {
     return this.#firstAttempt.promise;
+  }
+
+  /** Resolves when etcd has answered for the first time, which may never happen. */
+  get firstAnswer(): Promise<undefined> {
+    return this.#firstAnswer.promise;
   }
 
   /** Ends the regular pause. Call it when somebody has removed etcd's container. */
@@ -66,14 +72,12 @@ export class EtcdTasks {
       (await results.attempt({ name: 'image', run: (ctx) => engine.ensureImage(ctx) })) &&
       (await results.attempt({ name: 'etcd', run: (ctx) => shared.ensureAvailable(ctx) }));
     this.#firstAttempt.resolve(undefined);
-    return (
+    const hasAnswered =
       isAvailable &&
-      (await results.attempt({
-        name: 'cluster',
-        run: (ctx) => recordCluster(ctx, cluster.state, identity),
-      })) &&
-      (await results.attempt({ name: 'old images', run: (ctx) => engine.removeOlderImages(ctx) }))
-    );
+      (await results.attempt({ name: 'cluster', run: (ctx) => recordCluster(ctx, cluster.state, identity) }));
+    if (!hasAnswered) return false;
+    this.#firstAnswer.resolve(undefined);
+    return results.attempt({ name: 'old images', run: (ctx) => engine.removeOlderImages(ctx) });
   }
 }
 

@@ -47,6 +47,9 @@ export interface StartedMaintenance extends Maintenance {
   readonly isCutOff: () => boolean;
 }
 
+/** In a cluster, etcd may wait for hosts that are down. After this time, `status` says so. */
+const CLUSTER_START_MS = 20_000;
+
 /** Starts all repairs and reports, which run until the signal aborts. */
 export function startMaintenance(ctx: Ctx, parts: MaintenanceParts): StartedMaintenance {
   const { cluster, host, pace = PACE } = parts;
@@ -70,9 +73,12 @@ export function startMaintenance(ctx: Ctx, parts: MaintenanceParts): StartedMain
     watchDisks(ctx, parts, reporter),
     serveMetrics(ctx, parts, { results, reporter }),
   ]);
-  let isStarting = parts.cluster.isAlone;
+  let isStarting = true;
+  const start = parts.cluster.isAlone
+    ? etcd.firstAttempt
+    : Promise.race([etcd.firstAnswer, sleep(CLUSTER_START_MS, ctx.signal)]);
   // Without the record of this host, `status` would report a problem.
-  if (isStarting) void etcd.firstAttempt.then(() => reporter.publishNode()).then(() => (isStarting = false));
+  void start.then(() => reporter.publishNode()).then(() => (isStarting = false));
   return {
     etcdStart: etcd.firstAttempt,
     isCutOff: reporter.isCutOff,

@@ -80,6 +80,11 @@ const withVolumes = (...volumes: Documents['volumes']['volumes'][number][]): Doc
 const cases: readonly Case[] = [
   { name: 'no problems', documents: well },
   {
+    name: 'a plugin that is starting gets no advice about etcd',
+    documents: { ...withHealth({ isStarting: true }), cluster: { ...well.cluster, etcd: down } },
+    wrong: ['this host: its plugin is still starting'],
+  },
+  {
     name: 'a host that has left still stores volumes',
     documents: withNodes(node('ID-A', 'a')),
     wrong: ['host ID-B: is not in the cluster any more, but stores 1 volume: web'],
