@@ -36,6 +36,8 @@ export interface BackupProblem {
   readonly text: string;
   /** For `failed`: the project, if its whole backup has failed. */
   readonly project?: string;
+  /** For `lost`: the repository that had the backup. */
+  readonly repository?: string;
 }
 
 /** What is known about the backups of a volume now. */
@@ -154,6 +156,7 @@ function problemsOf(
   const project = failure?.project;
   return texts.flatMap(([kind, text]): BackupProblem[] => {
     if (text === undefined) return [];
+    if (kind === 'lost') return [{ kind, text, repository: summaryOf(volume).lost?.repository ?? '' }];
     return [kind === 'failed' && project !== undefined ? { kind, text, project } : { kind, text }];
   });
 }

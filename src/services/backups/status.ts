@@ -1,6 +1,7 @@
 /** What `status` says about the backups of volumes and projects. */
 import { getIfAnswered } from '../../admin/client.js';
 import type { VolumeMessage } from '../../admin/messages.js';
+import type { Application } from '../../cluster/inventory/applications.js';
 import { count, few, forShell } from '../../lib/text.js';
 import { span } from '../../lib/duration.js';
 import {
@@ -19,14 +20,12 @@ import type { AppendOnlyRepository } from './repositories/append-only.js';
 
 type Problem = NonNullable<VolumeMessage['status']['backupProblems']>[number];
 
-const remedies: Readonly<Record<Problem['kind'], (volume: string) => string>> = {
+const remedies: Readonly<Record<Exclude<Problem['kind'], 'lost'>, (volume: string) => string>> = {
   damaged: () => 'run that command, and follow what it says. Until then, no old backup is removed',
   'schedule lost': (volume) =>
     `give these options to "docker openebs backup default", or with -o to "docker openebs volume update ${volume}". The value none ends this report too`,
   shrunk: remedyForDrop,
   'shrunk a little': remedyForDrop,
-  lost: (volume) =>
-    `check that the disk of the repository is mounted, and who can delete there. Then: docker openebs backup create ${volume}`,
   failed: (volume) =>
     `remove the cause, then: docker openebs backup create ${volume}. If it needs no backups: docker openebs volume update ${volume} -o backup=none`,
   overdue: (volume) =>
@@ -49,7 +48,7 @@ async function read({ admin, documents }: StatusSources): Promise<StatusPart> {
   const appendOnly = plans?.appendOnly ?? [];
   return {
     findings: [
-      ...backupFindings(volumes),
+      ...backupFindings(volumes, known.workloads?.applications),
       ...local((plans?.longHolds ?? []).map(longHoldFinding)),
       ...appendOnlyFindings(appendOnly),
     ],
@@ -63,7 +62,11 @@ async function read({ admin, documents }: StatusSources): Promise<StatusPart> {
 }
 
 /** Reports backups and verifications that have failed or are overdue. */
-export function* backupFindings(volumes: readonly VolumeMessage[]): Generator<Finding> {
+export function* backupFindings(
+  volumes: readonly VolumeMessage[],
+  applications: readonly Application[] = [],
+): Generator<Finding> {
+  yield* lossFindings(volumes, applications);
   const all = volumes.flatMap(({ name, status }) =>
     withoutConsequences(status.backupProblems ?? []).map((problem) => ({ ...problem, name, status })),
   );
@@ -71,7 +74,7 @@ export function* backupFindings(volumes: readonly VolumeMessage[]): Generator<Fi
   for (const cause of new Set(all.map(({ text }) => text))) {
     const affected = all.filter(({ text }) => text === cause);
     const [first] = affected;
-    if (first === undefined) continue;
+    if (first === undefined || first.kind === 'lost') continue;
     const { kind, project, status } = first;
     const names = affected.map(({ name }) => name);
     const isSingle = names.length === 1;
@@ -91,6 +94,28 @@ export function* backupFindings(volumes: readonly VolumeMessage[]): Generator<Fi
       kind === 'overdue' || kind === 'failed' ? affected.map((one) => one.status.host ?? '') : [];
     const level = kind === 'shrunk a little' ? 'note' : 'wrong';
     yield about({ volumes: names, causedBy }, { ...finding, level });
+  }
+}
+
+/** An emptied repository is one problem, which stays the same while the user backs up one after the other. */
+function* lossFindings(
+  volumes: readonly VolumeMessage[],
+  applications: readonly Application[],
+): Generator<Finding> {
+  const losses = volumes.flatMap(({ name, status: { backupProblems = [] } }) =>
+    backupProblems.flatMap(({ repository }) => (repository === undefined ? [] : { name, repository })),
+  );
+  for (const repository of new Set(losses.map((loss) => loss.repository))) {
+    const names = losses.filter((loss) => loss.repository === repository).map(({ name }) => name);
+    const [first = ''] = names;
+    const project = applications.find((one) => one.kind === 'project' && one.volumes.includes(first));
+    const create = `docker openebs backup create ${project ? `--project ${forShell(project.name)}` : first}`;
+    const finding = wrong(
+      `repository ${repository}`,
+      `backups are gone: the last one of ${few(names)}`,
+      `check that its disk is mounted, and who can delete there. Then${names.length === 1 ? '' : ' back up each again, for example'}: ${create}`,
+    );
+    yield about({ volumes: names }, finding);
   }
 }
 

@@ -123,7 +123,7 @@ describe.skipIf(whyNoConda !== null)('a protected application', () => {
     );
     await shop.run('rm /srv/backups/snapshots/*');
     setPluginClock(host, Date.now() + 3_600_000);
-    await follow(await untilStatus(/shop is at risk\n.*its last backup is gone/), 'backup create');
+    await follow(await untilStatus(/shop is at risk\n.*backups are gone/), 'backup create');
     await untilWell();
   });
 

@@ -257,14 +257,15 @@ it('lists the backups of all repositories that answer, by volume and by project'
     await save({ type: 'project', project: 'shop' }),
   ];
   expect(await backup('ls -q shop')).toEqual([0, ids[0]]);
-  expect(await backup('ls -q --project shop')).toEqual([0, ids.slice(1).join('')]);
+  expect(await backup('ls -q --project shop')).toEqual([0, ids[2]]);
+  expect(await backup('ls -q --all --project shop')).toEqual([0, ids.slice(1).join('')]);
   expect((await backup('ls'))[1]).toMatch(/\(whole project\) +shop +\S+Z +manual/);
   await backup('repo add away /mnt/away');
   const list = restic.listAll.bind(restic);
   restic.listAll = (caller, one) =>
     one.name === 'away' ? Promise.reject(new RepositoryError('unreachable', 'no answer')) : list(caller, one);
-  expect(await backup('ls -q')).toEqual([1, `${ids.join('')}no answer\n`]);
-  expect(await backup('ls -q --repo nas')).toEqual([0, ids.join('')]);
+  expect(await backup('ls -q --all')).toEqual([1, `${ids.join('')}no answer\n`]);
+  expect(await backup('ls -q --all --repo nas')).toEqual([0, ids.join('')]);
 });
 
 it('lists incomplete backups with --all, and IDs in full if their beginnings are the same', async () => {

@@ -3,7 +3,7 @@ import { AppError } from '../../../../../src/errors.js';
 import { WatchCluster } from '../../../../fakes/services/backups/watch-cluster.js';
 import { ctx } from '../../../../fakes/volume-host.js';
 
-const GONE = expect.stringMatching(/^volume db: its last backup is gone: repository main/) as string;
+const GONE = expect.stringMatching(/^repository main: backups are gone: the last one of db/) as string;
 const setClock = (time: string) => vi.setSystemTime(`2026-03-01T${time}:00Z`);
 
 let cluster: WatchCluster;
