@@ -2,7 +2,7 @@
  * Lets a test set the calendar of a plugin, and makes its regular checks come every few seconds. Its other
  * timers, its monotonic clock, and the clocks of the engine and of etcd stay as they are.
  */
-import { renameSync, writeFileSync } from 'node:fs';
+import { mkdirSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { addPluginVariable } from './crash.js';
 import type { LabHost } from './lab.js';
@@ -26,12 +26,24 @@ timers.setTimeout = (ms, ...rest) => delay(isCheck(ms) ? (ms > 50_000 ? 500 : 30
 require('node:module').syncBuiltinESMExports();
 `;
 
-/** Call it before the plugin is enabled. The host must not reboot. */
-export async function enablePluginClock(host: LabHost): Promise<void> {
-  await host.shellOk('mkdir -p -m 700 /run/openebs');
-  writeFileSync(join(host.run, 'openebs/clock.cjs'), PRELOAD);
-  setPluginClock(host, Date.now());
+/** Call it before the plugin is enabled. Afterwards, reboot the host only with `rebootAt`. */
+export async function enablePluginClock(host: LabHost, timeMs = Date.now()): Promise<void> {
+  writeClock(host, timeMs);
   await addPluginVariable(host, 'NODE_OPTIONS=--require=/host/run/openebs/clock.cjs');
+}
+
+/** Reboots the host, whose plugin then starts at this time. */
+export function rebootAt(host: LabHost, timeMs: number): Promise<void> {
+  return host.reboot(() => {
+    writeClock(host, timeMs);
+    return Promise.resolve();
+  });
+}
+
+function writeClock(host: LabHost, timeMs: number): void {
+  mkdirSync(join(host.run, 'openebs'), { recursive: true, mode: 0o700 });
+  writeFileSync(join(host.run, 'openebs/clock.cjs'), PRELOAD);
+  setPluginClock(host, timeMs);
 }
 
 /** The clock runs on from this time. */
