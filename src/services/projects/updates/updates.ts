@@ -189,7 +189,9 @@ export class Updates {
     this.#judge.notePull(reference, timeMsOf(event));
     for (const [name, { project }] of this.#watched) {
       const images = new Map(project.definition.containers.map(({ image }) => [image.id, image]));
-      const affected = [...images.values()].filter((one) => repositoryOf(one.reference) === repositoryOf(reference));
+      const affected = [...images.values()].filter(
+        (one) => repositoryOf(one.reference) === repositoryOf(reference),
+      );
       if (affected.length > 0) void this.#images.pinUntagged(name, affected);
     }
   }
