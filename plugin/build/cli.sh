@@ -12,7 +12,8 @@ static=$build/docker-openebs-static
 work=$build/cli
 
 [ -e "$top/node_modules/esbuild" ] || die 'the npm packages are not installed' 'run: npm ci'
-# Bundles the page of the dashboard. The command gets its files as strings (src/cli/dashboard/command.ts).
+# Bundles the page of the dashboard. The command gets its files as strings (src/cli/dashboard/command.ts), and also the
+# pages that it explains (src/cli/explain.ts).
 build_page() {
     PATH=$top/node_modules/.bin:$PATH esbuild "script=$top/src/cli/dashboard/page/main.tsx" "style=$top/src/cli/dashboard/page/style.css" \
         --bundle --minify --target=es2022 --log-level=warning --out-extension:.js=.txt --out-extension:.css=.txt "--outdir=$work" ||
@@ -20,6 +21,8 @@ build_page() {
     cat >"$work/page.mjs" <<END
 export { default as DASHBOARD_SCRIPT } from './script.txt';
 export { default as DASHBOARD_STYLE } from './style.txt';
+export { default as TROUBLESHOOTING_PAGE } from '$top/docs/troubleshooting.md';
+export { default as RECOVERY_PAGE } from '$top/docs/recovery.md';
 END
 }
 
@@ -38,7 +41,7 @@ build_script() {
     # dynamic-import=false: puts modules that are loaded later into the same file, because an executable that contains Node has
     # no import().
     PATH=$top/node_modules/.bin:$PATH esbuild "$top/src/cli-main.ts" "$@" --bundle --platform=node --target=node18 --format=cjs \
-        --supported:dynamic-import=false --minify-syntax --legal-comments=none --log-level=warning "--inject:$work/page.mjs" \
+        --supported:dynamic-import=false --minify-syntax --legal-comments=none --log-level=warning "--inject:$work/page.mjs" --loader:.md=text \
         --banner:js='#!/usr/bin/env node' "--define:OPENEBS_VERSION=\"$version\"" "--outfile=$work/docker-openebs" ||
         die 'esbuild cannot bundle the command' 'see the messages above'
     chmod 755 "$work/docker-openebs"

@@ -13,7 +13,8 @@ rootfs=$build/plugin/rootfs
 [ -e "$top/node_modules/.package-lock.json" ] || die 'the npm packages are not installed' 'run: npm ci'
 
 plugin_hash=$(hash_text "$(cat "$build/image.hash") $(ceph_reference) $node_version $(hash_of src config.json package.json package-lock.json \
-    tsconfig.json plugin/build/base/common.sh plugin/build/base/plugin.sh plugin/build/plugin.sh plugin/build/cli.sh plugin/release/uninstall.sh)")
+    tsconfig.json plugin/build/base/common.sh plugin/build/base/plugin.sh plugin/build/plugin.sh plugin/build/cli.sh plugin/release/uninstall.sh \
+    docs/troubleshooting.md docs/recovery.md)")
 
 if [ "$(cat "$build/plugin.hash" 2>/dev/null)" = "$plugin_hash" ] && [ -d "$rootfs" ]; then
     say "plugin: $shown_build/plugin is up to date"

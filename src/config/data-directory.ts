@@ -68,7 +68,7 @@ export async function planDataMount(
     );
   if (hidden !== null)
     throw refusal(
-      `${STATE} has the data of this host, which DATA_DIR=${wanted} would hide: clear the setting, or move the data as in "Move the data directory" in recovery.md`,
+      `${STATE} has the data of this host, which DATA_DIR=${wanted} would hide: clear the setting, or move the data as in "docker openebs explain move-the-data-directory"`,
     );
   if (contains(state.onHost, data.onHost) || contains(data.onHost, state.onHost))
     throw refusal(`DATA_DIR=${wanted} must be neither above nor below ${STATE}: choose another directory`);

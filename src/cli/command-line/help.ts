@@ -60,7 +60,7 @@ function helpOfProgram({ commands, groups }: CommandTable): string {
     'Usage:  docker openebs COMMAND\n',
     `Common commands:\n${commandRows(common)}`,
     `Groups of commands:\n${facts(groupRows)}`,
-    `Other commands: ${others.join(', ')}\n`,
+    `Others: ${others.join(', ')}\n`,
     `${CREATE_VOLUME}Changes need sudo. Add --help to a group or a command for its options and examples.\n`,
   ].join('\n');
 }

@@ -32,6 +32,15 @@ export const setupCommands: readonly Command[] = [
     load: async () => (await import('../install/install.js')).installPlugin,
   }),
   {
+    name: 'explain',
+    summary: 'Show the steps of a repair that a message names',
+    examples: ['explain move-the-data-directory'],
+    details: 'Without TOPIC, lists the topics. Works without the plugin.',
+    arguments: [{ type: text('TOPIC'), isOptional: true }],
+    isReadOnly: true,
+    load: async () => (await import('../explain.js')).explain,
+  },
+  {
     name: 'version',
     summary: 'Show the versions of this command and of the plugin',
     examples: ['version'],

@@ -59,7 +59,7 @@ export function judgeSpace({ directory = STATE, exists, freeBytes, isMemory }: S
   const found = `${size(freeBytes)} free at ${where}`;
   const moveTo = (disk: string) =>
     exists
-      ? `move the content of ${directory} to ${disk}, as in "Move the data directory" in recovery.md`
+      ? `move the content of ${directory} to ${disk}, as in "docker openebs explain move-the-data-directory"`
       : `install the plugin with a directory on ${disk}: DATA_DIR=/mnt/DISK/openebs`;
   if (isMemory)
     return fail(

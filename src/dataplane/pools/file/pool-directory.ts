@@ -165,7 +165,7 @@ export async function rejectFailedPool(paths: HostPaths, pool: string, read = re
   throw new AppError(
     'unavailable',
     `the file system of pool ${pool} has failed or is read-only: check its disk (dmesg), stop the containers of its volumes, and repair it ` +
-      'as in "The file system of a pool fails" in troubleshooting.md',
+      'as in "docker openebs explain the-file-system-of-a-pool-fails"',
   );
 }
 

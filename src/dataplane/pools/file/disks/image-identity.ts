@@ -19,8 +19,7 @@ import type { HostPaths } from '../../../host-paths.js';
 import { deviceNumbers } from '../../../sysfs.js';
 import { imageNote, type PoolSource, sourceFile } from './sources.js';
 
-/** The heading in troubleshooting.md. */
-const HELP = '"The image of a pool was moved" in troubleshooting.md';
+const HELP = '"docker openebs explain the-image-of-a-pool-was-moved"';
 /** The loop devices of plugin/roles/pool.c. */
 const IMAGE_LOOPS = { first: 2000, count: 256 };
 

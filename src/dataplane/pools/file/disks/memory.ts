@@ -21,7 +21,7 @@ const VOLATILE = 'openebs-volatile';
  * How many file systems may lie on top of each other. The paths of lower ones can lead back to an upper one.
  */
 const MAX_DEPTH = 6;
-const HELP = '"A pool is in memory" in troubleshooting.md';
+const HELP = '"docker openebs explain a-pool-is-in-memory"';
 
 /** Tells where the host keeps its files. */
 class HostStorage {

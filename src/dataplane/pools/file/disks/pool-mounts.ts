@@ -258,7 +258,7 @@ export class PoolMounts {
       if (source.kind === 'image') await this.#mountImage(ctx, source);
       else await this.#run(ctx, 'mount-device', await findDevice(ctx, paths, source), directory);
     } catch (cause) {
-      const text = `pool ${source.pool} cannot be mounted: ${AppError.from(cause).message}. See "A pool is not mounted" in troubleshooting.md`;
+      const text = `pool ${source.pool} cannot be mounted: ${AppError.from(cause).message}. See "docker openebs explain a-pool-is-not-mounted"`;
       throw new AppError('unavailable', text, { cause });
     }
     await paths.awaitMounts(directory);
