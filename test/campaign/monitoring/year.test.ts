@@ -221,7 +221,7 @@ describe.skipIf(whyNoConda !== null)('one host with five applications', () => {
       return started;
     });
     await importSoakImage(host);
-    await importDebianImage(host, 'sqlite', 'sqlite3,dash,coreutils');
+    await importDebianImage(host, 'sqlite', 'sqlite3,dash,coreutils,libc-bin,base-files');
     // The prune would remove an image that no container uses, and a lab host cannot pull it again.
     await run(`docker run -d --restart always --name keeper lab
       mkdir /srv/backups; docker openebs backup repo add nas /srv/backups`);
