@@ -147,6 +147,20 @@ describe.skipIf(whyNoConda !== null)('a protected project', () => {
     expect(found).toMatchObject([{ update: { isLate: true, failure: expect.any(String) as string } }]);
   });
 
+  it.each(['rollback -p shop --yes', 'create -p shop'])(
+    'gets a new one after "snapshot %s", although the container of the last update has never started',
+    async (words) => {
+      await pull();
+      await shop.run(`docker compose create; docker openebs snapshot ${words}`);
+      const last = await newest();
+      await pull();
+      await shop.run('docker compose up -d');
+      const { name, update } = (await newest())!;
+      expect(name).not.toBe(last!.name);
+      expect(update?.failure).toBeUndefined();
+    },
+  );
+
   it('follows the option updates, and leaves no pin after unprotect', async () => {
     const [ten = '', none = ''] = blockOf('updates', 'updates=10').split('\n');
     await shop.run(`${none} --yes`);

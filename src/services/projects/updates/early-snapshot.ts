@@ -47,6 +47,7 @@ export class EarlySnapshot implements AsyncDisposable {
   readonly #judged = new Set<string>();
   #joinedAtMs = performance.now();
   #isReleased = false;
+  #isClosed = false;
   #held: Moment | null = null;
   #copied: Moment | null = null;
 
@@ -79,8 +80,13 @@ export class EarlySnapshot implements AsyncDisposable {
   /** For how many more milliseconds a new container can count on this snapshot. */
   get joinableMs(): number {
     const hasStarted = [...this.#starts.values()].some((atMs) => atMs !== null);
-    if (this.#isReleased && hasStarted) return 0;
+    if (this.#isClosed || (this.#isReleased && hasStarted)) return 0;
     return Math.max(0, this.#joinedAtMs + JOIN_MS - performance.now());
+  }
+
+  /** Makes later containers take a snapshot of their own. */
+  close(): void {
+    this.#isClosed = true;
   }
 
   join(id: string): void {

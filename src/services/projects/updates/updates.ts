@@ -198,7 +198,11 @@ export class Updates {
 
   #onSnapshotEvent({ action, actorId, attributes }: DockerEvent): void {
     const [project = ''] = actorId.split('@');
-    if (action === 'rollback') this.#watched.get(project)?.harmlessRuns.clear();
+    const watched = this.#watched.get(project);
+    // After a rollback or a snapshot by hand, a new update begins, also if the last one has never started.
+    const isOfUser = action === 'snapshot' && !['schedule', 'update'].includes(attributes['kind'] ?? '');
+    if (action === 'rollback' || isOfUser) for (const early of watched?.earlySnapshots ?? []) early.close();
+    if (action === 'rollback') watched?.harmlessRuns.clear();
     if (action === 'rollback' || attributes['kind'] === 'update') this.#images.check(project);
   }
 
