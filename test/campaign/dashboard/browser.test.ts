@@ -283,7 +283,8 @@ test('it shows the progress of an operation, the command that cancels it, and ev
 });
 
 test('it shows services and routes, and HTML in labels as text', async () => {
-  const html = '<img src=x onerror=alert(1)>';
+  // Without a space, because events hide a label that may be a command.
+  const html = '<img/src="x"/onerror=alert(1)>';
   const labels = [`com.docker.compose.project=${html}`, `SERVICE_TAGS=${html}`, `note=${html}`];
   await web3.ok(
     'run',
