@@ -326,7 +326,7 @@ remove_contexts() {
 
 # Without --force, Docker keeps an image that a container uses.
 remove_kept_images() {
-    for tag in $(for name in openebs-kept openebs-standby; do docker images --format '{{.Repository}}:{{.Tag}}' $name; done); do
+    for tag in $(for name in 0.openebs/kept 0.openebs/standby; do docker images --format '{{.Repository}}:{{.Tag}}' $name; done); do
         docker rmi "$tag" >/dev/null 2>&1 || say "not removed, because a container uses it: image $tag"
     done
 }

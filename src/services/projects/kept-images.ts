@@ -11,8 +11,11 @@ import type { Manifest } from './model/manifest.js';
 import type { SavedImage } from '../../docker/saved-container.js';
 import { restoreReference, type TaggingDeps } from '../../docker/creation.js';
 
-/** The images of snapshots. */
-const KEPT = 'openebs-kept';
+/**
+ * The images of snapshots. Of an image in use, `docker image prune --all` removes each tag but the last in
+ * alphabetical order. With this name, the user's tag is the one that stays.
+ */
+const KEPT = '0.openebs/kept';
 /** The images that another host has sent, until they have other tags. */
 const SENT = 'openebs-sent';
 

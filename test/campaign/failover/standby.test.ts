@@ -74,7 +74,7 @@ const build = (image: string, version: string, label = 'built=here') =>
 const run = (host: LabHost, name: string, options: string, image = 'lab') =>
   host.shellOk(`docker run -d --name ${name} ${options} ${image}`);
 const bundlesOn = (host: LabHost) => host.shellOk(`ls ${BUNDLES}/*@* 2>/dev/null || true`);
-const keptImagesOn = (host: LabHost) => host.ok('images', '-q', '--no-trunc', 'openebs-standby');
+const keptImagesOn = (host: LabHost) => host.ok('images', '-q', '--no-trunc', '0.openebs/standby');
 
 async function viewsOf(name: string): Promise<FailoverView[]> {
   const { failovers } = JSON.parse(await askAdmin(three, '/v1/failovers')) as FailoversMessage;

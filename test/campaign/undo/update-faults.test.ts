@@ -147,6 +147,15 @@ describe.skipIf(whyNoConda !== null)('a protected project', () => {
     expect(found).toMatchObject([{ update: { isLate: true, failure: expect.any(String) as string } }]);
   });
 
+  it('keeps the tag of an image in use through a prune', async () => {
+    // A prune spares only the last tag in the alphabet.
+    await shop.run(`docker compose up -d; docker tag shop app; docker rmi shop; ${PRUNE}`);
+    await shop.run('docker tag app shop; docker rmi app');
+    const image = await host.ok('images', '-q', 'shop');
+    const isKept = async () => (await host.ok('images', '-q', '0.openebs/kept')).includes(image);
+    await waitFor('the plugin has tagged it again', isKept);
+  });
+
   it.each(['rollback -p shop --yes', 'create -p shop'])(
     'gets a new one after "snapshot %s", although the container of the last update has never started',
     async (words) => {

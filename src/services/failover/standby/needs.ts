@@ -22,8 +22,8 @@ import type { FailoverDeps } from '../deps.js';
 import type { Observed } from './observation.js';
 import type { StandbyRequest } from './routes.js';
 
-/** The repository of the tags that keep images on a standby. */
-export const STANDBY_IMAGES = 'openebs-standby';
+/** The repository of the tags that keep images on a standby. projects/kept-images.ts explains its name. */
+export const STANDBY_IMAGES = '0.openebs/standby';
 const CONSTRAINT_LABEL = 'openebs.constraint';
 
 /** A project that is ready to be sent, unless it has problems. */

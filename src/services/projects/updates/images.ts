@@ -64,6 +64,15 @@ export class UpdateImages {
     this.#queue.addAfter(project, RESTART_MS);
   }
 
+  /**
+   * Call it when an image of the project has lost a tag. It waits, because a prune that finds a second tag
+   * removes the user's.
+   */
+  tagAgain(project: string): void {
+    this.#tagged.delete(project);
+    this.checkLater(project);
+  }
+
   /** Pins an image at once. The pin stays at least until `settle`. */
   pinReplaced(project: string, image: string): void {
     const replaced = this.#replaced.get(project) ?? new Map<string, Promise<void>>();

@@ -102,6 +102,7 @@ export class Updates {
     const { event } = item;
     if (event.type === 'container') this.#onContainerEvent(event);
     if (event.type === 'image' && ['pull', 'tag'].includes(event.action)) this.#onNewImage(event);
+    if (event.type === 'image' && event.action === 'untag') this.#onUntag(event);
     if (event.type === 'project') this.#onSnapshotEvent(event);
   }
 
@@ -194,6 +195,11 @@ export class Updates {
       );
       if (affected.length > 0) void this.#images.pinUntagged(name, affected);
     }
+  }
+
+  #onUntag({ actorId }: DockerEvent): void {
+    for (const [name, { project }] of this.#watched)
+      if (project.definition.containers.some(({ image }) => image.id === actorId)) this.#images.tagAgain(name);
   }
 
   #onSnapshotEvent({ action, actorId, attributes }: DockerEvent): void {

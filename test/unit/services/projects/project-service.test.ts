@@ -117,7 +117,7 @@ const snapshotNames = async () =>
   (await shop.service.describe(ctx, 'shop')).snapshots.map(({ name }) => name);
 const namesInVolume = (volume: string) =>
   (shop.snapshots.get(volume) ?? []).map(({ snapshot }) => snapshot.name);
-const keptTags = () => shop.engine.tagsOf(ctx, 'openebs-kept');
+const keptTags = () => shop.engine.tagsOf(ctx, '0.openebs/kept');
 const expectFiles = ({ files }: BegunRollback, file: ComposeFile) => {
   expect(files).toEqual(deploymentOf(file).files);
 };
@@ -641,7 +641,7 @@ describe('a snapshot that cannot be used', () => {
 
   it('says so after a prune, with the pull and the rollbacks that still work', async () => {
     const old = shop.engine.tags.get('web:latest')!;
-    shop.engine.imageFacts.set(old, { RepoDigests: ['openebs-kept@sha256:1', 'web@sha256:2'] });
+    shop.engine.imageFacts.set(old, { RepoDigests: ['0.openebs/kept@sha256:1', 'web@sha256:2'] });
     await succeeded(beginSnapshot('good'));
     expect((await listed())[0]?.usable).toBe('yes');
     expect(await problems()).toEqual([]);

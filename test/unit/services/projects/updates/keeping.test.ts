@@ -95,7 +95,7 @@ describe('the former image', () => {
     eventually(async () => {
       const { pins, tags } = shop.engine;
       expect([...pins.values()].flatMap((one) => [...one])).toEqual(pinned);
-      const own = await shop.engine.tagsOf(ctx, 'openebs-kept');
+      const own = await shop.engine.tagsOf(ctx, '0.openebs/kept');
       expect(new Set(own.map((tag) => tags.get(tag)))).toEqual(new Set(tagged));
     });
 
