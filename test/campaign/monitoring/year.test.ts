@@ -78,7 +78,9 @@ const app = (name: Name) => new Application(host, name);
 const run = (script: string) => app('blog').run(script);
 const now = () => Date.now() + offsetMs;
 const messages = () =>
-  Array.from(server.output().matchAll(/^message (.*)$/gm), ([, json]) => JSON.parse(json!) as Message).filter(({ event }) => event !== 'test');
+  Array.from(server.output().matchAll(/^message (.*)$/gm), ([, json]) => JSON.parse(json!) as Message).filter(
+    ({ event }) => event !== 'test',
+  );
 
 function advance(ms: number): void {
   offsetMs += ms;

@@ -199,7 +199,8 @@ export class Updates {
 
   #onUntag({ actorId }: DockerEvent): void {
     for (const [name, { project }] of this.#watched)
-      if (project.definition.containers.some(({ image }) => image.id === actorId)) this.#images.tagAgain(name);
+      if (project.definition.containers.some(({ image }) => image.id === actorId))
+        this.#images.tagAgain(name);
   }
 
   #onSnapshotEvent({ action, actorId, attributes }: DockerEvent): void {
