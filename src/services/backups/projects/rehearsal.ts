@@ -297,7 +297,7 @@ export class Rehearsals {
         if (!Running && Health.Status !== '')
           throw new AppError('conflict', `service ${service} has exited before its health check passed`);
         if (Health.Status === '') unchecked.add(service);
-        const hasRunLong = !Running || Date.now() - Date.parse(StartedAt) >= settleMs;
+        const hasRunLong = !Running || Math.abs(Date.now() - Date.parse(StartedAt)) >= settleMs;
         isSettled &&= !Restarting && (Health.Status === '' ? hasRunLong : Health.Status === 'healthy');
       }
       if (isSettled) return [...unchecked];
