@@ -40,7 +40,8 @@ it('brings back a directory that is still mounted, and one that is empty', async
     .replaceAll('PATH', '/srv/empty/data')
     .replace('ID', id)
     .replaceAll('/backup/', '/srv/');
-  await empty.run(`docker compose stop; ${commands.trim()}; rm ${LIST}; docker compose start`);
+  await empty.run(`docker compose stop; ${blockOf('recovery', 'instant.xfs').trim()}
+    ${commands.trim()}; umount /var/lib/openebs/pools/instant; rm ${LIST}; docker compose start`);
   await expectPlain(empty);
 
   await host.ok('plugin', 'enable', 'openebs');
