@@ -293,11 +293,7 @@ function showAutogrow(bytes: number): string {
   return bytes === 0 ? '0' : showSize(bytes);
 }
 
-/**
- * Rejects a size that is too small for the file system. `text` is undefined for the default size, which can
- * be too small as well.
- */
-function rejectIfTooSmall({ sizeBytes, fs }: VolumeOptions, text = formatSize(sizeBytes)): void {
+function rejectIfTooSmall({ sizeBytes, fs }: VolumeOptions, text = ''): void {
   const least = sizeLimits.minBytes[fs];
   if (sizeBytes >= least) return;
   const unitMissing = /^\d+$/.test(text) ? ` (did you mean ${text}G?)` : '';
@@ -328,10 +324,12 @@ export function parseOptions(
   const unknown = [...given.keys()].find((name) => !isKnown(name));
   if (unknown !== undefined) throw unknownOption(unknown, given.get(unknown) ?? '', described);
   const fs = parseValue(volumeOptions.fs, given.get('fs') ?? defaults.fs, defaults.fs);
+  // A default that suits ext4 must not refuse an xfs, which `project protect` chooses by itself.
+  const fitting = { ...defaults, sizeBytes: Math.max(defaults.sizeBytes, sizeLimits.minBytes[fs]) };
   const values = entries.map((entry) => {
     const [field, option] = entry;
     const text = given.get(option.name);
-    return [field, text === undefined ? fallbackOf(entry, defaults) : parseValue(option, text, fs)] as const;
+    return [field, text === undefined ? fallbackOf(entry, fitting) : parseValue(option, text, fs)] as const;
   });
   // The cast: TypeScript does not know that `fromEntries` returns all fields.
   const spec = Object.fromEntries(values) as unknown as VolumeOptions;
