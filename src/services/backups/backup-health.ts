@@ -8,6 +8,7 @@ import { isLargeLoss } from '../../lib/sharp-drops.js';
 import { roundSize } from '../../lib/size.js';
 import { type Period, periods } from '../../lib/time-schedule.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
+import { count } from '../../lib/text.js';
 import { type BackupPlan, backupPlanOf, lostSchedulesOf } from './backup-plan.js';
 import type { KnownVolumes } from '../../volumes/records/known-volumes.js';
 import { knownDefault, type BackupDefaultRecord, type CachedRecords } from './records.js';
@@ -130,6 +131,15 @@ export function describeLoss(
   return `its last backup is gone: repository ${lost.repository} no longer has that of ${lost.at}`;
 }
 
+/** Tells each large loss, but only the last small one: rotated logs have one each month. */
+function describeDrops(drops: readonly SizeDrop[]): string | undefined {
+  if (drops.length === 0) return undefined;
+  const shown = drops.some(isLargeLoss) ? drops.filter(isLargeLoss) : drops.slice(-1);
+  const others = drops.length - shown.length;
+  const rest = others === 0 ? '' : `. The same holds for ${count(others, 'other backup')}`;
+  return shown.map(describeDrop).join('. Also, ') + rest;
+}
+
 function problemsOf(
   volume: VolumeRecord,
   plan: BackupPlan,
@@ -149,7 +159,7 @@ function problemsOf(
     ['lost', describeLoss(summaryOf(volume), plan)],
     ['overdue', describeLateBackup(volume, plan, nowMs)],
     ['schedule lost', lost === '' ? undefined : `the restore has not brought back ${lost}`],
-    [drops?.some(isLargeLoss) ? 'shrunk' : 'shrunk a little', drops?.map(describeDrop).join('. Also, ')],
+    [drops?.some(isLargeLoss) ? 'shrunk' : 'shrunk a little', describeDrops(drops ?? [])],
     ['verification overdue', describeLateVerification(volume, plan, nowMs)],
     ['retention failed', describeFailedRetention(volume, plan)],
   ];
