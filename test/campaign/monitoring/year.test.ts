@@ -14,6 +14,7 @@ import { closeAll } from '../../support/forming.js';
 import { type LabHost, startLabHost } from '../../support/lab.js';
 import { enablePluginClock, rebootAt, setPluginClock } from '../../support/plugin-clock.js';
 import { askAdmin, createVolume, installPlugin, statusOf } from '../../support/product.js';
+import { updatesOf } from '../../support/updates.js';
 
 const WEEKS = Number(process.env['YEAR_WEEKS'] ?? 6);
 const REBOOT_EVERY = 5;
@@ -246,9 +247,12 @@ describe.skipIf(whyNoConda !== null)('one host with five applications', () => {
     async () => {
       for (let week = 1; week <= WEEKS; week += 1) {
         for (const name of names) await app(name).inside('app', APPLICATIONS[name].work(week));
-        await deploy(names[week % names.length]!, { environment: { VERSION: String(week) } });
+        const updated = names[week % names.length]!;
+        await deploy(updated, { environment: { VERSION: String(week) } });
         await run('docker system prune --force --all --volumes');
         if (week % REBOOT_EVERY === 0) {
+          // A lab host reboots by a power failure, which in the middle of a snapshot is a harm.
+          await updatesOf(host, updated);
           await run('sync -f /srv');
           await rebootAt(host, now());
           await untilWell();

@@ -352,7 +352,7 @@ it('reports an interrupted rollback, and a snapshot that cannot be used', async 
   await shop.run(`docker-compose up -d; docker rmi --force ${image}`);
   const listed = await shop.run('docker openebs snapshot ls -p shop');
   expect(listed).toMatch(/^good .* manual +no /m);
-  expect((await shop.try('docker openebs status')).stdout).toContain('snapshot good cannot be used');
+  expect((await shop.try('docker openebs status')).stdout).toMatch(/snapshot good, .* cannot be used/);
   await shop.run(advised(listed, 'docker openebs snapshot rollback'));
   expect(await inService('db', 'cat /data/word')).toBe('old');
 }, 900_000);
