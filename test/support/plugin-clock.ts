@@ -7,7 +7,11 @@ import { join } from 'node:path';
 import { addPluginVariable } from './crash.js';
 import type { LabHost } from './lab.js';
 
-const PRELOAD = `
+/** With much less, the checks alone keep a core busy on a host with several projects. */
+const CHECK_MS = 3000;
+
+/** @param minuteMs how long a check waits that runs each minute */
+const preloadOf = (minuteMs: number) => `
 const { readFileSync } = require('node:fs');
 const timers = require('node:timers/promises');
 const RealDate = Date;
@@ -22,13 +26,17 @@ globalThis.Date = new Proxy(RealDate, {
 });
 const delay = timers.setTimeout;
 const isCheck = (ms) => ms > 3000 && ms <= 61_000 && new Error().stack.includes('untilDue');
-timers.setTimeout = (ms, ...rest) => delay(isCheck(ms) ? (ms > 50_000 ? 500 : 3000) : ms, ...rest);
+timers.setTimeout = (ms, ...rest) => delay(isCheck(ms) ? (ms > 50_000 ? ${String(minuteMs)} : ${String(CHECK_MS)}) : ms, ...rest);
 require('node:module').syncBuiltinESMExports();
 `;
 
 /** Call it before the plugin is enabled. Afterwards, reboot the host only with `rebootAt`. */
-export async function enablePluginClock(host: LabHost, timeMs = Date.now()): Promise<void> {
-  writeClock(host, timeMs);
+export async function enablePluginClock(
+  host: LabHost,
+  timeMs = Date.now(),
+  minuteMs = CHECK_MS,
+): Promise<void> {
+  writeClock(host, timeMs, minuteMs);
   await addPluginVariable(host, 'NODE_OPTIONS=--require=/host/run/openebs/clock.cjs');
 }
 
@@ -40,9 +48,9 @@ export function rebootAt(host: LabHost, timeMs: number): Promise<void> {
   });
 }
 
-function writeClock(host: LabHost, timeMs: number): void {
+function writeClock(host: LabHost, timeMs: number, minuteMs = CHECK_MS): void {
   mkdirSync(join(host.run, 'openebs'), { recursive: true, mode: 0o700 });
-  writeFileSync(join(host.run, 'openebs/clock.cjs'), PRELOAD);
+  writeFileSync(join(host.run, 'openebs/clock.cjs'), preloadOf(minuteMs));
   setPluginClock(host, timeMs);
 }
 

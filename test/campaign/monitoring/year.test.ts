@@ -154,13 +154,13 @@ const HARMS: Record<string, Harm> = {
     says: /^proxy is down\n.*has exited with code 137/,
     remedy: (text) => follow(text, 'docker start'),
   },
-  'data in a new directory': {
+  'a Compose file that has become a link': {
     async cause() {
-      await app('blog').write({ 'comments/first': 'x'.repeat(3_000_000) });
-      await deploy('blog', { volumes: ['./data:/data', './comments:/comments'] });
+      await app('wiki').run('mv compose.yaml /srv/wiki.yaml; ln -s /srv/wiki.yaml compose.yaml');
+      advance(3_600_000);
     },
-    says: /^blog is at risk\n.*comments/,
-    remedy: (text) => follow(text, 'docker openebs project (protect|accept)', '--yes'),
+    says: /^wiki is at risk\n.*compose.yaml/,
+    remedy: (text) => follow(text, 'docker openebs project accept', '--yes'),
   },
   'deleted uploads': {
     async cause() {

@@ -41,7 +41,7 @@ let updatedRows = 0;
 
 beforeAll(async () => {
   host = await startLabHost({ name: 'wear', bootScript: withCli(), plugin: true });
-  await enablePluginClock(host);
+  await enablePluginClock(host, Date.now(), 500);
   await installPlugin(host, { settings: NO_TRASH });
   await makeSharingPool(host, 'instant', `${String(10 * GIB)}G`);
   await importSoakImage(host);
