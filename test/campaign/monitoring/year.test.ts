@@ -164,8 +164,10 @@ const HARMS: Record<string, Harm> = {
   },
   'deleted uploads': {
     async cause() {
-      await app('photos').inside('app', 'rm /data/*; sync /data');
-      await run('docker openebs backup create -p photos');
+      for (const script of ['head -c 5000000 /dev/urandom >/data/last.jpg', 'rm /data/*']) {
+        await app('photos').inside('app', script);
+        await run('docker openebs backup create -p photos');
+      }
     },
     says: /^photos is at risk\n.*shrunk/,
     remedy: (text) => follow(text, 'docker openebs backup release'),
@@ -199,7 +201,8 @@ const HARMS: Record<string, Harm> = {
     remedy: (text) => follow(text, 'docker openebs volume update'),
   },
   'a volume with too many files': {
-    cause: () => startWithVolume('mail', 'cd /data; seq $(($(stat -f -c %d .) - 100)) | xargs touch'),
+    cause: () =>
+      startWithVolume('mail', 'cd /data; for n in $(seq $(($(stat -f -c %d .) - 100))); do : >$n; done'),
     says: /^mail is at risk\n.*nearly as many files/,
     remedy: (text) => follow(text.replace('SIZE', '1G'), 'docker openebs volume resize'),
   },

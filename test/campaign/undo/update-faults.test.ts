@@ -149,8 +149,9 @@ describe.skipIf(whyNoConda !== null)('a protected project', () => {
 
   it('keeps the tag of an image in use through a prune', async () => {
     // A prune spares only the last tag in the alphabet.
-    await shop.run(`docker compose up -d; docker tag shop app; docker rmi shop; ${PRUNE}`);
-    await shop.run('docker tag app shop; docker rmi app');
+    await shop.run(`docker compose up -d; docker tag shop app; docker run -d --name app app
+      docker rmi --force shop; ${PRUNE}`);
+    await shop.run('docker tag app shop; docker rm -f app; docker rmi app');
     const image = await host.ok('images', '-q', 'shop');
     const isKept = async () => (await host.ok('images', '-q', '0.openebs/kept')).includes(image);
     await waitFor('the plugin has tagged it again', isKept);
