@@ -65,6 +65,11 @@ export function keepImages(ctx: Ctx, deps: ProjectDeps, manifest: Definition): P
   return addTags(ctx, deps.engine, { repository: KEPT, project: manifest.project }, imagesOf(manifest));
 }
 
+/** Tags an image that the project is about to run. `releaseImages` removes that tag if it never does. */
+export function keepImage(ctx: Ctx, engine: DockerClient, project: string, image: SavedImage): Promise<void> {
+  return addTags(ctx, engine, { repository: KEPT, project }, [image]);
+}
+
 /** Removes the tags that no snapshot of the project needs, nor the one before its next update. */
 export async function releaseImages(ctx: Ctx, deps: ProjectDeps, project: string): Promise<void> {
   const { store } = deps;

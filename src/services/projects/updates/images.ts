@@ -14,7 +14,7 @@ import type { SavedImage } from '../../../docker/saved-container.js';
 import { WorkQueue } from '../../../lib/work-queue.js';
 import { listPins, removePin, startPin } from '../../../operations/suspension/pins.js';
 import type { ProjectDeps } from '../deps.js';
-import { keepImages, releaseImages } from '../kept-images.js';
+import { keepImage, keepImages, releaseImages } from '../kept-images.js';
 import type { Definition } from '../model/definition.js';
 import { keptUpdatesOf } from '../model/kept-updates.js';
 import { isRunningState, settledContainers } from './changes.js';
@@ -89,8 +89,13 @@ export class UpdateImages {
    * second, so this does not wait for the queue.
    */
   async pinUntagged(project: string, images: readonly SavedImage[]): Promise<void> {
-    const pinning = images.map(async (image) => {
-      if (await this.#hasLostItsTag(this.#life, image)) await this.#pin(this.#life, project, image.id);
+    const { engine } = this.#deps;
+    const pinning = images.map(async ({ id, reference }) => {
+      const next = await engine.inspect(this.#life, 'images', reference);
+      if (next === null || next.Id === id) return;
+      await this.#pin(this.#life, project, id);
+      // The next build can come before the definition has this image.
+      await keepImage(this.#life, engine, project, { id: next.Id, reference });
     });
     // The check repeats what has failed.
     await Promise.allSettled(pinning);
