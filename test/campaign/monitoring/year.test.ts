@@ -166,7 +166,8 @@ const HARMS: Record<string, Harm> = {
     async cause() {
       for (const script of ['head -c 5000000 /dev/urandom >/data/last.jpg', 'rm /data/*']) {
         await app('photos').inside('app', script);
-        await run('docker openebs backup create -p photos');
+        advance(WEEK_MS);
+        await untilBackedUp(now());
       }
     },
     says: /^photos is at risk\n.*shrunk/,

@@ -634,7 +634,7 @@ describe('a volume that no container had at the snapshot', () => {
 
 describe('a snapshot that cannot be used', () => {
   const pruneAll = () => {
-    for (const tag of [...shop.engine.tags.keys()].filter((one) => one.startsWith('openebs-')))
+    for (const tag of [...shop.engine.tags.keys()].filter((one) => one.startsWith('0.openebs/')))
       shop.engine.tags.delete(tag);
     shop.engine.prune();
   };

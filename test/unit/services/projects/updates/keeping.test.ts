@@ -109,7 +109,7 @@ describe('the former image', () => {
   it('has a pin from the pull on, and survives a prune of everything', async () => {
     const { first, ofDb, shop } = await open();
     const second = shop.pull(web.image, 'second');
-    await expectKept(shop, [first], [ofDb, first]);
+    await expectKept(shop, [first], [ofDb, first, second]);
     await shop.replace('shop-web-1');
     shop.engine.pruneAll();
     await expectKept(shop, [first], [ofDb, first, second]);
