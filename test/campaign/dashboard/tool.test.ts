@@ -104,6 +104,9 @@ describe.skipIf(whyNoConda !== null)('a person with one host', () => {
     expect(await shop.run('cat orders; stat -c %u orders')).toBe('tea\n1234');
     const restore = `docker openebs backup restore -p shop ${at}`;
     expect(await shop.try(`${restore} --path /data/orders --to .`)).toMatchObject({ code: 1 });
+    const throughLink = `mkdir /srv/secret; ln -s /srv/secret link; ${restore} --path /data/orders --to link/new`;
+    expect((await shop.try(throughLink)).stdout).toContain('/srv/shop/link is a link');
+    expect(await shop.run('rm link; ls /srv/secret')).toBe('');
     await shop.run(
       `${restore} --path web:/etc/shop/theme --to /srv/old; ${restore} --path /data/orders --restart`,
     );

@@ -1,12 +1,13 @@
 /** The command `backup browse`, and the way to single files of a backup. */
 import { randomUUID } from 'node:crypto';
-import { type FileHandle, mkdtemp, open, realpath, rm, writeFile } from 'node:fs/promises';
+import { type FileHandle, lstat, mkdtemp, open, realpath, rm, statfs, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import { type CommandContext, exitCodes, Failure, type Run } from '../../../cli/command.js';
 import { followMove } from '../../../cli/operations.js';
 import { type ListOptions, listOf } from '../../../cli/output/listing.js';
 import { size } from '../../../cli/output/table.js';
 import { describeTime } from '../../../cli/point-in-time.js';
+import { forShell } from '../../../lib/text.js';
 import type { FileListing } from '../restore/browsing.js';
 import type { RestoreRequest } from '../restore/restore-requests.js';
 import { prepareDirectory } from './restore/directory.js';
@@ -77,6 +78,13 @@ export async function withFile<Result>(
   const { backup, found } = listing;
   const name = listing.entries[0]?.path ?? backup.name;
   if (found?.type !== 'file') throw new Failure(exitCodes.failed, `${name} is no regular file`);
+  const { bavail, bsize } = await statfs(path.dirname(STAGING));
+  if (found.sizeBytes > (bavail * bsize) / 2)
+    throw new Failure(
+      exitCodes.failed,
+      `${name} has ${size(found.sizeBytes)}, too much to pass through ${path.dirname(STAGING)}: ` +
+        `run "docker openebs backup restore ${forShell(backup.name)} --path ${forShell(found.path)}" with --to and a new directory`,
+    );
   const staging = await realpath(await mkdtemp(STAGING));
   try {
     const target = path.join(staging, 'data');
@@ -85,8 +93,9 @@ export async function withFile<Result>(
     const body = { request, planned: { backup, target, action: 'extract' }, queue: randomUUID() } as const;
     await followMove(context, (await context.admin.post('/v1/restores', body, READ_TIMEOUT_MS)).operation);
     const file = path.join(target, path.resolve('/', found.path));
-    if ((await realpath(file)) !== file)
-      throw new Failure(exitCodes.failed, `${name} is behind a link in its backup`);
+    // A forged backup can list a file, and restore a device under its name.
+    if ((await realpath(file)) !== file || !(await lstat(file)).isFile())
+      throw new Failure(exitCodes.failed, `${name} is behind a link in its backup, or no regular file`);
     const handle = await open(file, 'r');
     return await use(handle).finally(() => handle.close());
   } finally {
@@ -98,16 +107,20 @@ export async function withFile<Result>(
  * Writes a new file for the user who has typed the command, without a bit such as setuid.
  * @throws Failure if it exists
  */
-export async function copyOut({ sudoUser }: CommandContext, file: FileHandle, target: string): Promise<void> {
+export async function copyOut(
+  { sudoUser }: CommandContext,
+  file: FileHandle,
+  { path: target, shown }: { readonly path: string; readonly shown: string },
+): Promise<void> {
   const copy = await open(target, 'wx', (await file.stat()).mode & 0o755).catch((cause: unknown) => {
-    throw new Failure(exitCodes.failed, `cannot create ${target}: ${(cause as Error).message}`, { cause });
+    throw new Failure(exitCodes.failed, `cannot create ${shown}: ${(cause as Error).message}`, { cause });
   });
   try {
     if (sudoUser) await copy.chown(sudoUser.uid, sudoUser.gid);
     await writeFile(copy, file.createReadStream());
   } catch (cause) {
     await rm(target, { force: true });
-    throw new Failure(exitCodes.failed, `cannot write ${target}: ${(cause as Error).message}`, { cause });
+    throw new Failure(exitCodes.failed, `cannot write ${shown}: ${(cause as Error).message}`, { cause });
   } finally {
     await copy.close();
   }

@@ -27,7 +27,10 @@ export const removeBackups: Run<RemoveOptions> = async ({ names, options }, cont
   const ids = names.filter((id) => !options.force || backups.some((one) => one.id.startsWith(id)));
   if (ids.length === 0) return { document: { removed: [] }, text: '' };
   const named = ids.map((id) => findBackup(backups, id));
-  const runs = new Set(named.filter(({ type }) => type === 'project').map(runKeyOf));
+  // If two backups claim a run, one is forged, and removing it must not take the real volumes along.
+  const hasRival = (backup: BackupMessage) =>
+    backups.some((one) => one !== backup && one.type === 'project' && runKeyOf(one) === runKeyOf(backup));
+  const runs = new Set(named.filter((one) => one.type === 'project' && !hasRival(one)).map(runKeyOf));
   const removed = backups.filter((one) => named.includes(one) || runs.has(runKeyOf(one)));
   const isLast = (backup: BackupMessage) =>
     !backups.some(

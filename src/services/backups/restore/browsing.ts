@@ -51,7 +51,10 @@ export async function browse(ctx: Ctx, deps: BackupDeps, request: BrowseRequest)
     return list(ctx, deps, repository, origin, { root: '/', path: posix.resolve('/', typed ?? '') });
 
   const description = await readProjectDescription(ctx, { restic: deps.restic, repository, backup: origin });
-  const backupOf = (name: string | undefined) => data.find((one) => one.name === name);
+  // For a part that the named run lacks, the choice has the newest backup.
+  const isOfThatTime = ({ run, time }: Backup) =>
+    request.ids.length === 0 || run === origin.run || Date.parse(time) <= Date.parse(origin.time);
+  const backupOf = (name: string | undefined) => data.find((one) => one.name === name && isOfThatTime(one));
   const places = (description.places ?? []).filter((place) => backupOf(backupNameIn(place)));
   if (typed === undefined) {
     const entries = places.map((place) => ({

@@ -1,6 +1,6 @@
 /** Runs `backup restore --project --path`, which takes some files of a project. */
 import { existsSync } from 'node:fs';
-import { mkdir } from 'node:fs/promises';
+import { constants, type FileHandle, mkdir, open } from 'node:fs/promises';
 import path from 'node:path';
 import { type CommandContext, exitCodes, Failure, type Output } from '../../../../cli/command.js';
 import { lines } from '../../../../cli/output/table.js';
@@ -21,21 +21,49 @@ export async function findFiles({ admin }: CommandContext, request: RestoreReque
   return listings;
 }
 
-/** Puts regular files into a directory, each under its name. It replaces none. */
+interface Destination {
+  readonly directory: string;
+  /** What the user has typed for each listing. */
+  readonly paths: readonly string[];
+  readonly dryRun: boolean;
+}
+
+/**
+ * Puts regular files into a directory. It replaces none. Each gets the name that the user has typed, because
+ * a forged backup could choose one such as compose.override.yaml.
+ */
 export async function copyFiles(
   context: CommandContext,
   listings: readonly FileListing[],
-  { directory, dryRun }: { readonly directory: string; readonly dryRun: boolean },
+  { directory, dryRun, paths }: Destination,
 ): Promise<Output> {
-  const targetOf = ({ found }: FileListing) => path.join(directory, path.basename(found?.path ?? ''));
-  const restored = listings.map(targetOf);
+  const restored = paths.map((typed) => path.join(directory, path.basename(typed)));
   const taken = restored.find((target, index) => existsSync(target) || restored.indexOf(target) < index);
   if (taken !== undefined)
     throw new Failure(exitCodes.failed, `${taken} exists already: name another directory with --to`);
-  for (const listing of dryRun ? [] : listings) {
-    await mkdir(directory, { recursive: true });
-    await withFile(context, listing, (file) => copyOut(context, file, targetOf(listing)));
+  for (const [index, listing] of dryRun ? [] : listings.entries()) {
+    await using opened = await openDirectory(directory);
+    const shown = restored[index] ?? '';
+    const target = { path: path.join(pathOf(opened), path.basename(shown)), shown };
+    await withFile(context, listing, (file) => copyOut(context, file, target));
   }
   const times = new Set(listings.map(({ backup }) => `from the backup of ${describeTime(backup.time)}`));
   return { document: { restored }, text: lines(restored), notes: [...times] };
+}
+
+const pathOf = ({ fd }: FileHandle) => `/proc/self/fd/${String(fd)}`;
+
+/**
+ * Opens a directory, and creates what is missing of its path.
+ * @throws Failure if the path has a link, which a container may have made
+ */
+async function openDirectory(directory: string): Promise<FileHandle> {
+  if (directory === '/') return open(directory, 'r');
+  await using parent = await openDirectory(path.dirname(directory));
+  const entry = path.join(pathOf(parent), path.basename(directory));
+  if (!existsSync(entry)) await mkdir(entry).catch(() => undefined);
+  return await open(entry, constants.O_DIRECTORY | constants.O_NOFOLLOW).catch((cause: unknown) => {
+    const text = `${directory} is a link, or no directory that can be opened: give the real path of a directory to --to`;
+    throw new Failure(exitCodes.failed, text, { cause });
+  });
 }

@@ -59,7 +59,7 @@ export const restoreBackups: Run<RestoreOptions> = async (call, context) => {
   if (project === undefined || paths.length === 0) return carryOut(context, request, call.options);
   const listings = await findFiles(context, request);
   if (directory !== undefined && listings.every(({ found }) => found?.type === 'file'))
-    return copyFiles(context, listings, { directory, dryRun });
+    return copyFiles(context, listings, { directory, dryRun, paths });
   const ofVolume = requestFor(listings);
   const target = directory && path.join(directory, ofVolume.volume ?? '');
   return carryOut(context, { ...ofVolume, directory: target, restart }, call.options);
