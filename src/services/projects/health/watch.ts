@@ -9,7 +9,7 @@ import { isDeepStrictEqual } from 'node:util';
 import type { Ctx } from '../../../context.js';
 import { isManuallyStopped } from '../../../docker/boot-hold.js';
 import { projectFilter } from '../../../docker/client.js';
-import { PROJECT_LABEL } from '../../../docker/container-labels.js';
+import { hasOwnComposeLabels, PROJECT_LABEL } from '../../../docker/container-labels.js';
 import { isOneOff } from '../../../docker/container-spec.js';
 import { nameOf } from '../../../docker/containers.js';
 import type { DockerEvent, StreamItem } from '../../../docker/docker-event.js';
@@ -124,7 +124,8 @@ export class HealthWatch {
     const verdicts: (readonly [string, Verdict])[] = [];
     for (const listed of await engine.list(ctx, 'containers', projectFilter(project))) {
       const container = isOneOff(listed) ? null : await engine.inspect(ctx, 'containers', listed.Id);
-      if (container === null) continue;
+      const inspectImage = (id: string) => engine.inspect(ctx, 'images', id);
+      if (container === null || !(await hasOwnComposeLabels(container, inspectImage))) continue;
       const name = nameOf(container);
       const history = {
         crashes: this.#runs.get(container.Id)?.crashes ?? [],

@@ -169,7 +169,7 @@ function changeHostConfig(name: string, more: JsonObject): void {
 const policiesOn = (node: Node) =>
   [...cluster[node].engine.containers.values()].map(({ spec }) => asObject(spec.HostConfig)['RestartPolicy']);
 const ownTags = (node: Node) =>
-  [...cluster[node].engine.tags.keys()].filter((tag) => tag.startsWith('openebs-'));
+  [...cluster[node].engine.tags.keys()].filter((tag) => /^(0\.)?openebs/.test(tag));
 const projectFiles = (node: Node) => {
   const directory = join(cluster[node].directory, 'shop');
   return existsSync(directory) ? readdirSync(directory) : [];
