@@ -5,7 +5,7 @@
 import type { Ctx } from '../../../context.js';
 import { AppError, hasCode } from '../../../errors.js';
 import { expiredOf } from '../../../lib/retention.js';
-import { isLargeLoss } from '../../../lib/sharp-drops.js';
+import { type Decline, isLargeLoss } from '../../../lib/sharp-drops.js';
 import { roundSize } from '../../../lib/size.js';
 import { duePeriods, periodNumber, periods, type Schedule } from '../../../lib/time-schedule.js';
 import { isBackedUpInPlace } from '../../projects/front.js';
@@ -249,16 +249,18 @@ async function reportDrops(
   { directories, key, scheduledOf }: ScheduledProject,
   all: readonly Backup[],
 ): Promise<void> {
-  const drops = directories.flatMap((name) =>
-    dropsOf(all, scheduledOf(name))
-      .slice(-1)
-      .map(({ after, before }) => {
-        const sizes = `from ${roundSize(before.sizeBytes).text} to ${roundSize(after.sizeBytes).text}`;
-        const text = `${name} has shrunk ${sizes}, so its backup ${before.id.slice(0, 8)} of ${before.time} does not expire`;
-        const isLarge = isLargeLoss({ fromBytes: before.sizeBytes, toBytes: after.sizeBytes });
-        return { name, text, sequence: after.sequence ?? 0, isLarge };
-      }),
-  );
+  const isLarge = ({ after, before }: Decline<Backup>) =>
+    isLargeLoss({ fromBytes: before.sizeBytes, toBytes: after.sizeBytes });
+  const drops = directories.flatMap((name) => {
+    const found = dropsOf(all, scheduledOf(name));
+    const last = found.at(-1);
+    if (last === undefined) return [];
+    const shown = found.findLast(isLarge) ?? last;
+    const { after, before } = shown;
+    const sizes = `from ${roundSize(before.sizeBytes).text} to ${roundSize(after.sizeBytes).text}`;
+    const text = `${name} has shrunk ${sizes}, so its backup ${before.id.slice(0, 8)} of ${before.time} does not expire`;
+    return { name, text, sequence: last.after.sequence ?? 0, isLarge: isLarge(shown) };
+  });
   await changeSummary(ctx, deps, key, (now) => ({ ...now, drops: drops.length > 0 ? drops : undefined }));
 }
 

@@ -18,7 +18,7 @@ import type { RunningOperation } from '../../../operations/operation.js';
 import type { HoldEntry } from '../../../operations/populating/populator.js';
 import type { BackupDeps } from '../deps.js';
 import type { Backup } from '../format.js';
-import type { Repository } from '../restic/restic.js';
+import { type Repository, twiceIfDamaged } from '../restic/restic.js';
 
 /** A file or a directory in the temporary volume. */
 export interface Copy {
@@ -99,13 +99,16 @@ export async function writeCopies(ctx: Ctx, deps: BackupDeps, request: CopyReque
   await run(PREPARE, restored.map(downloadOf), defined.flatMap(jobFilesOf));
   for (const copy of restored) {
     await hold(downloadOf(copy));
-    await deps.restic.restore(ctx, repository, {
-      id: copy.backup.id,
-      dataDirectory: path.join(top, downloadOf(copy)),
-      onProgress(doneBytes, totalBytes) {
-        operation.reportProgress(doneBytes, totalBytes, `restoring ${copy.backup.name}`);
-      },
-    });
+    // The daily prune can move the data meanwhile.
+    await twiceIfDamaged(() =>
+      deps.restic.restore(ctx, repository, {
+        id: copy.backup.id,
+        dataDirectory: path.join(top, downloadOf(copy)),
+        onProgress(doneBytes, totalBytes) {
+          operation.reportProgress(doneBytes, totalBytes, `restoring ${copy.backup.name}`);
+        },
+      }),
+    );
   }
   const singleFiles = restored.filter(({ isFile }) => isFile).map(({ name }) => name);
   if (singleFiles.length > 0) await run(TAKE_FILES, singleFiles);

@@ -136,9 +136,10 @@ function backupProblems(
     todo: `check that its disk is mounted. If nothing is missing: docker openebs backup release --project ${name}`,
   }));
   const volumes = volumeRecordsOf(records, places);
-  const isReportedByVolume = volumes
-    .map(summaryOf)
-    .some((one) => (one.failure ?? describeLoss(one, plan)) !== undefined);
+  const isReportedByVolume = volumes.some((volume) => {
+    const own = summaryOf(volume);
+    return (own.failure ?? describeLoss(own, backupPlanOf(volume, knownDefault(records)))) !== undefined;
+  });
   const hasOwnData = protection !== undefined || places.some(isBackedUpInPlace);
   if (isReportedByVolume || !hasOwnData) return shrunk;
   if (failure)
@@ -190,9 +191,10 @@ function rehearsalProblems(
       {
         what: `its rehearsal failed at ${failure.at}: ${failure.reason}`,
         todo: `remove the cause, then: ${verify}. To end its rehearsals: docker openebs project protect ${name} -o backup-verify=none`,
+        // Some projects can never run in a rehearsal, and nobody has asked for one.
         isNote:
           project.protection?.options['backup-verify'] === 'none' ||
-          (isDefault && failure.lacksRoom === true),
+          (isDefault && (failure.lacksRoom === true || rehearsal === undefined)),
       },
     ];
   const { verification: period, verificationSince } = plan;

@@ -70,7 +70,7 @@ export function hasProblem(reason: unknown, ...problems: RepositoryProblem[]): r
  * Runs work that reads a repository, and retries once on damage. Reads take no lock, so a concurrent prune
  * can make the repository appear damaged.
  */
-export async function twiceIfDamaged(work: () => Promise<void>): Promise<void> {
+export async function twiceIfDamaged(work: () => Promise<unknown>): Promise<void> {
   try {
     await work();
   } catch (reason) {

@@ -4,7 +4,7 @@
  */
 import type { Ctx } from '../../../context.js';
 import { hasCode } from '../../../errors.js';
-import type { Decline } from '../../../lib/sharp-drops.js';
+import { type Decline, isLargeLoss } from '../../../lib/sharp-drops.js';
 import { releasedUpTo } from '../backup-health.js';
 import type { VolumeKey } from '../../../volumes/records/volume-records.js';
 import type { Core } from '../../core.js';
@@ -18,7 +18,7 @@ import { withSummary, type BackupSummary, type SizeDrop, summaryOf } from '../vo
  * long.
  */
 const MAX_REASON_LENGTH = 1000;
-/** For the same reason, a record names only this many of the oldest drops, and the newest one. */
+/** For the same reason, a record names only this many drops, large ones first, and the newest one. */
 const MAX_OLD_DROPS = 4;
 
 export class Reports implements BackupReports {
@@ -81,9 +81,12 @@ export class Reports implements BackupReports {
     const record = this.#core.records.volumes().find(({ id }) => id === volume.id);
     const known = (record && summaryOf(record).drops) ?? [];
     if (known.length + found.length === 0) return;
-    const drops = found
-      .filter((drop, index) => index < MAX_OLD_DROPS || drop === found.at(-1))
-      .map((drop) => sizeDropOf(drop, repository));
+    const all = found.map((drop) => sizeDropOf(drop, repository));
+    const named = [...all.filter(isLargeLoss), ...all.filter((one) => !isLargeLoss(one))].slice(
+      0,
+      MAX_OLD_DROPS,
+    );
+    const drops = all.filter((drop) => named.includes(drop) || drop === all.at(-1));
     for (const drop of drops.filter(({ before }) => !known.some((one) => one.before.id === before.id)))
       this.#note('keep', volume, { backup: drop.before.id, repository: repository.name });
     await this.#change(ctx, volume, (now) => {

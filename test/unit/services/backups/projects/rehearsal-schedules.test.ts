@@ -130,9 +130,16 @@ describe('without the option backup-verify', () => {
     ['is rehearsed in a later month, and is never overdue', LONG_AGO, { last }, true, []],
     ['has only a note if there is no room', LONG_AGO, { last, rehearsalFailure: lacksRoom }, false, [true]],
     [
-      'has a problem after another failure',
+      'has only a note if none has ever worked',
       LONG_AGO,
       { last, rehearsalFailure: { at: NOW, reason: '' } },
+      false,
+      [true],
+    ],
+    [
+      'has a problem if one fails after another has worked',
+      LONG_AGO,
+      { last, rehearsal: { at: LONG_AGO, seconds: 1 }, rehearsalFailure: { at: NOW, reason: '' } },
       false,
       [false],
     ],
