@@ -2,6 +2,7 @@
 import type { NotificationKind } from '../cluster/notifications/notification-kinds.js';
 import { type CommandContext, exitCodes, Failure, printLines, type Run } from './command.js';
 import { forEachName, type ForceOption, removeEach } from './inspect.js';
+import { offer } from './offer.js';
 import { type ListOptions, listOf } from './output/listing.js';
 import { readLine } from './secret-files.js';
 
@@ -30,11 +31,10 @@ export async function offerNotification(context: CommandContext): Promise<void> 
     '',
     'To hear of problems, use a topic of ntfy.sh. For other services, see "docker openebs notify add --help".',
   ]);
-  context.printError('URL of the topic (Enter: later): ');
-  const url = await context.input.readLine();
-  if (url === null) return;
-  await context.admin.post('/v1/notifications', { kind: 'ntfy', url, isForFailuresOnly: true });
-  context.printError('ntfy has accepted a test, and is called from now on\n');
+  await offer(context, 'URL of the topic', async (url) => {
+    await context.admin.post('/v1/notifications', { kind: 'ntfy', url, isForFailuresOnly: true });
+    context.printError('ntfy has accepted a test, and is called from now on\n');
+  });
 }
 
 export const listNotifications: Run<ListOptions> = async ({ options }, { admin }) => {

@@ -80,7 +80,7 @@ describe.skipIf(whyNoConda !== null)('a person with one host', () => {
     const answer = (prompt: string, text: string) =>
       `until grep -qs '${prompt}' /run/typed; do sleep 0.2; done; echo ${text}`;
     const printed = await blog.run(`mkdir /srv/backups
-      { ${answer('y/N', 'y')}; ${answer('Directory for backups', '/srv/backups')}; ${answer('URL of the topic', '')}; } |
+      { ${answer('y/N', 'y')}; ${answer('Directory for backups', '/srv/typo')}; ${answer('does not exist', '/srv/backups')}; ${answer('URL of the topic', '')}; } |
         TERM=xterm script -qefc 'stty cols 120; docker openebs project protect' /run/typed`);
     expect(printed).toMatch(/Password: \S+/);
     expect(printed).toContain('\r\u001B[K => ');

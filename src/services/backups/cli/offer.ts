@@ -1,5 +1,8 @@
 /** Offers a repository at the end of `project protect`. */
-import { type CommandContext, printLines } from '../../../cli/command.js';
+import { existsSync } from 'node:fs';
+import path from 'node:path';
+import { type CommandContext, exitCodes, Failure, printLines } from '../../../cli/command.js';
+import { offer } from '../../../cli/offer.js';
 import { addFirstRepository } from './repositories.js';
 
 /** Does nothing if there is one, or if the project needs none. */
@@ -14,7 +17,9 @@ export async function offerRepository(
     'Its snapshots are on the same disk as its data, so it also needs backups.',
     'For S3, SFTP or a REST server, press Enter, and see "docker openebs backup repo add --help".',
   ]);
-  context.printError('Directory for backups, on another disk or a NAS (Enter: later): ');
-  const directory = await context.input.readLine();
-  if (directory !== null) await addFirstRepository(context, directory);
+  await offer(context, 'Directory for backups, on another disk or a NAS', async (directory) => {
+    if (!existsSync(directory))
+      throw new Failure(exitCodes.failed, `${directory} does not exist: mount its disk, or create it`);
+    await addFirstRepository(context, path.resolve(directory));
+  });
 }

@@ -1,4 +1,5 @@
 /** The commands `backup repo ...`. */
+import { getIfAnswered } from '../../../admin/client.js';
 import type { InputOf } from '../../../admin/contract.js';
 import { newSecret } from '../../../lib/secrets.js';
 import { forShell } from '../../../lib/text.js';
@@ -66,7 +67,9 @@ export const addRepository: Run<AddOptions> = async ({ names: [name = '', url = 
     throw new Failure(exitCodes.failed, text);
   }
   const document = isGenerated ? { ...repository, password } : repository;
-  return { document, text: `${name}\n`, notes: notesOn(repository) };
+  const isAlone = (await getIfAnswered(context.admin, '/v1/nodes'))?.nodes.length === 1;
+  const notes = [...notesOnKeys(repository), ...(isAlone ? [] : notesForOtherHosts(repository))];
+  return { document, text: `${name}\n`, sentence: `added repository ${name}`, notes };
 };
 
 /** Creates the repository `backups` in a directory, and prints its password. */
@@ -78,21 +81,22 @@ export async function addFirstRepository(context: CommandContext, directory: str
   await context.print(`Password: ${password}\n`);
   printLines(context, WARNING);
   await context.admin.post('/v1/repositories', { ...body, creates: true }, CHANGE_MS);
+  printLines(context, `added repository ${body.name}, whose URL is ${directory}`);
 }
 
-function notesOn({ hostKeys, kind, name, url }: RepositoryView): string[] {
+function notesOnKeys({ hostKeys }: RepositoryView): string[] {
+  if (hostKeys.length === 0) return [];
+  return [`The server must have one of these keys from now on: ${hostKeys.join(', ')}`];
+}
+
+function notesForOtherHosts({ kind, name, url }: RepositoryView): string[] {
   const allow = `docker openebs backup repo update ${name} --url ${forShell(url)}`;
   if (kind === 'directory')
     return [
       `Each host that stores volumes needs the same directory at ${url}, for example from NFS.`,
       `Run this on each of them, unless you have set CLUSTER_API=on: ${allow}`,
     ];
-  return [
-    ...(hostKeys.length === 0
-      ? []
-      : [`The server must have one of these keys from now on: ${hostKeys.join(', ')}`]),
-    `Run this on each other host with Compose projects, unless you have set CLUSTER_API=on: ${allow}`,
-  ];
+  return [`Run this on each other host with Compose projects, unless you have set CLUSTER_API=on: ${allow}`];
 }
 
 export const updateRepository: Run<UpdateOptions> = async ({ names: [name = ''], options }, context) => {

@@ -80,7 +80,7 @@ async function offerTheRest(context: CommandContext, { protection }: ProtectionP
   for (const offer of [...ofServices, offerNotification])
     await offer(context, protection.options).catch((reason: unknown) => {
       if (!(reason instanceof Failure)) throw reason;
-      failures.push(`nothing was added: ${reason.message}`);
+      failures.push(reason.message);
     });
   return failures;
 }
