@@ -192,7 +192,7 @@ class Subcommand extends commander.Command {
     if (first === '--version' && words.length === 0) return parseCommandLine(this.#table, ['version']);
     if (words.join(' ') === 'volume' && DOCKER_VOLUME_COMMANDS.includes(first))
       throw this.#usage(`use Docker's own command instead: docker volume ${first}`);
-    const intent = words.length === 0 ? INTENTS.get(first) : undefined;
+    const intent = words.length === 0 || first === 'undo' ? INTENTS.get(first) : undefined;
     if (intent !== undefined) throw this.#usage(`unknown command ${quote(first)}; ${intent}`);
     const withVerb =
       words.length === 0 ? this.#table.commands.filter(({ name }) => name.endsWith(` ${first}`)) : [];

@@ -22,6 +22,8 @@ export interface ListedPlan extends Pick<ProjectBackupSummary, 'failure' | 'last
 export interface ListedProjectPlan
   extends ListedPlan, Pick<ProjectBackupSummary, 'rehearsal' | 'rehearsalFailure'> {
   readonly host: string;
+  /** Its volumes then follow its schedule, although their records can lag behind. */
+  readonly isProtected?: boolean;
 }
 
 export interface PlanList {
@@ -52,6 +54,7 @@ export function listPlans({ projects, records, summaries }: BackupDeps, now: Dat
     return {
       name: project.name,
       host: records.nodeName(project.node),
+      ...(project.protection && { isProtected: true }),
       schedule: formatSchedule(schedule),
       nextAt: runs.includes('due') ? 'due' : (runs.filter(Boolean).toSorted()[0] ?? null),
       last,

@@ -163,7 +163,7 @@ export function projectsLine(
   projects: readonly Pick<ListedProjectPlan, 'last' | 'name' | 'rehearsal'>[],
 ): string {
   if (projects.length === 0) return '';
-  const saved = projects.filter(({ last, rehearsal }) => (last ?? rehearsal) !== undefined);
+  const saved = projects.filter(({ last }) => last !== undefined);
   const rehearsed = saved.filter(({ rehearsal }) => rehearsal !== undefined);
   const part = (what: string, those: typeof projects) =>
     those.length === 0 ? [] : [`${what}: ${few(those.map(({ name }) => name))}`];

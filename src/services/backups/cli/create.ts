@@ -22,6 +22,8 @@ const BEGIN_TIMEOUT_MS = 120_000;
 /** A first backup over a slow line takes days. */
 const UPLOAD_TIMEOUT_MS = 14 * 24 * 3_600_000;
 
+const ONE_ROW = '"docker openebs backup ls" shows these parts as one backup, with an ID of its own';
+
 /** Runs `backup create`. The backup continues if the command is interrupted. */
 export const createBackup: Run<CreateOptions> = async ({ names: [volume], options }, context) => {
   const { admin } = context;
@@ -55,7 +57,7 @@ export const createBackup: Run<CreateOptions> = async ({ names: [volume], option
   return {
     document: result,
     text: table(['BACKUP', 'VOLUME', 'REPOSITORY', 'SIZE', 'ADDED'], rows),
-    notes: result.notes,
+    notes: [...result.notes, ...(rows.length > 1 ? [ONE_ROW] : [])],
   };
 };
 

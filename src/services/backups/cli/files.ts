@@ -25,7 +25,12 @@ const STAGING = '/var/tmp/openebs-restore-';
 
 export const listFiles: Run<FilesOptions> = async ({ names: [volume], options }, { admin }) => {
   const { at, project, repo: repository } = options;
-  if ((volume === undefined) === (project === undefined))
+  if (volume !== undefined && project !== undefined)
+    throw new Failure(
+      exitCodes.usage,
+      `--project needs no volume. For a directory, write --path ${forShell(volume)}`,
+    );
+  if (volume === undefined && project === undefined)
     throw new Failure(exitCodes.usage, 'say which backup to list: either VOLUME or --project NAME');
   const request = { repository, volume, project, ...readPoints(at), path: options.path };
   const { backup, entries } = await admin.post(

@@ -69,7 +69,7 @@ export function createProjectExtension(deps: ExtensionDeps): ProjectExtension {
 function reportOn({ records, summaries }: ExtensionDeps, project: ProjectRecord): ExtensionReport {
   const plan = projectPlanOf(records, project);
   const summary = knownSummary(summaries, project);
-  const { last, rehearsal } = summary;
+  const { failure, last, rehearsal } = summary;
   const isPromised = plan.schedule.size > 0;
   const hint =
     knownRepositoryNames(records).length === 0
@@ -85,6 +85,7 @@ function reportOn({ records, summaries }: ExtensionDeps, project: ProjectRecord)
       ['backups', isPromised ? formatSchedule(plan.schedule) : hint],
       ['first backup', isPromised && !last ? 'begins by itself' : ''],
       ['last backup', last ? `${last.at}, in repository ${last.repository}` : ''],
+      ['last failure', failure ? `${failure.at}: ${failure.reason}` : ''],
       ['rehearsals', plan.verification ?? ''],
       ['last rehearsal', rehearsed ?? ''],
     ],

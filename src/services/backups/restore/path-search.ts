@@ -58,7 +58,8 @@ export function findPath(places: readonly SavedPlace[], { directories, typed }: 
   if (found === undefined)
     throw new AppError(
       'not_found',
-      `the backup has no ${quote(typed, 200)}: it has ${few(places.map(ownPathOf), 10) || 'only the Compose files'}`,
+      `the backup has no ${quote(typed, 200)}: its data is in ${few(places.map(ownPathOf), 10) || 'no place'}. ` +
+        'To get its Compose files, leave out --path and --to, and add --files-in DIRECTORY',
     );
   const rivals = others.filter(({ place }) => place !== found.place);
   if (rivals.length === 0) return { place: found.place, path: found.path };

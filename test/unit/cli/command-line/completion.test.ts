@@ -29,7 +29,7 @@ describe('completion', () => {
   it.each([
     [
       [''],
-      'cluster completion context dashboard doctor events host install logs notify operation placement pool set status version volume :4'.split(
+      'cluster completion context dashboard doctor events explain host install logs notify operation placement pool set status version volume :4'.split(
         ' ',
       ),
     ],

@@ -19,7 +19,9 @@ export function backupsOf(
   volumes: readonly VolumeMessage[],
   plans: readonly ListedPlan[],
 ): Cell {
-  const own = plans.filter(({ name }) => volumes.some((volume) => volume.name === name));
+  const own = plans
+    .filter(({ name }) => volumes.some((volume) => volume.name === name))
+    .map((plan) => (project?.isProtected ? { ...plan, schedule: project.schedule } : plan));
   const all = own.length === 0 && project ? [project] : own;
   const saved = all.filter(({ last }) => last);
   const scheduled = all.filter(({ schedule }) => schedule !== '');
@@ -27,7 +29,8 @@ export function backupsOf(
   const isPartial = saved.length < all.length;
   const age = { time, detail: time && (isPartial ? `${shareOfVolumes(saved, all)}, ${AGO}` : `last ${AGO}`) };
   const problem = project?.failure ? 'failed' : volumes.map(runProblemOf).find(Boolean);
-  if (problem !== undefined) return { ...age, text: problem, tone: 'bad' };
+  if (problem !== undefined)
+    return { time, detail: time && `last good one ${AGO}`, text: problem, tone: 'bad' };
   if (scheduled.length === 0)
     return { ...age, text: saved.length === 0 ? 'none' : 'no schedule', tone: 'warn' };
   if (scheduled.length < all.length) return { ...age, text: shareOfVolumes(scheduled, all), tone: 'warn' };

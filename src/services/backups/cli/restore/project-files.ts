@@ -47,7 +47,9 @@ export async function copyFiles(
     const target = { path: path.join(pathOf(opened), path.basename(shown)), shown };
     await withFile(context, listing, (file) => copyOut(context, file, target));
   }
-  const times = new Set(listings.map(({ backup }) => `from the backup of ${describeTime(backup.time)}`));
+  const times = new Set(
+    listings.map(({ backup }) => `from backup ${backup.id.slice(0, 8)} of ${describeTime(backup.time)}`),
+  );
   return { document: { restored }, text: lines(restored), notes: [...times] };
 }
 

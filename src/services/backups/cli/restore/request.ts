@@ -5,7 +5,7 @@ import type { RestoreRequest } from '../../restore/restore-requests.js';
 import { longFormOf } from '../../../../cli/command-line/declaration.js';
 import { type Call, exitCodes, Failure } from '../../../../cli/command.js';
 import { parsePointInTime, TIME_FORMS } from '../../../../cli/point-in-time.js';
-import { quote } from '../../../../lib/text.js';
+import { forShell, quote } from '../../../../lib/text.js';
 import type { FileChoices } from './compose-files.js';
 import type { ConsentOptions } from './consent.js';
 import type { RestoreCommand } from '../../restore/project/request.js';
@@ -34,6 +34,11 @@ export interface RestoreOptions extends FileChoices, ConsentOptions {
  */
 export function requestOf({ names: [volume], options }: Call<RestoreOptions>): RestoreRequest {
   const { project, all, repo, at, as, to, host, pool, size, restart } = options;
+  if (volume !== undefined && project !== undefined)
+    throw new Failure(
+      exitCodes.usage,
+      `--project needs no volume. For one file, write --path ${forShell(volume)} --to .`,
+    );
   if ([volume !== undefined, project !== undefined, all].filter(Boolean).length !== 1)
     throw new Failure(exitCodes.usage, 'say what to restore: either VOLUME, --project NAME or --all');
   if (project !== undefined && options.path.length > 0)

@@ -35,5 +35,5 @@ it('prefers the working directory of the user', () => {
 
 it('names the choices for a path that two containers have, and the places for one that none has', () => {
   expect(() => find('/data/x')).toThrow('use one of /srv/shop/uploads/x, shop_db/x');
-  expect(() => find('uploads2/x')).toThrow('it has /srv/shop/uploads, shop_db, /mnt/media');
+  expect(() => find('uploads2/x')).toThrow('its data is in /srv/shop/uploads, shop_db, /mnt/media');
 });
