@@ -100,6 +100,16 @@ describe.skipIf(whyNoConda !== null)('a protected application', () => {
     await shop.run('docker compose start');
   });
 
+  it('is down after a crash, although it has once got a signal to reload', async () => {
+    const command = ['sh', '-c', 'trap "sleep 12; exit 4" HUP; touch /ready; while :; do sleep 1; done'];
+    await deploy({ restart: 'no', command });
+    await shop.inside('app', 'until [ -e /ready ]; do sleep 0.1; done');
+    await shop.run('docker kill -s HUP shop-app-1');
+    await untilStatus(/shop-app-1 has exited with code 4/);
+    await shop.run('docker start shop-app-1');
+    await untilWell();
+  });
+
   it('is warned before a volume is full, and the advice makes room', async () => {
     await createVolume(host, 'uploads', { size: '200M' });
     const fill = 'head -c $(($(stat -f -c "%a * %S" /data) - 12000000)) /dev/zero >/data/big; sync /data/big';

@@ -28,6 +28,8 @@ const RECHECK_MS = 5000;
 const BOOT_MS = 3 * 60_000;
 /** An update is the likely cause of a failure for this long. */
 const AFTER_UPDATE_MS = 24 * 3_600_000;
+/** An exit this soon after a signal is its effect. */
+const SIGNAL_MS = 10_000;
 const MAX_RECORDED_CONTAINERS = 5;
 const REMEMBERED_CONTAINERS = 1000;
 
@@ -36,6 +38,10 @@ interface Runs {
   /** Of its present run, in ms since 1970. */
   readonly startedAtMs: number | null;
   readonly crashes: readonly Crash[];
+  /** When somebody has last sent it a signal, in ms since 1970. */
+  readonly signaledAtMs?: number;
+  /** True if its last run has ended without a signal or a stop. */
+  readonly hasEndedByItself?: boolean;
 }
 
 export class HealthWatch {
@@ -73,6 +79,7 @@ export class HealthWatch {
     const project = attributes[PROJECT_LABEL] ?? '';
     if (!this.#protected.has(project) || isOneOff({ Labels: attributes })) return;
     if (action === 'start' || action === 'die') this.#noteRun(item.event);
+    if (action === 'kill' || action === 'stop') this.#noteSignal(item.event);
     if (['start', 'die', 'stop', 'destroy'].includes(action) || action.startsWith('health_status'))
       this.#queue.add(project);
   }
@@ -103,7 +110,7 @@ export class HealthWatch {
 
   #noteRun({ action, actorId, attributes }: DockerEvent): void {
     const nowMs = Date.now();
-    const { crashes = [], startedAtMs } = this.#runs.get(actorId) ?? {};
+    const { crashes = [], signaledAtMs = 0, startedAtMs } = this.#runs.get(actorId) ?? {};
     const recent = crashes.filter(({ atMs }) => nowMs - atMs < CRASH_MEMORY_MS);
     const runMs = nowMs - (startedAtMs ?? nowMs);
     // A program that prints its usage ends with 0, and is restarted like any other.
@@ -111,7 +118,13 @@ export class HealthWatch {
     this.#runs.set(actorId, {
       startedAtMs: action === 'start' ? nowMs : null,
       crashes: isCrash ? [...recent, { atMs: nowMs, runMs }] : recent,
+      hasEndedByItself: action === 'die' && nowMs - signaledAtMs > SIGNAL_MS,
     });
+  }
+
+  #noteSignal({ actorId }: DockerEvent): void {
+    const runs = this.#runs.get(actorId) ?? { startedAtMs: null, crashes: [] };
+    this.#runs.set(actorId, { ...runs, signaledAtMs: Date.now(), hasEndedByItself: false });
   }
 
   /** Returns the name of each container with its verdict, in the order of the names. */
@@ -141,7 +154,8 @@ export class HealthWatch {
 
   /** Docker's API does not say that. If its file does not either, the signals of `docker stop` count. */
   async #isManuallyStopped(ctx: Ctx, { Id, State }: Container): Promise<boolean> {
-    if (State.Running || State.ExitCode === 0) return false;
+    // The file also counts a signal that only made it reload, however long ago.
+    if (State.Running || State.ExitCode === 0 || this.#runs.get(Id)?.hasEndedByItself === true) return false;
     const { engine, paths } = this.#deps;
     const { dataRoot } = await engine.info(ctx);
     return (
