@@ -11,6 +11,8 @@ export interface Startup {
   readonly starting: readonly string[];
   /** They run, and have no health check that could say more. */
   readonly unchecked: readonly string[];
+  /** They have exited without an error, as a migration does. */
+  readonly ended: readonly string[];
 }
 
 /** How long a container without a health check must have run. Each rollback takes this much longer. */
@@ -26,16 +28,18 @@ export async function checkStartup(
   const failed: Startup['failed'][number][] = [];
   const starting: string[] = [];
   const unchecked: string[] = [];
+  const ended: string[] = [];
   for (const name of names) {
     const inspected = await engine.inspect(ctx, 'containers', name);
     if (inspected === null) failed.push({ name, fault: 'was removed' });
+    else if (hasFinished(inspected)) ended.push(name);
     if (inspected === null || hasFinished(inspected)) continue;
     const fault = faultOf(inspected);
     if (fault !== null) failed.push({ name, fault });
     else if (isStarting(inspected)) starting.push(name);
     else if (inspected.State.Health.Status === '') unchecked.push(name);
   }
-  return { failed, starting, unchecked };
+  return { failed, starting, unchecked, ended };
 }
 
 /** A task such as a migration may have been running at the time of a snapshot. */

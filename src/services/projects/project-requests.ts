@@ -192,6 +192,8 @@ export interface ServiceChange {
   readonly service: string;
   readonly now: SavedImage | null;
   readonly after: SavedImage | null;
+  /** It runs now, but did not at the time of the snapshot. */
+  readonly stops?: boolean;
 }
 
 export interface FileChange extends FileView {

@@ -66,7 +66,9 @@ export function serviceChanges(
     const isOwn = (one: SavedContainer) => one.service === service;
     const [now, after] = [present.filter(isOwn), saved.filter(isOwn)];
     if (areSameContainers(now, after)) return [];
-    return { service, now: now[0]?.image ?? null, after: after[0]?.image ?? null };
+    const runs = (some: readonly SavedContainer[]) => some.some(({ wasRunning }) => wasRunning);
+    const stops = after.length > 0 && runs(now) && !runs(after);
+    return { service, now: now[0]?.image ?? null, after: after[0]?.image ?? null, ...(stops && { stops }) };
   });
 }
 

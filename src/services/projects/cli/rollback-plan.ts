@@ -14,6 +14,9 @@ const MOST_PLACES = 20;
 export function describePlan(plan: RollbackPlan, earlier?: SnapshotSummary): string {
   const { files, isBegun, keepData, project, services, snapshot, started, updates } = plan;
   const { text, warning } = meaningOf(snapshot);
+  const stopping = services.filter(({ stops }) => stops).map(({ service }) => service);
+  const stopped =
+    stopping.length > 0 ? `${few(stopping)}: it did not run then, as after a failed update` : '';
   return facts([
     ['project', project],
     ['back to', describeTime(snapshot.createdAt)],
@@ -21,7 +24,7 @@ export function describePlan(plan: RollbackPlan, earlier?: SnapshotSummary): str
     ['warning', keepData ? '' : warning],
     ...listed('undoes', updates.map(describeUpdate)),
     ...listed('services', services.map(describeService)),
-    ['stopped', started.length === 0 ? 'no container runs afterwards, because none ran then' : ''],
+    ['stopped', started.length === 0 ? 'no container runs afterwards, because none ran then' : stopped],
     ...listed('files', files.map(describeFile)),
     ...(isBegun
       ? [['begun', 'an earlier command has begun this rollback: this one only finishes it'] as const]

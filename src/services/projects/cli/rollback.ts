@@ -148,10 +148,13 @@ function awaitStartup(
 function notesOnStartup(
   { host, isHere }: OpenProject,
   { keepData, project, snapshot }: RollbackPlan,
-  { failed, unchecked }: Startup,
+  { ended, failed, unchecked }: Startup,
 ): string[] {
   if (failed.length === 0)
-    return unchecked.length > 0 ? [`started, without a health check: ${few(unchecked)}`] : [];
+    return [
+      ...(unchecked.length > 0 ? [`started, without a health check: ${few(unchecked)}`] : []),
+      ...(ended.length > 0 ? [`NOT RUNNING, because it has exited without an error: ${few(ended)}`] : []),
+    ];
   const where = isHere ? '' : ` on host ${host}`;
   const withData = rollbackCommand({ project, snapshot: snapshot.name });
   return [

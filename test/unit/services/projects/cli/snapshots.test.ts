@@ -64,7 +64,7 @@ const plan: RollbackPlan = {
   unchanged: [],
   refusals: [],
 };
-const UP: Startup = { failed: [], starting: [], unchecked: [] };
+const UP: Startup = { failed: [], starting: [], unchecked: [], ended: [] };
 
 interface Plugin {
   readonly begun?: Partial<BegunRollback>;
