@@ -171,6 +171,37 @@ describe.skipIf(whyNoConda !== null)('a protected project', () => {
     },
   );
 
+  it('brings back a mounted file as the former containers ran with it, and pins the image of one that ends', async () => {
+    const site = new Application(host, 'site');
+    const command = ['sh', '-c', '[ -e /data/quit ] || exec sleep 100000'];
+    const app = idleService({
+      image: 'shop',
+      restart: 'no',
+      command,
+      volumes: ['./data:/data', './conf:/conf:ro'],
+    });
+    await site.write({ 'compose.yaml': { services: { app } }, conf: 'first', 'data/order': 'tea' });
+    await site.run(`docker compose up -d; docker openebs project protect --yes -o size=64M
+      echo live >conf; docker compose restart`);
+    const stored = '/var/lib/openebs/projects/site/definition.json';
+    await waitFor('the plugin has noticed the restart', async () =>
+      (await site.run(`cat ${stored}`)).includes('restartedAt'),
+    );
+    await pull();
+    await site.run(
+      `echo next >conf; touch data/quit; docker openebs snapshot create -p site; docker compose up -d`,
+    );
+    expect(await site.run('docker openebs snapshot rollback -p site --yes')).toMatch(
+      /NOT RUNNING.*site-app-1/,
+    );
+    expect(await site.run('cat conf')).toBe('live');
+    await waitFor(
+      'the image has its pin',
+      async () => (await host.ok('ps', '-q', '-f', 'name=openebs-undo-site')) !== '',
+    );
+    await site.run('docker openebs project unprotect --yes; docker compose down');
+  });
+
   it('follows the option updates, and leaves no pin after unprotect', async () => {
     const [ten = '', none = ''] = blockOf('updates', 'updates=10').split('\n');
     await shop.run(`${none} --yes`);

@@ -4,11 +4,12 @@
  * INVARIANTS
  * - The stored files are those from which Compose has created the containers. They are read again only after
  *   it has created others, because users edit the files before an update. The exceptions are a file that was
- *   missing, one that now sets a variable of the shell, a service that was removed, and files that
- *   could not be parsed.
+ *   missing, one that now sets a variable of the shell, a service that was removed, files that
+ *   could not be parsed, and mounted files after a restart.
  * - Nothing is forgotten because it is gone: not the containers after `down`, nor a deleted file.
  * - A host reads the files of another one only if both have CLUSTER_API=on.
  */
+import { isDeepStrictEqual } from 'node:util';
 import type { Ctx } from '../../../context.js';
 import type { SavedFile } from '../../../dataplane/user-files/shapes.js';
 import type { ComposeSource } from '../../../docker/compose-source.js';
@@ -20,7 +21,13 @@ import { isAnonymousVolume } from '../../../lib/anonymous-volumes.js';
 import { KeyedMutex } from '../../../lib/keyed-mutex.js';
 import type { Core } from '../../core.js';
 import type { Definition, SavedVolume } from '../model/definition.js';
-import { type Deployment, deploymentShape, type UnparsedFile, unparsedFilesOf } from '../model/deployment.js';
+import {
+  type Deployment,
+  deploymentShape,
+  type UnparsedFile,
+  unparsedFilesOf,
+  withMountedFilesOf,
+} from '../model/deployment.js';
 import { observeContainers } from '../../../docker/compose-objects.js';
 import { observeProject, savedImageOf } from '../observation.js';
 import { readOnlyPathsOf } from '../places/places.js';
@@ -50,6 +57,7 @@ export class Definitions {
   readonly #deps: DefinitionDeps;
   readonly #locks = new KeyedMutex();
   readonly #listeners: ((project: string) => void)[] = [];
+  readonly #restarted = new Set<string>();
   #beforeNewContainers: BeforeNewContainers | undefined;
 
   constructor(deps: DefinitionDeps) {
@@ -90,6 +98,11 @@ export class Definitions {
         await store.saveDefinition(definition);
       return definition;
     });
+  }
+
+  /** Makes the next capture read the mounted files again, because a container has started with them. */
+  noteRestart(project: string): void {
+    this.#restarted.add(project);
   }
 
   /** No stored definition gets a new container until this call has succeeded. */
@@ -157,9 +170,14 @@ export class Definitions {
     const absent = (stored?.containers ?? []).filter(
       ({ service }) => !present.containers.some((one) => one.service === service),
     );
+    const isRestarted = this.#restarted.delete(project);
     const deployment =
       stored && created.length === 0 && hasComposeFile(stored.deployment)
-        ? await this.#corrected(ctx, stored, present.containers)
+        ? await this.#corrected(
+            ctx,
+            isRestarted ? await this.#withMountedFiles(ctx, stored) : stored,
+            present.containers,
+          )
         : await this.#readDeployment(ctx, project, stored, [...present.containers, ...absent]);
     // Without its files, nothing shows that a service was removed for good.
     const services =
@@ -184,6 +202,15 @@ export class Definitions {
         shellVariables: await this.#shellVariablesOf(ctx, deployment, { containers, created, stored }),
       },
     };
+  }
+
+  async #withMountedFiles(ctx: Ctx, stored: Definition): Promise<Definition> {
+    const { containers, deployment, project } = stored;
+    const read = await this.#read(ctx, project, deployment, containers);
+    const files = withMountedFilesOf(deployment.files, read.files);
+    if (!isParsed(read) || isDeepStrictEqual(files, withMountedFilesOf(deployment.files, deployment.files)))
+      return stored;
+    return { ...stored, deployment: { ...deployment, files, restartedAt: new Date().toISOString() } };
   }
 
   /**

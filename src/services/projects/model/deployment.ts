@@ -87,6 +87,8 @@ export const deploymentShape = z.object({
   /** The ID of the node that has these paths, if Compose has used the socket for the whole cluster. */
   home: z.string().optional(),
   files: z.array(savedFileShape),
+  /** When a restart has last made the containers read changed mounted files, RFC 3339. */
+  restartedAt: z.string().optional(),
   contents: contents.optional(),
   /** Null if the command could not ask Compose. */
   services: z.array(service).nullable(),
@@ -104,6 +106,15 @@ export const deploymentShape = z.object({
  * The files of a project at one time, and what they mean. Only the command can ask Compose for the services.
  */
 export type Deployment = z.infer<typeof deploymentShape>;
+
+/** Returns the Compose files and env files of one reading, with the mounted files of another. */
+export function withMountedFilesOf(files: readonly SavedFile[], others: readonly SavedFile[]): SavedFile[] {
+  const own = files.filter(({ mount }) => mount === undefined);
+  const mounted = others.filter(
+    ({ mount, path }) => mount !== undefined && !own.some((one) => one.path === path),
+  );
+  return [...own, ...mounted];
+}
 
 /** True if a file is not in the directory of its project, whatever the links in its path say. */
 export function isOutside(

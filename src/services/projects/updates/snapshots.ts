@@ -12,7 +12,7 @@ import type { ProjectDeps } from '../deps.js';
 import { describeContents, findPlaces } from '../draft.js';
 import { keepImages } from '../kept-images.js';
 import type { Definition, SavedVolume } from '../model/definition.js';
-import type { Deployment } from '../model/deployment.js';
+import { type Deployment, withMountedFilesOf } from '../model/deployment.js';
 import type { Manifest } from '../model/manifest.js';
 import type { Update } from '../model/update.js';
 import type { DirectoryCopies } from '../places/small-directories.js';
@@ -25,6 +25,8 @@ import type { EarlySnapshot, Started } from './early-snapshot.js';
 export const NAME_PREFIX = 'update-';
 
 const MISSED = 'the plugin noticed it too late, for example because it was not running';
+/** For this long before an update, the user may have been editing files for it. */
+const EDITING_MS = 15 * 60_000;
 const NO_DIRECTORIES: DirectoryCopies = { copies: [], refusals: new Map() };
 
 /** An update that has just been noticed. */
@@ -77,19 +79,24 @@ function volumesInTrash(
   );
 }
 
-/** Users edit a mounted file long after its container was created, and again for the update. */
+/**
+ * Users edit a mounted file long after its container was created, and again for the update. So the copy of a
+ * later snapshot counts, unless that is so recent that it may have the edits for this update.
+ */
 function withLastMountedFiles(
   { containers, deployment }: Definition,
   manifests: readonly Manifest[],
 ): Deployment {
-  const last = manifests.at(-1);
-  const isLater = last !== undefined && ['manual', 'schedule'].includes(last.kind);
-  if (!isLater || !areSameContainers(last.containers, containers)) return deployment;
-  const own = deployment.files.filter(({ mount }) => mount === undefined);
-  const mounted = last.deployment.files.filter(
-    ({ mount, path }) => mount !== undefined && !own.some((one) => one.path === path),
+  const sinceChange = manifests.slice(
+    manifests.findLastIndex(({ kind }) => !['manual', 'schedule'].includes(kind)) + 1,
   );
-  return { ...deployment, files: [...own, ...mounted] };
+  // The first one is that of `protect`, which has restarted the containers.
+  const last = sinceChange.findLast(
+    (one) => one === manifests[0] || Date.now() - Date.parse(one.createdAt) > EDITING_MS,
+  );
+  if (last === undefined || last.createdAt < (deployment.restartedAt ?? '')) return deployment;
+  if (!areSameContainers(last.containers, containers)) return deployment;
+  return { ...deployment, files: withMountedFilesOf(deployment.files, last.deployment.files) };
 }
 
 /** The captures for a pending manifest, and the containers that it must come before. */

@@ -147,10 +147,19 @@ export class Updates {
     if (action === 'create') this.#onCreate(watched, event);
     if (action === 'start')
       for (const early of watched.earlySnapshots) early.noteStart(actorId, timeMsOf(event));
+    if (action === 'start') this.#onStart(watched, actorId);
     if (action === 'destroy') watched.own.delete(actorId);
     if (action === 'die') this.#images.checkLater(name);
     // Only now does it have its name and its secrets.
     if (['start', 'destroy'].includes(action) && watched.unstarted.delete(actorId)) this.#queue.add(name);
+  }
+
+  /** After `restart`, the project runs with its mounted files as they are now. */
+  #onStart({ project: { definition }, unstarted }: Watched, id: string): void {
+    const isRestart = !unstarted.has(id) && definition.containers.some((one) => one.id === id);
+    if (!isRestart || definition.deployment.files.every(({ mount }) => mount === undefined)) return;
+    this.#deps.definitions.noteRestart(definition.project);
+    this.#deps.tracker.lookAgain(definition.project);
   }
 
   #onCreate(watched: Watched, event: DockerEvent): void {
