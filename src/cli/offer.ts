@@ -1,4 +1,5 @@
 /** Asks for something that the user can also add later. */
+import { splitLines } from '../lib/text.js';
 import { type CommandContext, Failure, printLines } from './command.js';
 
 /** Asks until `add` accepts an answer, or the answer is empty. It shows at once why one has failed. */
@@ -16,7 +17,7 @@ export async function offer(
       return;
     } catch (reason) {
       if (!(reason instanceof Failure)) throw reason;
-      printLines(context, reason.message);
+      printLines(context, splitLines(reason.message));
     }
   }
 }

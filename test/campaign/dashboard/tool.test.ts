@@ -82,7 +82,7 @@ describe.skipIf(whyNoConda !== null)('a person with one host', () => {
     const printed = await blog.run(`mkdir /srv/backups
       { ${answer('y/N', 'y')}; ${answer('Directory for backups', '/srv/typo')}; ${answer('does not exist', '/srv/backups')}; ${answer('URL of the topic', '')}; } |
         TERM=xterm script -qefc 'stty cols 120; docker openebs project protect' /run/typed`);
-    expect(printed).toMatch(/Password: \S+/);
+    expect(printed).toMatch(/Password: \S+[^]*added repository backups/);
     expect(printed).toContain('\r\u001B[K => ');
     expect(printed).toMatch(/^backups +daily:7/m);
     expect(await blog.run('docker openebs backup repo ls -q')).toBe('backups');

@@ -52,10 +52,9 @@ export const removeBackups: Run<RemoveOptions> = async ({ names, options }, cont
   );
   printLines(context, table(['ID', 'BACKUP OF', 'TIME', 'SIZE', ''], rows));
   for (const { id, name } of torn)
-    printLines(
-      context,
+    printLines(context, [
       `backup ${id.slice(0, SHORT_ID_LENGTH)} of project ${name} loses this part: its restore then takes another backup of it`,
-    );
+    ]);
   const question = `Delete ${count(removed.length, 'backup')} for good?`;
   await requireConsent(context, options, { question, outcome: 'nothing was deleted' });
   for (const repository of new Set(removed.map((one) => one.repository))) {

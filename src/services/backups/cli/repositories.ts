@@ -81,7 +81,7 @@ export async function addFirstRepository(context: CommandContext, directory: str
   await context.print(`Password: ${password}\n`);
   printLines(context, WARNING);
   await context.admin.post('/v1/repositories', { ...body, creates: true }, CHANGE_MS);
-  printLines(context, `added repository ${body.name}, whose URL is ${directory}`);
+  printLines(context, [`added repository ${body.name}, whose URL is ${directory}`]);
 }
 
 function notesOnKeys({ hostKeys }: RepositoryView): string[] {
