@@ -2,10 +2,9 @@
  * The data of a project at the moment when a container of it was created. It is captured before anybody knows
  * whether that is an update, because the container can start within a fraction of a second.
  */
-import { existsSync } from 'node:fs';
-import path from 'node:path';
 import type { Ctx } from '../../../context.js';
 import { readEntries } from '../../../docker/tar.js';
+import { type TaskState, taskStateOf } from '../../../docker/task-state.js';
 import { AppError } from '../../../errors.js';
 import type { UrgentSnapshot } from '../../snapshots/front.js';
 import type { ProjectDeps } from '../deps.js';
@@ -21,14 +20,10 @@ export interface Started {
 
 interface Moment {
   readonly atMs: number;
-  /** The IDs of the containers that had a process then. */
-  readonly withProcess: ReadonlySet<string>;
+  /** By the IDs of the new containers. */
+  readonly tasks: ReadonlyMap<string, TaskState>;
 }
 
-/** Where containerd keeps a directory for each container that runs: on its own, and as a child of dockerd. */
-const TASK_DIRECTORIES = ['/run/containerd', '/run/docker/containerd/daemon'].map((state) =>
-  path.join(state, 'io.containerd.runtime.v2.task/moby'),
-);
 /** Compose gives a container 10 s to stop before it creates the next one. */
 const JOIN_MS = 15_000;
 
@@ -146,19 +141,20 @@ export class EarlySnapshot implements AsyncDisposable {
     await this.#urgent[Symbol.asyncDispose]();
   }
 
-  /**
-   * Older engines note the time of a start only after the program has begun. But the runtime writes
-   * `init.pid` before that.
-   */
   #now(): Moment {
-    const hasProcess = (id: string) =>
-      TASK_DIRECTORIES.some((tasks) => existsSync(this.#deps.paths.view(path.join(tasks, id, 'init.pid'))));
-    const withProcess = new Set([...this.#starts.keys()].filter(hasProcess));
-    return { atMs: Date.now(), withProcess };
+    const { view } = this.#deps.paths;
+    const tasks = new Map([...this.#starts.keys()].map((id) => [id, taskStateOf(view, id)]));
+    return { atMs: Date.now(), tasks };
   }
 
+  /**
+   * The engine's time of a start is inexact: older ones note it after the program has begun, and newer ones
+   * long before. So it counts only if the runtime shows nothing. An event shows an earlier run.
+   */
   #hadBegun({ id, startedAtMs }: Started, moment: Moment | null): boolean {
-    if (moment === null || moment.withProcess.has(id)) return true;
-    return [startedAtMs, this.#starts.get(id) ?? NaN].some((atMs) => atMs <= moment.atMs);
+    if (moment === null) return true;
+    const task = moment.tasks.get(id) ?? 'absent';
+    if (task === 'running' || (this.#starts.get(id) ?? NaN) <= moment.atMs) return true;
+    return task === 'absent' && startedAtMs <= moment.atMs;
   }
 }
