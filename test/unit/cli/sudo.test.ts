@@ -52,24 +52,25 @@ const readOnlyRequests = (await findAllRoutes())
   .map(({ route }) => `${route.method} ${route.path}`);
 const isRefused = (request: string) => !readOnlyRequests.includes(request);
 
-// `doctor` would examine this machine, and `completion` sends nothing.
-it.each(commands.filter(({ name, isReadOnly }) => isReadOnly && !['doctor', 'completion'].includes(name)))(
-  '$name needs only the read-only socket',
-  async (command) => {
-    const names = (command.arguments ?? []).filter(({ isOptional }) => !isOptional).map(() => 'db@noon');
-    const parsed = parseCommandLine(commandTable, [...command.name.split(' '), ...names]);
-    if (parsed.kind !== 'call') expect.unreachable();
-    expect(isReadOnlyCall(command, parsed.call)).toBe(true);
-    const sent: string[] = [];
-    const run = await command.load();
-    // The answers are too incomplete to be printed.
-    await run(parsed.call, stub<CommandContext>({ admin: recorder(sent), services: extensions })).catch(
-      () => undefined,
-    );
-    expect(sent).not.toEqual([]);
-    expect(sent.filter(isRefused)).toEqual([]);
-  },
-);
+// `doctor` would examine this machine, and `completion` and `explain` send nothing.
+it.each(
+  commands.filter(
+    ({ name, isReadOnly }) => isReadOnly && !['doctor', 'completion', 'explain'].includes(name),
+  ),
+)('$name needs only the read-only socket', async (command) => {
+  const names = (command.arguments ?? []).filter(({ isOptional }) => !isOptional).map(() => 'db@noon');
+  const parsed = parseCommandLine(commandTable, [...command.name.split(' '), ...names]);
+  if (parsed.kind !== 'call') expect.unreachable();
+  expect(isReadOnlyCall(command, parsed.call)).toBe(true);
+  const sent: string[] = [];
+  const run = await command.load();
+  // The answers are too incomplete to be printed.
+  await run(parsed.call, stub<CommandContext>({ admin: recorder(sent), services: extensions })).catch(
+    () => undefined,
+  );
+  expect(sent).not.toEqual([]);
+  expect(sent.filter(isRefused)).toEqual([]);
+});
 
 it('completion needs only the read-only socket', async () => {
   const sent: string[] = [];
