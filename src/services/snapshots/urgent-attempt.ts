@@ -6,7 +6,7 @@
  * INVARIANTS
  * - A capture counts only if its pause has held to its end, and no other host has attached the volume.
  * - No pause ends before all have begun, so the captures are of one point in time.
- * - Containers wait for it. So it ends when it has made no progress for `STALL_MS`, or after `LIMIT_MS`.
+ * - Containers wait for it. So it ends after `LIMIT_MS`, even if it still makes progress.
  */
 import { randomBytes } from 'node:crypto';
 import type { VolumeRecord } from '../../cluster/state/records.js';
@@ -46,14 +46,11 @@ interface Part {
   readonly pausedOn: string;
   isPaused: boolean;
   isPrepared: boolean;
-  doneBytes: number;
   /** As it was during the pause. */
   volume: VolumeRecord;
 }
 
-const STALL_MS = 2000;
-/** Less than the 10 s that Docker gives a container to stop, and than the lease of a pause. */
-const LIMIT_MS = 8000;
+const LIMIT_MS = 2000;
 const RENEW_MS = 500;
 /** How long a commit waits for an operation that has reserved a volume, such as a backup. */
 const RESERVED_MS = 30_000;
@@ -70,7 +67,6 @@ export class UrgentAttempt implements UrgentSnapshot {
   readonly #id = randomBytes(8).toString('hex');
   readonly #createdAt = new Date().toISOString();
   readonly #parts: Part[] = [];
-  readonly #stall = this.#giveUpAfter(STALL_MS, 'made no progress for');
   #heldMs = 0;
 
   constructor(ctx: Ctx, core: Core, request: UrgentRequest) {
@@ -106,16 +102,19 @@ export class UrgentAttempt implements UrgentSnapshot {
     const urgency = new AbortController();
     for (const { name } of this.#request.volumes)
       this.#core.pauses.announceUrgent({ volume: name, id: this.#id }, urgency.signal);
-    const limit = this.#giveUpAfter(LIMIT_MS, 'took more than');
+    const limit = setTimeout(() => {
+      this.#giveUp();
+    }, LIMIT_MS);
     const sinceMs = performance.now();
     try {
       await unlessAborted(this.#take(), this.#ctx.signal);
     } catch (reason) {
       this.#over.abort(AppError.from(reason));
+      // A new container must not wait for the host that has failed to answer.
+      urgency.abort();
       const ctx = this.#cleanUpCtx();
       await Promise.allSettled(this.#parts.map((part) => this.#sendPauseAction(part, 'cancel', ctx)));
     } finally {
-      clearTimeout(this.#stall);
       clearTimeout(limit);
       this.#heldMs = performance.now() - sinceMs;
       urgency.abort();
@@ -132,11 +131,10 @@ export class UrgentAttempt implements UrgentSnapshot {
     await Promise.all(this.#parts.map((part) => this.#capture(part)));
   }
 
-  /** Counts the end of a step as progress. */
+  /** Keeps the next step from beginning after a failure. */
   async #step<Result>(work: Promise<Result>): Promise<Result> {
     const result = await work;
     this.#ctx.signal.throwIfAborted();
-    this.#stall.refresh();
     return result;
   }
 
@@ -149,7 +147,6 @@ export class UrgentAttempt implements UrgentSnapshot {
       pausedOn: runningUser(core, volume) ?? core.node,
       isPaused: true,
       isPrepared: false,
-      doneBytes: 0,
       volume,
     };
     this.#parts.push(part);
@@ -175,10 +172,10 @@ export class UrgentAttempt implements UrgentSnapshot {
       records.fetch(this.#ctx, name),
     ]);
     part.isPrepared = true;
-    if (cost.holdMs > STALL_MS)
+    if (cost.holdMs > LIMIT_MS)
       throw new AppError(
         'conflict',
-        `a snapshot of volume ${name} would delay the update for more than ${formatDuration(STALL_MS)}. ${remedyForLongHold(name, cost)}`,
+        `a snapshot of volume ${name} would delay the update for more than ${formatDuration(LIMIT_MS)}. ${remedyForLongHold(name, cost)}`,
       );
     part.volume = await requireVolume(this.#ctx, this.#core, key.volume);
     const isUsedElsewhere = (records.usedBy(part.volume) ?? pausedOn) !== pausedOn;
@@ -223,16 +220,8 @@ export class UrgentAttempt implements UrgentSnapshot {
 
   async #renewCaptures(): Promise<void> {
     const { signal } = this.#ctx;
-    const renew = async (part: Part) => {
-      const doneBytes = await this.#core.link.request(
-        this.#ctx,
-        part.controller,
-        renewCaptureRoute,
-        part.key,
-      );
-      if (part.isPaused && doneBytes > part.doneBytes && !signal.aborted) this.#stall.refresh();
-      part.doneBytes = doneBytes;
-    };
+    const renew = ({ controller, key }: Part) =>
+      this.#core.link.request(this.#ctx, controller, renewCaptureRoute, key);
     for (;;) {
       await sleep(RENEW_MS, signal);
       if (signal.aborted) return;
@@ -248,12 +237,10 @@ export class UrgentAttempt implements UrgentSnapshot {
     await this.#core.link.request(ctx, pausedOn, pauseRoute, { ...key, action });
   }
 
-  #giveUpAfter(ms: number, why: string): NodeJS.Timeout {
-    return setTimeout(() => {
-      const names = few(this.#parts.filter(({ isPaused }) => isPaused).map(({ volume }) => volume.name));
-      const text = `the snapshot of ${names} ${why} ${formatDuration(ms)}, and the update could not wait: check whether the host is overloaded`;
-      this.#over.abort(new AppError('conflict', text));
-    }, ms);
+  #giveUp(): void {
+    const names = few(this.#parts.filter(({ isPaused }) => isPaused).map(({ volume }) => volume.name));
+    const text = `the snapshot of ${names} took more than ${formatDuration(LIMIT_MS)}, and the update could not wait: check whether the host is overloaded`;
+    this.#over.abort(new AppError('conflict', text));
   }
 
   /** Cleaning up also runs after a failure, and while the plugin stops. */

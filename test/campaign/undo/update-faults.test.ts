@@ -101,7 +101,7 @@ describe.skipIf(whyNoConda !== null)('a protected project', () => {
     expect(await read()).toBe(`${String(version)} milk`);
     expect(await newest()).toMatchObject({ update: { isLate: true, failure: expect.any(String) as string } });
     await host.ok('unpause', 'openebs-keeper');
-    expect(await problems()).toMatch(/the update of app at \S+ has no snapshot of its data: .*no progress/);
+    expect(await problems()).toMatch(/the update of app at \S+ has no snapshot of its data: .*more than 2s/);
     await shop.run('docker openebs snapshot create -p shop');
     expect(await problems()).not.toContain('has no snapshot of its data');
   });

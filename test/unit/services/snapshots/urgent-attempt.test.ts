@@ -169,14 +169,14 @@ describe('an urgent snapshot fails, and lets the writers go on,', () => {
     await expectFailure(await take(), 'would delay the update for more than 2s');
   });
 
-  it('if it makes no progress, and then lets a container start', async () => {
+  it('if it takes too long, and then lets a container start', async () => {
     const point = holdAt('before snapshot capture');
     const urgent = await take(['db']);
     await point.reached;
     await cluster.run('one', 'new', 'db');
     await urgent.released;
     point.open();
-    await expectFailure(urgent, 'the snapshot of db made no progress for 2s');
+    await expectFailure(urgent, 'the snapshot of db took more than 2s');
   });
 
   it('if the pool has no room at its commit', async () => {
