@@ -59,8 +59,11 @@ export class PathMounts {
   #isSuspended: ((volume: string) => boolean) | null = null;
   /** By volume: why it is not mounted. */
   readonly #failures = new Map<string, string>();
-  /** The volumes whose containers may be waiting, because no operation has unmounted them. */
-  readonly #awaited = new Set<string>();
+  /**
+   * The volumes whose containers may be waiting, because no operation has unmounted them. Each has a new
+   * token from the last time that it was added, so that a check which began earlier does not remove it.
+   */
+  readonly #awaited = new Map<string, symbol>();
   /** The volumes whose initiator has got a stop signal, probably from an engine that stops. */
   readonly #stopping = new Set<string>();
   /** By volume: the problem for which it was last mounted again. */
@@ -90,7 +93,7 @@ export class PathMounts {
   start(isSuspended: (volume: string) => boolean): void {
     this.#isSuspended = isSuspended;
     for (const { volume } of this.#deps.pathList.all()) {
-      this.#awaited.add(volume);
+      this.#awaited.set(volume, Symbol());
       this.#queue.add(volume);
     }
     if (this.#awaited.size > 0) this.#queue.addAfter(ALL_CONTAINERS, RESTART_AFTER_MS);
@@ -268,15 +271,22 @@ export class PathMounts {
   }
 
   async #checkContainers(ctx: Ctx): Promise<NextRun> {
-    const { engine, pathList } = this.#deps;
+    const { counts, engine, pathList, pathMounter } = this.#deps;
     if (!(await engine.answers(ctx))) return 'retry';
     await pathList.setDataRoot((await engine.info(ctx)).dataRoot);
-    const awaited = pathList.all().filter(({ volume }) => this.#awaited.has(volume));
-    const ready = awaited.filter(({ id }) => this.#deps.counts.hasPathMount(id));
+    const awaited = new Map(this.#awaited);
+    const mounted = await pathMounter.observe();
+    // The driver's mount comes before that at the path, without which no container can start.
+    const ready = pathList
+      .all()
+      .filter(
+        ({ id, path, volume }) => awaited.has(volume) && counts.hasPathMount(id) && mounted.isBound(id, path),
+      );
     await this.#containers.followNames(ctx);
     this.#stale = await this.#containers.restartStale(ctx);
     if (ready.length > 0) await this.#containers.startWaiting(ctx, ready);
-    for (const { volume } of ready) this.#awaited.delete(volume);
+    for (const { volume } of ready)
+      if (this.#awaited.get(volume) === awaited.get(volume)) this.#awaited.delete(volume);
     if (performance.now() - this.#lastMountMs < SECOND_LOOK_MS) return SECOND_LOOK_MS;
     return this.#stale.length > 0 ? CHECK_MS : null;
   }
@@ -300,7 +310,7 @@ export class PathMounts {
       (await engine.runningUsers(ctx, [name])).length === 0
     ) {
       this.#failures.delete(name);
-      this.#awaited.add(name);
+      this.#awaited.set(name, Symbol());
       return 'retry';
     }
     const volume = records.readableVolume(name);
@@ -308,9 +318,9 @@ export class PathMounts {
     try {
       if (counts.hasPathMount(mount.id)) await this.#releaseIfFailed(ctx, mount);
       else if (volume?.id === mount.id) await this.#finishRevocation(ctx, volume, mount);
-      if (await this.#mount(ctx, name)) this.#awaited.add(name);
+      if (await this.#mount(ctx, name)) this.#awaited.set(name, Symbol());
     } catch (reason) {
-      this.#awaited.add(name);
+      this.#awaited.set(name, Symbol());
       this.#failures.set(name, AppError.from(reason).message);
       throw reason;
     }

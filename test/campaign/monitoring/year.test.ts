@@ -150,7 +150,8 @@ const HARMS: Record<string, Harm> = {
   },
   'a process that dies': {
     cause: () =>
-      run('docker update --restart no proxy-app-1; kill -9 $(docker inspect -f {{.State.Pid}} proxy-app-1)'),
+      run(`docker update --restart no proxy-app-1; pid=$(docker inspect -f {{.State.Pid}} proxy-app-1)
+        [ $pid != 0 ]; kill -9 $pid`),
     says: /^proxy is down\n.*has exited with code 137/,
     remedy: (text) => follow(text, 'docker start'),
   },

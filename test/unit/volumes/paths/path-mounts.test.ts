@@ -1,10 +1,11 @@
 /** The volume `db` belongs at a path of a host in memory. The tests let the time pass. */
+import { setImmediate } from 'node:timers/promises';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { saveContainer } from '../../../../src/docker/saved-container.js';
 import type { HostConfig } from '../../../../src/docker/shapes.js';
 import type { PathMount } from '../../../../src/volumes/paths/list.js';
 import { createVolumeHost, ctx, type VolumeHost, type VolumeProcess } from '../../../fakes/volume-host.js';
-import { eventually } from '../../../support/eventually.js';
+import { eventually, untilTrue } from '../../../support/eventually.js';
 
 const PATH = '/srv/shop/db';
 const ALWAYS = { RestartPolicy: { Name: 'always' } };
@@ -284,6 +285,39 @@ describe('a stopped container', () => {
       await suspension.resume(ctx);
     });
     expect(starts()).toEqual(['start app']);
+  });
+
+  it('starts a container whose path is mounted in the middle of a check', async () => {
+    const { pathMounter, world } = host.plane;
+    const [bind, list] = [pathMounter.bind.bind(pathMounter), host.engine.list.bind(host.engine)];
+    const slow = Promise.withResolvers<undefined>();
+    const binding = vi.spyOn(pathMounter, 'bind').mockImplementation(async (...args) => {
+      await slow.promise;
+      await bind(...args);
+    });
+    // Like the table of mounts, an observation does not change afterwards.
+    const observe = pathMounter.observe.bind(pathMounter);
+    vi.spyOn(pathMounter, 'observe').mockImplementation(async () => {
+      const isBound = world.bound.has(PATH);
+      return { ...(await observe()), isBound: () => isBound };
+    });
+    const listing = vi.spyOn(host.engine, 'list').mockImplementation(async (...args) => {
+      if (args[2]?.['status']?.includes('exited')) {
+        slow.resolve(undefined);
+        await binding.mock.results[0]?.value;
+        await setImmediate();
+      }
+      return list(...args);
+    });
+    await createFailed('app', PATH);
+    // As at a boot.
+    plugin.pathMounts.start(() => false);
+    await untilTrue(() => binding.mock.calls.length > 0);
+    await untilTrue(() =>
+      listing.mock.calls.some(([, , filters]) => filters?.['status']?.includes('paused')),
+    );
+    slow.resolve(undefined);
+    await untilTrue(() => starts().length > 0);
   });
 
   it('is left to a service that holds its project', async () => {
