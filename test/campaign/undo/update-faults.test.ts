@@ -180,7 +180,11 @@ describe.skipIf(whyNoConda !== null)('a protected project', () => {
       command,
       volumes: ['./data:/data', './conf:/conf:ro'],
     });
-    await site.write({ 'compose.yaml': { services: { app } }, conf: 'first', 'data/order': 'tea' });
+    await site.write({
+      'compose.yaml': { services: { app, worker: idleService() } },
+      conf: 'first',
+      'data/order': 'tea',
+    });
     await site.run(`docker compose up -d; docker openebs project protect --yes -o size=64M
       echo live >conf; docker compose restart`);
     const stored = '/var/lib/openebs/projects/site/definition.json';
@@ -189,7 +193,8 @@ describe.skipIf(whyNoConda !== null)('a protected project', () => {
     );
     await pull();
     await site.run(
-      `echo next >conf; touch data/quit; docker openebs snapshot create -p site; docker compose up -d`,
+      `echo next >conf; docker compose restart worker; touch data/quit
+      docker openebs snapshot create -p site; docker compose up -d`,
     );
     expect(await site.run('docker openebs snapshot rollback -p site --yes')).toMatch(
       /NOT RUNNING.*site-app-1/,

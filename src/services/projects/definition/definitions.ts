@@ -19,6 +19,7 @@ import type { SavedContainer } from '../../../docker/saved-container.js';
 import { hasCode } from '../../../errors.js';
 import { isAnonymousVolume } from '../../../lib/anonymous-volumes.js';
 import { KeyedMutex } from '../../../lib/keyed-mutex.js';
+import { isWithin } from '../../../lib/paths.js';
 import type { Core } from '../../core.js';
 import type { Definition, SavedVolume } from '../model/definition.js';
 import {
@@ -57,7 +58,8 @@ export class Definitions {
   readonly #deps: DefinitionDeps;
   readonly #locks = new KeyedMutex();
   readonly #listeners: ((project: string) => void)[] = [];
-  readonly #restarted = new Set<string>();
+  /** By project: the IDs of the containers that have restarted since its last capture. */
+  readonly #restarted = new Map<string, readonly string[]>();
   #beforeNewContainers: BeforeNewContainers | undefined;
 
   constructor(deps: DefinitionDeps) {
@@ -100,9 +102,9 @@ export class Definitions {
     });
   }
 
-  /** Makes the next capture read the mounted files again, because a container has started with them. */
-  noteRestart(project: string): void {
-    this.#restarted.add(project);
+  /** Makes the next capture read the mounted files of a container again, because it has started with them. */
+  noteRestart(project: string, container: string): void {
+    this.#restarted.set(project, [...(this.#restarted.get(project) ?? []), container]);
   }
 
   /** No stored definition gets a new container until this call has succeeded. */
@@ -170,12 +172,13 @@ export class Definitions {
     const absent = (stored?.containers ?? []).filter(
       ({ service }) => !present.containers.some((one) => one.service === service),
     );
-    const isRestarted = this.#restarted.delete(project);
+    const restarted = this.#restarted.get(project);
+    this.#restarted.delete(project);
     const deployment =
       stored && created.length === 0 && hasComposeFile(stored.deployment)
         ? await this.#corrected(
             ctx,
-            isRestarted ? await this.#withMountedFiles(ctx, stored) : stored,
+            restarted ? await this.#withMountedFiles(ctx, stored, restarted) : stored,
             present.containers,
           )
         : await this.#readDeployment(ctx, project, stored, [...present.containers, ...absent]);
@@ -204,12 +207,19 @@ export class Definitions {
     };
   }
 
-  async #withMountedFiles(ctx: Ctx, stored: Definition): Promise<Definition> {
+  /** The files of the other containers stay: a user may have edited them for an update. */
+  async #withMountedFiles(ctx: Ctx, stored: Definition, restarted: readonly string[]): Promise<Definition> {
     const { containers, deployment, project } = stored;
     const read = await this.#read(ctx, project, deployment, containers);
-    const files = withMountedFilesOf(deployment.files, read.files);
-    if (!isParsed(read) || isDeepStrictEqual(files, withMountedFilesOf(deployment.files, deployment.files)))
-      return stored;
+    const mounts = readOnlyPathsOf(containers.filter(({ id }) => restarted.includes(id)));
+    const isRead = ({ mount, path }: SavedFile) =>
+      mount !== undefined && mounts.some((one) => isWithin(path, one));
+    const now = read.files.filter(isRead);
+    if (!isParsed(read) || isDeepStrictEqual(now, deployment.files.filter(isRead))) return stored;
+    const files = withMountedFilesOf(deployment.files, [
+      ...deployment.files.filter((one) => !isRead(one)),
+      ...now,
+    ]);
     return { ...stored, deployment: { ...deployment, files, restartedAt: new Date().toISOString() } };
   }
 

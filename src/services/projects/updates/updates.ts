@@ -158,7 +158,7 @@ export class Updates {
   #onStart({ project: { definition }, unstarted }: Watched, id: string): void {
     const isRestart = !unstarted.has(id) && definition.containers.some((one) => one.id === id);
     if (!isRestart || definition.deployment.files.every(({ mount }) => mount === undefined)) return;
-    this.#deps.definitions.noteRestart(definition.project);
+    this.#deps.definitions.noteRestart(definition.project, id);
     this.#deps.tracker.lookAgain(definition.project);
   }
 
