@@ -26,3 +26,11 @@ export function joinRuns<One extends InRepository>(backups: readonly One[]): One
     return projectRuns.has(runKeyOf(backup)) ? [] : backup;
   });
 }
+
+/** Says what to write instead, if a user has given the ID of a backup in place of a name. Otherwise null. */
+export function describeId(backups: readonly Backup[], typed: string): string | null {
+  const found = /^[0-9a-f]{8,}$/.test(typed) ? backups.find(({ id }) => id.startsWith(typed)) : undefined;
+  if (found === undefined) return null;
+  const subject = found.type === 'project' ? `--project ${found.name}` : found.name;
+  return `${typed} is the ID of a backup, not a name. To see its files: docker openebs backup browse ${subject} --at ${typed}`;
+}

@@ -1,6 +1,6 @@
 /** The command `backup ls`. */
 import type { BackupMessage } from '../admin-routes.js';
-import { joinRuns } from '../runs.js';
+import { describeId, joinRuns } from '../runs.js';
 import { exitCodes, type Run } from '../../../cli/command.js';
 import { type ListOptions, listOf } from '../../../cli/output/listing.js';
 import { type WhyOption, withWhyKept } from '../../../cli/output/why-kept.js';
@@ -39,6 +39,7 @@ export const listBackups: Run<BackupListOptions> = async ({ names: [volume], opt
     ),
     notes: [
       ...answer.problems,
+      ...(backups.length === 0 ? [describeId(answer.backups, volume ?? '') ?? []].flat() : []),
       ...(hidden > 0 ? [`not shown: ${count(hidden, 'incomplete backup')}. To list all, add --all`] : []),
       ...(backups.length === 0 &&
       volume !== undefined &&

@@ -124,10 +124,19 @@ export const listRepositories: Run<ListOptions> = async ({ options }, { admin })
   return listOf({ items: repositories, heads, rowOf }, options);
 };
 
-export const removeRepositories: Run<RemoveOptions> = (call, { admin }) =>
-  removeEach(call, async (name) => {
+export const removeRepositories: Run<RemoveOptions> = async (call, { admin }) => {
+  const { repositories } = await admin.get('/v1/repositories');
+  const notes: string[] = [];
+  const output = await removeEach(call, async (name) => {
     await admin.post('/v1/repositories/remove', { name, isForced: call.options.force });
+    const url = repositories.find((one) => one.name === name)?.url;
+    if (url !== undefined)
+      notes.push(
+        `the backups stay in ${url}. To use them again, add it with its password: docker openebs backup repo add`,
+      );
   });
+  return { ...output, notes: [...notes, ...(output.notes ?? [])] };
+};
 
 async function readAccess(options: AccessOptions, context: CommandContext): Promise<Access> {
   if (options.passwordFile === '-' && options.secretFile === '-')

@@ -1,4 +1,5 @@
 /** Decides which backups of a repository a restore uses. Pure. */
+import { describeId } from '../runs.js';
 import { AppError } from '../../../errors.js';
 import { formatSize } from '../../../lib/size.js';
 import { few, nearest, quote, splitLines } from '../../../lib/text.js';
@@ -438,6 +439,8 @@ function nothingError({ repository, backups }: BackupInventory, selection: Selec
   const { volume, project } = selection;
   const name = volume ?? project;
   if (name === undefined) return new AppError('not_found', `repository ${repository} has no backups`);
+  const ofId = describeId(backups, name);
+  if (ofId !== null) return new AppError('not_found', ofId);
   const type = volume === undefined ? 'project' : 'volume';
   const names = [...byName(backups, type).keys()];
   const near = names.find((one) => one.endsWith(`_${name}`)) ?? nearest(name, names);

@@ -56,7 +56,12 @@ export function notesOnProject({ gaps, name, notes, problems, protection }: Proj
     ...gaps.flatMap(linesOf('gap')),
     ...problems.flatMap((one) => linesOf(one.isNote ? 'note' : 'problem')(one)),
     ...notes.map((note) => `note: ${note}`),
-    ...(protection === null ? [`to protect it: docker openebs project protect ${name}`] : []),
+    ...(protection === null
+      ? [
+          `it is not protected: the table shows only what a snapshot or a backup would cover`,
+          `to protect it: docker openebs project protect ${name}`,
+        ]
+      : []),
   ];
 }
 

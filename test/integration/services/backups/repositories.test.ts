@@ -212,7 +212,7 @@ it('saves a new login or URL only if it leads to the same repository', async () 
     credentials: { user: 'id', secret: 'second' },
     uploadLimit: 10 << 20,
   });
-  expect(await backup('repo rm s3')).toEqual([0, 's3\n']);
+  expect(await backup('repo rm s3')).toEqual(ends(0, 'the backups stay in s3:'));
   expect(await backup('repo rm s3')).toEqual(ends(1, 'no backup repository "s3": use nas'));
 });
 
@@ -232,8 +232,8 @@ it('removes a repository to which backups go only with --force', async () => {
     since: '',
   };
   expect(await backup('repo rm cluster')).toEqual(ends(1, 'in use by "docker openebs backup default"'));
-  expect(await backup('repo rm free first')).toEqual([0, 'free\nfirst\n']);
-  expect(await backup('repo rm --force cluster')).toEqual([0, 'cluster\n']);
+  expect(await backup('repo rm free first')).toEqual(ends(0, 'free\nfirst\n'));
+  expect(await backup('repo rm --force cluster')).toEqual(ends(0, 'stay in /mnt/cluster.'));
   expect(await backup('repo ls -q')).toEqual([0, 'named\n']);
 });
 

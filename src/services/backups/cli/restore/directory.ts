@@ -15,14 +15,23 @@ export async function prepareDirectory(directory: string): Promise<void> {
     await mkdir(path.dirname(parent), { recursive: true });
     await mkdir(parent, 0o700);
   }
-  const { mode, uid } = await lstat(parent);
-  if ((mode & 0o077) !== 0 || uid !== process.getuid?.())
-    throw new Failure(
-      exitCodes.failed,
-      `other users can enter ${parent}: name a new directory, such as ${path.join(parent, 'restored')}`,
-    );
+  await rejectOpenParent(directory);
   const found = await unlessMissing(lstat(directory));
   if (found === null) await mkdir(directory, 0o700);
   else if (!found.isDirectory() || (await readdir(directory)).length > 0)
     throw new Failure(exitCodes.failed, `${directory} is not empty: remove it, or name another directory`);
+}
+
+/**
+ * Changes nothing, so it can come before the plan.
+ * @throws Failure if the parent exists, and others can enter it
+ */
+export async function rejectOpenParent(directory: string): Promise<void> {
+  const parent = path.dirname(directory);
+  const found = await unlessMissing(lstat(parent));
+  if (found === null || ((found.mode & 0o077) === 0 && found.uid === process.getuid?.())) return;
+  throw new Failure(
+    exitCodes.failed,
+    `other users can enter ${parent}: name a new directory, such as ${path.join(parent, 'restored')}`,
+  );
 }

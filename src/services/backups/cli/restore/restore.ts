@@ -31,7 +31,7 @@ import {
   type PlannedDirectory,
 } from './project-directories.js';
 import { agreedPathsOf, type PathsPlan, planPaths } from './project-paths.js';
-import { prepareDirectory } from './directory.js';
+import { prepareDirectory, rejectOpenParent } from './directory.js';
 import { requestFor } from '../files.js';
 import { copyFiles, findFiles } from './project-files.js';
 import { commandOf, READ_TIMEOUT_MS, type RestoreOptions, requestOf } from './request.js';
@@ -76,7 +76,10 @@ async function carryOut(
     isOfProjects && !dryRun
       ? await context.admin.post('/v1/project-restores/running', commandOf(options))
       : { operation: null };
-  const plan = await context.admin.post('/v1/restores/plan', request, READ_TIMEOUT_MS);
+  if (request.directory !== undefined) await rejectOpenParent(request.directory);
+  // Nobody has to stop an application only to see the plan.
+  const planned = dryRun && request.directory === undefined ? { ...request, restart: true } : request;
+  const plan = await context.admin.post('/v1/restores/plan', planned, READ_TIMEOUT_MS);
   const restore = new Restore(context, { ...request, repository: plan.repository }, plan);
   const projects = await restore.planProjects(options);
   const warnings = projects.flatMap(({ backup }) => backup.warnings ?? []);
@@ -191,6 +194,11 @@ class Restore {
       ),
     );
     for (const project of projects) this.#noteGaps(project);
+    const replaced = this.#plan.restores.filter(({ action }) => action === 'replace');
+    if (replaced.length > 0 && !this.#request.restart)
+      this.#notes.push(
+        `before the restore, stop the containers that use ${few(replaced.map(({ target }) => target))}`,
+      );
     const text = tableOf(this.#plan) + lines(files.map((file) => `would write ${file}`));
     return this.#output({ restores: this.#plan.restores, files }, text);
   }

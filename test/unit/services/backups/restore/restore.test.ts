@@ -374,9 +374,7 @@ it('restores into a new directory that only its user can enter', async () => {
     expect.stringContaining('is not empty'),
   ]);
   fs.chmodSync(root, 0o755);
-  expect((await cluster.restore(`db --to ${root}`)).notes).toEqual([
-    expect.stringContaining('other users can enter'),
-  ]);
+  await expect(cluster.restore(`db --to ${root}`)).rejects.toThrow('other users can enter');
   expect(downloads(cluster)).toBe(1);
 });
 
