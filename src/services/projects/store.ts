@@ -1,5 +1,5 @@
 /** Keeps the definitions, states and manifests of this host, in files that only root can read. */
-import { mkdir, readdir, readFile, rm } from 'node:fs/promises';
+import { mkdir, readdir, readFile, rm, stat } from 'node:fs/promises';
 import { z } from 'zod';
 import { AppError } from '../../errors.js';
 import { childOf, readJsonFile, removeUnfinished, unlessMissing, writeFileAtomic } from '../../lib/files.js';
@@ -37,6 +37,14 @@ export interface StoredManifests {
   readonly damaged: readonly string[];
 }
 
+/** A manifest as `list` has last read it. */
+interface ParsedManifest {
+  /** Changes with the file, whoever writes it. */
+  readonly stamp: string;
+  /** Null if the file is damaged. */
+  readonly manifest: Manifest | null;
+}
+
 /**
  * Reads and writes the files of all projects. The caller changes one project at a time. Each method throws
  * `invalid_argument` for a name that could lead to another directory: the plugin trusts what it reads here.
@@ -45,6 +53,8 @@ export class ProjectStore {
   readonly #directory: string;
   readonly #writes = new KeyedMutex();
   readonly #changesOfOriginals = new KeyedMutex();
+  /** By project and file. Each `status` lists all snapshots, and parsing one takes milliseconds. */
+  readonly #parsed = new Map<string, Map<string, ParsedManifest>>();
 
   constructor(directory: string) {
     this.#directory = directory;
@@ -58,16 +68,31 @@ export class ProjectStore {
   /** Reads all manifests of a project, in any state. */
   async list(project: string): Promise<StoredManifests> {
     const files = (await unlessMissing(readdir(this.#directoryOf(project)))) ?? [];
-    const manifests: Manifest[] = [];
-    const damaged: string[] = [];
-    for (const file of files.filter((one) => one.startsWith(PREFIX) && one.endsWith(SUFFIX))) {
-      const text = await this.#text(project, file);
-      // The error of a parser could quote a password from the file.
-      const { data } = manifestShape.safeParse(parseJson(text ?? ''));
-      if (data) manifests.push(data);
-      else if (text !== null) damaged.push(file.slice(PREFIX.length, -SUFFIX.length));
-    }
-    return { manifests: manifests.toSorted((one, other) => one.sequence - other.sequence), damaged };
+    const reads = files
+      .filter((file) => file.startsWith(PREFIX) && file.endsWith(SUFFIX))
+      .map(async (file) => [file, await this.#parse(project, file)] as const);
+    const found = (await Promise.all(reads)).flatMap(([file, one]) => (one ? [[file, one] as const] : []));
+    if (found.length > 0) this.#parsed.set(project, new Map(found));
+    else this.#parsed.delete(project);
+    const manifests = found.flatMap(([, { manifest }]) => manifest ?? []);
+    return {
+      manifests: manifests.toSorted((one, other) => one.sequence - other.sequence),
+      damaged: found.flatMap(([file, { manifest }]) =>
+        manifest ? [] : file.slice(PREFIX.length, -SUFFIX.length),
+      ),
+    };
+  }
+
+  /** Returns null if the file is gone. */
+  async #parse(project: string, file: string): Promise<ParsedManifest | null> {
+    const found = await unlessMissing(stat(this.#pathOf(project, file), { bigint: true }));
+    if (found === null) return null;
+    const stamp = [found.ino, found.size, found.ctimeNs].join();
+    const known = this.#parsed.get(project)?.get(file);
+    if (known?.stamp === stamp) return known;
+    const text = await this.#text(project, file);
+    // The error of a parser could quote a password from the file.
+    return text === null ? null : { stamp, manifest: manifestShape.safeParse(parseJson(text)).data ?? null };
   }
 
   /** Reads one manifest. Returns null if it is missing or damaged. */
@@ -114,7 +139,7 @@ export class ProjectStore {
     const { name, project } = manifest;
     return this.#writes.run(project, new AbortController().signal, async () => {
       if ((await this.find(project, name))?.state !== state) return false;
-      await writeFileAtomic(this.#pathOf(project, fileOf(name)), JSON.stringify(manifest));
+      await this.#replace(project, fileOf(name), manifest);
       return true;
     });
   }
@@ -215,8 +240,14 @@ export class ProjectStore {
     // One write would take the temporary file of another one for the leftover of a crash.
     await this.#writes.run(project, new AbortController().signal, async () => {
       await removeUnfinished(directory);
-      await writeFileAtomic(childOf(directory, file), JSON.stringify(value));
+      await this.#replace(project, file, value);
     });
+  }
+
+  async #replace(project: string, file: string, value: object): Promise<void> {
+    await writeFileAtomic(this.#pathOf(project, file), JSON.stringify(value));
+    // Two writes within one tick of the kernel's clock can have the same stamp.
+    this.#parsed.get(project)?.delete(file);
   }
 }
 

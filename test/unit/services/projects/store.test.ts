@@ -1,8 +1,29 @@
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
-import { expect, it, onTestFinished } from 'vitest';
+import { dirname, join } from 'node:path';
+import { expect, it, onTestFinished, vi } from 'vitest';
+import { manifestShape } from '../../../../src/services/projects/model/manifest.js';
 import { ProjectStore } from '../../../../src/services/projects/store.js';
+
+it('notices that somebody else has changed or removed a manifest that it has read', async () => {
+  const directory = mkdtempSync(join(tmpdir(), 'manifests-'));
+  onTestFinished(() => {
+    rmSync(directory, { recursive: true });
+  });
+  const [files, file] = [new ProjectStore(directory), join(directory, 'shop/snapshot-one.json')];
+  const parse = vi.spyOn(manifestShape, 'safeParse');
+  onTestFinished(() => {
+    parse.mockRestore();
+  });
+  mkdirSync(dirname(file));
+  for (const [index, text] of ['{', '{}'].entries()) {
+    writeFileSync(file, text);
+    for (let time = 0; time < 2; time += 1) expect((await files.list('shop')).damaged).toEqual(['one']);
+    expect(parse).toHaveBeenCalledTimes(index + 1);
+  }
+  rmSync(file);
+  expect((await files.list('shop')).damaged).toEqual([]);
+});
 
 it('writes files of one project that overlap in time', async () => {
   const directory = mkdtempSync(join(tmpdir(), 'manifests-'));
