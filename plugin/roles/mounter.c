@@ -35,6 +35,8 @@
  *   guard FILE                            like attach, but the device is read-only and has only the first block (other-devices.ts)
  *   unmount DIRECTORY SOCKET KEEPER PIN   answers when all data is on the device. Unmounts PIN too, unless that field is empty
  *   flush DIRECTORY SOCKET KEEPER         lets one of these containers write to the file system and sync it. Answers like `try`
+ *   prefetch DIRECTORY SOCKET WHAT        lets the initiator read WHAT into the kernel's cache: `balloon`, unless it is there, or `all`
+ *                                         that the plugin reads of the file system. Answers like `try`
  *   try DIRECTORY write|sync KEEPER       lets the keeper write to the directory, and answers afterwards: with "done", or at once with
  *                                         "busy" if its last write still waits, or with "absent"
  *   delegate KEEPER JOB DIRECTORY [FILE]  passes this connection, the open directory and the open file to the keeper, for a job of
@@ -71,6 +73,7 @@
  * With BYTES, it sets the size of the balloon in that file system (balloon.ts), which can wait for the disk as well.
  */
 #define _GNU_SOURCE
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -78,6 +81,7 @@
 #include <linux/fs.h>
 #include <linux/loop.h>
 #include <linux/magic.h>
+#include <linux/openat2.h>
 #include <poll.h>
 #include <sched.h>
 #include <signal.h>
@@ -472,6 +476,32 @@ static int flush(int connection, const char *directory, const char *initiator, c
     return answer(connection, 0, "done");
 }
 
+/* Asks without a read of the device. Linux before 5.12 cannot tell. */
+static int is_balloon_cached(const char *directory)
+{
+    struct open_how how = {.flags = O_PATH | O_NOFOLLOW | O_CLOEXEC, .resolve = RESOLVE_CACHED};
+    const int root = open(directory, O_PATH | O_DIRECTORY | O_CLOEXEC);
+    const int file = syscall(SYS_openat2, root, ".balloon", &how, sizeof how);
+    const int is_cached = file >= 0 || errno == ENOENT;
+    close(file);
+    close(root);
+    return is_cached;
+}
+
+/* A process that waits for the device must be one of the initiator. A byte after the copy asks `hold_copy` for the reads. */
+static int prefetch(int connection, const char *directory, const char *initiator, const char *what)
+{
+    char reply;
+    if (strcmp(what, "balloon") == 0 && is_balloon_cached(directory))
+        return answer(connection, 0, "done");
+    const int holder = ask_container(initiator, "hold\n", KEEPER_SECONDS, &reply);
+    if (holder < 0 || !send_mount(holder, directory) || send(holder, "p", 1, MSG_NOSIGNAL) != 1)
+        /* The device of an initiator that is paused does not answer either. */
+        return answer(connection, 0, reply == '2' || errno == EAGAIN ? "busy" : "absent");
+    wait_for_container(holder);
+    return answer(connection, 0, "done");
+}
+
 /* Closes the connection without an answer if neither container takes it. */
 static int pass_on_freeze(int connection, const char *directory, const char *initiator, const char *keeper, const char *marker_path)
 {
@@ -741,13 +771,31 @@ static void flush_copy(int copy)
     close(root);
 }
 
+static void read_first_entries(int copy, const char *name)
+{
+    DIR *entries = fdopendir(openat(copy, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
+    if (!entries)
+        return;
+    readdir(entries);
+    closedir(entries);
+}
+
+/* Failures do not matter: the plugin gets the same ones. */
+static void prefetch_copy(int copy)
+{
+    struct stat found;
+    fstatat(copy, ".balloon", &found, AT_SYMLINK_NOFOLLOW);
+    read_first_entries(copy, ".");
+    read_first_entries(copy, "data");
+}
+
 static int hold_copy(void)
 {
     answer(STDOUT_FILENO, 0, "");
     const int copy = receive_file(STDIN_FILENO);
     char request;
     if (read(STDIN_FILENO, &request, 1) == 1)
-        flush_copy(copy);
+        (request == 'p' ? prefetch_copy : flush_copy)(copy);
     wait_until_closed(STDIN_FILENO);
     return close(copy) < 0 ? FAILED : 0;
 }
@@ -884,6 +932,8 @@ static int serve(int connection)
         return unmount(connection, fields[1], fields[2], fields[3], fields[4]);
     if (count == 4 && strcmp(fields[0], "flush") == 0)
         return flush(connection, fields[1], fields[2], fields[3]);
+    if (count == 4 && strcmp(fields[0], "prefetch") == 0)
+        return prefetch(connection, fields[1], fields[2], fields[3]);
     if (count == 5 && strcmp(fields[0], "freeze") == 0)
         return pass_on_freeze(connection, fields[1], fields[2], fields[3], fields[4]);
     if (count == 4 && strcmp(fields[0], "thaw") == 0)

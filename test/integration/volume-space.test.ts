@@ -32,6 +32,7 @@ const unused = () => Promise.reject(new Error('unused'));
 const fileSystems = createFileSystems({
   attach: unused,
   mount: unused,
+  prefetch: () => Promise.resolve(),
   publish: unused,
   unmount: unused,
   readHead: unused,

@@ -3,6 +3,7 @@ import { execFileSync, spawn } from 'node:child_process';
 import { existsSync, mkdirSync, mkdtempSync, rmSync, statSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
 import { afterAll, beforeAll, expect, it, vi } from 'vitest';
 import type { Ctx } from '../../src/context.js';
 import { createFileSystems } from '../../src/dataplane/file-systems/file-systems.js';
@@ -35,7 +36,7 @@ const mounter = createMounter({ ...within(60_000), signal: life.signal }, paths)
 const fileSystems = createFileSystems(mounter);
 const balloonMib = () => Math.round((statSync(join(mountpoint, '.balloon')).blocks * 512) / MIB);
 let device: string;
-let stopContainer = (): boolean => false;
+let signalContainer: (signal?: NodeJS.Signals) => boolean = () => false;
 
 beforeAll(async () => {
   for (const directory of [pool, programs, initiator]) mkdirSync(directory, { recursive: true });
@@ -52,7 +53,7 @@ beforeAll(async () => {
   run('mkfs.ext4', '-q', join(pool, 'disk.img'));
   device = run('losetup', '--find', '--show', join(pool, 'disk.img'));
   const container = spawn('perl', [`-I${programs}`, '-e', role], { stdio: 'ignore' });
-  stopContainer = () => container.kill();
+  signalContainer = (signal) => container.kill(signal);
   await waitFor('the container answers', () => existsSync(join(initiator, 'ctl')));
   await fileSystems.mount(within(20_000), { device, mountpoint, volume: defaultOptions });
 });
@@ -60,12 +61,28 @@ beforeAll(async () => {
 afterAll(async () => {
   await fileSystems.unmount(within(20_000), mountpoint);
   life.abort();
-  stopContainer();
+  signalContainer();
   run('losetup', '--detach', device);
   // The kernel detaches a loop device only at its last close.
   await waitFor('the device is detached', () => run('losetup', '-j', join(pool, 'disk.img')) === '');
   run('umount', pool);
   rmSync(root, { recursive: true });
+});
+
+it('lets the other container read what is not in the cache, because that can hang', async () => {
+  const measure = () => fileSystems.measure([{ mountpoint, sizeBytes: 100 * MIB }]);
+  signalContainer('SIGSTOP');
+  try {
+    expect(await measure()).toMatchObject([{ balloon: 0 }]);
+    // This makes the kernel forget the names in the file system.
+    run('mount', '-o', 'remount', mountpoint);
+    const measuring = measure();
+    expect(await Promise.race([measuring, delay(500, 'waits')])).toBe('waits');
+    signalContainer('SIGCONT');
+    expect(await measuring).toMatchObject([{ balloon: 0 }]);
+  } finally {
+    signalContainer('SIGCONT');
+  }
 });
 
 it('the container of the initiator resizes the balloon, up to the free space of the volume', async () => {

@@ -115,7 +115,7 @@ export interface FileSystems extends DeviceFormatter, Omit<Ext4Tools, 'check'> {
   ) => Promise<void>;
   /** Returns the state of the mount, or null if nothing is mounted there. */
   readonly observe: (mountpoint: string, isImported?: boolean) => Promise<MountObservation | null>;
-  readonly measure: typeof measure;
+  readonly measure: (mounts: readonly MeasuredMount[]) => Promise<(Measured | null)[]>;
   /**
    * Sets the size of the balloon, a file that takes free space from the users of a mounted file system
    * (balloon.ts).
@@ -155,12 +155,12 @@ export function createFileSystems(
       if (request.volume.fs === 'ext4') await check(ctx, request.device, request.beforeRepair);
       await mount(ctx, mounter, request, onHost);
     },
-    holdData,
+    holdData: (mountpoint, entry) => holdData(mounter, mountpoint, entry),
     isEmpty: (mountpoint: string) =>
-      onVolume(mountpoint, () => isEmptyDirectory(path.join(mountpoint, DATA_DIRECTORY))),
+      readVolume(mounter, mountpoint, () => isEmptyDirectory(path.join(mountpoint, DATA_DIRECTORY))),
     async restoreOwner(mountpoint: string, given: RootOwner, isReplaced: () => Promise<boolean>) {
       const owner = { ...given, ...(await onHost(given)) };
-      await onVolume(mountpoint, () =>
+      await readVolume(mounter, mountpoint, () =>
         restoreOwner(path.join(mountpoint, DATA_DIRECTORY), owner, isReplaced),
       );
     },
@@ -180,15 +180,19 @@ export function createFileSystems(
       const data = await observeData(mountpoint);
       const readOnly = isReadOnly(entry) || data === 'shut down';
       const isUnfinished =
-        isImported && (await onVolume(mountpoint, () => awaitsGathering(mountpoint)).catch(() => false));
+        isImported &&
+        (await readVolume(mounter, mountpoint, () => awaitsGathering(mountpoint), 'balloon').catch(
+          () => false,
+        ));
       return { device: entry.source, readOnly, prepared: data !== 'missing' && !isUnfinished };
     },
-    measure,
+    measure: (mounts) => measure(mounter, mounts),
     ...balloonRequests(mounter, locks),
   };
 }
 
-async function holdData(mountpoint: string, entry?: string): Promise<AsyncDisposable> {
+async function holdData(mounter: Mounter, mountpoint: string, entry?: string): Promise<AsyncDisposable> {
+  await onVolume(mountpoint, () => mounter.prefetch(mountpoint, 'all'));
   const data = path.join(mountpoint, DATA_DIRECTORY);
   const opening = entry === undefined ? openData(data) : openEntry(data, entry);
   try {
@@ -253,12 +257,28 @@ function onVolume<T>(mountpoint: string, operation: () => Promise<T>): Promise<T
 }
 
 /**
+ * Like `onVolume`, for a read that may need the device. A thread that waits for a device cannot be killed, so
+ * the plugin could not restart until that device answers again.
+ */
+function readVolume<T>(
+  mounter: Mounter,
+  mountpoint: string,
+  read: () => Promise<T>,
+  what: 'balloon' | 'all' = 'all',
+): Promise<T> {
+  return onVolume(mountpoint, () => mounter.prefetch(mountpoint, what).then(read));
+}
+
+interface MeasuredMount {
+  readonly mountpoint: string;
+  readonly sizeBytes: number;
+}
+
+/**
  * Measures the space of file systems on devices of `sizeBytes`. The results are in the order of `mounts`. A
  * result is null if the file system is not mounted, or read-only.
  */
-async function measure(
-  mounts: readonly { readonly mountpoint: string; readonly sizeBytes: number }[],
-): Promise<(Measured | null)[]> {
+async function measure(mounter: Mounter, mounts: readonly MeasuredMount[]): Promise<(Measured | null)[]> {
   if (mounts.length === 0) return [];
   const entries = new Map((await readMounts()).map((entry) => [entry.mountpoint, entry]));
   return Promise.all(
@@ -266,7 +286,9 @@ async function measure(
       const entry = entries.get(mountpoint);
       if (!entry || isReadOnly(entry)) return null;
       // Fails while the file system is being unmounted, or after it has shut itself down.
-      return onVolume(mountpoint, () => measureSpace(entry, sizeBytes)).catch(() => null);
+      return readVolume(mounter, mountpoint, () => measureSpace(entry, sizeBytes), 'balloon').catch(
+        () => null,
+      );
     }),
   );
 }

@@ -7,6 +7,7 @@ import { chmod, chown, lstat, mkdir, open, readdir, rename } from 'node:fs/promi
 import path from 'node:path';
 import { AppError } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
+import { unlessMissing } from '../../lib/files.js';
 import { DATA_DIRECTORY } from '../mounts/mountpoints.js';
 import { BALLOON } from './balloon.js';
 
@@ -50,8 +51,9 @@ export async function gatherImportedFiles(root: string): Promise<void> {
  * one itself.
  */
 export async function awaitsGathering(root: string): Promise<boolean> {
-  const names = await readdir(root);
-  return !names.includes(MARK) && !names.includes(BALLOON);
+  // Each mount makes the balloon, so usually nothing else has to be read.
+  const has = async (name: string) => (await unlessMissing(lstat(path.join(root, name)))) !== null;
+  return !(await has(BALLOON)) && !(await has(MARK));
 }
 
 /** Lists the files that `gatherImportedFiles` could not move. */

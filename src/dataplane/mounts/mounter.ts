@@ -8,6 +8,7 @@
  * also the first mount (`hold` in Role.pm, mounter.c). It also resizes the balloon, for the same reason. On
  * the host that stores the volume, the keeper makes the last unmount (keeper.ts).
  */
+import { existsSync } from 'node:fs';
 import { type FileHandle, open } from 'node:fs/promises';
 import net from 'node:net';
 import { tmpdir } from 'node:os';
@@ -173,6 +174,13 @@ export interface Mounter extends DeviceRequests, CopyRequests {
    */
   readonly flush: (ctx: Ctx, directory: string) => Promise<void>;
   /**
+   * Lets the volume's initiator read what the plugin is about to read, however long that takes. The plugin
+   * then finds it in the kernel's cache, and cannot hang. Does nothing without an initiator.
+   * @param what `balloon`: only the size of that file. `all`: also the first entries of the root and of
+   * `data`
+   */
+  readonly prefetch: (directory: string, what: 'balloon' | 'all') => Promise<void>;
+  /**
    * Unmounts the file system, and resolves when all data is on the device. After `directory`, it tries to
    * unmount `pin`.
    */
@@ -239,7 +247,12 @@ export function createMounter(life: Ctx, paths: Pick<HostPaths, 'view' | 'contai
     changePath: (ctx, { directory, namespace, pin = '', verb }) =>
       ask(ctx, ['path', verb, namespace, directory, pin], done),
     flush: (ctx: Ctx, directory: string) =>
-      flush(ctx, () => connect(['flush', directory, ...holdersOf(directory)])),
+      askHolder(ctx, () => connect(['flush', directory, ...holdersOf(directory)])),
+    async prefetch(directory, what): Promise<void> {
+      const [initiator] = holdersOf(directory);
+      if (existsSync(initiator))
+        await askHolder(life, () => connect(['prefetch', directory, initiator, what]));
+    },
     async unmount(ctx: Ctx, { device, directory }: Omit<Mounted, 'type'>, pin = ''): Promise<void> {
       const limited = withDeadline(ctx, FLUSH_MS);
       await ask(limited, ['unmount', directory, ...holdersOf(directory), pin], done).catch(
@@ -290,7 +303,7 @@ async function awaitEarlierUnmount(
 }
 
 /** Repeats the request while the other container still waits for an earlier one. */
-async function flush({ signal }: Ctx, request: () => Promise<net.Socket>): Promise<void> {
+async function askHolder({ signal }: Ctx, request: () => Promise<net.Socket>): Promise<void> {
   while (!signal.aborted) {
     const socket = await request();
     const answer = await unlessAborted(readSocketLine(socket), signal).catch(() => null);

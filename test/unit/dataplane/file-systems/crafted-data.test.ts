@@ -13,12 +13,13 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { createFileSystems } from '../../../../src/dataplane/file-systems/file-systems.js';
+import { stub } from '../../../support/stub.js';
 import type { Mounter } from '../../../../src/dataplane/mounts/mounter.js';
 import { attempt } from '../../../../src/lib/attempt.js';
 
 let mountpoint: string;
 // The cast: these tests mount nothing.
-const fileSystems = createFileSystems({} as Mounter);
+const fileSystems = createFileSystems(stub<Mounter>({ prefetch: () => Promise.resolve() }));
 
 beforeEach(() => {
   mountpoint = realpathSync(mkdtempSync(join(tmpdir(), 'crafted-')));

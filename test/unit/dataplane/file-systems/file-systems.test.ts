@@ -49,6 +49,7 @@ const fileSystems = createFileSystems({
   growInitiator: () => refuse('grow'),
   attach: (_ctx, file, sizeBytes) => refuse('attach', file, String(sizeBytes)),
   mount: (_ctx, { device, directory, type, options }) => refuse('mount', device, directory, type, options),
+  prefetch: () => Promise.resolve(),
   publish: () => refuse('publish'),
   unmount: (_ctx, { directory }) => refuse('unmount', directory),
   fileOf: () => Promise.reject(new Error('not used')),
