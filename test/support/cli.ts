@@ -45,7 +45,8 @@ export async function openebsOk(host: LabHost, words: string): Promise<string> {
 
 /** Returns the join token in the output of `cluster init` and `cluster token create`. */
 export function tokenIn(printed: string): string {
-  const [, token] = /^docker openebs cluster join -\n(openebs-join-1-\S+)$/m.exec(printed) ?? [];
+  const [, token] =
+    /^docker openebs cluster join (?:--cluster-api )?-\n(openebs-join-1-\S+)$/m.exec(printed) ?? [];
   if (token === undefined) throw new Error(`the output contains no join command:\n${printed}`);
   return token;
 }

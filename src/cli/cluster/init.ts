@@ -3,6 +3,7 @@ import { isIP } from 'node:net';
 import type { VoterCount } from '../../cluster/state/cluster-records.js';
 import { quote } from '../../lib/text.js';
 import { exitCodes, Failure, type Run } from '../command.js';
+import { turnClusterApiOn } from '../install/settings.js';
 import { untilStarted } from '../install/usable.js';
 import { count } from '../output/table.js';
 import { changeCluster, type TimeoutOption } from './change.js';
@@ -12,6 +13,7 @@ interface InitOptions extends TimeoutOption {
   readonly advertise: string;
   readonly voters: VoterCount | undefined;
   readonly hosts: number | undefined;
+  readonly clusterApi: boolean;
 }
 
 /**
@@ -19,7 +21,7 @@ interface InitOptions extends TimeoutOption {
  * address, it moves this host there, and creates a token only for `--hosts`.
  */
 export const initCluster: Run<InitOptions> = async (call, context) => {
-  const { advertise: address, voters, hosts } = call.options;
+  const { advertise: address, clusterApi, voters, hosts } = call.options;
   if (isIP(address) === 0)
     throw new Failure(
       exitCodes.usage,
@@ -33,6 +35,7 @@ export const initCluster: Run<InitOptions> = async (call, context) => {
     missing: (seen) =>
       seen.formation?.advertise === address ? null : `restarting the plugin with the address ${address}`,
   });
+  if (clusterApi) await turnClusterApiOn(call, context);
   const document = { cluster: cluster.id, advertise: address };
   if (former !== address && hosts === undefined)
     return { document, text: `The address of this host is now ${address}.\n` };
@@ -44,7 +47,7 @@ export const initCluster: Run<InitOptions> = async (call, context) => {
     throw new Failure(reason.exitCode, text, { cause: reason });
   });
   const { token, expiresAt } = created;
-  return { text: invite(context, created), document: { ...document, token, expiresAt } };
+  return { text: invite(context, created, clusterApi), document: { ...document, token, expiresAt } };
 };
 
 export const setVoters: Run = async (call, context) => {

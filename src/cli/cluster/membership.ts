@@ -5,6 +5,7 @@ import { votersFor } from '../../admin/status/etcd-findings.js';
 import { few } from '../../lib/text.js';
 import { type Call, type CommandContext, exitCodes, Failure, printLines, type Run } from '../command.js';
 import { requireConsent } from '../consent.js';
+import { turnClusterApiOn } from '../install/settings.js';
 import { untilStarted } from '../install/usable.js';
 import { count } from '../output/table.js';
 import { changeCluster, showMembership, type TimeoutOption } from './change.js';
@@ -12,6 +13,7 @@ import { changeCluster, showMembership, type TimeoutOption } from './change.js';
 interface JoinOptions extends TimeoutOption {
   readonly advertise: string | undefined;
   readonly discovery: string | undefined;
+  readonly clusterApi: boolean;
 }
 
 export interface LeaveOptions extends TimeoutOption {
@@ -31,6 +33,8 @@ export const joinCluster: Run<JoinOptions> = async (call, context) => {
     missing: ({ id, formation }, { cluster: wanted }) =>
       id === wanted && formation !== undefined ? null : 'joining the cluster',
   });
+  // Only now, so that a wrong token changes nothing.
+  if (call.options.clusterApi) await turnClusterApiOn(call, context);
   return showMembership(cluster, 'has joined the cluster. To see all hosts: docker openebs status');
 };
 

@@ -51,9 +51,13 @@ export function requestToken(
  * token are on separate lines, because other users can see the arguments of a command in the list of
  * processes. If both lines are pasted into a terminal, the command reads the token.
  */
-export function invite(context: CommandContext, { id, token, expiresAt, hosts }: NewToken): string {
+export function invite(
+  context: CommandContext,
+  { id, token, expiresAt, hosts }: NewToken,
+  clusterApi = false,
+): string {
   const who = hosts === 1 ? 'One more host' : `${String(hosts)} new hosts`;
   const how = 'On a new host, run the first line as root, then paste the second line, the secret token';
   printLines(context, [`${who} can join until ${expiresAt} (token ID ${id}).`, `${how}:`, '']);
-  return `docker openebs cluster join -\n${token}\n`;
+  return `docker openebs cluster join ${clusterApi ? '--cluster-api ' : ''}-\n${token}\n`;
 }

@@ -5,6 +5,10 @@ import { ignoreMissing, listOptions, timeout, voterCount } from './shared.js';
 
 const hosts = optional(wholeNumber(1), 'Number of hosts that can join with the token, 1 to 100 (default 1)');
 
+const clusterApi = flag(
+  'Also set CLUSTER_API=on, which failover and networks need: root on any such host is then root on this one',
+);
+
 const tokenId = text('ID', async (admin) => {
   const { tokens } = await admin.get('/v1/cluster/tokens');
   return tokens.map(({ id }) => id);
@@ -25,6 +29,7 @@ export const membershipCommands: readonly Command[] = [
         'Number of hosts that run a voting etcd member: 1, 3 (one can fail) or 5 (two can fail); default 3',
       ),
       hosts,
+      clusterApi,
       timeout: timeout('2m'),
     },
     load: async () => (await import('../cluster/init.js')).initCluster,
@@ -47,6 +52,7 @@ export const membershipCommands: readonly Command[] = [
         text('SPEC', always(['token', 'static:', 'dns:', 'multicast', 'swarm', 'unix:'])),
         'How to find the cluster: token (default), static:HOST[:PORT],..., dns:NAME, multicast, swarm, unix:PATH',
       ),
+      clusterApi,
       timeout: timeout('2m'),
     },
     load: async () => (await import('../cluster/membership.js')).joinCluster,

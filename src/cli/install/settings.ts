@@ -1,12 +1,28 @@
 /** `docker openebs set`: changes settings of the installed plugin, however it was installed. */
 import { quote, splitPair } from '../../lib/text.js';
-import { exitCodes, Failure, type Run } from '../command.js';
+import { type Call, type CommandContext, exitCodes, Failure, type Run } from '../command.js';
 import { requireDataDirectory } from './preflight.js';
 import { pluginsOf } from './plugins.js';
 import { finishStart, replacePlugin } from './replace.js';
 
 export const setSettings: Run = async (call, context) => {
   const settings = call.names;
+  await changeSettings(call, context, settings);
+  return { document: Object.fromEntries(settings.map(splitPair)), text: `${settings.join('\n')}\n` };
+};
+
+/** Sets CLUSTER_API=on, unless it is on. Only root can, because that changes the plugin. */
+export async function turnClusterApiOn(call: Call, context: CommandContext): Promise<void> {
+  const setting = 'CLUSTER_API=on';
+  const plugin = await pluginsOf(context).find();
+  if (plugin?.Settings.Env?.includes(setting) !== true) await changeSettings(call, context, [setting]);
+}
+
+async function changeSettings(
+  call: Call,
+  context: CommandContext,
+  settings: readonly string[],
+): Promise<void> {
   const plugins = pluginsOf(context);
   const before = await plugins.find();
   if (before === null)
@@ -18,8 +34,7 @@ export const setSettings: Run = async (call, context) => {
   await requireDataDirectory(settings);
   await replacePlugin({ context, plugins, archive: null, settings }, before);
   await finishStart(call, context);
-  return { document: Object.fromEntries(settings.map(splitPair)), text: `${settings.join('\n')}\n` };
-};
+}
 
 /**
  * Checks the form and the names of settings. The plugin checks their values when it starts.
