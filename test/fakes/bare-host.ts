@@ -167,6 +167,7 @@ export class BareHost {
       liveness: stub({
         unavailableMs: (node) => this.unavailableMs.get(node) ?? 0,
         isGoneSince: () => false,
+        isLossConfirmed: () => false,
         isStopped: () => false,
       }),
       background: ctx,

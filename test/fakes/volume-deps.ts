@@ -82,7 +82,12 @@ export function volumeDeps(
       fingerprintOf: () => Promise.resolve(''),
       pollHost: () => Promise.resolve({ hasPoolChanged: false, hasOtherChange: false, remounted: [] }),
     },
-    liveness: stub({ unavailableMs: () => 0, isGoneSince: () => false, isStopped: () => false }),
+    liveness: stub({
+      unavailableMs: () => 0,
+      isGoneSince: () => false,
+      isLossConfirmed: () => false,
+      isStopped: () => false,
+    }),
     inventory: emptyInventory,
     link: stub({ request: () => Promise.reject(new AppError('unavailable', 'no other host listens')) }),
     repairs: stub({ of: () => '' }),

@@ -381,6 +381,7 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
         liveness: stub({
           unavailableMs: cluster?.unavailableMs ?? (() => 0),
           isGoneSince: () => false,
+          isLossConfirmed: () => false,
           isStopped: () => false,
         }),
         extensions: new VolumeExtensions((host.extensions ?? []).flatMap((one) => one.volumes ?? [])),

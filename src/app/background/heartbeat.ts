@@ -52,6 +52,8 @@ export interface HeartbeatOptions {
    * written again.
    */
   isLeaving: () => boolean;
+  /** Called after each failed update but the first, which the death of one member of etcd can cause. */
+  onOutage?: () => void;
 }
 
 /**
@@ -204,6 +206,7 @@ export class Heartbeat {
       const err = AppError.from(reason);
       if (!this.#failing && !this.#closing.signal.aborted)
         log.warn({ err }, 'cannot write the record of this node; retrying');
+      if (this.#failing) this.#options.onOutage?.();
       this.#failing = true;
       return false;
     }

@@ -156,6 +156,9 @@ function keepNodeRecord(ctx: Ctx, parts: BackgroundParts): Heartbeat {
     boot: parts.cluster.boot,
     duplicate: parts.cluster.duplicate,
     isAlone: parts.cluster.isAlone,
+    onOutage() {
+      parts.cluster.liveness.noteOutage();
+    },
     log: ctx.log,
     intervalMs: NODE_INTERVAL_MS,
     leaseMs: config.heartbeatMs,

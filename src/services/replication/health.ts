@@ -8,6 +8,7 @@ import {
   type CephState,
   copiesOf,
   hasGroupThatIs,
+  osdOf,
   spaceOf,
   survivesOneMore,
   worksWithout,
@@ -26,6 +27,8 @@ import {
 
 /** A full pool stops all its writers, so the warning must come early. */
 export const NEARLY_FULL = 0.75;
+/** A host is slow if its writes take at least this long, and this many times as long as on all others. */
+const SLOW = { writeMs: 50, factor: 5 };
 
 /** The pool for users. Contains no secret. */
 export interface PoolView {
@@ -151,6 +154,7 @@ function* findingsOf(observation: PoolObservation, facts: ClusterFacts): Generat
       );
   if (ceph !== null) yield* findingsOnSpace(record.name, ceph, facts.promisedBytes);
   if (ceph !== null) yield* findingsOfCeph(record.name, ceph);
+  if (ceph !== null) yield* findingsOnSpeed(observation, ceph);
   yield* findingsOnVersions(observation);
 }
 
@@ -319,12 +323,31 @@ function* findingsOfCeph(name: string, { checks }: CephState): Generator<Finding
       'has hosts whose clocks differ by more than a second',
       'turn on NTP on all hosts: timedatectl set-ntp true',
     );
-  if (has('SLOW_OPS'))
-    yield wrong(
+}
+
+/** A write waits for all three copies, so one slow host slows each volume. */
+function* findingsOnSpeed({ members, record }: PoolObservation, ceph: CephState): Generator<Finding> {
+  const object = `pool ${record.name}`;
+  const [slowest, next] = members
+    .filter((member) => isServing(ceph, member))
+    .map((member) => ({ host: member.host, writeMs: osdOf(ceph, member)?.writeMs ?? 0 }))
+    .toSorted((one, other) => other.writeMs - one.writeMs);
+  if (slowest && next && slowest.writeMs >= Math.max(SLOW.writeMs, SLOW.factor * next.writeMs))
+    // The measurement covers only seconds, so it is no alarm.
+    yield note(
       object,
-      'has requests that wait for more than 30 s',
-      'check the load of its hosts, their disks ("dmesg") and the network between them',
+      `is slowed down by host ${slowest.host}: a write takes ${String(slowest.writeMs)} ms there, and at most ${String(next.writeMs)} ms on the others`,
+      `if this lasts, check the load of ${slowest.host}, and its disk ("dmesg")`,
     );
+  const summary = ceph.checks['SLOW_OPS'];
+  if (summary === undefined) return;
+  const ids = Array.from(summary.matchAll(/\bosd\.(\d+)/g), ([, id]) => Number(id));
+  const waiting = members.filter((member) => ids.includes(osdOf(ceph, member)?.id ?? -1));
+  yield wrong(
+    object,
+    `has requests that wait for more than 30 s${waiting.length > 0 ? `: on ${hostsOf(waiting)}` : ''}`,
+    'check the load of its hosts, their disks ("dmesg") and the network between them',
+  );
 }
 
 function* findingsOnVersions({ members, record }: PoolObservation): Generator<Finding> {

@@ -14,6 +14,7 @@ import { replicationMetrics } from './metrics.js';
 import { ReplicatedPool } from './pool.js';
 import { PoolRequests } from './requests.js';
 import { PoolWatch } from './watch.js';
+import { witnessLosses } from './witness.js';
 import { status } from './status.js';
 import { isOfNode } from './record.js';
 import type { ChangeDeps } from './changes/change.js';
@@ -46,6 +47,7 @@ export const plugin: ServicePlugin<Pick<PoolWatch, 'lastView'>> = {
     };
     const requests = new PoolRequests(deps);
     const watch = new PoolWatch(ctx, deps);
+    witnessLosses(ctx, deps);
     apiOf(projectsPlugin).extend({
       retirement: {
         name: 'the copy of the replicated pool',

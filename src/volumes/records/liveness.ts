@@ -19,6 +19,11 @@ export class Liveness {
   /** When etcd last sent the list of all live nodes. */
   #snapshotAt: number | null = null;
   #snapshotRevision = Infinity;
+  /** When this host has started, or was last without etcd. */
+  #awayAt = performance.now();
+  /** The unavailable nodes whose loss a second witness has confirmed. */
+  readonly #confirmedLosses = new Set<string>();
+  readonly #lossListeners: ((node: string) => void)[] = [];
   #onHeartbeat: (node: string) => void = () => undefined;
 
   constructor(state: Pick<State, 'watch'>) {
@@ -56,6 +61,30 @@ export class Liveness {
     this.#onHeartbeat = listener;
   }
 
+  /** Calls the listener when etcd reports the end of a heartbeat. */
+  onLoss(listener: (node: string) => void): void {
+    this.#lossListeners.push(listener);
+  }
+
+  /** Call it while this host cannot reach etcd for longer than the change to another member takes. */
+  noteOutage(): void {
+    this.#awayAt = performance.now();
+  }
+
+  /** Returns the time since the start of this host, or since the end of its last such outage. */
+  steadyMs(): number {
+    return performance.now() - this.#awayAt;
+  }
+
+  /** Ends the wait for an unavailable node, because a witness other than etcd sees it dead too. */
+  confirmLoss(node: string): void {
+    if (!this.#alive.has(node)) this.#confirmedLosses.add(node);
+  }
+
+  isLossConfirmed(node: string): boolean {
+    return this.#confirmedLosses.has(node);
+  }
+
   close(): void {
     this.#watch.close();
   }
@@ -67,23 +96,35 @@ export class Liveness {
   #follow(event: WatchEvent): void {
     const now = performance.now();
     if (event.type === 'snapshot') {
+      const before = [...this.#alive.keys()];
       this.#alive.clear();
       this.#goneSince.clear();
       this.#goneRevisions.clear();
       this.#snapshotAt = now;
       this.#snapshotRevision = event.snapshot.revision;
-      for (const entry of event.snapshot.entries) this.#alive.set(nodeOf(entry.key), entry);
+      for (const entry of event.snapshot.entries) this.#noteAlive(entry);
+      for (const node of before.filter((one) => !this.#alive.has(one))) this.#reportLoss(node);
       return;
     }
     for (const change of event.changes) {
       if (change.type === 'put') {
-        this.#alive.set(nodeOf(change.entry.key), change.entry);
+        this.#noteAlive(change.entry);
         this.#onHeartbeat(nodeOf(change.entry.key));
       } else if (this.#alive.delete(nodeOf(change.key))) {
         this.#goneSince.set(nodeOf(change.key), now);
         this.#goneRevisions.set(nodeOf(change.key), event.revision);
+        this.#reportLoss(nodeOf(change.key));
       }
     }
+  }
+
+  #noteAlive(entry: Entry): void {
+    this.#alive.set(nodeOf(entry.key), entry);
+    this.#confirmedLosses.delete(nodeOf(entry.key));
+  }
+
+  #reportLoss(node: string): void {
+    for (const listener of this.#lossListeners) listener(node);
   }
 }
 
@@ -93,6 +134,15 @@ export class Liveness {
  */
 export function isUnavailable(liveness: Pick<Liveness, 'unavailableMs'>, node: string, forMs = 1): boolean {
   return (liveness.unavailableMs(node) ?? 0) >= forMs;
+}
+
+/** Whether other hosts may take the volumes and the projects of the node. */
+export function isLost(
+  { failoverAfterMs, liveness }: { readonly failoverAfterMs: number; readonly liveness: Liveness },
+  node: string,
+): boolean {
+  if (isUnavailable(liveness, node, failoverAfterMs)) return true;
+  return isUnavailable(liveness, node) && liveness.isLossConfirmed(node);
 }
 
 function nodeOf(key: string): string {

@@ -19,7 +19,7 @@ import { sleep } from '../../lib/sleep.js';
 import type { AttachmentRecord, TargetRecord, VolumeRecord } from '../../cluster/state/records.js';
 import { type WantedVolume, deviceSpec, targetSpec } from '../converge/wanted.js';
 import type { VolumeDeps } from '../deps.js';
-import { isUnavailable } from '../records/liveness.js';
+import { isLost, isUnavailable } from '../records/liveness.js';
 import {
   initiatorIqn,
   isHeldByOperation,
@@ -123,8 +123,8 @@ async function takeOver(
   name: string,
   holder: AttachmentRecord,
 ): Promise<AppError | null> {
-  const { records, liveness, failoverAfterMs, node } = deps;
-  const isDue = isUnavailable(liveness, holder.node, failoverAfterMs);
+  const { records, node } = deps;
+  const isDue = isLost(deps, holder.node);
   if (!isDue || !(await records.takeOver(ctx, name, node, holder))) return heldError(deps, name, holder.node);
   ctx.log.warn({ volume: name, from: holder.node }, 'took the volume over from a host that is unavailable');
   return null;

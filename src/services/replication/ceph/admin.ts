@@ -19,7 +19,7 @@ import {
   secretShape,
 } from '../record.js';
 import { CLIENT_SETTINGS, type Daemon } from './configuration.js';
-import { type CephState, hasManager, type Osd, parseState } from './state.js';
+import { type CephState, hasManager, type Osd, parseOsds, parseState } from './state.js';
 
 export const RBD_POOL = 'openebs';
 export const CLIENT_USER = 'openebs';
@@ -64,10 +64,19 @@ export class HostCephAdmin {
     const status = await ask('status', OBSERVE_MS);
     const askManager = (prefix: string) =>
       hasManager(status) ? ask(prefix, MANAGER_MS).catch(() => null) : null;
-    const [osdDf, pgLs] = await Promise.all([askManager('osd df'), askManager('pg ls')]);
+    const [osdDf, osdPerf, pgLs] = await Promise.all([
+      askManager('osd df'),
+      askManager('osd perf'),
+      askManager('pg ls'),
+    ]);
     // Last, so that no report of a group is newer than the list of the OSDs that are up.
     const [monDump, osdDump] = await Promise.all([ask('mon dump', OBSERVE_MS), ask('osd dump', OBSERVE_MS)]);
-    return parseState({ status, monDump, osdDump, osdDf, pgLs });
+    return parseState({ status, monDump, osdDump, osdDf, osdPerf, pgLs });
+  }
+
+  /** Asks only the monitors, because the manager may have been on a lost host. So the sizes are 0. */
+  async osds(ctx: Ctx): Promise<Osd[]> {
+    return parseOsds({ osdDump: await this.#ask(ctx, 'osd dump', {}) });
   }
 
   /** Adds an OSD to Ceph's map. Returns its ID and its key. */

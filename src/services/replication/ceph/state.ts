@@ -16,6 +16,8 @@ export interface Osd {
   /** Both 0 unless it has reported them. */
   readonly sizeBytes: number;
   readonly usedBytes: number;
+  /** How long its disk has needed for a write in the last seconds. Missing if it has not reported that. */
+  readonly writeMs?: number | undefined;
 }
 
 /** A placement group: the unit in which Ceph copies data. */
@@ -43,12 +45,13 @@ export interface CephState {
   readonly checks: Readonly<Record<string, string>>;
 }
 
-/** The answers to the commands with these names. The last two are null if no manager has answered. */
+/** The answers to the commands with these names. The last three are null if no manager has answered. */
 export interface CephAnswers {
   readonly status: unknown;
   readonly monDump: unknown;
   readonly osdDump: unknown;
   readonly osdDf: unknown;
+  readonly osdPerf?: unknown;
   readonly pgLs: unknown;
 }
 
@@ -77,6 +80,13 @@ const osdDumpShape = z.object({
 const osdDfShape = z.object({
   nodes: z.array(z.object({ id: z.number(), kb: z.number(), kb_used: z.number() })),
 });
+const osdPerfShape = z.object({
+  osdstats: z.object({
+    osd_perf_infos: z.array(
+      z.object({ id: z.number(), perf_stats: z.object({ commit_latency_ms: z.number() }) }),
+    ),
+  }),
+});
 const groupShape = z.object({
   pgid: z.string(),
   state: z.string(),
@@ -100,7 +110,6 @@ export function hasManager(status: unknown): boolean {
 export function parseState(answers: CephAnswers): CephState {
   const status = statusShape.parse(answers.status);
   const { osds, pools } = osdDumpShape.parse(answers.osdDump);
-  const spaces = osdDfShape.safeParse(answers.osdDf).data?.nodes ?? [];
   const upSince = new Map(osds.filter(({ up }) => up === 1).map((one) => [one.osd, one.up_from]));
   const groups = pgLsShape.safeParse(answers.pgLs).data?.pg_stats.map((group) => groupOf(group, upSince));
   return {
@@ -109,11 +118,7 @@ export function parseState(answers: CephAnswers): CephState {
       const { data: member } = memberShape.safeParse({ name, address });
       return member ? { ...member, isInQuorum: status.quorum_names.includes(name) } : [];
     }),
-    osds: osds.map((one) => {
-      const { kb = 0, kb_used: used = 0 } = spaces.find(({ id }) => id === one.osd) ?? {};
-      const space = { sizeBytes: kb * 1024, usedBytes: used * 1024 };
-      return { id: one.osd, uuid: one.uuid, isUp: one.up === 1, isIn: one.in === 1, ...space };
-    }),
+    osds: parseOsds(answers),
     // A manager that has just started knows no groups.
     groups: groups === undefined || (groups.length === 0 && pools.length > 0) ? null : groups,
     hasManager: status.mgrmap.available,
@@ -124,6 +129,17 @@ export function parseState(answers: CephAnswers): CephState {
       Object.entries(status.health.checks).map(([code, { summary }]) => [code, summary.message]),
     ),
   };
+}
+
+export function parseOsds({ osdDf, osdDump, osdPerf }: Partial<CephAnswers>): Osd[] {
+  const spaces = osdDfShape.safeParse(osdDf).data?.nodes ?? [];
+  const speeds = osdPerfShape.safeParse(osdPerf).data?.osdstats.osd_perf_infos ?? [];
+  return osdDumpShape.parse(osdDump).osds.map((one) => {
+    const { kb = 0, kb_used: used = 0 } = spaces.find(({ id }) => id === one.osd) ?? {};
+    const space = { sizeBytes: kb * 1024, usedBytes: used * 1024 };
+    const writeMs = speeds.find(({ id }) => id === one.osd)?.perf_stats.commit_latency_ms;
+    return { id: one.osd, uuid: one.uuid, isUp: one.up === 1, isIn: one.in === 1, ...space, writeMs };
+  });
 }
 
 /** @param upSince the epoch in which each OSD that is up has started */

@@ -133,6 +133,7 @@ async function start(node = 'node-a', here = plane): Promise<LocalVolumeService 
     failoverAfterMs: 300,
     liveness: stub({
       unavailableMs: (other: string) => unavailableMs.get(other) ?? 0,
+      isLossConfirmed: () => false,
       isGoneSince: () => false,
       isStopped: () => false,
     }),
