@@ -2,7 +2,7 @@
 import { stopContainers } from '../../docker/lifecycle.js';
 import type { ProjectDeps } from './deps.js';
 import { observeObjects, observeProject } from './observation.js';
-import { isInterrupted } from './project-locks.js';
+import { cancelChanges, changeOf, isInterrupted } from './project-locks.js';
 import type { ProjectService } from './project-service.js';
 import type { Projects } from './projects.js';
 import { announceNewHost } from './sending/announcement.js';
@@ -11,7 +11,7 @@ import { pathsOnlyOf, projectPathsOf, setPaths } from './sending/path-mounts.js'
 import { Packer } from './sending/packer.js';
 import { removeStopped, unpackProject, withSecrets } from './sending/packing.js';
 import { sendProject } from './sending/shipment.js';
-import { startWithVolumes } from './sending/starting.js';
+import { startWithVolumes, withVolumes } from './sending/starting.js';
 import { introduceVolumes } from './sending/volume-labels.js';
 
 export function buildProjects(deps: ProjectDeps, requests: ProjectService): Projects {
@@ -50,6 +50,7 @@ export function buildProjects(deps: ProjectDeps, requests: ProjectService): Proj
       await setPaths(ctx, deps, projectPathsOf(definition));
       await unpackProject(ctx, engine, definition, definition.networks);
     },
+    withVolumes: (ctx, volumes, work) => withVolumes(ctx, deps, volumes, work),
     start: (ctx, containers) => startWithVolumes(ctx, deps, containers),
     async stop(ctx, project, containers) {
       if (containers.some(({ wasRunning }) => wasRunning)) await stopContainers(ctx, engine, containers);
@@ -68,12 +69,15 @@ export function buildProjects(deps: ProjectDeps, requests: ProjectService): Proj
 
     snapshot: (ctx, request) => requests.snapshot(ctx, request),
 
+    changeOf: (ctx, name) => changeOf(ctx, deps, name),
+    cancelChanges: (ctx, name, host) => cancelChanges(ctx, deps, name, host),
     withLock: (ctx, name, change) => requests.locks.run(ctx, name, change),
 
     extend(extension) {
       reports.extensions.push(extension);
       if (extension.onRecord) tracker.onRecord(extension.onRecord);
       if (extension.lockingKind) requests.locks.include(extension.lockingKind);
+      if (extension.networkBlockers) preflight.include(extension.networkBlockers);
       if (extension.routes) forwarding.share(extension.routes);
     },
   };

@@ -29,6 +29,27 @@ export interface ProjectExtension {
   readonly lockingKind?: string;
   /** What it moves away after the volumes when this host is retired. The name follows "moving". */
   readonly retirement?: { readonly name: string; readonly begin: BeginChild };
+  /** Returns lines for the plan of `project protect`, which is about to set these options. */
+  warningsOnProtection?(
+    ctx: Ctx,
+    project: string,
+    options: Readonly<Record<string, string>>,
+  ): Promise<ExtensionReport['facts']>;
+  /** Returns why a project in these networks should not come to this host. Each follows "host NAME ". */
+  readonly networkBlockers?: (networks: readonly string[]) => readonly string[];
+  readonly failover?: FailoverHooks;
+}
+
+/** What a move needs to know if one of its hosts is lost. Hosts are given by their IDs. */
+export interface FailoverHooks {
+  /** Returns the host that has taken the project from this one; null if none has. */
+  successorOf(ctx: Ctx, project: string): Promise<string | null>;
+  /** True if `takeBack` would succeed. It answers from memory. */
+  mayTakeBack(project: string, from: string): boolean;
+  /**
+   * Makes a lost host remove the project when it returns, so that this one can run it. False if it cannot.
+   */
+  takeBack(ctx: Ctx, project: string, from: string): Promise<boolean>;
 }
 
 export interface ExtensionReport {

@@ -1,7 +1,7 @@
 /** Lets one request or operation at a time change a project. */
 import { z } from 'zod';
 import { type Ctx, withDeadline } from '../../context.js';
-import { AppError } from '../../errors.js';
+import { AppError, hasCode } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import type { Parent } from '../../cluster/state/operation-record.js';
@@ -24,7 +24,10 @@ import { PROJECT_SNAPSHOT } from './snapshot-kind.js';
 const WAIT_TIMEOUT_MS = 20_000;
 
 const KINDS = [PROJECT_SNAPSHOT, PROJECT_ROLLBACK, PROJECT_MOVE, PROJECT_GATHERING];
+/** These replace the containers. */
+const REPLACING_KINDS = [PROJECT_MOVE, PROJECT_ROLLBACK];
 const withProject = z.object({ project: z.string() });
+const withTarget = z.object({ node: z.string() });
 const withProjects = z.object({ projects: z.array(z.string()) });
 
 /** Returns the project for which an operation of any kind works, if its parameters name one. */
@@ -133,7 +136,33 @@ export async function isInterrupted(
   // The operation of a lost host may never end.
   const running = (await operations.running(ctx)).filter(({ node }) => !isUnavailable(liveness, node));
   const kinds = running.filter((operation) => projectOf(operation) === name).map(({ kind }) => kind);
-  if (kinds.includes(PROJECT_MOVE) || kinds.includes(PROJECT_ROLLBACK)) return false;
+  if (kinds.some((kind) => REPLACING_KINDS.includes(kind))) return false;
   const reserved = running.flatMap((operation) => operation.volumes.map(({ id }) => id));
   return kinds.length > 0 || volumes.some(({ id }) => id !== null && reserved.includes(id));
+}
+
+export async function changeOf(ctx: Ctx, core: Core, name: string): Promise<'move' | 'rollback' | null> {
+  const [operation] = await replacementsOn(ctx, core, name, core.node);
+  if (operation === undefined) return null;
+  return operation.kind === PROJECT_MOVE ? 'move' : 'rollback';
+}
+
+/** Skips an operation that has passed its point of no return. Returns the targets of the canceled moves. */
+export async function cancelChanges(ctx: Ctx, core: Core, name: string, node: string): Promise<string[]> {
+  const targets: string[] = [];
+  for (const { ending, id, kind, parameters } of await replacementsOn(ctx, core, name, node))
+    try {
+      if (ending) continue;
+      await core.operations.cancel(ctx, id);
+      if (kind === PROJECT_MOVE) targets.push(withTarget.parse(parameters).node);
+    } catch (reason) {
+      if (!hasCode(reason, 'conflict', 'not_found')) throw reason;
+    }
+  return targets;
+}
+
+async function replacementsOn(ctx: Ctx, { operations }: Core, name: string, node: string) {
+  return (await operations.running(ctx)).filter(
+    (one) => one.node === node && REPLACING_KINDS.includes(one.kind) && projectOf(one) === name,
+  );
 }

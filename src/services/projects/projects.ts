@@ -59,6 +59,11 @@ export interface Projects {
   /** Creates what is missing, also external networks, and leaves the containers stopped. */
   create(ctx: Ctx, definition: Definition): Promise<void>;
   /**
+   * Keeps these volumes mounted during the work. Skips those that do not exist.
+   * @throws `unavailable` if one cannot be mounted
+   */
+  withVolumes(ctx: Ctx, volumes: readonly string[], work: () => Promise<void>): Promise<void>;
+  /**
    * Starts the containers that have `wasRunning`.
    * @throws `unavailable` if a volume cannot be mounted
    */
@@ -73,6 +78,13 @@ export interface Projects {
   /** Begins an operation. No service can begin a rollback: only a user can. */
   snapshot(ctx: Ctx, request: ProjectSnapshotRequest): Promise<BegunSnapshot>;
 
+  /** Returns the operation of this host that is replacing the containers of the project, if any. */
+  changeOf(ctx: Ctx, name: string): Promise<'move' | 'rollback' | null>;
+  /**
+   * Keeps a lost host from going on with such a change when it returns: the project has newer data then.
+   * @returns the nodes to which it was moving the project
+   */
+  cancelChanges(ctx: Ctx, name: string, node: string): Promise<string[]>;
   /** @throws `conflict` if an operation that changes the project does not end soon */
   withLock<Result>(ctx: Ctx, name: string, change: () => Promise<Result>): Promise<Result>;
 

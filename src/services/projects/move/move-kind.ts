@@ -6,7 +6,7 @@
  * - The containers on the old host are stopped, and lose their restart policy, before any container is
  *   created on the new host.
  * - They start again only after the engine of the new host has confirmed that it has none, or after that host
- *   has left the cluster.
+ *   has left the cluster, or has been evicted as in a failover.
  * - A project that somebody has updated on the new host stays there: the old containers may not understand
  *   its data any more.
  * - The old containers are removed only after the project has run on the new host. Until then they keep their
@@ -48,7 +48,7 @@ import {
   savePlan,
 } from './plan.js';
 import type { ProjectDeps } from '../deps.js';
-import { abandonHere, isUndoRetried, runHere, undoMove } from './undo.js';
+import { abandonHere, failoverOf, isUndoRetried, runHere, undoMove } from './undo.js';
 import { awaitFirstPasses, beginVolumeMoves, finishVolumes, LAST_PASS } from './volume-moves.js';
 
 export const moveParameters = z.object({ project: z.string(), node: z.string() });
@@ -103,7 +103,13 @@ export function projectMoveKind(deps: ProjectDeps): OperationKind<ProjectMovePar
       ...firstPassSteps(deps),
       step('stopping the containers', stop),
       step(LAST_PASS, finishVolumes),
-      step('starting the containers', start),
+      {
+        ...step('starting the containers', start),
+        retry: {
+          on: (error, { parameters: { node, project } }) =>
+            isTemporary(error) && failoverOf(deps)?.mayTakeBack(project, node) !== true,
+        },
+      },
       {
         name: 'cleaning up the old host',
         isPointOfNoReturn: true,

@@ -15,6 +15,7 @@ import { pathsRoute, projectPathsOf, setPaths } from '../sending/path-mounts.js'
 import { untilMountable } from '../sending/routes.js';
 import { isUpdated } from './changes.js';
 import { findPlan, inSituation, type Plan, savePlan } from './plan.js';
+import type { FailoverHooks } from '../extension.js';
 import type { ProjectDeps } from '../deps.js';
 import { volumesNotOn } from './volume-moves.js';
 
@@ -31,11 +32,16 @@ export async function undoMove(
   const plan = await findPlan(deps, project);
   if (plan === null) return;
   const [here, there] = [deps.records.nodeName(deps.node), deps.records.nodeName(plan.node)];
-  if (plan.phase === 'moved' || (plan.phase === 'starting' && !(await clearNewHost(ctx, deps, plan)))) {
+  const successor = (await failoverOf(deps)?.successorOf(ctx, project)) ?? null;
+  const isThere =
+    plan.phase === 'moved' ||
+    (plan.phase === 'starting' && (successor === plan.node || !(await clearNewHost(ctx, deps, plan))));
+  if (isThere || successor !== null) {
+    const host = deps.records.nodeName(successor ?? plan.node);
     await abandonHere(ctx, deps, plan, operation);
     await operation.remark(
       ctx,
-      `project ${project} stays on host ${there}, but stopped containers, snapshots or files of it may still be on host ${here}`,
+      `project ${project} stays on host ${host}, but stopped containers, snapshots or files of it may still be on host ${here}`,
     );
     await deps.store.deleteMove(project);
     return;
@@ -50,6 +56,10 @@ export async function undoMove(
   if (deps.records.isOfCluster(plan.node) && !isUnavailable(deps.liveness, plan.node))
     await releaseSentImages(ctx, deps.hosts.engineOf(plan.node), project).catch(unlessRefused);
   await deps.store.deleteMove(project);
+}
+
+export function failoverOf({ reports }: ProjectDeps): FailoverHooks | undefined {
+  return reports.extensions.find(({ failover }) => failover)?.failover;
 }
 
 /** Gives up the paths and the suspended containers of a project that runs on its new host. */
@@ -76,14 +86,18 @@ export async function isUndoRetried(deps: ProjectDeps, project: string, reason: 
 }
 
 /**
- * Waits for a new host that is unavailable, because the project may run there.
+ * Waits for a new host that is unavailable, because the project may run there, unless a failover can take
+ * the project from it.
  * @returns false if somebody has updated the project there, so that it must stay
  */
 async function clearNewHost(ctx: Ctx, deps: ProjectDeps, plan: Plan): Promise<boolean> {
   const { node, definition, newVolumes } = plan;
   const host = deps.records.nodeName(node);
   try {
-    if (deps.records.isOfCluster(node)) {
+    if (
+      deps.records.isOfCluster(node) &&
+      !(await failoverOf(deps)?.takeBack(ctx, definition.project, node))
+    ) {
       const engine = deps.hosts.engineOf(node);
       const { containers } = await observeContainers(ctx, engine, definition.project);
       if (isUpdated(definition.containers, containers)) return false;

@@ -32,9 +32,15 @@ export class Preflight {
   readonly #core: Core;
   /** Two checks that bind the same port at once would find it in use. */
   readonly #portChecks = new Slots(1);
+  readonly #networkChecks: ((networks: readonly string[]) => readonly string[])[] = [];
 
   constructor(core: Core) {
     this.#core = core;
+  }
+
+  /** Adds a check of the networks that a project joins. */
+  include(findBlockers: (networks: readonly string[]) => readonly string[]): void {
+    this.#networkChecks.push(findBlockers);
   }
 
   /**
@@ -83,6 +89,9 @@ export class Preflight {
       ...(await this.#checkCeph(ctx, needs)),
     ];
     for (const network of needs.networks) blockers.push(...(await checkNetwork(ctx, engine, needs, network)));
+    const networks = needs.networks.map(({ name }) => name);
+    for (const text of this.#networkChecks.flatMap((find) => find(networks)))
+      blockers.push(blocker('network', text));
     const paths = await checkPaths(ctx, this.#core, needs);
     return { ...paths, blockers: [...blockers, ...paths.blockers] };
   }

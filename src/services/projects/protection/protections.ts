@@ -64,14 +64,16 @@ export class Protections {
   async #warningsOf(
     ctx: Ctx,
     { project }: ProtectRequest,
-    { createsPool, moved, places, pool, recreated }: ProtectionPlan,
+    { createsPool, moved, places, pool, protection, recreated }: ProtectionPlan,
   ): Promise<ProtectionPlan['facts']> {
     const { deps } = this.#projects;
     const { containers = [] } = (await deps.store.findDefinition(project)) ?? {};
-    const unmounted = await describeUnmountedData(ctx, deps.engine, containers, recreated);
-    if (moved.length === 0 && places.every(({ volume }) => volume === null)) return unmounted;
+    const warnings = [...(await describeUnmountedData(ctx, deps.engine, containers, recreated))];
+    for (const extension of deps.reports.extensions)
+      warnings.push(...((await extension.warningsOnProtection?.(ctx, project, protection.options)) ?? []));
+    if (moved.length === 0 && places.every(({ volume }) => volume === null)) return warnings;
     const speed = createsPool ? COST_IN_IMAGE : await commitCostIn(deps, pool ?? defaultPoolOf(deps));
-    return [['speed', speed], ...unmounted];
+    return [['speed', speed], ...warnings];
   }
 
   /**

@@ -24,6 +24,7 @@ export function withProjects<Deps extends Core>(
   members: NoInfer<Partial<Deps>>,
   more: Partial<ProjectDeps> = {},
 ): Deps {
-  const deps = stub<Deps>({ pathMounts: noPathMounts(), ...members });
+  const operations = stub<Core['operations']>({ running: () => Promise.resolve([]) });
+  const deps = stub<Deps>({ operations, pathMounts: noPathMounts(), ...members });
   return { ...deps, projects: projectsOf(deps, more) };
 }
