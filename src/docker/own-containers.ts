@@ -40,6 +40,8 @@ export interface OwnContainerSpec {
   readonly stopTimeoutSeconds: number;
   /** The container may exist under its sleeping name, which ends in `-asleep` (`createAsleep`). */
   readonly canSleep?: boolean;
+  /** The ID of a container whose processes it sees. These can control it, so it gets no network. */
+  readonly processesOf?: string;
 }
 
 /** How the container of a job is created (dataplane/jobs/). */
@@ -184,7 +186,7 @@ export class OwnContainers {
     const nothing = { capabilities: [], devices: [], deviceRules: [], stopTimeoutSeconds: 1 };
     const role = { ...spec, ...nothing, securityOptions: ['label=disable', 'no-new-privileges'] };
     const options = await this.#optionsOf(ctx, role);
-    await call(ctx, `run container ${spec.name}`, async (abortSignal) => {
+    const start = async (abortSignal: AbortSignal) => {
       const id = 'image' in spec.pinned ? spec.pinned.image : (options.Image ?? '');
       const image = await this.#docker.getImage(id).inspect();
       await this.#create(asPin(options, spec, image), abortSignal);
@@ -194,7 +196,10 @@ export class OwnContainers {
         .catch((reason: unknown) => {
           if (statusOf(reason) !== 304) throw reason;
         });
-    });
+    };
+    // The first container in an overlay waits for the Swarm, and for the network's devices.
+    const timeoutMs = 'network' in spec.pinned ? CREATE_TIMEOUT_MS : CALL_TIMEOUT_MS;
+    await call(ctx, `run container ${spec.name}`, start, timeoutMs);
   }
 
   /**
@@ -454,6 +459,10 @@ function createOptions(spec: OwnContainerSpec, image: ImageIdentity, openFiles: 
       NetworkMode: 'host',
       // With userns-remap, a remapped root could neither mount nor read the pool.
       UsernsMode: 'host',
+      ...(spec.processesOf !== undefined && {
+        PidMode: `container:${spec.processesOf}`,
+        NetworkMode: 'none',
+      }),
       // A role writes only to its bind mounts and to /run, which has the socket of tgtd and the disk file
       // that an initiator exports with QEMU.
       ReadonlyRootfs: true,

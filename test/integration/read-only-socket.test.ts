@@ -70,7 +70,7 @@ const decisions: Record<string, Record<string, string>> = {
     '/v1/backup-runs/:id': 'a part of "backup create"',
   },
   failover: { '/v1/failovers': READ_ONLY },
-  networks: { '/v1/networks': READ_ONLY },
+  networks: { '/v1/networks': READ_ONLY, '/v1/networks/faults': READ_ONLY },
   replication: { '/v1/replicated-pool': READ_ONLY, '/v1/replicated-pool/name': READ_ONLY },
 };
 

@@ -1,6 +1,7 @@
 import { z } from 'zod';
 import { get, post } from '../../admin/route.js';
 import type { Ctx } from '../../context.js';
+import type { Finding } from '../../lib/finding.js';
 import type { NetworkRequests } from './requests.js';
 
 declare module '../../admin/contract.js' {
@@ -12,8 +13,9 @@ declare module '../../admin/contract.js' {
 const name = z.string().max(255);
 const creation = z.strictObject({ name, isInternal: z.boolean(), isEncrypted: z.boolean() });
 
-export function networkRoutes(ctx: Ctx, requests: NetworkRequests) {
+export function networkRoutes(ctx: Ctx, requests: NetworkRequests, findFaults: () => Promise<Finding[]>) {
   return [
+    get('/v1/networks/faults', { isReadOnly: true, handle: async () => ({ findings: await findFaults() }) }),
     get('/v1/networks', { isReadOnly: true, handle: () => requests.list(ctx) }),
     post('/v1/networks/plans', { input: creation, handle: (request) => requests.plan(ctx, request) }),
     post('/v1/networks', {

@@ -1,4 +1,5 @@
 /** The containers of this host in a network. They keep running while the network below them is replaced. */
+import { isDeepStrictEqual } from 'node:util';
 import type { Ctx } from '../../context.js';
 import { isOwnContainer, PROJECT_LABEL } from '../../docker/container-labels.js';
 import { endpointsOf } from '../../docker/container-spec.js';
@@ -8,6 +9,7 @@ import type { Container, Endpoint, Network } from '../../docker/shapes.js';
 import { failPoint } from '../../lib/fail-points.js';
 import { asText } from '../../lib/json.js';
 import type { NetworkDeps } from './deps.js';
+import type { Connection } from './host-file.js';
 import type { LocalNetwork } from './routes.js';
 
 export function pinNameOf(network: string): string {
@@ -56,7 +58,7 @@ export async function describeNetwork(
   ctx: Ctx,
   deps: NetworkDeps,
   name: string,
-): Promise<LocalNetwork | null> {
+): Promise<Omit<LocalNetwork, 'faults'> | null> {
   const [[network], users] = await Promise.all([networksNamed(ctx, deps, name), usersOf(ctx, deps, name)]);
   if (network === undefined && users.length === 0) return null;
   return {
@@ -100,6 +102,60 @@ export async function disconnectAll(ctx: Ctx, deps: NetworkDeps, network: string
   await disconnect(ctx, deps, network, await usersOf(ctx, deps, network));
 }
 
+async function connectionsOf(
+  ctx: Ctx,
+  deps: NetworkDeps,
+  network: string,
+  users: readonly Container[],
+): Promise<Connection[]> {
+  const isInternal = await isInternalNetwork(ctx, deps, network);
+  return users.map((user) => {
+    const endpoint = endpointsOf(saveContainer(user).spec)[network] ?? {};
+    return { network, isInternal, container: user.Id, endpoint: { ...endpoint, IPAMConfig: null } };
+  });
+}
+
+/** Saves which containers are in a network, so that `noteLosses` can tell. */
+export async function noteConnections(ctx: Ctx, deps: NetworkDeps, network: string): Promise<void> {
+  const { engine, file } = deps;
+  const now = await connectionsOf(ctx, deps, network, await usersOf(ctx, deps, network));
+  // Asks last: an engine that leaves its Swarm disconnects the containers one by one.
+  if (!(await engine.swarm.state(ctx)).isMember || !(await isPinned(ctx, deps, network))) return;
+  const { connected } = await file.read();
+  const others = connected.filter((one) => one.network !== network);
+  const before = connected.filter((one) => one.network === network);
+  if (!isDeepStrictEqual(before, now)) await file.change({ connected: [...others, ...now] });
+}
+
+/**
+ * Lets `reconnect` bring back the containers that have lost a network together with its pin. A container that
+ * a user disconnects stays so, because the pin stays connected then.
+ */
+export async function noteLosses({ file }: NetworkDeps, network: string): Promise<void> {
+  const { connected, disconnected } = await file.read();
+  const isNoted = ({ container }: Connection) =>
+    disconnected.some((one) => one.network === network && one.container === container);
+  const own = connected.filter((one) => one.network === network);
+  if (own.length === 0) return;
+  await file.change({
+    connected: connected.filter((one) => !own.includes(one)),
+    disconnected: [...disconnected, ...own.filter((one) => !isNoted(one))],
+  });
+}
+
+/** Returns the running containers that wait for `reconnect`. */
+export async function disconnectedFrom(
+  ctx: Ctx,
+  { engine, file }: NetworkDeps,
+  network: string,
+): Promise<Container[]> {
+  const due = (await file.read()).disconnected.filter((one) => one.network === network);
+  const found = await Promise.all(due.map(({ container }) => engine.inspect(ctx, 'containers', container)));
+  return found.flatMap((one) =>
+    one?.State.Running && !(network in one.NetworkSettings.Networks) ? one : [],
+  );
+}
+
 /** `reconnect` brings them back, also after a crash. */
 export async function disconnect(
   ctx: Ctx,
@@ -108,11 +164,7 @@ export async function disconnect(
   users: readonly Container[],
 ): Promise<void> {
   const { engine, file } = deps;
-  const isInternal = await isInternalNetwork(ctx, deps, network);
-  const added = users.map((user) => {
-    const endpoint = endpointsOf(saveContainer(user).spec)[network] ?? {};
-    return { network, isInternal, container: user.Id, endpoint: { ...endpoint, IPAMConfig: null } };
-  });
+  const added = await connectionsOf(ctx, deps, network, users);
   const earlier = (await file.read()).disconnected.filter(
     (one) => one.network !== network || !users.some(({ Id }) => Id === one.container),
   );

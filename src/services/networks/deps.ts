@@ -2,6 +2,7 @@ import type { Ctx } from '../../context.js';
 import type { Core } from '../core.js';
 import type { HostFile } from './host-file.js';
 import type { Interface } from './interfaces.js';
+import type { Ping } from './ping.js';
 import type { NetworkRecords } from './record.js';
 
 export interface NetworkDeps extends Core {
@@ -14,6 +15,7 @@ export interface NetworkDeps extends Core {
   /** Starts the pin of a network, unless it runs. Returns true if it had to. */
   readonly startPin: (ctx: Ctx, network: string) => Promise<void>;
   readonly removePin: (ctx: Ctx, network: string) => Promise<void>;
+  readonly ping: Ping;
   /** The pause between two questions to the Swarm. */
   readonly pollMs: number;
 }

@@ -24,12 +24,14 @@ const shape = z.object({
   joined: z.object({ cluster: z.string(), key: z.string(), nodeId: z.string() }).nullable(),
   /** The networks that have a pin. */
   pinned: z.array(z.string()).readonly(),
+  /** The containers in these networks. Docker forgets them when a user makes it leave the Swarm. */
+  connected: z.array(connectionShape).readonly().default([]),
   /** Saved before the plugin disconnects these containers, and dropped when it has connected them again. */
   disconnected: z.array(connectionShape).readonly(),
 });
 export type HostState = Omit<z.infer<typeof shape>, 'schema'>;
 
-const NOTHING: HostState = { joined: null, pinned: [], disconnected: [] };
+const NOTHING: HostState = { joined: null, pinned: [], connected: [], disconnected: [] };
 
 export function isEmpty({ disconnected, joined, pinned }: HostState): boolean {
   return joined === null && pinned.length + disconnected.length === 0;

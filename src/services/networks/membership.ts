@@ -119,7 +119,7 @@ export async function leave(ctx: Ctx, deps: NetworkDeps): Promise<void> {
   await failPoint('after swarm leave');
   // The engine has made it for the Swarm. It stays if something else uses it.
   await engine.remove(ctx, 'networks', 'docker_gwbridge').catch(() => undefined);
-  await file.change({ joined: null, pinned: [] });
+  await file.change({ joined: null, pinned: [], connected: [] });
 }
 
 /**

@@ -4,7 +4,8 @@
  * INVARIANTS
  * - It leaves only a Swarm that the plugin has made it join.
  * - It replaces a network of this host only for a command.
- * - A container that it disconnects gets a network of the same name again.
+ * - A container that it disconnects gets a network of the same name again. So does one that loses its network
+ *   because the engine leaves the Swarm.
  */
 import type { Ctx } from '../../context.js';
 import { nameOf } from '../../docker/containers.js';
@@ -18,10 +19,14 @@ import {
   isPinned,
   isSelfAssigned,
   networksNamed,
+  noteConnections,
+  noteLosses,
   reconnect,
   usersOf,
 } from './connections.js';
 import type { NetworkDeps } from './deps.js';
+import { describeLosses } from './faults.js';
+import type { PacketTest } from './packet-test.js';
 import { isEmpty, joinedAs } from './host-file.js';
 import { adjustRoles, askManagers, ensureMember, factsOf, leave, resign } from './membership.js';
 import type { ClusterNetwork, NetworksRecord } from './record.js';
@@ -29,11 +34,13 @@ import type { HostChange, HostReport, SwarmFacts } from './routes.js';
 
 export class NetworkHost {
   readonly #deps: NetworkDeps;
+  readonly #test: PacketTest;
   readonly #lock = new KeyedMutex();
   #problem: string | null = null;
 
-  constructor(deps: NetworkDeps) {
+  constructor(deps: NetworkDeps, test: PacketTest) {
     this.#deps = deps;
+    this.#test = test;
   }
 
   /** The regular check. */
@@ -81,9 +88,15 @@ export class NetworkHost {
       swarm: state.isMember
         ? { isJoinedByPlugin: joinedAs(saved, state) !== null, isManager: state.isManager, managers }
         : null,
-      networks: found.flatMap((one) => one ?? []),
+      networks: found.flatMap((one) => (one ? { ...one, faults: this.faultsIn(one.name) } : [])),
       problem: this.#problem,
     };
+  }
+
+  /** Returns what the last test with packets has found in a network, with the remedies. */
+  faultsIn(network: string): string[] {
+    const losses = describeLosses(this.#deps, network, this.#test.lossesIn(network));
+    return losses.map(({ todo, what }) => `network ${network} ${what}: ${todo}`);
   }
 
   /** Returns null unless this host is a manager of the plugin's Swarm with this key. */
@@ -109,6 +122,7 @@ export class NetworkHost {
     const deps = this.#deps;
     const { engine, sharesEngine } = deps;
     const wanted = sharesEngine ? (record?.networks ?? []) : [];
+    for (const { name } of wanted) if (!(await isPinned(ctx, deps, name))) await noteLosses(deps, name);
     if (!(await this.#endMembership(ctx, record))) return;
     await this.#dropOthers(ctx, wanted, change);
     if (record === null || wanted.length === 0) return;
@@ -150,9 +164,13 @@ export class NetworkHost {
     const deps = this.#deps;
     const { engine, file } = deps;
     const isWanted = (name: string) => wanted.some((one) => one.name === name);
-    const { disconnected, pinned } = await file.read();
+    const { connected, disconnected, pinned } = await file.read();
     for (const name of pinned.filter((one) => !isWanted(one))) await deps.removePin(ctx, name);
-    if (!pinned.every(isWanted)) await file.change({ pinned: pinned.filter(isWanted) });
+    if (!pinned.every(isWanted))
+      await file.change({
+        pinned: pinned.filter(isWanted),
+        connected: connected.filter(({ network }) => isWanted(network)),
+      });
     for (const name of new Set(disconnected.map(({ network }) => network).filter((one) => !isWanted(one)))) {
       const Internal = disconnected.some(({ isInternal, network }) => network === name && isInternal);
       if ((await networksNamed(ctx, deps, name)).length === 0)
@@ -200,6 +218,7 @@ export class NetworkHost {
     }
     await this.#dropSelfAssigned(ctx, record, name);
     await reconnect(ctx, deps, name);
+    await noteConnections(ctx, deps, name);
   }
 
   /** A new connection gets its address from the Swarm. */

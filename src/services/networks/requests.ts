@@ -19,7 +19,7 @@ import {
   type ObservedHost,
 } from './plan.js';
 import { networkName, type NetworksRecord } from './record.js';
-import { applyRoute, type HostChange, reportRoute } from './routes.js';
+import { applyRoute, type HostChange, reportRoute, testRoute } from './routes.js';
 
 /** A network of all hosts, for users. */
 export interface NetworkView {
@@ -31,6 +31,8 @@ export interface NetworkView {
   readonly containers: readonly string[];
   /** One for each other host. */
   readonly problems: readonly string[];
+  /** Between which hosts it loses packets, with the remedies. */
+  readonly faults: readonly string[];
 }
 
 /** The answer of `GET /v1/networks`. */
@@ -70,6 +72,7 @@ export class NetworkRequests {
         hosts: connected.map((host) => host.name),
         containers: hosts.flatMap((host) => localOf(host)?.containers ?? []),
         problems: hosts.filter((host) => !connected.includes(host)).map(describeAbsence),
+        faults: hosts.flatMap((host) => localOf(host)?.faults ?? []),
       };
     });
     return {
@@ -87,11 +90,12 @@ export class NetworkRequests {
   }
 
   /**
-   * Returns when all hosts that answer have the network, or have failed. `list` says which.
+   * Returns when all hosts that answer have the network and have tested it, or have failed. `list` says
+   * which.
    * @param agreed the nodes whose conversions the user has seen
    */
   async create(ctx: Ctx, request: NetworkRequest, agreed: readonly string[]): Promise<void> {
-    const { events, networks, node } = this.#deps;
+    const { events, link, networks, node } = this.#deps;
     const { hosts, plan } = await this.#plan(ctx, request);
     const interfaces = hosts.flatMap(({ report }) => report.interface ?? []);
     const network = { ...request, mtu: Math.min(1500, ...interfaces.map(({ mtu }) => mtu)) };
@@ -127,6 +131,7 @@ export class NetworkRequests {
         ctx,
         hosts.map((host) => host.node),
       );
+    await Promise.allSettled(hosts.map((host) => link.request(ctx, host.node, testRoute, null)));
     events.note({
       type: 'network',
       action: 'share',

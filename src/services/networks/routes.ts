@@ -18,6 +18,8 @@ const localNetworkShape = z.object({
   blockers: texts,
   /** Its pin runs. */
   isPinned: z.boolean(),
+  /** What the last test with packets has found, with the remedies. */
+  faults: texts.default([]),
 });
 /** A network as one engine has it. */
 export type LocalNetwork = z.infer<typeof localNetworkShape>;
@@ -79,4 +81,28 @@ export const applyRoute: RequestRoute<HostChange, null> = {
   action: 'change the networks of',
   input: changeShape,
   output: z.null(),
+};
+
+/** Another host that has not answered the packets of this one. */
+export interface PacketLoss {
+  readonly node: string;
+  /** Small packets arrive. */
+  readonly isOnlyLarge: boolean;
+}
+
+/** Takes the name of a network. Answers with the address of the host's pin; null unless that runs. */
+export const pinAddressRoute: RequestRoute<string, string | null> = {
+  name: 'network-pin',
+  action: 'ask',
+  input: networkName,
+  output: z.ipv4().nullable(),
+};
+
+/** Lets a host send its test packets now. The report has the result. */
+export const testRoute: RequestRoute<null, null> = {
+  name: 'network-test',
+  action: 'test the networks of',
+  input: z.null(),
+  output: z.null(),
+  timeoutMs: 120_000,
 };

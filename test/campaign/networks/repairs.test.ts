@@ -1,7 +1,7 @@
-/** Two faults of Docker's Swarm that the plugin repairs (docs/decisions/networks.md). */
+/** Faults of Docker's Swarm that the plugin repairs or reports (docs/decisions/networks.md). */
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { asks, createNetworkLab, until } from '../../support/network-lab.js';
-import { typeOk } from '../../support/replicated-pool.js';
+import { type, typeOk } from '../../support/replicated-pool.js';
 import { webServer } from '../../support/web.js';
 
 const lab = createNetworkLab();
@@ -26,6 +26,44 @@ test('a container gets its address from the Swarm, also after a start that has t
   const assigned = '{{.NetworkSettings.Networks.proxy.IPAMConfig.IPv4Address}}';
   await until(four, `docker inspect --format ${assigned} wiki`, /^10\./);
   for (const host of lab.hosts) await until(host, asks('wiki'), /^wiki$/);
+});
+
+test('containers get their network back after a user has left the Swarm, but not one that was disconnected', async () => {
+  const four = lab.host(4);
+  await four.ok('run', '-d', '--name', 'blog', ...webServer('blog'));
+  await four.ok('network', 'connect', '--alias', 'diary', 'proxy', 'blog');
+  await four.ok('run', '-d', '--name', 'gone', '--network', 'proxy', 'lab');
+  await until(four, 'cat /var/lib/openebs/networks.json', /diary/);
+  await four.ok('network', 'disconnect', 'proxy', 'gone');
+  await until(four, `grep -c $(docker inspect -f {{.Id}} gone) /var/lib/openebs/networks.json`, /^0/);
+  await four.ok('swarm', 'leave', '--force');
+  await until(lab.host(1), asks('wiki'), /^wiki$/);
+  await until(lab.host(1), asks('diary'), /^blog$/);
+  expect(await four.ok('inspect', '-f', '{{len .NetworkSettings.Networks}}', 'gone')).toBe('0');
+});
+
+test('a firewall or an MTU that loses packets is named, and its host is no standby', async () => {
+  const [one, four] = [lab.host(1), lab.host(4)];
+  const label = ['-l', 'openebs.failover=true', '-l', 'openebs.constraint=node==web4'];
+  await one.ok('run', '-d', '--name', 'shop', '--network', 'proxy', ...label, 'lab');
+  await until(one, 'docker openebs project ls', /^shop .* web1 +web4$/m);
+
+  const closed = 'INPUT -p udp --dport 4789 -j DROP';
+  await four.shellOk(`iptables -I ${closed}`);
+  await until(one, 'docker openebs status', /no packets between host web1 and web4[^]*UDP 4789/);
+  await until(one, 'docker openebs project ls', /^shop .*none: .*host web4 is cut off/m);
+  const created = await type(one, 'docker openebs network create second');
+  expect(created.stdout).toMatch(/network second carries no packets between host web4 and web1, web2/);
+  expect(created.code).toBe(1);
+  await four.shellOk(`iptables -D ${closed}`);
+  await typeOk(one, 'docker openebs network rm second');
+
+  const small = 'INPUT -p udp --dport 4789 -m length --length 1400:65535 -j DROP';
+  await four.shellOk(`iptables -I ${small}`);
+  await until(one, 'docker openebs network ls', /large packets between host web1 and web4: .*1500 bytes/);
+  await four.shellOk(`iptables -D ${small}`);
+  await until(one, 'docker openebs project ls', /^shop .* web1 +web4$/m);
+  await one.ok('rm', '-f', 'shop');
 });
 
 test('a worker replaces the lost manager through which it has joined', async () => {

@@ -27,6 +27,7 @@ export const createNetwork: Run<CreateOptions> = async ({ names: [name = ''], op
   const { managers, networks } = await context.admin.post('/v1/networks', { ...request, agreed }, REQUEST_MS);
   const network = networks.find((one) => one.name === name);
   const missing = plan.hosts.filter((host) => !network?.hosts.includes(host));
+  const faults = network?.faults ?? [];
   const projects = new Set(
     plan.conversions.map(({ project }) => project).filter((project) => project !== ''),
   );
@@ -36,6 +37,7 @@ export const createNetwork: Run<CreateOptions> = async ({ names: [name = ''], op
     sentence: `created network ${name}`,
     notes: [
       ...(missing.length > 0 ? (network?.problems ?? []) : plan.notes),
+      ...faults,
       ...(managers.length < 3
         ? [
             `the Swarm has ${String(managers.length)} of three managers: without ${few(managers)}, no container can start in the network`,
@@ -48,7 +50,7 @@ export const createNetwork: Run<CreateOptions> = async ({ names: [name = ''], op
       ),
       `To use it in a Compose file: networks: { ${name}: { external: true } }`,
     ],
-    exitCode: missing.length > 0 ? exitCodes.failed : exitCodes.ok,
+    exitCode: missing.length + faults.length > 0 ? exitCodes.failed : exitCodes.ok,
   };
 };
 
@@ -77,7 +79,7 @@ export const listNetworks: Run<ListOptions> = async ({ options }, { admin }) => 
   ];
   return {
     ...listOf({ items: networks, heads, rowOf }, options),
-    notes: [...new Set(networks.flatMap(({ problems }) => problems))],
+    notes: [...new Set(networks.flatMap(({ faults, problems }) => [...problems, ...faults]))],
   };
 };
 

@@ -90,6 +90,7 @@ describe('the plan of a network', () => {
       project: '',
       blockers: [],
       isPinned: false,
+      faults: [],
     };
     const hosts = [
       host('a', { hasLiveRestore: true }),

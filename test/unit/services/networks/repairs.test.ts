@@ -21,7 +21,7 @@ async function changesFor(own: Partial<SwarmState>): Promise<string[]> {
   const deps = stub<NetworkDeps>({
     engine: stub({ swarm, remove: () => Promise.resolve() }),
     file: stub({
-      read: () => Promise.resolve({ joined, pinned: [], disconnected: [] }),
+      read: () => Promise.resolve({ joined, pinned: [], connected: [], disconnected: [] }),
       change: () => Promise.resolve(),
     }),
     ownInterface: () => Promise.resolve(stub({ address: '10.0.0.4' })),

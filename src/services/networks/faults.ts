@@ -1,0 +1,50 @@
+/** Says what is wrong with the networks, as this host sees them. */
+import type { Ctx } from '../../context.js';
+import { PROJECT_LABEL } from '../../docker/container-labels.js';
+import { nameOf } from '../../docker/containers.js';
+import { about, type Finding, wrong } from '../../lib/finding.js';
+import { few } from '../../lib/text.js';
+import { disconnectedFrom } from './connections.js';
+import type { NetworkDeps } from './deps.js';
+import type { PacketTest } from './packet-test.js';
+import type { PacketLoss } from './routes.js';
+
+export async function findFaults(ctx: Ctx, deps: NetworkDeps, test: PacketTest): Promise<Finding[]> {
+  const findings: Finding[] = [];
+  for (const { name } of deps.sharesEngine ? (deps.networks.known()?.networks ?? []) : []) {
+    const object = `network ${name}`;
+    for (const { todo, what } of describeLosses(deps, name, test.lossesIn(name)))
+      findings.push(wrong(object, what, todo, 'the containers of these hosts do not reach each other'));
+    for (const container of await disconnectedFrom(ctx, deps, name)) {
+      const application = container.Config.Labels?.[PROJECT_LABEL] ?? nameOf(container);
+      const todo = 'wait: the plugin connects it again. If this lasts, "docker openebs network ls" says why';
+      const finding = wrong(object, `container ${nameOf(container)} has lost it`, todo);
+      findings.push(about({ application, isOutage: true }, finding));
+    }
+  }
+  return findings;
+}
+
+/** Returns one text for each kind of loss. */
+export function describeLosses(
+  { networks, node, records }: NetworkDeps,
+  name: string,
+  losses: readonly PacketLoss[],
+): Pick<Finding, 'todo' | 'what'>[] {
+  const { isEncrypted = false, mtu = 0 } = networks.known()?.networks.find((one) => one.name === name) ?? {};
+  return Array.from(
+    Map.groupBy(losses, ({ isOnlyLarge }) => isOnlyLarge),
+    ([isOnlyLarge, some]) => {
+      const between = `between host ${records.nodeName(node)} and ${few(some.map((one) => records.nodeName(one.node)))}`;
+      if (isOnlyLarge)
+        return {
+          what: `loses large packets ${between}`,
+          todo: `let the network of the hosts carry packets of ${String(mtu)} bytes (MTU). Or give their interfaces its real MTU, and create network ${name} again`,
+        };
+      return {
+        what: `carries no packets ${between}`,
+        todo: `open UDP 4789, and TCP and UDP 7946${isEncrypted ? ', and the protocol ESP,' : ''} between these hosts`,
+      };
+    },
+  );
+}
