@@ -1,6 +1,7 @@
 /** The routes for the projects and containers that have asked for failover. */
 import { z } from 'zod';
 import { get, post } from '../../admin/route.js';
+import type { FailoverPlan } from './takeover/request.js';
 import type { FailoverView } from './view.js';
 
 declare module '../../admin/contract.js' {
@@ -16,13 +17,21 @@ export interface FailoversMessage {
   readonly failovers: readonly FailoverView[];
 }
 
-export function failoverRoutes(list: () => FailoversMessage, acceptFormer: (name: string) => Promise<void>) {
+export interface FailoverRequests {
+  readonly list: () => FailoversMessage;
+  readonly plan: (name: string) => FailoverPlan;
+  readonly request: (name: string) => Promise<void>;
+}
+
+export function failoverRoutes({ list, plan, request }: FailoverRequests) {
+  const input = z.strictObject({ name: z.string() });
   return [
     get('/v1/failovers', { isReadOnly: true, handle: list }),
-    post('/v1/failovers/former-version', {
-      input: z.strictObject({ name: z.string() }),
+    post('/v1/failovers/plans', { input, handle: ({ name }) => plan(name) }),
+    post('/v1/failovers', {
+      input,
       async handle({ name }) {
-        await acceptFormer(name);
+        await request(name);
         return {};
       },
     }),

@@ -14,6 +14,19 @@ export const failoverName = z
 export const bundleVersion = z.string().regex(/^[0-9a-f]{16}$/);
 
 const texts = z.array(z.string()).readonly();
+const sentAt = z.iso.datetime().optional();
+
+const addressShape = z.object({ container: z.string(), network: z.string(), address: z.ipv4() });
+/** The address of a container in an overlay network. */
+export type Address = z.infer<typeof addressShape>;
+const addresses = z.array(addressShape).readonly();
+
+const TAKEOVER_STEPS = [
+  'attaching its volumes',
+  'creating its containers',
+  'starting its containers',
+] as const;
+export type TakeoverStep = (typeof TAKEOVER_STEPS)[number];
 
 export const failoverRecord = codec('failover', {
   name: failoverName,
@@ -26,11 +39,17 @@ export const failoverRecord = codec('failover', {
    * fail over.
    */
   version: bundleVersion.nullable(),
+  /** When the standby has received `version`. */
+  sentAt,
   /**
-   * The last complete bundle, from an update until a standby has the new one. It may not understand the data
-   * any more, so only a user's command starts it.
+   * The last complete bundle, while `version` is null. It may not understand the data any more, so only a
+   * user's command starts it.
    */
-  former: z.looseObject({ standby: z.string(), version: bundleVersion, running: texts }).optional(),
+  former: z.looseObject({ standby: z.string(), version: bundleVersion, running: texts, sentAt }).optional(),
+  /** From a failover until its new host has searched for a standby. The old host is the standby meanwhile. */
+  seeksStandby: z.boolean().optional(),
+  /** A user has asked for the failover, so the standby does not wait for the lost host. */
+  isRequested: z.boolean().optional(),
   /** The files of Compose of which the standby has another version. A failover leaves those as they are. */
   differentFiles: texts.optional(),
   /** From whom a failover would separate it, with the remedies. It fails over all the same. */
@@ -39,10 +58,21 @@ export const failoverRecord = codec('failover', {
   problems: texts,
   /** The names of the containers that should run. A shutdown of the host does not change them. */
   running: texts,
+  /**
+   * The names of the containers that have run, and do not now. They stay in `running` too until the stop has
+   * lasted for FAILOVER_AFTER, because it may be a part of a restart.
+   */
+  stopped: texts.optional(),
   /** The names of the openebs volumes that its containers mount. */
   volumes: texts,
   /** The IDs of its containers, and the host that has recorded them. New containers need a new bundle. */
   observed: z.looseObject({ node: z.string(), containers: texts }).optional(),
+  /** Those of its running containers. */
+  addresses: addresses.optional(),
+  /** Those that they had before, the newest first. A client may still remember one. */
+  formerAddresses: addresses.optional(),
+  /** A container was created since a host has written the record anew, as the target of a move does. */
+  isUpdated: z.boolean().optional(),
   /** Counts its failovers. */
   number: z.int().nonnegative(),
   /** The hosts that run a different project with the same name. Those projects cannot fail over. */
@@ -58,6 +88,9 @@ export const failoverRecord = codec('failover', {
       from: z.string(),
       state: z.enum(['starting', 'failed']),
       problem: z.string().optional(),
+      step: z.enum(TAKEOVER_STEPS).optional(),
+      /** The addresses that the project had on `from`. Nobody answers there any more. */
+      lostAddresses: addresses.optional(),
       /** The project failed on `from` too, so it does not return there while `node` is alive. */
       isFinal: z.boolean().optional(),
       /** The project does not start on `node`, so `from` may take it back. */

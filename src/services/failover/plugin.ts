@@ -11,7 +11,11 @@ import type { FailoverDeps } from './deps.js';
 import { Preparation } from './standby/preparation.js';
 import { FailoverRecords } from './records.js';
 import { BootHold } from './takeover/boot-hold.js';
-import { acceptFormerVersion } from './takeover/former-version.js';
+import { planFailover, requestFailover } from './takeover/request.js';
+import { moveHooks } from './takeover/moves.js';
+import { Clients } from './clients/clients.js';
+import { describeClients } from './clients/plan.js';
+import { HostSockets } from './clients/sockets.js';
 import { Takeovers } from './takeover/takeovers.js';
 import { isCutOffFromTarget, serveTargetTest } from './takeover/target-test.js';
 import { rejectIfFailedOver } from './takeover/evictions.js';
@@ -51,6 +55,7 @@ export const plugin: ServicePlugin<Preparation> = {
     serveTargetTest(ctx, core);
     const takeovers: Takeovers = new Takeovers(ctx, deps);
     const preparation = new Preparation(ctx, deps);
+    const clients = new Clients(ctx, deps, new HostSockets(core));
     takeovers.onSettled((name) => {
       preparation.check(name);
     });
@@ -62,21 +67,27 @@ export const plugin: ServicePlugin<Preparation> = {
         );
     projects.extend({
       ...createProjectExtension(viewOf),
+      ...moveHooks(deps),
+      warningsOnProtection: (caller, name, options) => describeClients(caller, deps, name, options),
       onRecord(name) {
         preparation.checkIfConcerned(name);
       },
     });
     return {
       api: preparation,
-      routes: failoverRoutes(
-        () => ({ host: core.records.nodeName(node), failovers: preparation.views() }),
-        (name) => acceptFormerVersion(ctx, deps, name),
-      ),
-      problems: () => takeovers.problems(),
+      routes: failoverRoutes({
+        list: () => ({ host: core.records.nodeName(node), failovers: preparation.views() }),
+        plan: (name) => planFailover(deps, name),
+        request: (name) => requestFailover(ctx, deps, name),
+      }),
+      problems: () => ({ ...takeovers.problems(), ...clients.problems() }),
       onDockerEvent(item) {
         preparation.onEvent(item);
+        clients.onEvent(item);
       },
-      close: () => takeovers.close(),
+      async close() {
+        await Promise.all([takeovers.close(), preparation.close()]);
+      },
     };
   },
 };

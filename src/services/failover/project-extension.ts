@@ -5,7 +5,7 @@ import { type ProjectExtension, type ProjectRecord, volumesOf } from '../project
 import { standbyOf } from './standby-text.js';
 import type { FailoverView } from './view.js';
 
-const OPTION = 'failover';
+export const OPTION = 'failover';
 
 /** @param viewOf returns the state of the failover of a project, if it has one */
 export function createProjectExtension(

@@ -14,7 +14,10 @@ import type { FailoverView } from './view.js';
 
 export const status: ServiceStatus = {
   read,
-  taskNames: { failover: 'projects that wait since the start of Docker' },
+  taskNames: {
+    failover: 'projects that wait since the start of Docker',
+    clients: 'clients after a failover',
+  },
 };
 
 async function read({ admin }: StatusSources): Promise<StatusPart> {
@@ -25,9 +28,10 @@ async function read({ admin }: StatusSources): Promise<StatusPart> {
 /** Reports nothing about those that are ready or stopped. */
 export function* failoverFindings(failovers: readonly FailoverView[]): Generator<Finding> {
   for (const failover of failovers) {
-    const { name, state, unavailableHost } = failover;
-    const isOutage = state === 'down' || state === 'failed';
-    const causedBy = unavailableHost === undefined ? [] : [unavailableHost];
+    const { name, state, takeover, unavailableHost } = failover;
+    const isOutage = ['down', 'starting', 'failed'].includes(state) || takeover === 'due';
+    // The advice for a lost host must not hide that this ends by itself.
+    const causedBy = unavailableHost === undefined || takeover === 'due' ? [] : [unavailableHost];
     for (const finding of findingsOn(failover))
       yield about({ application: name, isOutage, causedBy }, finding);
   }
@@ -41,8 +45,8 @@ function* findingsOn(failover: FailoverView): Generator<Finding> {
   if (state === 'down')
     yield wrong(
       object,
-      `is down: host ${host} was lost during its update, before host ${standby ?? ''} had the new version`,
-      `bring host ${host} back, or start the version from before the update: docker openebs project failover ${name}`,
+      `is down: host ${host} was lost ${cause === '' ? 'during its update, ' : ''}before host ${standby ?? ''} had the new version${cause}`,
+      `bring host ${host} back, or start the former version: docker openebs project failover ${name}`,
     );
   if (state === 'ready' && differentFiles.length > 0)
     yield wrong(
@@ -64,17 +68,33 @@ function* findingsOn(failover: FailoverView): Generator<Finding> {
       `does not start on host ${host} after its failover${cause}`,
       `fix the cause that is named above, and start its containers on host ${host}`,
     );
-  if (state === 'ready' && failover.unavailableHost !== undefined)
+  if (failover.takeover === 'paused')
     yield note(
       object,
-      `starts on its standby ${standby ?? ''} by itself, about a minute after the loss of host ${host}. After a clean shutdown, it waits 15 minutes (FAILOVER_PAUSE)`,
+      `starts on its standby ${standby ?? ''} if host ${host} is not back 15 minutes after its shutdown (FAILOVER_PAUSE)`,
+      `to start it now: docker openebs project failover ${name}`,
     );
-  if (state === 'starting') yield note(object, `is failing over to host ${host}${cause}`);
+  // A notification knows a problem by its first clause, so that is the same in all steps.
+  if (failover.takeover === 'due')
+    yield wrong(
+      object,
+      `is failing over: host ${standby ?? ''} makes sure that host ${host} is lost`,
+      'wait',
+    );
+  if (state === 'starting')
+    yield wrong(
+      object,
+      `is failing over: host ${host} is ${failover.step ?? 'taking it'}${cause}`,
+      cause === ''
+        ? 'wait'
+        : 'wait: the plugin tries again. If this lasts, fix the cause that is named above',
+    );
   if (state === 'preparing')
     yield note(object, `cannot fail over yet: host ${host} is preparing its standby`);
 }
 
-function unreadyFinding({ hasLastVersion, host, kind, name, problems, standby }: FailoverView): Finding {
+function unreadyFinding(failover: FailoverView): Finding {
+  const { hasLastVersion, host, kind, name, problems, standby } = failover;
   const what = hasLastVersion ? 'is not ready for a failover' : 'cannot fail over';
   const effect = hasLastVersion
     ? `if that host is lost and etcd keeps its majority, host ${standby ?? ''} takes over with the last version that it has`
@@ -82,7 +102,15 @@ function unreadyFinding({ hasLastVersion, host, kind, name, problems, standby }:
   return wrong(
     `${kind} ${name}`,
     `${what} from host ${host}: ${problems.join('; ')}`,
-    `fix the cause that is named above, or remove the label openebs.failover${kind === 'project' ? ` (without one: docker openebs project protect ${name} -o failover=false)` : ''}`,
+    adviceOn(failover),
     `${effect}. The plugin checks again every 15 s`,
   );
+}
+
+/** Suggests giving up the failover only if no standby has a version that it may start. */
+function adviceOn({ hasLastVersion, kind, name, unavailableHost }: FailoverView): string {
+  if (unavailableHost !== undefined) return `bring host ${unavailableHost} back`;
+  if (hasLastVersion) return 'fix the cause that is named above';
+  const option = ` (without one: docker openebs project protect ${name} -o failover=false)`;
+  return `fix the cause that is named above, or remove the label openebs.failover${kind === 'project' ? option : ''}`;
 }

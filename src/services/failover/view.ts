@@ -1,7 +1,9 @@
 /** Shows the records of all hosts to users. */
-import type { FailoverRecord } from './failover-record.js';
+import type { FailoverRecord, TakeoverStep } from './failover-record.js';
 import { isUnavailable } from '../../volumes/records/liveness.js';
 import type { FailoverDeps } from './deps.js';
+import { lastVersionOf } from './standby/record-changes.js';
+import { areMountable, isPaused } from './takeover/decision.js';
 import { containerNameOf } from './records.js';
 
 /** A project or a single container that has asked for failover. Hosts are given by name, not by ID. */
@@ -13,7 +15,7 @@ export interface FailoverView {
    * - `ready`: its standby has all that it needs.
    * - `preparing`: its host is choosing a standby, or sending images.
    * - `unready`: it cannot fail over now, or only with what its standby already has (`hasLastVersion`).
-   * - `down`: its host was lost during an update. The standby has only the version from before.
+   * - `down`: its host is lost, and the standby has only a former version.
    * - `stopped`: none of its containers should run.
    * - `starting`, `failed`: `host` has taken it over, and it does not run there yet.
    */
@@ -29,22 +31,29 @@ export interface FailoverView {
   readonly differentFiles?: readonly string[];
   /** From whom a failover would separate it, with the remedies. */
   readonly separations?: readonly string[];
+  /** In the state `starting`. */
+  readonly step?: TakeoverStep;
+  /** Set if its host is lost, and the standby is about to take over, or waits for FAILOVER_PAUSE first. */
+  readonly takeover?: 'due' | 'paused';
   readonly failovers: number;
 }
 
 /** Answers from the cache, also without etcd. */
 export function listFailovers(deps: FailoverDeps): FailoverView[] {
   const nameOf = deps.records.nodeNames();
-  // Hides the record of a removed host that had no standby, because nothing will ever update it.
-  const isCurrent = ({ former, node, running, version }: FailoverRecord) =>
-    deps.records.isOfCluster(node) || former !== undefined || (version !== null && running.length > 0);
+  const isCurrent = (record: FailoverRecord) =>
+    isUnavailable(deps.liveness, record.node)
+      ? // Nothing will ever update the record of a removed host that had no standby.
+        deps.records.isOfCluster(record.node) || lastVersionOf(record) !== undefined
+      : // The record of removed containers stays for a moment, because they may be in an update.
+        record.takeover !== undefined || record.observed?.containers.length !== 0;
   const all = deps.failovers
     .all()
     .filter(isCurrent)
     .toSorted((one, other) => one.name.localeCompare(other.name));
   return all.flatMap((record) => {
     const container = containerNameOf(record.name);
-    const standby = record.standby ?? (isDown(deps, record) ? record.former?.standby : null) ?? null;
+    const standby = (isDown(deps, record) ? record.former?.standby : record.standby) ?? null;
     const view: FailoverView = {
       name: container ?? record.name,
       kind: container === null ? 'project' : 'container',
@@ -77,11 +86,11 @@ export function listFailovers(deps: FailoverDeps): FailoverView[] {
   });
 }
 
-/** True if the host of a project was lost before a standby had its update. */
-export function isDown({ liveness }: FailoverDeps, record: FailoverRecord): boolean {
+/** True if the host of a project was lost while no standby had its newest version. */
+function isDown({ liveness }: FailoverDeps, record: FailoverRecord): boolean {
   const { former, node, running, takeover, version } = record;
   if (former === undefined || takeover || version !== null) return false;
-  return running.length + former.running.length > 0 && isUnavailable(liveness, node);
+  return running.length > 0 && isUnavailable(liveness, node);
 }
 
 function hasLastVersion({ liveness }: FailoverDeps, { standby, version }: FailoverRecord): boolean {
@@ -91,18 +100,26 @@ function hasLastVersion({ liveness }: FailoverDeps, { standby, version }: Failov
 function stateOf(
   deps: FailoverDeps,
   record: FailoverRecord,
-): Pick<FailoverView, 'state' | 'problems' | 'unavailableHost'> {
+): Pick<FailoverView, 'state' | 'problems' | 'step' | 'takeover' | 'unavailableHost'> {
   const { liveness, records } = deps;
-  const { takeover, node, problems, running, standby, version } = record;
-  if (takeover) return { state: takeover.state, problems: [takeover.problem ?? []].flat() };
-  if (isDown(deps, record)) return { state: 'down', problems: [] };
-  if (running.length === 0) return { state: 'stopped', problems: [] };
+  const { takeover, node, problems, running, seeksStandby, standby, version } = record;
+  if (takeover) {
+    const { problem, state, step } = takeover;
+    return { state, problems: [problem ?? []].flat(), ...(step && { step }) };
+  }
+  const lost = isUnavailable(liveness, node) && { unavailableHost: records.nodeName(node) };
+  if (isDown(deps, record)) return { state: 'down', problems };
+  if (running.length === 0) return { state: 'stopped', problems: [], ...lost };
+  if (lost && hasLastVersion(deps, record) && areMountable(deps, record)) {
+    const isWaiting = isPaused(deps, node) && record.isRequested !== true;
+    return { state: 'ready', problems: [], takeover: isWaiting ? 'paused' : 'due', ...lost };
+  }
+  if (seeksStandby && !lost) return { state: 'preparing', problems: [] };
   if (problems.length > 0) return { state: 'unready', problems };
   const isReady = standby !== null && version !== null;
-  const needed = isReady ? standby : node;
+  const needed = isReady && (!lost || isUnavailable(liveness, standby)) ? standby : node;
   const unavailableHost = records.nodeName(needed);
   if (isUnavailable(liveness, needed))
     return { state: 'unready', problems: [`host ${unavailableHost} is unavailable`], unavailableHost };
-  const lost = isUnavailable(liveness, node) && { unavailableHost: records.nodeName(node) };
-  return { state: isReady ? 'ready' : 'preparing', problems: [], ...lost };
+  return { state: isReady ? 'ready' : 'preparing', problems: [] };
 }

@@ -189,7 +189,10 @@ END
     const imageId = () => one.ok('inspect', '-f', '{{.Id}}', 'site-db:1');
     const first = await imageId();
     expect(await keptImagesOn(two)).toContain(first);
-    expect(await two.ok('image', 'prune', '-af', '--filter', 'label=built=here')).toContain(first);
+    const prune = () => two.ok('image', 'prune', '-af', '--filter', 'label=built=here');
+    expect(await prune()).not.toContain(first);
+    await two.ok('rm', '-f', `openebs-standby-${first.slice('sha256:'.length).slice(0, 12)}`);
+    await prune();
     await until('the image is back', async () => {
       expect(await keptImagesOn(two)).toContain(first);
     });
@@ -437,7 +440,9 @@ END
     await one.powerOff();
     disarm(one);
     await untilReported(/is down: host one was lost during its update/);
-    await openebsOk(three, 'project failover site --yes');
+    const { code, stderr } = await openebs(three, 'project failover site --yes');
+    expect(stderr).toMatch(/has a former version of site, which it has received .* ago/);
+    expect(code).toBe(0);
     await untilView('site', { host: 'two', standby: 'three', failovers: 3 });
     expect(await inside(two, 'site-db-1', 'cat /data/orders; echo $MORE')).toBe('order\nmore');
   });

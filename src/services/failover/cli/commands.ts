@@ -3,11 +3,11 @@ import { projectName } from '../../projects/cli/front.js';
 
 export const projectFailover: Command = withOptions({
   name: 'project failover',
-  summary: 'Start a project whose host was lost during an update',
+  summary: 'Start a project whose host is lost, from the newest version that its standby has',
   examples: ['project failover shop'],
   details:
-    'Its standby has only the version from before the update, which may not understand the data any more. So that failover\n' +
-    'needs this command. All others happen by themselves.',
+    'A failover needs this command only if the host was lost during an update, if the project was stopped or not ready, or\n' +
+    'to end the wait after a clean shutdown. It says how old the version is, and asks.',
   arguments: [{ type: projectName }],
   options: { yes: flag('Do not ask', 'y') },
   load: async () => (await import('./failover.js')).failOverProject,

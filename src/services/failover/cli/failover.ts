@@ -1,27 +1,32 @@
 /** The command `project failover`. */
-import { exitCodes, Failure, type Run } from '../../../cli/command.js';
+import { printLines, type Run } from '../../../cli/command.js';
 import { requireConsent } from '../../../cli/consent.js';
+import { span } from '../../../lib/duration.js';
+import type { FailoverPlan } from '../takeover/request.js';
 
 export const failOverProject: Run<{ readonly yes: boolean }> = async (
   { names: [name = ''], options },
   context,
 ) => {
-  const { failovers } = await context.admin.get('/v1/failovers');
-  const view = failovers.find((one) => one.name === name && one.state === 'down');
-  if (view === undefined)
-    throw new Failure(
-      exitCodes.failed,
-      `the host of ${name} was not lost during an update. Other failovers need no command: see "docker openebs project ls"`,
-    );
-  const standby = `host ${view.standby ?? ''}`;
-  context.printError(
-    `${standby} has the version of ${name} from before its update. If the update has changed the data, that version may not understand it.\n`,
-  );
+  const plan = await context.admin.post('/v1/failovers/plans', { name });
+  printLines(context, describePlan(name, plan));
   await requireConsent(context, options, { question: 'Start it?', outcome: 'nothing was changed' });
-  await context.admin.post('/v1/failovers/former-version', { name });
+  await context.admin.post('/v1/failovers', { name });
   return {
-    document: { name, standby: view.standby },
+    document: { name, ...plan },
     text: `${name}\n`,
-    notes: [`${standby} starts it within a minute: "docker openebs status" shows the progress`],
+    notes: [`host ${plan.standby} starts it: "docker openebs status" shows the progress`],
   };
 };
+
+function describePlan(name: string, plan: FailoverPlan): string[] {
+  const { ageSeconds, isOutdated, isStopped, problems, standby } = plan;
+  const age = ageSeconds === null ? '' : `, which it has received ${span(Math.ceil(ageSeconds))} ago`;
+  const outdated = `${name} has changed since. If an update has changed the data, that version may not understand it.`;
+  return [
+    `Host ${standby} has ${isOutdated ? 'a former' : 'the newest'} version of ${name}${age}. The volumes have all their data.`,
+    ...(isOutdated ? [outdated] : []),
+    ...(isStopped ? [`${name} was stopped when its host was lost.`] : []),
+    ...problems.map((problem) => `It was not ready for a failover: ${problem}.`),
+  ];
+}

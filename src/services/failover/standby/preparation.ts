@@ -13,7 +13,7 @@
  *   has started the project elsewhere.
  */
 import { isDeepStrictEqual } from 'node:util';
-import type { Ctx } from '../../../context.js';
+import { type Ctx, withDeadline } from '../../../context.js';
 import type { DockerEvent, StreamItem } from '../../../docker/docker-event.js';
 import { AppError, hasCode } from '../../../errors.js';
 import { PROJECT_LABEL, SINGLE_CONTAINER } from '../../../docker/container-labels.js';
@@ -39,14 +39,18 @@ import {
   hasNewContainer,
   type LocalProject,
   localProjectOf,
+  removedProjectOf,
   withAssignment,
   withLocalProject,
+  withSettledStops,
   type Writer,
 } from './record-changes.js';
 import { bridgesOf, connectedTo, neighboursIn, type Partner } from './partners.js';
 import type { Neighbour } from './routes.js';
 import { Standby } from './standby.js';
 import { failoverKeys } from '../keys.js';
+import { inspectContainersOf } from '../members.js';
+import { Stops } from './stops.js';
 
 /** Files, ports and images change without an event on this host. */
 const RECHECK_MS = 60_000;
@@ -55,8 +59,10 @@ const UNREADY_MS = 15_000;
 const INTERRUPTED_MS = 10_000;
 /** This check reads only memory. */
 const POLL_MS = 1000;
+/** The plugin has 8.5 s for its whole shutdown. */
+const CLOSE_MS = 4000;
 /** `kill` is included because users send a signal to make a container reload its changed files. */
-const ACTIONS = new Set(['start', 'die', 'destroy', 'rename', 'update', 'kill']);
+const ACTIONS = new Set(['create', 'start', 'die', 'destroy', 'rename', 'update', 'kill']);
 
 /** What this process remembers about a project of this host. */
 interface FollowedProject {
@@ -82,11 +88,13 @@ export class Preparation {
   readonly #preparations: WorkQueue;
   readonly #watch: WorkQueue;
   readonly #standby: Standby;
+  readonly #stops: Stops;
   #clusterState = '';
 
   constructor(ctx: Ctx, deps: FailoverDeps) {
     this.#ctx = ctx;
     this.#deps = deps;
+    this.#stops = new Stops(deps.config.heartbeatMs + deps.failoverAfterMs);
     this.#standby = new Standby(deps);
     this.#standby.serve(ctx);
     const queue = (what: string, run: WorkQueueOptions['run']) =>
@@ -120,6 +128,19 @@ export class Preparation {
     this.#standby.onEvent(item);
     if (item.kind === 'event') this.#onDockerEvent(item.event);
     else if (item.dropout.reason !== 'renewed') this.#searches.add('');
+  }
+
+  /**
+   * Lets each stop count, because the user may have stopped a project in order to shut the host down. Call it
+   * after the signal has aborted. Never rejects.
+   */
+  async close(): Promise<void> {
+    const { failovers, node } = this.#deps;
+    const ctx = withDeadline({ ...this.#ctx, signal: new AbortController().signal }, CLOSE_MS);
+    const settled = (record: FailoverRecord | null) =>
+      record?.node === node && !record.takeover ? withSettledStops(record) : record;
+    const due = failovers.all().filter((record) => settled(record) !== record);
+    await Promise.allSettled(due.map(({ name }) => failovers.change(ctx, name, settled)));
   }
 
   #onDockerEvent({ type, action, attributes }: DockerEvent): void {
@@ -156,13 +177,36 @@ export class Preparation {
     // containers.
     const before = deps.failovers.get(name);
     const observed = await observe(ctx, deps, name);
-    const local = observed && (await readLocalProject(ctx, deps, observed, before));
+    const local = await this.#readLocalProject(name, observed, before?.node === deps.node ? before : null);
     if (before?.node === deps.node && !hasNewContainer(before, local)) await deps.disks.require(ctx);
     if (local) await adoptIfStartedByHand(ctx, deps, local);
     const isConcerned = local !== null || this.#isAboutThisHost(before);
     const record = isConcerned ? await this.#write(name, local, before) : null;
-    this.#follow(name, needsStandby(record, deps.node) ? observed : null);
-    return pauseAfter(before?.node === deps.node ? before.takeover : undefined, local);
+    this.#follow(name, needsStandby(record, deps.node) && !local?.isRollingBack ? observed : null);
+    const pauseMs = pauseAfter(before?.node === deps.node ? before.takeover : undefined, local);
+    return pauseMs && Math.max(POLL_MS, Math.min(pauseMs, this.#stops.msToNext(name)));
+  }
+
+  /**
+   * Reads the running operations only if a container has stopped.
+   * @param own the record, if it is that of this host
+   */
+  async #readLocalProject(
+    name: string,
+    observed: Observed | null,
+    own: FailoverRecord | null,
+  ): Promise<LocalProject | null> {
+    const [ctx, deps] = [this.#ctx, this.#deps];
+    const isRemoved = own && !observed && (await inspectContainersOf(ctx, deps, name)).length === 0;
+    const local = isRemoved ? removedProjectOf(own) : observed && localProjectOf(observed);
+    const stopped = (own?.running ?? []).filter(
+      (one) => local && !local.running.includes(one) && !local.unstarted.includes(one),
+    );
+    const isInterrupted =
+      stopped.length > 0 && observed !== null && (await deps.projects.isInterrupted(ctx, name, observed));
+    const lastingStops = this.#stops.note(name, isInterrupted || own?.takeover ? [] : stopped);
+    const isRollingBack = stopped.length > 0 && (await deps.projects.changeOf(ctx, name)) === 'rollback';
+    return local && { ...local, isInterrupted, isRollingBack, lastingStops };
   }
 
   async #write(
@@ -219,8 +263,10 @@ export class Preparation {
       return { standby: record.standby, version: record.version, problems: [AppError.from(reason).message] };
     });
     await this.#deps.disks.require(this.#ctx);
+    const isSent = assignment.version !== null && assignment.version !== record.version;
+    const dated = isSent ? { ...assignment, sentAt: new Date().toISOString() } : assignment;
     const after = await failovers.change(this.#ctx, name, (now) =>
-      now?.number === record.number ? withAssignment(now, local, assignment, node) : now,
+      now?.number === record.number ? withAssignment(now, local, dated, node) : now,
     );
     const isNews = !isDeepStrictEqual(
       [assignment.standby, assignment.problems],
@@ -330,22 +376,6 @@ async function ownFilesOf({ archives, compose }: Assessment): Promise<Record<str
   const own = [...archives].filter(([path]) => directory !== '' && `${path}/`.startsWith(`${directory}/`));
   const digests = own.map(async ([path, archive]) => [path, await digestOf(archive)] as const);
   return Object.fromEntries(await Promise.all(digests));
-}
-
-/** Reads the running operations only if a container has stopped. */
-async function readLocalProject(
-  ctx: Ctx,
-  deps: FailoverDeps,
-  observed: Observed,
-  before: FailoverRecord | null,
-): Promise<LocalProject> {
-  const local = localProjectOf(observed);
-  const hasStopped =
-    before?.node === deps.node && before.running.some((name) => !local.running.includes(name));
-  return {
-    ...local,
-    isInterrupted: hasStopped && (await deps.projects.isInterrupted(ctx, observed.name, observed)),
-  };
 }
 
 /**

@@ -10,9 +10,10 @@ import { AppError, hasCode } from '../../../errors.js';
 import { parseJson } from '../../../lib/json.js';
 import { KeyedMutex } from '../../../lib/keyed-mutex.js';
 import { WorkQueue } from '../../../lib/work-queue.js';
+import { listPins, removePin, startPin } from '../../../operations/suspension/pins.js';
 import { requireSharedEngine } from '../../shared-engine.js';
 import type { FailoverRecord } from '../failover-record.js';
-import { type BundleKey, standbyBundleShape } from '../bundles.js';
+import { type BundleKey, type StandbyBundle, standbyBundleShape } from '../bundles.js';
 import type { FailoverDeps } from '../deps.js';
 import { judge } from './eligibility.js';
 import { STANDBY_IMAGES } from './needs.js';
@@ -24,6 +25,9 @@ const UNNAMED_BUNDLE_MS = 120_000;
 /** How long announced images are kept without a bundle. They arrive between the check and the bundle. */
 const UNNAMED_IMAGES_MS = 3_600_000;
 const TIDY_MS = 60_000;
+const PIN_PREFIX = 'openebs-standby-';
+
+const pinNameOf = (image: string) => PIN_PREFIX + image.replace('sha256:', '').slice(0, 12);
 
 /** The images that a project may be sending. */
 interface Expected {
@@ -68,7 +72,7 @@ export class Standby {
       .then(() => this.#tidying?.add(''));
   }
 
-  /** Follows Docker's events, because `docker image prune --all` also deletes the images of a standby. */
+  /** Follows Docker's events, because a user can stop the pins and delete their images. */
   onEvent(item: StreamItem): void {
     if (item.kind === 'event' && item.event.type === 'image' && item.event.action === 'delete')
       this.#tidying?.add('');
@@ -96,20 +100,25 @@ export class Standby {
     ctx.signal.throwIfAborted();
     this.#unnamed.set(data.version, performance.now() + UNNAMED_BUNDLE_MS);
     await this.#deps.bundles.save(data);
+    await this.#pin(ctx, imagesOf(data));
     this.#tidying?.add('');
   }
 
   async #tidy(ctx: Ctx): Promise<number | null> {
-    const { engine, bundles, config } = this.#deps;
-    const needed = new Set<string>();
+    const deps = this.#deps;
+    const { engine, bundles, config } = deps;
     const kept = await bundles.list();
     if (!config.clusterApi && kept.length === 0) return null;
+    const received: StandbyBundle[] = [];
     for (const key of kept) {
-      if (await this.#isNeeded(ctx, key)) for (const tag of await this.#verify(ctx, key)) needed.add(tag);
+      if (await this.#isNeeded(ctx, key)) received.push(...(await this.#verify(ctx, key)));
       else await bundles.delete(key);
     }
+    const pins = received.flatMap(imagesOf).map(pinNameOf);
+    for (const name of await listPins(deps))
+      if (name.startsWith(PIN_PREFIX) && !pins.includes(name)) await removePin(ctx, deps, name);
     const present = await engine.tagsOf(ctx, STANDBY_IMAGES);
-    for (const tag of this.#expectedTags()) needed.add(tag);
+    const needed = new Set([...received.flatMap(({ tags }) => tags), ...this.#expectedTags()]);
     for (const tag of present.filter((one) => !needed.has(one)))
       await engine.remove(ctx, 'images', tag).catch((reason: unknown) => {
         // A container uses the image, and this is its last tag.
@@ -119,22 +128,34 @@ export class Standby {
   }
 
   /**
-   * Returns the tags of a bundle. If the bundle or an image is missing, clears the record's version, so that
-   * the project's host sends everything again.
+   * Returns the bundle, unless it is damaged. If something is missing, changes the record, so that the
+   * project's host sends it again. The version stays without its image: the user may be able to pull that.
    */
-  async #verify(ctx: Ctx, key: BundleKey): Promise<readonly string[]> {
-    const { engine, failovers, node, bundles } = this.#deps;
+  async #verify(ctx: Ctx, key: BundleKey): Promise<StandbyBundle[]> {
+    const { failovers, node, bundles } = this.#deps;
     const received = await bundles.find(key);
-    let isComplete = received !== null;
-    for (const { image } of received?.definition.containers ?? [])
-      isComplete &&= (await engine.inspect(ctx, 'images', image.id)) !== null;
-    if (!isComplete)
-      await failovers.change(ctx, key.name, (now) =>
-        now?.standby === node && now.version === key.version && !now.takeover
-          ? { ...now, version: null }
-          : now,
-      );
-    return received?.tags ?? [];
+    if (received !== null && (await this.#pin(ctx, imagesOf(received)))) return [received];
+    const change = received ? { problems: ['its standby has lost an image'] } : { version: null };
+    await failovers.change(ctx, key.name, (now) => {
+      if (now?.standby !== node || now.version !== key.version || now.takeover) return now;
+      return received && now.problems.length > 0 ? now : { ...now, ...change };
+    });
+    return received ? [received] : [];
+  }
+
+  /** Only a running container protects an image from `prune --all`. Returns false if an image is missing. */
+  async #pin(ctx: Ctx, images: readonly string[]): Promise<boolean> {
+    const { clusterId: cluster, engine, paths } = this.#deps;
+    let isComplete = true;
+    for (const image of new Set(images)) {
+      if ((await engine.inspect(ctx, 'containers', pinNameOf(image)))?.State.Running) continue;
+      if ((await engine.inspect(ctx, 'images', image)) === null) isComplete = false;
+      else
+        await startPin(ctx, { cluster, engine, paths }, pinNameOf(image), { image }).catch((err: unknown) => {
+          ctx.log.warn({ image, err }, 'cannot protect an image of a standby from prunes');
+        });
+    }
+    return isComplete;
   }
 
   #expectedTags(): string[] {
@@ -156,4 +177,9 @@ export class Standby {
     this.#unnamed.delete(version);
     return isNamedBy(record);
   }
+}
+
+/** Returns the IDs of the images on this host. */
+function imagesOf({ definition }: StandbyBundle): string[] {
+  return definition.containers.map(({ image }) => image.id);
 }

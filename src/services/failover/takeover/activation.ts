@@ -6,11 +6,12 @@ import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';
-import type { FailoverRecord } from '../failover-record.js';
+import type { FailoverRecord, TakeoverStep } from '../failover-record.js';
 import { titleOf } from '../records.js';
 import { unpackReceived } from '../unpacking.js';
 import { hasBundle } from './decision.js';
 import type { FailoverDeps } from '../deps.js';
+import { cancelChangesOfLostHost } from './moves.js';
 import { savedContainersOf } from './old-host.js';
 import { isWaiting } from './waiting.js';
 
@@ -74,7 +75,21 @@ export class Activation {
   }
 
   async #start(ctx: Ctx, record: FailoverRecord): Promise<void> {
-    await this.#deps.projects.start(ctx, await this.#create(ctx, record));
+    const { projects } = this.#deps;
+    // A later attempt writes no steps, because there can be any number of them.
+    const begin = (step: TakeoverStep) =>
+      this.#update(ctx, record, ({ takeover }) => ({
+        takeover: takeover && takeover.problem === undefined ? { ...takeover, step } : takeover,
+      }));
+    await cancelChangesOfLostHost(ctx, this.#deps, record);
+    await begin('attaching its volumes');
+    // Docker mounts a volume also to create a container. Without this, it would be attached twice.
+    await projects.withVolumes(ctx, record.volumes, async () => {
+      await begin('creating its containers');
+      const containers = await this.#create(ctx, record);
+      await begin('starting its containers');
+      await projects.start(ctx, containers);
+    });
   }
 
   async #create(ctx: Ctx, record: FailoverRecord): Promise<SavedContainer[]> {
@@ -145,8 +160,7 @@ export class Activation {
  * can take minutes.
  */
 function activated({ takeover }: FailoverRecord): Partial<FailoverRecord> {
-  const problems = ['it has just failed over, and its host is looking for a new standby'];
-  return { takeover: undefined, standby: takeover?.from ?? null, problems };
+  return { takeover: undefined, standby: takeover?.from ?? null, problems: [], seeksStandby: true };
 }
 
 function idsOf(containers: readonly SavedContainer[]): string {

@@ -15,11 +15,12 @@ import { asText } from '../../../lib/json.js';
 import type { FailoverRecord } from '../failover-record.js';
 import { keys } from '../../../cluster/state/keys.js';
 import type { Comparison } from '../../../cluster/state/state.js';
-import { isUnavailable } from '../../../volumes/records/liveness.js';
+import { isLost, isUnavailable } from '../../../volumes/records/liveness.js';
 import { isHeldExclusively, storingNode } from '../../../volumes/records/volume.js';
 import { inspectContainersOf } from '../members.js';
 import { titleOf } from '../records.js';
 import type { FailoverDeps } from '../deps.js';
+import { withAddresses } from '../standby/record-changes.js';
 import { evictionFrom } from './evictions.js';
 import { failoverKeys } from '../keys.js';
 
@@ -28,13 +29,19 @@ import { failoverKeys } from '../keys.js';
  * start it. It answers from memory.
  */
 export function isTakeoverDue(deps: FailoverDeps, record: FailoverRecord): boolean {
-  const { cache, disks, failoverAfterMs, liveness, node } = deps;
+  const { disks, liveness, node } = deps;
   if (successorOf(record) !== node || liveness.unavailableMs(node) !== 0 || disks.problem() !== null)
     return false;
-  const isLost =
-    isUnavailable(liveness, record.node, failoverAfterMs) &&
-    cache.get(failoverKeys.failoverPause(record.node)) === null;
-  return (isLost || isOffered(record)) && areMountable(deps, record);
+  const isGone =
+    record.isRequested === true
+      ? isUnavailable(liveness, record.node)
+      : isLost(deps, record.node) && !isPaused(deps, record.node);
+  return (isGone || isOffered(record)) && areMountable(deps, record);
+}
+
+/** True if the host has stopped on purpose, less than FAILOVER_PAUSE ago. */
+export function isPaused({ cache }: FailoverDeps, node: string): boolean {
+  return cache.get(failoverKeys.failoverPause(node)) !== null;
 }
 
 function isOffered({ takeover }: FailoverRecord): boolean {
@@ -51,7 +58,7 @@ export function areMountable(deps: FailoverDeps, { volumes }: FailoverRecord): b
   return volumes.every((name) => isMountable(deps, name));
 }
 
-function isMountable({ liveness, records }: FailoverDeps, name: string): boolean {
+export function isMountable({ liveness, records }: FailoverDeps, name: string): boolean {
   const volume = records.readableVolume(name);
   // A removed volume does not block the failover. Starting the project reports it.
   if (volume === null) return true;
@@ -68,7 +75,8 @@ export async function decide(ctx: Ctx, deps: FailoverDeps, known: FailoverRecord
       'not_found',
       `this host has lost the configuration of ${titleOf(known.name)}, so it cannot take over`,
     );
-  const absent = isOffered(known) ? [] : [keys.alive(known.node), failoverKeys.failoverPause(known.node)];
+  const pause = known.isRequested === true ? [] : [failoverKeys.failoverPause(known.node)];
+  const absent = isOffered(known) ? [] : [keys.alive(known.node), ...pause];
   await transfer(ctx, deps, known, {
     to: deps.node,
     isDue: (now) => isOffered(now) === isOffered(known) && isTakeoverDue(deps, now),
@@ -118,12 +126,22 @@ function takenBy({ to: node, isFinal = false }: Transfer, record: FailoverRecord
     ...record,
     node,
     standby: null,
+    sentAt: undefined,
     former: undefined,
+    isRequested: undefined,
+    stopped: undefined,
+    ...withAddresses(record, []),
     differentFiles: undefined,
     separations: undefined,
     problems: [],
     number: record.number + 1,
-    takeover: { from: record.node, state: 'starting', isFinal: isFinal || record.takeover !== undefined },
+    takeover: {
+      from: record.node,
+      state: 'starting',
+      isFinal: isFinal || record.takeover !== undefined,
+      // A user may ask days after the loss, when the Swarm has given the addresses to others.
+      ...(record.addresses && !record.isRequested && { lostAddresses: record.addresses }),
+    },
   };
 }
 

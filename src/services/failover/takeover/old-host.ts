@@ -34,6 +34,8 @@ export async function giveUp(ctx: Ctx, deps: FailoverDeps, eviction: ProjectEvic
   const containers = await evictedContainers(ctx, deps, eviction);
   await projects.stop(ctx, name, containers);
   if (record && successorOf(record) === node) return;
+  // An interrupted move or rollback would create the containers again. A move also needs the eviction.
+  if ((await projects.changeOf(ctx, name)) !== null) return;
   await projects.remove(ctx, name, containers);
   const then = [{ delete: failoverKeys.projectEviction(node, name) }];
   const result = await ownState.transact(ctx, { if: [], then });

@@ -1,14 +1,24 @@
 import { describe, expect, it } from 'vitest';
 import {
   type LocalProject,
+  removedProjectOf,
   withAssignment,
-  withFormerVersion,
   withLocalProject,
+  withRequestedFailover,
+  withSettledStops,
 } from '../../../../src/services/failover/standby/record-changes.js';
 import type { FailoverRecord } from '../../../../src/services/failover/failover-record.js';
 
 const facts = { name: 'shop', running: ['db', 'web'], volumes: ['data'] };
-const local: LocalProject = { ...facts, containers: ['1', '2'], unstarted: [], isInterrupted: false };
+const local: LocalProject = {
+  ...facts,
+  containers: ['1', '2'],
+  names: facts.running,
+  addresses: [],
+  unstarted: [],
+  lastingStops: facts.running,
+  isInterrupted: false,
+};
 const assignment = { standby: 'two', version: '0123456789abcdef', problems: [] };
 const record: FailoverRecord = {
   schema: 1,
@@ -46,6 +56,54 @@ describe('what the host of a project records', () => {
     expect(seenBy('one', { running: [], isInterrupted: true })).toBe(record);
   });
 
+  it('counts a stop only when it has lasted, or at a clean shutdown', () => {
+    const restarting = seenBy('one', { running: ['db'], lastingStops: [] })!;
+    expect(restarting).toMatchObject({ ...assignment, running: ['db', 'web'], stopped: ['web'] });
+    expect(withSettledStops(restarting).running).toEqual(['db']);
+    expect(seenBy('one', {}, restarting)).toEqual(record);
+  });
+
+  it('lets a user start a stopped project', () => {
+    const stopped = seenBy('one', { running: [] })!;
+    expect(stopped.running).toEqual([]);
+    expect(withRequestedFailover(stopped)).toMatchObject({ ...facts, ...assignment, isRequested: true });
+  });
+
+  it('keeps the last version between `down` and `up`, and deletes the record if no `up` follows', () => {
+    const removed = removedProjectOf(record);
+    const down = withLocalProject(record, removed, writer('one'));
+    expect(down).toMatchObject({ ...facts, version: null, former: { version: assignment.version } });
+    expect(withLocalProject(down, { ...removed, lastingStops: facts.running }, writer('one'))).toBeNull();
+  });
+
+  it('withdraws the version as soon as a rollback has stopped a container', () => {
+    const after = seenBy('one', { running: [], lastingStops: [], isRollingBack: true });
+    expect(after).toMatchObject({ version: null, former: { version: assignment.version } });
+  });
+
+  it('keeps the version after a prune of a container that had ended', () => {
+    const before = { ...record, observed: { node: 'one', containers: ['0', '1', '2'] } };
+    expect(seenBy('one', {}, before)).toEqual(record);
+  });
+
+  it('keeps the last version for the command if the project gets a problem', () => {
+    const none = { standby: null, version: null, problems: ['it has a local volume'] };
+    const sentAt = '2027-01-01T00:00:00.000Z';
+    const after = withAssignment({ ...record, sentAt }, local, none, 'one');
+    expect(after?.former).toMatchObject({ standby: 'two', version: assignment.version, sentAt });
+  });
+
+  it('remembers the former addresses, also after a move', () => {
+    const at = (last: number) => [{ container: 'db', network: 'proxy', address: `10.210.0.${String(last)}` }];
+    const stopped = seenBy('one', { running: [], lastingStops: [] }, { ...record, addresses: at(5) });
+    expect(seenBy('three', { addresses: at(6) }, stopped)).toMatchObject({
+      node: 'three',
+      addresses: at(6),
+      formerAddresses: at(5),
+      former: { standby: 'two' },
+    });
+  });
+
   it('lets no older bundle start after a container was replaced', () => {
     const after = seenBy('one', { containers: ['1', '3'] });
     expect(after).toMatchObject({ standby: 'two', version: null });
@@ -61,8 +119,8 @@ describe('what the host of a project records', () => {
     expect(withAssignment(started, updated, none, 'one')).toMatchObject({ version: null, former });
     const next = { ...assignment, version: 'f'.repeat(16) };
     expect(withAssignment(started, updated, next, 'one')?.former).toBeUndefined();
-    expect(withFormerVersion(stopped!)).toMatchObject(former);
-    expect(seenBy('one', updated, withFormerVersion(started!))).toMatchObject({ version: null, former });
+    expect(withRequestedFailover(stopped!)).toMatchObject(former);
+    expect(seenBy('one', updated, withRequestedFailover(started!))).toMatchObject({ version: null, former });
   });
 
   it('keeps the bundle valid for the containers that a takeover has made of it', () => {

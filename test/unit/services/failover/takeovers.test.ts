@@ -303,7 +303,7 @@ describe('a host with a project in Ceph', () => {
     expect(two.runs()).toBe(false);
     mount.mockResolvedValue('');
     await untilRunsOn(two);
-    expect(unmount).toHaveBeenCalledOnce();
+    expect(unmount).toHaveBeenCalledTimes(2);
   });
 
   it('hands it over with its volumes if only the standby reaches Ceph', async () => {

@@ -6,7 +6,8 @@ testUntrustedFields({
   records: { failover: failoverRecord, projectEviction },
   kinds: {},
   harmless: {
-    failover: 'node standby problems volumes nameConflicts strays differentFiles separations from problem',
+    failover:
+      'node standby problems volumes nameConflicts strays differentFiles separations from problem stopped sentAt',
     projectEviction: 'to volumes',
   },
 });

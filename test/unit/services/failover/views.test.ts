@@ -45,7 +45,7 @@ describe('the standby of a project', () => {
     [{ running: [] }, 'none: it is stopped', []],
     [{ standby: 'away' }, 'away, but host away is unavailable', ['wrong']],
     [{ standby: null, version: null, problems: ['cause'] }, 'none: cause', ['wrong']],
-    [{ takeover: { from: 'away', state: 'starting' } }, 'none: it is failing over', ['note']],
+    [{ takeover: { from: 'away', state: 'starting' } }, 'none: it is failing over', ['wrong']],
     [
       { takeover: { from: 'away', state: 'failed', problem: 'cause' } },
       'none: it does not start after its failover: cause',
