@@ -104,7 +104,7 @@ beforeAll(async () => {
   ]);
   for (const host of lab.hosts)
     await importDebianImage(host, 'keepalived', 'keepalived,curl,base-files,dash,coreutils');
-  const edge = blockInLab('address', 'vrrp_instance').replace(/build:[^]*? curl\n/, 'image: keepalived\n');
+  const edge = blockInLab('address', 'vrrp_script').replace(/build:[^]*? curl\n/, 'image: keepalived\n');
   const database = running(
     blockOf('networks', 'POSTGRES'),
     ['sh', '-ec', DATABASE],

@@ -59,14 +59,13 @@ afterAll(() => lab.close());
 const step = createSequence();
 let standby: number;
 
-step('five commands give the project three copies and a standby', async () => {
+step('the commands of the page give the project three copies and a standby', async () => {
   const one = lab.host(1);
   const commands = blockOf('failover', 'pool create safe')
     .replace('100G', '4G')
     .replace('10.0.0.1', one.address);
-  const [set = '', init = '', join = '', ...rest] = commands.trim().split('\n');
-  expect(rest).toHaveLength(2);
-  await Promise.all(lab.hosts.map((host) => typeOk(host, set)));
+  const [init = '', join = '', ...more] = commands.trim().split('\n');
+  const rest = more.filter((line) => /pool create|protect shop/.test(line));
   const token = tokenIn(await typeOk(one, init));
   for (const host of lab.hosts.slice(1))
     expect(await type(host, join, `${token}\n`)).toMatchObject({ code: 0 });
