@@ -6,7 +6,7 @@ import { ignoreMissing, listOptions, timeout, voterCount } from './shared.js';
 const hosts = optional(wholeNumber(1), 'Number of hosts that can join with the token, 1 to 100 (default 1)');
 
 const clusterApi = flag(
-  'Also set CLUSTER_API=on, which failover and networks need: root on any such host is then root on this one',
+  'Also set CLUSTER_API=on, for failover and networks: root on any such host is then root here',
 );
 
 const tokenId = text('ID', async (admin) => {

@@ -27,17 +27,18 @@ export function witnessLosses(ctx: Ctx, deps: WitnessDeps): void {
   if (deps.config.heartbeatMs + deps.failoverAfterMs > MAX_SHORTENED_MS) return;
   const { liveness, pool, records } = deps;
   /** By node: the last reason in the log. */
-  const doubts = new Map<string, string | null>();
+  const reasons = new Map<string, string | null>();
   const check = async (node: string): Promise<NextRun> => {
     const record = pool.known();
     if (record === null || !isUnavailable(liveness, node) || isLost(deps, node)) return null;
-    const doubt = await findDoubt(ctx, deps, record, node);
+    const reason = await findReasonToWait(ctx, deps, record, node);
     const host = records.nodeName(node);
-    if (doubt === null) ctx.log.info({ host }, 'the replicated pool confirms that a host is lost');
-    else if (doubt !== doubts.get(node)) ctx.log.info({ host, doubt }, 'waiting for a host that may be back');
-    doubts.set(node, doubt);
-    if (doubt === null) liveness.confirmLoss(node);
-    return doubt === null ? null : RETRY_MS;
+    if (reason === null) ctx.log.info({ host }, 'the replicated pool confirms that a host is lost');
+    else if (reason !== reasons.get(node))
+      ctx.log.info({ host, reason }, 'waiting for a host that may be back');
+    reasons.set(node, reason);
+    if (reason === null) liveness.confirmLoss(node);
+    return reason === null ? null : RETRY_MS;
   };
   const queue = new WorkQueue(ctx, {
     what: 'ask the replicated pool about a lost host',
@@ -45,13 +46,13 @@ export function witnessLosses(ctx: Ctx, deps: WitnessDeps): void {
     backoff: { minMs: RETRY_MS, maxMs: RETRY_MS },
   });
   liveness.onLoss((node) => {
-    doubts.delete(node);
+    reasons.delete(node);
     queue.add(node);
   });
 }
 
 /** Returns why the host may be back in a moment; null if it is dead. */
-async function findDoubt(
+async function findReasonToWait(
   ctx: Ctx,
   deps: WitnessDeps,
   record: PoolRecord,

@@ -147,7 +147,7 @@ function start(
       isAlone,
       // The cast: the fake has only the members that maintenance reads, and simpler types for them.
       cache: cache as unknown as RecordCache,
-      liveness: stub({ close: () => undefined, onHeartbeat: () => undefined }),
+      liveness: stub({ close: () => undefined, onHeartbeat: () => undefined, noteOutage: () => undefined }),
     }),
     volumes: stub({
       service: stub({ problems: () => ({}), lostVolumes: () => [] }),
