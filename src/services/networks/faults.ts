@@ -35,7 +35,7 @@ export function describeLosses(
   return Array.from(
     Map.groupBy(losses, ({ isOnlyLarge }) => isOnlyLarge),
     ([isOnlyLarge, some]) => {
-      const between = `between host ${records.nodeName(node)} and ${few(some.map((one) => records.nodeName(one.node)))}`;
+      const between = `between host ${records.nodeName(node)} and ${few(some.map((one) => records.nodeName(one.node)).toSorted())}`;
       if (isOnlyLarge)
         return {
           what: `loses large packets ${between}`,

@@ -51,7 +51,7 @@ test('a firewall or an MTU that loses packets is named, and its host is no stand
   const closed = 'INPUT -p udp --dport 4789 -j DROP';
   await four.shellOk(`iptables -I ${closed}`);
   await until(one, 'docker openebs status', /no packets between host web1 and web4[^]*UDP 4789/);
-  await until(one, 'docker openebs project ls', /^shop .*none: .*host web4 is cut off/m);
+  await until(one, 'docker openebs project ls', /^shop .* none .*host web4 is cut off/m);
   const created = await type(one, 'docker openebs network create second');
   expect(created.stdout).toMatch(/network second carries no packets between host web4 and web1, web2/);
   expect(created.code).toBe(1);
