@@ -1,4 +1,6 @@
 import path from 'node:path';
+import { startFailureOf } from '../../docker/container-state.js';
+import { AppError } from '../../errors.js';
 import { WorkQueue } from '../../lib/work-queue.js';
 import { removePin, startPin } from '../../operations/suspension/pins.js';
 import { projectsPlugin } from '../projects/front.js';
@@ -37,8 +39,15 @@ export const plugin: ServicePlugin<null> = {
       ownInterface: () => findInterface(config.targetAddress),
       removePin: (caller, network) => removePin(caller, ofPins, pinNameOf(network)),
       async startPin(caller, network) {
-        await removePin(caller, ofPins, pinNameOf(network));
-        await startPin(caller, ofPins, pinNameOf(network), { network });
+        const start = async () => {
+          await removePin(caller, ofPins, pinNameOf(network));
+          await startPin(caller, ofPins, pinNameOf(network), { network });
+        };
+        // The engine waits only 20 s for the Swarm, which on a slow host may still be starting.
+        await start().catch((reason: unknown) => {
+          if (startFailureOf(AppError.from(reason).message) !== 'network') throw reason;
+          return start();
+        });
       },
       ping: createPing(paths),
       pollMs: POLL_MS,
