@@ -206,7 +206,10 @@ const HARMS: Record<string, Harm> = {
     cause: () =>
       startWithVolume('mail', 'cd /data; for n in $(seq $(($(stat -f -c %d .) - 100))); do : >$n; done'),
     says: /^mail is at risk\n.*nearly as many files/,
-    remedy: (text) => follow(text.replace('SIZE', '1G'), 'docker openebs volume resize'),
+    async remedy(text) {
+      const printed = await follow(text.replace('SIZE', '1G'), 'docker openebs volume resize', '2>&1');
+      if (printed.includes('then start them again')) await host.ok('restart', '-t', '0', 'mail');
+    },
   },
   'a backing file that was deleted': {
     async cause() {
