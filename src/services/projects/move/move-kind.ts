@@ -55,6 +55,8 @@ export const moveParameters = z.object({ project: z.string(), node: z.string() }
 /** The project, and its new host. */
 export type ProjectMoveParameters = z.infer<typeof moveParameters>;
 
+const HOST_POLL_MS = 1000;
+
 const checkpointShape = z.object({
   /** The files that it could not copy to the new host, with the reasons. */
   uncopied: z.array(z.string()).default([]),
@@ -104,7 +106,7 @@ export function projectMoveKind(deps: ProjectDeps): OperationKind<ProjectMovePar
       step('stopping the containers', stop),
       step(LAST_PASS, finishVolumes),
       {
-        ...step('starting the containers', start),
+        ...step('starting the containers', startUnlessLost),
         retry: {
           on: (error, { parameters: { node, project } }) =>
             isTemporary(error) && failoverOf(deps)?.mayTakeBack(project, node) !== true,
@@ -226,6 +228,22 @@ function rejectChanges(changed: readonly SavedContainer[]): void {
     'conflict',
     `somebody has created or removed ${names} during the move: repeat the command`,
   );
+}
+
+/** A call to a host without power fails only after minutes, in which the project runs nowhere. */
+async function startUnlessLost(ctx: Ctx, deps: ProjectDeps, plan: Plan, operation: Running): Promise<void> {
+  const lost = new AbortController();
+  const timer = setInterval(() => {
+    if (failoverOf(deps)?.mayTakeBack(plan.definition.project, plan.node)) lost.abort();
+  }, HOST_POLL_MS).unref();
+  try {
+    await start({ ...ctx, signal: AbortSignal.any([ctx.signal, lost.signal]) }, deps, plan, operation);
+  } catch (cause) {
+    if (!lost.signal.aborted) throw cause;
+    throw new AppError('unavailable', `host ${deps.records.nodeName(plan.node)} was lost`, { cause });
+  } finally {
+    clearInterval(timer);
+  }
 }
 
 async function start(ctx: Ctx, deps: ProjectDeps, plan: Plan, operation: Running): Promise<void> {
