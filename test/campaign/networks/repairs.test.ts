@@ -1,5 +1,6 @@
 /** Faults of Docker's Swarm that the plugin repairs or reports (docs/decisions/networks.md). */
 import { afterAll, beforeAll, expect, test } from 'vitest';
+import { importDebianImage } from '../../soak/image.js';
 import { asks, createNetworkLab, until } from '../../support/network-lab.js';
 import { type, typeOk } from '../../support/replicated-pool.js';
 import { webServer } from '../../support/web.js';
@@ -40,6 +41,28 @@ test('containers get their network back after a user has left the Swarm, but not
   await until(lab.host(1), asks('wiki'), /^wiki$/);
   await until(lab.host(1), asks('diary'), /^blog$/);
   expect(await four.ok('inspect', '-f', '{{len .NetworkSettings.Networks}}', 'gone')).toBe('0');
+});
+
+test('nginx follows a container with failover to its new address, and is not restarted', async () => {
+  const [one, two] = [lab.host(1), lab.host(2)];
+  await importDebianImage(two, 'edge', 'nginx,keepalived,base-files,dash,coreutils');
+  const label = ['-l', 'openebs.failover=true'];
+  await one.ok('run', '-d', '--name', 'site', '--network', 'proxy', ...label, ...webServer('site'));
+  await until(two, asks('site'), /^site$/);
+  const config =
+    'user user; daemon off; events {} http { server { location / { proxy_pass http://site; } } }';
+  const command = ['sh', '-c', `echo '${config}' >/tmp/nginx; nginx -c /tmp/nginx; exit`];
+  await two.ok('run', '-d', '--name', 'front', '--network', 'proxy', 'edge', ...command);
+  await until(two, asks('front'), /^site$/);
+  const address = () => one.ok('inspect', '-f', '{{.NetworkSettings.Networks.proxy.IPAddress}}', 'site');
+  const startOfProxy = () => two.ok('inspect', '-f', '{{.State.StartedAt}}', 'front');
+  const before = [await address(), await startOfProxy()];
+  await one.ok('restart', '-t', '0', 'site');
+  expect(await address()).not.toBe(before[0]);
+  await until(two, asks('front'), /^site$/);
+  expect(await startOfProxy()).toBe(before[1]);
+  await one.ok('rm', '-f', 'site');
+  await two.ok('rm', '-f', 'front');
 });
 
 test('a firewall or an MTU that loses packets is named, and its host is no standby', async () => {
