@@ -14,7 +14,8 @@ import { enablePluginClock } from './plugin-clock.js';
 import { installPlugin } from './product.js';
 import { PoolLab, type, typeOk } from './replicated-pool.js';
 
-const DATABASE = `
+/** Runs a PostgreSQL with its data in /data, which other containers can reach. */
+export const DATABASE = `
   [ -s /data/PG_VERSION ] || { ${bin}/initdb -D /data --no-locale --auth=trust; echo host all all all trust >>/data/pg_hba.conf; }
   exec ${bin}/postgres -D /data -c jit=off -c listen_addresses='*' -c unix_socket_directories=/tmp -c shared_buffers=16MB`;
 /**

@@ -8,6 +8,7 @@ import { Application } from '../../support/applications.js';
 import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import { type LabHost, type LabProcess, startLabHost } from '../../support/lab.js';
 import { blockInLab, createNetworkLab, installTraefik } from '../../support/network-lab.js';
+import { DATABASE } from '../../support/order-lab.js';
 import { blockOf } from '../../support/pages.js';
 import { commandsWith, type, typeOk } from '../../support/replicated-pool.js';
 import { createSequence } from '../../support/sequence.js';
@@ -16,9 +17,6 @@ const lab = createNetworkLab();
 let client: LabHost;
 let orders: LabProcess;
 
-const DATABASE = `
-  [ -s /data/PG_VERSION ] || { ${bin}/initdb -D /data --no-locale --auth=trust; echo host all all all trust >>/data/pg_hba.conf; }
-  exec ${bin}/postgres -D /data -c jit=off -c listen_addresses='*' -c unix_socket_directories=/tmp -c shared_buffers=16MB`;
 /** Answers `/` with the number of a new order, and `/all` with those of all. */
 const SHOP = String.raw`
   use IO::Socket::INET;
