@@ -212,6 +212,15 @@ export class ProjectTracker {
     await this.change(ctx, project, (now) => (isAdopted(now) ? now : succeeding(former, now)));
   }
 
+  /**
+   * Keeps a project on this host after a move has failed. Its target may have adopted it already, with the
+   * next generation.
+   */
+  async reclaim(ctx: Ctx, project: string): Promise<void> {
+    if ((await this.#deps.store.findState(project))?.protection === undefined) return;
+    await this.change(ctx, project, (now) => ({ ...now, generation: (now.generation ?? 0) + 2 }));
+  }
+
   /** Returns the places of a definition, without a change of anything. */
   async placesOf(ctx: Ctx, definition: Omit<Definition, 'networks'>, state?: ProjectState): Promise<Place[]> {
     const {

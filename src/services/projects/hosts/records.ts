@@ -84,15 +84,20 @@ export function ownerOf(
     : copiesOf(record, all).find(({ node }) => users.includes(node));
 }
 
-/** A cut-off host may have adopted the project and lost it again, so containers outrank its number. */
+/**
+ * A cut-off host may have adopted the project and lost it again, so containers outrank its number. Two hosts
+ * have the same number if one was the target of a move, and the other took over from its source.
+ */
 function lastAdopterOf(
   { generation = 0, hasContainers, id, name }: ProjectRecord,
   all: readonly ProjectRecord[],
 ): ProjectRecord | undefined {
   const copies = all.filter((other) => other.name === name && other.id === id);
-  return newestOf(
-    copies.filter((other) => (other.generation ?? 0) > generation && (other.hasContainers || !hasContainers)),
-  );
+  const isLater = (other: ProjectRecord) =>
+    other.hasContainers === hasContainers
+      ? (other.generation ?? 0) > generation
+      : other.hasContainers && (other.generation ?? 0) >= generation;
+  return newestOf(copies.filter(isLater));
 }
 
 /** Returns the copy that the project has reached last. */

@@ -116,6 +116,7 @@ async function clearNewHost(ctx: Ctx, deps: ProjectDeps, plan: Plan): Promise<bo
     )(cause);
   }
   await failPoint('after project has cleared the new host');
+  await deps.tracker.reclaim(ctx, definition.project);
   await savePlan(deps, { ...plan, phase: 'stopping' }).catch(
     inSituation(
       `project ${definition.project} stays stopped until host ${deps.records.nodeName(deps.node)} can write to its disk`,

@@ -26,3 +26,9 @@ it('does not depend on a volume that no container mounts', () => {
 it('is not one that has lost the containers of the project again', () => {
   expect(hostOf(recordOn('one'), recordOn('two', { generation: 1, hasContainers: false }))).toBe('one');
 });
+
+it('is not the target of a move, if another host has taken over from its source', () => {
+  const target = recordOn('two', { generation: 1, hasContainers: false });
+  const standby = recordOn('three', { generation: 1 });
+  expect([hostOf(target, standby), hostOf(standby, target)]).toEqual(['three', 'three']);
+});
