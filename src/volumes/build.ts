@@ -41,6 +41,7 @@ import { createScheduler } from '../cluster/scheduler/external.js';
 import type { RecordCache } from '../cluster/state/record-cache.js';
 import type { VolumeRecord } from '../cluster/state/records.js';
 import { Converger } from './converge/converge.js';
+import { LateReleases } from './using/late-releases.js';
 import { loadMountCounts } from './using/mount-counts.js';
 import { serveMountCounts } from './using/remote-release.js';
 import { VolumeWork } from './converge/volume-work.js';
@@ -176,10 +177,10 @@ export async function buildVolumes(ctx: Ctx, parts: VolumesParts): Promise<Volum
   void plane.freezer.thawLeftovers();
   const helpers = await buildHelpers(ctx, parts, plane, bootId);
   const deps = collectDeps(ctx, parts, plane, helpers);
-  serveOtherHosts(ctx, deps);
   const { ceph, pools } = plane;
   const { use } = helpers;
   const connected = connectVolumes(deps);
+  serveOtherHosts(ctx, connected.deps);
   const cephPools = new CephPools(ctx, { node, ceph, records, liveness, link, use });
   void followMonitors(ctx, {
     records,
@@ -217,9 +218,9 @@ export async function buildVolumes(ctx: Ctx, parts: VolumesParts): Promise<Volum
   };
 }
 
-function serveOtherHosts(ctx: Ctx, deps: VolumeDeps): void {
-  const { counts, link, paths, pools } = deps;
-  serveMountCounts(ctx, link, counts);
+function serveOtherHosts(ctx: Ctx, deps: ConnectedDeps): void {
+  const { link, paths, pools } = deps;
+  serveMountCounts(ctx, link, deps);
   serveReplicas(ctx, link, pools);
   servePoolSpace(ctx, link, deps);
   serveHostPools(ctx, link, () => readPools(paths));
@@ -386,7 +387,8 @@ export function connectVolumes(deps: VolumeDeps): ConnectedVolumes {
   const work = new VolumeWork(deps, converger);
   const spaces = new SpaceReports(deps);
   const waiting = new WaitingContainers({ ...deps, converger, work });
-  const connected: ConnectedDeps = { ...deps, converger, work, spaces, waiting };
+  const lateReleases = new LateReleases({ ...deps, work, spaces });
+  const connected: ConnectedDeps = { ...deps, converger, work, spaces, lateReleases, waiting };
   const service = new LocalVolumeService(connected);
   return {
     deps: connected,

@@ -3,6 +3,7 @@ import type { Converger } from './converge/converge.js';
 import type { VolumeWork } from './converge/volume-work.js';
 import type { VolumeDeps } from './deps.js';
 import type { SpaceReports } from './space/space-reports.js';
+import type { LateReleases } from './using/late-releases.js';
 import type { WaitingContainers } from './waiting/waiting-containers.js';
 
 /**
@@ -13,5 +14,6 @@ export interface ConnectedDeps extends VolumeDeps {
   readonly converger: Converger;
   readonly work: VolumeWork;
   readonly spaces: SpaceReports;
+  readonly lateReleases: LateReleases;
   readonly waiting: WaitingContainers;
 }

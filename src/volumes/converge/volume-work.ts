@@ -133,6 +133,7 @@ export class VolumeWork {
       const names = [...new Set(users)].join(', ');
       throw new AppError('in_use', `volume ${name} is in use by ${names}: stop the containers first`);
     }
+    counts.expected.delete(id);
     if (counts.total(id) === 0) return;
     const quietMs = this.quietMs(name);
     if (counts.originOf(id) === 'this process' && quietMs <= QUIET_MS) {

@@ -160,6 +160,7 @@ export class LocalVolumeService implements VolumeService {
           problem: this.#work.problems.get(name)?.text ?? null,
         });
       }
+      this.#deps.lateReleases.noteMount(volume, mountId);
       caller.log.info({ volume: name, mountId }, 'volume mounted');
       return `${paths.mountpoint(volume.id)}/${DATA_DIRECTORY}`;
     });
@@ -208,7 +209,8 @@ export class LocalVolumeService implements VolumeService {
 
   async unmount(caller: Ctx, name: string, mountId: string): Promise<void> {
     const ctx = withDeadline(caller, UNMOUNT_MS);
-    const { records, counts } = this.#deps;
+    const { records, counts, lateReleases } = this.#deps;
+    const wasCopy = lateReleases.noteUnmount(name, mountId);
     const nextMount = this.#releases.nextMount(name);
     const dropped = Promise.withResolvers<undefined>();
     const unmounting = this.#work.locks.run(ctx, name, async () => {
@@ -216,11 +218,14 @@ export class LocalVolumeService implements VolumeService {
       if (!volume) return;
       await this.#deps.pauses.giveWay(name);
       await this.#owners.unmounting(ctx, volume, mountId);
-      if (counts.total(volume.id) === 1) await this.#deps.spaces.measureLast(ctx, volume);
+      if (counts.total(volume.id) === 1 && !wasCopy) await this.#deps.spaces.measureLast(ctx, volume);
       const held = await counts.drop(volume.id, mountId);
       if (!held) ctx.log.warn({ volume: name, mountId }, 'ignoring an unmount with an unknown mount id');
       dropped.resolve(undefined);
-      if (counts.total(volume.id) === 0) await this.#releases.release(volume, nextMount);
+      if (counts.total(volume.id) > 0) return;
+      await this.#releases.flush(volume, nextMount);
+      if (wasCopy) lateReleases.begin(volume);
+      else await this.#releases.release(volume, nextMount);
     });
     await Promise.race([unmounting, dropped.promise.then(() => sleep(RELEASE_ANSWER_MS))]);
     caller.log.info({ volume: name, mountId }, 'volume unmounted');

@@ -12,6 +12,7 @@ import type { VolumeRecord } from '../../cluster/state/records.js';
 import { wantedOf } from '../converge/wanted.js';
 import { acquireAttachment } from '../using/attach.js';
 import { fencePreviousUser } from '../using/fencing.js';
+import { isBeingReleased } from '../using/remote-release.js';
 import { checkRemovable } from '../storing/data-problems.js';
 import { isUnavailable } from '../records/liveness.js';
 import { storingNode, isReachableFrom } from '../records/volume.js';
@@ -56,10 +57,19 @@ export async function removeVolume(
   if (await abandonIfHostUnavailable(ctx, deps, volume)) return;
   // Finishes an earlier detach that was interrupted.
   if (attachedHere) await work.converge(ctx, name, { detachNow: true });
+  else await awaitLateRelease(ctx, deps, volume);
   await checkRemovable(ctx, deps, volume);
   await markRemoving(ctx, deps, volume, skipsTrash || isAnonymousVolume(name));
   await work.converge(ctx, name);
   await waitUntilRemoved(ctx, deps, volume);
+}
+
+/** Another host keeps a volume for a moment after it has created a container with it. */
+async function awaitLateRelease(ctx: Ctx, deps: ConnectedDeps, { id, name }: VolumeRecord): Promise<void> {
+  const { link, liveness, records } = deps;
+  const attachment = records.attachment(id);
+  if (attachment === null || isUnavailable(liveness, attachment.node)) return;
+  if (await isBeingReleased(ctx, link, attachment)) await records.fetch(ctx, name);
 }
 
 /**

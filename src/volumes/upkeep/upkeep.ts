@@ -149,6 +149,7 @@ export class Upkeep {
   /** Notes which volumes a Docker event may concern. */
   onEvent(item: StreamItem): void {
     this.#deps.stopping.onEvent(item);
+    this.#deps.lateReleases.onEvent(item);
     this.#checkSoon(urgentAfter(item, this.#deps));
     const { changes } = this.#deps.work;
     if (item.kind === 'dropout') {

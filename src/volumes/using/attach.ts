@@ -110,9 +110,11 @@ async function waitForRelease(
   if (reservation && isHeldByOperation(volume, holder.node))
     return reservedError(name, reservation, host, 'unavailable');
   const inUse = volumeInUseError(name, host);
+  // The question also ends the wait of a late release there.
+  const answer = isBeingReleased(ctx, link, holder);
   if (performance.now() < releasedBy) return inUse;
   // A release first writes the page cache, which takes long on a busy disk.
-  if (await isBeingReleased(ctx, link, holder)) return stillReleasingError(name, host);
+  if (await answer) return stillReleasingError(name, host);
   throw inUse;
 }
 

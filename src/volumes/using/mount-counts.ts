@@ -62,7 +62,7 @@ export async function loadMountCounts(
  * `adopt`.
  */
 export class MountCounts {
-  /** IDs of the volumes that Docker is about to mount (preparation.ts). They are never saved. */
+  /** IDs of the volumes that Docker is about to mount (preparation.ts, late-releases.ts). Never saved. */
   readonly expected = new Set<string>();
   readonly #volumes: Stored['volumes'];
   readonly #origins: MountOrigins;

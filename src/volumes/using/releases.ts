@@ -43,20 +43,19 @@ export class Releases {
   }
 
   /**
-   * Flushes the volume, then unmounts and detaches it.
+   * Unmounts and detaches a flushed volume.
    * The caller holds the volume's lock. Never throws: the timer releases what remains, also if the next mount
    * fails.
    */
   async release(volume: VolumeRecord, nextMount: AbortSignal): Promise<void> {
-    await this.#flush(volume, nextMount);
     await this.#deps.work.tryConverge(volume.name, RELEASE_MS, { until: nextMount });
   }
 
   /**
-   * Does not wait for a host that is known to be unavailable: the next container must not get a file system
-   * that hangs.
+   * Writes the volume's page cache. Never throws. It does not wait for a host that is known to be
+   * unavailable: the next container must not get a file system that hangs.
    */
-  async #flush(volume: VolumeRecord, nextMount: AbortSignal): Promise<void> {
+  async flush(volume: VolumeRecord, nextMount: AbortSignal): Promise<void> {
     const { id, name } = volume;
     const { background, fileSystems, liveness, node, paths } = this.#deps;
     const host = storingNode(volume) ?? node;

@@ -1,8 +1,10 @@
 /** Lets a mount ask the host that has a volume attached whether containers still use it there. */
 import { z } from 'zod';
 import type { Ctx } from '../../context.js';
+import { sleep } from '../../lib/sleep.js';
 import type { LinkCalls, LinkRoutes, RequestRoute } from '../../cluster/link/link.js';
 import type { AttachmentRecord } from '../../cluster/state/records.js';
+import type { LateReleases } from './late-releases.js';
 import type { MountCounts } from './mount-counts.js';
 
 /** Takes the ID of a volume, and answers with the number of its mounts. */
@@ -14,9 +16,20 @@ const mountCountRoute: RequestRoute<string, number> = {
   timeoutMs: 5000,
 };
 
-/** Tells other hosts how often this one has mounted a volume. */
-export function serveMountCounts(ctx: Ctx, link: LinkRoutes, counts: Pick<MountCounts, 'total'>): void {
-  link.serveRequest(ctx, mountCountRoute, (_ctx, { input }) => Promise.resolve(counts.total(input)));
+interface MountCountsDeps {
+  readonly counts: Pick<MountCounts, 'total'>;
+  readonly lateReleases: Pick<LateReleases, 'end'>;
+}
+
+/** A release that takes longer goes on after the answer. */
+const RELEASE_MS = 2000;
+
+/** Tells other hosts how often this one has mounted a volume. They ask because they need the volume. */
+export function serveMountCounts(ctx: Ctx, link: LinkRoutes, { counts, lateReleases }: MountCountsDeps): void {
+  link.serveRequest(ctx, mountCountRoute, async (caller, { input }) => {
+    await Promise.race([lateReleases.end(input), sleep(RELEASE_MS, caller.signal)]);
+    return counts.total(input);
+  });
 }
 
 /**

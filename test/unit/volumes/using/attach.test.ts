@@ -120,7 +120,7 @@ it('a volume is not mounted without etcd while its target may serve another host
  */
 async function startBesideHolder(total: () => number): Promise<void> {
   const link = new HostLink(ctx, { node: 'node-b', trust: null, address: null });
-  serveMountCounts(ctx, link, { total });
+  serveMountCounts(ctx, link, { counts: { total }, lateReleases: { end: () => Promise.resolve() } });
   await claimElsewhere();
   process.die();
   host.changed = { link };

@@ -1,0 +1,106 @@
+/**
+ * Keeps a volume mounted between the creation of a container and its start. If the image has the volume's
+ * path, Docker mounts the volume to copy the image's files, unmounts it, and mounts it again for the start.
+ *
+ * INVARIANTS
+ * - Only that first unmount waits. Docker logs an event for each mount of a container, but none for the copy.
+ * - Whoever needs the volume ends the wait: a removal, an operation, or another host.
+ * - Nothing is saved, so a restart of the plugin releases the volume too.
+ */
+import { withDeadline } from '../../context.js';
+import type { StreamItem } from '../../docker/docker-event.js';
+import { sleep } from '../../lib/sleep.js';
+import type { VolumeRecord } from '../../cluster/state/records.js';
+import type { VolumeWork } from '../converge/volume-work.js';
+import type { VolumeDeps } from '../deps.js';
+import type { SpaceReports } from '../space/space-reports.js';
+
+export interface LateReleasesDeps
+  extends Pick<VolumeDeps, 'background' | 'counts' | 'mountTimeoutMs' | 'records'> {
+  readonly work: VolumeWork;
+  readonly spaces: SpaceReports;
+}
+
+interface Wait {
+  readonly ending: AbortController;
+  readonly released: Promise<void>;
+}
+
+/** Since Docker's last call for any volume: it handles the volumes of a container one after the other. */
+const WAIT_MS = 2000;
+const MAX_WAIT_MS = 15_000;
+const POLL_MS = 50;
+/** The plugin's own mounts have no event either. */
+const DOCKER_MOUNT_ID = /^[0-9a-f]{64}$/;
+
+/** Tells the mounts of Docker's copies from those of containers, and releases their volumes later. */
+export class LateReleases {
+  readonly #deps: LateReleasesDeps;
+  /** By volume name: the ID of its last mount, until Docker logs an event for one. */
+  readonly #withoutEvent = new Map<string, string>();
+  /** By volume ID. */
+  readonly #waits = new Map<string, Wait>();
+  #lastCallMs = 0;
+
+  constructor(deps: LateReleasesDeps) {
+    this.#deps = deps;
+  }
+
+  onEvent(item: StreamItem): void {
+    if (item.kind === 'dropout') this.#withoutEvent.clear();
+    else if (item.event.type === 'volume' && item.event.action === 'mount')
+      this.#withoutEvent.delete(item.event.actorId);
+  }
+
+  /** Call it before a mount is answered. */
+  noteMount({ id, name }: VolumeRecord, mountId: string): void {
+    this.#lastCallMs = performance.now();
+    this.#waits.get(id)?.ending.abort();
+    this.#waits.delete(id);
+    if (DOCKER_MOUNT_ID.test(mountId)) this.#withoutEvent.set(name, mountId);
+  }
+
+  /** Call it once for each unmount. Returns true if Docker has only copied files. */
+  noteUnmount(name: string, mountId: string): boolean {
+    return this.#withoutEvent.get(name) === mountId && this.#withoutEvent.delete(name);
+  }
+
+  /** Releases the volume unless a mount comes soon. The caller holds its lock. */
+  begin(volume: VolumeRecord): void {
+    const ending = new AbortController();
+    this.#lastCallMs = performance.now();
+    this.#deps.counts.expected.add(volume.id);
+    const released = this.#releaseLater(volume, ending).catch((err: unknown) => {
+      this.#deps.background.log.debug({ volume: volume.name, err }, 'the next check releases the volume');
+    });
+    this.#waits.set(volume.id, { ending, released });
+  }
+
+  /** Ends the wait, if there is one, and resolves after the release. Call it without the volume's lock. */
+  async end(volumeId: string): Promise<void> {
+    const wait = this.#waits.get(volumeId);
+    wait?.ending.abort();
+    await wait?.released;
+  }
+
+  async #releaseLater(volume: VolumeRecord, ending: AbortController): Promise<void> {
+    const { background, counts, mountTimeoutMs, records, spaces, work } = this.#deps;
+    const { id, name } = volume;
+    const signal = AbortSignal.any([withDeadline(background, MAX_WAIT_MS).signal, ending.signal]);
+    const isWanted = () => records.readableVolume(name)?.reservation !== undefined;
+    do await sleep(POLL_MS, signal);
+    while (!signal.aborted && !isWanted() && performance.now() - this.#lastCallMs < WAIT_MS);
+    const isOwn = () => this.#waits.get(id)?.ending === ending;
+    try {
+      if (!isOwn() || !counts.expected.delete(id)) return;
+      const ctx = withDeadline(background, mountTimeoutMs);
+      await work.locks.run(ctx, name, async () => {
+        if (counts.total(id) > 0 || work.isAboutToBeMounted(volume)) return;
+        await spaces.measureLast(ctx, volume);
+        await work.tryConverge(name, mountTimeoutMs);
+      });
+    } finally {
+      if (isOwn()) this.#waits.delete(id);
+    }
+  }
+}
