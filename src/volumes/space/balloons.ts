@@ -17,25 +17,27 @@ import type { Pools } from '../../dataplane/pools/pools.js';
 import { forEachConcurrently } from '../../lib/concurrently.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { msToNextTick, unlessAborted } from '../../lib/sleep.js';
-import { few } from '../../lib/text.js';
 import type { TargetRecord, VolumeRecord } from '../../cluster/state/records.js';
 import { fileSystemBytesOf } from '../records/growth.js';
 import { activeReplica, isStoredOn, poolOf, replicaOf } from '../records/volume.js';
-import type { Demand } from '../trash/demand.js';
 import type { Trash } from '../trash/trash.js';
-import {
-  demandOnTrash,
-  enoughFreeBytes,
-  loanFromReserve,
-  planAround,
-  planBalloons,
-  unclaimedBytes,
-  usableBytes,
-  volumeSpace,
-  type VolumeSpace,
-} from './balloon-plan.js';
+import { enoughFreeBytes, loanFromReserve, planBalloons, usableBytes, volumeSpace } from './balloon-plan.js';
 import { BalloonResizes, RESIZE_MS } from './balloon-resizes.js';
-import { type Borrower, Borrowers } from './borrowers.js';
+import { Borrowers } from './borrowers.js';
+import {
+  BYTES_PER_MS,
+  changesOf,
+  demandOf,
+  isWriting,
+  LOW_PAUSE_MS,
+  minBytesOf,
+  type MountedVolume,
+  type Plan,
+  planOf,
+  ROUNDS,
+  urgentBytesOf,
+  validMs,
+} from './disk-plan.js';
 import { RecentWrites } from './recent-writes.js';
 import { RemoteBalloons, type RemoteBalloonsDeps } from './remote-balloons.js';
 import { ReturningSpace } from './returning-space.js';
@@ -46,58 +48,12 @@ export interface BalloonsDeps extends RemoteBalloonsDeps {
   readonly trash: Trash;
 }
 
-interface MountedVolume extends VolumeSpace, Borrower {
-  readonly name: string;
-  readonly urgent: number;
-  /** False if another host has mounted it. */
-  readonly isMountedHere: boolean;
-  /** The disk has not got back the space of deleted files yet. */
-  readonly isReturning: boolean;
-}
-
-/** What the balloons of a disk are based on. */
-interface Plan {
-  readonly freeBytes: number;
-  /** Smaller changes of the free space need no new plan. */
-  readonly toleranceBytes: number;
-  readonly hasBalloons: boolean;
-  /** The sum of `VolumeSpace.urgent`. */
-  readonly urgentBytes: number;
-  /**
-   * The pause between checks while the disk has a trash: a volume that begins to write must not use up its
-   * share in that time.
-   */
-  readonly watchPauseMs: number;
-  /** No balloon had to change. */
-  readonly isComplete: boolean;
-  /** By the monotonic clock. */
-  readonly validUntilMs: number;
-}
-
-/** Assumed write speed. Most disks are slower. */
-const BYTES_PER_MS = 2_000_000;
 const MIN_PAUSE_MS = 100;
 /**
  * Short, because a program can allocate the whole disk at once, and the check only reads the free space of
  * each disk.
  */
 const MAX_PAUSE_MS = 1000;
-/**
- * Pause between checks of a disk with little space. If another program fills the disk, the pool's reserve
- * lasts this long.
- */
-const LOW_PAUSE_MS = 250;
-/**
- * The shortest pause between checks of a disk with a trash. It grows with the number of volumes that each
- * check measures.
- */
-const WATCH = { minPauseMs: 40, msForEachVolume: 5 };
-/**
- * The plugin cannot see failed writes. So on a disk with a trash, the mounted volumes keep this much free
- * space, in which the plugin can detect a writer. The writes of another host become visible only when they
- * leave its memory.
- */
-const MIN_BYTES = { local: 32 * 2 ** 20, remote: 128 * 2 ** 20, forEachVolume: 8 * 2 ** 20 };
 /**
  * A writer needs room for this many times its recent writes: on a busy disk, a purge and the resize of a
  * balloon take seconds. The balloon of another host changes even later, because its size goes through shared
@@ -108,28 +64,12 @@ const LEAD = { local: 2, remote: 3 };
 const FULL_BYTES = 4 * 2 ** 20;
 /** Pause after a change of the records: another host may have mounted or unmounted a volume. */
 const CHANGED_MS = 1000;
-const MIN_TOLERANCE_BYTES = 2 ** 20;
 const AT_ONCE = 4;
-/**
- * What the file system of a volume may write when its balloon grows: a bitmap of 4 KiB for each 128 MiB, and
- * some more.
- */
-const GROWTH_BYTES = 4 * 2 ** 20;
 /**
  * ext4 needs one to five seconds for each TiB of a balloon. A mount waits this long for a first balloon of
  * more than that size.
  */
 const HUGE = { bytes: 64 * 2 ** 30, waitMs: 15_000 };
-/** Pause before a volume whose balloon could not be resized is measured again. */
-const RETRY_MS = 1000;
-/**
- * Pause after a change before all is measured once more: a pool on btrfs counts freed space as used until its
- * next commit, after 30 s.
- */
-const SETTLE_MS = 35_000;
-/** Measures and resizes up to this many times, because other programs may use space while balloons grow. */
-const ROUNDS = 4;
-
 /** Watches the free space of each disk of this host, and resizes the balloons of the volumes on it. */
 export class Balloons {
   readonly #deps: BalloonsDeps;
@@ -517,90 +457,4 @@ export class Balloons {
       })),
     );
   }
-}
-
-/**
- * Returns the balloons to resize. Adds the volumes whose balloons must not grow now to `stuck`:
- * - those whose deleted files still take space on the disk (ReturningSpace), unless the disk has too little
- * space;
- * - those for which the disk lacks even the space for the metadata of a larger balloon.
- */
-function changesOf(
-  disk: PoolDisk,
-  volumes: readonly MountedVolume[],
-  stuck: Set<string>,
-): (MountedVolume & { size: number })[] {
-  const isStuck = volumes.map(({ id }) => stuck.has(id));
-  const sizes = planAround(disk, volumes, isStuck);
-  const changes = volumes
-    .map((volume, index) => ({ ...volume, size: sizes[index] ?? 0 }))
-    .filter(({ id, size, balloon }) => !stuck.has(id) && size !== balloon);
-  const growing = changes.filter(({ size, balloon }) => size > balloon);
-  // On a completely full disk, the changed metadata gets no space, and the volume would become read-only.
-  const possible = Math.floor(disk.rootFreeBytes / GROWTH_BYTES);
-  const canWait = unclaimedBytes(disk, volumes) >= 0;
-  const early = growing.filter(({ isReturning }, index) => index >= possible || (isReturning && canWait));
-  if (early.length === 0) return changes;
-  for (const { id } of early) stuck.add(id);
-  return changesOf(disk, volumes, stuck);
-}
-
-/** Returns what the writers among the mounted volumes need from the trash. */
-function demandOf(
-  pool: string,
-  volumes: readonly MountedVolume[],
-  writers: readonly MountedVolume[],
-): Demand {
-  const minBytes = minBytesOf(volumes);
-  return {
-    bytesOn: (disk, trashBytes) => demandOnTrash(disk, volumes, { minBytes, trashBytes }),
-    why: `pool ${pool} was running out of space during writes to ${few(writers.map(({ name }) => name))}`,
-  };
-}
-
-function minBytesOf(volumes: readonly MountedVolume[]): number {
-  const growing = volumes.filter(({ growth }) => growth > 0);
-  return Math.max(
-    growing.every(({ isMountedHere }) => isMountedHere) ? MIN_BYTES.local : MIN_BYTES.remote,
-    growing.length * MIN_BYTES.forEachVolume,
-  );
-}
-
-function isWriting({ urgent }: MountedVolume): boolean {
-  return urgent >= MIN_TOLERANCE_BYTES;
-}
-
-function urgentBytesOf(volumes: readonly MountedVolume[]): number {
-  return volumes.reduce((total, { urgent }) => total + urgent, 0);
-}
-
-function planOf(
-  disk: PoolDisk,
-  volumes: readonly MountedVolume[],
-  isComplete: boolean,
-): Omit<Plan, 'validUntilMs'> {
-  // An image that is ahead of its writers needs no more plans than its whole disk would.
-  const growthBytes = disk.freeBytes < enoughFreeBytes(disk) ? 0 : (disk.growthBytes ?? 0);
-  // A volume gets more space after it has used a part of its share.
-  const smallestShare =
-    Math.max(0, disk.freeBytes + growthBytes - reserveOf(disk)) / Math.max(1, volumes.length);
-  // It takes several checks to notice a writer and to give it more.
-  const fillMs = usableBytes(disk, volumes) / Math.max(1, volumes.length) / BYTES_PER_MS / ROUNDS;
-  const minPauseMs = Math.max(WATCH.minPauseMs, WATCH.msForEachVolume * volumes.length);
-  return {
-    urgentBytes: urgentBytesOf(volumes),
-    watchPauseMs: Math.min(LOW_PAUSE_MS, Math.max(minPauseMs, fillMs)),
-    freeBytes: disk.freeBytes,
-    toleranceBytes: Math.max(MIN_TOLERANCE_BYTES, smallestShare / 10),
-    hasBalloons: volumes.some(({ balloon }) => balloon > 0),
-    isComplete,
-  };
-}
-
-/** How long a plan is valid while the free space of the disk stays the same. */
-function validMs({ isComplete, freeBytes }: Omit<Plan, 'validUntilMs'>, before: Plan | undefined): number {
-  if (!isComplete) return RETRY_MS;
-  const isSettled =
-    before?.isComplete === true && Math.abs(freeBytes - before.freeBytes) < before.toleranceBytes;
-  return isSettled ? Infinity : SETTLE_MS;
 }

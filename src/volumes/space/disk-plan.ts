@@ -1,0 +1,164 @@
+/** What balloons.ts concludes from one measurement of a disk and its volumes. Pure functions. */
+import { type PoolDisk, reserveOf } from '../../dataplane/pools/pool-space.js';
+import { few } from '../../lib/text.js';
+import type { Demand } from '../trash/demand.js';
+import {
+  demandOnTrash,
+  enoughFreeBytes,
+  planAround,
+  unclaimedBytes,
+  usableBytes,
+  type VolumeSpace,
+} from './balloon-plan.js';
+import type { Borrower } from './borrowers.js';
+
+export interface MountedVolume extends VolumeSpace, Borrower {
+  readonly name: string;
+  readonly urgent: number;
+  /** False if another host has mounted it. */
+  readonly isMountedHere: boolean;
+  /** The disk has not got back the space of deleted files yet. */
+  readonly isReturning: boolean;
+}
+
+/** What the balloons of a disk are based on. */
+export interface Plan {
+  readonly freeBytes: number;
+  /** Smaller changes of the free space need no new plan. */
+  readonly toleranceBytes: number;
+  readonly hasBalloons: boolean;
+  /** The sum of `VolumeSpace.urgent`. */
+  readonly urgentBytes: number;
+  /**
+   * The pause between checks while the disk has a trash: a volume that begins to write must not use up its
+   * share in that time.
+   */
+  readonly watchPauseMs: number;
+  /** No balloon had to change. */
+  readonly isComplete: boolean;
+  /** By the monotonic clock. */
+  readonly validUntilMs: number;
+}
+
+/** Assumed write speed. Most disks are slower. */
+export const BYTES_PER_MS = 2_000_000;
+/**
+ * Pause between checks of a disk with little space. If another program fills the disk, the pool's reserve
+ * lasts this long.
+ */
+export const LOW_PAUSE_MS = 250;
+/**
+ * The shortest pause between checks of a disk with a trash. It grows with the number of volumes that each
+ * check measures.
+ */
+const WATCH = { minPauseMs: 40, msForEachVolume: 5 };
+/**
+ * The plugin cannot see failed writes. So on a disk with a trash, the mounted volumes keep this much free
+ * space, in which the plugin can detect a writer. The writes of another host become visible only when they
+ * leave its memory.
+ */
+const MIN_BYTES = { local: 32 * 2 ** 20, remote: 128 * 2 ** 20, forEachVolume: 8 * 2 ** 20 };
+const MIN_TOLERANCE_BYTES = 2 ** 20;
+/**
+ * What the file system of a volume may write when its balloon grows: a bitmap of 4 KiB for each 128 MiB, and
+ * some more.
+ */
+const GROWTH_BYTES = 4 * 2 ** 20;
+/** Pause before a volume whose balloon could not be resized is measured again. */
+const RETRY_MS = 1000;
+/**
+ * Pause after a change before all is measured once more: a pool on btrfs counts freed space as used until its
+ * next commit, after 30 s.
+ */
+const SETTLE_MS = 35_000;
+/** Measures and resizes up to this many times, because other programs may use space while balloons grow. */
+export const ROUNDS = 4;
+
+/**
+ * Returns the balloons to resize. Adds the volumes whose balloons must not grow now to `stuck`:
+ * - those whose deleted files still take space on the disk (ReturningSpace), unless the disk has too little
+ * space;
+ * - those for which the disk lacks even the space for the metadata of a larger balloon.
+ */
+export function changesOf(
+  disk: PoolDisk,
+  volumes: readonly MountedVolume[],
+  stuck: Set<string>,
+): (MountedVolume & { size: number })[] {
+  const isStuck = volumes.map(({ id }) => stuck.has(id));
+  const sizes = planAround(disk, volumes, isStuck);
+  const changes = volumes
+    .map((volume, index) => ({ ...volume, size: sizes[index] ?? 0 }))
+    .filter(({ id, size, balloon }) => !stuck.has(id) && size !== balloon);
+  const growing = changes.filter(({ size, balloon }) => size > balloon);
+  // On a completely full disk, the changed metadata gets no space, and the volume would become read-only.
+  const possible = Math.floor(disk.rootFreeBytes / GROWTH_BYTES);
+  const canWait = unclaimedBytes(disk, volumes) >= 0;
+  const early = growing.filter(({ isReturning }, index) => index >= possible || (isReturning && canWait));
+  if (early.length === 0) return changes;
+  for (const { id } of early) stuck.add(id);
+  return changesOf(disk, volumes, stuck);
+}
+
+/** Returns what the writers among the mounted volumes need from the trash. */
+export function demandOf(
+  pool: string,
+  volumes: readonly MountedVolume[],
+  writers: readonly MountedVolume[],
+): Demand {
+  const minBytes = minBytesOf(volumes);
+  return {
+    bytesOn: (disk, trashBytes) => demandOnTrash(disk, volumes, { minBytes, trashBytes }),
+    why: `pool ${pool} was running out of space during writes to ${few(writers.map(({ name }) => name))}`,
+  };
+}
+
+export function minBytesOf(volumes: readonly MountedVolume[]): number {
+  const growing = volumes.filter(({ growth }) => growth > 0);
+  return Math.max(
+    growing.every(({ isMountedHere }) => isMountedHere) ? MIN_BYTES.local : MIN_BYTES.remote,
+    growing.length * MIN_BYTES.forEachVolume,
+  );
+}
+
+export function isWriting({ urgent }: MountedVolume): boolean {
+  return urgent >= MIN_TOLERANCE_BYTES;
+}
+
+export function urgentBytesOf(volumes: readonly MountedVolume[]): number {
+  return volumes.reduce((total, { urgent }) => total + urgent, 0);
+}
+
+export function planOf(
+  disk: PoolDisk,
+  volumes: readonly MountedVolume[],
+  isComplete: boolean,
+): Omit<Plan, 'validUntilMs'> {
+  // An image that is ahead of its writers needs no more plans than its whole disk would.
+  const growthBytes = disk.freeBytes < enoughFreeBytes(disk) ? 0 : (disk.growthBytes ?? 0);
+  // A volume gets more space after it has used a part of its share.
+  const smallestShare =
+    Math.max(0, disk.freeBytes + growthBytes - reserveOf(disk)) / Math.max(1, volumes.length);
+  // It takes several checks to notice a writer and to give it more.
+  const fillMs = usableBytes(disk, volumes) / Math.max(1, volumes.length) / BYTES_PER_MS / ROUNDS;
+  const minPauseMs = Math.max(WATCH.minPauseMs, WATCH.msForEachVolume * volumes.length);
+  return {
+    urgentBytes: urgentBytesOf(volumes),
+    watchPauseMs: Math.min(LOW_PAUSE_MS, Math.max(minPauseMs, fillMs)),
+    freeBytes: disk.freeBytes,
+    toleranceBytes: Math.max(MIN_TOLERANCE_BYTES, smallestShare / 10),
+    hasBalloons: volumes.some(({ balloon }) => balloon > 0),
+    isComplete,
+  };
+}
+
+/** How long a plan is valid while the free space of the disk stays the same. */
+export function validMs(
+  { isComplete, freeBytes }: Omit<Plan, 'validUntilMs'>,
+  before: Plan | undefined,
+): number {
+  if (!isComplete) return RETRY_MS;
+  const isSettled =
+    before?.isComplete === true && Math.abs(freeBytes - before.freeBytes) < before.toleranceBytes;
+  return isSettled ? Infinity : SETTLE_MS;
+}
