@@ -117,6 +117,39 @@ export function planBalloons(disk: PoolSpace, volumes: readonly VolumeSpace[]): 
   });
 }
 
+/** What a plan leaves for volumes that are mounted after it. */
+export interface Room {
+  /** See `unclaimedBytes`. */
+  readonly spareBytes: number;
+  /** What a large volume may have, so that the next plan need not take it back. */
+  readonly maxBytes: number;
+  /** With less, a large volume needs space from the others. */
+  readonly minBytes: number;
+}
+
+/** Returns the room beside volumes whose balloons have their planned sizes. */
+export function roomBeside(disk: PoolSpace, volumes: readonly VolumeSpace[]): Room {
+  const usable = usableBytes(disk, volumes);
+  return {
+    spareBytes: unclaimedBytes(disk, volumes),
+    maxBytes: equalShare(usable, [...volumes.map(capacityOf), Infinity]),
+    minBytes: (usable * LOW) / (volumes.length + 1),
+  };
+}
+
+/** Returns the balloon size of one more volume, or null if the other balloons have to change for it. */
+export function planWithin(disk: PoolSpace, room: Room, volume: VolumeSpace): number | null {
+  const bytes = Math.min(room.spareBytes - volume.pending, room.maxBytes);
+  if (bytes <= 0 || bytes < Math.min(capacityOf(volume), room.minBytes)) return null;
+  const freeBytes = reserveOf(disk) + volume.pending + bytes;
+  return planBalloons({ ...disk, freeBytes }, [volume])[0] ?? null;
+}
+
+/** Returns the room that is left when a volume has a balloon of this size. */
+export function roomAfter(room: Room, { balloon, free, growth, pending }: VolumeSpace, size: number): Room {
+  return { ...room, spareBytes: room.spareBytes - pending - Math.min(free + balloon - size, growth) };
+}
+
 /** The free space that each volume may have: what its writers need now, and an equal share of the rest. */
 function sharesOf(disk: PoolSpace, volumes: readonly VolumeSpace[]): number[] {
   const usable = Math.max(0, usableBytes(disk, volumes));

@@ -21,7 +21,7 @@ import type { TargetRecord, VolumeRecord } from '../../cluster/state/records.js'
 import { fileSystemBytesOf } from '../records/growth.js';
 import { activeReplica, isStoredOn, poolOf, replicaOf } from '../records/volume.js';
 import type { Trash } from '../trash/trash.js';
-import { enoughFreeBytes, loanFromReserve, planBalloons, usableBytes, volumeSpace } from './balloon-plan.js';
+import { enoughFreeBytes, loanFromReserve, planBalloons, planWithin, roomAfter, usableBytes, volumeSpace } from './balloon-plan.js';
 import { BalloonResizes, RESIZE_MS } from './balloon-resizes.js';
 import { Borrowers } from './borrowers.js';
 import {
@@ -90,6 +90,8 @@ export class Balloons {
   readonly #plans = new Map<string, Plan>();
   /** Volumes were mounted or unmounted since the last check. */
   #hasChanged = false;
+  /** By the monotonic clock. Many mounts in a row must not each cause a measurement of all volumes. */
+  #followsChangesAtMs = 0;
   /** IDs of the volumes that get a huge balloon now. No container uses them yet, so plans leave them out. */
   readonly #preparing = new Set<string>();
   /** The pools that store volumes, or null if the next check has to find them again. */
@@ -125,10 +127,44 @@ export class Balloons {
     if (!isStoredOn(volume, node)) return this.#remote.mounted(ctx, volume);
     const disk = await this.#diskOf(activeReplica(volume).pool);
     const [space] = await this.#measure([volume]);
-    if (space && disk.freeBytes < enoughFreeBytes(disk)) await this.#prepareHuge(ctx, volume, disk, space);
-    if (disk.freeBytes < enoughFreeBytes(disk) || (space?.balloon ?? 0) > 0)
+    const isLow = disk.freeBytes < enoughFreeBytes(disk);
+    if (space && isLow) await this.#prepareHuge(ctx, volume, disk, space);
+    const plan = this.#plans.get(disk.id);
+    // The plan does not count this volume.
+    if (plan && !isLow) this.#plans.set(disk.id, { ...plan, room: null });
+    if (isLow ? !(await this.#fitIn(ctx, volume, disk)) : (space?.balloon ?? 0) > 0)
       await this.#rebalanceAndWait(withDeadline(ctx, RESIZE_MS), disk.id, activeReplica(volume).pool);
     this.#schedule(this.#pauseAfter(disk));
+  }
+
+  /**
+   * Gives a volume a part of the space that the last plan has left, so that a mount measures no other volume.
+   * Returns false if that is too little.
+   */
+  #fitIn(caller: Ctx, volume: VolumeRecord, { id }: PoolDisk): Promise<boolean> {
+    const { fileSystems, paths, pools } = this.#deps;
+    const ctx = withDeadline(caller, RESIZE_MS);
+    const { pool, sizeBytes } = activeReplica(volume);
+    const fit = async () => {
+      const plan = this.#plans.get(id);
+      if (!plan?.room || plan.urgentBytes > 0) return false;
+      const [disk, [space], file] = await Promise.all([
+        this.#diskOf(pool),
+        this.#measure([volume]),
+        poolOf(pools, volume).usage(replicaOf(volume)),
+      ]);
+      if (!space || !file) return false;
+      const claim = volumeSpace(space, file, sizeBytes);
+      const spareBytes = plan.room.spareBytes - Math.max(0, plan.freeBytes - disk.freeBytes);
+      const size = planWithin(disk, { ...plan.room, spareBytes }, claim);
+      if (size === null) return false;
+      if (size !== space.balloon) await fileSystems.resizeBalloon(ctx, paths.mountpoint(volume.id), size);
+      const hasBalloons = plan.hasBalloons || size > 0;
+      this.#plans.set(id, { ...plan, hasBalloons, room: roomAfter(plan.room, claim, size) });
+      this.#hasChanged = true;
+      return true;
+    };
+    return this.#locks.run(id, ctx.signal, fit).catch(() => false);
   }
 
   /**
@@ -217,8 +253,8 @@ export class Balloons {
 
   /** Reads only the free space of each disk while nothing changes. Returns the pause until the next check. */
   async #check(ctx: Ctx): Promise<number> {
-    const hasChanged = this.#hasChanged;
-    this.#hasChanged = false;
+    const hasChanged = this.#hasChanged && performance.now() >= this.#followsChangesAtMs;
+    if (hasChanged) [this.#hasChanged, this.#followsChangesAtMs] = [false, performance.now() + CHANGED_MS];
     if (hasChanged || this.#usedPools === null)
       this.#usedPools = new Set(this.#ownVolumes().map(({ volume }) => activeReplica(volume).pool));
     const disks = new Map<string, PoolDisk & { readonly pool: string }>();

@@ -6,6 +6,8 @@ import {
   demandOnTrash,
   enoughFreeBytes,
   planAround,
+  type Room,
+  roomBeside,
   unclaimedBytes,
   usableBytes,
   type VolumeSpace,
@@ -36,6 +38,8 @@ export interface Plan {
   readonly watchPauseMs: number;
   /** No balloon had to change. */
   readonly isComplete: boolean;
+  /** Null if the balloons have changed after the measurement by amounts that are unknown. */
+  readonly room: Room | null;
   /** By the monotonic clock. */
   readonly validUntilMs: number;
 }
@@ -149,6 +153,7 @@ export function planOf(
     toleranceBytes: Math.max(MIN_TOLERANCE_BYTES, smallestShare / 10),
     hasBalloons: volumes.some(({ balloon }) => balloon > 0),
     isComplete,
+    room: isComplete ? roomBeside(disk, volumes) : null,
   };
 }
 

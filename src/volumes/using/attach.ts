@@ -61,6 +61,9 @@ export async function acquireAttachment(
   const holder = volume && deps.records.usedBy(volume);
   /** Why this call is waiting. After a timeout, that explains more than the aborted request. */
   let refusal = holder && holder !== deps.node ? heldError(deps, name, holder) : null;
+  const attachment = refusal && volume && deps.records.attachment(volume.id);
+  // The question ends the wait of a late release there.
+  if (attachment) void isBeingReleased(ctx, deps.link, attachment);
   for (;;) {
     try {
       refusal = await tryToAttach(ctx, deps, name, { last, releasedBy });
@@ -110,11 +113,9 @@ async function waitForRelease(
   if (reservation && isHeldByOperation(volume, holder.node))
     return reservedError(name, reservation, host, 'unavailable');
   const inUse = volumeInUseError(name, host);
-  // The question also ends the wait of a late release there.
-  const answer = isBeingReleased(ctx, link, holder);
   if (performance.now() < releasedBy) return inUse;
   // A release first writes the page cache, which takes long on a busy disk.
-  if (await answer) return stillReleasingError(name, host);
+  if (await isBeingReleased(ctx, link, holder)) return stillReleasingError(name, host);
   throw inUse;
 }
 

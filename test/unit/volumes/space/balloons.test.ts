@@ -601,6 +601,22 @@ it('volumes are only measured when the free space of the disk has changed', asyn
   expect(freeIn(one)).toBeGreaterThan(GIB);
 });
 
+it('mounts in a small pool measure few other volumes, and never promise too much', async () => {
+  otherData = 13 * GIB;
+  const balloons = start('host');
+  const mount = async (number: number) => {
+    const volume = put(String(number), 'host');
+    await balloons.mounted(ctx, recordOf(String(number)));
+    expect(promised()).toBeLessThanOrEqual(6 * GIB);
+    expect(freeIn(volume)).toBeGreaterThan((3 * GIB) / number);
+  };
+  for (let number = 1; number <= 40; number += 1) await mount(number);
+  measured = 0;
+  for (let number = 41; number <= 80; number += 1) await mount(number);
+  // All others at each mount would be 2,400 at least.
+  expect(measured).toBeLessThan(1200);
+});
+
 it('the space of an unmounted volume goes to the others', async () => {
   const one = put('one', 'host');
   put('two', 'host');

@@ -131,7 +131,7 @@ it('a mount waits for a host that has no mounts left, and gets the volume after 
   let questions = 0;
   await startBesideHolder(() => {
     questions += 1;
-    if (questions === 2) void host.memory.transact(ctx, { if: [], then: [{ delete: keys.attachment(id) }] });
+    if (questions === 3) void host.memory.transact(ctx, { if: [], then: [{ delete: keys.attachment(id) }] });
     return 0;
   });
   await mount();
@@ -142,5 +142,6 @@ it('a mount is rejected as soon as the other host reports a mount', async () => 
   let questions = 0;
   await startBesideHolder(() => (questions += 1));
   await expect(mount()).rejects.toThrow('is in use on host node-b: stop the containers');
-  expect(questions).toBe(1);
+  // The first one only ends a late release.
+  expect(questions).toBe(2);
 });

@@ -87,6 +87,39 @@ describe('a mount', () => {
   });
 });
 
+describe('the mount for the copy of an image', () => {
+  const [copy, container] = ['a'.repeat(64), 'b'.repeat(64)];
+  const steps = () => host.plane.effects.map((effect) => effect.split(' ')[0]);
+
+  beforeEach(async () => {
+    await start();
+    await plugin.service.mount(ctx, 'db', copy);
+    host.plane.effects.length = 0;
+    await plugin.service.unmount(ctx, 'db', copy);
+  });
+
+  it('stays for the container, whose own unmount releases it at once', async () => {
+    await plugin.upkeep.reconcile(ctx);
+    await plugin.service.mount(ctx, 'db', container);
+    expect(steps()).not.toContain('unmount');
+    plugin.upkeep.onEvent(eventOf('volume', 'mount'));
+    await plugin.service.unmount(ctx, 'db', container);
+    expect(await status()).toMatchObject({ attachedTo: '' });
+  });
+
+  it('is released if no container starts', async () => {
+    expect(await status()).toMatchObject({ mountsHere: 0, attachedTo: 'node-a' });
+    await eventually(async () => {
+      expect(await status()).toMatchObject({ attachedTo: '' });
+    });
+  });
+
+  it('does not prevent a removal', async () => {
+    await plugin.service.remove(ctx, 'db');
+    expect(plugin.service.list()).toEqual([]);
+  });
+});
+
 describe('a mount without a container', () => {
   const reconnected: StreamItem = {
     kind: 'dropout',
