@@ -3,6 +3,7 @@ import type { Projects } from '../projects/front.js';
 import type { ProjectSummaries } from './projects/summaries.js';
 import type { PrivateSnapshots, SnapshotService } from '../snapshots/front.js';
 
+import type { SavedFiles } from './making/saved-files.js';
 import type { Integrity } from './repositories/integrity.js';
 import type { Repositories } from './repositories/repositories.js';
 import type { AllowedRepositories } from './restic/allowed-repositories.js';
@@ -20,6 +21,7 @@ export interface BackupDeps extends Core {
   readonly repositories: Repositories;
   readonly allowed: AllowedRepositories;
   readonly integrity: Integrity;
+  readonly savedFiles: SavedFiles;
   readonly reports: Reports;
   readonly summaries: ProjectSummaries;
   /** For how long a scheduled backup may hold writers. */

@@ -34,6 +34,7 @@ import { Restores } from './restore/restores.js';
 import { maxHoldSetting } from './settings.js';
 import { volumeExtension } from './volume-extension.js';
 import { clusterExtension } from './records.js';
+import { SavedFiles } from './making/saved-files.js';
 import { Integrity } from './repositories/integrity.js';
 import { status } from './status.js';
 import { LostBackups } from './watch/lost-backups.js';
@@ -122,6 +123,7 @@ function collectDeps(ctx: Ctx, core: Core, apiOf: ApiOf): BackupDeps {
     repositories,
     allowed,
     integrity: new Integrity({ restic, repositories, reports }),
+    savedFiles: new SavedFiles(),
     reports,
     summaries: createProjectSummaries(core),
     maxHoldMs: settingOf(core.config, maxHoldSetting),

@@ -169,7 +169,7 @@ async function removeExpired(
 ): Promise<boolean> {
   const { operations, repositories, restic } = deps;
   const repository = await repositories.get(ctx, running.parameters.repository);
-  const all = await restic.list(ctx, repository);
+  const all = await restic.list(ctx, repository, { isInUse: true });
   // Only a new backup makes an old one expire.
   if (!all.some((backup) => backup.run === run.id)) return false;
   for (const scheduled of await scheduledVolumes(ctx, deps, running, repository))

@@ -427,23 +427,29 @@ export class BackupRun {
 
   async #uploadProject(
     ctx: Ctx,
-    { description, inspected }: ReadProject,
+    project: ReadProject,
     uploaded: readonly Backup[],
     directories: readonly Backup[],
   ): Promise<Backup> {
+    const { restic, savedFiles } = this.#deps;
+    const { description, inspected } = project;
     const { name } = description;
     const { lineage, source } = uploaded[0] ?? {
       lineage: inspected?.state.lineage ?? '',
       source: inspected?.state.id,
     };
-    return this.#deps.restic.backup(ctx, await this.#repositoryForHostFiles(ctx), {
+    const repository = await this.#repositoryForHostFiles(ctx);
+    savedFiles.forget(repository, project);
+    const backup = await restic.backup(ctx, repository, {
       identity: { type: 'project', name, lineage, source, run: this.id, kind: this.#kind, project: name },
       files: filesOfProject({
         ...description,
-        volumes: uploaded.map((backup) => backup.name),
+        volumes: uploaded.map((one) => one.name),
         backups: [...uploaded, ...directories].map(({ id }) => id),
       }),
     });
+    savedFiles.note(repository, project);
+    return backup;
   }
 
   get #saved(): BackupCheckpoint {

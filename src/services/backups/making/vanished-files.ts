@@ -30,6 +30,7 @@ export async function rejectVanishedFiles(
   project: ReadProject,
 ): Promise<string[]> {
   const { configuration, name } = project.description;
+  if (deps.savedFiles.areUnchanged(repository, project)) return [];
   const last = await readLastFiles(ctx, deps, repository, project);
   if (last === null) return [];
   const consent = `To go on without it: docker openebs backup create --project ${name} --repo ${repository.name} --allow-missing-files`;

@@ -27,8 +27,11 @@ export interface RepairResult {
   readonly removed: readonly Backup[];
 }
 
-/** A check that takes longer than this is not repeated with each backup. */
-const QUICK_CHECK_MS = 30_000;
+/**
+ * A check that takes longer than this is not repeated with each backup. It reads all backups, so a night would
+ * grow with the square of the projects.
+ */
+const QUICK_CHECK_MS = 5000;
 /** A slow check stays valid for this many times its duration. */
 const SLOW_CHECK_FACTOR = 10;
 

@@ -33,6 +33,7 @@ import {
   type CheckRequest,
   type FileRequest,
   hasProblem,
+  type ListOptions,
   NoRoomError,
   type Repository,
   RepositoryError,
@@ -73,13 +74,18 @@ export class JobRestic implements Restic {
     this.#parts = parts;
   }
 
-  async list(ctx: Ctx, repository: Repository): Promise<Backup[]> {
-    return (await this.listAll(ctx, repository)).filter(({ incomplete }) => incomplete === undefined);
+  async list(ctx: Ctx, repository: Repository, { isInUse = false }: ListOptions = {}): Promise<Backup[]> {
+    const all = await (isInUse ? this.#list(ctx, repository, []) : this.listAll(ctx, repository));
+    return all.filter(({ incomplete }) => incomplete === undefined);
   }
 
-  async listAll(ctx: Ctx, repository: Repository, ids: readonly string[] = []): Promise<Backup[]> {
+  listAll(ctx: Ctx, repository: Repository, ids: readonly string[] = []): Promise<Backup[]> {
     // Forces the check, because it fails within seconds if the server is down, and a user is waiting.
     this.#checked.delete(repository.name);
+    return this.#list(ctx, repository, ids);
+  }
+
+  async #list(ctx: Ctx, repository: Repository, ids: readonly string[]): Promise<Backup[]> {
     await this.#rejectOther(ctx, repository);
     const list = new SnapshotList();
     try {

@@ -167,9 +167,14 @@ export interface CheckRequest {
   readonly locks: boolean;
 }
 
+export interface ListOptions {
+  /** The caller has just used the repository, so it needs no quick probe of its server. */
+  readonly isInUse?: boolean;
+}
+
 export interface Restic {
   /** Lists the complete backups of the plugin, the oldest first. */
-  list(ctx: Ctx, repository: Repository): Promise<Backup[]>;
+  list(ctx: Ctx, repository: Repository, options?: ListOptions): Promise<Backup[]>;
   /**
    * Like `list`, but with the incomplete backups.
    * @param ids beginnings of IDs. Reads only these, so that no other file matters, and no mark either

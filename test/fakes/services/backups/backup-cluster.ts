@@ -5,6 +5,7 @@
 import type { BackupResult, NewBackup } from '../../../../src/services/backups/making/backup-service.js';
 import { type Making, startMaking } from '../../../../src/services/backups/making/build.js';
 import type { BackupDeps } from '../../../../src/services/backups/deps.js';
+import { SavedFiles } from '../../../../src/services/backups/making/saved-files.js';
 import { Integrity } from '../../../../src/services/backups/repositories/integrity.js';
 import { AllowedRepositories } from '../../../../src/services/backups/restic/allowed-repositories.js';
 import type { BackupRequest, Repository } from '../../../../src/services/backups/restic/restic.js';
@@ -140,6 +141,7 @@ export class BackupCluster extends UndoCluster {
       life,
       stub({
         ...parts,
+        savedFiles: new SavedFiles(),
         state: this.memory,
         restic: stub<BackupDeps['restic']>({
           list: (caller, repository) => this.restic.list(caller, repository),
