@@ -10,6 +10,7 @@ import { parseJson } from '../../../lib/json.js';
 import { sleep } from '../../../lib/sleep.js';
 import { parseSnapshotName } from '../../../lib/snapshot-names.js';
 import type { LinkRoutes, RequestRoute, Route } from '../../../cluster/link/link.js';
+import { isLost } from '../../../volumes/records/liveness.js';
 import { isInCutover } from '../../../volumes/records/moving.js';
 import { requireSharedEngine } from '../../shared-engine.js';
 import { keepImages } from '../kept-images.js';
@@ -173,19 +174,18 @@ async function addHistory(ctx: Ctx, deps: ProjectDeps, project: string, json: st
 
 /**
  * Waits until no other host uses these volumes, none is in a cutover, and this host has their newest records.
- * After a timeout it returns without an error: starting a container then reports the cause.
+ * A lost host releases nothing, and the mount takes over from it. After a timeout it returns without an
+ * error: starting a container then reports the cause.
  */
-export async function untilMountable(
-  ctx: Ctx,
-  { node, records }: ProjectDeps,
-  names: readonly string[],
-): Promise<void> {
+export async function untilMountable(ctx: Ctx, deps: ProjectDeps, names: readonly string[]): Promise<void> {
+  const { node, records } = deps;
   const end = performance.now() + RELEASE_MS;
   for (const name of names)
     for (;;) {
       const volume = await records.fetch(ctx, name);
       if (volume === null || performance.now() > end) break;
-      if ((records.usedBy(volume) ?? node) === node && !isInCutover(volume)) break;
+      const user = records.usedBy(volume) ?? node;
+      if ((user === node || isLost(deps, user)) && !isInCutover(volume)) break;
       await sleep(POLL_MS, ctx.signal);
       ctx.signal.throwIfAborted();
     }
