@@ -1,3 +1,4 @@
+import { timeLimitSignal } from './lib/overload.js';
 import type { Log } from './log.js';
 
 /** First parameter of each operation: its log, its signal to abort, and the ID of its request. */
@@ -7,7 +8,7 @@ export interface Ctx {
   readonly requestId: string;
 }
 
-/** Adds a deadline. The caller's signal still applies. */
+/** Adds a deadline, which comes later while the process is overloaded. The caller's signal still applies. */
 export function withDeadline(ctx: Ctx, ms: number): Ctx {
-  return { ...ctx, signal: AbortSignal.any([ctx.signal, AbortSignal.timeout(ms)]) };
+  return { ...ctx, signal: AbortSignal.any([ctx.signal, timeLimitSignal(ms)]) };
 }

@@ -133,6 +133,9 @@ if (accepted === null)
     log.warn({ err }, 'cannot note that the settings are valid: the next start takes longer');
   });
 
+const { watchOverload } = await import('./lib/overload.js');
+void watchOverload(new AbortController().signal);
+
 const { useDayStart } = await import('./lib/day-start.js');
 const { findHostTimeZone } = await import('./app/startup/time-zone.js');
 useDayStart({ ...config.dayStart, timeZone: config.dayStart.timeZone || (await findHostTimeZone(view)) });

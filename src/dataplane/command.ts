@@ -4,6 +4,7 @@ import { open } from 'node:fs/promises';
 import { promisify } from 'node:util';
 import type { Ctx } from '../context.js';
 import { AppError } from '../errors.js';
+import { timeLimitSignal } from '../lib/overload.js';
 import { sleep, unlessAborted } from '../lib/sleep.js';
 
 export interface CommandResult {
@@ -40,7 +41,7 @@ export async function runCommand(
   args: readonly string[],
   { timeoutMs = TIMEOUT_MS, onOutput }: CommandOptions = {},
 ): Promise<CommandResult> {
-  const timeout = timeoutMs === Infinity ? new AbortController().signal : AbortSignal.timeout(timeoutMs);
+  const timeout = timeoutMs === Infinity ? new AbortController().signal : timeLimitSignal(timeoutMs);
   const signal = AbortSignal.any([ctx.signal, timeout]);
   const running = execute(program, args, { signal, encoding: 'utf8', maxBuffer: MAX_OUTPUT_BYTES });
   const { child } = running;

@@ -7,6 +7,7 @@ import type { Ctx } from '../context.js';
 import { AppError, type ErrorCode } from '../errors.js';
 import { apiPrefix } from './engine-api.js';
 import { asObject, parseJson } from '../lib/json.js';
+import { timeLimitSignal } from '../lib/overload.js';
 import { unlessAborted } from '../lib/sleep.js';
 import { engineReports } from './error-texts.js';
 
@@ -46,7 +47,7 @@ export async function call<T>(
   timeoutMs: number | null = CALL_TIMEOUT_MS,
 ): Promise<T> {
   const signal =
-    timeoutMs === null ? ctx.signal : AbortSignal.any([ctx.signal, AbortSignal.timeout(timeoutMs)]);
+    timeoutMs === null ? ctx.signal : AbortSignal.any([ctx.signal, timeLimitSignal(timeoutMs)]);
   try {
     // A request that waits for its connection would ignore the signal until that connection opens.
     return await unlessAborted(operation(signal), signal);
@@ -221,7 +222,7 @@ export function openEngine(target: string | EngineAgent): Docker {
   let prefix: string | undefined;
   const send = async (call: Dialed): Promise<unknown> => {
     if (WITHOUT_VERSION.includes(call.path)) return exchange(call);
-    const signal = call.abortSignal ?? AbortSignal.timeout(CALL_TIMEOUT_MS);
+    const signal = call.abortSignal ?? timeLimitSignal(CALL_TIMEOUT_MS);
     prefix ??= apiPrefix(asObject(await request(docker, '/version', signal)));
     try {
       return await exchange({ ...call, path: `${prefix}${call.path}` });

@@ -1,4 +1,5 @@
 import { AppError } from '../errors.js';
+import { setTimeLimit } from './overload.js';
 
 const LIMIT_MS = 10_000;
 /** Disk -> the number of its calls that are still pending after their time limit. */
@@ -20,14 +21,14 @@ export async function onDisk<T>(
   const running = operation();
   const late = Promise.withResolvers<never>();
   // Not AbortSignal.timeout: it would wake the process for each call, long after its answer.
-  const timer = setTimeout(() => {
+  const cancel = setTimeLimit(() => {
     noteStuck(disk, running);
     late.reject(noAnswer(disk));
-  }, limitMs).unref();
+  }, limitMs);
   try {
     return await Promise.race([running, late.promise]);
   } finally {
-    clearTimeout(timer);
+    cancel();
   }
 }
 

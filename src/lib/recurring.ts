@@ -3,6 +3,7 @@
  * that they wake the process together.
  */
 import type { Ctx } from '../context.js';
+import { isOverloaded, yieldToUrgentCalls } from './overload.js';
 import { msToNextTick, sleepToNextTick } from './sleep.js';
 
 /** The interval of a task on a busy host, and on an idle one. `slowMs` is a multiple of `fastMs`. */
@@ -22,6 +23,8 @@ export interface RecurringTask {
   readonly waitsFirst?: boolean;
   /** Begins each run on time, even if the last one has not ended. */
   readonly overlaps?: boolean;
+  /** No mount needs it. So an overloaded process runs it at the slow interval, and after Docker's calls. */
+  readonly canWait?: boolean;
   /** Ends the task for good. */
   readonly isDone?: () => boolean;
   readonly run: () => Promise<void> | void;
@@ -29,7 +32,8 @@ export interface RecurringTask {
 
 /** Repeats the task until it is done or the signal aborts, also after an error. Never rejects. */
 export async function runRecurring({ log, signal }: Pick<Ctx, 'log' | 'signal'>, task: RecurringTask) {
-  const { every, isIdle = () => false } = task;
+  const { canWait = false, every } = task;
+  const isIdle = () => task.isIdle?.() === true || (canWait && isOverloaded());
   const intervals = typeof every === 'number' ? { fastMs: every, slowMs: every } : every;
   const hasEnded = () => signal.aborted || task.isDone?.() === true;
   const attempt = async () => {
@@ -41,6 +45,8 @@ export async function runRecurring({ log, signal }: Pick<Ctx, 'log' | 'signal'>,
   };
   if (task.waitsFirst) await untilDue(intervals, isIdle, signal);
   while (!hasEnded()) {
+    if (canWait) await yieldToUrgentCalls(signal);
+    if (signal.aborted) return;
     if (task.overlaps) void attempt();
     else await attempt();
     if (!hasEnded()) await untilDue(intervals, isIdle, signal);

@@ -62,6 +62,7 @@ export function startSchedules(ctx: Ctx, deps: VolumeDeps, schedules: readonly S
     every: CHECK_MS,
     waitsFirst: true,
     overlaps: true,
+    canWait: true,
     async run() {
       await Promise.all(queues.map((queue) => queue.check()));
     },

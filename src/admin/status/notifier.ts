@@ -79,7 +79,7 @@ export class Notifier {
 
   /** Checks until the signal aborts. */
   start(): void {
-    const task = { what: 'notify users of problems', every: CHECK_MS, waitsFirst: true };
+    const task = { what: 'notify users of problems', every: CHECK_MS, waitsFirst: true, canWait: true };
     void runRecurring(this.#ctx, { ...task, run: () => this.check() });
   }
 

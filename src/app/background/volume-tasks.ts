@@ -10,6 +10,7 @@ import {
   type OlderRole,
   removeLeftoverContainers,
 } from '../../dataplane/roles/role-checks.js';
+import { isOverloaded, yieldToUrgentCalls } from '../../lib/overload.js';
 import { type Intervals, runRecurring } from '../../lib/recurring.js';
 import { sleep } from '../../lib/sleep.js';
 import type { OrphanedItem } from '../../volumes/upkeep/orphaned-items.js';
@@ -73,8 +74,10 @@ export class VolumeTasks {
     // Writes from another host do not count as a change on this one, so check for served volumes too.
     const isUnused = () => isIdle() && !upkeep.isServing();
     this.#startCheck(pace.checks, isIdle, () => this.#checkDevices());
-    this.#startCheck(pace.checks, isUnused, () => upkeep.checkBackingFiles(ctx));
-    this.#startCheck(pace.measurements, isIdle, () => this.#measure());
+    // These two visit each volume.
+    const orOverloaded = (isSlow: () => boolean) => () => isSlow() || isOverloaded();
+    this.#startCheck(pace.checks, orOverloaded(isUnused), () => upkeep.checkBackingFiles(ctx));
+    this.#startCheck(pace.measurements, orOverloaded(isIdle), () => this.#measure());
     // This check answers from memory while no container waits.
     this.#startCheck(pace.checks, never, () => waiting.check(ctx));
   }
@@ -184,11 +187,12 @@ export class VolumeTasks {
   #repeat(every: Intervals, isIdle: () => boolean, tasks: readonly Task[]): Promise<void> {
     const run = async () => {
       for (const task of tasks) {
+        await yieldToUrgentCalls(this.#ctx.signal);
         // A failure counts as a change, so that the retry comes after the fast interval.
         if (!(await this.#options.results.attempt(task))) this.#parts.volumes.upkeep.changes.note();
       }
     };
-    return runRecurring(this.#ctx, { what: 'maintain the volumes', every, isIdle, run });
+    return runRecurring(this.#ctx, { what: 'maintain the volumes', every, isIdle, canWait: true, run });
   }
 
   /**

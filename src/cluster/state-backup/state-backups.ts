@@ -75,6 +75,7 @@ export class StateBackups {
     const { pollMs, dueAgeMs } = timingOf(everyMs);
     await sleep(FIRST_MS, ctx.signal);
     await runRecurring(ctx, {
+      canWait: true,
       what: 'create a state backup',
       every: pollMs,
       run: async () => {

@@ -2,6 +2,7 @@
 import { type Ctx, withDeadline } from '../../context.js';
 import { IMPORTING } from '../../docker/importing.js';
 import { AppError, hasCode } from '../../errors.js';
+import { urgently } from '../../lib/overload.js';
 import { unlessAborted } from '../../lib/sleep.js';
 import { CallGate } from './call-gate.js';
 import type { VolumeListEntry, VolumeService, VolumeView } from './volume-service.js';
@@ -84,7 +85,7 @@ export class StartingService implements VolumeService {
 
   async mount(ctx: Ctx, name: string, mountId: string): Promise<string> {
     const { service } = await this.#awaitStart(ctx, 'to change');
-    return this.unlessPaused(name, () => service.mount(ctx, name, mountId));
+    return this.unlessPaused(name, () => urgently(() => service.mount(ctx, name, mountId)));
   }
 
   async unmount(ctx: Ctx, name: string, mountId: string): Promise<void> {

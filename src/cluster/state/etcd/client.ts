@@ -19,6 +19,7 @@
 import { Etcd3, type IOptions, type KVClient } from 'etcd3';
 import type { Ctx } from '../../../context.js';
 import type { AppError } from '../../../errors.js';
+import { stretched } from '../../../lib/overload.js';
 import { createBackoff } from '../../../lib/retry.js';
 import { createBudget, type Budget } from '../budget.js';
 import { EtcdError } from '../etcd-error.js';
@@ -85,7 +86,7 @@ export class EtcdClient {
   }
 
   budget(ctx: Ctx): Budget {
-    return createBudget(ctx, this.#timeoutMs);
+    return createBudget(ctx, stretched(this.#timeoutMs));
   }
 
   /** One try. Throws the original error, which `failed` translates. */
@@ -209,6 +210,7 @@ export class EtcdClient {
         ...(tls ? { credentials: credentialsOf(tls) } : {}),
         grpcOptions: {
           ...channelOptions,
+          ...(hosts.every((host) => LOOPBACK.test(host)) && loopbackOptions),
           ...(tls?.serverName === undefined ? {} : { 'grpc.ssl_target_name_override': tls.serverName }),
         },
         defaultCallOptions: { interceptors },
@@ -268,6 +270,13 @@ const channelOptions: NonNullable<IOptions['grpcOptions']> = {
   'grpc.use_local_subchannel_pool': 1,
   'grpc.enable_http_proxy': 0,
 };
+
+const LOOPBACK = /^https?:\/\/(127\.[\d.]+|localhost|\[::1\]):/;
+/**
+ * There, no connection dies silently, and no other member could take over. A late answer to a ping is more
+ * likely the fault of this process, and a new connection makes all watches read their keys again.
+ */
+const loopbackOptions: NonNullable<IOptions['grpcOptions']> = { 'grpc.keepalive_timeout_ms': 60_000 };
 
 function credentialsOf(tls: NonNullable<EtcdOptions['tls']>): NonNullable<IOptions['credentials']> {
   return {

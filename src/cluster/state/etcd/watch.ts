@@ -12,6 +12,7 @@
  */
 import type { IDuplexStream, IWatchRequest, IWatchResponse } from 'etcd3';
 import { AppError } from '../../../errors.js';
+import { setTimeLimit } from '../../../lib/overload.js';
 import { createBackoff } from '../../../lib/retry.js';
 import { isAborted, sleep, unlessAborted } from '../../../lib/sleep.js';
 import type { Log } from '../../../log.js';
@@ -45,6 +46,8 @@ export class EtcdWatches {
    * to.
    */
   readonly #followers = new Map<string, Follower>();
+  /** The signals of the watches that start again. An outage causes one warning, not one for each of them. */
+  readonly #interrupted = new Set<AbortSignal>();
   #lastId = 0;
   /** Opens for the first follower, and ends after the last one. */
   #stream: Promise<Stream> | undefined;
@@ -69,8 +72,6 @@ export class EtcdWatches {
   async #follow(prefix: string, listener: WatchListener, signal: AbortSignal): Promise<void> {
     const { client, list, log } = this.#options;
     const backoff = createBackoff({ minMs: 50, maxMs: 5_000 });
-    // One warning per outage, not one per try.
-    let hasWarned = false;
     const emit = (event: WatchEvent) => {
       try {
         if (!signal.aborted) listener(event);
@@ -81,7 +82,7 @@ export class EtcdWatches {
     const onResponse = (response: IWatchResponse) => {
       if (response.created) {
         backoff.reset();
-        hasWarned = false;
+        this.#interrupted.delete(signal);
       }
       for (const event of toChanges(response)) emit(event);
     };
@@ -91,16 +92,17 @@ export class EtcdWatches {
         emit({ type: 'snapshot', snapshot });
         await this.#followFrom(prefix, snapshot.revision + 1, { signal, onResponse });
       } catch (reason) {
-        if (isAborted(signal)) return;
+        if (isAborted(signal)) break;
         const waitMs = backoff.nextMs();
-        log[hasWarned ? 'debug' : 'warn'](
+        log[this.#interrupted.size > 0 ? 'debug' : 'warn'](
           { prefix, err: client.failed(reason).error, waitMs },
           'etcd stopped reporting changes: reading the keys again',
         );
-        hasWarned = true;
+        this.#interrupted.add(signal);
         await sleep(waitMs, signal);
       }
     }
+    this.#interrupted.delete(signal);
   }
 
   /** Rejects when the watch must start again, or when the signal aborts. */
@@ -111,13 +113,13 @@ export class EtcdWatches {
   ): Promise<never> {
     const id = String((this.#lastId += 1));
     const { promise: ended, reject: onEnd } = Promise.withResolvers<never>();
-    const silence = setTimeout(() => {
+    const cancelSilence = setTimeLimit(() => {
       this.#end(new AppError('deadline_exceeded', 'etcd did not confirm a watch in time'));
     }, this.#options.confirmTimeoutMs);
     this.#followers.set(id, {
       onEnd,
       onResponse(response) {
-        if (response.created) clearTimeout(silence);
+        if (response.created) cancelSilence();
         onResponse(response);
       },
     });
@@ -126,7 +128,7 @@ export class EtcdWatches {
     try {
       return await unlessAborted(ended, signal);
     } finally {
-      clearTimeout(silence);
+      cancelSilence();
       if (this.#followers.delete(id)) {
         if (this.#followers.size === 0) this.#end();
         else this.#send({ cancel_request: { watch_id: id } });

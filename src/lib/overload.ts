@@ -1,0 +1,97 @@
+/**
+ * Notices when this process gets too little processor time. A time limit that expires then blames the wrong
+ * party, and its retries make the process still later. So while it is overloaded, time limits run slower, and
+ * background work waits for Docker's calls.
+ *
+ * It measures how late a timer is, because that shows each cause: a quota, a busy host, a virtual machine
+ * without credits, and the process's own backlog. Leases and the hold of writers do not use this clock.
+ */
+import { sleep } from './sleep.js';
+
+/** No multiple of 100 ms, the usual period of a quota. Otherwise the timer would always be due at its start. */
+const SAMPLE_MS = 530;
+const LATE_MS = 25;
+/** One garbage collection is no overload. */
+const SAMPLES = { all: 5, late: 3 };
+/** A mount then gets 100 s by default, and Docker waits for 120 s. */
+const SLOWDOWN = 4;
+/** Docker's next call usually follows within this time. */
+const URGENT_PAUSE_MS = 3000;
+const MAX_YIELD_MS = 120_000;
+
+/** The newest is last. */
+let wereLate: readonly boolean[] = [];
+/** How far the clock of time limits is behind the monotonic one. */
+let lagMs = 0;
+let isWatching = false;
+let urgentCalls = 0;
+let urgentUntilMs = 0;
+
+/** Measures until the signal aborts. A process that does not call this never counts as overloaded. */
+export async function watchOverload(signal: AbortSignal): Promise<void> {
+  isWatching = true;
+  while (!signal.aborted) {
+    const sinceMs = performance.now();
+    await sleep(SAMPLE_MS, signal);
+    const tookMs = performance.now() - sinceMs;
+    const lateMs = Math.max(0, tookMs - SAMPLE_MS);
+    wereLate = [...wereLate, lateMs > LATE_MS].slice(-SAMPLES.all);
+    if (isOverloaded() || lateMs > LATE_MS) lagMs += (isOverloaded() ? tookMs : lateMs) * (1 - 1 / SLOWDOWN);
+  }
+  [isWatching, wereLate] = [false, []];
+}
+
+export function isOverloaded(): boolean {
+  return wereLate.filter(Boolean).length >= SAMPLES.late;
+}
+
+/** Stretches a time limit that cannot change after its start. */
+export function stretched(ms: number): number {
+  return isOverloaded() ? ms * SLOWDOWN : ms;
+}
+
+/**
+ * Like `setTimeout`, but the time runs slower while the process is overloaded. It does not keep the process
+ * alive. Returns the function that cancels it.
+ */
+export function setTimeLimit(onExpiry: () => void, ms: number): () => void {
+  let countedLagMs = lagMs;
+  const expire = () => {
+    const moreMs = Math.floor(lagMs - countedLagMs);
+    countedLagMs = lagMs;
+    if (moreMs > 0) timer = setTimeout(expire, moreMs).unref();
+    else onExpiry();
+  };
+  let timer = setTimeout(expire, ms).unref();
+  return () => {
+    clearTimeout(timer);
+  };
+}
+
+/** Like `AbortSignal.timeout`, with the clock of `setTimeLimit`. */
+export function timeLimitSignal(ms: number): AbortSignal {
+  if (!isWatching) return AbortSignal.timeout(ms);
+  const expiry = new AbortController();
+  setTimeLimit(() => {
+    expiry.abort(new DOMException('The operation was aborted due to timeout', 'TimeoutError'));
+  }, ms);
+  return expiry.signal;
+}
+
+/** Runs a call for which a container waits. */
+export async function urgently<T>(call: () => Promise<T>): Promise<T> {
+  urgentCalls += 1;
+  try {
+    return await call();
+  } finally {
+    urgentCalls -= 1;
+    urgentUntilMs = performance.now() + URGENT_PAUSE_MS;
+  }
+}
+
+/** Waits while an overloaded process has urgent calls. Never call it in work that such a call may need. */
+export async function yieldToUrgentCalls(signal: AbortSignal): Promise<void> {
+  const endMs = performance.now() + MAX_YIELD_MS;
+  const isBusy = () => isOverloaded() && (urgentCalls > 0 || performance.now() < urgentUntilMs);
+  while (isBusy() && !signal.aborted && performance.now() < endMs) await sleep(2 * SAMPLE_MS, signal);
+}
