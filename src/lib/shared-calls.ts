@@ -1,4 +1,4 @@
-/** Keeps several open pages from multiplying the work of the plugin. */
+/** Keeps several callers, such as open pages or the mounts of a boot, from multiplying the same work. */
 
 /** Returns a function that calls `read`, or joins the call that is in progress. */
 export function shareCalls<Value>(read: () => Promise<Value>): () => Promise<Value> {
@@ -7,6 +7,17 @@ export function shareCalls<Value>(read: () => Promise<Value>): () => Promise<Val
     (running ??= read().finally(() => {
       running = null;
     }));
+}
+
+/** Like `shareCalls`, for each key. */
+export class SharedCalls<Value> {
+  readonly #running = new Map<string, Promise<Value>>();
+
+  run(key: string, call: () => Promise<Value>): Promise<Value> {
+    const running = this.#running.get(key) ?? call().finally(() => this.#running.delete(key));
+    this.#running.set(key, running);
+    return running;
+  }
 }
 
 /**

@@ -52,6 +52,7 @@ const decisions: Record<string, Record<string, string>> = {
   },
   projects: {
     '/v1/projects': READ_ONLY,
+    '/v1/project-snapshots': READ_ONLY,
     '/v1/project-problems': READ_ONLY,
     '/v1/project-reports': READ_ONLY,
     '/v1/retirement': 'a part of "cluster leave"',

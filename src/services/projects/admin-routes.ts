@@ -89,13 +89,18 @@ export function projectRoutes(
       handle: ({ file }) => deps.userDisk.write(ctx, file),
     }),
     get('/v1/projects', {
+      isReadOnly: true,
+      handle: async () => ({ names: await projects.names(ctx) }),
+    }),
+    get('/v1/project-snapshots', {
       // The paths of files, without their content.
       isReadOnly: true,
-      handle: async () => ({ projects: await projects.list(ctx) }),
+      input: z.strictObject({ name: z.string() }),
+      handle: async ({ name }) => ({ project: await projects.list(ctx, name) }),
     }),
     get('/v1/project-problems', {
       isReadOnly: true,
-      handle: async () => ({ problems: await projects.problems(ctx) }),
+      handle: async () => ({ problems: await projects.problems.all(ctx) }),
     }),
     get('/v1/projects/:name', {
       input: z.strictObject({ name: project }),

@@ -1,51 +1,143 @@
 /** Finds what `status` must say about the snapshots and rollbacks of the projects of this host. */
 import type { Ctx } from '../../context.js';
+import type { StreamItem } from '../../docker/docker-event.js';
 import { describeDataRecovery } from '../../lib/snapshot-names.js';
 import { few } from '../../lib/text.js';
 import { versionOf } from './comparison.js';
 import type { ProjectDeps } from './deps.js';
-import { findInterruption } from './interrupted-rollback.js';
+import { findInterruption, type Interruption } from './interrupted-rollback.js';
+import type { SavedVolume } from './model/definition.js';
 import type { Manifest } from './model/manifest.js';
-import type { ProjectProblem } from './project-requests.js';
+import { isProjectName } from './model/name.js';
+import type { ProjectProblem, Usability } from './project-requests.js';
 import { rollbackCommand } from './rollback-command.js';
 import { describeRolledBack } from './rollback-kind.js';
 import { defaultSnapshot } from './rollback-target.js';
-import type { UsabilityCheck } from './usability.js';
+import type { Outline } from './store.js';
+import { UsabilityCheck } from './usability.js';
+
+/** The problems of one project, and what they depend on. */
+interface Found {
+  readonly problems: readonly ProjectProblem[];
+  /** The volumes of the snapshots that were checked. */
+  readonly volumes: readonly SavedVolume[];
+  /** They depend on more, such as a host that did not answer, or on the project's containers. */
+  readonly isVolatile: boolean;
+}
+
+interface Kept extends Found {
+  readonly atMs: number;
+  readonly stamp: string;
+  /** What `#recordsOf` has returned. */
+  readonly records: readonly unknown[];
+}
 
 const FAILED_UPDATE_MS = 24 * 3_600_000;
-
+/** How long a request waits for the hosts and pools of the volumes. */
+export const CHECK_MS = 4000;
 /**
- * Returns the problems of one project. It checks two snapshots: the default target of a rollback, and the one
- * that undoes the last rollback.
+ * Nothing reports a file that somebody changes in a pool or in the project's directory, so a result expires.
+ * The regular check renews it earlier, so that no request has to.
  */
-export async function problemsOf(
-  ctx: Ctx,
-  deps: ProjectDeps,
-  check: UsabilityCheck,
-  project: string,
-): Promise<ProjectProblem[]> {
-  const { manifests, damaged } = await deps.store.list(project);
-  const complete = manifests.filter(({ state }) => state === 'complete');
-  const snapshots = complete.map((one) => ({ ...one, version: versionOf(one.containers) }));
-  const version = versionOf((await deps.store.findDefinition(project))?.containers ?? []);
+const MAX_AGE_MS = { request: 30 * 60_000, regular: 15 * 60_000 };
+
+/** Keeps the problems of each project until its files, its volumes, or any image or network changes. */
+export class ProjectProblems {
+  readonly #deps: ProjectDeps;
+  readonly #kept = new Map<string, Kept>();
+  /** Counts the changes of images and networks. */
+  #changes = 0;
+
+  constructor(deps: ProjectDeps) {
+    this.#deps = deps;
+  }
+
+  onEvent(item: StreamItem): void {
+    const isRelevant =
+      item.kind === 'dropout'
+        ? item.dropout.reason !== 'renewed'
+        : item.event.type === 'image' ||
+          (item.event.type === 'network' && !['connect', 'disconnect'].includes(item.event.action));
+    if (isRelevant) this.#changes += 1;
+  }
+
+  /** Returns those of all projects of this host. */
+  async all(ctx: Ctx): Promise<ProjectProblem[]> {
+    const check = new UsabilityCheck(ctx, this.#deps, CHECK_MS);
+    const reads = (await this.#projects()).map((one) => this.#of(ctx, check, one, MAX_AGE_MS.request));
+    return (await Promise.all(reads)).flat();
+  }
+
+  /** Call it regularly. It checks one project after the other, and only those that have changed. */
+  async renew(ctx: Ctx): Promise<void> {
+    for (const project of await this.#projects())
+      if (this.#kept.get(project)?.isVolatile !== true)
+        await this.#of(ctx, new UsabilityCheck(ctx, this.#deps, CHECK_MS), project, MAX_AGE_MS.regular);
+  }
+
+  async #projects(): Promise<string[]> {
+    const projects = (await this.#deps.store.projects()).filter(isProjectName).toSorted();
+    for (const known of this.#kept.keys()) if (!projects.includes(known)) this.#kept.delete(known);
+    return projects;
+  }
+
+  async #of(ctx: Ctx, check: UsabilityCheck, project: string, maxAgeMs: number) {
+    const stamp = `${await this.#deps.store.stampOf(project)} ${String(this.#changes)}`;
+    const kept = this.#kept.get(project);
+    const isFresh = kept?.stamp === stamp && !kept.isVolatile && Math.abs(Date.now() - kept.atMs) < maxAgeMs;
+    const recordsOf = this.#readRecords();
+    if (isFresh && recordsOf(kept).every((one, index) => one === kept.records[index])) return kept.problems;
+    const found = await problemsOf(ctx, this.#deps, check, project);
+    this.#kept.set(project, { ...found, atMs: Date.now(), stamp, records: recordsOf(found) });
+    return found.problems;
+  }
+
+  /**
+   * Returns a function that finds the records of volumes as they are now. The cache returns the same object
+   * until a record changes, and each change of a volume's snapshots changes its record.
+   */
+  #readRecords(): (found: Found) => unknown[] {
+    const { records } = this.#deps;
+    const [live, deleted] = [records.volumes(), records.trash.all()];
+    return ({ volumes }) =>
+      volumes.map(({ id }) => live.find((one) => one.id === id) ?? deleted.find((one) => one.volume.id === id));
+  }
+}
+
+/** Checks two snapshots: the default target of a rollback, and the one that undoes the last rollback. */
+async function problemsOf(ctx: Ctx, deps: ProjectDeps, check: UsabilityCheck, project: string): Promise<Found> {
+  const { store } = deps;
+  const { manifests, damaged } = await store.outlines(project);
+  const snapshots = manifests.filter(({ state }) => state === 'complete');
+  const version = versionOf((await store.findDefinition(project))?.containers ?? []);
+  const read = async (outline: Outline | undefined) => (outline ? store.find(project, outline.name) : null);
   const reliedOn = [
-    defaultSnapshot({ snapshots, version }, Date.now()),
-    complete.findLast(({ kind }) => kind === 'rollback'),
-  ].filter((manifest) => manifest !== undefined);
-  const ofSnapshots = await Promise.all(reliedOn.map((manifest) => snapshotProblems(check, manifest)));
+    await read(defaultSnapshot({ snapshots, version }, Date.now())),
+    await read(snapshots.findLast(({ kind }) => kind === 'rollback')),
+  ].filter((manifest) => manifest !== null);
+  const checked = await Promise.all(reliedOn.map(async (one) => [one, await check.of(one)] as const));
+  const last = snapshots.findLast(({ kind }) => kind !== 'schedule');
   const ofFiles = damaged.map((name): ProjectProblem => ({
     project,
     kind: 'snapshot',
     what: `snapshot ${name} cannot be used: its file in /var/lib/openebs/projects/${project} is damaged`,
     todo: `to list the other snapshots: docker openebs snapshot ls -p ${project}`,
   }));
-  const ofRollback = await rollbackProblems(ctx, deps, project);
-  return [...ofRollback, ...updateProblems(complete), ...ofSnapshots.flat(), ...ofFiles];
+  const interruption = await findInterruption(ctx, deps, project);
+  return {
+    problems: [
+      ...rollbackProblems(interruption),
+      ...updateProblems(last?.kind === 'update' ? await read(last) : null),
+      ...checked.flatMap(([manifest, usability]) => snapshotProblems(manifest, usability)),
+      ...ofFiles,
+    ],
+    volumes: reliedOn.flatMap(({ volumes }) => volumes),
+    isVolatile: interruption !== null || checked.some(([, { usable }]) => usable !== 'yes'),
+  };
 }
 
 /** A rollback, a snapshot by hand or the next update ends it, and so does a day without any of them. */
-function updateProblems(complete: readonly Manifest[]): ProjectProblem[] {
-  const last = complete.findLast(({ kind }) => kind !== 'schedule');
+function updateProblems(last: Manifest | null): ProjectProblem[] {
   if (last?.update?.failure === undefined || Date.now() - Date.parse(last.createdAt) > FAILED_UPDATE_MS)
     return [];
   const { createdAt, project, update } = last;
@@ -56,9 +148,9 @@ function updateProblems(complete: readonly Manifest[]): ProjectProblem[] {
   return [{ project, kind: 'update', what, todo }];
 }
 
-async function snapshotProblems(check: UsabilityCheck, manifest: Manifest): Promise<ProjectProblem[]> {
+function snapshotProblems(manifest: Manifest, usability: Usability): ProjectProblem[] {
   const { kind, name, project } = manifest;
-  const { intactParts, blockers, usable, warnings } = await check.of(manifest);
+  const { intactParts, blockers, usable, warnings } = usability;
   // Other findings report a host or a pool that does not answer.
   if (usable === 'unknown' || blockers.length + warnings.length === 0) return [];
   const which =
@@ -74,10 +166,9 @@ async function snapshotProblems(check: UsabilityCheck, manifest: Manifest): Prom
   return [{ project, kind: 'snapshot', what, todo }];
 }
 
-async function rollbackProblems(ctx: Ctx, deps: ProjectDeps, project: string): Promise<ProjectProblem[]> {
-  const interruption = await findInterruption(ctx, deps, project);
+function rollbackProblems(interruption: Interruption | null): ProjectProblem[] {
   if (interruption === null || interruption.unrestoredFiles.length === 0) return [];
-  const { keepData, lacksOnlyFiles, snapshot, unrestoredFiles } = interruption;
+  const { keepData, lacksOnlyFiles, project, snapshot, unrestoredFiles } = interruption;
   const what = `its rollback to ${snapshot} was interrupted, and has not restored ${few(unrestoredFiles)}`;
   const rollback = rollbackCommand(interruption);
   if (lacksOnlyFiles) {

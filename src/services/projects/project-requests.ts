@@ -20,13 +20,12 @@ import type { RollbackChoice } from './rollback-command.js';
  */
 export interface ProjectRequests {
   readonly rollbacks: RollbackRequests;
-  /** Lists the projects that have containers or snapshots, and checks whether each snapshot can be used. */
-  list(ctx: Ctx): Promise<ListedProject[]>;
-  /**
-   * Returns the interrupted rollbacks, and the snapshots that users rely on but that are unusable, or soon
-   * will be.
-   */
-  problems(ctx: Ctx): Promise<ProjectProblem[]>;
+  /** The interrupted rollbacks, and the snapshots that users rely on but that are unusable, or soon will be. */
+  readonly problems: { all(ctx: Ctx): Promise<ProjectProblem[]> };
+  /** Lists the projects that have containers or snapshots. */
+  names(ctx: Ctx): Promise<string[]>;
+  /** Lists the snapshots of a project, and checks whether each can be used. Null if `names` does not have it. */
+  list(ctx: Ctx, project: string): Promise<ListedProject | null>;
   /** Describes a project, also one that does not exist. */
   describe(ctx: Ctx, project: string): Promise<ProjectView>;
   /** Returns what a snapshot of its volumes costs now. */

@@ -25,13 +25,12 @@ import type {
   BegunSnapshot,
   ListedProject,
   ListedSnapshot,
-  ProjectProblem,
   ProjectRequests,
   ProjectSnapshotRequest,
   ProjectSnapshotView,
   ProjectView,
 } from './project-requests.js';
-import { problemsOf } from './problems.js';
+import { CHECK_MS, ProjectProblems } from './problems.js';
 import { ProjectLocks } from './project-locks.js';
 import { ProjectRollbacks } from './project-rollbacks.js';
 import { summaryOf } from './rollback-plan.js';
@@ -41,15 +40,13 @@ import { explainRetention } from './retention.js';
 import { Updates } from './updates/updates.js';
 import { UsabilityCheck } from './usability.js';
 
-/** How long a list waits for the hosts and pools of the volumes. */
-const CHECK_MS = 4000;
-
 export class ProjectService implements ProjectRequests {
   readonly #deps: ProjectDeps;
   readonly #locks: ProjectLocks;
   readonly #updates: Updates;
   readonly #snapshotKind: OperationKind<ProjectSnapshotParameters>;
   readonly rollbacks: ProjectRollbacks;
+  readonly problems: ProjectProblems;
 
   constructor(life: Ctx, deps: ProjectDeps) {
     this.#deps = deps;
@@ -57,6 +54,7 @@ export class ProjectService implements ProjectRequests {
     this.#updates = new Updates(life, deps, this.#locks);
     this.#snapshotKind = projectSnapshotKind(deps);
     this.rollbacks = new ProjectRollbacks(deps, this.#locks);
+    this.problems = new ProjectProblems(deps);
   }
 
   /** The kinds of operations that the runner of this host needs. */
@@ -78,25 +76,22 @@ export class ProjectService implements ProjectRequests {
     return this.#updates;
   }
 
-  async list(ctx: Ctx): Promise<ListedProject[]> {
+  async names(ctx: Ctx): Promise<string[]> {
     const { engine, store } = this.#deps;
-    const running = (await engine.userContainers(ctx)).flatMap(({ project }) => project ?? []);
-    const names = [...new Set([...running, ...(await store.projects())])].filter(isProjectName).toSorted();
-    const views: ProjectView[] = [];
-    for (const name of names) views.push(await this.describe(ctx, name));
-    const check = new UsabilityCheck(ctx, this.#deps, CHECK_MS);
-    const shown = views.filter(
-      (view) => view.containers.length + view.snapshots.length + view.damaged.length > 0,
-    );
-    return Promise.all(
-      shown.map(async (view) => ({ ...view, snapshots: await this.#listSnapshots(check, view.name) })),
-    );
+    const names = new Set((await engine.userContainers(ctx)).flatMap(({ project }) => project ?? []));
+    for (const name of (await store.projects()).filter((one) => isProjectName(one) && !names.has(one))) {
+      const { damaged, manifests } = await store.outlines(name);
+      if (damaged.length > 0 || manifests.some(({ state }) => state === 'complete')) names.add(name);
+    }
+    return [...names].filter(isProjectName).toSorted();
   }
 
-  async problems(ctx: Ctx): Promise<ProjectProblem[]> {
-    const projects = (await this.#deps.store.projects()).filter(isProjectName).toSorted();
+  async list(ctx: Ctx, project: string): Promise<ListedProject | null> {
+    if (!isProjectName(project)) return null;
+    const view = await this.describe(ctx, project);
+    if (view.containers.length + view.snapshots.length + view.damaged.length === 0) return null;
     const check = new UsabilityCheck(ctx, this.#deps, CHECK_MS);
-    return (await Promise.all(projects.map((project) => problemsOf(ctx, this.#deps, check, project)))).flat();
+    return { ...view, snapshots: await this.#listSnapshots(check, project) };
   }
 
   async describe(ctx: Ctx, project: string): Promise<ProjectView> {

@@ -5,7 +5,9 @@ import { AppError } from '../../errors.js';
 import { childOf, readJsonFile, removeUnfinished, unlessMissing, writeFileAtomic } from '../../lib/files.js';
 import { parseJson } from '../../lib/json.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
+import { RecentMap } from '../../lib/recent-map.js';
 import { parseSnapshotName } from '../../lib/snapshot-names.js';
+import { versionOf } from './comparison.js';
 import { type Definition, definitionShape } from './model/definition.js';
 import { type Manifest, manifestShape } from './model/manifest.js';
 import { type ProjectOriginal, projectOriginalShape } from './model/original.js';
@@ -30,20 +32,32 @@ const interruptedShape = z.object({
 export type InterruptedRollback = z.infer<typeof interruptedShape>;
 
 /** The snapshots of one project. */
-export interface StoredManifests {
+export interface StoredManifests<Value = Manifest> {
   /** The oldest is first. */
-  readonly manifests: readonly Manifest[];
+  readonly manifests: readonly Value[];
   /** The names of snapshots whose manifest cannot be read. */
   readonly damaged: readonly string[];
 }
 
-/** A manifest as `list` has last read it. */
-interface ParsedManifest {
+/** What a list of all projects needs of each snapshot. A manifest can have megabytes. */
+export interface Outline extends Pick<Manifest, 'createdAt' | 'kind' | 'name' | 'sequence' | 'state'> {
+  /** See `versionOf`. */
+  readonly version: string;
+}
+
+/** What a manifest's file had when it was last read. */
+interface Parsed<Value> {
   /** Changes with the file, whoever writes it. */
   readonly stamp: string;
   /** Null if the file is damaged. */
-  readonly manifest: Manifest | null;
+  readonly value: Value | null;
 }
+
+/** By project and file. */
+type ParsedFiles<Value> = Map<string, Map<string, Parsed<Value>>>;
+
+/** Work on a project lists its snapshots several times, and parsing one takes milliseconds. */
+const PROJECTS_IN_MEMORY = 4;
 
 /**
  * Reads and writes the files of all projects. The caller changes one project at a time. Each method throws
@@ -53,8 +67,10 @@ export class ProjectStore {
   readonly #directory: string;
   readonly #writes = new KeyedMutex();
   readonly #changesOfOriginals = new KeyedMutex();
-  /** By project and file. Each `status` lists all snapshots, and parsing one takes milliseconds. */
-  readonly #parsed = new Map<string, Map<string, ParsedManifest>>();
+  /** By project: the number of its writes. */
+  readonly #changes = new Map<string, number>();
+  readonly #manifests: ParsedFiles<Manifest> = new RecentMap(PROJECTS_IN_MEMORY);
+  readonly #outlines: ParsedFiles<Outline> = new Map();
 
   constructor(directory: string) {
     this.#directory = directory;
@@ -66,33 +82,57 @@ export class ProjectStore {
   }
 
   /** Reads all manifests of a project, in any state. */
-  async list(project: string): Promise<StoredManifests> {
+  list(project: string): Promise<StoredManifests> {
+    return this.#readAll(project, this.#manifests, (manifest) => manifest);
+  }
+
+  /** Like `list`, but it parses each file only once. */
+  outlines(project: string): Promise<StoredManifests<Outline>> {
+    return this.#readAll(project, this.#outlines, ({ containers, createdAt, kind, name, sequence, state }) => ({
+      createdAt,
+      kind,
+      name,
+      sequence,
+      state,
+      version: versionOf(containers),
+    }));
+  }
+
+  /** Returns a text that changes when a file of the project is saved or deleted. */
+  async stampOf(project: string): Promise<string> {
+    const found = await unlessMissing(stat(this.#directoryOf(project), { bigint: true }));
+    return [found?.ctimeNs, this.#changes.get(project)].join();
+  }
+
+  async #readAll<Value extends Pick<Manifest, 'sequence'>>(
+    project: string,
+    known: ParsedFiles<Value>,
+    reduce: (manifest: Manifest) => Value,
+  ): Promise<StoredManifests<Value>> {
+    const parse = async (file: string): Promise<Parsed<Value> | null> => {
+      const found = await unlessMissing(stat(this.#pathOf(project, file), { bigint: true }));
+      if (found === null) return null;
+      const stamp = [found.ino, found.size, found.ctimeNs].join();
+      const last = known.get(project)?.get(file);
+      if (last?.stamp === stamp) return last;
+      const text = await this.#text(project, file);
+      if (text === null) return null;
+      // The error of a parser could quote a password from the file.
+      const { data } = manifestShape.safeParse(parseJson(text));
+      return { stamp, value: data ? reduce(data) : null };
+    };
     const files = (await unlessMissing(readdir(this.#directoryOf(project)))) ?? [];
     const reads = files
       .filter((file) => file.startsWith(PREFIX) && file.endsWith(SUFFIX))
-      .map(async (file) => [file, await this.#parse(project, file)] as const);
+      .map(async (file) => [file, await parse(file)] as const);
     const found = (await Promise.all(reads)).flatMap(([file, one]) => (one ? [[file, one] as const] : []));
-    if (found.length > 0) this.#parsed.set(project, new Map(found));
-    else this.#parsed.delete(project);
-    const manifests = found.flatMap(([, { manifest }]) => manifest ?? []);
+    if (found.length > 0) known.set(project, new Map(found));
+    else known.delete(project);
+    const values = found.flatMap(([, { value }]) => (value === null ? [] : [value]));
     return {
-      manifests: manifests.toSorted((one, other) => one.sequence - other.sequence),
-      damaged: found.flatMap(([file, { manifest }]) =>
-        manifest ? [] : file.slice(PREFIX.length, -SUFFIX.length),
-      ),
+      manifests: values.toSorted((one, other) => one.sequence - other.sequence),
+      damaged: found.flatMap(([file, { value }]) => (value ? [] : file.slice(PREFIX.length, -SUFFIX.length))),
     };
-  }
-
-  /** Returns null if the file is gone. */
-  async #parse(project: string, file: string): Promise<ParsedManifest | null> {
-    const found = await unlessMissing(stat(this.#pathOf(project, file), { bigint: true }));
-    if (found === null) return null;
-    const stamp = [found.ino, found.size, found.ctimeNs].join();
-    const known = this.#parsed.get(project)?.get(file);
-    if (known?.stamp === stamp) return known;
-    const text = await this.#text(project, file);
-    // The error of a parser could quote a password from the file.
-    return text === null ? null : { stamp, manifest: manifestShape.safeParse(parseJson(text)).data ?? null };
   }
 
   /** Reads one manifest. Returns null if it is missing or damaged. */
@@ -247,7 +287,8 @@ export class ProjectStore {
   async #replace(project: string, file: string, value: object): Promise<void> {
     await writeFileAtomic(this.#pathOf(project, file), JSON.stringify(value));
     // Two writes within one tick of the kernel's clock can have the same stamp.
-    this.#parsed.get(project)?.delete(file);
+    for (const known of [this.#manifests, this.#outlines]) known.get(project)?.delete(file);
+    this.#changes.set(project, (this.#changes.get(project) ?? 0) + 1);
   }
 }
 

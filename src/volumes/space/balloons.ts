@@ -145,7 +145,9 @@ export class Balloons {
     const { fileSystems, paths, pools } = this.#deps;
     const ctx = withDeadline(caller, RESIZE_MS);
     const { pool, sizeBytes } = activeReplica(volume);
+    const askedMs = performance.now();
     const fit = async () => {
+      if (this.#hasPlanSince(id, askedMs)) return true;
       const plan = this.#plans.get(id);
       if (!plan?.room || plan.urgentBytes > 0) return false;
       const [disk, [space], file] = await Promise.all([
@@ -333,9 +335,13 @@ export class Balloons {
 
   /** Resizes the balloons on the disk of the pool. Slow resizes are still running afterwards. */
   async #rebalance(ctx: Ctx, pool: string): Promise<void> {
+    const askedMs = performance.now();
     const { id } = await this.#deps.pools.of(pool).disk();
     const resizes = this.#resizesOn(id);
     await this.#locks.run(id, ctx.signal, async () => {
+      // One plan serves all who have waited for the lock, such as the mounts of a boot.
+      if (this.#hasPlanSince(id, askedMs)) return;
+      const sinceMs = performance.now();
       /** Volumes whose balloon cannot be resized now, or should not. */
       const stuck = new Set<string>(resizes.takeFailures());
       for (const one of await this.#poolsOn(id, pool)) await this.#deps.pools.of(one).recountClaims();
@@ -349,11 +355,17 @@ export class Balloons {
         const plan = planOf(disk, volumes, isComplete);
         this.#plans.set(id, {
           ...plan,
+          sinceMs,
           validUntilMs: performance.now() + validMs(plan, this.#plans.get(id)),
         });
         return;
       }
     });
+  }
+
+  #hasPlanSince(diskId: string, atMs: number): boolean {
+    const plan = this.#plans.get(diskId);
+    return plan?.isComplete === true && plan.sinceMs > atMs;
   }
 
   /** Measures the disk, and first purges from the trash if a writer is about to run out of space. */

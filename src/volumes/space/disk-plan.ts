@@ -40,7 +40,8 @@ export interface Plan {
   readonly isComplete: boolean;
   /** Null if the balloons have changed after the measurement by amounts that are unknown. */
   readonly room: Room | null;
-  /** By the monotonic clock. */
+  /** When its measurement began, and until when it is valid, by the monotonic clock. */
+  readonly sinceMs: number;
   readonly validUntilMs: number;
 }
 
@@ -137,7 +138,7 @@ export function planOf(
   disk: PoolDisk,
   volumes: readonly MountedVolume[],
   isComplete: boolean,
-): Omit<Plan, 'validUntilMs'> {
+): Omit<Plan, 'sinceMs' | 'validUntilMs'> {
   // An image that is ahead of its writers needs no more plans than its whole disk would.
   const growthBytes = disk.freeBytes < enoughFreeBytes(disk) ? 0 : (disk.growthBytes ?? 0);
   // A volume gets more space after it has used a part of its share.
@@ -159,7 +160,7 @@ export function planOf(
 
 /** How long a plan is valid while the free space of the disk stays the same. */
 export function validMs(
-  { isComplete, freeBytes }: Omit<Plan, 'validUntilMs'>,
+  { isComplete, freeBytes }: Pick<Plan, 'freeBytes' | 'isComplete'>,
   before: Plan | undefined,
 ): number {
   if (!isComplete) return RETRY_MS;

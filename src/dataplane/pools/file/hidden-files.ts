@@ -16,6 +16,7 @@ import { z } from 'zod';
 import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
 import { attempt } from '../../../lib/attempt.js';
+import { SharedCalls } from '../../../lib/shared-calls.js';
 import type { HostPaths } from '../../host-paths.js';
 import type { HostMounts } from '../../mounts/host-view.js';
 import type { Mounter } from '../../mounts/mounter.js';
@@ -69,6 +70,7 @@ export class HiddenFiles {
   readonly #searches = new Map<string, Search>();
   /** The pools with a moved image that were already reported to the listener. */
   readonly #moved = new Set<string>();
+  readonly #imageChecks = new SharedCalls<AppError | null>();
   #isWatching = false;
   #listener: (volumeId: string) => void = () => undefined;
 
@@ -109,7 +111,7 @@ export class HiddenFiles {
   async #checkImage(pool: string): Promise<AppError | 'clear' | 'unknown'> {
     const { findMovedImage, usedReplicas } = this.#deps;
     try {
-      const error = await findMovedImage(pool);
+      const error = await this.#imageChecks.run(pool, () => findMovedImage(pool));
       const hasChanged = this.#moved.has(pool) !== (error !== null);
       if (error === null) this.#moved.delete(pool);
       else this.#moved.add(pool);

@@ -8,6 +8,7 @@
 import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
 import { onDisk } from '../../../lib/on-disk.js';
+import { SharedCalls } from '../../../lib/shared-calls.js';
 import { sleep } from '../../../lib/sleep.js';
 import type { HostPaths } from '../../host-paths.js';
 import type { Mounter } from '../../mounts/mounter.js';
@@ -40,6 +41,7 @@ const SYNC_MS = 20_000;
 type Probe = 'write' | 'sync';
 /** Probe and pool -> time of the last success, as in performance.now(). */
 const succeeded = new Map<string, number>();
+const probes = new SharedCalls<boolean>();
 
 /**
  * Waits until the keeper has written to the pool. Call it before each write to a pool, with `sync` if you are
@@ -52,7 +54,7 @@ export async function probePool(paths: PoolPaths, pool: string, probe: Probe = '
   // These names differ from the one for reads, so that reads continue while a write is slow.
   const disk = probe === 'sync' ? `the disk of pool ${pool}` : `the file system of pool ${pool}`;
   const limitMs = probe === 'sync' ? SYNC_MS : undefined;
-  if (await onDisk(disk, () => letKeeperWrite(paths, pool, probe), limitMs))
+  if (await probes.run(key, () => onDisk(disk, () => letKeeperWrite(paths, pool, probe), limitMs)))
     succeeded.set(key, performance.now());
 }
 

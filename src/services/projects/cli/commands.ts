@@ -11,10 +11,7 @@ import { text } from '../../../cli/command-line/values.js';
 import { hostName, listOptions } from '../../../cli/commands/shared.js';
 import { snapshotCommands, volume } from '../../snapshots/cli/front.js';
 
-export const projectName = text('PROJECT', async (admin) => {
-  const { projects } = await admin.get('/v1/projects');
-  return projects.map(({ name }) => name);
-});
+export const projectName = text('PROJECT', async (admin) => (await admin.get('/v1/projects')).names);
 
 const project = optional(projectName, 'Act on this Compose project instead of a volume', 'p');
 const optionalVolume = { type: volume, isOptional: true };

@@ -106,7 +106,7 @@ async function readHistory(admin: AdminClient, query: Query): Promise<History> {
   const problems: string[] = [];
   const [listed, { hosts }] = await Promise.all([
     forwardingTo(admin, node)
-      .get('/v1/projects', {}, SLOW_MS)
+      .get('/v1/project-snapshots', { name }, SLOW_MS)
       .catch((reason: unknown) => {
         problems.push(
           `only host ${host} has the snapshots of project ${name}, and ${(reason as Error).message}`,
@@ -114,7 +114,7 @@ async function readHistory(admin: AdminClient, query: Query): Promise<History> {
       }),
     admin.get('/v1/inventory'),
   ]);
-  const project = listed?.projects.find((one) => one.name === name);
+  const project = listed?.project;
   const containers = hosts.find((one) => one.node === node)?.containers ?? [];
   const images = containers.filter((one) => one.project === name).map(({ image }) => image);
   const ofVolumes = await readSnapshots(

@@ -1,4 +1,4 @@
-/** Reads the projects of this host with their snapshots. */
+/** Reads a project of this host with its snapshots. */
 import { existsSync } from 'node:fs';
 import type { CommandContext } from '../../../cli/command.js';
 import { timeSince } from '../../../cli/point-in-time.js';
@@ -6,10 +6,10 @@ import { isWithin } from '../../../lib/paths.js';
 import { few } from '../../../lib/text.js';
 import type { ListedProject, ListedSnapshot, ProjectSnapshotView } from '../project-requests.js';
 
-/** Returns the projects of this host. */
-export async function readProjects({ admin }: CommandContext): Promise<ListedProject[]> {
-  const { projects } = await admin.get('/v1/projects');
-  return projects.map((one) => ({ ...one, snapshots: one.snapshots.map(withMissingPaths) }));
+/** Returns null if this host does not have the project. */
+export async function readProject({ admin }: CommandContext, name: string): Promise<ListedProject | null> {
+  const { project } = await admin.get('/v1/project-snapshots', { name });
+  return project && { ...project, snapshots: project.snapshots.map(withMissingPaths) };
 }
 
 export function ageOf({ createdAt }: Pick<ProjectSnapshotView, 'createdAt'>): string {

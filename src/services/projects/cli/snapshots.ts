@@ -13,7 +13,7 @@ import { type WhyOption, withWhyKept } from '../../../cli/output/why-kept.js';
 import { confirmSnapshotCost } from '../../snapshots/cli/front.js';
 import type { YesOption } from '../../../cli/consent.js';
 import { readDeployment, toComposeProject } from './deployment.js';
-import { ageOf, readProjects } from './list.js';
+import { ageOf, readProject } from './list.js';
 import { openProject } from './open-project.js';
 import { meaningOf } from './snapshot-meaning.js';
 
@@ -53,21 +53,20 @@ export const listProjectSnapshots: Run<ListOptions & WhyOption> = async (
   { names: [project = ''], options },
   context,
 ) => {
-  const projects = await readProjects(context);
-  const view = projects.find(({ name }) => name === project) ?? (await findElsewhere(context, project));
+  const view = (await readProject(context, project)) ?? (await findElsewhere(context, project));
   if (view) return listSnapshots(view, options);
   throw notFound(
     'project',
     project,
-    projects.map(({ name }) => name),
+    (await context.admin.get('/v1/projects')).names,
   );
 };
 
 /** Only root may ask another host. */
-async function findElsewhere(context: CommandContext, project: string): Promise<ListedProject | undefined> {
-  if (!context.isRoot) return undefined;
+async function findElsewhere(context: CommandContext, project: string): Promise<ListedProject | null> {
+  if (!context.isRoot) return null;
   const { admin, isHere } = await openProject(context, project);
-  return isHere ? undefined : (await admin.get('/v1/projects')).projects.find(({ name }) => name === project);
+  return isHere ? null : (await admin.get('/v1/project-snapshots', { name: project })).project;
 }
 
 function listSnapshots(

@@ -475,8 +475,8 @@ describe('a rollback', () => {
   });
 });
 
-const listed = async () => (await shop.service.list(ctx))[0]!.snapshots;
-const problems = async () => (await shop.service.problems(ctx)).map(({ what, todo }) => `${what} -> ${todo}`);
+const listed = async () => (await shop.service.list(ctx, 'shop'))!.snapshots;
+const problems = async () => (await shop.service.problems.all(ctx)).map(({ what, todo }) => `${what} -> ${todo}`);
 const volumeNames = () =>
   shop.service.deps.records
     .volumes()
@@ -788,7 +788,7 @@ describe('a snapshot', () => {
     await succeeded(beginSnapshot('good'));
     await succeeded(beginRollback('good'));
     const { entries } = await shop.host.memory.range(ctx, keys.root);
-    const shown = JSON.stringify([entries.map(({ value }) => value), await shop.service.list(ctx)]);
+    const shown = JSON.stringify([entries.map(({ value }) => value), await shop.service.list(ctx, 'shop')]);
     expect(shown).toContain('project rollback');
     expect(shown).not.toContain('top-secret');
     expect(shown).not.toContain(deploymentOf(first).files[0]!.copy!.base64);

@@ -18,7 +18,7 @@ let shop: ProjectHost;
 
 const plan = (keepData = false) => shop.service.rollbacks.plan(ctx, { ...request, keepData });
 const stateOf = () => [shop.engine.containers.get('shop-db')?.spec.Image, shop.contents.get('data')];
-const problems = async () => (await shop.service.problems(ctx)).map(({ todo }) => todo);
+const problems = async () => (await shop.service.problems.all(ctx)).map(({ todo }) => todo);
 
 async function rollBack(snapshot: string, keepData: boolean): Promise<BegunRollback> {
   const begun = await shop.service.rollbacks.begin(ctx, { ...request, snapshot, keepData });

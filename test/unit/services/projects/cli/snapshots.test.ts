@@ -100,7 +100,8 @@ function contextWith(
   };
   const operation = { id: 'op', state: 'failed', step: 'checking', error: 'no files', progress: null };
   const answers: Record<string, unknown> = {
-    '/v1/projects': { projects: [project] },
+    '/v1/projects': { names: [project.name] },
+    '/v1/project-snapshots': { project },
     '/v1/project-hosts/:name': { node: 'here', self: 'here', host: 'web1' },
     '/v1/project-reports': { host: 'web1', projects: [] },
     '/v1/projects/read-files': { source: project.source, files: [] },

@@ -5,7 +5,7 @@ import { db, HOUR_MS, UpdatedShop, web } from '../../../../fakes/services/projec
 import { ctx } from '../../../../fakes/volume-host.js';
 import { eventually } from '../../../../support/eventually.js';
 
-const listed = async (shop: UpdatedShop) => (await shop.service.list(ctx))[0]!.snapshots;
+const listed = async (shop: UpdatedShop) => (await shop.service.list(ctx, 'shop'))!.snapshots;
 
 /** Applies an update, waits for the removal of older snapshots, and returns the name of its own. */
 async function update(shop: UpdatedShop, pauseMs = 24 * HOUR_MS): Promise<string> {
