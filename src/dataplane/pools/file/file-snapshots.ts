@@ -8,6 +8,7 @@ import path from 'node:path';
 import type { Ctx } from '../../../context.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import { KeyedMutex } from '../../../lib/keyed-mutex.js';
+import { SharedCalls } from '../../../lib/shared-calls.js';
 import type { Mounter } from '../../mounts/mounter.js';
 import {
   type CloneSource,
@@ -89,6 +90,9 @@ export class FileSnapshots implements Snapshots {
   readonly #readers = new KeyedMutex();
   /** IDs of the volumes that have no leftovers of a rollback, as far as this process knows. */
   readonly #tidied = new Set<string>();
+  /** By pool. All volumes of a snapshot ask at once, while their writers wait. */
+  readonly #sharingChecks = new SharedCalls<boolean>();
+  readonly #spaceChecks = new SharedCalls<void>();
   readonly #speeds: CopySpeeds;
   readonly #defragmenter: Defragmenter;
 
@@ -100,10 +104,12 @@ export class FileSnapshots implements Snapshots {
     this.#defragmenter = new Defragmenter({ paths, staging, claims });
   }
 
-  async sharesBlocks(pool: string): Promise<boolean> {
+  sharesBlocks(pool: string): Promise<boolean> {
     const { paths, mounter } = this.#parts;
-    await requireDirectory(paths, pool);
-    return onPool(pool, () => mounter.canShareBlocks(paths.view(paths.pool(pool))));
+    return this.#sharingChecks.run(pool, async () => {
+      await requireDirectory(paths, pool);
+      return onPool(pool, () => mounter.canShareBlocks(paths.view(paths.pool(pool))));
+    });
   }
 
   async estimate(ctx: Ctx, replica: Replica): Promise<SnapshotCost> {
@@ -182,7 +188,7 @@ export class FileSnapshots implements Snapshots {
     this.#defragmenter.interrupt(replica);
     await this.#captures.discard(key);
     await verify(paths, replica);
-    await checkPool(paths, replica.pool);
+    await this.#spaceChecks.run(replica.pool, () => checkPool(paths, replica.pool));
     const draft = this.#drafts.take(key)?.stagingDirectory;
     const fill = async (directory: string) => ({
       copy: await this.#copyLiveData(

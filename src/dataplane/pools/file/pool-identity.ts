@@ -13,6 +13,7 @@ import { mkdir, readdir, readFile, rm, stat, writeFile } from 'node:fs/promises'
 import path from 'node:path';
 import { AppError } from '../../../errors.js';
 import { exists, unlessMissing, writeFileAtomic } from '../../../lib/files.js';
+import { SharedCalls } from '../../../lib/shared-calls.js';
 import type { HostPaths } from '../../host-paths.js';
 import { VOLUME_ID } from '../../volume-id.js';
 import { FORGET, LostDataError } from '../pool.js';
@@ -50,11 +51,16 @@ export async function requireDisk(paths: PoolPaths, pool: string): Promise<void>
   await rejectOtherDisk(paths, pool, await inspect(paths, pool));
 }
 
+/** By the directory of a pool. The volumes of a snapshot or of a boot all ask at once. */
+const markings = new SharedCalls<void>();
+
 /** Like `requireDisk`, for a pool that has data or is about to get some: also gives it a marker. */
-export async function markPool(paths: PoolPaths, pool: string): Promise<void> {
-  const facts = await inspect(paths, pool);
-  await rejectOtherDisk(paths, pool, facts);
-  await adopt(paths, pool, facts);
+export function markPool(paths: PoolPaths, pool: string): Promise<void> {
+  return markings.run(paths.view(paths.pool(pool)), async () => {
+    const facts = await inspect(paths, pool);
+    await rejectOtherDisk(paths, pool, facts);
+    await adopt(paths, pool, facts);
+  });
 }
 
 /** Forgets the ID and the disk of a pool that was removed. */
