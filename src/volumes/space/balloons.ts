@@ -34,6 +34,7 @@ import {
   type MountedVolume,
   type Plan,
   planOf,
+  roomOf,
   ROUNDS,
   urgentBytesOf,
   validMs,
@@ -110,8 +111,11 @@ export class Balloons {
     this.#life = ctx;
     this.#schedule(0);
     this.#remote.start(ctx);
+    let known = '';
     this.#deps.records.onChange((names) => {
-      if (names.length === 0) return;
+      const now = names.length === 0 ? known : this.#describeUse();
+      if (now === known) return;
+      known = now;
       this.#hasChanged = true;
       this.#schedule(CHANGED_MS);
     });
@@ -149,16 +153,16 @@ export class Balloons {
     const fit = async () => {
       if (this.#hasPlanSince(id, askedMs)) return true;
       const plan = this.#plans.get(id);
-      if (!plan?.room || plan.urgentBytes > 0) return false;
+      if (!plan?.room) return false;
       const [disk, [space], file] = await Promise.all([
         this.#diskOf(pool),
         this.#measure([volume]),
         poolOf(pools, volume).usage(replicaOf(volume)),
       ]);
-      if (!space || !file) return false;
+      const room = roomOf(plan, disk);
+      if (!space || !file || !room) return false;
       const claim = volumeSpace(space, file, sizeBytes);
-      const spareBytes = plan.room.spareBytes - Math.max(0, plan.freeBytes - disk.freeBytes);
-      const size = planWithin(disk, { ...plan.room, spareBytes }, claim);
+      const size = planWithin(disk, room, claim);
       if (size === null) return false;
       if (size !== space.balloon) await fileSystems.resizeBalloon(ctx, paths.mountpoint(volume.id), size);
       const hasBalloons = plan.hasBalloons || size > 0;
@@ -212,13 +216,14 @@ export class Balloons {
   }
 
   /**
-   * Resizes the balloons on the disk of a pool now, unless it has plenty of space. Never rejects: the next
+   * Resizes the balloons on the disk of a pool now, unless it still has all that they promise. Never rejects: the next
    * check retries.
    */
   async adjust(ctx: Ctx, pool: string): Promise<void> {
     try {
       const disk = await this.#diskOf(pool);
-      if (disk.freeBytes < enoughFreeBytes(disk))
+      const { spareBytes = -1 } = roomOf(this.#plans.get(disk.id), disk) ?? {};
+      if (disk.freeBytes < enoughFreeBytes(disk) && spareBytes < 0)
         await this.#rebalanceAndWait(withDeadline(ctx, RESIZE_MS), disk.id, pool);
     } catch (err) {
       ctx.log.debug({ pool, err }, 'the balloons of the pool change later');
@@ -434,6 +439,18 @@ export class Balloons {
       const target = targets.get(volume.id);
       return target ? [{ volume, target }] : [];
     });
+  }
+
+  /** Returns a text that changes with all that a plan takes from the records. Most changes are of snapshots. */
+  #describeUse(): string {
+    const { records } = this.#deps;
+    const describe = ({ target, volume }: { volume: VolumeRecord; target: TargetRecord }) => [
+      replicaOf(volume),
+      fileSystemBytesOf(volume),
+      records.holder(volume.id),
+      target.balloonBytes,
+    ];
+    return JSON.stringify(this.#ownVolumes().map(describe));
   }
 
   /** Returns the pool, and the others on its disk that store volumes. */

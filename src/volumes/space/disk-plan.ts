@@ -168,3 +168,12 @@ export function validMs(
     before?.isComplete === true && Math.abs(freeBytes - before.freeBytes) < before.toleranceBytes;
   return isSettled ? Infinity : SETTLE_MS;
 }
+
+/**
+ * Returns what a plan leaves of the disk now. Null if only a new plan can tell. Writes of its volumes count
+ * twice, which is safe.
+ */
+export function roomOf(plan: Plan | undefined, { freeBytes }: PoolDisk): Room | null {
+  if (!plan?.room || plan.urgentBytes > 0) return null;
+  return { ...plan.room, spareBytes: plan.room.spareBytes - Math.max(0, plan.freeBytes - freeBytes) };
+}

@@ -17,7 +17,6 @@ import { formatSize } from '../../lib/size.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import { replicaOf } from '../records/volume.js';
 import type { Trash } from '../trash/trash.js';
-import { enoughFreeBytes } from './balloon-plan.js';
 import type { Balloons } from './balloons.js';
 
 export interface SnapshotSpaceDeps {
@@ -143,9 +142,8 @@ export class SnapshotSpace {
     const { replica } = need;
     const pool = this.#deps.pools.of(replica.pool);
     const missingOn = (disk: PoolDisk) => neededBytes(need, disk, newBytes) - disk.freeBytes;
-    const before = await pool.disk();
     // Recounts only if space is short, because counting takes time and the last counts can only be too high.
-    if (missingOn(before) > -enoughFreeBytes(before)) await pool.recountClaims();
+    if (missingOn(await pool.disk()) > 0) await pool.recountClaims();
     const disk = await pool.disk();
     if (missingOn(disk) > 0) throw await this.#refusal(need, bytes, missingOn(disk));
     await pool.makeRoom(ctx, newBytes);
