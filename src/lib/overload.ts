@@ -55,10 +55,9 @@ export function stretched(ms: number): number {
  * alive. Returns the function that cancels it.
  */
 export function setTimeLimit(onExpiry: () => void, ms: number): () => void {
-  let countedLagMs = lagMs;
+  const [startMs, startLagMs] = [performance.now(), lagMs];
   const expire = () => {
-    const moreMs = Math.floor(lagMs - countedLagMs);
-    countedLagMs = lagMs;
+    const moreMs = lagMs === startLagMs ? 0 : startMs + ms + lagMs - startLagMs - performance.now();
     if (moreMs > 0) timer = setTimeout(expire, moreMs).unref();
     else onExpiry();
   };

@@ -18,7 +18,7 @@ export interface OpenProject {
   readonly isHomeHere: boolean;
 }
 
-const FORWARDED = /^\/v1\/projects(\/|$)/;
+const FORWARDED = /^\/v1\/(projects(\/|$)|project-snapshots$)/;
 /** The plugin may ask all hosts for the project. */
 export const SEARCH_TIMEOUT_MS = 60_000;
 

@@ -89,10 +89,10 @@ export function ownerOf(
  * have the same number if one was the target of a move, and the other took over from its source.
  */
 function lastAdopterOf(
-  { generation = 0, hasContainers, id, name }: ProjectRecord,
+  { generation = 0, hasContainers, id, name, node }: ProjectRecord,
   all: readonly ProjectRecord[],
 ): ProjectRecord | undefined {
-  const copies = all.filter((other) => other.name === name && other.id === id);
+  const copies = all.filter((other) => other.node !== node && other.name === name && other.id === id);
   const isLater = (other: ProjectRecord) =>
     other.hasContainers === hasContainers
       ? (other.generation ?? 0) > generation

@@ -138,11 +138,12 @@ export class ProjectHost {
     this.process = await this.host.start();
   }
 
-  /** Passes an event to the listener for updates. The engine does that only in updated-shop.ts. */
+  /** Passes an event to the listeners of the service. The engine does that only in updated-shop.ts. */
   report(report: Report): void {
     const event = { ...report, scope: 'local', timeNano: String(BigInt(Date.now()) * 1_000_000n) };
     void this.process.call(() => {
-      if (!this.#life.signal.aborted) this.service.updates.onEvent({ kind: 'event', event });
+      if (!this.#life.signal.aborted)
+        for (const part of [this.service.updates, this.service.problems]) part.onEvent({ kind: 'event', event });
       return Promise.resolve();
     });
   }

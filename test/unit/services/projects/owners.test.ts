@@ -32,3 +32,8 @@ it('is not the target of a move, if another host has taken over from its source'
   const standby = recordOn('three', { generation: 1 });
   expect([hostOf(target, standby), hostOf(standby, target)]).toEqual(['three', 'three']);
 });
+
+it('is not its own earlier record', () => {
+  const record = recordOn('one', { hasContainers: false });
+  expect(ownerOf(stub<VolumeRecords>({}), record, [recordOn('one')])).toBeUndefined();
+});

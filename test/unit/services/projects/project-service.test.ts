@@ -637,7 +637,19 @@ describe('a snapshot that cannot be used', () => {
     for (const tag of [...shop.engine.tags.keys()].filter((one) => one.startsWith('0.openebs/')))
       shop.engine.tags.delete(tag);
     shop.engine.prune();
+    shop.report({ type: 'image', action: 'prune', actorId: '', attributes: {} });
   };
+
+  it('is not checked again while nothing changes', async () => {
+    await succeeded(beginSnapshot('good'));
+    await problems();
+    const read = vi.spyOn(shop.service.deps.store, 'outlines');
+    expect(await problems()).toEqual([]);
+    expect(read).not.toHaveBeenCalled();
+    await succeeded(beginSnapshot('later'));
+    await problems();
+    expect(read).toHaveBeenCalledOnce();
+  });
 
   it('says so after a prune, with the pull and the rollbacks that still work', async () => {
     const old = shop.engine.tags.get('web:latest')!;

@@ -48,7 +48,7 @@ function readHistory(forward: () => Promise<unknown>): Promise<History> {
 
 it('lists each snapshot of a project once, marks its updates, and offers no command that would be refused', async () => {
   const project = { name: 'shop', containers: ['web'], version: '4', snapshots };
-  const { points } = await readHistory(() => Promise.resolve({ projects: [project] }));
+  const { points } = await readHistory(() => Promise.resolve({ project }));
   expect(points.map(({ label, wayBack }) => `${label}: ${wayBack.commands.flat().join(' ')}`)).toEqual([
     'Snapshot: ',
     'Snapshot: openebs snapshot rollback --project shop --at first',
@@ -70,7 +70,7 @@ it('promises no data for an update whose snapshot has failed', async () => {
   const update = { services: ['web'], isLate: true, failure: 'the pool is full' };
   const failed = { ...snapshotOf('failed', 'update', '1'), update };
   const project = { name: 'shop', containers: ['web'], version: '4', snapshots: [failed] };
-  const { points } = await readHistory(() => Promise.resolve({ projects: [project] }));
+  const { points } = await readHistory(() => Promise.resolve({ project }));
   expect(points[0]?.wayBack.text).toContain('restores no data');
 });
 
