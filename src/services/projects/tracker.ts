@@ -171,6 +171,7 @@ export class ProjectTracker {
   /** Captures and publishes a project. Returns null if this host does not follow it. */
   inspect(ctx: Ctx, project: string, options: InspectOptions = {}): Promise<Project | null> {
     return this.#locks.run(project, ctx.signal, async () => {
+      await this.#deps.pauses.awaitAllUrgent();
       const found = await this.#inspect(ctx, project, options);
       for (const listener of this.#inspectionListeners) listener(project, found);
       return found;

@@ -42,7 +42,10 @@ export function buildSnapshots(life: Ctx, core: Core): BuiltSnapshots {
     checkRoutineSpace: (ctx, volume) => checkRoutineSpace(ctx, core, volume),
     begin: (ctx, request) => begin(ctx, core, kind, request),
     takeUrgent: (ctx, request) => new UrgentAttempt(ctx, core, request),
-    list: async (ctx, name) => listSnapshots(ctx, core, await requireVolume(ctx, core, { name })),
+    async list(ctx, name) {
+      await core.pauses.awaitAllUrgent();
+      return listSnapshots(ctx, core, await requireVolume(ctx, core, { name }));
+    },
     remove: (ctx, volume, name) => remove(ctx, core, volume, name),
   };
   const take = (ctx: Ctx, request: PrivateRequest) => takePrivate(ctx, core, request);
@@ -108,6 +111,7 @@ async function begin(
 
 async function remove(ctx: Ctx, core: Core, volumeName: string, name: string): Promise<void> {
   parseSnapshotName(name);
+  await core.pauses.awaitAllUrgent();
   // The record in memory may lack a reservation that was just made.
   await core.records.fetch(ctx, volumeName);
   const volume = await requireVolume(ctx, core, { name: volumeName });

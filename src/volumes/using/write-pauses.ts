@@ -79,6 +79,11 @@ export class WritePauses {
     if (urgent) await sleep(LEASE_MS, urgent.ended);
   }
 
+  /** Resolves when no volume has one. Other work calls this, because an update leaves the plugin little time. */
+  async awaitAllUrgent(): Promise<void> {
+    for (const volume of this.#urgent.keys()) await this.awaitUrgent(volume);
+  }
+
   /**
    * Begins a pause, in place of an earlier one. The caller holds the volume's lock. Writers go on until
    * `freeze`.
