@@ -74,6 +74,7 @@ export function openAdminSocket(ctx: Ctx, parts: AdminParts, mode: Serving | Ref
     volumes: () => listVolumes(volumes.service.inspectAll(), volumes.deps),
     neighbours: async () => (await serving?.clustering.neighbours()) ?? [],
     records: async (prefix) => (await shared.state.range(ctx, prefix === '' ? keys.root : prefix)).entries,
+    revision: async () => (await shared.state.range(ctx, keys.teardown)).revision,
     events: (query) => readJournal(ctx, shared.state, query),
     registry: () => maintenance.registry(),
     metrics: () => maintenance.metrics(),

@@ -89,6 +89,7 @@ function serve({ routes = [], refusal = null }: Partial<AdminApi> = {}): void {
   stopping = new AbortController();
   const log = createLog('error', { write: (line: string) => void logged.push(line) });
   const deps: ReportRouteDeps = {
+    revision: () => Promise.resolve(1),
     health: () => ({ ...health, etcd: { password: 'hidden' } }),
     cluster: () => Promise.resolve({ ...cluster, etcd: { ...cluster.etcd, password: 'hidden' } }),
     nodes: () => Promise.resolve({ nodes: [node], problem: null }),

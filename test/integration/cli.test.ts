@@ -89,6 +89,7 @@ const event = {
 function serve(more: Partial<ReportRouteDeps> = {}): void {
   const log = createLog('silent');
   const deps: ReportRouteDeps = {
+    revision: () => Promise.resolve(1),
     health: () => health,
     cluster: () => Promise.resolve(cluster),
     nodes: () =>

@@ -42,6 +42,7 @@ const decisions: Record<string, Record<string, string>> = {
     '/v1/cluster/state-backups/cluster': 'opens a file that the caller names',
     '/v1/inventory': 'for the dashboard',
     '/v1/services': 'for the dashboard',
+    '/v1/revision': 'for the dashboard',
     '/v1/io': 'for the dashboard',
     '/v1/registry': 'no command needs it',
     '/metrics': 'no command needs it',

@@ -26,6 +26,8 @@ export interface ReportRouteDeps {
   neighbours(): Promise<readonly NeighbourReport[]>;
   /** Reads the records of shared state whose key starts with the prefix. */
   records(prefix: string): Promise<readonly Pick<Entry, 'key' | 'value' | 'modRevision'>[]>;
+  /** Returns a number that grows with each change of shared state. */
+  revision(): Promise<number>;
   /**
    * Reads events from the journals of all hosts.
    * @throws AppError `invalid_argument`
@@ -62,6 +64,7 @@ export function reportRoutes(deps: ReportRouteDeps) {
       },
     }),
     get('/v1/registry', { handle: () => redact(deps.registry()) }),
+    get('/v1/revision', { handle: async () => ({ revision: await deps.revision() }) }),
     get('/v1/records', {
       input: z.strictObject({ prefix: z.string().default('') }),
       async handle({ prefix }) {

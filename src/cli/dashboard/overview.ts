@@ -34,6 +34,9 @@ const RESIZE: Action = { label: 'Resize', kind: 'volume', request: 'resize', com
 
 /** A check of Ceph, for example, starts programs on all hosts, and takes long while Ceph is unreachable. */
 const SLOW_EVERY_MS = 15_000;
+/** Nearly all that the page shows is in shared state. The rest can be this old. */
+const UNCHANGED_MS = 12_000;
+const REVISION_MS = 1000;
 
 /** Returns a function that reads the overview. That rejects with a Failure if the plugin does not answer. */
 export function createOverviewReader(
@@ -41,7 +44,7 @@ export function createOverviewReader(
   services: readonly ServiceViews[],
 ): () => Promise<Overview> {
   const readSlow = createSlowReader(admin, SLOW_EVERY_MS);
-  return shareCalls(async () => {
+  const read = async () => {
     const status = await readStatus(admin, services, readSlow);
     const [trash, inventory, overviewParts] = await Promise.all([
       getIfAnswered(admin, '/v1/trash'),
@@ -49,6 +52,17 @@ export function createOverviewReader(
       readOverviewParts(admin, services, status),
     ]);
     return overviewOf({ ...status, trash, inventory, overviewParts }, services);
+  };
+  let last: { readonly overview: Overview; readonly revision: number; readonly atMs: number } | null = null;
+  return shareCalls(async () => {
+    const { revision = NaN } =
+      (await admin.get('/v1/revision', {}, REVISION_MS).catch(() => undefined)) ?? {};
+    const atMs = performance.now();
+    // The progress of an operation is only in the memory of its host.
+    const isQuiet = last?.overview.operations?.every(({ state }) => state !== 'running') === true;
+    if (last?.revision !== revision || !isQuiet || atMs - last.atMs > UNCHANGED_MS)
+      last = { overview: await read(), revision, atMs };
+    return { ...last.overview, nowMs: Date.now() };
   });
 }
 
