@@ -46,8 +46,7 @@ export async function call<T>(
   operation: (signal: AbortSignal) => Promise<T>,
   timeoutMs: number | null = CALL_TIMEOUT_MS,
 ): Promise<T> {
-  const signal =
-    timeoutMs === null ? ctx.signal : AbortSignal.any([ctx.signal, timeLimitSignal(timeoutMs)]);
+  const signal = timeoutMs === null ? ctx.signal : AbortSignal.any([ctx.signal, timeLimitSignal(timeoutMs)]);
   try {
     // A request that waits for its connection would ignore the signal until that connection opens.
     return await unlessAborted(operation(signal), signal);

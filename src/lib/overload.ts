@@ -8,7 +8,9 @@
  */
 import { sleep } from './sleep.js';
 
-/** No multiple of 100 ms, the usual period of a quota. Otherwise the timer would always be due at its start. */
+/**
+ * No multiple of 100 ms, the usual period of a quota. Otherwise the timer would always be due at its start.
+ */
 const SAMPLE_MS = 530;
 const LATE_MS = 25;
 /** One garbage collection is no overload. */

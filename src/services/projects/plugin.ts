@@ -96,7 +96,10 @@ export const plugin: ServicePlugin<Projects & WithReports> = {
         ...projectHostRoutes(ctx, deps),
       ],
       schedules: [new ProjectSnapshotSchedules(service)],
-      tasks: [{ name: 'projects', pace: 'repairs', run: follow }, { name: 'projectSnapshots', pace: 'searches', run: (limited) => service.problems.renew(limited) }],
+      tasks: [
+        { name: 'projects', pace: 'repairs', run: follow },
+        { name: 'projectSnapshots', pace: 'searches', run: (limited) => service.problems.renew(limited) },
+      ],
       onDockerEvent(item) {
         service.updates.onEvent(item);
         service.problems.onEvent(item);

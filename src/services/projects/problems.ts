@@ -100,12 +100,19 @@ export class ProjectProblems {
     const { records } = this.#deps;
     const [live, deleted] = [records.volumes(), records.trash.all()];
     return ({ volumes }) =>
-      volumes.map(({ id }) => live.find((one) => one.id === id) ?? deleted.find((one) => one.volume.id === id));
+      volumes.map(
+        ({ id }) => live.find((one) => one.id === id) ?? deleted.find((one) => one.volume.id === id),
+      );
   }
 }
 
 /** Checks two snapshots: the default target of a rollback, and the one that undoes the last rollback. */
-async function problemsOf(ctx: Ctx, deps: ProjectDeps, check: UsabilityCheck, project: string): Promise<Found> {
+async function problemsOf(
+  ctx: Ctx,
+  deps: ProjectDeps,
+  check: UsabilityCheck,
+  project: string,
+): Promise<Found> {
   const { store } = deps;
   const { manifests, damaged } = await store.outlines(project);
   const snapshots = manifests.filter(({ state }) => state === 'complete');

@@ -20,11 +20,15 @@ import type { RollbackChoice } from './rollback-command.js';
  */
 export interface ProjectRequests {
   readonly rollbacks: RollbackRequests;
-  /** The interrupted rollbacks, and the snapshots that users rely on but that are unusable, or soon will be. */
+  /**
+   * The interrupted rollbacks, and the snapshots that users rely on but that are unusable, or soon will be.
+   */
   readonly problems: { all(ctx: Ctx): Promise<ProjectProblem[]> };
   /** Lists the projects that have containers or snapshots. */
   names(ctx: Ctx): Promise<string[]>;
-  /** Lists the snapshots of a project, and checks whether each can be used. Null if `names` does not have it. */
+  /**
+   * Lists the snapshots of a project, and checks whether each can be used. Null if `names` does not have it.
+   */
   list(ctx: Ctx, project: string): Promise<ListedProject | null>;
   /** Describes a project, also one that does not exist. */
   describe(ctx: Ctx, project: string): Promise<ProjectView>;

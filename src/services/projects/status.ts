@@ -18,7 +18,13 @@ import type { ProjectProblem } from './project-requests.js';
 
 const KINDS = ['project snapshot', 'project rollback', 'project move'];
 
-export const status: ServiceStatus = { read, taskNames: { projects: 'definitions of Compose projects', projectSnapshots: 'snapshots of Compose projects' } };
+export const status: ServiceStatus = {
+  read,
+  taskNames: {
+    projects: 'definitions of Compose projects',
+    projectSnapshots: 'snapshots of Compose projects',
+  },
+};
 
 async function read({ admin, documents, readSlow }: StatusSources): Promise<StatusPart> {
   const [known, answer, reported] = await Promise.all([

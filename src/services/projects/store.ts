@@ -88,14 +88,18 @@ export class ProjectStore {
 
   /** Like `list`, but it parses each file only once. */
   outlines(project: string): Promise<StoredManifests<Outline>> {
-    return this.#readAll(project, this.#outlines, ({ containers, createdAt, kind, name, sequence, state }) => ({
-      createdAt,
-      kind,
-      name,
-      sequence,
-      state,
-      version: versionOf(containers),
-    }));
+    return this.#readAll(
+      project,
+      this.#outlines,
+      ({ containers, createdAt, kind, name, sequence, state }) => ({
+        createdAt,
+        kind,
+        name,
+        sequence,
+        state,
+        version: versionOf(containers),
+      }),
+    );
   }
 
   /** Returns a text that changes when a file of the project is saved or deleted. */

@@ -21,7 +21,15 @@ import type { TargetRecord, VolumeRecord } from '../../cluster/state/records.js'
 import { fileSystemBytesOf } from '../records/growth.js';
 import { activeReplica, isStoredOn, poolOf, replicaOf } from '../records/volume.js';
 import type { Trash } from '../trash/trash.js';
-import { enoughFreeBytes, loanFromReserve, planBalloons, planWithin, roomAfter, usableBytes, volumeSpace } from './balloon-plan.js';
+import {
+  enoughFreeBytes,
+  loanFromReserve,
+  planBalloons,
+  planWithin,
+  roomAfter,
+  usableBytes,
+  volumeSpace,
+} from './balloon-plan.js';
 import { BalloonResizes, RESIZE_MS } from './balloon-resizes.js';
 import { Borrowers } from './borrowers.js';
 import {
@@ -216,8 +224,8 @@ export class Balloons {
   }
 
   /**
-   * Resizes the balloons on the disk of a pool now, unless it still has all that they promise. Never rejects: the next
-   * check retries.
+   * Resizes the balloons on the disk of a pool now, unless it still has all that they promise. Never rejects:
+   * the next check retries.
    */
   async adjust(ctx: Ctx, pool: string): Promise<void> {
     try {
@@ -441,7 +449,9 @@ export class Balloons {
     });
   }
 
-  /** Returns a text that changes with all that a plan takes from the records. Most changes are of snapshots. */
+  /**
+   * Returns a text that changes with all that a plan takes from the records. Most changes are of snapshots.
+   */
   #describeUse(): string {
     const { records } = this.#deps;
     const describe = ({ target, volume }: { volume: VolumeRecord; target: TargetRecord }) => [

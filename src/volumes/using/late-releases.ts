@@ -15,8 +15,10 @@ import type { VolumeWork } from '../converge/volume-work.js';
 import type { VolumeDeps } from '../deps.js';
 import type { SpaceReports } from '../space/space-reports.js';
 
-export interface LateReleasesDeps
-  extends Pick<VolumeDeps, 'background' | 'counts' | 'mountTimeoutMs' | 'records'> {
+export interface LateReleasesDeps extends Pick<
+  VolumeDeps,
+  'background' | 'counts' | 'mountTimeoutMs' | 'records'
+> {
   readonly work: VolumeWork;
   readonly spaces: SpaceReports;
 }

@@ -4,7 +4,6 @@ import type { Ctx } from '../../context.js';
 import { sleep } from '../../lib/sleep.js';
 import type { LinkCalls, LinkRoutes, RequestRoute } from '../../cluster/link/link.js';
 import type { AttachmentRecord } from '../../cluster/state/records.js';
-import type { LateReleases } from './late-releases.js';
 import type { MountCounts } from './mount-counts.js';
 
 /** Takes the ID of a volume, and answers with the number of its mounts. */
@@ -18,14 +17,19 @@ const mountCountRoute: RequestRoute<string, number> = {
 
 interface MountCountsDeps {
   readonly counts: Pick<MountCounts, 'total'>;
-  readonly lateReleases: Pick<LateReleases, 'end'>;
+  /** See late-releases.ts. */
+  readonly lateReleases: { end(volumeId: string): Promise<void> };
 }
 
 /** A release that takes longer goes on after the answer. */
 const RELEASE_MS = 2000;
 
 /** Tells other hosts how often this one has mounted a volume. They ask because they need the volume. */
-export function serveMountCounts(ctx: Ctx, link: LinkRoutes, { counts, lateReleases }: MountCountsDeps): void {
+export function serveMountCounts(
+  ctx: Ctx,
+  link: LinkRoutes,
+  { counts, lateReleases }: MountCountsDeps,
+): void {
   link.serveRequest(ctx, mountCountRoute, async (caller, { input }) => {
     await Promise.race([lateReleases.end(input), sleep(RELEASE_MS, caller.signal)]);
     return counts.total(input);

@@ -79,7 +79,9 @@ export class WritePauses {
     if (urgent) await sleep(LEASE_MS, urgent.ended);
   }
 
-  /** Resolves when no volume has one. Other work calls this, because an update leaves the plugin little time. */
+  /**
+   * Resolves when no volume has one. Other work calls this, because an update leaves the plugin little time.
+   */
   async awaitAllUrgent(): Promise<void> {
     for (const volume of this.#urgent.keys()) await this.awaitUrgent(volume);
   }

@@ -1,5 +1,11 @@
 import { afterEach, expect, it } from 'vitest';
-import { isOverloaded, setTimeLimit, urgently, watchOverload, yieldToUrgentCalls } from '../../../src/lib/overload.js';
+import {
+  isOverloaded,
+  setTimeLimit,
+  urgently,
+  watchOverload,
+  yieldToUrgentCalls,
+} from '../../../src/lib/overload.js';
 import { sleep } from '../../../src/lib/sleep.js';
 
 let stop = () => Promise.resolve();

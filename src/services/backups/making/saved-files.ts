@@ -3,8 +3,15 @@
  * description. Only in memory: any host can write a record, and this decides whether a loss is noticed.
  */
 import { RecentMap } from '../../../lib/recent-map.js';
+import type { Project } from '../../projects/front.js';
+import type { ProjectDescription } from '../format.js';
 import type { Repository } from '../restic/restic.js';
-import type { ReadProject } from './projects.js';
+
+/** A project as a backup has read it. */
+interface SavedProject {
+  readonly description: Pick<ProjectDescription, 'configuration' | 'name' | 'places'>;
+  readonly inspected: Project | null;
+}
 
 const MAX_PROJECTS = 1000;
 
@@ -13,27 +20,27 @@ export class SavedFiles {
   readonly #last = new RecentMap<string, string>(MAX_PROJECTS);
 
   /** Call it before an upload of the project's files, which may succeed without an answer. */
-  forget(repository: Repository, project: ReadProject): void {
+  forget(repository: Repository, project: SavedProject): void {
     this.#last.delete(keyOf(repository, project));
   }
 
   /** Call it after that upload. */
-  note(repository: Repository, project: ReadProject): void {
+  note(repository: Repository, project: SavedProject): void {
     if (project.inspected) this.#last.set(keyOf(repository, project), textOf(project));
   }
 
   /** True if the last backup has the same paths of files and directories as the project now. */
-  areUnchanged(repository: Repository, project: ReadProject): boolean {
+  areUnchanged(repository: Repository, project: SavedProject): boolean {
     return this.#last.get(keyOf(repository, project)) === textOf(project);
   }
 }
 
-function keyOf({ id }: Repository, { description }: ReadProject): string {
+function keyOf({ id }: Repository, { description }: SavedProject): string {
   return `${id} ${description.name}`;
 }
 
 /** The generation grows when the project returns from another host, which has made backups too. */
-function textOf({ description: { configuration, places = [] }, inspected }: ReadProject): string {
+function textOf({ description: { configuration, places = [] }, inspected }: SavedProject): string {
   return JSON.stringify([
     inspected?.state.id,
     inspected?.state.generation,

@@ -28,8 +28,8 @@ export interface RepairResult {
 }
 
 /**
- * A check that takes longer than this is not repeated with each backup. It reads all backups, so a night would
- * grow with the square of the projects.
+ * A check that takes longer than this is not repeated with each backup. It reads all backups, so a night
+ * would grow with the square of the projects.
  */
 const QUICK_CHECK_MS = 5000;
 /** A slow check stays valid for this many times its duration. */

@@ -55,11 +55,7 @@ export const listProjectSnapshots: Run<ListOptions & WhyOption> = async (
 ) => {
   const view = (await readProject(context, project)) ?? (await findElsewhere(context, project));
   if (view) return listSnapshots(view, options);
-  throw notFound(
-    'project',
-    project,
-    (await context.admin.get('/v1/projects')).names,
-  );
+  throw notFound('project', project, (await context.admin.get('/v1/projects')).names);
 };
 
 /** Only root may ask another host. */

@@ -143,7 +143,8 @@ export class ProjectHost {
     const event = { ...report, scope: 'local', timeNano: String(BigInt(Date.now()) * 1_000_000n) };
     void this.process.call(() => {
       if (!this.#life.signal.aborted)
-        for (const part of [this.service.updates, this.service.problems]) part.onEvent({ kind: 'event', event });
+        for (const part of [this.service.updates, this.service.problems])
+          part.onEvent({ kind: 'event', event });
       return Promise.resolve();
     });
   }

@@ -54,6 +54,7 @@ export function createTracking(ctx: Ctx, host: TrackedHost): Tracking {
     ownState: state,
     engine: asEngine(engine),
     userDisk: stub(disk),
+    pauses: stub({ awaitAllUrgent: () => Promise.resolve() }),
     pathMounts: host.pathMounts ?? noPathMounts(),
     config: stub({ clusterApi: sharesEngine }),
   });

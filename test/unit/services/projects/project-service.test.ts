@@ -476,7 +476,8 @@ describe('a rollback', () => {
 });
 
 const listed = async () => (await shop.service.list(ctx, 'shop'))!.snapshots;
-const problems = async () => (await shop.service.problems.all(ctx)).map(({ what, todo }) => `${what} -> ${todo}`);
+const problems = async () =>
+  (await shop.service.problems.all(ctx)).map(({ what, todo }) => `${what} -> ${todo}`);
 const volumeNames = () =>
   shop.service.deps.records
     .volumes()

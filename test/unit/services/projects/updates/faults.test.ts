@@ -12,7 +12,8 @@ import {
 import { ctx } from '../../../../fakes/volume-host.js';
 import { untilTrue } from '../../../../support/eventually.js';
 
-const problemsOf = async (shop: UpdatedShop) => (await shop.service.problems.all(ctx)).map(({ what }) => what);
+const problemsOf = async (shop: UpdatedShop) =>
+  (await shop.service.problems.all(ctx)).map(({ what }) => what);
 const failFully = () => Promise.reject(new AppError('no_space', 'pool default is full'));
 
 /** Whatever waits for `passed` goes on after `open`. */
