@@ -3,7 +3,7 @@
  */
 import { afterAll, beforeAll, test } from 'vitest';
 import type { LabHost } from '../support/lab.js';
-import { createVolume, NO_TRASH, startIdle, startProductHost } from '../support/product.js';
+import { createVolume, NO_TRASH, startIdle, startProductHost, statusOf } from '../support/product.js';
 import { fio, type Job, JOBS, nameOf, unitOf, writeFile } from './fio.js';
 import { atLeast, atMost, median, report, sized, timedMs } from './table.js';
 
@@ -73,9 +73,21 @@ test('measures reads and writes', async () => {
   await host.ok('volume', 'rm', ...DRIVERS.map((driver) => `on-${driver}`));
 });
 
+/** ext4 counts its mounts. */
+async function countMounts(volume: string): Promise<number> {
+  const { id } = await statusOf(host, volume);
+  const header = await host.shellOk(`dumpe2fs -h /var/lib/openebs/pools/default/${id}/disk.img`);
+  return Number(/^Mount count: +(\d+)/m.exec(header)?.[1]);
+}
+
 test('measures the start of a container with eight volumes', async () => {
+  const mounts: number[] = [];
   const started: Record<string, number> = {};
   const restarted: Record<string, number> = {};
+  const paths = EIGHT.map((number) => `/data${String(number)}`);
+  // As for each database, the image has the paths. Docker then also mounts each volume to copy its files.
+  await host.shellOk(`docker run --name base --network none lab mkdir ${paths.join(' ')}
+    docker commit --change "CMD $(docker inspect -f '{{json .Config.Cmd}}' lab)" base with-paths; docker rm base`);
   for (const driver of DRIVERS) {
     const starts: number[] = [];
     const restarts: number[] = [];
@@ -83,10 +95,13 @@ test('measures the start of a container with eight volumes', async () => {
       const volumes = EIGHT.map((number) => `${driver}-${String(round)}-${String(number)}`);
       for (const volume of volumes)
         await (driver === 'local' ? host.ok('volume', 'create', volume) : createVolume(host, volume));
-      const binds = volumes.flatMap((volume) => ['-v', `${volume}:/${volume}`]);
+      const binds = volumes.flatMap((volume, index) => ['-v', `${volume}:${paths[index]!}`]);
       starts.push(
-        await timedMs(() => host.ok('run', '-d', '--name', 'eight', '--network', 'none', ...binds, 'lab')),
+        await timedMs(() =>
+          host.ok('run', '-d', '--name', 'eight', '--network', 'none', ...binds, 'with-paths'),
+        ),
       );
+      if (driver === 'openebs') mounts.push(await countMounts(volumes[0]!));
       restarts.push(await timedMs(() => host.ok('restart', '-t', '0', 'eight')));
       await host.ok('rm', '-f', 'eight');
       await host.ok('volume', 'rm', ...volumes);
@@ -94,6 +109,11 @@ test('measures the start of a container with eight volumes', async () => {
     started[driver] = median(starts);
     restarted[driver] = median(restarts);
   }
+  atMost('eight volumes: mounts of each for a new container', Math.max(...mounts), {
+    goal: 1,
+    unit: '',
+    yardstick: 'fixed',
+  });
   for (const [name, times] of Object.entries({ start: started, restart: restarted })) {
     const { local = NaN, openebs = NaN } = times;
     atMost(`eight volumes: ${name} of the container`, openebs, {

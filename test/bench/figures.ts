@@ -18,11 +18,56 @@ export interface Figure {
    * the start of Node does (table.ts).
    */
   readonly isWork?: boolean;
+  /** Why the goal is not reached, in one line. */
+  readonly cause?: string;
   /** It needs minutes, so `make bench` measures it only with LONG=1. */
   readonly isLong?: boolean;
 }
 
+/** The flushes for a commit of 8 KiB. The tenths are for the timers of the file systems. */
+export const FLUSHES = {
+  'pool on ext4': { overwrites: 2.2, appends: 4.4 },
+  'pool on XFS': { overwrites: 1.2, appends: 4.4 },
+  'pool in an image': { overwrites: 2.2, appends: 5.5 },
+};
+
+const work = (processes: number, calls: number, writes: number) => ({
+  processes,
+  'engine calls': calls,
+  'etcd writes': writes,
+});
+
+/** What a request may need, on a host of any size. */
+export const WORK = {
+  create: work(0, 0, 0),
+  mount: work(0, 0, 0),
+  unmount: work(0, 0, 0),
+  remove: work(0, 0, 0),
+  'snapshot of a project': work(0, 0, 0),
+  'snapshot ls of a project': work(0, 0, 0),
+  status: work(0, 0, 0),
+  'project ls': work(0, 0, 0),
+};
+
+function rowsOf(table: Record<string, object>, nameOf: (row: string, column: string) => string) {
+  const names = Object.entries(table).flatMap(([row, cells]) =>
+    Object.keys(cells).map((column) => nameOf(row, column)),
+  );
+  return Object.fromEntries(names.map((name) => [name, {}]));
+}
+
 export const figures = {
+  counts: {
+    ...rowsOf(FLUSHES, (pool, commit) => `flushes for a commit that ${commit}, ${pool}`),
+    ...rowsOf(WORK, (request, kind) => `${request}: ${kind}`),
+  },
+  projects: {
+    'plugin memory after 2,000 container starts and 200 snapshots': { isLong: true },
+    '40 projects: status': { isLong: true },
+    '40 projects: project ls': { isLong: true },
+    '40 projects, dashboard open: processor': { isWork: true, isLong: true },
+    '40 projects, dashboard open: plugin memory': { isLong: true },
+  },
   main: {
     'plugin process start -> socket listening': { isWork: true },
     'docker openebs --help, script': { isWork: true },
@@ -57,6 +102,7 @@ export const figures = {
     'own host: 1M write, depth 4': { slack: 1.7 },
     'own host: 1M read, depth 4': { slack: 1.1 },
     'eight volumes: start of the container': { slack: 3.3 },
+    'eight volumes: mounts of each for a new container': {},
     'eight volumes: restart of the container': { slack: 3.1 },
   },
   idle: {
@@ -113,6 +159,7 @@ export const figures = {
     'clone of a snapshot of 10 GiB, ready to mount': { isWork: true },
     'stop of a quiet project with 2 GiB by protect': { slack: 1.5, isWork: true },
     'first backup of a directory': { slack: 2 },
+    'backup of a directory: fixed cost': { isWork: true },
     'writers held, after 50,000 scattered writes': { slack: 3, isWork: true },
     'first backup of a volume in use': { slack: 1.5 },
     'second backup of an unchanged volume: added': {},

@@ -1,14 +1,13 @@
 /** What volumes cost while nothing happens, and how long a container waits for volumes of another host. */
-import { readdirSync, readFileSync } from 'node:fs';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { openEngine } from '../../src/docker/engine-call.js';
-import { attempt } from '../../src/lib/attempt.js';
 import { forEachConcurrently } from '../../src/lib/concurrently.js';
 import { sleep, waitFor } from '../support/exec.js';
 import { closeAll, initCluster, joinCluster } from '../support/forming.js';
 import { type LabHost, startLabHost } from '../support/lab.js';
 import { createVolume, driverCall, NO_TRASH, startProductHost, statusOf } from '../support/product.js';
 import { untilAsleep } from '../support/sleep.js';
+import { readProcesses } from './processes.js';
 import { atMost, hasLongFigures, median, report, sized, SLOW_ROUNDS, timedMs, unlessShort } from './table.js';
 
 const VOLUMES = Array.from({ length: sized(100, 1) }, (_, index) => `idle-${String(index)}`);
@@ -39,46 +38,12 @@ interface Use {
   readonly mb: number;
 }
 
-/**
- * Processor time includes that of children which have ended. Memory leaves out mapped files, which the kernel
- * drops at any time.
- */
-function readProcess(pid: number) {
-  const read = (file: string) => readFileSync(`/proc/${String(pid)}/${file}`, 'utf8');
-  const threads = readdirSync(`/proc/${String(pid)}/task`);
-  const ownMs = threads.reduce((sum, id) => sum + parseInt(read(`task/${id}/schedstat`)) / 1e6, 0);
-  const [user = 0, system = 0] = (read('stat').split(') ')[1] ?? '').split(' ').slice(13, 15).map(Number);
-  const name = read('comm').trim();
-  // Node calls its process MainThread.
-  const isOwn = /^(MainThread|etcd|openebs-.*)$/.test(name);
-  return {
-    pid,
-    name,
-    isOwn,
-    ms: ownMs + 10 * (user + system),
-    mb: Number(/Pss_Anon: +(\d+)/.exec(read('smaps_rollup'))?.[1]) / 1024,
-  };
-}
-
-/** Containers and the plugin have process namespaces of their own, below that of the host. */
-function withDescendants(pids: readonly number[]): number[] {
-  const all = new Set(pids);
-  for (const pid of all)
-    for (const id of attempt(() => readdirSync(`/proc/${String(pid)}/task`)) ?? []) {
-      const children = attempt(() => readFileSync(`/proc/${String(pid)}/task/${id}/children`, 'utf8')) ?? '';
-      for (const child of children.match(/\d+/g) ?? []) all.add(Number(child));
-    }
-  return [...all];
-}
-
 /** `own`: of the plugin and its containers. `all`: also of the engine. */
 async function measureIdle(on = host): Promise<Record<'own' | 'all', Use>> {
-  const readAll = () =>
-    withDescendants(on.processes()).flatMap((pid) => attempt(() => readProcess(pid)) ?? []);
   await sleep(SETTLE_MS);
-  const before = new Map(readAll().map(({ pid, ms }) => [pid, ms]));
+  const before = new Map(readProcesses(on).map(({ pid, ms }) => [pid, ms]));
   await sleep(MEASURE_MS);
-  const after = readAll();
+  const after = readProcesses(on);
   const expected = on === host ? ['MainThread', 'etcd', 'dockerd'] : ['dockerd'];
   expect(after.map(({ name }) => name)).toEqual(expect.arrayContaining(expected));
   const useOf = (some: typeof after): Use => ({

@@ -6,7 +6,7 @@ import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { addLocalRepository, backUp, type LocalRepository } from '../support/backups.js';
 import { withCli } from '../support/cli.js';
 import { ComposeProject } from '../support/compose-project.js';
-import { LONG_WAIT_MS } from '../support/exec.js';
+import { LONG_WAIT_MS, sleep } from '../support/exec.js';
 import type { LabHost } from '../support/lab.js';
 import {
   cleanUp,
@@ -37,15 +37,23 @@ afterAll(async () => {
   report('snapshots');
 });
 
-/** Compares the backup of `BULK_MIB` in a directory with that of plain restic. */
-async function reportBackup(figure: string, ownMs: number, directory: string): Promise<void> {
-  await repository.run('rm -rf /var/lib/plain; restic -r /var/lib/plain init');
-  const plainMs = await timedMs(() => repository.run(`cd ${directory}; restic -r /var/lib/plain backup .`));
-  const speed = (ms: number) => (BULK_MIB * 1000) / ms;
-  atLeast(figure, speed(ownMs), {
+/**
+ * Compares the rate for `BULK_MIB` in a directory with that of plain restic. Each is without its fixed cost:
+ * the time of a second backup, which finds no change.
+ */
+async function reportBackup(figure: string, words: string, directory: string): Promise<void> {
+  const rateOf = async (backup: () => Promise<unknown>) => {
+    const [firstMs, fixedMs] = [await timedMs(backup), await timedMs(backup)];
+    return (BULK_MIB * 1000) / Math.max(1, firstMs - fixedMs);
+  };
+  const own = await rateOf(() => backUp(host, words));
+  await repository.run(`rm -rf /var/lib/plain; restic -r /var/lib/plain init
+    for file in ${directory}/*; do dd if=$file iflag=nocache count=0; done`);
+  const plain = await rateOf(() => repository.run(`cd ${directory}; restic -r /var/lib/plain backup .`));
+  atLeast(figure, own, {
     unit: 'MiB/s',
-    goal: 0.9 * speed(plainMs),
-    yardstick: `90 % of plain restic (${speed(plainMs).toFixed(0)} MiB/s)`,
+    goal: 0.9 * plain,
+    yardstick: `90 % of plain restic (${plain.toFixed(0)} MiB/s)`,
   });
 }
 
@@ -139,12 +147,14 @@ test('measures the stop of project protect, and the backup of a directory beside
   const library = new ComposeProject(host, 'library');
   library.write('docker-compose.yml', { services: { app: { image: 'lab', volumes: ['./media:/media'] } } });
   const write = `dd if=/dev/urandom of=media/$n bs=1M count=${String(FILE_MIB)} iflag=fullblock oflag=direct`;
-  await library.run(
-    `${compose} -p library up -d; for n in $(seq ${String(BULK_MIB / FILE_MIB)}); do ${write}; done`,
-  );
-  const ownMs = await timedMs(() => backUp(host, '--project library'));
-  await library.run('for file in media/*; do dd if=$file iflag=nocache count=0; done');
-  await reportBackup('first backup of a directory', ownMs, `${library.directory}/media`);
+  await library.run(`${compose} -p library up -d; date >media/first`);
+  await backUp(host, '--project library');
+  await library.run(`for n in $(seq ${String(BULK_MIB / FILE_MIB)}); do ${write}; done`);
+  await reportBackup('first backup of a directory', '--project library', `${library.directory}/media`);
+  // A night later, the plugin checks again which repository it has.
+  await sleep(sized(31_000, 0));
+  const fixedMs = await timedMs(() => backUp(host, '--project library'));
+  atMost('backup of a directory: fixed cost', fixedMs / 1000, { goal: 3, unit: 's', yardstick: 'fixed' });
   await library.run(`${compose} -p library down; rm -r media`);
 });
 
@@ -176,8 +186,7 @@ test('measures a backup beside plain restic', async () => {
   const write = `dd if=/dev/urandom of=/data/$n bs=1M count=${String(FILE_MIB)} iflag=fullblock oflag=direct`;
   await inside(host, 'saved', `for n in $(seq ${String(files)}); do ${write}; done`);
   const directory = `/proc/${await host.ok('inspect', '--format', '{{.State.Pid}}', 'saved')}/root/data`;
-  const ownMs = await timedMs(() => backUp(host, 'saved'));
-  await reportBackup('first backup of a volume in use', ownMs, directory);
+  await reportBackup('first backup of a volume in use', 'saved', directory);
   const storedBytes = async () => Number.parseInt(await repository.run('du -sb $RESTIC_REPOSITORY'));
   const before = await storedBytes();
   await backUp(host, 'saved');

@@ -24,6 +24,8 @@ for (const verdict of ['ok', 'goal missed', 'EMPTY', 'LIMIT BROKEN'] as const) {
   if (cells.length === 0) continue;
   console.log(`== ${verdict}: ${String(cells.length)} of ${String(rows.length)}`);
   console.log(table(['FIGURE', 'MEASURED', 'GOAL', 'LIMIT', 'THE GOAL IS'], cells));
+  for (const { cause, name } of rows.filter((row) => row.verdict === verdict))
+    if (verdict === 'goal missed') console.log(`${name}: ${cause ?? 'the cause is not known'}`);
 }
 const slowness = median(rows.map((row) => row.slowness));
 if (slowness >= 1.1)
@@ -32,6 +34,6 @@ if (slowness >= 1.1)
   );
 if (!hasLongFigures)
   console.log(
-    'Skipped, because they take long: idle hosts, a cluster that forms and moves a volume, a replicated pool, outages, and an aged database. Add LONG=1 for them.',
+    'Skipped, because they take long: idle hosts, 40 projects, a cluster that forms and moves a volume, a replicated pool, outages, and an aged database. Add LONG=1 for them.',
   );
 console.log(`The figures and the plot for docs/costs.md are in ${FOLDER}.`);

@@ -22,6 +22,7 @@ interface Measured extends Expected {
 }
 
 export interface Row extends Measured {
+  readonly cause: string | undefined;
   readonly limit: number;
   /** See `measureSlowness`. */
   readonly slowness: number;
@@ -71,13 +72,13 @@ function measureSlowness(): number {
   return Math.max(1, median(times) / REFERENCE_NODE_MS);
 }
 
-export function judge(figure: Measured, { slack = 1, isWork }: Figure = {}, slowness = 1): Row {
+export function judge(figure: Measured, { cause, slack = 1, isWork }: Figure = {}, slowness = 1): Row {
   const { goal, isMoreBetter, value } = figure;
   const factor = isWork ? slack * slowness : slack;
   const limit = isMoreBetter ? goal / factor : goal * factor;
   const reaches = (bound: number) => (isMoreBetter ? value >= bound : value <= bound);
   const verdict = reaches(goal) ? 'ok' : reaches(limit) ? 'goal missed' : 'LIMIT BROKEN';
-  return { ...figure, limit, slowness, verdict: isEmpty(figure) ? 'EMPTY' : verdict };
+  return { ...figure, cause, limit, slowness, verdict: isEmpty(figure) ? 'EMPTY' : verdict };
 }
 
 /** Any value would reach a minimum of 0. */

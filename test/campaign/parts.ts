@@ -254,10 +254,12 @@ export const parts: readonly Part[] = [
     steps: [
       'cluster-api',
       'copy',
+      'counts',
       'disk',
       'idle',
       'main',
       'placement',
+      'projects',
       'protect',
       'registrator',
       'snapshots',

@@ -4,6 +4,7 @@ import type { FailPoint } from '../../../src/lib/fail-points.js';
 import { openebs, openebsOk, withCli } from '../../support/cli.js';
 import { killAt, startCrashHost } from '../../support/crash.js';
 import { waitFor } from '../../support/exec.js';
+import { countFlushes, mountModelDisk } from '../../support/flushes.js';
 import { fillDisk, GIB, measureImage, STATE } from '../../support/instant-pool.js';
 import type { LabHost } from '../../support/lab.js';
 import { createVolume, inside, startIdle, untilUsable } from '../../support/product.js';
@@ -104,21 +105,11 @@ test('killed in each step of a growth, the pool has one size again, and grows on
 test('a commit that overwrites needs no more flushes than in a pool on ext4, and the backing file shows its time', async () => {
   const host = await startHost('flushes');
   const disk = `${STATE}/pools/plain`;
-  // The disk of a lab host sends no flushes.
-  const device =
-    await host.shellOk(`truncate -s 8G /var/lib/model; mkfs.ext4 -q -E lazy_itable_init=0 /var/lib/model
-    mkdir -p ${disk} /run/model; mount -o loop /var/lib/model /run/model; cd /run/model; mkdir -m 700 pool image directory
-    mount --bind pool ${disk}; basename $(findmnt -no SOURCE /run/model)`);
-  await openebsOk(host, 'pool create instant --directory /run/model/image');
-  const flushesIn = async (directory: string) => {
-    const count = `awk '{ print $16 }' /sys/block/${device.trim()}/stat`;
-    // The pause lets the clock of the file systems advance, as it does during a commit on a real disk.
-    const script = `xfs_io -f -c 'pwrite 0 1m' -c fsync ${directory}/log >/dev/null; before=$(${count})
-      for n in $(seq 100); do xfs_io -c "pwrite $((n * 8))k 8k" -c fdatasync ${directory}/log >/dev/null; sleep 0.01; done
-      echo $(($(${count}) - before))`;
-    return Number(await host.shellOk(script)) / 100;
-  };
-  const flushes = [await flushesIn('/run/model/directory')];
+  const model = await mountModelDisk(host, 'ext4');
+  await host.shellOk(`mkdir -p ${disk}; mount --bind ${model.directory}/pool ${disk}`);
+  await openebsOk(host, `pool create instant --directory ${model.directory}/image`);
+  const flushesIn = (directory: string) => countFlushes(host, model, directory, 'overwrites');
+  const flushes = [await flushesIn(`${model.directory}/directory`)];
   for (const pool of ['plain', 'instant']) {
     await createVolume(host, pool, { pool, size: '1G', fs: 'xfs' });
     await startIdle(host, `on-${pool}`, pool);

@@ -1,0 +1,112 @@
+/**
+ * Counts what a clock cannot show on a fast disk and an empty host: the flushes of a commit, and the work for
+ * a request on hosts with more and more projects.
+ */
+import { join } from 'node:path';
+import { afterAll, beforeAll, expect, test } from 'vitest';
+import { startApplicationHost } from '../support/applications.js';
+import { openebsOk } from '../support/cli.js';
+import { waitFor } from '../support/exec.js';
+import { countFlushes, mountModelDisk } from '../support/flushes.js';
+import type { LabHost } from '../support/lab.js';
+import { addProjects, projectNames } from '../support/many-projects.js';
+import {
+  askAdmin,
+  createVolume,
+  driverCall,
+  exchange,
+  NO_TRASH,
+  startIdle,
+  startProductHost,
+} from '../support/product.js';
+import { POOLS } from '../support/snapshots.js';
+import { count, COUNTING_ENGINE, type Counts } from './counts.js';
+import { FLUSHES, WORK } from './figures.js';
+import { atMost, hasLongFigures, isShort, report } from './table.js';
+
+const SIZES = isShort ? [1] : hasLongFigures ? [1, 10, 40] : [1, 10];
+let host: LabHost;
+
+beforeAll(async () => {
+  host = await startApplicationHost('counts', NO_TRASH, undefined, (options, settings) =>
+    startProductHost({ ...options, engineArgs: COUNTING_ENGINE }, settings),
+  );
+});
+
+afterAll(async () => {
+  await host.close();
+  report('counts');
+});
+
+test('counts the flushes of a commit', async () => {
+  const [ext4, xfs] = [await mountModelDisk(host, 'ext4'), await mountModelDisk(host, 'xfs')];
+  await host.shellOk(`cd ${POOLS}; mkdir on-ext4 on-xfs
+    mount --bind ${ext4.directory}/pool on-ext4; mount --bind ${xfs.directory}/pool on-xfs`);
+  await openebsOk(host, `pool create in-image --directory ${ext4.directory}/image`);
+  const pools = [
+    ['pool on ext4', 'on-ext4', ext4],
+    ['pool on XFS', 'on-xfs', xfs],
+    ['pool in an image', 'in-image', ext4],
+  ] as const;
+  for (const [kind, pool, disk] of pools) {
+    await createVolume(host, pool, { pool, size: '1G' });
+    await startIdle(host, pool, pool);
+    const data = `/proc/${await host.ok('inspect', '--format', '{{.State.Pid}}', pool)}/root/data`;
+    for (const commit of ['overwrites', 'appends'] as const) {
+      const plain = await countFlushes(host, disk, `${disk.directory}/directory`, commit);
+      atMost(`flushes for a commit that ${commit}, ${kind}`, await countFlushes(host, disk, data, commit), {
+        goal: FLUSHES[kind][commit],
+        unit: '',
+        yardstick: `fixed; a directory needs ${plain.toFixed(1)}`,
+      });
+    }
+    await host.shellOk(`docker rm -f ${pool}; docker volume rm ${pool}`);
+  }
+});
+
+async function snapshotProject(): Promise<void> {
+  const ended = () => host.log().match(/project snapshot.*operation ended/g)?.length ?? 0;
+  const [before, socket] = [ended(), join(host.run, 'openebs/admin.sock')];
+  const [status, text] = await exchange(socket, 'POST', '/v1/projects/snapshots', '{"project":"p1"}');
+  expect(status, text).toBe(200);
+  await waitFor('the snapshot has ended', () => ended() > before);
+}
+
+async function countRequests(size: number): Promise<Record<keyof typeof WORK, Counts>> {
+  const volume = (round: number) => ({ Name: `of-${String(size)}-${String(round)}` });
+  const call = (method: 'Mount' | 'Unmount') => () => driverCall(host, method, { ...volume(0), ID: 'bench' });
+  const create = await count(host, (round) =>
+    driverCall(host, 'Create', { ...volume(round), Opts: { pool: 'instant', size: '1G' } }),
+  );
+  await call('Mount')();
+  return {
+    create,
+    mount: await count(host, call('Mount'), call('Unmount')),
+    unmount: await count(host, call('Unmount'), (round) =>
+      round === 0 ? Promise.resolve() : call('Mount')(),
+    ),
+    remove: await count(host, (round) => driverCall(host, 'Remove', volume(round))),
+    'snapshot of a project': await count(host, snapshotProject),
+    'snapshot ls of a project': await count(host, () => askAdmin(host, '/v1/project-snapshots?name=p1')),
+    status: await count(host, () => openebsOk(host, 'status')),
+    'project ls': await count(host, () => openebsOk(host, 'project ls')),
+  };
+}
+
+test('counts the work for each request', { timeout: 1_800_000 }, async () => {
+  await openebsOk(host, 'pool create instant --size 8G');
+  const bySize = [];
+  for (const [index, size] of SIZES.entries()) {
+    await addProjects(host, projectNames(size, SIZES[index - 1]), '-o backup=none -o snapshots=none');
+    bySize.push(await countRequests(size));
+  }
+  for (const request of Object.keys(WORK) as (keyof typeof WORK)[])
+    for (const kind of Object.keys(WORK[request]) as (keyof Counts)[]) {
+      const found = bySize.map((counts) => counts[request][kind]);
+      atMost(`${request}: ${kind}`, Math.max(...found), {
+        goal: WORK[request][kind],
+        unit: '',
+        yardstick: `fixed; ${found.join(', ')} with ${SIZES.join(', ')} projects`,
+      });
+    }
+});
