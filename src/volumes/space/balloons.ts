@@ -12,15 +12,12 @@
  */
 import { type Ctx, withDeadline } from '../../context.js';
 import type { FileSystemSpace } from '../../dataplane/file-systems/balloon.js';
-import { type PoolDisk, reserveOf, withoutGrowth } from '../../dataplane/pools/pool-space.js';
-import type { Pools } from '../../dataplane/pools/pools.js';
+import { type PoolDisk, reserveOf } from '../../dataplane/pools/pool-space.js';
 import { forEachConcurrently } from '../../lib/concurrently.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { msToNextTick, unlessAborted } from '../../lib/sleep.js';
-import type { TargetRecord, VolumeRecord } from '../../cluster/state/records.js';
-import { fileSystemBytesOf } from '../records/growth.js';
+import type { VolumeRecord } from '../../cluster/state/records.js';
 import { activeReplica, isStoredOn, poolOf, replicaOf } from '../records/volume.js';
-import type { Trash } from '../trash/trash.js';
 import {
   enoughFreeBytes,
   loanFromReserve,
@@ -32,6 +29,7 @@ import {
 } from './balloon-plan.js';
 import { BalloonResizes, RESIZE_MS } from './balloon-resizes.js';
 import { Borrowers } from './borrowers.js';
+import { type BalloonsDeps, DiskMeasurements } from './disk-measurements.js';
 import {
   BYTES_PER_MS,
   changesOf,
@@ -47,15 +45,8 @@ import {
   urgentBytesOf,
   validMs,
 } from './disk-plan.js';
-import { RecentWrites } from './recent-writes.js';
-import { RemoteBalloons, type RemoteBalloonsDeps } from './remote-balloons.js';
-import { ReturningSpace } from './returning-space.js';
+import { RemoteBalloons } from './remote-balloons.js';
 import { SlowedWriters } from './slowed-writers.js';
-
-export interface BalloonsDeps extends RemoteBalloonsDeps {
-  readonly pools: Pools;
-  readonly trash: Trash;
-}
 
 const MIN_PAUSE_MS = 100;
 /**
@@ -63,14 +54,6 @@ const MIN_PAUSE_MS = 100;
  * each disk.
  */
 const MAX_PAUSE_MS = 1000;
-/**
- * A writer needs room for this many times its recent writes: on a busy disk, a purge and the resize of a
- * balloon take seconds. The balloon of another host changes even later, because its size goes through shared
- * state.
- */
-const LEAD = { local: 2, remote: 3 };
-/** A volume with less free space counts as full. */
-const FULL_BYTES = 4 * 2 ** 20;
 /** Pause after a change of the records: another host may have mounted or unmounted a volume. */
 const CHANGED_MS = 1000;
 const AT_ONCE = 4;
@@ -82,14 +65,12 @@ const HUGE = { bytes: 64 * 2 ** 30, waitMs: 15_000 };
 /** Watches the free space of each disk of this host, and resizes the balloons of the volumes on it. */
 export class Balloons {
   readonly #deps: BalloonsDeps;
+  readonly #disks: DiskMeasurements;
   readonly #remote: RemoteBalloons;
   /** By disk. */
   readonly #resizes = new Map<string, BalloonResizes>();
   readonly #locks = new KeyedMutex();
-  readonly #returning = new ReturningSpace();
   readonly #borrowers = new Borrowers();
-  /** By volume ID. */
-  readonly #writes = new RecentWrites(2 * RESIZE_MS);
   #timer: NodeJS.Timeout | undefined;
   /** The context of `start`. Checks cannot use the context of a call, because that ends with the call. */
   #life: Ctx | null = null;
@@ -101,13 +82,12 @@ export class Balloons {
   #hasChanged = false;
   /** By the monotonic clock. Many mounts in a row must not each cause a measurement of all volumes. */
   #followsChangesAtMs = 0;
-  /** IDs of the volumes that get a huge balloon now. No container uses them yet, so plans leave them out. */
-  readonly #preparing = new Set<string>();
   /** The pools that store volumes, or null if the next check has to find them again. */
   #usedPools: ReadonlySet<string> | null = null;
 
   constructor(deps: BalloonsDeps) {
     this.#deps = deps;
+    this.#disks = new DiskMeasurements(deps);
     this.#remote = new RemoteBalloons(deps);
   }
 
@@ -121,7 +101,7 @@ export class Balloons {
     this.#remote.start(ctx);
     let known = '';
     this.#deps.records.onChange((names) => {
-      const now = names.length === 0 ? known : this.#describeUse();
+      const now = names.length === 0 ? known : this.#disks.describeUse();
       if (now === known) return;
       known = now;
       this.#hasChanged = true;
@@ -137,8 +117,8 @@ export class Balloons {
     const { node } = this.#deps;
     this.#usedPools = null;
     if (!isStoredOn(volume, node)) return this.#remote.mounted(ctx, volume);
-    const disk = await this.#diskOf(activeReplica(volume).pool);
-    const [space] = await this.#measure([volume]);
+    const disk = await this.#disks.diskOf(activeReplica(volume).pool);
+    const [space] = await this.#disks.measure([volume]);
     const isLow = disk.freeBytes < enoughFreeBytes(disk);
     if (space && isLow) await this.#prepareHuge(ctx, volume, disk, space);
     const plan = this.#plans.get(disk.id);
@@ -163,8 +143,8 @@ export class Balloons {
       const plan = this.#plans.get(id);
       if (!plan?.room) return false;
       const [disk, [space], file] = await Promise.all([
-        this.#diskOf(pool),
-        this.#measure([volume]),
+        this.#disks.diskOf(pool),
+        this.#disks.measure([volume]),
         poolOf(pools, volume).usage(replicaOf(volume)),
       ]);
       const room = roomOf(plan, disk);
@@ -206,7 +186,7 @@ export class Balloons {
     const [size = 0] = planBalloons(disk, [volumeSpace(space, file, activeReplica(volume).sizeBytes)]);
     if (size - space.balloon < HUGE.bytes) return;
     const limited = withDeadline(ctx, HUGE.waitMs);
-    this.#preparing.add(volume.id);
+    this.#disks.preparing.add(volume.id);
     try {
       // A plan that was made before may still resize this balloon.
       await this.#locks.run(disk.id, limited.signal, () => Promise.resolve());
@@ -214,7 +194,7 @@ export class Balloons {
     } catch (err) {
       ctx.log.debug({ volume: volume.name, size, err }, 'the file .balloon of the volume grows later');
     } finally {
-      this.#preparing.delete(volume.id);
+      this.#disks.preparing.delete(volume.id);
     }
   }
 
@@ -229,7 +209,7 @@ export class Balloons {
    */
   async adjust(ctx: Ctx, pool: string): Promise<void> {
     try {
-      const disk = await this.#diskOf(pool);
+      const disk = await this.#disks.diskOf(pool);
       const { spareBytes = -1 } = roomOf(this.#plans.get(disk.id), disk) ?? {};
       if (disk.freeBytes < enoughFreeBytes(disk) && spareBytes < 0)
         await this.#rebalanceAndWait(withDeadline(ctx, RESIZE_MS), disk.id, pool);
@@ -271,12 +251,12 @@ export class Balloons {
     const hasChanged = this.#hasChanged && performance.now() >= this.#followsChangesAtMs;
     if (hasChanged) [this.#hasChanged, this.#followsChangesAtMs] = [false, performance.now() + CHANGED_MS];
     if (hasChanged || this.#usedPools === null)
-      this.#usedPools = new Set(this.#ownVolumes().map(({ volume }) => activeReplica(volume).pool));
+      this.#usedPools = new Set(this.#disks.ownVolumes().map(({ volume }) => activeReplica(volume).pool));
     const disks = new Map<string, PoolDisk & { readonly pool: string }>();
     // Includes pools that contain only trash, because they must also make room for other programs in time.
     for (const pool of new Set([...this.#usedPools, ...this.#deps.trash.pools()])) {
       // Skips a missing pool: the Status of its volumes reports it.
-      const disk = await this.#findDisk(pool);
+      const disk = await this.#disks.findDisk(pool);
       if (disk) disks.set(disk.id, { ...disk, pool });
     }
     // A disk that returns needs a new plan, which also counts its claims.
@@ -304,22 +284,12 @@ export class Balloons {
     return isSame && !hasChanged && performance.now() < plan.validUntilMs;
   }
 
-  /** Volumes never get space that the image of a growing pool does not have yet. */
-  async #diskOf(pool: string): Promise<PoolDisk> {
-    return withoutGrowth(await this.#deps.pools.of(pool).disk());
-  }
-
-  /** Returns null if the pool cannot be read. */
-  #findDisk(pool: string): Promise<PoolDisk | null> {
-    return this.#diskOf(pool).catch(() => null);
-  }
-
   #hasTrash(): boolean {
     return this.#deps.trash.pools().size > 0;
   }
 
   async #hasTrashOn(diskId: string): Promise<boolean> {
-    const disks = await Promise.all([...this.#deps.trash.pools()].map((pool) => this.#findDisk(pool)));
+    const disks = await Promise.all([...this.#deps.trash.pools()].map((pool) => this.#disks.findDisk(pool)));
     return disks.some((disk) => disk?.id === diskId);
   }
 
@@ -330,7 +300,7 @@ export class Balloons {
   async #haveWritersChanged(diskId: string, pool: string): Promise<boolean> {
     const plan = this.#plans.get(diskId);
     if (plan?.hasBalloons !== true || (!this.#hasTrash() && plan.urgentBytes === 0)) return false;
-    const { volumes } = await this.#measureDisk(pool);
+    const { volumes } = await this.#disks.measureDisk(pool);
     const urgentBytes = urgentBytesOf(volumes);
     // A slow resize may have kept a writer from getting its share.
     if (!plan.isComplete && urgentBytes >= plan.toleranceBytes) return true;
@@ -357,7 +327,7 @@ export class Balloons {
       const sinceMs = performance.now();
       /** Volumes whose balloon cannot be resized now, or should not. */
       const stuck = new Set<string>(resizes.takeFailures());
-      for (const one of await this.#poolsOn(id, pool)) await this.#deps.pools.of(one).recountClaims();
+      for (const one of await this.#disks.poolsOn(id, pool)) await this.#deps.pools.of(one).recountClaims();
       await using slowed = new SlowedWriters(this.#deps, resizes);
       for (let round = 1; ; round++) {
         const { disk, volumes } = await this.#measureAfterReclaim(ctx, pool, slowed, resizes.isBusy);
@@ -388,7 +358,7 @@ export class Balloons {
     slowed: SlowedWriters,
     wasResizing: boolean,
   ): Promise<{ disk: PoolDisk; volumes: MountedVolume[] }> {
-    const measured = await this.#measureDisk(pool);
+    const measured = await this.#disks.measureDisk(pool);
     const { disk, volumes } = measured;
     const growing = volumes.filter(({ growth }) => growth > 0);
     const isLending = this.#hasTrash() && usableBytes(disk, volumes) <= 0;
@@ -401,7 +371,7 @@ export class Balloons {
     if (demand.bytesOn(disk, Infinity) > 0 && (await this.#hasTrashOn(disk.id)))
       await Promise.all(fast.map(({ id }) => slowed.add(ctx, id)));
     const hasFreed = await this.#deps.trash.reclaim(ctx, pool, demand);
-    return hasFreed ? this.#measureDisk(pool) : measured;
+    return hasFreed ? this.#disks.measureDisk(pool) : measured;
   }
 
   /** Lists the trash only if the volumes need a loan. */
@@ -438,98 +408,5 @@ export class Balloons {
     const resizes = this.#resizes.get(diskId) ?? new BalloonResizes(this.#deps);
     this.#resizes.set(diskId, resizes);
     return resizes;
-  }
-
-  #ownVolumes(): { volume: VolumeRecord; target: TargetRecord }[] {
-    const { node, records } = this.#deps;
-    const targets = new Map(records.targetsOn(node).map((target) => [target.volumeId, target]));
-    return records.volumes().flatMap((volume) => {
-      const target = targets.get(volume.id);
-      return target ? [{ volume, target }] : [];
-    });
-  }
-
-  /**
-   * Returns a text that changes with all that a plan takes from the records. Most changes are of snapshots.
-   */
-  #describeUse(): string {
-    const { records } = this.#deps;
-    const describe = ({ target, volume }: { volume: VolumeRecord; target: TargetRecord }) => [
-      replicaOf(volume),
-      fileSystemBytesOf(volume),
-      records.holder(volume.id),
-      target.balloonBytes,
-    ];
-    return JSON.stringify(this.#ownVolumes().map(describe));
-  }
-
-  /** Returns the pool, and the others on its disk that store volumes. */
-  async #poolsOn(diskId: string, pool: string): Promise<Set<string>> {
-    const sharing = new Set([pool]);
-    for (const other of new Set(this.#ownVolumes().map(({ volume }) => activeReplica(volume).pool))) {
-      const found = other === pool ? null : await this.#findDisk(other);
-      if (found?.id === diskId) sharing.add(other);
-    }
-    return sharing;
-  }
-
-  /** The disk of the pool, and all volumes on it that are mounted here or on other hosts. */
-  async #measureDisk(pool: string): Promise<{ disk: PoolDisk; volumes: MountedVolume[] }> {
-    const own = this.#ownVolumes();
-    const disk = await this.#diskOf(pool);
-    const sharing = await this.#poolsOn(disk.id, pool);
-    const here = own.filter(
-      ({ volume }) => sharing.has(activeReplica(volume).pool) && !this.#preparing.has(volume.id),
-    );
-    const spaces = await this.#measure(here.map(({ volume }) => volume));
-    const volumes = await Promise.all(
-      here.map(({ volume, target }, index) => this.#mountedVolume(volume, target, spaces[index] ?? null)),
-    );
-    return { disk, volumes: volumes.filter((volume) => volume !== null) };
-  }
-
-  async #mountedVolume(
-    volume: VolumeRecord,
-    { balloonBytes: balloon = 0 }: TargetRecord,
-    space: FileSystemSpace | null,
-  ): Promise<MountedVolume | null> {
-    const { node, pools, records } = this.#deps;
-    const { volumeId: id, pool, sizeBytes } = replicaOf(volume);
-    const { name } = volume;
-    if (!space && !records.isAttachedElsewhere(id, node)) {
-      this.#writes.forget(id);
-      return null;
-    }
-    const recentBytes = (usedBytes: number, isFull = false) =>
-      this.#hasTrash() ? this.#writes.note(id, usedBytes, isFull) : 0;
-    const file = await pools.of(pool).usage({ pool, volumeId: id });
-    if (!file) return null;
-    const { allocatedBytes: allocated, idleBytes: idle } = file;
-    if (!space) {
-      // The file system cannot be measured from this host. The allocated blocks include all that it has
-      // written.
-      const free = Math.max(0, sizeBytes - idle - allocated - balloon);
-      const claim = volumeSpace({ free, balloon, used: 0 }, file, sizeBytes);
-      const used = idle + allocated;
-      const urgent = LEAD.remote * recentBytes(used);
-      return { ...claim, id, name, used, urgent, isMountedHere: false, isReturning: false };
-    }
-    const claim = volumeSpace(space, file, sizeBytes);
-    const returning = claim.growth > 0 ? this.#returning.of(id, allocated + idle - space.used) : 0;
-    // The volume can write to these blocks again without taking more space from the disk.
-    const free = Math.max(0, space.free - returning);
-    const { used } = space;
-    const urgent = LEAD.local * recentBytes(used, space.free < FULL_BYTES);
-    return { ...claim, free, id, name, used, urgent, isMountedHere: true, isReturning: returning > 0 };
-  }
-
-  #measure(volumes: readonly VolumeRecord[]): Promise<(FileSystemSpace | null)[]> {
-    const { paths, fileSystems } = this.#deps;
-    return fileSystems.measure(
-      volumes.map((volume) => ({
-        mountpoint: paths.mountpoint(volume.id),
-        sizeBytes: fileSystemBytesOf(volume),
-      })),
-    );
   }
 }
