@@ -134,7 +134,8 @@ if (accepted === null)
   });
 
 const { watchOverload } = await import('./lib/overload.js');
-void watchOverload(new AbortController().signal);
+const running = new AbortController();
+void watchOverload(running.signal);
 
 const { useDayStart } = await import('./lib/day-start.js');
 const { findHostTimeZone } = await import('./app/startup/time-zone.js');
@@ -164,6 +165,8 @@ let stopping = false;
 function stop(): void {
   if (stopping) return;
   stopping = true;
+  // The engine does not wait longer for an overloaded plugin, so its time limits must not stretch.
+  running.abort();
   // Mounts and data-plane containers stay: running containers need them.
   setTimeout(() => process.exit(0), EXIT_MS).unref();
   void driver

@@ -59,11 +59,15 @@ export class VolumeTasks {
     this.#startChecks();
     await sleep(pace.engineStartMs, ctx.signal);
     hasEngineStarted = true;
+    // Each volume has a time limit of its own.
+    const retryVolumes = { name: 'volumes', run: () => upkeep.reconcile(ctx, 'changed') };
     await Promise.all([
       this.#repeat(pace.repairs, never, this.#retries()),
       this.#repeat(pace.repairs, isIdle, this.#repairs()),
       this.#repeat(pace.repairs, isIdle, this.#sharedRepairs()),
-      this.#repeat(pace.searches, isIdle, this.#searches()),
+      // These visit each volume, and no mount needs them.
+      this.#repeat(pace.repairs, never, [retryVolumes], { canWait: true }),
+      this.#repeat(pace.searches, isIdle, this.#searches(), { canWait: true }),
     ]);
   }
 
@@ -105,10 +109,7 @@ export class VolumeTasks {
    */
   #retries(): Task[] {
     const { scheduler } = this.#parts.core;
-    const { upkeep } = this.#parts.volumes;
     return [
-      // Each volume has a time limit of its own.
-      { name: 'volumes', run: () => upkeep.reconcile(this.#ctx, 'changed') },
       { name: 'lostHosts', run: (ctx) => this.#takeOverFromLostHosts(ctx) },
       { name: 'scheduler', run: (ctx) => scheduler.check(ctx) },
     ];
@@ -184,15 +185,15 @@ export class VolumeTasks {
   }
 
   /** Runs the tasks one after the other, now and whenever they are due. */
-  #repeat(every: Intervals, isIdle: () => boolean, tasks: readonly Task[]): Promise<void> {
+  #repeat(every: Intervals, isIdle: () => boolean, tasks: readonly Task[], { canWait = false } = {}): Promise<void> {
     const run = async () => {
       for (const task of tasks) {
-        await yieldToUrgentCalls(this.#ctx.signal);
+        if (canWait) await yieldToUrgentCalls(this.#ctx.signal);
         // A failure counts as a change, so that the retry comes after the fast interval.
         if (!(await this.#options.results.attempt(task))) this.#parts.volumes.upkeep.changes.note();
       }
     };
-    return runRecurring(this.#ctx, { what: 'maintain the volumes', every, isIdle, canWait: true, run });
+    return runRecurring(this.#ctx, { what: 'maintain the volumes', every, isIdle, canWait, run });
   }
 
   /**

@@ -12,6 +12,7 @@
 import { type Ctx, withDeadline } from '../../context.js';
 import { DATA_DIRECTORY } from '../../dataplane/mounts/mountpoints.js';
 import { AppError } from '../../errors.js';
+import { stretched } from '../../lib/overload.js';
 import { sleep } from '../../lib/sleep.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import type { VolumeWork } from '../converge/volume-work.js';
@@ -152,7 +153,8 @@ export class LocalVolumeService implements VolumeService {
         ctx.signal.throwIfAborted();
       } catch (reason) {
         await counts.drop(volume.id, mountId);
-        const leftMs = Math.max(0, Math.round(answerBy - performance.now()));
+        // On an overloaded host, the mount has had more time, and so does this.
+        const leftMs = Math.max(stretched(UNDO_MS) - UNDO_MS, Math.round(answerBy - performance.now()));
         await this.#work.tryConverge(name, Math.min(ROLLBACK_MS, leftMs), { detachNow: true });
         throw mountFailure(reason, caller, {
           name,

@@ -46,6 +46,7 @@ export async function undoMove(
     await deps.store.deleteMove(project);
     return;
   }
+  if (plan.phase !== 'copying') await deps.tracker.reclaim(ctx, project);
   const remarks =
     plan.phase === 'copying'
       ? [`project ${project} stays on host ${here}`]
@@ -116,7 +117,6 @@ async function clearNewHost(ctx: Ctx, deps: ProjectDeps, plan: Plan): Promise<bo
     )(cause);
   }
   await failPoint('after project has cleared the new host');
-  await deps.tracker.reclaim(ctx, definition.project);
   await savePlan(deps, { ...plan, phase: 'stopping' }).catch(
     inSituation(
       `project ${definition.project} stays stopped until host ${deps.records.nodeName(deps.node)} can write to its disk`,
