@@ -80,6 +80,8 @@ export interface UrgentRequest {
 export interface UrgentSnapshot extends AsyncDisposable {
   /** Resolves when the writers go on, also after a failure. */
   readonly released: Promise<void>;
+  /** Call it when a container starts or stops, and so may wait for a volume. The time limit then begins. */
+  readonly noteWaiting: () => void;
   /**
    * Makes the captures snapshots. After a failure, some of the volumes may have theirs.
    * @throws why there are no captures; `no_space`; `conflict` if an operation keeps one of the volumes

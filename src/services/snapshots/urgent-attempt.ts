@@ -6,7 +6,8 @@
  * INVARIANTS
  * - A capture counts only if its pause has held to its end, and no other host has attached the volume.
  * - No pause ends before all have begun, so the captures are of one point in time.
- * - Containers wait for it. So it ends after `LIMIT_MS`, even if it still makes progress.
+ * - It ends `LIMIT_MS` after a container has begun to wait for it, even if it still makes progress. On a busy
+ *   host, the update itself needs seconds until then.
  */
 import { randomBytes } from 'node:crypto';
 import type { VolumeRecord } from '../../cluster/state/records.js';
@@ -51,6 +52,8 @@ interface Part {
 }
 
 const LIMIT_MS = 2000;
+/** For the writers, as in a scheduled snapshot of a project. */
+const MAX_HOLD_MS = 5000;
 const RENEW_MS = 500;
 /** How long a commit waits for an operation that has reserved a volume, such as a backup. */
 const RESERVED_MS = 30_000;
@@ -67,6 +70,7 @@ export class UrgentAttempt implements UrgentSnapshot {
   readonly #id = randomBytes(8).toString('hex');
   readonly #createdAt = new Date().toISOString();
   readonly #parts: Part[] = [];
+  readonly #waiting = Promise.withResolvers<undefined>();
   #heldMs = 0;
 
   constructor(ctx: Ctx, core: Core, request: UrgentRequest) {
@@ -75,6 +79,10 @@ export class UrgentAttempt implements UrgentSnapshot {
     this.#request = request;
     this.released = this.#holdAndCapture();
   }
+
+  readonly noteWaiting = (): void => {
+    this.#waiting.resolve(undefined);
+  };
 
   async commit(): Promise<void> {
     await this.released;
@@ -100,11 +108,12 @@ export class UrgentAttempt implements UrgentSnapshot {
   /** Never rejects: a failure becomes the reason of `#over`. */
   async #holdAndCapture(): Promise<void> {
     const urgency = new AbortController();
+    const { signal: ended } = urgency;
     for (const { name } of this.#request.volumes)
-      this.#core.pauses.announceUrgent({ volume: name, id: this.#id }, urgency.signal);
-    const limit = setTimeout(() => {
-      this.#giveUp();
-    }, LIMIT_MS);
+      this.#core.pauses.announceUrgent({ volume: name, id: this.#id }, { ended, onWait: this.noteWaiting });
+    if (this.#core.stopping.isAnyStopping) this.noteWaiting();
+    void this.#giveUpAfter(MAX_HOLD_MS, ended);
+    void this.#waiting.promise.then(() => this.#giveUpAfter(LIMIT_MS, ended));
     const sinceMs = performance.now();
     try {
       await unlessAborted(this.#take(), this.#ctx.signal);
@@ -115,7 +124,6 @@ export class UrgentAttempt implements UrgentSnapshot {
       const ctx = this.#cleanUpCtx();
       await Promise.allSettled(this.#parts.map((part) => this.#sendPauseAction(part, 'cancel', ctx)));
     } finally {
-      clearTimeout(limit);
       this.#heldMs = performance.now() - sinceMs;
       urgency.abort();
     }
@@ -237,9 +245,11 @@ export class UrgentAttempt implements UrgentSnapshot {
     await this.#core.link.request(ctx, pausedOn, pauseRoute, { ...key, action });
   }
 
-  #giveUp(): void {
+  async #giveUpAfter(limitMs: number, ended: AbortSignal): Promise<void> {
+    await sleep(limitMs, ended);
+    if (ended.aborted) return;
     const names = few(this.#parts.filter(({ isPaused }) => isPaused).map(({ volume }) => volume.name));
-    const text = `the snapshot of ${names} took more than ${formatDuration(LIMIT_MS)}, and the update could not wait: check whether the host is overloaded`;
+    const text = `the snapshot of ${names} took more than ${formatDuration(limitMs)}, and the update could not wait: check whether the host is overloaded`;
     this.#over.abort(new AppError('conflict', text));
   }
 

@@ -33,6 +33,11 @@ export class StoppingContainers {
       this.#signaledAt.set(actorId, performance.now());
   }
 
+  /** True if any container has received a stop signal lately, and still runs. */
+  get isAnyStopping(): boolean {
+    return [...this.#signaledAt.values()].some((atMs) => performance.now() - atMs <= STOP_MS);
+  }
+
   /**
    * True if a container with this volume is stopping. Asks the engine only while any container is. Never
    * rejects.

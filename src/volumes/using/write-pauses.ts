@@ -36,6 +36,13 @@ export interface PauseKey {
   readonly id: string;
 }
 
+/** What the owner of an urgent pause gives to those who wait for it. */
+export interface Urgency {
+  readonly ended: AbortSignal;
+  /** Is called when a container begins to wait. */
+  readonly onWait: () => void;
+}
+
 /** A pause, and the capture that goes with it, end if they are not renewed for this long. */
 export const LEASE_MS = 10_000;
 /** Nearly all snapshots that share blocks end within this time. */
@@ -52,19 +59,19 @@ export class WritePauses {
   /** By volume name: a pause that is beginning counts already. */
   readonly #beginnings = new KeyedMutex();
   /** By volume name: the urgent pause that has begun, or is about to. */
-  readonly #urgent = new Map<string, { readonly id: string; readonly ended: AbortSignal }>();
+  readonly #urgent = new Map<string, Urgency & { readonly id: string }>();
 
   constructor(deps: WritePausesDeps) {
     this.#deps = deps;
   }
 
   /**
-   * Makes the pause with this key urgent, until the signal aborts. It counts at once, although `begin` may
+   * Makes the pause with this key urgent, until `ended` aborts. It counts at once, although `begin` may
    * have to wait for a mount.
    */
-  announceUrgent({ volume, id }: PauseKey, ended: AbortSignal): void {
-    this.#urgent.set(volume, { id, ended });
-    ended.addEventListener('abort', () => {
+  announceUrgent({ volume, id }: PauseKey, urgency: Urgency): void {
+    this.#urgent.set(volume, { id, ...urgency });
+    urgency.ended.addEventListener('abort', () => {
       if (this.#urgent.get(volume)?.id === id) this.#urgent.delete(volume);
     });
   }
@@ -76,6 +83,7 @@ export class WritePauses {
   /** Resolves when the volume has no urgent pause. Call it without the volume's lock. */
   async awaitUrgent(volume: string): Promise<void> {
     const urgent = this.#urgent.get(volume);
+    urgent?.onWait();
     if (urgent) await sleep(LEASE_MS, urgent.ended);
   }
 
@@ -83,7 +91,7 @@ export class WritePauses {
    * Resolves when no volume has one. Other work calls this, because an update leaves the plugin little time.
    */
   async awaitAllUrgent(): Promise<void> {
-    for (const volume of this.#urgent.keys()) await this.awaitUrgent(volume);
+    for (const { ended } of this.#urgent.values()) await sleep(LEASE_MS, ended);
   }
 
   /**
@@ -178,6 +186,7 @@ export class WritePauses {
    * unmounts or writes.
    */
   async giveWay(volume: string): Promise<void> {
+    this.#urgent.get(volume)?.onWait();
     await this.#beginnings.run(volume, new AbortController().signal, () => Promise.resolve());
     const pause = this.#pauses.get(volume);
     if (!pause) return;

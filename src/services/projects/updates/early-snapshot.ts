@@ -79,6 +79,11 @@ export class EarlySnapshot implements AsyncDisposable {
     return Math.max(0, this.#joinedAtMs + JOIN_MS - performance.now());
   }
 
+  /** Call it when a container of the project starts or stops. */
+  noteWaiting(): void {
+    this.#urgent.noteWaiting();
+  }
+
   /** Makes later containers take a snapshot of their own. */
   close(): void {
     this.#isClosed = true;

@@ -262,6 +262,7 @@ export class ProjectHost {
     const captures = hold();
     const urgent: UrgentSnapshot = {
       released: Promise.allSettled([captures]).then(() => undefined),
+      noteWaiting: () => undefined,
       commit: async () => {
         for (const [volume, content] of await captures) {
           await this.beforeCommit(volume);

@@ -169,6 +169,14 @@ describe('an urgent snapshot fails, and lets the writers go on,', () => {
     await expectFailure(await take(), 'would delay the update for more than 2s');
   });
 
+  it('later if no container waits for it', async () => {
+    const point = holdAt('before snapshot capture');
+    const urgent = await take(['db']);
+    await urgent.released;
+    point.open();
+    await expectFailure(urgent, 'took more than 5s');
+  });
+
   it('if it takes too long, and then lets a container start', async () => {
     const point = holdAt('before snapshot capture');
     const urgent = await take(['db']);
