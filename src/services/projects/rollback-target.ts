@@ -33,10 +33,12 @@ export function earlierChoice(
   snapshots: readonly ProjectSnapshotView[],
   chosen: ProjectSnapshotView,
 ): ProjectSnapshotView | undefined {
-  const older = snapshots.slice(0, snapshots.indexOf(chosen)).filter(({ kind }) => kind !== 'rollback');
+  const before = snapshots.slice(0, snapshots.indexOf(chosen));
+  const older = before.filter(({ kind }) => kind !== 'rollback');
   if (chosen.update?.isLate) return older.at(-1);
   if (chosen.kind !== 'update') return older.findLast(({ kind }) => kind === 'update');
-  // The last update may have been an attempt to repair an earlier one.
+  // The last update may have been an attempt to repair an earlier one, unless a rollback has dealt with that.
   const sinceMs = Date.parse(chosen.createdAt) - DAY_MS;
-  return older.find(({ createdAt, kind }) => kind === 'update' && Date.parse(createdAt) >= sinceMs);
+  const open = before.slice(before.findLastIndex(({ kind }) => kind === 'rollback') + 1);
+  return open.find(({ createdAt, kind }) => kind === 'update' && Date.parse(createdAt) >= sinceMs);
 }

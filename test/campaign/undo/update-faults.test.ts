@@ -80,7 +80,9 @@ describe.skipIf(whyNoConda !== null)('a protected project', () => {
     expect(await read()).toBe(`${former} tea`);
     expect(await shop.run('cat config/settings')).toBe('old');
     expect(await updatesOf(host, 'shop')).toHaveLength(1);
-    await waitFor('no image needs a pin', async () => (await pins()).length === 0);
+    await shop.run(PRUNE);
+    const listed = await openebsOk(host, 'snapshot ls -p shop');
+    expect(listed).toMatch(/^before-rollback-\S+ .* yes /m);
   });
 
   it('keeps the former image from an updater that removes it by force', async () => {

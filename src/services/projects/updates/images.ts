@@ -6,7 +6,8 @@
  *
  * Only a running container protects an image from `prune --all`, and from Watchtower's `--cleanup`. So an
  * image of the newest update gets a pin while no container of the project runs it. The pin starts at the
- * first sign of an update, because such a prune can follow at once.
+ * first sign of an update, because such a prune can follow at once. After a rollback, the newer image gets
+ * one.
  */
 import type { Ctx } from '../../../context.js';
 import { projectFilter } from '../../../docker/client.js';
@@ -141,8 +142,11 @@ export class UpdateImages {
     const listed = await engine.list(ctx, 'containers', projectFilter(project));
     const running = containers.filter(({ id }) => isRunningState(listed.find(({ Id }) => Id === id)?.State));
     const { manifests } = await store.list(project);
-    const newest = manifests.findLast(({ kind, state }) => kind === 'update' && state !== 'removing');
-    const unused = (newest?.containers ?? []).filter(
+    const staying = manifests.filter(({ state }) => state !== 'removing');
+    const newest = staying.findLast(({ kind }) => kind === 'update');
+    // The rollback of that update has told its user how to return to the newer state.
+    const kept = newest && staying.slice(staying.indexOf(newest)).findLast(({ kind }) => kind === 'rollback');
+    const unused = [...(newest?.containers ?? []), ...(kept?.containers ?? [])].filter(
       ({ image }) => !running.some((one) => one.image.id === image.id),
     );
     const endangered = new Set(unused.map(({ image }) => image.id));

@@ -297,6 +297,7 @@ it('undoes an update of any age if it keeps the data', () => {
 
 it.each([
   ['the first update of that day', ['update a 50', 'update b 4', 'update c 3', 'update d 2'], 1],
+  ['no update that was undone', ['update a 5', 'rollback b 4', 'update a 3', 'update c 2'], 2],
   ['no update of another day', ['update a 50', 'update b 2'], -1],
   ['the last update beside a later snapshot', ['update a 900', 'update b 800', 'schedule c 2'], 1],
   ['the snapshot before a late one', ['update a 9', 'schedule b 3', 'update b 2 late'], 1],

@@ -142,12 +142,12 @@ describe('the former image', () => {
     await expectKept(shop, [], [ofDb, third]);
   });
 
-  it('needs no pin after a rollback', async () => {
+  it('gives its pin to the newer one after a rollback', async () => {
     const { first, ofDb, shop } = await open();
     const second = shop.pull(web.image, 'second');
     await shop.composeUp();
     await shop.rollBack((await shop.updates())[0]!.name);
-    await expectKept(shop, [], [ofDb, first, second]);
+    await expectKept(shop, [second], [ofDb, first, second]);
   });
 
   it.for(['runs', 'does not run'])(
