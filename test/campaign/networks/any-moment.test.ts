@@ -120,6 +120,8 @@ for (let number = 0; number < PLUGS; number += 1) {
       })
       .finally(() => lost.powerOn());
     await untilBack(lost);
+    // The edit for an update that did not finish stays there. `status` says so once that host is the standby.
+    if (during === UP) await lost.shellOk('rm /srv/orders/.env');
   });
 }
 
