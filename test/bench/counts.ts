@@ -19,13 +19,11 @@ const AFTER_MS = sized(400, 0);
 
 async function readCounts(host: LabHost, plugin: number): Promise<Counts> {
   const lastPid = await host.shellOk(`nsenter -t ${String(plugin)} -p cat /proc/sys/kernel/ns_last_pid`);
-  const { entries } = JSON.parse(await askAdmin(host, '/v1/records?prefix=/openebs/')) as {
-    entries: { modRevision: number }[];
-  };
+  const { revision } = JSON.parse(await askAdmin(host, '/v1/revision')) as { revision: number };
   return {
     processes: Number(lastPid),
     'engine calls': host.log().match(/msg="Calling [A-Z]+ /g)?.length ?? 0,
-    'etcd writes': Math.max(...entries.map(({ modRevision }) => modRevision)),
+    'etcd writes': revision,
   };
 }
 

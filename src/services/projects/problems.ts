@@ -124,6 +124,8 @@ async function problemsOf(
   ].filter((manifest) => manifest !== null);
   const checked = await Promise.all(reliedOn.map(async (one) => [one, await check.of(one)] as const));
   const last = snapshots.findLast(({ kind }) => kind !== 'schedule');
+  // A failover leaves the snapshots here. Nothing that a user does on the new host would end their problem.
+  const isHere = (await store.findState(project).catch(() => true)) !== null;
   const ofFiles = damaged.map((name): ProjectProblem => ({
     project,
     kind: 'snapshot',
@@ -134,7 +136,7 @@ async function problemsOf(
   return {
     problems: [
       ...rollbackProblems(interruption),
-      ...updateProblems(last?.kind === 'update' ? await read(last) : null),
+      ...updateProblems(last?.kind === 'update' && isHere ? await read(last) : null),
       ...checked.flatMap(([manifest, usability]) => snapshotProblems(manifest, usability)),
       ...ofFiles,
     ],

@@ -263,6 +263,7 @@ describe('an update without a snapshot of its data', () => {
 
   it.for<[string, (shop: UpdatedShop) => unknown]>([
     ['a snapshot by hand', (shop) => shop.takeSnapshot('fine')],
+    ['a failover to another host', (shop) => shop.tracking.store.forget('shop')],
     ['the next update', (shop) => shop.replace('shop-web-1', { Env: ['NEW=1'] })],
     ['a rollback', async (shop) => shop.rollBack((await shop.updates())[0]!.name)],
     [
