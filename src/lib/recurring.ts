@@ -3,7 +3,7 @@
  * that they wake the process together.
  */
 import type { Ctx } from '../context.js';
-import { isOverloaded, yieldToUrgentCalls } from './overload.js';
+import { yieldToUrgentCalls } from './overload.js';
 import { msToNextTick, sleepToNextTick } from './sleep.js';
 
 /** The interval of a task on a busy host, and on an idle one. `slowMs` is a multiple of `fastMs`. */
@@ -23,7 +23,7 @@ export interface RecurringTask {
   readonly waitsFirst?: boolean;
   /** Begins each run on time, even if the last one has not ended. */
   readonly overlaps?: boolean;
-  /** No mount needs it. So an overloaded process runs it at the slow interval, and after Docker's calls. */
+  /** No mount needs it, so an overloaded process runs it after Docker's calls. */
   readonly canWait?: boolean;
   /** Ends the task for good. */
   readonly isDone?: () => boolean;
@@ -32,8 +32,7 @@ export interface RecurringTask {
 
 /** Repeats the task until it is done or the signal aborts, also after an error. Never rejects. */
 export async function runRecurring({ log, signal }: Pick<Ctx, 'log' | 'signal'>, task: RecurringTask) {
-  const { canWait = false, every } = task;
-  const isIdle = () => task.isIdle?.() === true || (canWait && isOverloaded());
+  const { canWait = false, every, isIdle = () => false } = task;
   const intervals = typeof every === 'number' ? { fastMs: every, slowMs: every } : every;
   const hasEnded = () => signal.aborted || task.isDone?.() === true;
   const attempt = async () => {

@@ -67,7 +67,9 @@ export class VolumeTasks {
       this.#repeat(pace.repairs, isIdle, this.#sharedRepairs()),
       // These visit each volume, and no mount needs them.
       this.#repeat(pace.repairs, never, [retryVolumes], { canWait: true }),
-      this.#repeat(pace.searches, isIdle, this.#searches(), { canWait: true }),
+      this.#untilEngineAnswers().then(() =>
+        this.#repeat(pace.searches, isIdle, this.#searches(), { canWait: true }),
+      ),
     ]);
   }
 
@@ -185,15 +187,32 @@ export class VolumeTasks {
   }
 
   /** Runs the tasks one after the other, now and whenever they are due. */
-  #repeat(every: Intervals, isIdle: () => boolean, tasks: readonly Task[], { canWait = false } = {}): Promise<void> {
+  #repeat(
+    every: Intervals,
+    isIdle: () => boolean,
+    tasks: readonly Task[],
+    { canWait = false } = {},
+  ): Promise<void> {
+    let hasFailed = false;
     const run = async () => {
+      hasFailed = false;
       for (const task of tasks) {
         if (canWait) await yieldToUrgentCalls(this.#ctx.signal);
+        if (await this.#options.results.attempt(task)) continue;
         // A failure counts as a change, so that the retry comes after the fast interval.
-        if (!(await this.#options.results.attempt(task))) this.#parts.volumes.upkeep.changes.note();
+        this.#parts.volumes.upkeep.changes.note();
+        hasFailed = true;
       }
     };
-    return runRecurring(this.#ctx, { what: 'maintain the volumes', every, isIdle, canWait, run });
+    const isSlow = () => isIdle() || (canWait && isOverloaded() && !hasFailed);
+    return runRecurring(this.#ctx, { what: 'maintain the volumes', every, isIdle: isSlow, run });
+  }
+
+  /** A slow boot is no failure of the searches, and the stream of events reports an engine that is silent. */
+  async #untilEngineAnswers(): Promise<void> {
+    const ctx = this.#ctx;
+    while (!ctx.signal.aborted && !(await this.#parts.host.engine.answers(ctx)))
+      await sleep(this.#options.pace.checks.fastMs, ctx.signal);
   }
 
   /**

@@ -212,7 +212,8 @@ export class Balloons {
       const disk = await this.#disks.diskOf(pool);
       const { spareBytes = -1 } = roomOf(this.#plans.get(disk.id), disk) ?? {};
       if (disk.freeBytes >= enoughFreeBytes(disk)) return;
-      // The free space does not show what volumes have gained by deleting shared data, so a plan follows soon.
+      // The free space does not show what volumes have gained by deleting shared data, so a plan follows
+      // soon.
       if (spareBytes >= 0) this.#hasChanged = true;
       else await this.#rebalanceAndWait(withDeadline(ctx, RESIZE_MS), disk.id, pool);
     } catch (err) {
