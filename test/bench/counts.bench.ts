@@ -13,7 +13,7 @@ import { addProjects, projectNames } from '../support/many-projects.js';
 import {
   askAdmin,
   createVolume,
-  driverCall,
+  driverSocket,
   exchange,
   NO_TRASH,
   startIdle,
@@ -73,10 +73,16 @@ async function snapshotProject(): Promise<void> {
 }
 
 async function countRequests(size: number): Promise<Record<keyof typeof WORK, Counts>> {
+  // Finding the socket calls the engine.
+  const socket = await driverSocket(host);
+  const ask = async (method: string, body: object) => {
+    const [, text] = await exchange(socket, 'POST', `/VolumeDriver.${method}`, JSON.stringify(body));
+    expect(JSON.parse(text)).toMatchObject({ Err: '' });
+  };
   const volume = (round: number) => ({ Name: `of-${String(size)}-${String(round)}` });
-  const call = (method: 'Mount' | 'Unmount') => () => driverCall(host, method, { ...volume(0), ID: 'bench' });
+  const call = (method: 'Mount' | 'Unmount') => () => ask(method, { ...volume(0), ID: 'bench' });
   const create = await count(host, (round) =>
-    driverCall(host, 'Create', { ...volume(round), Opts: { pool: 'instant', size: '1G' } }),
+    ask('Create', { ...volume(round), Opts: { pool: 'instant', size: '1G' } }),
   );
   await call('Mount')();
   return {
@@ -85,7 +91,7 @@ async function countRequests(size: number): Promise<Record<keyof typeof WORK, Co
     unmount: await count(host, call('Unmount'), (round) =>
       round === 0 ? Promise.resolve() : call('Mount')(),
     ),
-    remove: await count(host, (round) => driverCall(host, 'Remove', volume(round))),
+    remove: await count(host, (round) => ask('Remove', volume(round))),
     'snapshot of a project': await count(host, snapshotProject),
     'snapshot ls of a project': await count(host, () => askAdmin(host, '/v1/project-snapshots?name=p1')),
     status: await count(host, () => openebsOk(host, 'status')),

@@ -28,7 +28,7 @@ export interface Figure {
 export const FLUSHES = {
   'pool on ext4': { overwrites: 2.2, appends: 4.4 },
   'pool on XFS': { overwrites: 1.2, appends: 4.4 },
-  'pool in an image': { overwrites: 2.2, appends: 5.5 },
+  'pool in an image': { overwrites: 2.2, appends: 7.5 },
 };
 
 const work = (processes: number, calls: number, writes: number) => ({
