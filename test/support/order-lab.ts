@@ -133,6 +133,9 @@ export class OrderLab {
   async untilWell(host = this.pool.host(1)): Promise<void> {
     const isWell = async () => {
       const { code, stdout } = await type(host, 'docker openebs status && docker openebs project ls');
+      // A plug can leave an update without a snapshot.
+      const [, acceptance] = /accept it as it is: (.*?)\. /.exec(stdout) ?? [];
+      if (acceptance !== undefined) await typeOk(host, acceptance);
       expect(code, stdout).toBe(0);
       expect(stdout.match(/^(orders|shop|edge) .* web\d +web\d$/gm), stdout).toHaveLength(PROJECTS.length);
       return true;
