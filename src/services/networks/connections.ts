@@ -1,6 +1,7 @@
 /** The containers of this host in a network. They keep running while the network below them is replaced. */
 import { isDeepStrictEqual } from 'node:util';
 import type { Ctx } from '../../context.js';
+import { inNetworkOf } from '../../dataplane/network-namespace.js';
 import { isOwnContainer, PROJECT_LABEL } from '../../docker/container-labels.js';
 import { endpointsOf } from '../../docker/container-spec.js';
 import { nameOf } from '../../docker/containers.js';
@@ -10,6 +11,7 @@ import { failPoint } from '../../lib/fail-points.js';
 import { asText } from '../../lib/json.js';
 import type { NetworkDeps } from './deps.js';
 import type { Connection } from './host-file.js';
+import { endOrphanedSockets } from './orphaned-sockets.js';
 import type { LocalNetwork } from './routes.js';
 
 export function pinNameOf(network: string): string {
@@ -174,7 +176,8 @@ export async function disconnect(
 }
 
 /** One container that fails does not keep the others from their network. */
-export async function reconnect(ctx: Ctx, { engine, file }: NetworkDeps, network: string): Promise<void> {
+export async function reconnect(ctx: Ctx, deps: NetworkDeps, network: string): Promise<void> {
+  const { engine, file, paths } = deps;
   const due = (await file.read()).disconnected.filter((one) => one.network === network);
   if (due.length === 0) return;
   const results = await Promise.allSettled(
@@ -182,6 +185,10 @@ export async function reconnect(ctx: Ctx, { engine, file }: NetworkDeps, network
       const found = await engine.inspect(ctx, 'containers', container);
       if (found && !(network in found.NetworkSettings.Networks))
         await engine.connect(ctx, network, container, endpoint);
+      if (!found?.State.Running) return;
+      await endOrphanedSockets(ctx, inNetworkOf(paths, found.State.Pid)).catch((err: unknown) => {
+        ctx.log.warn({ container: nameOf(found), err }, 'cannot end the connections from a former address');
+      });
     }),
   );
   const done = due.filter((_one, index) => results[index]?.status === 'fulfilled');

@@ -37,9 +37,15 @@ test('containers get their network back after a user has left the Swarm, but not
   await until(four, 'cat /var/lib/openebs/networks.json', /diary/);
   await four.ok('network', 'disconnect', 'proxy', 'gone');
   await until(four, `grep -c $(docker inspect -f {{.Id}} gone) /var/lib/openebs/networks.json`, /^0/);
+  const wiki = await four.ok('inspect', '-f', '{{.NetworkSettings.Networks.proxy.IPAddress}}', 'wiki');
+  const inBlog = 'nsenter --net --target $(docker inspect -f {{.State.Pid}} blog)';
+  const connections = `${inBlog} ss -Htn state established dst ${wiki} | wc -l`;
+  await typeOk(four, `${inBlog} bash -c 'exec 3<>/dev/tcp/${wiki}/80; sleep 600' >/dev/null 2>&1 &`);
+  await until(four, connections, /^1/);
   await four.ok('swarm', 'leave', '--force');
   await until(lab.host(1), asks('wiki'), /^wiki$/);
   await until(lab.host(1), asks('diary'), /^blog$/);
+  await until(four, connections, /^0/);
   expect(await four.ok('inspect', '-f', '{{len .NetworkSettings.Networks}}', 'gone')).toBe('0');
 });
 
