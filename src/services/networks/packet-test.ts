@@ -68,7 +68,11 @@ export class PacketTest {
       }
       // That pin may have restarted with another address.
       this.#addresses.delete(key);
-      if (attempt === ATTEMPTS) return { node, isOnlyLarge: await ping(ctx, pin.pid, address, 'small') };
+      if (attempt === ATTEMPTS) {
+        if (!(await ping(ctx, pin.pid, address, 'small'))) return { node, isOnlyLarge: false };
+        // The network may have come back just now.
+        return (await ping(ctx, pin.pid, address, 'full')) ? 'passed' : { node, isOnlyLarge: true };
+      }
       await sleep(pollMs, ctx.signal);
     }
   }

@@ -121,9 +121,11 @@ export class Preflight {
     return { archives, paths, problems };
   }
 
-  async #swarmManagers(ctx: Ctx, { networks }: Needs): Promise<readonly string[]> {
+  /** Returns null if this host has left its Swarm, which says nothing about the other hosts. */
+  async #swarmManagers(ctx: Ctx, { networks }: Needs): Promise<readonly string[] | null> {
     if (!networks.some(({ driver }) => driver === 'overlay')) return [];
-    return (await this.#core.engine.info(ctx)).swarm?.managers ?? [];
+    const managers = (await this.#core.engine.info(ctx)).swarm?.managers ?? [];
+    return managers.length === 0 ? null : managers;
   }
 
   /** Installs the Ceph client if this host lacks it. */
