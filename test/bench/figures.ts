@@ -37,16 +37,19 @@ const work = (processes: number, calls: number, writes: number) => ({
   'etcd writes': writes,
 });
 
-/** What a request may need, on a host of any size. */
+/**
+ * What a request may need, with 1 project and with 10. The count includes the plugin's background work, which
+ * has added up to 10 processes to a request.
+ */
 export const WORK = {
-  create: work(0, 0, 0),
-  mount: work(0, 0, 0),
-  unmount: work(0, 0, 0),
-  remove: work(0, 0, 0),
-  'snapshot of a project': work(0, 0, 0),
-  'snapshot ls of a project': work(0, 0, 0),
-  status: work(0, 0, 0),
-  'project ls': work(0, 0, 0),
+  create: work(13, 14, 9),
+  mount: work(18, 6, 3),
+  unmount: work(15, 4, 3),
+  remove: work(13, 12, 9),
+  'snapshot of a project': work(26, 36, 17),
+  'snapshot ls of a project': work(11, 6, 2),
+  status: work(11, 4, 2),
+  'project ls': work(11, 2, 2),
 };
 
 function rowsOf(table: Record<string, object>, nameOf: (row: string, column: string) => string) {
