@@ -160,13 +160,28 @@ it.each(types)(
   },
 );
 
-it.each<[type: Type, sizeBytes: number, mkfs: string[], keptBlocks?: number]>([
+/** Returns how many bytes the kernel shows as free, but takes back when a plain file nearly fills the rest. */
+async function overstatedBytes(mountpoint: string): Promise<number> {
+  const free = () => statfs(mountpoint).then(({ bavail, bsize }) => bavail * bsize);
+  const [probe, before] = [path.join(mountpoint, 'probe'), await free()];
+  const bytes = Math.floor(before * 0.99);
+  await run('fallocate', '--length', String(bytes), probe);
+  const after = await free();
+  await truncate(probe, 0);
+  return before - bytes - after;
+}
+
+it.for<[type: Type, sizeBytes: number, mkfs: string[], keptBlocks?: number]>([
   ['ext4', 100 * GIB, []],
   ['ext4', 10 * GIB, ['-m', '5'], 200_000],
   ['ext4', 10 * GIB, [], 0],
+  ['xfs', 2 * GIB, []],
   ['xfs', 2 * TIB, []],
-])('%s of %d bytes can store what its balloon leaves free %j', async (type, sizeBytes, mkfs, keptBlocks) => {
+])('%s of %d bytes can store what its balloon leaves free %j', async (row, { skip }) => {
+  const [type, sizeBytes, mkfs, keptBlocks] = row;
   const { measure, write, sync, resize, mountpoint } = await mountNew(type, sizeBytes, mkfs);
+  if (type === 'xfs' && (await overstatedBytes(mountpoint)) > 10 * MIB)
+    skip('this kernel shows more free space in a large xfs than any file can take (docs/limits.md)');
   if (keptBlocks !== undefined) {
     const device = path.basename(await run('findmnt', '--noheadings', '--output', 'SOURCE', mountpoint));
     await writeFile(`/sys/fs/ext4/${device}/reserved_clusters`, String(keptBlocks));
