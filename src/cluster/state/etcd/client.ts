@@ -244,8 +244,7 @@ export class EtcdClient {
         });
       };
       // gRPC only uses the interface of this object.
-      // oxlint-disable-next-line typescript/no-unsafe-class-instance-assignment -- etcd3 does not export its
-      // class
+      // oxlint-disable-next-line typescript/no-unsafe-class-instance-assignment -- etcd3 does not export its class
       return call as InterceptedCall;
     };
   }
