@@ -160,7 +160,7 @@ it.each(types)(
   },
 );
 
-/** Returns how many bytes the kernel shows as free, but takes back when a plain file nearly fills the rest. */
+/** Returns how many bytes the kernel shows as free, but takes back when a file nearly fills the rest. */
 async function overstatedBytes(mountpoint: string): Promise<number> {
   const free = () => statfs(mountpoint).then(({ bavail, bsize }) => bavail * bsize);
   const [probe, before] = [path.join(mountpoint, 'probe'), await free()];
