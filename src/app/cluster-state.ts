@@ -17,7 +17,7 @@ import { Operations } from '../operations/operations.js';
 import { openLink } from './startup/open-link.js';
 import { openRecords } from './startup/shared-state.js';
 import type { RecordCache } from '../cluster/state/record-cache.js';
-import type { LinkRecord } from '../cluster/state/records.js';
+import type { LinkRecord } from '../cluster/state/node-records.js';
 import type { State } from '../cluster/state/state.js';
 import { Liveness } from '../volumes/records/liveness.js';
 import { VolumeRecords } from '../volumes/records/volume-records.js';

@@ -1,7 +1,7 @@
 import type { OlderRole } from '../../dataplane/roles/role-checks.js';
 import type { EventStreamStats } from '../../docker/event-stream.js';
 import type { OwnImageState } from '../../docker/own-image.js';
-import type { ContainerProblem } from '../../cluster/state/records.js';
+import type { ContainerProblem } from '../../cluster/state/node-records.js';
 import type { CacheStart } from '../../cluster/state/record-cache.js';
 import type { Repair } from '../../volumes/upkeep/repair-log.js';
 import type { OrphanedItem } from '../../volumes/upkeep/orphaned-items.js';

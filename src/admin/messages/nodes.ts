@@ -1,4 +1,5 @@
-import type { ContainerProblem, NodeRecord } from '../../cluster/state/records.js';
+import type { ContainerProblem } from '../../cluster/state/node-records.js';
+import type { NodeRecord } from '../../cluster/state/records.js';
 
 /** GET /v1/nodes. Reads shared state, or this host's cache if shared state does not answer. */
 export interface NodesMessage {

@@ -1,7 +1,7 @@
 /**
  * Containers of all hosts that wait for a volume, that the plugin does not start, or that have a dead device.
  */
-import type { ContainerProblem } from '../../cluster/state/records.js';
+import type { ContainerProblem } from '../../cluster/state/node-records.js';
 import { namesOfNodes } from '../host-names.js';
 import { about, type Documents, type Finding, note, wrong } from './finding.js';
 

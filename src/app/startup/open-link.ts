@@ -12,7 +12,7 @@ import type { Ctx } from '../../context.js';
 import { isLoopback } from '../../lib/addresses.js';
 import { HostLink } from '../../cluster/link/host-link.js';
 import type { RecordCache } from '../../cluster/state/record-cache.js';
-import type { LinkRecord } from '../../cluster/state/records.js';
+import type { LinkRecord } from '../../cluster/state/node-records.js';
 
 export interface LinkParts {
   readonly node: string;

@@ -7,14 +7,16 @@ import {
   type NodeRecord,
   type NodeSettingsRecord,
   type ReplicaRecord,
+  type Reservation,
   type TargetRecord,
   type VolumeRecord,
 } from '../../cluster/state/records.js';
 import type { RecordCache } from '../../cluster/state/record-cache.js';
-import { AppError } from '../../errors.js';
+import { AppError, type ErrorCode } from '../../errors.js';
 import { attempt } from '../../lib/attempt.js';
 import { type NameOf, namesOfHosts } from '../../lib/host-names.js';
 import type { Entry } from '../../cluster/state/state.js';
+import { beingRemovedError, incompleteVolumeError, reservedError } from '../volume-errors.js';
 import { isBookkeeping, replicaOn } from './volume.js';
 
 const nothingSet: NodeSettingsRecord = { schema: 1, labels: {}, drained: false };
@@ -243,6 +245,29 @@ export class KnownVolumes {
     });
   }
 
+  /**
+   * Checks that an operation can have the volume. `own`: the ID of that operation, if it exists already.
+   * @throws `conflict`
+   */
+  rejectIfBusy({ name, status, reservation, populating }: VolumeRecord, own?: string): void {
+    if (status === 'removing') throw beingRemovedError(name);
+    if (status !== 'ready')
+      throw new AppError('conflict', `volume ${name} is not created yet: try again in a moment`);
+    if (reservation && reservation.operation !== own) throw this.reservedError(name, reservation, 'conflict');
+    // A volume that had data before the failed population must still accept the rollback that restores that
+    // data.
+    if (populating && populating.operation !== own && populating.snapshot === undefined)
+      throw incompleteVolumeError(name, populating, 'conflict');
+  }
+
+  /**
+   * Checks that no operation keeps all hosts from attaching the volume.
+   * @throws `unavailable`
+   */
+  rejectIfExclusive({ name, reservation }: VolumeRecord): void {
+    if (reservation?.hold === 'exclusive') throw this.reservedError(name, reservation, 'unavailable');
+  }
+
   /** Returns the names of the volumes to which these keys belong. */
   #namesOf(changed: readonly string[]): string[] {
     const isNamed = (key: string) => key.startsWith(keys.volumes);
@@ -262,6 +287,21 @@ export class KnownVolumes {
   /** Like `nodeName`, for many calls. */
   nodeNames(): NameOf {
     return namesOfHosts(this.nodeRecords(), decodeAll(records.formerNode, this.cache.list(keys.formerNodes)));
+  }
+
+  /**
+   * @param id the volume must also have this ID
+   * @throws `not_found`
+   */
+  protected existing(name: string, id?: string): VolumeRecord {
+    const volume = this.volume(name);
+    if (!volume) throw new AppError('not_found', `volume ${name} does not exist`);
+    if (id === undefined || volume.id === id) return volume;
+    throw new AppError('not_found', `volume ${name} was removed, and another volume has its name now`);
+  }
+
+  protected reservedError(name: string, reservation: Reservation, code: ErrorCode): AppError {
+    return reservedError(name, reservation, this.nodeName(reservation.node), code);
   }
 
   #read<T>(codec: Codec<T>, key: string): T | null {

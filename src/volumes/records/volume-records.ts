@@ -4,11 +4,11 @@
  * disk, unless saving failed.
  */
 import type { Ctx } from '../../context.js';
-import { AppError, type ErrorCode } from '../../errors.js';
+import { AppError } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
 import { keys } from '../../cluster/state/keys.js';
 import type { RecordCache } from '../../cluster/state/record-cache.js';
-import type { Comparison, State, Entry } from '../../cluster/state/state.js';
+import type { Comparison, State } from '../../cluster/state/state.js';
 import { unchanged } from '../../cluster/state/transaction.js';
 import { evictFrom, putAttachment } from './attachment-changes.js';
 import { CephPoolRecords } from './ceph-pool-records.js';
@@ -20,7 +20,6 @@ import {
   records,
   type AttachmentRecord,
   type EvictionRecord,
-  type NodeRecord,
   type OperationRecord,
   type TargetRecord,
   type VolumeRecord,
@@ -28,10 +27,10 @@ import {
 } from '../../cluster/state/records.js';
 import { isInCutover } from './moving.js';
 import { needsMark, type RemovalOptions, withMark } from './removal-mark.js';
+import { readProblem, type ReportedProblem } from './reported-problems.js';
 import {
   beingRemovedError,
   incompleteVolumeError,
-  reservedError,
   unfinishedMoveError,
   volumeInUseError,
 } from '../volume-errors.js';
@@ -48,15 +47,6 @@ const ATTEMPTS = 8;
 const isAbsent = (key: string): Comparison => ({ key, absent: true });
 /** Condition of a transaction: the cluster is not being taken down. */
 const noTeardown = isAbsent(keys.teardown);
-
-/** A problem of a volume, as the host that stores it has reported it. */
-export interface ReportedProblem {
-  /** Name of that host. */
-  readonly node: string;
-  readonly problem: string;
-  /** The data of the volume is missing there. */
-  readonly isLost: boolean;
-}
 
 /** Reads the records of volumes from the cache, and writes them to shared state. */
 export class VolumeRecords extends KnownVolumes {
@@ -99,12 +89,8 @@ export class VolumeRecords extends KnownVolumes {
   async reportedProblem(ctx: Ctx, volume: VolumeRecord): Promise<ReportedProblem | null> {
     const node = controllerOf(volume);
     if (node === null) return null;
-    const alive = await this.#state.get(ctx, keys.alive(node));
-    const record = await this.#state.get(ctx, keys.node(node));
-    const problems = alive && record && currentProblems(alive, record);
-    const problem = problems?.volumes[volume.name];
-    const isLost = problems?.lost?.includes(volume.name) === true;
-    return problem ? { node: this.nodeName(node), problem, isLost } : null;
+    const found = await readProblem(ctx, this.#state, node, volume.name);
+    return found && { ...found, node: this.nodeName(node) };
   }
 
   /**
@@ -184,7 +170,7 @@ export class VolumeRecords extends KnownVolumes {
   ): Promise<void> {
     const key = keys.volume(name);
     await this.#retry(ctx, [key], () => {
-      const volume = this.#existing(name, id);
+      const volume = this.existing(name, id);
       const value = records.volume.encode(change(volume));
       return { if: [this.#unchanged(key)], then: [{ put: key, value }] };
     });
@@ -204,7 +190,7 @@ export class VolumeRecords extends KnownVolumes {
     const key = keys.volume(name);
     let isChanged = false;
     await this.#retry(ctx, [key, keys.attachment(id)], () => {
-      const volume = change(this.#existing(name, id));
+      const volume = change(this.existing(name, id));
       isChanged = volume !== null;
       return (
         volume && {
@@ -225,8 +211,8 @@ export class VolumeRecords extends KnownVolumes {
   async rename(ctx: Ctx, { name, id }: VolumeKey, newName: string): Promise<void> {
     const [key, newKey] = [keys.volume(name), keys.volume(newName)];
     await this.#retry(ctx, [key, newKey, keys.target(id), keys.attachment(id)], () => {
-      const volume = this.#existing(name, id);
-      if (volume.reservation) throw this.#reservedError(name, volume.reservation, 'unavailable');
+      const volume = this.existing(name, id);
+      if (volume.reservation) throw this.reservedError(name, volume.reservation, 'unavailable');
       this.rejectIfBusy(volume);
       if (isInCutover(volume)) throw unfinishedMoveError(name);
       const user = this.usedBy(volume);
@@ -255,7 +241,7 @@ export class VolumeRecords extends KnownVolumes {
     const [key, attachmentKey] = [keys.volume(name), keys.attachment(id)];
     await (reservation.hold === 'none' ? this.fetchRecord(ctx, name) : this.fetch(ctx, name));
     await this.#retry(ctx, [key, attachmentKey], () => {
-      const volume = this.#existing(name, id);
+      const volume = this.existing(name, id);
       this.rejectIfBusy(volume, reservation.operation);
       const isExclusive = reservation.hold === 'exclusive';
       const user = this.usedBy(volume);
@@ -277,30 +263,6 @@ export class VolumeRecords extends KnownVolumes {
       const value = records.volume.encode({ ...volume, reservation: undefined });
       return { if: [this.#unchanged(key)], then: [{ put: key, value }] };
     });
-  }
-
-  /**
-   * Checks that an operation can have the volume. `own`: the ID of that operation, if it exists already.
-   * @throws `conflict`
-   */
-  rejectIfBusy({ name, status, reservation, populating }: VolumeRecord, own?: string): void {
-    if (status === 'removing') throw beingRemovedError(name);
-    if (status !== 'ready')
-      throw new AppError('conflict', `volume ${name} is not created yet: try again in a moment`);
-    if (reservation && reservation.operation !== own)
-      throw this.#reservedError(name, reservation, 'conflict');
-    // A volume that had data before the failed population must still accept the rollback that restores that
-    // data.
-    if (populating && populating.operation !== own && populating.snapshot === undefined)
-      throw incompleteVolumeError(name, populating, 'conflict');
-  }
-
-  /**
-   * Checks that no operation keeps all hosts from attaching the volume.
-   * @throws `unavailable`
-   */
-  rejectIfExclusive({ name, reservation }: VolumeRecord): void {
-    if (reservation?.hold === 'exclusive') throw this.#reservedError(name, reservation, 'unavailable');
   }
 
   /** Changes the record of the volume's target, if it has one. */
@@ -329,7 +291,7 @@ export class VolumeRecords extends KnownVolumes {
     await this.#retry(ctx, [keys.volume(name), attachmentKey], () => {
       const volume = this.volume(name);
       if (volume?.id !== id || !needsMark(volume, removal)) return null;
-      if (volume.reservation) throw this.#reservedError(name, volume.reservation, 'in_use');
+      if (volume.reservation) throw this.reservedError(name, volume.reservation, 'in_use');
       // The only copy may be on the old host, and would not reach the trash.
       if (isInCutover(volume)) throw unfinishedMoveError(name);
       // Throws if a newer version has written the target: this one could not finish the removal.
@@ -355,9 +317,9 @@ export class VolumeRecords extends KnownVolumes {
    * down
    */
   async attach(ctx: Ctx, name: string, node: string, last?: Admission): Promise<void> {
-    const attachmentKey = keys.attachment(this.#existing(name).id);
+    const attachmentKey = keys.attachment(this.existing(name).id);
     await this.#retry(ctx, [keys.volume(name), attachmentKey], () => {
-      const volume = this.#existing(name);
+      const volume = this.existing(name);
       const current = this.attachment(volume.id);
       if (current?.node === node) return null;
       if (current) throw volumeInUseError(name, this.nodeName(current.node));
@@ -385,7 +347,7 @@ export class VolumeRecords extends KnownVolumes {
 
   /** Like `takeOver`, for a holder that gives its own attachment away. */
   async handOver(ctx: Ctx, from: AttachmentRecord, node: string, only: Comparison[] = []): Promise<boolean> {
-    const volume = this.#existing(from.volume);
+    const volume = this.existing(from.volume);
     const key = keys.attachment(volume.id);
     if (this.attachment(volume.id)?.epoch !== from.epoch || volume.status !== 'ready') return false;
     const attachment = newAttachmentRecord(volume, node);
@@ -523,27 +485,7 @@ export class VolumeRecords extends KnownVolumes {
     const entry = this.cache.get(key);
     return unchanged(key, entry?.modRevision ? entry : null);
   }
-
-  /** `id`: the volume must also have this ID. */
-  #existing(name: string, id?: string): VolumeRecord {
-    const volume = this.volume(name);
-    if (!volume) throw new AppError('not_found', `volume ${name} does not exist`);
-    if (id === undefined || volume.id === id) return volume;
-    throw new AppError('not_found', `volume ${name} was removed, and another volume has its name now`);
-  }
-
-  #reservedError(name: string, reservation: Reservation, code: ErrorCode): AppError {
-    return reservedError(name, reservation, this.nodeName(reservation.node), code);
-  }
 }
 
 /** Identifies a volume: its name can later belong to another volume. */
 export type VolumeKey = Pick<VolumeRecord, 'name' | 'id'>;
-
-/** Returns the problems in a node's record, or undefined if the process that reported them no longer runs. */
-function currentProblems(alive: Entry, node: Entry): NodeRecord['problems'] {
-  const heartbeat = records.alive.decodeOrNull(alive);
-  const report = records.node.decodeOrNull(node)?.problems;
-  const isCurrent = heartbeat?.isPluginStopped !== true && heartbeat?.since === report?.since;
-  return isCurrent ? report : undefined;
-}

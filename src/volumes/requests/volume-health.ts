@@ -5,7 +5,8 @@
 import { IMPORTING } from '../../docker/importing.js';
 import { attempt } from '../../lib/attempt.js';
 import type { NameOf } from '../../lib/host-names.js';
-import type { NodeRecord, SpaceReport, VolumeRecord } from '../../cluster/state/records.js';
+import type { SpaceReport } from '../../cluster/state/node-records.js';
+import type { NodeRecord, VolumeRecord } from '../../cluster/state/records.js';
 import type { ConnectedDeps } from '../connected-deps.js';
 import { fileSystemBytesOf } from '../records/growth.js';
 import { isUnavailable } from '../records/liveness.js';

@@ -3,12 +3,8 @@ import { DATA_DIRECTORY } from '../../dataplane/mounts/mountpoints.js';
 import { AppError } from '../../errors.js';
 import { hostPort } from '../../lib/addresses.js';
 import { formatSize } from '../../lib/size.js';
-import type {
-  AttachmentRecord,
-  SpaceReport,
-  TargetRecord,
-  VolumeRecord,
-} from '../../cluster/state/records.js';
+import type { SpaceReport } from '../../cluster/state/node-records.js';
+import type { AttachmentRecord, TargetRecord, VolumeRecord } from '../../cluster/state/records.js';
 import { inspectedOptions } from '../../config/volume-options/options.js';
 import { describeGrowth } from '../records/growth.js';
 import type { UnreadableVolume } from '../records/known-volumes.js';

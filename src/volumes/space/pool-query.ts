@@ -10,7 +10,8 @@ import { AppError } from '../../errors.js';
 import { reuseFor } from '../../lib/reuse.js';
 import { unlessAborted } from '../../lib/sleep.js';
 import type { LinkRoutes, RequestRoute } from '../../cluster/link/link.js';
-import { hostPoolsShape, type NodeRecord, type VolumeRecord } from '../../cluster/state/records.js';
+import { hostPoolsShape } from '../../cluster/state/node-records.js';
+import type { NodeRecord, VolumeRecord } from '../../cluster/state/records.js';
 import type { VolumeDeps } from '../deps.js';
 import { activeReplica } from '../records/volume.js';
 

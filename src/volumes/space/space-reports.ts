@@ -9,7 +9,8 @@
  */
 import type { Ctx } from '../../context.js';
 import { isShortOfSpace } from '../../dataplane/pools/pool-space.js';
-import type { NodeRecord, SpaceReport, VolumeRecord } from '../../cluster/state/records.js';
+import type { SpaceReport } from '../../cluster/state/node-records.js';
+import type { NodeRecord, VolumeRecord } from '../../cluster/state/records.js';
 import type { VolumeRecords } from '../records/volume-records.js';
 import { storingNode, activeReplica } from '../records/volume.js';
 import { fullReasonOf, type Use, type VolumeUse } from './volume-use.js';

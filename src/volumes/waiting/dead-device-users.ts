@@ -1,6 +1,6 @@
 /** Finds the containers that have a dead device: they get I/O errors until somebody restarts them. */
 import type { Ctx } from '../../context.js';
-import type { ContainerProblem } from '../../cluster/state/records.js';
+import type { ContainerProblem } from '../../cluster/state/node-records.js';
 import type { Converger } from '../converge/converge.js';
 import type { VolumeDeps } from '../deps.js';
 

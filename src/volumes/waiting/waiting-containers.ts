@@ -16,7 +16,8 @@ import { type ContainerState, driverErrorOf } from '../../docker/container-state
 import type { DockerEvent, StreamItem } from '../../docker/docker-event.js';
 import type { AppError } from '../../errors.js';
 import { type NextRun, WorkQueue } from '../../lib/work-queue.js';
-import type { ContainerProblem, VolumeRecord } from '../../cluster/state/records.js';
+import type { ContainerProblem } from '../../cluster/state/node-records.js';
+import type { VolumeRecord } from '../../cluster/state/records.js';
 import type { Converger } from '../converge/converge.js';
 import type { VolumeWork } from '../converge/volume-work.js';
 import type { VolumeDeps } from '../deps.js';

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import type { NodeMessage } from '../../../../src/admin/messages.js';
 import { findingsOf } from '../../../../src/admin/status/cluster-findings.js';
-import type { ContainerProblem } from '../../../../src/cluster/state/records.js';
+import type { ContainerProblem } from '../../../../src/cluster/state/node-records.js';
 import { aliveNode } from '../../../support/messages.js';
 
 function node(id: string, more: Partial<NodeMessage>): NodeMessage {
