@@ -96,7 +96,7 @@ export class ProjectService implements ProjectRequests {
 
   async describe(ctx: Ctx, project: string): Promise<ProjectView> {
     const { store, node } = this.#deps;
-    await this.#updates.settled(ctx, parseProjectName(project));
+    const isSettled = await this.#updates.settled(ctx, parseProjectName(project));
     const observed = await observeContainers(ctx, this.#deps.engine, project);
     const { containers } = observed;
     const { manifests, damaged } = await store.list(project);
@@ -114,7 +114,7 @@ export class ProjectService implements ProjectRequests {
       version: versionOf(lastContainers),
       snapshots: snapshots.map(viewOf),
       damaged,
-      isSavingUpdate: manifests.some(({ state }) => state === 'pending'),
+      isSavingUpdate: !isSettled || manifests.some(({ state }) => state === 'pending'),
     };
   }
 

@@ -66,7 +66,7 @@ async function findElsewhere(context: CommandContext, project: string): Promise<
 }
 
 function listSnapshots(
-  { name, snapshots, damaged }: ListedProject,
+  { name, snapshots, damaged, isSavingUpdate }: ListedProject,
   options: ListOptions & WhyOption,
 ): Output {
   const heads = ['SNAPSHOT', 'CREATED', 'KIND', 'USABLE', 'VOLUMES', 'IMAGES'];
@@ -83,6 +83,9 @@ function listSnapshots(
     notes: [
       ...snapshots.flatMap(notesOnSnapshot),
       ...(damaged.length > 0 ? [damagedNote(name, damaged)] : []),
+      ...(isSavingUpdate
+        ? ['the snapshot of the last update is still being saved, and is not listed yet']
+        : []),
     ],
   };
 }

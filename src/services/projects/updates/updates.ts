@@ -106,10 +106,15 @@ export class Updates {
     if (event.type === 'project') this.#onSnapshotEvent(event);
   }
 
-  /** Waits briefly until the manifests show the updates that have begun, so that a rollback finds them. */
-  async settled(ctx: Ctx, project: string): Promise<void> {
+  /**
+   * Waits briefly until the manifests show the updates that have begun, so that a rollback finds them.
+   * Returns false if they may still lack one.
+   */
+  async settled(ctx: Ctx, project: string): Promise<boolean> {
     const { signal } = withDeadline(ctx, SETTLE_MS);
     await unlessAborted(this.#queue.untilIdle(project), signal).catch(() => undefined);
+    const { earlySnapshots = [] } = this.#watched.get(project) ?? {};
+    return !signal.aborted || earlySnapshots.every((early) => early.unjudged().length === 0);
   }
 
   #watch(name: string, project: Project | null): void {
