@@ -31,7 +31,7 @@ if [ "$(cat "$build/registrator.hash" 2>/dev/null)" != "$hash" ] || ! is_compres
     tar_of "$tree" >"$image/layer.tar"
     cat >"$image/config.json" <<END
 {"architecture":"$architecture","os":"linux","created":"1970-01-01T00:00:00Z",
-"config":{"Entrypoint":["/usr/bin/env","MALLOC_ARENA_MAX=2","/usr/bin/node","--max-semi-space-size=1",
+"config":{"Entrypoint":["/usr/bin/env","MALLOC_ARENA_MAX=2","/usr/bin/node","--expose-gc","--max-semi-space-size=1",
 "--max-old-space-size=512","/app/dist/registrator/standalone/main.js"],"WorkingDir":"/","Labels":{"openebs.image":"registrator"}},
 "rootfs":{"type":"layers","diff_ids":["sha256:$(sha256sum "$image/layer.tar" | cut -c1-64)"]}}
 END

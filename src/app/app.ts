@@ -18,7 +18,7 @@ import { buildCore } from './core.js';
 import { startOperations } from './operations.js';
 import { startServices } from './services.js';
 import type { Maintenance } from './background/maintenance.js';
-import { returnMemory } from './background/memory.js';
+import { returnMemory } from '../lib/return-memory.js';
 import { createNodeRequests } from '../cluster/requests/nodes.js';
 import { applyRecovery } from '../cluster/transition.js';
 import type { Config } from '../config/config.js';

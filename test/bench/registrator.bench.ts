@@ -33,6 +33,8 @@ const EVENTS = sized(50_000, 100);
 const LAG_ROUNDS = 5;
 /** Time until the memory use is stable. */
 const REST_MS = sized(5000, 100);
+/** An idle registrator returns unused memory within this time. */
+const IDLE_MS = sized(43_000, 100);
 let etcd: TestEtcd;
 let state: State;
 let cleanups: (() => Promise<unknown>)[] = [];
@@ -139,7 +141,7 @@ test('measures the time, memory and writes of a registrator for a thousand conta
     unit: 's',
     yardstick: `fixed; ${String(wanted)} keys, inspections of ${String(bytes)} bytes`,
   });
-  await sleep(REST_MS);
+  await sleep(IDLE_MS);
   atMost('1,000 containers: memory', process.rssMb(), { goal: 150, unit: 'MB', yardstick: 'fixed' });
 
   const [before, revisionBefore] = [await process.settled(), await revision()];

@@ -10,6 +10,7 @@ import { EventStream } from '../../docker/event-stream.js';
 import { createEngineObjects } from '../../docker/objects.js';
 import { AppError } from '../../errors.js';
 import { retryUntilDone } from '../../lib/retry.js';
+import { returnMemory } from '../../lib/return-memory.js';
 import { listenBounded } from '../../lib/bounded-listener.js';
 import { answerOnce, WaitingRoom } from '../../lib/waiting-room.js';
 import type { Log } from '../../log.js';
@@ -83,6 +84,7 @@ export async function startRegistrator(
     void followHostAddress(ctx, node.address, (address) => {
       registrator.changeAddress(address);
     });
+  void returnMemory(ctx);
   log.info({ node: node.id, address: node.address, owner }, 'registrator started');
   return {
     registrator,

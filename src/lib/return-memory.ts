@@ -1,10 +1,10 @@
 /**
  * Returns memory to the host after busy times. V8 collects garbage only when it needs space, and it keeps the
- * machine code and the half-empty pages of a burst of events. An idle plugin would hold these for days. Needs
- * the option --expose-gc of Node.
+ * machine code and the half-empty pages of a burst of events. An idle process would hold these for days.
+ * Needs the option --expose-gc of Node.
  */
-import type { Ctx } from '../../context.js';
-import { sleep } from '../../lib/sleep.js';
+import type { Ctx } from '../context.js';
+import { sleep } from './sleep.js';
 
 const CHECK_MS = 20_000;
 /** A collection stops the process for a tenth of a second, so it has to be worth it. */
