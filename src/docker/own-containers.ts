@@ -89,6 +89,8 @@ type CreateOptions = Docker.ContainerCreateOptions & { readonly name: string };
 /** Limit for the creation of a container: the engine may never answer it. */
 const CREATE_TIMEOUT_MS = 120_000;
 const POLL_MS = 100;
+/** Each job waits for the removal of its container, which usually takes a few times as long as this. */
+const FIRST_POLL_MS = 10;
 /** /dev/loop-control, and all loop devices. */
 const LOOP_DEVICE_RULES = ['c 10:237 rwm', 'b 7:* rwm'];
 
@@ -315,9 +317,9 @@ async function stopAndRemove(
     } catch (reason) {
       if (statusOf(reason) !== 409 || !engineReports(reason, 'removal_in_progress')) throw reason;
       // Polls until the engine answers 404, which `orAbsent` treats as success.
-      for (;;) {
+      for (let polls = 1; ; polls += 1) {
         await container.inspect({ abortSignal });
-        await sleep(POLL_MS, abortSignal);
+        await sleep(Math.min(polls * FIRST_POLL_MS, POLL_MS), abortSignal);
       }
     }
   }, undefined);
