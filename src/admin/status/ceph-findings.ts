@@ -2,10 +2,14 @@
 import { few } from '../../lib/text.js';
 import type { CephPoolView } from '../../volumes/pools/ceph-pools.js';
 import { size } from '../../lib/size.js';
+import type { NodeMessage } from '../messages.js';
 import { about, type Documents, type Finding, wrong } from './finding.js';
 
 /** A full pool stops its writers, so the warning must come early. */
 const NEARLY_FULL = 0.85;
+
+/** By then, a replicated pool works without a lost host. */
+const RECOVERY_SECONDS = 30;
 
 const MORE_SPACE = 'raise the quota ("ceph osd pool set-quota"), or add OSDs';
 
@@ -23,10 +27,10 @@ const ADVICE: Readonly<Record<string, readonly [todo: string, meanwhile: string]
 };
 
 /** Reports each problem of a pool once, with the hosts that have it. */
-export function* cephFindings({ ceph }: Documents): Generator<Finding> {
+export function* cephFindings({ ceph, nodes }: Documents): Generator<Finding> {
   for (const pool of ceph?.pools ?? []) {
     if (pool.isReplicated) {
-      yield* findingsOfSingleHosts(pool);
+      yield* findingsOfSingleHosts(pool, hasJustLostHost(pool, nodes.nodes));
       continue;
     }
     const troubled = pool.hosts.filter(({ state }) => state !== 'ok');
@@ -49,10 +53,21 @@ export function* cephFindings({ ceph }: Documents): Generator<Finding> {
   }
 }
 
-/** The service that runs a replicated pool reports what concerns all hosts. */
-function* findingsOfSingleHosts({ hosts, name }: CephPoolView): Generator<Finding> {
-  const worksElsewhere = hosts.some(({ state }) => state === 'ok');
-  const troubled = hosts.filter(({ state }) => state === 'unusable' || (worksElsewhere && state !== 'ok'));
+/** A host stops answering some seconds before its heartbeat ends. */
+function hasJustLostHost({ hosts }: CephPoolView, nodes: readonly NodeMessage[]): boolean {
+  return nodes.some(
+    ({ id, isStopped, unavailableSeconds }) =>
+      !hosts.some(({ node }) => node === id) && !isStopped && (unavailableSeconds ?? 0) < RECOVERY_SECONDS,
+  );
+}
+
+/**
+ * The service that runs a replicated pool reports what concerns all hosts.
+ * @param isRecovering a check may have waited for a lost host, so its delay says nothing about the network
+ */
+function* findingsOfSingleHosts({ hosts, name }: CephPoolView, isRecovering: boolean): Generator<Finding> {
+  const isOwnFault = !isRecovering && hosts.some(({ state }) => state === 'ok');
+  const troubled = hosts.filter(({ state }) => state === 'unusable' || (isOwnFault && state !== 'ok'));
   for (const [problem, { state }] of new Map(troubled.map((one) => [one.problem, one]))) {
     const names = troubled.filter((one) => one.problem === problem).map(({ host }) => host);
     const finding = wrong(
@@ -60,7 +75,7 @@ function* findingsOfSingleHosts({ hosts, name }: CephPoolView): Generator<Findin
       `is ${state} on ${few(names)}: ${problem}`,
       state === 'unusable'
         ? 'fix the cause that is named above'
-        : 'check the network from there to the hosts of the pool',
+        : 'if a host has just returned, wait a minute. Otherwise check the network from there to the hosts of the pool',
       ADVICE[state]?.[1],
     );
     yield about({ pool: name, causedBy: names }, finding);

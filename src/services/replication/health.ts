@@ -158,10 +158,22 @@ function* findingsOf(observation: PoolObservation, facts: ClusterFacts): Generat
   yield* findingsOnVersions(observation);
 }
 
-function outageOf({ record }: PoolObservation, faults: readonly Fault[]): Finding {
+function outageOf({ members, record }: PoolObservation, faults: readonly Fault[]): Finding {
+  const silent = members.filter(({ node, report }) => node !== null && report === null);
+  // The other monitors may be electing a new leader. The remedy for a lost majority would remove hosts.
+  if (faults.length === 1 && silent.length === 1 && members.length >= COPIES)
+    return about(
+      { isOutage: true, causedBy: silent.map(({ host }) => host) },
+      wrong(
+        `pool ${record.name}`,
+        `is down: ${joined(faults).what}`,
+        `wait: the others go on without it after some seconds. If this lasts, check ${portsOf(record)} between them`,
+        'reads and writes of its volumes wait',
+      ),
+    );
   const unexplained = {
     what: 'its hosts do not reach each other, or this host does not reach them',
-    todo: `check ${portsOf(record)} between the hosts`,
+    todo: `if a host has just returned, wait a minute. Otherwise check ${portsOf(record)} between the hosts`,
   };
   const { todo, what } = joined(faults.length > 0 ? faults : [unexplained]);
   const meanwhile = 'reads and writes of its volumes wait, and go on when most of its hosts are back';

@@ -1,5 +1,6 @@
 /** What `status` says about pools and their trash. */
 import { expect, it } from 'vitest';
+import type { NodeMessage } from '../../../../src/admin/messages.js';
 import { findingsOf } from '../../../../src/admin/status/cluster-findings.js';
 import type { Documents } from '../../../../src/admin/status/finding.js';
 import { aliveNode } from '../../../support/messages.js';
@@ -55,4 +56,25 @@ it('names each problem of the pools of this host at once, and only once', () => 
   const expected = ['wrong pools: pool a is in memory', 'wrong pools: pool b has lost its image'];
   expect(findings({ pools })).toEqual(expected);
   expect(findings({ pools, health })).toEqual(expected);
+});
+
+it.each<[string, Partial<NodeMessage>, boolean]>([
+  ['has stopped answering', {}, false],
+  ['has just lost its heartbeat', { state: 'unavailable', unavailableSeconds: 5 }, false],
+  ['was lost long ago', { state: 'unavailable', unavailableSeconds: 600 }, true],
+  ['has a stopped plugin', { isStopped: true }, true],
+])('blames the network of one host of a replicated pool if another %s: %o, %s', (_, third, isBlamed) => {
+  const nodes = [
+    aliveNode('a', 'web1', { self: true }),
+    aliveNode('b', 'web2'),
+    aliveNode('c', 'web3', third),
+  ];
+  const space = { sizeBytes: 0, freeBytes: 0 };
+  const hosts = [
+    { node: 'a', host: 'web1', state: 'ok', problem: '', ...space },
+    { node: 'b', host: 'web2', state: 'unreachable', problem: 'no monitor answers', ...space },
+  ];
+  const pool = { name: 'safe', source: 'openebs', isDefault: false, isReplicated: true, volumes: 0, hosts };
+  const found = findings({ nodes: { nodes, problem: null }, ceph: { pools: [pool] } });
+  expect(found.includes('wrong pool safe: is unreachable on web2: no monitor answers')).toBe(isBlamed);
 });

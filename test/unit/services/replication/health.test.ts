@@ -52,6 +52,17 @@ it.each<[string, string[], Arrange, number | null, string[]]>([
   expect(view.findings.map(({ level }) => level)).toEqual(isSafe ? [] : ['wrong']);
 });
 
+it.each([
+  [['two'], /^wait/],
+  [['two', 'three'], /host rm --force/],
+])('advises removing hosts of a pool that is down only if most are silent: %o', async (silent, todo) => {
+  const model = await ModelPool.on(THREE);
+  for (const node of silent) model.ceph.host(node).isUp = false;
+  const facts = { isRegistered: true, change: null, promisedBytes: 0 };
+  const { findings } = viewOf({ ...(await model.observe()), ceph: null }, facts);
+  expect(findings.map((finding) => finding.todo)).toEqual([expect.stringMatching(todo)]);
+});
+
 it.each<[string, Arrange, RegExp]>([
   ['a silent host', ({ ceph }) => (ceph.host('two').isUp = false), /host two does not answer.*host rm two/],
   [
