@@ -25,7 +25,7 @@ async function read({ admin }: StatusSources): Promise<StatusPart> {
   return { findings: [...failoverFindings(answer?.failovers ?? [])] };
 }
 
-/** Reports nothing about those that are ready or stopped. */
+/** Reports nothing about those that are ready, or stopped on a host that is alive. */
 export function* failoverFindings(failovers: readonly FailoverView[]): Generator<Finding> {
   for (const failover of failovers) {
     const { name, state, takeover, unavailableHost } = failover;
@@ -73,6 +73,12 @@ function* findingsOn(failover: FailoverView): Generator<Finding> {
       object,
       `starts on its standby ${standby ?? ''} if host ${host} is not back 15 minutes after its shutdown (FAILOVER_PAUSE)`,
       `to start it now: docker openebs project failover ${name}`,
+    );
+  if (state === 'stopped' && standby !== null && failover.unavailableHost !== undefined)
+    yield note(
+      object,
+      `was stopped when host ${host} was lost, so it does not fail over`,
+      `to start it on host ${standby}: docker openebs project failover ${name}`,
     );
   // A notification knows a problem by its first clause, so that is the same in all steps.
   if (failover.takeover === 'due')

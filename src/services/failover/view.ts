@@ -1,9 +1,12 @@
 /** Shows the records of all hosts to users. */
+import { isDeepStrictEqual } from 'node:util';
 import type { FailoverRecord, TakeoverStep } from './failover-record.js';
 import { isUnavailable } from '../../volumes/records/liveness.js';
 import type { FailoverDeps } from './deps.js';
+import { lostEtcdHosts, quorumProblems } from './standby/quorum.js';
 import { lastVersionOf } from './standby/record-changes.js';
 import { areMountable, isPaused } from './takeover/decision.js';
+import { hasEviction } from './takeover/evictions.js';
 import { containerNameOf } from './records.js';
 
 /** A project or a single container that has asked for failover. Hosts are given by name, not by ID. */
@@ -71,6 +74,7 @@ export function listFailovers(deps: FailoverDeps): FailoverView[] {
     const nameConflicts = record.nameConflicts
       // After a failover, the old host removes its copy when it is back.
       .filter((node) => deps.records.isOfCluster(node) && !isUnavailable(deps.liveness, node))
+      .filter((node) => !hasEviction(deps.cache, node, record.name))
       .map((node): FailoverView => ({
         ...view,
         host: nameOf(node),
@@ -115,7 +119,10 @@ function stateOf(
     return { state: 'ready', problems: [], takeover: isWaiting ? 'paused' : 'due', ...lost };
   }
   if (seeksStandby && !lost) return { state: 'preparing', problems: [] };
-  if (problems.length > 0) return { state: 'unready', problems };
+  if (problems.length > 0) {
+    const [cause] = isDeepStrictEqual(problems, quorumProblems(deps, node)) ? lostEtcdHosts(deps, node) : [];
+    return { state: 'unready', problems, ...(cause !== undefined && { unavailableHost: cause }) };
+  }
   const isReady = standby !== null && version !== null;
   const needed = isReady && (!lost || isUnavailable(liveness, standby)) ? standby : node;
   const unavailableHost = records.nodeName(needed);

@@ -44,6 +44,8 @@ export interface ProjectExtension {
 export interface FailoverHooks {
   /** Returns the host that has taken the project from this one; null if none has. */
   successorOf(ctx: Ctx, project: string): Promise<string | null>;
+  /** True until a host that has lost the project has removed its containers. It answers from memory. */
+  isEvictedFrom(project: string, node: string): boolean;
   /** True if `takeBack` would succeed. It answers from memory. */
   mayTakeBack(project: string, from: string): boolean;
   /**

@@ -149,7 +149,12 @@ export class ProjectReports {
       what: `it was protected on host ${here}, and is not on host ${there}, where it runs now`,
       todo: `on host ${there}: docker openebs project protect ${name}`,
     };
-    return [...(hasContainers ? [stray] : []), ...(protection && !owner.protection ? [unprotected] : [])];
+    // After a failover, the old host removes its containers by itself.
+    const isEvicted = this.extensions.some(({ failover }) => failover?.isEvictedFrom(name, node));
+    return [
+      ...(hasContainers && !isEvicted ? [stray] : []),
+      ...(protection && !owner.protection ? [unprotected] : []),
+    ];
   }
 }
 

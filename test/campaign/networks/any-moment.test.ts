@@ -72,13 +72,36 @@ afterAll(() => lab.close());
 
 const othersThan = (host: LabHost) => pool.hosts.filter((one) => one !== host);
 
+/** Advice that nobody must get while the plugin handles a lost host by itself. */
+const WRONG_ADVICE = /remove the label|stray copy|for each, and|would stop together/;
+
+/** Runs `status` and `project ls` again and again until `work` ends, and checks all that they have said. */
+async function withTrueStatus(asked: LabHost, work: () => Promise<void>): Promise<void> {
+  const said: string[] = [];
+  const ended = new AbortController();
+  const asking = (async () => {
+    while (!ended.signal.aborted) {
+      said.push((await type(asked, 'docker openebs status; docker openebs project ls')).stdout);
+      await delay(2000);
+    }
+  })();
+  await work().finally(() => {
+    ended.abort();
+    return asking;
+  });
+  for (const text of said) {
+    expect(text).not.toMatch(WRONG_ADVICE);
+    // During a move, both hosts have its containers.
+    if (!text.includes('a project move')) expect(text.match(/^orders /gm)?.length ?? 0, text).toBeLessThan(2);
+  }
+}
+
 /** Waits until the client has answers, and the lost host has no project. Follows the advice of `status`. */
 async function untilFailedOver(lost: LabHost, mayAct: boolean): Promise<void> {
   const other = othersThan(lost)[0]!;
   await until(other, 'docker openebs host ls', new RegExp(`^${lost.name} .*unavailable`, 'm'));
   const hasLeft = async () => {
     const { stdout } = await type(other, 'docker openebs status');
-    expect(stdout).not.toContain('remove the label');
     const [command] = /docker openebs project failover \w+/.exec(stdout) ?? [];
     if (command !== undefined && mayAct) console.log(await typeOk(other, `${command} --yes`));
     const listed = await typeOk(other, 'docker openebs project ls');
@@ -108,18 +131,20 @@ for (let number = 0; number < PLUGS; number += 1) {
     const other = random.pick(othersThan(host));
     const lost = moment.losesOther ? other : host;
     const afterMs = random.below(withinMs);
-    await lab
-      .survives(`${name}, ${lost.name} after ${String(afterMs)} ms`, async () => {
-        const runs = (moment.runsOnAllHosts ? pool.hosts : [host]).map((one) =>
-          type(one, during.replace('OTHER', other.name)),
-        );
-        void Promise.allSettled(runs);
-        await delay(afterMs);
-        await lost.powerOff();
-        await untilFailedOver(lost, isUpdate);
-      })
-      .finally(() => lost.powerOn());
-    await untilBack(lost);
+    await withTrueStatus(othersThan(lost)[0]!, async () => {
+      await lab
+        .survives(`${name}, ${lost.name} after ${String(afterMs)} ms`, async () => {
+          const runs = (moment.runsOnAllHosts ? pool.hosts : [host]).map((one) =>
+            type(one, during.replace('OTHER', other.name)),
+          );
+          void Promise.allSettled(runs);
+          await delay(afterMs);
+          await lost.powerOff();
+          await untilFailedOver(lost, isUpdate);
+        })
+        .finally(() => lost.powerOn());
+      await untilBack(lost);
+    });
     // The edit for an update that did not finish stays there. `status` says so once that host is the standby.
     if (during === UP) await lost.shellOk('rm /srv/orders/.env');
   });

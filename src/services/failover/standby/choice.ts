@@ -7,6 +7,7 @@ import { isUnavailable } from '../../../volumes/records/liveness.js';
 import { type Delivered, deliver } from './delivery.js';
 import type { FailoverDeps } from '../deps.js';
 import { type Assessment, requestOf } from './needs.js';
+import { quorumProblems } from './quorum.js';
 import type { StandbyAssignment } from './record-changes.js';
 import { type Partner, separationsOf } from './partners.js';
 import { checkRoute, type Neighbour } from './routes.js';
@@ -103,7 +104,7 @@ export async function chooseStandby(
       const assignment = {
         standby: candidate.host,
         version,
-        problems: quorumProblems(deps),
+        problems: quorumProblems(deps, deps.node),
         ...(separations.length > 0 && { separations: separations.slice(0, MAX_PROBLEMS) }),
         ...(differentFiles.length > 0 && { differentFiles: differentFiles.slice(0, MAX_PROBLEMS) }),
       };
@@ -205,16 +206,4 @@ async function checkAndDeliver(
     throw reason;
   });
   return { ...delivered, differentFiles: verdict.differentFiles, neighbours: verdict.neighbours };
-}
-
-/** A failover needs a transaction, and so a majority of etcd without this host. */
-function quorumProblems({ etcdHosts, liveness, node, records }: FailoverDeps): string[] {
-  const hosts = etcdHosts();
-  const down = hosts.filter((one) => one !== node && isUnavailable(liveness, one));
-  if (!hosts.includes(node) || hosts.length - down.length - 1 > hosts.length / 2) return [];
-  const remedy =
-    hosts.length < 3
-      ? 'the cluster needs three hosts that run a member of etcd'
-      : `bring host ${down.map((one) => records.nodeName(one)).join(' or ')} back`;
-  return [`etcd would stop together with host ${records.nodeName(node)}: ${remedy}`];
 }

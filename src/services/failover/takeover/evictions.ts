@@ -33,6 +33,11 @@ export function evictionsOf({ cache, node }: EvictionDeps): ProjectEviction[] {
   return decodeAll(projectEviction, cache.list(failoverKeys.projectEviction(node, '')));
 }
 
+/** True if any host still has to remove the containers of a project. It answers from memory. */
+export function hasEviction(cache: RecordCache, node: string, name: string): boolean {
+  return evictionsOf({ cache, node }).some((eviction) => eviction.name === name);
+}
+
 /** Asks shared state whether this host has lost a project: after a boot, the cache may be outdated. */
 export async function isEvicted(ctx: Ctx, { cache, node }: EvictionDeps, name: string): Promise<boolean> {
   return (await cache.refresh(ctx, failoverKeys.projectEviction(node, name))) !== null;

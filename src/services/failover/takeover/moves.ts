@@ -5,7 +5,7 @@ import { isLost } from '../../../volumes/records/liveness.js';
 import type { ProjectExtension } from '../../projects/front.js';
 import type { FailoverDeps } from '../deps.js';
 import type { FailoverRecord } from '../failover-record.js';
-import { evictionFrom, isEvicted } from './evictions.js';
+import { evictionFrom, hasEviction, isEvicted } from './evictions.js';
 
 export function moveHooks(deps: FailoverDeps): Pick<ProjectExtension, 'failover'> {
   const { config, failovers, node, records } = deps;
@@ -19,6 +19,7 @@ export function moveHooks(deps: FailoverDeps): Pick<ProjectExtension, 'failover'
   };
   return {
     failover: {
+      isEvictedFrom: (project, from) => hasEviction(deps.cache, from, project),
       mayTakeBack,
       async takeBack(ctx, project, from) {
         const known = await failovers.fetch(ctx, project);

@@ -5,7 +5,7 @@ import type { ProjectEviction } from '../failover-record.js';
 import type { FailoverDeps } from '../deps.js';
 import { inspectContainersOf } from '../members.js';
 import { asksForFailover } from '../standby/observation.js';
-import { titleOf } from '../records.js';
+import { containerNameOf, titleOf } from '../records.js';
 import { successorOf } from './decision.js';
 import { isEvicted } from './evictions.js';
 import { failoverKeys } from '../keys.js';
@@ -37,6 +37,8 @@ export async function giveUp(ctx: Ctx, deps: FailoverDeps, eviction: ProjectEvic
   // An interrupted move or rollback would create the containers again. A move also needs the eviction.
   if ((await projects.changeOf(ctx, name)) !== null) return;
   await projects.remove(ctx, name, containers);
+  // Without the eviction, a record that still has the containers would show a stray copy.
+  if (containerNameOf(name) === null) await projects.inspect(ctx, name).catch(() => null);
   const then = [{ delete: failoverKeys.projectEviction(node, name) }];
   const result = await ownState.transact(ctx, { if: [], then });
   if (result.ok) await cache.record(result.revision, then);

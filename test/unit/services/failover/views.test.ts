@@ -27,6 +27,7 @@ function messageOf(...changes: Partial<FailoverRecord>[]) {
   const failovers = listFailovers(
     stub({
       failovers: stub<FailoverDeps['failovers']>({ all: () => changes.map((one) => ({ ...shop, ...one })) }),
+      etcdHosts: () => ['one', 'two', 'away'],
       liveness: stub<FailoverDeps['liveness']>({ unavailableMs: (node) => Number(node === 'away') }),
       records: stub<FailoverDeps['records']>({
         nodeName: (id) => id,
@@ -43,6 +44,11 @@ describe('the standby of a project', () => {
     [{}, 'two', []],
     [{ version: null }, 'in preparation', ['note']],
     [{ running: [] }, 'none: it is stopped', []],
+    [
+      { node: 'away', running: [] },
+      'two, but it was stopped: "docker openebs project failover shop" starts it',
+      ['note'],
+    ],
     [{ standby: 'away' }, 'away, but host away is unavailable', ['wrong']],
     [{ standby: null, version: null, problems: ['cause'] }, 'none: cause', ['wrong']],
     [{ takeover: { from: 'away', state: 'starting' } }, 'none: it is failing over', ['wrong']],
@@ -55,6 +61,14 @@ describe('the standby of a project', () => {
     const failovers = messageOf(change);
     expect(failovers.failovers.map(standbyOf)).toEqual([shown]);
     expect([...failoverFindings(failovers.failovers)].map(({ level }) => level)).toEqual(levels);
+  });
+
+  it.each([
+    ['etcd would stop together with host one: bring host away back', ['away']],
+    ['host two lacks the log driver loki', []],
+  ])('is a consequence of a lost host only if that explains it: %s', (problem, causedBy) => {
+    const { failovers } = messageOf({ problems: [problem] });
+    expect([...failoverFindings(failovers)]).toMatchObject([{ causedBy }]);
   });
 
   it('tells the projects of this host from those with the same name, and lists each problem', async () => {

@@ -64,3 +64,16 @@ it.each([
   );
   expect(reports.reportOn(shop).problems.map(({ what }) => what.split(',')[0])).toEqual(expected);
 });
+
+it.each([
+  ['one', []],
+  ['another', ['host one has a stray copy']],
+])('calls containers a stray copy unless their host removes them: host %s does', (evicted, expected) => {
+  const [former, present] = [recordOf('shop', owned, {}), recordOf('shop', owned, { node: 'two' })];
+  const reports = new ProjectReports(
+    stub({ nodeName: (node) => node, readableVolume: () => readyVolume, usedBy: () => 'two' }),
+    stub({ known: () => [former, present] }),
+  );
+  reports.extensions.push({ failover: stub({ isEvictedFrom: (_, node) => node === evicted }) });
+  expect(reports.reportOn(former).problems.map(({ what }) => what.split(':')[0])).toEqual(expected);
+});
