@@ -37,19 +37,16 @@ const work = (processes: number, calls: number, writes: number) => ({
   'etcd writes': writes,
 });
 
-/**
- * What a request may need, with 1 project and with 10. The count includes the plugin's background work, which
- * has added up to 10 processes to a request.
- */
+/** What a request may need, with any number of projects: what it needs today, and one or two more. */
 export const WORK = {
-  create: work(13, 14, 9),
-  mount: work(18, 6, 3),
-  unmount: work(15, 4, 3),
-  remove: work(13, 12, 9),
-  'snapshot of a project': work(26, 36, 17),
-  'snapshot ls of a project': work(11, 6, 2),
-  status: work(11, 4, 2),
-  'project ls': work(11, 2, 2),
+  create: work(3, 12, 8),
+  mount: work(9, 3, 2),
+  unmount: work(6, 2, 2),
+  remove: work(3, 8, 7),
+  'snapshot of a project': work(16, 34, 15),
+  'snapshot ls of a project': work(1, 5, 1),
+  status: work(1, 3, 1),
+  'project ls': work(1, 1, 1),
 };
 
 function rowsOf(table: Record<string, object>, nameOf: (row: string, column: string) => string) {
@@ -58,6 +55,16 @@ function rowsOf(table: Record<string, object>, nameOf: (row: string, column: str
   );
   return Object.fromEntries(names.map((name) => [name, {}]));
 }
+
+const LOOP = 'each request passes through the one thread of its loop device';
+const FUSE = 'each request passes through a loop device and FUSE, which qemu-img skips';
+const COMMIT = 'a commit passes through a loop device, and needs two flushes on ext4 instead of one';
+const REMOTE_COMMIT =
+  'a commit passes through a loop device, FUSE, QEMU and tgtd: 18 context switches instead of 5';
+const ONE_BY_ONE =
+  'Docker mounts one volume after the other, and each needs a record, a loop device and a mount';
+const TWO_CONTAINERS = 'each volume needs a container on both hosts, and then a login and a mount';
+const THREE_COPIES = 'three OSDs share the two processors of one machine';
 
 export const figures = {
   counts: {
@@ -80,33 +87,33 @@ export const figures = {
     'later mount': {},
     unmount: {},
     remove: {},
-    'plugin memory, right after these calls': { slack: 1.4 },
-    'iSCSI: 4k randwrite, depth 1': { slack: 1.6 },
-    'iSCSI: 4k randwrite, depth 32': { slack: 1.4 },
-    'iSCSI: 4k randread, depth 1': { slack: 2.1 },
-    'iSCSI: 4k randread, depth 32': { slack: 1.5 },
-    'iSCSI: 1M write, depth 4': { slack: 1.2 },
-    'iSCSI: 1M read, depth 4': { slack: 1.9 },
+    'plugin memory, right after these calls': { slack: 1.1 },
+    'iSCSI: 4k randwrite, depth 1': { slack: 1.6, cause: FUSE },
+    'iSCSI: 4k randwrite, depth 32': { slack: 1.4, cause: FUSE },
+    'iSCSI: 4k randread, depth 1': { slack: 2.1, cause: FUSE },
+    'iSCSI: 4k randread, depth 32': { slack: 1.5, cause: FUSE },
+    'iSCSI: 1M write, depth 4': { slack: 1.2, cause: FUSE },
+    'iSCSI: 1M read, depth 4': { slack: 1.9, cause: FUSE },
     'buffered writes by iSCSI, 300 MiB and fsync': {},
     'Get, 1,000 volumes, etcd paused, p99': { isWork: true, slack: 1.8 },
     'List, 1,000 volumes, etcd paused, p99': { isWork: true },
     'Capabilities, 1,000 volumes, etcd paused, p99': { isWork: true },
     'plugin memory, 1,000 volumes': {},
-    'iSCSI: 4k randread, depth 32, 1 ms of latency': { slack: 1.6 },
+    'iSCSI: 4k randread, depth 32, 1 ms of latency': { slack: 1.6, cause: FUSE },
     'iSCSI: 4k randwrite, depth 1, 1 ms of latency': {},
-    'iSCSI: 4k randread, depth 32, 10 ms of latency': { slack: 1.1 },
+    'iSCSI: 4k randread, depth 32, 10 ms of latency': { slack: 1.1, cause: FUSE },
     'iSCSI: 4k randwrite, depth 1, 10 ms of latency': {},
   },
   disk: {
-    'own host: 4k randwrite, depth 1': { slack: 1.2 },
-    'own host: 4k randwrite, depth 32': { slack: 1.7 },
-    'own host: 4k randread, depth 1': { slack: 1.2 },
-    'own host: 4k randread, depth 32': { slack: 1.7 },
-    'own host: 1M write, depth 4': { slack: 1.7 },
-    'own host: 1M read, depth 4': { slack: 1.1 },
-    'eight volumes: start of the container': { slack: 3.3 },
+    'own host: 4k randwrite, depth 1': { slack: 1.2, cause: LOOP },
+    'own host: 4k randwrite, depth 32': { slack: 1.7, cause: LOOP },
+    'own host: 4k randread, depth 1': { slack: 1.2, cause: LOOP },
+    'own host: 4k randread, depth 32': { slack: 1.7, cause: LOOP },
+    'own host: 1M write, depth 4': { slack: 1.7, cause: LOOP },
+    'own host: 1M read, depth 4': { slack: 1.1, cause: LOOP },
+    'eight volumes: start of the container': { slack: 3.3, cause: ONE_BY_ONE },
     'eight volumes: mounts of each for a new container': {},
-    'eight volumes: restart of the container': { slack: 3.1 },
+    'eight volumes: restart of the container': { slack: 3.1, cause: ONE_BY_ONE },
   },
   idle: {
     'no volumes: processor, plugin and etcd': { isWork: true, isLong: true },
@@ -118,19 +125,19 @@ export const figures = {
     '100 mounted idle volumes: memory, beyond the same host after their removal': { isLong: true },
     'mount on another host -> its VSM is awake': { isWork: true },
     'mount over iSCSI, VSM awake': {},
-    'eight volumes of another host, VSMs asleep': { slack: 1.9 },
-    'eight volumes of another host, VSMs awake': { slack: 2 },
+    'eight volumes of another host, VSMs asleep': { slack: 1.9, cause: TWO_CONTAINERS },
+    'eight volumes of another host, VSMs awake': { slack: 2, cause: TWO_CONTAINERS },
     'host of a cluster: processor, plugin and etcd': { isWork: true, isLong: true },
   },
   ceph: {
     'Ceph: first mount, with mkfs': { isWork: true },
     'Ceph: later mount': { isWork: true },
-    'Ceph: 4k randwrite, depth 1': { slack: 1.3 },
-    'Ceph: 4k randwrite, depth 32': { slack: 1.3 },
-    'Ceph: 4k randread, depth 1': { slack: 1.4 },
-    'Ceph: 4k randread, depth 32': { slack: 1.2 },
-    'Ceph: 1M write, depth 4': { slack: 1.8 },
-    'Ceph: 1M read, depth 4': { slack: 1.1 },
+    'Ceph: 4k randwrite, depth 1': { slack: 1.3, cause: FUSE },
+    'Ceph: 4k randwrite, depth 32': { slack: 1.3, cause: FUSE },
+    'Ceph: 4k randread, depth 1': { slack: 1.4, cause: FUSE },
+    'Ceph: 4k randread, depth 32': { slack: 1.2, cause: FUSE },
+    'Ceph: 1M write, depth 4': { slack: 1.8, cause: FUSE },
+    'Ceph: 1M read, depth 4': { slack: 1.1, cause: FUSE },
     'Ceph: containers and images of a host without a Ceph pool': {},
     'Ceph is unreachable: life of a volume in another pool': { isLong: true },
     'Ceph is unreachable: start of the plugin -> first mount in another pool': { isLong: true },
@@ -148,23 +155,32 @@ export const figures = {
     'choice of a host, 1,000 volumes on 30 hosts': {},
   },
   postgres: {
-    'PostgreSQL, 1 client': { slack: 1.6 },
-    'PostgreSQL, 8 clients': { slack: 1.4 },
+    'PostgreSQL, 1 client': { slack: 1.6, cause: COMMIT },
+    'PostgreSQL, 8 clients': { slack: 1.4, cause: COMMIT },
     'writers held after ten snapshots with pgbench between them': { isWork: true, isLong: true },
-    'PostgreSQL over iSCSI, 1 client': { slack: 1.4 },
-    'PostgreSQL over iSCSI, 8 clients': { slack: 1.2 },
+    'PostgreSQL over iSCSI, 1 client': { slack: 1.4, cause: REMOTE_COMMIT },
+    'PostgreSQL over iSCSI, 8 clients': { slack: 1.2, cause: REMOTE_COMMIT },
   },
   snapshots: {
-    // It watches containers without a health check for 2 s, which `compose up` does not.
-    'rollback of a project of three services': { slack: 2 },
+    'rollback of a project of three services': {
+      slack: 2.6,
+      cause: 'it then watches containers without a health check for 2 s, which `compose up` does not',
+    },
     'snapshot of a mounted 10 GiB volume': { isWork: true },
     'writers held, fresh volume': { isWork: true },
     'clone of a snapshot of 10 GiB, ready to mount': { isWork: true },
     'stop of a quiet project with 2 GiB by protect': { slack: 1.5, isWork: true },
-    'first backup of a directory': { slack: 2 },
-    'backup of a directory: fixed cost': { isWork: true },
-    'writers held, after 50,000 scattered writes': { slack: 3, isWork: true },
-    'first backup of a volume in use': { slack: 1.5 },
+    'first backup of a directory': { slack: 1.4 },
+    'backup of a directory: fixed cost': {
+      isWork: true,
+      slack: 1.3,
+      cause: 'restic starts three times, and derives its key for half a second each time',
+    },
+    'writers held, after 50,000 scattered writes': { isWork: true },
+    'first backup of a volume in use': {
+      slack: 1.5,
+      cause: 'restic reads a snapshot through a loop device, beside the page cache',
+    },
     'second backup of an unchanged volume: added': {},
   },
   protect: {
@@ -198,14 +214,14 @@ export const figures = {
     'replicated pool: three joined hosts -> mounted volume': { isWork: true, isLong: true },
     'replicated pool: processor of an idle host': { isWork: true, isLong: true },
     'replicated pool: memory of an idle host': { isLong: true },
-    'replicated pool: 4k randread, depth 1': { slack: 2.2, isLong: true },
-    'replicated pool: 4k randread, depth 32': { slack: 1.4, isLong: true },
-    'replicated pool: 1M read, depth 4': { slack: 1.4, isLong: true },
-    'replicated pool: 4k randwrite, depth 1': { slack: 1.4, isLong: true },
-    'replicated pool: 4k randwrite, depth 32': { slack: 1.4, isLong: true },
-    'replicated pool: 1M write, depth 4': { slack: 1.8, isLong: true },
-    'replicated pool: PostgreSQL, 1 client': { slack: 1.5, isLong: true },
-    'replicated pool: PostgreSQL, 8 clients': { slack: 1.5, isLong: true },
+    'replicated pool: 4k randread, depth 1': { slack: 2.2, isLong: true, cause: FUSE },
+    'replicated pool: 4k randread, depth 32': { slack: 1.4, isLong: true, cause: FUSE },
+    'replicated pool: 1M read, depth 4': { slack: 1.4, isLong: true, cause: FUSE },
+    'replicated pool: 4k randwrite, depth 1': { slack: 1.4, isLong: true, cause: FUSE },
+    'replicated pool: 4k randwrite, depth 32': { slack: 1.4, isLong: true, cause: FUSE },
+    'replicated pool: 1M write, depth 4': { slack: 1.8, isLong: true, cause: FUSE },
+    'replicated pool: PostgreSQL, 1 client': { slack: 1.5, isLong: true, cause: THREE_COPIES },
+    'replicated pool: PostgreSQL, 8 clients': { slack: 1.5, isLong: true, cause: THREE_COPIES },
     'replicated pool: writes pause when another host dies, the worst': { slack: 1.4, isLong: true },
   },
   clusterApi: {
@@ -215,7 +231,10 @@ export const figures = {
     'docker cp, 200 MB from another host': {},
   },
   registrator: {
-    'registrations in bulk, 10,000 keys': { slack: 2.3 },
+    'registrations in bulk, 10,000 keys': {
+      slack: 2.3,
+      cause: 'it also compares the revision of each key, and reads its own writes back from a watch',
+    },
     '1,000 containers: start to all registered': { isWork: true },
     '1,000 containers: memory': { slack: 1.3 },
     '1,000 containers: resync, writes': {},

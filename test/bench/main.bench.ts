@@ -111,9 +111,9 @@ test('measures creating, mounting and removing volumes', async () => {
   row('unmount', unmountMs, 1.5);
   row('remove', remove, 1.5);
   atMost('plugin memory, right after these calls', await pluginRssMb(), {
-    goal: 120,
+    goal: 160,
     unit: 'MB',
-    yardstick: 'fixed',
+    yardstick: 'fixed; it returns unused memory only after 20 idle seconds',
   });
 });
 
