@@ -37,11 +37,15 @@ export class NetworkHost {
   readonly #test: PacketTest;
   readonly #lock = new KeyedMutex();
   #problem: string | null = null;
-  #hasFailedToAdjust = false;
 
   constructor(deps: NetworkDeps, test: PacketTest) {
     this.#deps = deps;
     this.#test = test;
+  }
+
+  /** True if its last check or change has failed. */
+  get hasFailed(): boolean {
+    return this.#problem !== null;
   }
 
   /** The regular check. */
@@ -136,19 +140,8 @@ export class NetworkHost {
     const failures: unknown[] = [];
     for (const network of wanted)
       await this.#ensure(ctx, record, network, change).catch((reason: unknown) => failures.push(reason));
-    if (record.swarm) await this.#adjustRoles(ctx).catch((reason: unknown) => failures.push(reason));
+    if (record.swarm) await adjustRoles(ctx, deps).catch((reason: unknown) => failures.push(reason));
     if (failures.length > 0) throw failures[0];
-  }
-
-  /** Ignores a single failure: the managers elect a leader when a host leaves or returns. */
-  async #adjustRoles(ctx: Ctx): Promise<void> {
-    try {
-      await adjustRoles(ctx, this.#deps);
-      this.#hasFailedToAdjust = false;
-    } catch (reason) {
-      if (this.#hasFailedToAdjust) throw reason;
-      this.#hasFailedToAdjust = true;
-    }
   }
 
   /** Ends a membership in the plugin's Swarm that is not needed. Returns false if nothing else may change. */

@@ -89,7 +89,12 @@ export const plugin: ServicePlugin<null> = {
           pace: 'repairs',
           run(caller) {
             if (wanted().length > 0 && !tests.has('')) tests.add('');
-            return host.maintain(caller);
+            const { hasFailed } = host;
+            // One failure is no problem: the Swarm elects a leader whenever a manager leaves or returns.
+            return host.maintain(caller).catch((reason: unknown) => {
+              if (hasFailed) throw reason;
+              repairs.add('');
+            });
           },
         },
       ],
