@@ -19,7 +19,7 @@ afterAll(async () => {
 measure('measures the creation', async () => {
   await lab.form();
   const ms = await timedMs(async () => {
-    await typeOk(lab.host(1), commandsWith('pool create'));
+    await typeOk(lab.host(1), commandsWith('pool create').replace(' --quick', ''));
     await runOn(lab.host(1), 'db', 'true');
   });
   atMost('replicated pool: three joined hosts -> mounted volume', ms / 1000, {

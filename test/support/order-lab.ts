@@ -12,7 +12,7 @@ import { blockInLab } from './network-lab.js';
 import { blockOf } from './pages.js';
 import { enablePluginClock } from './plugin-clock.js';
 import { installPlugin } from './product.js';
-import { PoolLab, type, typeOk } from './replicated-pool.js';
+import { PoolLab, SMALL_POOL, type, typeOk } from './replicated-pool.js';
 
 /** Runs a PostgreSQL with its data in /data, which other containers can reach. */
 export const DATABASE = `
@@ -84,7 +84,7 @@ export class OrderLab {
       ...[1, 2, 3].map((number) => pool.startHost(number)),
     ]);
     await this.#deploy();
-    const page = blockOf('failover', 'pool create safe').replace('100G', '4G');
+    const page = blockOf('failover', 'pool create safe').replace('100G', SMALL_POOL);
     let [token, count] = ['', 0];
     for (const line of page.replace('10.0.0.1', pool.host(1).address).trim().split('\n')) {
       const [command = '', hosts = ''] = line.split('#');

@@ -88,9 +88,12 @@ export async function refusal(host: LabHost, words: string): Promise<string> {
   return stdout;
 }
 
+/** The smallest pool. Without --quick, it would take 12 GiB of this machine's disk. */
+export const SMALL_POOL = '4G --quick';
+
 /** Returns the commands of the page that contain this text, with the smallest sizes. */
 export function commandsWith(text: string): string {
-  return blockOf('replicated-pool', text).replace('100G', '4G').replace('200G', '6G');
+  return blockOf('replicated-pool', text).replace('100G', SMALL_POOL).replace('200G', '6G');
 }
 
 export async function poolOf(host: LabHost): Promise<PoolView | null> {

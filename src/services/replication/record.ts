@@ -37,6 +37,8 @@ export const settingsShape = z.object({
     .min(1024)
     .max(65_536 - PORT_COUNT),
   isEncrypted: z.boolean(),
+  /** The files of its hosts are only reserved, and not written before their use. */
+  isQuick: z.boolean().optional(),
   adminSecret: secretShape,
   monitorSecret: secretShape,
 });

@@ -34,6 +34,7 @@ export const creationRequest = medium.extend({
   nodes: z.array(text),
   port: settingsShape.shape.port,
   isEncrypted: z.boolean(),
+  isQuick: z.boolean().optional(),
   isDefault: z.boolean(),
 });
 export const additionRequest = medium.extend({ node: text, force: z.boolean() });
@@ -73,7 +74,7 @@ export class PoolRequests {
    */
   async create(ctx: Ctx, request: z.infer<typeof creationRequest>): Promise<string | null> {
     const { cephPools, operations, pool } = this.#deps;
-    const { isDefault, isEncrypted, name, port } = request;
+    const { isDefault, isEncrypted, isQuick, name, port } = request;
     if (!poolPattern.test(name))
       throw new AppError(
         'invalid_argument',
@@ -97,7 +98,16 @@ export class PoolRequests {
     rejectSecondPool(record);
     cephPools.rejectIfNameIsTaken(name);
     const nodes = this.#checkNodes([...new Set(request.nodes)]);
-    const parameters = { name, fsid: randomUUID(), port, isEncrypted, isDefault, nodes, medium: wanted };
+    const parameters = {
+      name,
+      fsid: randomUUID(),
+      port,
+      isEncrypted,
+      isQuick,
+      isDefault,
+      nodes,
+      medium: wanted,
+    };
     return this.#begin(ctx, this.#kinds.creation, parameters);
   }
 

@@ -66,6 +66,13 @@ async function expectNoCopy(host: LabHost): Promise<void> {
   ).toBe('');
 }
 
+/** A block that is only reserved would cost its first write another flush. */
+async function expectWrittenFile(host: LabHost, gib: number): Promise<void> {
+  const extents = await host.shellOk(`filefrag -sv ${STATE}/disk.img`);
+  expect(extents).toContain(` is ${String(gib * 2 ** 30)} (`);
+  expect(extents).not.toContain('unwritten');
+}
+
 const step = createSequence();
 
 step('pool create names each blocker of each host, and changes nothing', async () => {
@@ -124,6 +131,7 @@ step('the creation is killed at each step', async () => {
   expect(await typeOk(lab.host(2), 'docker openebs ceph osd ls')).toBe('0\n1\n2\n');
   expect(await typeOk(lab.host(2), `docker openebs ${CREATE}`)).toContain('exists already');
   expect(await refusal(lab.host(2), CREATE.replace('safe', 'second'))).toContain('can have only one');
+  for (const host of lab.hosts) await expectWrittenFile(host, 4);
   writer = await SyncWriter.start(lab.host(2));
 });
 
@@ -144,11 +152,12 @@ step('no command takes a copy that is needed', async () => {
 
 step('pool resize is killed at each step, while the writer goes on', async () => {
   const points: FailPoint[] = [
-    ...after('resize', 'checking the hosts'),
+    ...after('resize', 'checking the hosts', 'writing the files'),
     'after member growth',
     ...after('resize', 'growing the copies'),
   ];
   await killedAt(lab.host(1), commandsWith('pool resize').split('\n')[0]!, points);
+  for (const host of lab.hosts) await expectWrittenFile(host, 6);
   expect((await untilHealed(lab.host(1))).sizeBytes).toBeGreaterThan(5 * 2 ** 30);
   expect(await refusal(lab.host(1), 'pool resize safe 4G')).toContain('cannot shrink');
   await writer.goesOn();
@@ -212,6 +221,7 @@ step('pool add is killed at each step', async () => {
   ];
   const points = after('extension', ...steps, 'starting the monitor', 'starting the disk');
   await killedAt(four, commandsWith('pool resize').split('\n')[1]!, points);
+  await expectWrittenFile(four, 6);
   expect((await untilHealed(four)).summary).toContain('3 copies on web1, web2, web3, web4');
   expect(await typeOk(four, 'docker openebs host drain web3')).toContain('may be rebooted now');
   await writer.goesOn();

@@ -7,7 +7,7 @@ import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import { waitForVoters } from '../../support/forming.js';
 import type { LabHost } from '../../support/lab.js';
 import { blockOf } from '../../support/pages.js';
-import { PoolLab, type, typeOk, untilHealed } from '../../support/replicated-pool.js';
+import { PoolLab, SMALL_POOL, type, typeOk, untilHealed } from '../../support/replicated-pool.js';
 import { createSequence } from '../../support/sequence.js';
 
 const lab = new PoolLab({ start: ({ name = '' }) => startApplicationHost(name) });
@@ -62,7 +62,7 @@ let standby: number;
 step('the commands of the page give the project three copies and a standby', async () => {
   const one = lab.host(1);
   const commands = blockOf('failover', 'pool create safe')
-    .replace('100G', '4G')
+    .replace('100G', SMALL_POOL)
     .replace('10.0.0.1', one.address);
   const [init = '', join = '', ...more] = commands.trim().split('\n');
   const rest = more.filter((line) => /pool create|protect shop/.test(line));

@@ -9,7 +9,7 @@ import { openebsOk } from '../../support/cli.js';
 import { whyNoConda } from '../../support/conda.js';
 import { waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
-import { PoolLab, typeOk, untilHealed } from '../../support/replicated-pool.js';
+import { PoolLab, SMALL_POOL, typeOk, untilHealed } from '../../support/replicated-pool.js';
 import { say } from '../../support/say.js';
 import { inSnapshot } from '../../support/snapshots.js';
 import { replaceOverApi, updatesOf } from '../../support/updates.js';
@@ -81,7 +81,7 @@ async function startWithImagePool(): Promise<LabHost> {
 
 async function startWithReplicatedPool(): Promise<LabHost> {
   await lab.form();
-  await typeOk(lab.host(1), 'docker openebs pool create safe --replicas 3 --size 4G');
+  await typeOk(lab.host(1), `docker openebs pool create safe --replicas 3 --size ${SMALL_POOL}`);
   await untilHealed(lab.host(1));
   return lab.host(1);
 }

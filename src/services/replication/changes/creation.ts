@@ -6,11 +6,12 @@ import { mediumShape } from '../member/routes.js';
 import { memberShape, type PoolRecord, settingsShape } from '../record.js';
 import { Change, type ChangeDeps, ofPool, rejectIfNotFirst, stepsWith } from './change.js';
 import { checkHosts } from './host-checks.js';
-import { register, startDisks, startMonitors } from './members.js';
+import { fillFiles, register, startDisks, startMonitors } from './members.js';
 
 const parameters = ofPool.extend({
   port: settingsShape.shape.port,
   isEncrypted: z.boolean(),
+  isQuick: z.boolean().optional(),
   isDefault: z.boolean(),
   nodes: z.array(z.string()),
   medium: mediumShape,
@@ -74,13 +75,23 @@ async function loadImages(change: Creation): Promise<void> {
 
 async function reserve(change: Creation): Promise<void> {
   const { ctx, deps, fsid, operation } = change;
-  const { isEncrypted, medium, name, port } = operation.parameters;
+  const { isEncrypted, isQuick, medium, name, port } = operation.parameters;
   const { hosts } = operation.checkpoint();
   const members = hosts.map((host) => memberShape.parse(host));
   const [adminSecret, monitorSecret] = [await deps.tools.newKey(ctx), await deps.tools.newKey(ctx)];
   const record = await deps.pool.change(
     ctx,
-    (now) => now ?? { name, fsid, port, isEncrypted, adminSecret, monitorSecret, members },
+    (now) =>
+      now ?? {
+        name,
+        fsid,
+        port,
+        isEncrypted,
+        ...(isQuick && { isQuick }),
+        adminSecret,
+        monitorSecret,
+        members,
+      },
   );
   if (record?.fsid !== fsid) rejectSecondPool(record);
   const pool = settingsShape.parse(record);
@@ -88,6 +99,7 @@ async function reserve(change: Creation): Promise<void> {
   await change.onEach(hosts, ({ node, ...member }) =>
     deps.call(ctx, node, 'prepare', { pool, member, medium, monitorMap }),
   );
+  if ('sizeBytes' in medium) await fillFiles(change, operation.parameters.nodes, medium.sizeBytes);
 }
 
 async function measure(change: Creation): Promise<void> {

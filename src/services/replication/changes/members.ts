@@ -9,6 +9,26 @@ import { isInQuorum, isServing, type ObservedMember } from '../observation.js';
 import type { Change } from './change.js';
 import type { CheckedHost } from './host-checks.js';
 
+/**
+ * Lets the hosts write their files up to this size, side by side, and reports the progress.
+ * @param isUrgent ends the work early if it returns true
+ */
+export async function fillFiles(
+  change: Change,
+  nodes: readonly string[],
+  sizeBytes: number,
+  isUrgent = () => Promise.resolve(false),
+): Promise<void> {
+  const { ctx, deps, fsid, operation } = change;
+  const leftBytes = new Map(nodes.map((node) => [node, sizeBytes]));
+  await change.onEach(nodes, async (node) => {
+    while (leftBytes.get(node) !== 0 && !(await isUrgent())) {
+      leftBytes.set(node, await deps.call(ctx, node, 'fill', { fsid, sizeBytes }));
+      operation.reportProgress(sizeBytes - Math.max(...leftBytes.values()), sizeBytes, 'writing the files');
+    }
+  });
+}
+
 /** Starts the monitors of prepared hosts, and waits until they vote. */
 export async function startMonitors(change: Change, hosts: readonly CheckedHost[]): Promise<void> {
   const { ctx, deps, fsid } = change;

@@ -14,6 +14,7 @@ import {
   evacuate,
   dropBlocker,
   evacuationBlocker,
+  fillFiles,
   startDisks,
   startMonitors,
 } from './members.js';
@@ -145,6 +146,7 @@ async function reserve(change: Addition): Promise<void> {
     const monitorMap = { id: operation.id, members: [...record.members, member] };
     const { medium } = operation.parameters;
     await deps.call(ctx, node, 'prepare', { pool: settingsShape.parse(record), member, medium, monitorMap });
+    if ('sizeBytes' in medium) await fillFiles(change, [node], medium.sizeBytes);
   }
 }
 

@@ -17,6 +17,7 @@ import {
   rejectIfNotFirst,
   stepsWith,
 } from './change.js';
+import { fillFiles } from './members.js';
 
 /** Restarts one daemon of each host, each when writers do not need it. */
 async function oneAtATime(
@@ -75,7 +76,11 @@ export function resizeKind(deps: ChangeDeps): OperationKind<ResizeParameters> {
   return {
     name: 'pool resize',
     parameters: resizeParameters,
-    steps: [step('checking the hosts', checkResize), step('growing the copies', grow)],
+    steps: [
+      step('checking the hosts', checkResize),
+      step('writing the files', fill),
+      step('growing the copies', grow),
+    ],
   };
 }
 
@@ -101,6 +106,21 @@ async function checkResize(change: Change<ResizeParameters>): Promise<void> {
         `the disk of host ${member.host} has room for only ${roundSize(Math.max(0, maxBytes)).text}`,
       );
   }
+}
+
+/** Writers wait while the pool is full or an OSD lacks space. Then the rest of each file is only reserved. */
+async function fill(change: Change<ResizeParameters>): Promise<void> {
+  const { parameters } = change.operation;
+  const { members } = await change.observe();
+  if (parameters.sizeBytes === null || members.some((member) => isStopped(member, 'osd'))) return;
+  const admin = await change.admin();
+  const isFull = async () => (await admin.observe(change.ctx)).isFull;
+  await fillFiles(
+    change,
+    members.map((member) => nodeOf(member, parameters)),
+    parameters.sizeBytes,
+    isFull,
+  );
 }
 
 async function grow(change: Change<ResizeParameters>): Promise<void> {

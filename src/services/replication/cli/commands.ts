@@ -91,6 +91,7 @@ export const replacements: readonly Command[] = [
       replicas: optional(wholeNumber(1), 'Keep this many copies on different hosts; it must be 3'),
       host: repeated(hostName, 'With --replicas: use only these hosts, instead of all that are not drained'),
       port: withDefault(port, 'With --replicas: use 16 TCP ports from this one on', '23794'),
+      quick: flag('With --replicas: do not write the files first. Commits then need twice the flushes'),
       unencrypted: flag('With --replicas: do not encrypt the traffic between the hosts'),
     },
     wrap: async (run) => (await import('./pools.js')).orCreateReplicated(run),

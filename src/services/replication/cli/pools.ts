@@ -28,6 +28,7 @@ interface CreateOptions extends MediumOptions {
   readonly replicas: number | undefined;
   readonly host: readonly string[];
   readonly port: number;
+  readonly quick: boolean;
   readonly unencrypted: boolean;
   readonly default: boolean;
   readonly directory: string | undefined;
@@ -37,12 +38,12 @@ const OF_OTHER_POOLS = ['rbdPool', 'namespace', 'cephConf', 'keyring', 'user', '
 
 export function orCreateReplicated(other: Run): Run<CreateOptions> {
   return (call, context) => {
-    const { directory, host, replicas, unencrypted } = call.options;
+    const { directory, host, quick, replicas, unencrypted } = call.options;
     const given = Object.entries(call.options).filter(([, value]) => value !== undefined && value !== false);
-    if (replicas === undefined && (host.length > 0 || unencrypted))
+    if (replicas === undefined && (host.length > 0 || quick || unencrypted))
       throw new Failure(
         exitCodes.usage,
-        '--host and --unencrypted are for a replicated pool: add --replicas 3',
+        '--host, --quick and --unencrypted are for a replicated pool: add --replicas 3',
       );
     if (replicas === undefined) return other(call, context);
     if (given.some(([name]) => OF_OTHER_POOLS.includes(name)))
@@ -74,6 +75,7 @@ async function createPool(
     nodes,
     port,
     isEncrypted: !options.unencrypted,
+    isQuick: options.quick,
     isDefault: options.default,
   };
   const { id } = await context.admin.post('/v1/replicated-pool', request, REQUEST_MS);

@@ -1,15 +1,18 @@
 /**
  * The disk of this host's OSD: a file with all its blocks, or a device.
  *
- * INVARIANT: a device is written only if it is blank, or if it begins with the label of this OSD.
+ * INVARIANTS
+ * - A device is written only if it is blank, or if it begins with the label of this OSD.
+ * - Zeros are only appended to the file, so they never replace data.
  */
 import { constants } from 'node:fs';
-import { open } from 'node:fs/promises';
+import { open, stat } from 'node:fs/promises';
 import type { Ctx } from '../../../context.js';
+import { mustSucceed, reportsErrno, runCommand } from '../../../dataplane/command.js';
 import type { HostPaths } from '../../../dataplane/host-paths.js';
 import { listDisks, readSignature, sizeOfDisk } from '../../../dataplane/pools/file/disks/block-devices.js';
 import { eraseDevice, requireBlankDevice } from '../../../dataplane/pools/file/disks/device.js';
-import { allocate } from '../../../dataplane/pools/file/disks/image.js';
+import { allocate, reserve } from '../../../dataplane/pools/file/disks/image.js';
 import { overwriteInPlace } from '../../../dataplane/pools/file/replica-directory.js';
 import { AppError } from '../../../errors.js';
 import { removeDurably, syncPath } from '../../../lib/files.js';
@@ -17,6 +20,9 @@ import { onDisk } from '../../../lib/on-disk.js';
 import { type MemberFile, memberPath } from './member-file.js';
 
 export const IMAGE_FILE = 'disk.img';
+
+/** What one call of `fillDisk` writes. */
+const FILL_BYTES = 512 * 2 ** 20;
 
 /** How BlueStore begins a disk. The plugin writes it first, so that the role formats no other disk. */
 function labelOf({ osdUuid }: MemberFile): string {
@@ -46,7 +52,7 @@ export async function findDevice(ctx: Ctx, member: MemberFile): Promise<string |
 }
 
 /**
- * Takes the space or the device of a new member.
+ * Takes the space or the device of a new member. A file then needs `fillDisk`.
  * @throws `no_space`; `in_use` or `conflict` if the device is not blank
  */
 export async function prepareDisk(ctx: Ctx, paths: HostPaths, member: MemberFile): Promise<void> {
@@ -54,7 +60,7 @@ export async function prepareDisk(ctx: Ctx, paths: HostPaths, member: MemberFile
   if (member.device === null) {
     await (await open(disk, 'a', 0o600)).close();
     await overwriteInPlace(ctx, disk);
-    await allocateImage(ctx, paths, member, member.sizeBytes);
+    await (member.pool.isQuick ? allocate : reserve)(ctx, imageOf(paths, member), member.sizeBytes);
     await syncPath(paths.view(memberPath(paths)));
   } else if ((await findDevice(ctx, member)) === null) await requireBlankDevice(ctx, paths, disk);
   else return;
@@ -69,6 +75,31 @@ export async function prepareDisk(ctx: Ctx, paths: HostPaths, member: MemberFile
 }
 
 /**
+ * Appends some of the zeros that the file needs to reach `sizeBytes`, and returns how many bytes it still
+ * lacks. The first write to a block that is only reserved needs a second flush, for the file system's journal.
+ * @throws `no_space`
+ */
+export async function fillDisk(
+  ctx: Ctx,
+  paths: HostPaths,
+  member: MemberFile,
+  sizeBytes: number,
+): Promise<number> {
+  if (member.device !== null || member.pool.isQuick) return 0;
+  const { inPlugin, onHost } = imageOf(paths, member);
+  const missingBytes = Math.max(0, sizeBytes - (await onDisk(inPlugin, () => stat(inPlugin))).size);
+  const bytes = Math.min(missingBytes, FILL_BYTES);
+  // Each block is synced, so that the flushes of applications on this disk never wait for much.
+  const how = ['bs=8M', 'iflag=count_bytes', 'oflag=append,dsync,nocache', 'conv=nocreat,notrunc'];
+  const args = ['if=/dev/zero', `of=${inPlugin}`, `count=${String(bytes)}`, ...how];
+  const result = await runCommand(ctx, 'dd', args, { timeoutMs: Infinity });
+  if (reportsErrno(result.stderr, 'ENOSPC'))
+    throw new AppError('no_space', `the disk of ${onHost} is full: free some space on it`);
+  mustSucceed('dd', result);
+  return missingBytes - bytes;
+}
+
+/**
  * Extends the file to `sizeBytes`, or finds the size that the device has now. Returns the new size.
  * @throws `no_space`; `not_found` if the device is missing
  */
@@ -80,7 +111,7 @@ export async function growDisk(
 ): Promise<number> {
   if (member.device === null) {
     if (sizeBytes === null || sizeBytes <= member.sizeBytes) return member.sizeBytes;
-    await allocateImage(ctx, paths, member, sizeBytes);
+    await allocate(ctx, imageOf(paths, member), sizeBytes);
     return sizeBytes;
   }
   const device = await findDevice(ctx, member);
@@ -88,9 +119,9 @@ export async function growDisk(
   return Math.max(member.sizeBytes, await sizeOfDisk(device));
 }
 
-function allocateImage(ctx: Ctx, paths: HostPaths, { pool }: MemberFile, sizeBytes: number): Promise<void> {
+function imageOf(paths: HostPaths, { pool }: MemberFile): Parameters<typeof allocate>[1] {
   const onHost = memberPath(paths, IMAGE_FILE);
-  return allocate(ctx, { pool: pool.name, onHost, inPlugin: paths.view(onHost) }, sizeBytes);
+  return { pool: pool.name, onHost, inPlugin: paths.view(onHost) };
 }
 
 /** Deletes this host's copy, and leaves its device blank. No daemon may run. Idempotent. */

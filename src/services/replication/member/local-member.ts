@@ -23,7 +23,7 @@ import { DAEMONS } from '../ceph/configuration.js';
 import { addressShape, newOsdUuid, type PoolRecord } from '../record.js';
 import { containerNameOf } from './containers.js';
 import { Daemons } from './daemons.js';
-import { eraseCopy, growDisk, IMAGE_FILE, prepareDisk } from './disk.js';
+import { eraseCopy, fillDisk, growDisk, IMAGE_FILE, prepareDisk } from './disk.js';
 import { type MemberFile, memberPath, readMemberFile, writeMemberFile } from './member-file.js';
 import { findBlockers, maxImageBytes } from './blockers.js';
 import { findUnreachable, PortListener } from './ports.js';
@@ -130,6 +130,12 @@ export class LocalMember implements MemberHost {
       }
       return member.osdUuid;
     });
+
+  // No change: `maintain` must get its turn between these calls, which go on for minutes.
+  readonly fill: MemberHost['fill'] = (ctx, { fsid, sizeBytes }) =>
+    this.#lock.run('', ctx.signal, async () =>
+      fillDisk(ctx, this.#core.paths, await this.#require(fsid), sizeBytes),
+    );
 
   readonly start: MemberHost['start'] = (ctx, { daemon, fsid, id, secret }) =>
     this.#changeCopy(ctx, fsid, (member) => this.#daemons.add(ctx, member, daemon, { id, secret }));

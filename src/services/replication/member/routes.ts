@@ -102,6 +102,11 @@ const routes = {
     }),
     output: z.string(),
   }),
+  /** Writes the next part of its file, up to this size. Returns how many bytes are left. */
+  fill: route('replicated-fill', 'write the file on', {
+    input: ofPool.extend({ sizeBytes: z.int().positive() }),
+    output: z.number(),
+  }),
   /** Creates the data of a daemon, unless it has ever had some, and starts it. */
   start: route('replicated-start', 'start a daemon on', {
     input: ofPool.extend({

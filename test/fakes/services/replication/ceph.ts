@@ -175,6 +175,7 @@ export class ModelCeph {
         };
         return host.copy.osdUuid;
       }),
+      fill: does(() => 0),
       start: does(({ daemon }) =>
         changeCopy(({ address, daemons, name }) => {
           daemons[daemon] ??= current();

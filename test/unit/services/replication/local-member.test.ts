@@ -441,9 +441,21 @@ describe('the daemons', () => {
 describe('the copy', () => {
   it('grows with its data, and never shrinks', async () => {
     await join({ sizeBytes: MIB });
+    await member.fill(ctx, { fsid, sizeBytes: MIB });
     writeTo(host.file('disk.img'), 'orders', 4096);
     const grow = (sizeBytes: number) => member.grow(ctx, { fsid, sizeBytes });
     expect([await grow(2 * MIB), await grow(MIB)]).toEqual([2 * MIB, 2 * MIB]);
+    expect(statSync(host.file('disk.img')).size).toBe(2 * MIB);
+    expect(contentOf(host.file('disk.img'))).toMatch(/^bluestore.*orders$/s);
+  });
+
+  it('gets its zeros behind its data, also if two calls overlap', async () => {
+    await prepare({ sizeBytes: MIB });
+    const fill = (sizeBytes: number) => member.fill(ctx, { fsid, sizeBytes });
+    expect(statSync(host.file('disk.img')).size).toBeLessThan(MIB);
+    expect(await fill(MIB)).toBe(0);
+    writeTo(host.file('disk.img'), 'orders', MIB - 6);
+    expect(await Promise.all([fill(2 * MIB), fill(2 * MIB), fill(MIB)])).toEqual([0, 0, 0]);
     expect(statSync(host.file('disk.img')).size).toBe(2 * MIB);
     expect(contentOf(host.file('disk.img'))).toMatch(/^bluestore.*orders$/s);
   });
@@ -457,6 +469,7 @@ describe('the copy', () => {
       () => member.eraseMonitor(ctx, { ...other, members: [own] }),
       () => member.setMonitors(ctx, { ...other, monitorMap: { id: 'second', members: [own] } }),
       () => member.grow(ctx, { ...other, sizeBytes: null }),
+      () => member.fill(ctx, { ...other, sizeBytes: MIB }),
     ])
       await expect(call()).rejects.toMatchObject({ code: 'not_found' });
     await member.erase(ctx, other);

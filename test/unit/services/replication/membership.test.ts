@@ -170,6 +170,7 @@ describe('adding a host', () => {
     expect(model.changes).toEqual([
       'erase two',
       'prepare two',
+      'fill two',
       'start two mon',
       'start two mgr',
       'start two osd',

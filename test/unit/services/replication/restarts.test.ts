@@ -95,7 +95,17 @@ it('does not take a disk for restarted while it reports its old size', async () 
   const model = await start();
   model.distort = ({ osds }) => ({ osds: osds.map((one) => ({ ...one, sizeBytes: 4 * GIB })) });
   await expect(resize(model)).rejects.toMatchObject({ code: 'unavailable' });
-  expect(model.changes).toEqual(['grow one']);
+  expect(model.changes.filter((change) => change.startsWith('grow'))).toEqual(['grow one']);
+});
+
+it.each([
+  [false, 3],
+  [true, 0],
+])('writes the files before it grows them, unless writers wait in a full pool: %s', async (isFull, count) => {
+  const model = await ModelPool.on(THREE);
+  model.distort = () => ({ isFull });
+  await resize(model);
+  expect(model.changes.findIndex((change) => !change.startsWith('fill'))).toBe(count);
 });
 
 it.each(['6G', '200G'])('does not resize copies of 8G to %s', async (size) => {

@@ -189,6 +189,14 @@ export async function extendImage(
  * @throws like `createImage`
  */
 export async function allocate(ctx: Ctx, image: Image, sizeBytes: number): Promise<void> {
+  await reserve(ctx, image, sizeBytes);
+  await using handle = await open(image.inPlugin, 'r+');
+  if ((await handle.stat()).size < sizeBytes) await handle.truncate(sizeBytes);
+  await handle.sync();
+}
+
+/** Like `allocate`, but the file keeps its size. */
+export async function reserve(ctx: Ctx, image: Image, sizeBytes: number): Promise<void> {
   const file = image.inPlugin;
   // This frees the blocks that an interrupted or failed growth has left beyond the end.
   const trim = async () => truncate(file, (await lstat(file)).size);
@@ -201,9 +209,6 @@ export async function allocate(ctx: Ctx, image: Image, sizeBytes: number): Promi
     throw reason;
   }
   await failPoint('after pool allocation');
-  await using handle = await open(file, 'r+');
-  if ((await handle.stat()).size < sizeBytes) await handle.truncate(sizeBytes);
-  await handle.sync();
 }
 
 async function requireRoom({ pool, onHost, inPlugin }: Image, bytes: number): Promise<void> {
