@@ -183,10 +183,10 @@ export function testLostHosts(lab: FailoverLab, places: () => Places): void {
   const loseBoth = async ({ active, standby, third }: Places) => {
     await lab.cutFromData(standby);
     await lab.powerOff(active);
-    await lab.untilRecord(third, 'the standby has decided', ({ node }) => node === standby.name);
-    await waitFor(
-      'it has begun',
-      async () => (await standby.ok('network', 'ls', '-q', '-f', 'name=shop')) !== '',
+    await lab.untilRecord(
+      third,
+      'the standby has begun',
+      ({ node, takeover }) => node === standby.name && takeover?.step === 'attaching its volumes',
     );
     await lab.powerOff(standby);
   };
