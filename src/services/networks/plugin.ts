@@ -21,6 +21,11 @@ import { status } from './status.js';
 
 const POLL_MS = 1000;
 const TEST_MS = 30_000;
+/**
+ * A round that fails takes 20 s. Engines that have missed the news of a pin learn of it only when they compare
+ * their tables, every 30 s.
+ */
+const ROUNDS_OF_NEW_NETWORK = 3;
 /** Compose connects many containers in a row. */
 const EVENTS_MS = 500;
 
@@ -72,8 +77,11 @@ export const plugin: ServicePlugin<null> = {
     });
     link.serveRequest(ctx, pinAddressRoute, (caller, { input }) => test.pinAddress(caller, input));
     link.serveRequest(ctx, testRoute, async () => {
-      tests.add('');
-      await tests.untilIdle('');
+      for (let round = 0; round < ROUNDS_OF_NEW_NETWORK; round += 1) {
+        tests.add('');
+        await tests.untilIdle('');
+        if (wanted().every(({ name }) => test.lossesIn(name).length === 0)) break;
+      }
       return null;
     });
     link.serveRequest(ctx, reportRoute, (caller, { input }) => host.report(caller, input));
