@@ -59,8 +59,18 @@ const FAILED_MOUNT = new RegExp(
   ].join('|'),
 );
 
-const FAILED_ATTACHMENT =
-  /could not attach to network|attaching to network failed|could not find a network matching network mode/i;
+const FAILED_ATTACHMENT = new RegExp(
+  [
+    'could not attach to network',
+    'attaching to network failed',
+    'could not find a network matching network mode',
+    // On a slow boot, the engine starts containers before it has the overlay networks of its Swarm.
+    'network \\S+ not found',
+    'no such network',
+    'sandbox join failed',
+  ].join('|'),
+  'i',
+);
 
 /** The engine's words differ with its version, and with the kind of dependency. */
 const FAILED_DEPENDENCY = /non[- ]running container|container \S+ is (not running|restarting)/i;
