@@ -11,7 +11,9 @@ export async function endOrphanedSockets(ctx: Ctx, inside: InNetwork): Promise<v
   const sockets = await mustRun(ctx, ...inside('ss', '--tcp', '--numeric', '--no-header'));
   const assigned = await mustRun(ctx, ...inside('ip', '-4', '-oneline', 'address'));
   for (const address of new Set(sockets.split('\n').map(localAddressOf))) {
-    if (!isIPv4(address) || address.startsWith('127.') || assigned.includes(` ${address}/`)) continue;
+    // The address of a tunnel has no prefix length, but a peer.
+    const isAssigned = ['/', ' '].some((end) => assigned.includes(`inet ${address}${end}`));
+    if (!isIPv4(address) || address.startsWith('127.') || isAssigned) continue;
     await mustRun(ctx, ...inside('ss', '--kill', '--tcp', '--numeric', 'src', address));
   }
 }

@@ -142,10 +142,14 @@ async function isMember(change: Addition): Promise<boolean> {
 async function reserve(change: Addition): Promise<void> {
   const { ctx, deps, operation } = change;
   const record = await change.record();
+  const { osds } = await (await change.admin()).observe(ctx);
+  // A missing copy must not wait for the zeros.
+  const lacksCopy = osds.filter(({ isUp }) => isUp).length < COPIES;
+  const pool = settingsShape.parse(lacksCopy ? { ...record, isQuick: true } : record);
   for (const { node, ...member } of operation.checkpoint().hosts) {
     const monitorMap = { id: operation.id, members: [...record.members, member] };
     const { medium } = operation.parameters;
-    await deps.call(ctx, node, 'prepare', { pool: settingsShape.parse(record), member, medium, monitorMap });
+    await deps.call(ctx, node, 'prepare', { pool, member, medium, monitorMap });
     if ('sizeBytes' in medium) await fillFiles(change, [node], medium.sizeBytes);
   }
 }

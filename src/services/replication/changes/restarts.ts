@@ -114,12 +114,15 @@ async function fill(change: Change<ResizeParameters>): Promise<void> {
   const { members } = await change.observe();
   if (parameters.sizeBytes === null || members.some((member) => isStopped(member, 'osd'))) return;
   const admin = await change.admin();
-  const isFull = async () => (await admin.observe(change.ctx)).isFull;
+  const isUrgent = async () => {
+    const { isFull, osds } = await admin.observe(change.ctx);
+    return isFull || osds.some(({ isUp }) => !isUp);
+  };
   await fillFiles(
     change,
     members.map((member) => nodeOf(member, parameters)),
     parameters.sizeBytes,
-    isFull,
+    isUrgent,
   );
 }
 

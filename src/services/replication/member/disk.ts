@@ -85,7 +85,6 @@ export async function fillDisk(
   member: MemberFile,
   sizeBytes: number,
 ): Promise<number> {
-  if (member.device !== null || member.pool.isQuick) return 0;
   const { inPlugin, onHost } = imageOf(paths, member);
   const missingBytes = Math.max(0, sizeBytes - (await onDisk(inPlugin, () => stat(inPlugin))).size);
   const bytes = Math.min(missingBytes, FILL_BYTES);
@@ -111,8 +110,10 @@ export async function growDisk(
 ): Promise<number> {
   if (member.device === null) {
     if (sizeBytes === null || sizeBytes <= member.sizeBytes) return member.sizeBytes;
-    await allocate(ctx, imageOf(paths, member), sizeBytes);
-    return sizeBytes;
+    const image = imageOf(paths, member);
+    await allocate(ctx, image, sizeBytes);
+    // A canceled growth may have left it larger, and the OSD takes all of it.
+    return (await stat(image.inPlugin)).size;
   }
   const device = await findDevice(ctx, member);
   if (device === null) throw new AppError('not_found', 'its device is missing');

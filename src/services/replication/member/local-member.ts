@@ -133,9 +133,15 @@ export class LocalMember implements MemberHost {
 
   // No change: `maintain` must get its turn between these calls, which go on for minutes.
   readonly fill: MemberHost['fill'] = (ctx, { fsid, sizeBytes }) =>
-    this.#lock.run('', ctx.signal, async () =>
-      fillDisk(ctx, this.#core.paths, await this.#require(fsid), sizeBytes),
-    );
+    this.#lock.run('', ctx.signal, async () => {
+      const { paths } = this.#core;
+      const member = await this.#require(fsid);
+      if (member.device !== null || member.pool.isQuick) return 0;
+      // Nothing reserves the space of a growth, and the monitor needs the same disk.
+      if (sizeBytes > member.sizeBytes && sizeBytes > (await maxImageBytes(paths)))
+        throw new AppError('no_space', 'its disk no longer has room for that size: free some space on it');
+      return fillDisk(ctx, paths, member, sizeBytes);
+    });
 
   readonly start: MemberHost['start'] = (ctx, { daemon, fsid, id, secret }) =>
     this.#changeCopy(ctx, fsid, (member) => this.#daemons.add(ctx, member, daemon, { id, secret }));

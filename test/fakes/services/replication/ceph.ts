@@ -22,6 +22,8 @@ export interface ModelHost {
   version: CephVersion;
   copy: Copy | null;
   clockAheadMs?: number;
+  /** Its last copy was prepared without zeros. */
+  isQuick?: boolean;
   blockers?: string[];
   takenPorts?: number[];
   /** The addresses that it does not reach. */
@@ -165,6 +167,7 @@ export class ModelCeph {
           osdUuid: newOsdUuid(member),
           sizeBytes: 'sizeBytes' in medium ? medium.sizeBytes : GIB,
         };
+        host.isQuick = pool.isQuick === true;
         host.copy ??= {
           ...member,
           pool: pool.name,

@@ -460,6 +460,14 @@ describe('the copy', () => {
     expect(contentOf(host.file('disk.img'))).toMatch(/^bluestore.*orders$/s);
   });
 
+  it('gets no zeros for a size that its disk cannot take, and counts those of a canceled growth', async () => {
+    await prepare({ sizeBytes: MIB });
+    await member.fill(ctx, { fsid, sizeBytes: 3 * MIB });
+    await expect(member.fill(ctx, { fsid, sizeBytes: 2 ** 52 })).rejects.toMatchObject({ code: 'no_space' });
+    for (const daemon of DAEMONS) await start(daemon);
+    expect(await member.grow(ctx, { fsid, sizeBytes: 2 * MIB })).toBe(3 * MIB);
+  });
+
   it('is changed by no call for another pool', async () => {
     await join();
     const [before, other] = [await member.file(), { fsid: OTHER_FSID }];

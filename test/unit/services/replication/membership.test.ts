@@ -162,6 +162,16 @@ describe('the creation', () => {
 });
 
 describe('adding a host', () => {
+  it.each([
+    ['four', false],
+    ['two', true],
+  ])('skips the zeros only for a copy that is missing: host %s, %s', async (node, isQuick) => {
+    const model = await ModelPool.on(THREE);
+    if (isQuick) model.stop(node, 'osd', 'file_missing');
+    await model.add(node);
+    expect(model.ceph.host(node).isQuick).toBe(isQuick);
+  });
+
   it('replaces its broken copy, and no other', async () => {
     const model = await ModelPool.on(FOUR);
     for (const node of ['two', 'three']) model.stop(node, 'osd');
