@@ -24,7 +24,11 @@ export async function fillFiles(
   await change.onEach(nodes, async (node) => {
     while (leftBytes.get(node) !== 0 && !(await isUrgent())) {
       leftBytes.set(node, await deps.call(ctx, node, 'fill', { fsid, sizeBytes }));
-      operation.reportProgress(sizeBytes - Math.max(...leftBytes.values()), sizeBytes, 'writing the files');
+      operation.reportProgress(
+        sizeBytes - Math.max(...leftBytes.values()),
+        sizeBytes,
+        'filling the file of each host with zeros',
+      );
     }
   });
 }

@@ -11,7 +11,7 @@ import {
 import { requireConsent } from '../../../cli/consent.js';
 import { resolveNode } from '../../../cli/node-settings.js';
 import { askNodes, findNode } from '../../../cli/nodes.js';
-import { followMove } from '../../../cli/operations.js';
+import { explainInterrupt, followMove } from '../../../cli/operations.js';
 import { parseJson } from '../../../lib/json.js';
 import { lines } from '../../../cli/output/table.js';
 
@@ -83,6 +83,7 @@ async function createPool(
     return report(context, name, [
       `pool ${name} exists already, and was not changed: see "pool resize" and "pool add"`,
     ]);
+  explainInterrupt(context, 'creation', id);
   const { remarks } = await followMove(context, id);
   const { pools } = await context.admin.get('/v1/pools/ceph', {}, REQUEST_MS);
   const unusable = pools.find((one) => one.name === name)?.hosts.filter(({ state }) => state !== 'ok') ?? [];
@@ -131,6 +132,7 @@ export function orResizeReplicated(other: Run): Run {
     const [name = '', size] = call.names;
     if (name !== (await replicatedPoolName(context))) return other(call, context);
     const { id } = await context.admin.post('/v1/replicated-pool/resize', { name, size }, REQUEST_MS);
+    explainInterrupt(context, 'resize', id);
     const { remarks } = await followMove(context, id);
     return {
       ...(await report(context, name, remarks)),
@@ -191,7 +193,9 @@ export const addHost: Run<AddOptions> = async ({ names: [name = '', host = ''], 
     await requireConsent(context, options, { question: 'Replace it?', outcome: 'nothing was changed' });
   }
   const request = { name, node: node.id, size, device, force };
-  await followMove(context, (await context.admin.post('/v1/replicated-pool/add', request, REQUEST_MS)).id);
+  const { id } = await context.admin.post('/v1/replicated-pool/add', request, REQUEST_MS);
+  explainInterrupt(context, 'extension', id);
+  await followMove(context, id);
   return report(context, name, [
     `Host ${shown} now gets its data. "docker openebs status" shows how far that is.`,
   ]);
