@@ -75,8 +75,17 @@ export const figures = {
     'plugin memory after 2,000 container starts and 200 snapshots': { isLong: true },
     '40 projects: status': { isLong: true },
     '40 projects: project ls': { isLong: true },
-    '40 projects, dashboard open: processor': { isWork: true, isLong: true },
-    '40 projects, dashboard open: plugin memory': { isLong: true },
+    '40 projects, dashboard open: processor': {
+      isWork: true,
+      slack: 1.6,
+      isLong: true,
+      cause: 'plugin and etcd need 1.2 % without any volume, and the page asks every 2 s',
+    },
+    '40 projects, dashboard open: plugin memory': {
+      slack: 1.2,
+      isLong: true,
+      cause: 'it has 130 MB without any project',
+    },
   },
   main: {
     'plugin process start -> socket listening': { isWork: true },
@@ -177,10 +186,7 @@ export const figures = {
       cause: 'restic starts three times, and derives its key for half a second each time',
     },
     'writers held, after 50,000 scattered writes': { isWork: true },
-    'first backup of a volume in use': {
-      slack: 1.5,
-      cause: 'restic reads a snapshot through a loop device, beside the page cache',
-    },
+    'first backup of a volume in use': { slack: 1.5 },
     'second backup of an unchanged volume: added': {},
   },
   protect: {
@@ -233,7 +239,7 @@ export const figures = {
   registrator: {
     'registrations in bulk, 10,000 keys': {
       slack: 2.3,
-      cause: 'it also compares the revision of each key, and reads its own writes back from a watch',
+      cause: 'unlike a raw put, it compares the revision of each key, and follows all keys with a watch',
     },
     '1,000 containers: start to all registered': { isWork: true },
     '1,000 containers: memory': { slack: 1.3 },
