@@ -17,7 +17,12 @@ interface FailoverRecord {
   readonly problems: readonly string[];
   readonly running: readonly string[];
   readonly number: number;
-  readonly takeover?: { readonly from: string; readonly state: string; readonly problem?: string };
+  readonly takeover?: {
+    readonly from: string;
+    readonly state: string;
+    readonly step?: string;
+    readonly problem?: string;
+  };
 }
 
 export interface FailoverLabOptions {

@@ -22,8 +22,8 @@ import { status } from './status.js';
 const POLL_MS = 1000;
 const TEST_MS = 30_000;
 /**
- * A round that fails takes 20 s. Engines that have missed the news of a pin learn of it only when they compare
- * their tables, every 30 s.
+ * A round that fails takes 20 s. Engines that have missed the news of a pin learn of it only when they
+ * compare their tables, every 30 s.
  */
 const ROUNDS_OF_NEW_NETWORK = 3;
 /** Compose connects many containers in a row. */

@@ -76,7 +76,8 @@ export async function prepareDisk(ctx: Ctx, paths: HostPaths, member: MemberFile
 
 /**
  * Appends some of the zeros that the file needs to reach `sizeBytes`, and returns how many bytes it still
- * lacks. The first write to a block that is only reserved needs a second flush, for the file system's journal.
+ * lacks. The first write to a block that is only reserved needs a second flush, for the file system's
+ * journal.
  * @throws `no_space`
  */
 export async function fillDisk(

@@ -131,7 +131,7 @@ export class LocalMember implements MemberHost {
       return member.osdUuid;
     });
 
-  // No change: `maintain` must get its turn between these calls, which go on for minutes.
+  // Not through `#change`: `maintain` must get the lock between these calls, which go on for minutes.
   readonly fill: MemberHost['fill'] = (ctx, { fsid, sizeBytes }) =>
     this.#lock.run('', ctx.signal, async () => {
       const { paths } = this.#core;
