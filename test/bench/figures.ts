@@ -64,6 +64,7 @@ const REMOTE_COMMIT =
 const ONE_BY_ONE =
   'Docker mounts one volume after the other, and each needs a record, a loop device and a mount';
 const TWO_CONTAINERS = 'each volume needs a container on both hosts, and then a login and a mount';
+const ONE_BACKUP = 'each rate is from one backup, and the ratio varies from 70 to 100 % between runs';
 const THREE_COPIES = 'three OSDs share the two processors of one machine';
 
 export const figures = {
@@ -179,14 +180,14 @@ export const figures = {
     'writers held, fresh volume': { isWork: true },
     'clone of a snapshot of 10 GiB, ready to mount': { isWork: true },
     'stop of a quiet project with 2 GiB by protect': { slack: 1.5, isWork: true },
-    'first backup of a directory': { slack: 1.4 },
+    'first backup of a directory': { slack: 1.5, cause: ONE_BACKUP },
     'backup of a directory: fixed cost': {
       isWork: true,
       slack: 1.3,
       cause: 'restic starts three times, and derives its key for half a second each time',
     },
     'writers held, after 50,000 scattered writes': { isWork: true },
-    'first backup of a volume in use': { slack: 1.5 },
+    'first backup of a volume in use': { slack: 1.5, cause: ONE_BACKUP },
     'second backup of an unchanged volume: added': {},
   },
   protect: {
