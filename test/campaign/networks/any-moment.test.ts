@@ -73,7 +73,7 @@ afterAll(() => lab.close());
 const othersThan = (host: LabHost) => pool.hosts.filter((one) => one !== host);
 
 /** Advice that nobody must get while the plugin handles a lost host by itself. */
-const WRONG_ADVICE = /remove the label|stray copy|for each, and|would stop together/;
+const WRONG_ADVICE = /remove the label|stray copy|for each, and/;
 
 /** Runs `status` and `project ls` again and again until `work` ends, and checks all that they have said. */
 async function withTrueStatus(asked: LabHost, work: () => Promise<void>): Promise<void> {
@@ -91,6 +91,8 @@ async function withTrueStatus(asked: LabHost, work: () => Promise<void>): Promis
   });
   for (const text of said) {
     expect(text).not.toMatch(WRONG_ADVICE);
+    // It is a consequence of the lost host. After its return, each project repeats it until its next check.
+    if (text.includes('1 unavailable')) expect(text).not.toMatch(/cause: .*would stop together/);
     // During a move, both hosts have its containers.
     if (!text.includes('a project move')) expect(text.match(/^orders /gm)?.length ?? 0, text).toBeLessThan(2);
   }
