@@ -1,5 +1,4 @@
 /** Shows the records of all hosts to users. */
-import { isDeepStrictEqual } from 'node:util';
 import type { FailoverRecord, TakeoverStep } from './failover-record.js';
 import { isUnavailable } from '../../volumes/records/liveness.js';
 import type { FailoverDeps } from './deps.js';
@@ -119,14 +118,15 @@ function stateOf(
     return { state: 'ready', problems: [], takeover: isWaiting ? 'paused' : 'due', ...lost };
   }
   if (seeksStandby && !lost) return { state: 'preparing', problems: [] };
-  if (problems.length > 0) {
-    const [cause] = isDeepStrictEqual(problems, quorumProblems(deps, node)) ? lostEtcdHosts(deps, node) : [];
-    return { state: 'unready', problems, ...(cause !== undefined && { unavailableHost: cause }) };
-  }
+  if (problems.length > 0) return { state: 'unready', problems };
   const isReady = standby !== null && version !== null;
   const needed = isReady && (!lost || isUnavailable(liveness, standby)) ? standby : node;
   const unavailableHost = records.nodeName(needed);
   if (isUnavailable(liveness, needed))
     return { state: 'unready', problems: [`host ${unavailableHost} is unavailable`], unavailableHost };
-  return { state: isReady ? 'ready' : 'preparing', problems: [] };
+  if (!isReady) return { state: 'preparing', problems: [] };
+  const ofQuorum = quorumProblems(deps, node);
+  if (ofQuorum.length === 0) return { state: 'ready', problems: [] };
+  const [cause] = lostEtcdHosts(deps, node);
+  return { state: 'unready', problems: ofQuorum, ...(cause !== undefined && { unavailableHost: cause }) };
 }

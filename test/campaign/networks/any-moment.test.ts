@@ -91,8 +91,8 @@ async function withTrueStatus(asked: LabHost, work: () => Promise<void>): Promis
   });
   for (const text of said) {
     expect(text).not.toMatch(WRONG_ADVICE);
-    // It is a consequence of the lost host. After its return, each project repeats it until its next check.
-    if (text.includes('1 unavailable')) expect(text).not.toMatch(/cause: .*would stop together/);
+    // It is a consequence of the lost host, and ends with its return.
+    expect(text).not.toMatch(/cause: .*would stop together/);
     // During a move, both hosts have its containers.
     if (!text.includes('a project move')) expect(text.match(/^orders /gm)?.length ?? 0, text).toBeLessThan(2);
   }

@@ -7,7 +7,6 @@ import { isUnavailable } from '../../../volumes/records/liveness.js';
 import { type Delivered, deliver } from './delivery.js';
 import type { FailoverDeps } from '../deps.js';
 import { type Assessment, requestOf } from './needs.js';
-import { quorumProblems } from './quorum.js';
 import type { StandbyAssignment } from './record-changes.js';
 import { type Partner, separationsOf } from './partners.js';
 import { checkRoute, type Neighbour } from './routes.js';
@@ -104,7 +103,7 @@ export async function chooseStandby(
       const assignment = {
         standby: candidate.host,
         version,
-        problems: quorumProblems(deps, deps.node),
+        problems: [],
         ...(separations.length > 0 && { separations: separations.slice(0, MAX_PROBLEMS) }),
         ...(differentFiles.length > 0 && { differentFiles: differentFiles.slice(0, MAX_PROBLEMS) }),
       };

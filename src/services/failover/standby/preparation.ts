@@ -34,6 +34,7 @@ import type { ComposeFiles } from '../../projects/front.js';
 import { assess, type Assessment, readComposeFiles } from './needs.js';
 import { FAILOVER_LABEL, observe, type Observed } from './observation.js';
 import { QUEUE_PACE } from './pace.js';
+import { quorumProblems } from './quorum.js';
 import {
   type StandbyAssignment,
   hasNewContainer,
@@ -73,6 +74,8 @@ interface FollowedProject {
   failedCopies?: Map<string, FailedCopy>;
   unfitHosts?: Set<string>;
   storingNodes?: readonly string[];
+  /** The result of `quorumProblems` at its last check. */
+  quorumProblems?: readonly string[];
 }
 
 /**
@@ -265,16 +268,16 @@ export class Preparation {
     await this.#deps.disks.require(this.#ctx);
     const isSent = assignment.version !== null && assignment.version !== record.version;
     const dated = isSent ? { ...assignment, sentAt: new Date().toISOString() } : assignment;
-    const after = await failovers.change(this.#ctx, name, (now) =>
-      now?.number === record.number ? withAssignment(now, local, dated, node) : now,
+    const after = await failovers.change(this.#ctx, name, (current) =>
+      current?.number === record.number ? withAssignment(current, local, dated, node) : current,
     );
-    const isNews = !isDeepStrictEqual(
-      [assignment.standby, assignment.problems],
-      [record.standby, record.problems],
-    );
+    const before = withQuorumProblems(record, project);
+    project.quorumProblems = quorumProblems(this.#deps, node);
+    const now = withQuorumProblems(assignment, project);
+    const isNews = !isDeepStrictEqual([now.standby, now.problems], [before.standby, before.problems]);
     if (assignment.standby !== record.standby)
       for (const one of this.#partnersOf(name)) this.#preparations.add(one.name);
-    if (isNews && isDeepStrictEqual(after?.problems, assignment.problems)) this.#report(name, assignment);
+    if (isNews && isDeepStrictEqual(after?.problems, assignment.problems)) this.#report(name, now);
     return assignment.problems.length > 0 ? UNREADY_MS : null;
   }
 
@@ -398,4 +401,9 @@ function needsStandby(record: FailoverRecord | null, node: string): boolean {
 function namesOf(project: unknown, names: readonly unknown[]): string[] {
   const singles = names.map(asText).filter((name) => name !== '');
   return [asText(project), ...singles.map((name) => SINGLE_CONTAINER + name.replace(/^\//, ''))];
+}
+
+function withQuorumProblems(assignment: StandbyAssignment, project: FollowedProject): StandbyAssignment {
+  const { problems } = assignment;
+  return problems.length > 0 ? assignment : { ...assignment, problems: project.quorumProblems ?? [] };
 }

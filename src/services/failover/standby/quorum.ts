@@ -1,4 +1,7 @@
-/** A failover needs a transaction, and so a majority of etcd without the host of the project. */
+/**
+ * A failover needs a transaction, and so a majority of etcd without the host of the project. No record stores
+ * this problem: there it would outlast the return of a host.
+ */
 import { isUnavailable } from '../../../volumes/records/liveness.js';
 import type { FailoverDeps } from '../deps.js';
 

@@ -48,7 +48,6 @@ let hosts: Record<string, Host>;
 let one: Host;
 let two: Host;
 let three: Host;
-let etcdHosts: readonly string[];
 let failedCopies: Map<string, FailedCopy>;
 let partners: Partner[];
 let neighbours: Neighbour[];
@@ -88,7 +87,7 @@ function depsOf(node: string): FailoverDeps {
       disks: stub<FailoverDeps['disks']>({ problem: () => hosts[node]!.diskProblem }),
       isSettled: () => true,
       isAskedByProtection: () => false,
-      etcdHosts: () => etcdHosts,
+      etcdHosts: () => NODES,
       freeMemoryBytes: () => 2 ** 30,
       scheduling: stub<FailoverDeps['scheduling']>({}),
       bundles: stub<FailoverDeps['bundles']>({
@@ -141,7 +140,6 @@ async function coverOf(
 beforeEach(() => {
   [one, two, three] = [new Host(), new Host(), new Host()];
   hosts = { one, two, three };
-  etcdHosts = NODES;
   failedCopies = new Map();
   [partners, neighbours] = [[], []];
   // A constraint from the image does not count: the scheduler of this test would throw.
@@ -157,7 +155,7 @@ describe('the choice of a standby', () => {
 
   it('replaces a standby that is unavailable, or keeps it if no other host fits', async () => {
     const before = { standby: 'two', version: VERSION };
-    [two.isAway, etcdHosts] = [true, []];
+    two.isAway = true;
     expect(await coverOf({}, before)).toMatchObject({ standby: 'three', problems: [] });
     expect(await coverOf({ Runtime: 'runsc' }, before)).toEqual({
       ...before,
@@ -197,18 +195,6 @@ describe('the choice of a standby', () => {
     expect(await coverOf()).toMatchObject({ problems });
     expect(two.copies).toBe(1);
     expect(three.copies).toBe(1);
-  });
-
-  it('says when etcd would not survive the host', async () => {
-    three.isAway = true;
-    expect(await coverOf()).toMatchObject({
-      standby: 'two',
-      problems: ['etcd would stop together with host one: bring host three back'],
-    });
-    etcdHosts = ['one'];
-    expect((await coverOf()).problems).toEqual([expect.stringContaining('needs three hosts')]);
-    etcdHosts = ['two'];
-    expect((await coverOf()).problems).toEqual([]);
   });
 
   it.each<[string, JsonObject]>([

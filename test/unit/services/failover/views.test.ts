@@ -23,11 +23,13 @@ const shop: FailoverRecord = {
   nameConflicts: [],
 };
 
-function messageOf(...changes: Partial<FailoverRecord>[]) {
+const messageOf = (...changes: Partial<FailoverRecord>[]) => messageWith(['one', 'two', 'three'], changes);
+
+function messageWith(etcdHosts: readonly string[], changes: readonly Partial<FailoverRecord>[]) {
   const failovers = listFailovers(
     stub({
       failovers: stub<FailoverDeps['failovers']>({ all: () => changes.map((one) => ({ ...shop, ...one })) }),
-      etcdHosts: () => ['one', 'two', 'away'],
+      etcdHosts: () => etcdHosts,
       liveness: stub<FailoverDeps['liveness']>({ unavailableMs: (node) => Number(node === 'away') }),
       records: stub<FailoverDeps['records']>({
         nodeName: (id) => id,
@@ -64,10 +66,19 @@ describe('the standby of a project', () => {
   });
 
   it.each([
-    ['etcd would stop together with host one: bring host away back', ['away']],
-    ['host two lacks the log driver loki', []],
-  ])('is a consequence of a lost host only if that explains it: %s', (problem, causedBy) => {
-    const { failovers } = messageOf({ problems: [problem] });
+    [['one', 'two', 'away'], ['etcd would stop together with host one: bring host away back']],
+    [['one'], [expect.stringContaining('needs three hosts')]],
+    [['two'], []],
+    [['one', 'two', 'three', 'four', 'away'], []],
+  ])('is of no use if etcd on %j would not survive the host', (etcdHosts, problems) => {
+    expect(messageWith(etcdHosts, [{}]).failovers).toMatchObject([{ standby: 'two', problems }]);
+  });
+
+  it.each([
+    [[], ['away']],
+    [['host two lacks the log driver loki'], []],
+  ])('is a consequence of a lost host only if that explains it: %j', (problems, causedBy) => {
+    const { failovers } = messageWith(['one', 'two', 'away'], [{ problems }]);
     expect([...failoverFindings(failovers)]).toMatchObject([{ causedBy }]);
   });
 
