@@ -13,6 +13,7 @@ beforeAll(async () => {
   await lab.addHost();
   await until(lab.host(1), 'docker openebs network ls', /^proxy +web1, web2, web3, web4 /m);
   await lab.host(4).ok('run', '-d', '--name', 'wiki', '--network', 'proxy', ...webServer('wiki'));
+  await importDebianImage(lab.host(2), 'proxies', 'nginx,haproxy,base-files,dash,coreutils');
 });
 
 afterAll(() => lab.close());
@@ -42,34 +43,51 @@ test('containers get their network back after a user has left the Swarm, but not
   const connections = `${inBlog} ss -Htn state established dst ${wiki} | wc -l`;
   await typeOk(four, `${inBlog} bash -c 'exec 3<>/dev/tcp/${wiki}/80; sleep 600' >/dev/null 2>&1 &`);
   await until(four, connections, /^1/);
+  // A VPN client has such an address, with a peer instead of a prefix length.
+  await four.shellOk(`${inBlog} ip address add 192.0.2.1 peer 192.0.2.2 dev lo`);
+  const inTunnel = `${inBlog} ss -Htn state established dst 192.0.2.1:80 | wc -l`;
+  await typeOk(four, `${inBlog} bash -c 'exec 3<>/dev/tcp/192.0.2.1/80; sleep 600' >/dev/null 2>&1 &`);
+  await until(four, inTunnel, /^1/);
   await four.ok('swarm', 'leave', '--force');
   await until(lab.host(1), asks('wiki'), /^wiki$/);
   await until(lab.host(1), asks('diary'), /^blog$/);
   await until(four, connections, /^0/);
+  expect(await four.shellOk(inTunnel)).toBe('1');
   expect(await four.ok('inspect', '-f', '{{len .NetworkSettings.Networks}}', 'gone')).toBe('0');
 });
 
-test('nginx follows a container with failover to its new address, and is not restarted', async () => {
-  const [one, two] = [lab.host(1), lab.host(2)];
-  await importDebianImage(two, 'edge', 'nginx,keepalived,base-files,dash,coreutils');
-  const label = ['-l', 'openebs.failover=true'];
-  await one.ok('run', '-d', '--name', 'site', '--network', 'proxy', ...label, ...webServer('site'));
-  await until(two, asks('site'), /^site$/);
-  const config =
-    'user user; daemon off; events {} http { server { location / { proxy_pass http://site; } } }';
-  const command = ['sh', '-c', `echo '${config}' >/tmp/nginx; nginx -c /tmp/nginx; exit`];
-  await two.ok('run', '-d', '--name', 'front', '--network', 'proxy', 'edge', ...command);
-  await until(two, asks('front'), /^site$/);
-  const address = () => one.ok('inspect', '-f', '{{.NetworkSettings.Networks.proxy.IPAddress}}', 'site');
-  const startOfProxy = () => two.ok('inspect', '-f', '{{.State.StartedAt}}', 'front');
-  const before = [await address(), await startOfProxy()];
-  await one.ok('restart', '-t', '0', 'site');
-  expect(await address()).not.toBe(before[0]);
-  await until(two, asks('front'), /^site$/);
-  expect(await startOfProxy()).toBe(before[1]);
-  await one.ok('rm', '-f', 'site');
-  await two.ok('rm', '-f', 'front');
-});
+const NGINX = 'user user; daemon off; events {} http { server { location / { proxy_pass http://site; } } }';
+const HAPROXY = `listen front
+  mode http
+  bind :80
+  timeout connect 2s
+  server site site:80`;
+
+test.for([
+  ['nginx', NGINX, 'nginx -c'],
+  // These are the options of the official image.
+  ['HAProxy', HAPROXY, 'haproxy -W -db -f'],
+] as const)(
+  '%s follows a container with failover to its new address, and is not restarted',
+  async ([, config, proxy]) => {
+    const [one, two] = [lab.host(1), lab.host(2)];
+    const label = ['-l', 'openebs.failover=true'];
+    await one.ok('run', '-d', '--name', 'site', '--network', 'proxy', ...label, ...webServer('site'));
+    await until(two, asks('site'), /^site$/);
+    const command = ['sh', '-c', `echo '${config}' >/tmp/config; ${proxy} /tmp/config; exit`];
+    await two.ok('run', '-d', '--name', 'front', '--network', 'proxy', 'proxies', ...command);
+    await until(two, asks('front'), /^site$/);
+    const address = () => one.ok('inspect', '-f', '{{.NetworkSettings.Networks.proxy.IPAddress}}', 'site');
+    const startOfProxy = () => two.ok('inspect', '-f', '{{.State.StartedAt}}', 'front');
+    const before = [await address(), await startOfProxy()];
+    await one.ok('restart', '-t', '0', 'site');
+    expect(await address()).not.toBe(before[0]);
+    await until(two, asks('front'), /^site$/);
+    expect(await startOfProxy()).toBe(before[1]);
+    await one.ok('rm', '-f', 'site');
+    await two.ok('rm', '-f', 'front');
+  },
+);
 
 test('a firewall or an MTU that loses packets is named, and its host is no standby', async () => {
   const [one, four] = [lab.host(1), lab.host(4)];
