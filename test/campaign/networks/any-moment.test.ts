@@ -93,8 +93,9 @@ async function withTrueStatus(asked: LabHost, work: () => Promise<void>): Promis
     expect(text).not.toMatch(WRONG_ADVICE);
     // It is a consequence of the lost host, and ends with its return.
     expect(text).not.toMatch(/cause: .*would stop together/);
-    // During a move, both hosts have its containers.
-    if (!text.includes('a project move')) expect(text.match(/^orders /gm)?.length ?? 0, text).toBeLessThan(2);
+    // During a move, both hosts have its containers. A host that has returned has them too, but stopped.
+    const rows = text.match(text.includes('1 unavailable') ? /^orders /gm : /^orders +(?! |stopped)/gm) ?? [];
+    if (!text.includes('a project move')) expect(rows.length, text).toBeLessThan(2);
   }
 }
 
