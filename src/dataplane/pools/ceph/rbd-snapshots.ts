@@ -5,6 +5,7 @@ import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
 import { KeyedMutex } from '../../../lib/keyed-mutex.js';
 import { formatSize } from '../../../lib/size.js';
+import { isAborted, unlessAborted } from '../../../lib/sleep.js';
 import { shortfallOf } from '../pool-space.js';
 import {
   type CloneSource,
@@ -18,7 +19,7 @@ import {
   type Snapshots,
 } from '../snapshots.js';
 import type { Replica, ReplicaKey } from '../pool.js';
-import { howToEnlarge } from './client/ceph.js';
+import { howToEnlarge, lateError } from './client/ceph.js';
 import { clone, findSnapshots, requireSnapshot } from './clone.js';
 import type { ImageExports } from './exports.js';
 import { formatSnapshotName, imageOf } from './names.js';
@@ -68,16 +69,22 @@ export class RbdSnapshots implements Snapshots {
     const pool = pools.open(replica.pool, ctx);
     await this.discard(replica, name);
     await pools.requireSpace(pool.name);
+    if (ctx.signal.aborted) throw lateError(ctx, pool.record, ctx.signal.reason);
     const tag = temporaries.newTag();
-    // Ceph may take the snapshot although the call fails.
-    this.#captures.set(keyOf(replica, name), tag);
+    // The caller's signal must not kill `rbd`. Ceph would count it as a watcher of the image for 30 s, and
+    // each capture in that time would wait 5 s for its answer.
+    const taking = pools.open(pool.name).snap('create', imageOf(replica.volumeId), CAPTURE_PREFIX + tag);
     try {
-      const taken = await unlessAbsent(pool.snap('create', imageOf(replica.volumeId), CAPTURE_PREFIX + tag));
+      const taken = await unlessAborted(unlessAbsent(taking), ctx.signal);
       if (taken === null) throw await explainMissing(pool, replica);
     } catch (reason) {
-      void this.discard(replica, name).catch(() => undefined);
-      throw reason;
+      // Ceph may take the snapshot although the call fails.
+      void Promise.allSettled([taking])
+        .then(() => this.#remove(replica, tag))
+        .catch(() => undefined);
+      throw isAborted(ctx.signal) ? lateError(ctx, pool.record, reason) : reason;
     }
+    this.#captures.set(keyOf(replica, name), tag);
     progress(0, 0);
   }
 
@@ -124,9 +131,7 @@ export class RbdSnapshots implements Snapshots {
 
   async discard(replica: ReplicaKey, name: string): Promise<void> {
     const tag = this.#forget(replica, name);
-    if (tag === undefined) return;
-    const pool = this.#parts.pools.open(replica.pool);
-    await unlessAbsent(pool.snap('rm', imageOf(replica.volumeId), CAPTURE_PREFIX + tag));
+    if (tag !== undefined) await this.#remove(replica, tag);
   }
 
   async list(replica: ReplicaKey): Promise<Snapshot[]> {
@@ -186,6 +191,13 @@ export class RbdSnapshots implements Snapshots {
   async clone(ctx: Ctx, replica: Replica, source: CloneSource): Promise<void> {
     const { pools } = this.#parts;
     await clone(pools, pools.open(replica.pool, ctx), replica, source);
+  }
+
+  /** If this fails, a sweep deletes the capture. */
+  async #remove({ pool, volumeId }: ReplicaKey, tag: string): Promise<void> {
+    const { pools, temporaries } = this.#parts;
+    temporaries.release(tag);
+    await unlessAbsent(pools.open(pool).snap('rm', imageOf(volumeId), CAPTURE_PREFIX + tag));
   }
 
   #tagOf(replica: ReplicaKey, name: string): string {

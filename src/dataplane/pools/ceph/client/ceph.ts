@@ -9,7 +9,7 @@
  * - Nothing runs on a host before the first call, or the first Ceph pool of its cluster.
  */
 import type { Ctx } from '../../../../context.js';
-import { AppError, type ErrorCode } from '../../../../errors.js';
+import { AppError, type ErrorCode, isTimeout } from '../../../../errors.js';
 
 /** All that a client needs to use one Ceph pool. Contains a secret: never log it. */
 export interface CephPool {
@@ -146,6 +146,24 @@ export class CephError extends AppError {
     this.errno = code;
     this.hasCrashed = CRASH.test(stderr);
   }
+}
+
+/** Reports any timeout as a problem of Ceph, even if the caller's deadline expired first. */
+export function lateError(
+  { signal }: Ctx,
+  { monitors, name, replicated }: CephPool,
+  cause: unknown,
+): AppError {
+  if (signal.aborted && !isTimeout(signal.reason))
+    return new AppError('canceled', `the command for Ceph pool ${name} was canceled`, { cause });
+  if (replicated)
+    return new AppError('unavailable', `pool ${name} does not answer: "docker openebs status" says why`, {
+      cause,
+    });
+  const text =
+    `Ceph pool ${name} does not answer in time: check the network to its monitors (${monitors.join(', ')}) and OSDs, ` +
+    'and run `docker openebs status`';
+  return new AppError('unavailable', text, { cause });
 }
 
 /** `rados` exits with 1 for every error. Returns the error number from its text. */

@@ -1,6 +1,6 @@
 /** The Ceph client of this host: runs each program in the client's container, which starts on first need. */
 import { type Ctx, withDeadline } from '../../../../context.js';
-import { AppError, isTimeout } from '../../../../errors.js';
+import { AppError } from '../../../../errors.js';
 import { Slots } from '../../../../lib/slots.js';
 import {
   type Ceph,
@@ -9,6 +9,7 @@ import {
   type CephOptions,
   type CephPool,
   type CephResult,
+  lateError,
 } from './ceph.js';
 import { ClientContainer, type ClientContainerOptions } from './client-container.js';
 import { runInClient, type ClientProgram } from './protocol.js';
@@ -171,20 +172,6 @@ function programOf(pool: CephPool, command: readonly string[], input: string | B
       { path: 'input', content: input },
     ],
   };
-}
-
-/** Reports any timeout as a problem of Ceph, even if the caller's deadline expired first. */
-function lateError({ signal }: Ctx, { monitors, name, replicated }: CephPool, cause: unknown): AppError {
-  if (signal.aborted && !isTimeout(signal.reason))
-    return new AppError('canceled', `the command for Ceph pool ${name} was canceled`, { cause });
-  if (replicated)
-    return new AppError('unavailable', `pool ${name} does not answer: "docker openebs status" says why`, {
-      cause,
-    });
-  const text =
-    `Ceph pool ${name} does not answer in time: check the network to its monitors (${monitors.join(', ')}) and OSDs, ` +
-    'and run `docker openebs status`';
-  return new AppError('unavailable', text, { cause });
 }
 
 function rejectSilentContainer(): never {

@@ -11,6 +11,7 @@ import { type FailPoint, hookFailPoints } from '../../../../../src/lib/fail-poin
 import * as sleeping from '../../../../../src/lib/sleep.js';
 import { ignore, labelOf } from '../../../../contract/snapshots-contract.js';
 import { CEPH_POOL, ctx, type ModelImage, ModelRbd } from '../../../../fakes/rbd.js';
+import { eventually } from '../../../../support/eventually.js';
 
 const MIB = 2 ** 20;
 const DAY_MS = 86_400_000;
@@ -450,6 +451,29 @@ describe('snapshots', () => {
       await pool.snapshots.capture(ctx, one, label.name, ignore);
       expect(await pool.snapshots.commit(ctx, one, label)).toMatchObject({ periods });
     }
+  });
+
+  it('let rbd finish a capture that was given up, and then delete only that one', async () => {
+    const [caller, slowCeph] = [new AbortController(), Promise.withResolvers<undefined>()];
+    const calls = vi.spyOn(rbd.ceph, 'rbd');
+    const commands: string[] = [];
+    rbd.before = (command) => {
+      commands.push(command);
+      if (caller.signal.aborted) return undefined;
+      caller.abort();
+      return slowCeph.promise;
+    };
+    const capturing = pool.snapshots.capture({ ...ctx, signal: caller.signal }, one, 'b', ignore);
+    await expect(capturing).rejects.toMatchObject({ code: 'canceled' });
+    expect(calls.mock.calls.map(([{ signal }]) => signal.aborted)).toEqual([false]);
+    await pool.snapshots.capture(ctx, one, 'b', ignore);
+    slowCeph.resolve(undefined);
+    await eventually(() => {
+      expect(commands).toContain('snap rm');
+    });
+    await pool.snapshots.commit(ctx, one, labelOf('b'));
+    expect(image.snapshots).toHaveLength(2);
+    expect(await namesOfSnapshots()).toEqual(['a', 'b']);
   });
 
   it('fail if their image or their capture is gone', async () => {
