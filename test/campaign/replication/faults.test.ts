@@ -195,6 +195,13 @@ step('the writer is short of memory, and the OSD of its host hangs, as if it wai
   expect(await writer.starts()).toBe(starts);
 });
 
+step('the disk of one host is slow, and status names that host', async () => {
+  const slowDown = 'strace -f -qq -o /dev/null -e trace=fdatasync -e inject=fdatasync:delay_exit=500ms';
+  const tracer = three.spawn('sh', ['-c', `exec ${slowDown} -p $(pgrep -x ceph-osd)`]);
+  await untilProblem(one, /pool safe: is slowed down by host web3/).finally(() => tracer.stop());
+  await writer.goesOn();
+});
+
 step('the pool fills: status warns, writers wait, and go on when it is larger', async () => {
   const starts = await writer.starts();
   await createVolume(one, 'filler', { pool: 'safe', size: '8G' });
