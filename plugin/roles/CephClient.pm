@@ -4,7 +4,7 @@ package CephClient;
 #
 #   run   The role answers `ready`. The plugin then sends the fields of a job (Job.pm), and gets fields of the same form: any number
 #         of `output` and `errors`, then `exit`. The program reads the file `input`. The files are in memory, in a directory of their own,
-#         and are deleted when the program has ended.
+#         and are deleted when the program has ended. The variable NICENESS lowers its priority.
 #
 # It decides one thing: when the connection closes, the plugin has given up or has died, and the program must end.
 use strict;
@@ -57,6 +57,7 @@ sub become_program {
     local %ENV = (%ENV, %{ $job->{environment} // {} }, PATH => "$PROGRAMS:/usr/bin:/usr/sbin");
     local $ENV{LD_PRELOAD} = "$PROGRAMS/libopenebs-full.so";
     local $SIG{PIPE} = 'DEFAULT';
+    setpriority 0, 0, $ENV{NICENESS} // 0;
     open STDOUT, '>&', $output and open STDERR, '>&', $errors and open STDIN, '<', 'input' or exit $CANNOT_RUN;
     my @command = @{ $job->{command} };
     exec { $command[0] } @command or print {*STDERR} "cannot run $command[0]: $!\n";

@@ -56,13 +56,13 @@ export interface Snapshots {
    * Waits until the capture with the name of the label is on the disk, and makes it the newest snapshot. If
    * the operation of the label has done that before, it returns that snapshot.
    * @throws `conflict` if the snapshot of another operation has the name; `not_found` if there is no capture:
-   * capture again
+   * capture again; `no_space`
    */
   commit(ctx: Ctx, replica: Replica, label: SnapshotLabel): Promise<Snapshot>;
   /**
    * Hands the capture with this name over to the caller, in place of `commit`. It never becomes a snapshot,
    * and a restart of the plugin deletes it.
-   * @throws `not_found` if there is no capture: capture again
+   * @throws `not_found` if there is no capture: capture again; `no_space`
    */
   keepPrivate(ctx: Ctx, replica: Replica, name: string): Promise<PrivateCopy>;
   /** Deletes the capture with this name, if there is one. Never deletes a snapshot. */

@@ -63,12 +63,11 @@ export class RbdSnapshots implements Snapshots {
     return SNAPSHOT_COST;
   }
 
-  /** Leaves the checks of the image to `commit`, because writers are blocked during a capture. */
+  /** Leaves the checks of image and space to `commit`, because writers are blocked during a capture. */
   async capture(ctx: Ctx, replica: Replica, name: string, progress: Progress): Promise<void> {
     const { pools, temporaries } = this.#parts;
     const pool = pools.open(replica.pool, ctx);
     await this.discard(replica, name);
-    await pools.requireSpace(pool.name);
     if (ctx.signal.aborted) throw lateError(ctx, pool.record, ctx.signal.reason);
     const tag = temporaries.newTag();
     // The caller's signal must not kill `rbd`. Ceph would count it as a watcher of the image for 30 s, and
@@ -90,13 +89,15 @@ export class RbdSnapshots implements Snapshots {
 
   commit(ctx: Ctx, replica: Replica, label: SnapshotLabel): Promise<Snapshot> {
     return this.#locks.run(replica.volumeId, ctx.signal, async () => {
-      const pool = this.#parts.pools.open(replica.pool, ctx);
+      const { pools } = this.#parts;
+      const pool = pools.open(replica.pool, ctx);
       const image = imageOf(replica.volumeId);
       await verify(pool, replica);
       const [snapshots, usage] = await Promise.all([pool.snapshots(image), pool.usageOf(image)]);
       const own = findOwn(snapshots, label);
       if (own !== undefined) return own.snapshot;
       const tag = this.#tagOf(replica, label.name);
+      await pools.requireSpace(pool.name);
       const described = {
         ...label,
         sequence: nextSequence(snapshots),
@@ -114,7 +115,7 @@ export class RbdSnapshots implements Snapshots {
     const { exports, pools, temporaries } = this.#parts;
     const pool = pools.open(replica.pool, ctx);
     const capture = CAPTURE_PREFIX + this.#tagOf(replica, name);
-    await verify(pool, replica);
+    await Promise.all([verify(pool, replica), pools.requireSpace(pool.name)]);
     const tag = temporaries.newTag();
     const image = imageOf(replica.volumeId, 'private', tag);
     await using cleanUp = new AsyncDisposableStack();

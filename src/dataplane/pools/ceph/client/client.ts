@@ -50,14 +50,17 @@ const TIMEOUT_MS = 20_000;
 const START_MS = 180_000;
 /**
  * How many programs of each kind run at once for one pool. Each program has up to 20 threads, and the
- * container may have 1,024, so a pool that hangs leaves threads for the others. Three kinds have separate
+ * container may have 1,024, so a pool that hangs leaves threads for the others. Four kinds have separate
  * slots:
+ * - captures, because writers are blocked until they end;
  * - queries, because the monitors can explain why the disks hang;
  * - rollbacks, because in a full pool they wait until something is deleted;
  * - removals of snapshots, because containers may be waiting for them.
  */
-const AT_ONCE = { query: 2, short: 6, long: 3, rollback: 2, snapshotRemoval: 2 } as const;
+const AT_ONCE = { capture: 6, query: 2, short: 6, long: 3, rollback: 2, snapshotRemoval: 2 } as const;
 type Kind = keyof typeof AT_ONCE;
+/** All other programs yield the processor to captures. One `status` alone starts a dozen of them. */
+const NICENESS = 10;
 
 const MONITOR_PROGRAM = 'openebs-ceph-mon';
 /** A command needs neither a cache nor many threads. */
@@ -83,7 +86,7 @@ export function createCeph(options: CephClientOptions): CephClient {
       return answer.trim() === '' ? null : (JSON.parse(answer) as unknown);
     },
     async awaitAnswer(ctx, pool, command, last) {
-      const program = programOf(pool, [...queryOf(command), last], '');
+      const program = programOf(pool, 'query', [...queryOf(command), last], '');
       const result = (await runInClient(container.socket, program, ctx.signal)) ?? rejectSilentContainer();
       if (result.code !== 0) throw new CephError(pool, result);
       return result.stdout.toString();
@@ -135,8 +138,9 @@ class Runner {
     { input = '', timeoutMs = TIMEOUT_MS }: CephOptions,
   ): Promise<CephResult | null> {
     const { signal } = timeoutMs === Infinity ? ctx : withDeadline(ctx, timeoutMs);
-    const program = programOf(pool, command, input);
-    const slots = this.#slotsOf(pool, kindOf(command, timeoutMs));
+    const kind = kindOf(command, timeoutMs);
+    const program = programOf(pool, kind, command, input);
+    const slots = this.#slotsOf(pool, kind);
     try {
       return await slots.run(signal, () => runInClient(this.#container.socket, program, signal));
     } catch (cause) {
@@ -158,15 +162,26 @@ function queryOf(command: Readonly<Record<string, unknown>>): string[] {
 
 function kindOf([program, noun, verb]: readonly string[], timeoutMs: number): Kind {
   if (program === MONITOR_PROGRAM) return 'query';
+  if (noun === 'snap' && verb === 'create') return 'capture';
   if (noun === 'snap' && verb === 'rollback') return 'rollback';
   if (noun === 'snap' && verb === 'rm') return 'snapshotRemoval';
   return timeoutMs === Infinity ? 'long' : 'short';
 }
 
-function programOf(pool: CephPool, command: readonly string[], input: string | Buffer): ClientProgram {
+function programOf(
+  pool: CephPool,
+  kind: Kind,
+  command: readonly string[],
+  input: string | Buffer,
+): ClientProgram {
   return {
     command,
-    environment: { CEPH_CONF: 'ceph.conf', CEPH_ARGS: `--id=${pool.user}`, CEPH_USER: pool.user },
+    environment: {
+      CEPH_CONF: 'ceph.conf',
+      CEPH_ARGS: `--id=${pool.user}`,
+      CEPH_USER: pool.user,
+      NICENESS: String(kind === 'capture' ? 0 : NICENESS),
+    },
     files: [
       { path: 'ceph.conf', content: cephConfig(pool, SETTINGS) },
       { path: 'input', content: input },
