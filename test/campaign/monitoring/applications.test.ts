@@ -87,6 +87,26 @@ describe.skipIf(whyNoConda !== null)('a protected application', () => {
       await untilWell();
     });
 
+  it('is down if a volume of another driver is missing at a start, and the advised start ends that', async () => {
+    await shop.run(
+      'mkdir /srv/share; docker volume create -o type=none -o o=bind -o device=/srv/share share',
+    );
+    await shop.write({
+      'compose.yaml': {
+        services: { app: idleService({ volumes: ['./data:/data', 'share:/share:ro'] }) },
+        volumes: { share: { external: true } },
+      },
+    });
+    await shop.run('docker compose up -d');
+    await untilWell();
+    const restart = await shop.try('mv /srv/share /srv/away; docker restart shop-app-1');
+    expect(restart.stdout + restart.stderr).toContain('error while mounting volume');
+    await untilStatus(/shop is down\n.*shop-app-1 cannot start\n.*"docker start shop-app-1"/);
+    await shop.run('mv /srv/away /srv/share; docker start shop-app-1');
+    await untilWell();
+    await deploy({});
+  });
+
   it('is no problem if the user has stopped it, although it ends with an error then', async () => {
     const command = ['sh', '-c', 'trap "exit 1" TERM; while :; do sleep 1; done'];
     await deploy({ restart: 'no', stop_signal: 'SIGTERM', command });

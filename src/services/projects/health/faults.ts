@@ -21,6 +21,10 @@ export interface History {
   /** True if the last check has found that it keeps restarting. */
   readonly wasRestarting: boolean;
   readonly isManuallyStopped: boolean;
+  /** Its kind in the list of volumes/waiting/, which has its own report; null if it is not in that list. */
+  readonly wait: string | null;
+  /** For how long its last start has been known to have failed, in ms. */
+  readonly startFailedForMs: number;
 }
 
 /** `undecided`: it may get a fault without a further event of Docker. */
@@ -31,6 +35,8 @@ export const CRASH_MEMORY_MS = 10 * 60_000;
 const MIN_CRASHES = 3;
 /** For this long, a container must have been crashing or stopped. */
 const LASTING_MS = 20_000;
+/** The plugin finds a container that waits, or repeats a start of its own, within this time. */
+const RETRY_MS = 60_000;
 /** A container has recovered when it has run this long, and twice as long as before its last crashes. */
 const RECOVERY_MS = 15_000;
 
@@ -43,15 +49,23 @@ export function judgeContainer(container: Container, history: History, nowMs: nu
   return isChecked && State.Health.Status === 'unhealthy' ? { fault: 'unhealthy' } : null;
 }
 
-function judgeStopped(container: Container, { isManuallyStopped }: History, nowMs: number): Verdict {
+function judgeStopped(container: Container, history: History, nowMs: number): Verdict {
   const { ExitCode: exitCode, FinishedAt } = container.State;
   const { error, failure } = containerStateOf(container);
-  // The plugin repeats the other failed starts by itself, and reports them.
-  if (error !== '') return failure === null ? { fault: 'cannot start' } : null;
+  if (error !== '') return failure === null ? { fault: 'cannot start' } : judgeRetriedStart(history);
   // Docker would have restarted it, unless a user or the plugin has stopped it.
   const wouldRestart = ['always', 'unless-stopped'].includes(container.HostConfig.RestartPolicy?.Name ?? '');
-  if (exitCode === 0 || wouldRestart || isManuallyStopped) return null;
+  if (exitCode === 0 || wouldRestart || history.isManuallyStopped) return null;
   return Math.abs(nowMs - Date.parse(FinishedAt)) < LASTING_MS ? 'undecided' : { fault: 'exited', exitCode };
+}
+
+/**
+ * For an error after which the plugin may repeat the start. It does not for each container: the volume or the
+ * network can be the user's own. And a repeated start can fail for another reason, without an event.
+ */
+function judgeRetriedStart({ startFailedForMs, wait }: History): Verdict {
+  if (wait === 'held back') return null;
+  return wait !== null || startFailedForMs < RETRY_MS ? 'undecided' : { fault: 'cannot start' };
 }
 
 function keepsRestarting({ RestartCount, State }: Container, history: History, nowMs: number): boolean {

@@ -42,6 +42,8 @@ interface Runs {
   readonly signaledAtMs?: number;
   /** True if its last run has ended without a signal or a stop. */
   readonly hasEndedByItself?: boolean;
+  /** When a check has first found that its start has failed, by the monotonic clock. That has no event. */
+  readonly startFailedAtMs?: number;
 }
 
 export class HealthWatch {
@@ -127,25 +129,36 @@ export class HealthWatch {
     this.#runs.set(actorId, { ...runs, signaledAtMs: Date.now(), hasEndedByItself: false });
   }
 
+  /** Returns for how many ms the last start of a container has been known to have failed. */
+  #noteFailedStart({ Id, State }: Container): number {
+    if (State.Error === '') return 0;
+    const runs = this.#runs.get(Id) ?? { startedAtMs: null, crashes: [] };
+    const { startFailedAtMs = performance.now() } = runs;
+    this.#runs.set(Id, { ...runs, startFailedAtMs });
+    return performance.now() - startFailedAtMs;
+  }
+
   /** Returns the name of each container with its verdict, in the order of the names. */
   async #judgeAll(
     ctx: Ctx,
     project: string,
     known: ProjectFailure | undefined,
   ): Promise<(readonly [name: string, verdict: Verdict])[]> {
-    const { engine } = this.#deps;
+    const { engine, waiting } = this.#deps;
     const verdicts: (readonly [string, Verdict])[] = [];
     for (const listed of await engine.list(ctx, 'containers', projectFilter(project))) {
       const container = isOneOff(listed) ? null : await engine.inspect(ctx, 'containers', listed.Id);
       const inspectImage = (id: string) => engine.inspect(ctx, 'images', id);
       if (container === null || !(await hasOwnComposeLabels(container, inspectImage))) continue;
       const name = nameOf(container);
+      const lastFault = known?.containers.find((one) => one.name === name)?.fault;
       const history = {
         crashes: this.#runs.get(container.Id)?.crashes ?? [],
-        wasRestarting: (known?.containers ?? []).some(
-          (one) => one.name === name && one.fault === 'keeps restarting',
-        ),
+        wasRestarting: lastFault === 'keeps restarting',
         isManuallyStopped: await this.#isManuallyStopped(ctx, container),
+        wait: waiting.problems().find((one) => one.name === name)?.kind ?? null,
+        // A restart of the plugin must not end the problem for a minute.
+        startFailedForMs: lastFault === 'cannot start' ? Infinity : this.#noteFailedStart(container),
       };
       verdicts.push([name, judgeContainer(container, history, Date.now())]);
     }

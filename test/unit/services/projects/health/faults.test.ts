@@ -10,17 +10,23 @@ const crashes = (runSeconds: number, ...times: number[]) => ({
   crashes: times.map((seconds) => ({ atMs: NOW - seconds * 1000, runMs: runSeconds * 1000 })),
 });
 
+const NO_HISTORY: History = {
+  crashes: [],
+  wasRestarting: false,
+  isManuallyStopped: false,
+  wait: null,
+  startFailedForMs: 0,
+};
+
 function judge(State: JsonObject, history: Partial<History> = {}, more: JsonObject = {}) {
   const container = parseInspection('containers', { Id: '1', Name: '/app', State, ...more });
-  const verdict = judgeContainer(
-    container,
-    { crashes: [], wasRestarting: false, isManuallyStopped: false, ...history },
-    NOW,
-  );
+  const verdict = judgeContainer(container, { ...NO_HISTORY, ...history }, NOW);
   return verdict === null || verdict === 'undecided' ? verdict : verdict.fault;
 }
 
 const exited = { ExitCode: 1, FinishedAt: ago(35) };
+const unmounted = { ExitCode: 255, Error: 'error while mounting volume' };
+const forLong = { startFailedForMs: 90_000 };
 
 it.each<[string, JsonObject, Partial<History>, string | null]>([
   ['has exited with an error', exited, {}, 'exited'],
@@ -28,7 +34,11 @@ it.each<[string, JsonObject, Partial<History>, string | null]>([
   ['has finished its work', { ...exited, ExitCode: 0 }, {}, null],
   ['was stopped by a user, and ends with an error then', exited, { isManuallyStopped: true }, null],
   ['lacks its program', { ExitCode: 127, Error: 'executable file not found' }, {}, 'cannot start'],
-  ['waits for its volume', { ExitCode: 255, Error: 'error while mounting volume' }, {}, null],
+  ['has only just failed at a mount', unmounted, {}, 'undecided'],
+  ['waits for its volume', unmounted, { ...forLong, wait: 'waiting' }, 'undecided'],
+  ['is held back', unmounted, { ...forLong, wait: 'held back' }, null],
+  ['has failed at a mount that nobody repeats', unmounted, forLong, 'cannot start'],
+  ['has lost its own network', { ExitCode: 128, Error: 'network 3f2a not found' }, forLong, 'cannot start'],
   ['fails its check', { Running: true, Health: { Status: 'unhealthy', FailingStreak: 3 } }, {}, 'unhealthy'],
   ['was paused a moment ago', { Running: true, Health: { Status: 'unhealthy', FailingStreak: 0 } }, {}, null],
   [
