@@ -289,7 +289,7 @@ describe('a host with a project in Ceph', () => {
     return handOver;
   }
 
-  it('lets Docker start nothing on the new host until the volume is mounted', async () => {
+  it('lets Docker create nothing on the new host until the volume is mounted', async () => {
     const mount = vi.fn<() => Promise<string>>().mockRejectedValue(new AppError('in_use', 'it is in use'));
     const unmount = vi.fn(() => Promise.resolve());
     await two.fail();
@@ -300,7 +300,8 @@ describe('a host with a project in Ceph', () => {
     await eventually(() => {
       expect(mount.mock.calls.length).toBeGreaterThan(MAX_ATTEMPTS);
     });
-    expect(two.runs()).toBe(false);
+    // Docker would attach the volume for the creation, detach it, and attach it again for the start.
+    expect(two.engine.containers.has('web')).toBe(false);
     mount.mockResolvedValue('');
     await untilRunsOn(two);
     expect(unmount).toHaveBeenCalledTimes(2);

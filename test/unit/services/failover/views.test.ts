@@ -65,6 +65,15 @@ describe('the standby of a project', () => {
     expect([...failoverFindings(failovers.failovers)].map(({ level }) => level)).toEqual(levels);
   });
 
+  it('names the step of a failover, and advises only to wait', () => {
+    const { failovers } = messageOf({
+      takeover: { from: 'away', state: 'starting', step: 'attaching its volumes' },
+    });
+    expect([...failoverFindings(failovers)]).toMatchObject([
+      { what: 'is failing over: host one is attaching its volumes', todo: 'wait' },
+    ]);
+  });
+
   it.each([
     [['one', 'two', 'away'], ['etcd would stop together with host one: bring host away back']],
     [['one'], [expect.stringContaining('needs three hosts')]],
