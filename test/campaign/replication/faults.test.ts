@@ -4,6 +4,7 @@
  */
 import { afterAll, beforeAll, expect } from 'vitest';
 import { importSoakImage, postgresPrograms } from '../../soak/image.js';
+import { killAndWait } from '../../support/crash.js';
 import { sleep, waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
 import {
@@ -193,6 +194,27 @@ step('the writer is short of memory, and the OSD of its host hangs, as if it wai
     await writing.finally(() => one.shellOk('pkill -CONT ceph-osd'));
   });
   expect(await writer.starts()).toBe(starts);
+});
+
+step('the plugin restarts while its volume hangs, and the kernel has forgotten the names in it', async () => {
+  const signalOsds = (signal: string) =>
+    Promise.all([two, three].map((host) => host.shellOk(`pkill -${signal} ceph-osd`)));
+  await survives(async () => {
+    await signalOsds('STOP');
+    try {
+      await one.shellOk('echo 2 >/proc/sys/vm/drop_caches');
+      // Each of these uses the volume, and so do the regular checks meanwhile.
+      await type(
+        one,
+        `timeout 30 docker run --rm --network none -v db:/data lab true &
+        timeout 30 docker openebs snapshot create db hanging &
+        timeout 30 docker openebs volume inspect db & timeout 30 docker openebs status & wait`,
+      );
+      await killAndWait(one);
+    } finally {
+      await signalOsds('CONT');
+    }
+  });
 });
 
 step('the disk of one host is slow, and status names that host', async () => {
