@@ -221,6 +221,7 @@ export const parts: readonly Part[] = [
           'cluster-api/one-engine',
           'undo/built',
           'undo/engine',
+          'undo/update-race',
           'ceph/registry',
           'networks/network',
         ],
@@ -483,7 +484,16 @@ export const parts: readonly Part[] = [
       'docs/undo.md',
       'docs/rollback.md',
     ],
-    steps: [folder('undo'), shortBench('postgres')],
+    steps: [
+      folder('undo'),
+      {
+        name: 'the snapshots of updates with 20 volumes, on a busy host',
+        projects: ['campaign'],
+        files: ['undo/update-race'],
+        env: { ...withImage, VOLUMES: '20', BUSY: '2' },
+      },
+      shortBench('postgres'),
+    ],
   },
   // User-Mode Linux is slow and has one processor: beside other tests, its etcd did not answer in time.
   {
