@@ -96,6 +96,7 @@ async function countRequests(size: number): Promise<Record<keyof typeof WORK, Co
     'snapshot ls of a project': await count(host, () => askAdmin(host, '/v1/project-snapshots?name=p1')),
     status: await count(host, () => openebsOk(host, 'status')),
     'project ls': await count(host, () => openebsOk(host, 'project ls')),
+    'volume ls': await count(host, () => openebsOk(host, 'volume ls')),
   };
 }
 

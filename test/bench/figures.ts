@@ -47,6 +47,7 @@ export const WORK = {
   'snapshot ls of a project': work(1, 5, 1),
   status: work(1, 3, 1),
   'project ls': work(1, 1, 1),
+  'volume ls': work(1, 1, 1),
 };
 
 function rowsOf(table: Record<string, object>, nameOf: (row: string, column: string) => string) {
