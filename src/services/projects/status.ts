@@ -14,7 +14,9 @@ import {
   wrong,
 } from '../../admin/status/finding.js';
 import { getIfAnswered } from '../../admin/client.js';
+import type { ProjectFinding } from './places/place.js';
 import type { ProjectProblem } from './project-requests.js';
+import type { ProjectReport } from './reports.js';
 
 const KINDS = ['project snapshot', 'project rollback', 'project move'];
 
@@ -33,15 +35,29 @@ async function read({ admin, documents, readSlow }: StatusSources): Promise<Stat
     readSlow('/v1/project-problems'),
     getIfAnswered(admin, '/v1/project-reports'),
   ]);
-  const broken = (reported?.projects ?? []).flatMap(({ gaps, host, name, problems }) => {
+  const broken = (reported?.projects ?? []).flatMap((report) => {
+    const { host, name } = report;
     const object = host === reported?.host ? `project ${name}` : `project ${name} on host ${host}`;
-    return [...problems, ...gaps].map(({ isNote = false, isOutage = false, todo, what }) =>
+    return findingsOf(report, known).map(({ isNote = false, isOutage = false, todo, what }) =>
       about({ application: name, isOutage, causedBy: [host] }, (isNote ? note : wrong)(object, what, todo)),
     );
   });
   return {
     findings: [...broken, ...projectFindings(known, answer?.problems ?? []), ...retirementFindings(known)],
   };
+}
+
+/**
+ * During a move, both hosts have the containers, and the new host gets the Compose files last. The advice for
+ * a stray copy would remove the containers with which the old host takes the project back.
+ */
+function findingsOf(report: ProjectReport, { operations }: Documents): readonly ProjectFinding[] {
+  const { gaps, host, name, problems, realHost } = report;
+  const move = operations?.operations.find(
+    ({ kind, state, subject }) => kind === 'project move' && state === 'running' && subject === name,
+  );
+  if (move !== undefined && realHost !== undefined) return [];
+  return move === undefined || move.host === host ? [...problems, ...gaps] : problems;
 }
 
 /** Only the command lets a host leave, and it may have been killed while the plugin emptied the host. */

@@ -5,15 +5,17 @@ import { adminClientOf } from '../../../../src/admin/client.js';
 import type { Documents } from '../../../../src/admin/status/finding.js';
 import { status } from '../../../../src/services/projects/status.js';
 import type { ProjectProblem } from '../../../../src/services/projects/project-requests.js';
+import type { ProjectReport } from '../../../../src/services/projects/reports.js';
 import { stub } from '../../../support/stub.js';
 
 async function findings(
   operations: OperationMessage[],
   problems: readonly ProjectProblem[] = [],
+  projects: readonly ProjectReport[] = [],
 ): Promise<string[]> {
   const health = stub<Documents['health']>({ node: 'a' });
   const nodes = stub<Documents['nodes']>({ nodes: [stub<NodeMessage>({ id: 'a' })] });
-  const admin = adminClientOf(() => Promise.resolve({ problems }));
+  const admin = adminClientOf(() => Promise.resolve({ problems, projects, host: 'web1' }));
   const part = await status.read!({
     admin,
     readSlow: (path) => admin.get(path),
@@ -67,5 +69,35 @@ it('reports an interrupted rollback once, as a problem, and an unusable snapshot
   expect(await findings(operations, problems)).toEqual([
     'wrong project shop: its rollback was interrupted',
     'note project wiki: its snapshot cannot be used',
+  ]);
+});
+
+it('takes the two copies of a project for no problem while it moves', async () => {
+  const reportOn = (name: string, host: string, problem: string, more: Partial<ProjectReport> = {}) =>
+    stub<ProjectReport>({
+      name,
+      host,
+      realHost: undefined,
+      problems: [{ what: problem, todo: '' }],
+      gaps: [],
+      ...more,
+    });
+  const gaps = [{ what: 'no backup has its file', todo: '' }];
+  const projects = [
+    reportOn('shop', 'web1', 'it is a stray copy', { realHost: 'web2' }),
+    reportOn('shop', 'web2', 'it does not work', { gaps }),
+    reportOn('wiki', 'web1', 'it is a stray copy', { realHost: 'web2' }),
+    reportOn('blog', 'web1', 'it does not work', { gaps }),
+  ];
+  const move = (subject: string, state: OperationMessage['state']) => ({
+    ...rollback(subject, state),
+    kind: 'project move',
+  });
+  const operations = [move('shop', 'running'), move('wiki', 'succeeded'), move('blog', 'running')];
+  expect((await findings(operations, [], projects)).filter((one) => one.startsWith('wrong'))).toEqual([
+    'wrong project shop on host web2: it does not work',
+    'wrong project wiki: it is a stray copy',
+    'wrong project blog: it does not work',
+    'wrong project blog: no backup has its file',
   ]);
 });
