@@ -41,7 +41,8 @@ export interface NodeChange {
 
 /** The engine waits 20 s for the managers. */
 const TIMEOUT_MS = 40_000;
-const SWARM_PORT = 2377;
+/** Where the managers listen. */
+export const SWARM_PORT = 2377;
 /** Gives each network about 1,000 addresses. */
 const SUBNET_BITS = 22;
 

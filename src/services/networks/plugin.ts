@@ -13,6 +13,7 @@ import { PacketTest } from './packet-test.js';
 import { createPing } from './ping.js';
 import { HOST_FILE, HostFile } from './host-file.js';
 import { findInterface } from './interfaces.js';
+import { endCallsToLostHosts } from './lost-leader.js';
 import { NetworkHost } from './network-host.js';
 import { NetworkRecords, NETWORKS_KEY } from './record.js';
 import { NetworkRequests } from './requests.js';
@@ -57,6 +58,7 @@ export const plugin: ServicePlugin<null> = {
       ping: createPing(paths),
       pollMs: POLL_MS,
     };
+    endCallsToLostHosts(ctx, deps);
     const test = new PacketTest(deps);
     const host = new NetworkHost(deps, test);
     const wanted = () => (config.clusterApi ? (deps.networks.known()?.networks ?? []) : []);

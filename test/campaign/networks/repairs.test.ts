@@ -113,6 +113,21 @@ test('a firewall or an MTU that loses packets is named, and its host is no stand
   await one.ok('rm', '-f', 'shop');
 });
 
+test('a call that has gone to the dead leader of the Swarm gets its answer from the next one', async () => {
+  const leader = await lab
+    .host(1)
+    .shellOk("docker node ls --format '{{.Hostname}} {{.ManagerStatus}}' | grep Leader");
+  const lost = lab.hosts.find(({ name }) => leader.startsWith(`${name} `))!;
+  const other = lab.hosts.find((host) => host !== lost)!;
+  await lost.powerOff();
+  // No election begins this early. Left alone, the call fails after the engine's 20 s.
+  const asked = await type(other, 'sleep 7; docker node ls --format {{.ManagerStatus}}');
+  await lost.powerOn();
+  await until(lost, 'docker node ls --format {{.ManagerStatus}} | grep .', /^((Leader|Reachable)\n){3}$/);
+  expect(asked.stdout).toContain('Leader');
+  await until(lost, 'docker openebs status', /All is well/);
+});
+
 test('a worker replaces the lost manager through which it has joined', async () => {
   const joined = await lab.host(4).shellOk('cat /var/lib/docker/swarm/docker-state.json');
   const lost = lab.hosts.find(({ address }) => joined.includes(`"RemoteAddr":"${address}:`))!;
