@@ -1,5 +1,6 @@
-import { isIP, isIPv6 } from 'node:net';
+import { BlockList, isIP, isIPv6 } from 'node:net';
 import type { NetworkInterfaceInfo } from 'node:os';
+import { attempt } from './attempt.js';
 
 /** True for an IP address that only this machine can reach. False for a host name. */
 export function isLoopback(address: string): boolean {
@@ -9,6 +10,22 @@ export function isLoopback(address: string): boolean {
 /** Joins a host and a port: `10.0.0.1:80`, or `[fd00::1]:80`. */
 export function hostPort(host: string, port: number): string {
   return `${isIPv6(host) ? `[${host}]` : host}:${String(port)}`;
+}
+
+/**
+ * True if the address belongs to the subnet.
+ * @param subnet `172.18.0.5/16`; false if that is invalid, or if `address` is no IP address
+ */
+export function isInSubnet(address: string, subnet: string): boolean {
+  const [start = '', length] = subnet.split('/');
+  if (isIP(address) === 0 || isIP(address) !== isIP(start)) return false;
+  const family = isIPv6(address) ? 'ipv6' : 'ipv4';
+  const isIn = attempt(() => {
+    const list = new BlockList();
+    list.addSubnet(start, Number(length), family);
+    return list.check(address, family);
+  });
+  return isIn === true;
 }
 
 /** The network interfaces by name, as `os.networkInterfaces` returns them. */

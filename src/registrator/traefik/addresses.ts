@@ -5,11 +5,11 @@
  */
 import { isIP } from 'node:net';
 import { z } from 'zod';
-import { hostPort, isLoopback } from '../../lib/addresses.js';
+import { hostPort, isInSubnet, isLoopback } from '../../lib/addresses.js';
 import { asObject, type JsonObject } from '../../lib/json.js';
 import { quote } from '../../lib/text.js';
 import type { FindEndpoint, Unreachable } from './endpoints.js';
-import { isInDefaultPool, isInSubnet } from './networks.js';
+import { isInDefaultPool } from './networks.js';
 
 /** What a host publishes about the networks of a container. Names are in lower case. */
 export const networkIdentityShape = z.object({

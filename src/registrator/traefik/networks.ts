@@ -2,24 +2,8 @@
  * Recognizes addresses on Docker's networks. All hosts use the same ranges, so for a Traefik on another host
  * such an address means a different container.
  */
-import { BlockList, isIP, isIPv4, isIPv6 } from 'node:net';
-import { attempt } from '../../lib/attempt.js';
-
-/**
- * True if the address belongs to the subnet.
- * @param subnet `172.18.0.5/16`; false if that is invalid, or if `address` is no IP address
- */
-export function isInSubnet(address: string, subnet: string): boolean {
-  const [start = '', length] = subnet.split('/');
-  if (isIP(address) === 0 || isIP(address) !== isIP(start)) return false;
-  const family = isIPv6(address) ? 'ipv6' : 'ipv4';
-  const isIn = attempt(() => {
-    const list = new BlockList();
-    list.addSubnet(start, Number(length), family);
-    return list.check(address, family);
-  });
-  return isIn === true;
-}
+import { isIPv4 } from 'node:net';
+import { isInSubnet } from '../../lib/addresses.js';
 
 /**
  * True for the first addresses of the networks that Docker creates by default. A container's inspection shows

@@ -1,10 +1,9 @@
 /** The networks of the hosts themselves, into which those of the Swarm must fit. */
 import { readFile } from 'node:fs/promises';
-import { BlockList } from 'node:net';
 import { networkInterfaces } from 'node:os';
 import { z } from 'zod';
 import { AppError } from '../../errors.js';
-import { isLoopback } from '../../lib/addresses.js';
+import { isInSubnet, isLoopback } from '../../lib/addresses.js';
 
 export const interfaceShape = z.object({
   address: z.string(),
@@ -50,8 +49,5 @@ export function chooseAddressPool(used: readonly string[]): string {
 }
 
 function contains(outer: string, inner: string): boolean {
-  const [first = '', bits] = outer.split('/');
-  const list = new BlockList();
-  list.addSubnet(first, Number(bits));
-  return list.check(inner.replace(/\/.*/, ''));
+  return isInSubnet(inner.replace(/\/.*/, ''), outer);
 }

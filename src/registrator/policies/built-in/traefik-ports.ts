@@ -3,12 +3,12 @@
  * port is used instead: that port may belong to another program, which the label's router does not protect.
  */
 import { networkOwnerOf } from '../../../docker/objects.js';
-import { isLoopback } from '../../../lib/addresses.js';
+import { isInSubnet, isLoopback } from '../../../lib/addresses.js';
 import { asObject, asText, type JsonObject } from '../../../lib/json.js';
 import { quote } from '../../../lib/text.js';
 import type { NetworkIdentity } from '../../traefik/addresses.js';
 import type { Endpoint, PortKind, Unreachable } from '../../traefik/endpoints.js';
-import { isInDefaultPool, isInSubnet } from '../../traefik/networks.js';
+import { isInDefaultPool } from '../../traefik/networks.js';
 import { type PortOfSubject, type Subject, policySubjectOf } from '../policy.js';
 import {
   addressOn,
