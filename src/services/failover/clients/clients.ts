@@ -5,11 +5,16 @@
  * INVARIANTS
  * - The Swarm gives a former address to other containers. So a connection to it is ended only at the
  *   failover, or if the client's own kernel has found nobody there.
+ * - A connection to any other address is ended only right after a failover, in the project's overlay, and if
+ *   the kernel has found nobody there.
  * - No container is stopped or restarted.
  */
+import { isIPv4 } from 'node:net';
 import type { Ctx } from '../../../context.js';
 import { isOwnContainer } from '../../../docker/container-labels.js';
 import type { StreamItem } from '../../../docker/docker-event.js';
+import type { ContainerSummary } from '../../../docker/shapes.js';
+import { isInSubnet } from '../../../lib/addresses.js';
 import { few } from '../../../lib/text.js';
 import { WorkQueue } from '../../../lib/work-queue.js';
 import type { FailoverDeps } from '../deps.js';
@@ -54,6 +59,9 @@ export class Clients {
   /** Those of failovers since the last check. */
   #lost: Address[] = [];
   #changedMs = -Infinity;
+  /** By project: how often it had failed over at the last change of its record. */
+  readonly #numbers = new Map<string, number>();
+  #failedOverMs = -Infinity;
 
   constructor(ctx: Ctx, deps: ClientsDeps, sockets: Sockets, pace = CLIENTS_PACE) {
     this.#deps = deps;
@@ -96,6 +104,7 @@ export class Clients {
 
   #noteRecord(name: string): void {
     const { addresses, formerAddresses, number, takeover } = this.#deps.failovers.get(name) ?? {};
+    this.#noteNumber(name, number);
     const state = JSON.stringify([addresses, formerAddresses, number]);
     if (formerAddresses === undefined) this.#known.delete(name);
     if (formerAddresses === undefined || state === this.#known.get(name)) return;
@@ -103,6 +112,12 @@ export class Clients {
     if (takeover?.state === 'starting') this.#lost.push(...(takeover.lostAddresses ?? []));
     this.#changedMs = performance.now();
     this.#queue.add('');
+  }
+
+  #noteNumber(name: string, number: number | undefined): void {
+    if (number === undefined) return void this.#numbers.delete(name);
+    if (number > (this.#numbers.get(name) ?? number)) this.#failedOverMs = performance.now();
+    this.#numbers.set(name, number);
   }
 
   async #check(ctx: Ctx): Promise<number | null> {
@@ -114,13 +129,15 @@ export class Clients {
     const former = records.flatMap(({ formerAddresses = [] }) => formerAddresses);
     const clients = await this.#clientsIn(ctx, former);
     const lost = this.#lost.splice(0);
-    const checks = clients.map(async ({ client, networks }) => {
+    const checks = clients.map(async ({ client, networks, subnets }) => {
       const isNear = ({ network }: Address) => networks.includes(network);
       if (lost.some(isNear)) await this.#endConnections(ctx, client, lost.filter(isNear));
       const unanswered = await this.#sockets.unansweredOf(client);
       for (const record of records)
         for (const one of record.formerAddresses ?? [])
           if (isNear(one) && unanswered.includes(one.address)) await this.#cure(ctx, client, record, one);
+      const inOverlay = unanswered.filter((address) => subnets.some((one) => isInSubnet(address, one)));
+      await this.#endUnrecorded(ctx, client, inOverlay);
     });
     for (const result of await Promise.allSettled(checks))
       if (result.status === 'rejected') ctx.log.warn({ err: result.reason }, 'cannot bring a client back');
@@ -132,6 +149,19 @@ export class Clients {
     for (const { address } of lost.filter((one) => peers.includes(one.address))) {
       await this.#sockets.forget(ctx, client, address);
       ctx.log.info({ container: client.name, address }, 'ended the connections to a lost container');
+    }
+  }
+
+  /** The lost host may have started a container in its last second, and not have recorded its address. */
+  async #endUnrecorded(ctx: Ctx, client: Client, unanswered: readonly string[]): Promise<void> {
+    if (unanswered.length === 0 || performance.now() - this.#failedOverMs > this.#pace.fastForMs) return;
+    const recorded = this.#deps.failovers
+      .all()
+      .flatMap(({ addresses = [], formerAddresses = [] }) => [...addresses, ...formerAddresses]);
+    for (const address of new Set(unanswered)) {
+      if (recorded.some((one) => one.address === address)) continue;
+      await this.#sockets.forget(ctx, client, address);
+      ctx.log.debug({ container: client.name, address }, 'ended the connections to a silent address');
     }
   }
 
@@ -157,7 +187,7 @@ export class Clients {
   /** Returns the running containers of the user in the networks of these addresses. */
   async #clientsIn(ctx: Ctx, addresses: readonly Address[]) {
     const { engine } = this.#deps;
-    const found: { client: Client; networks: string[] }[] = [];
+    const found: { client: Client; networks: string[]; subnets: string[] }[] = [];
     for (const listed of await engine.list(ctx, 'containers', { status: ['running'] })) {
       const { Id: id, Names, NetworkSettings } = listed;
       const networks = Object.keys(NetworkSettings.Networks);
@@ -165,8 +195,20 @@ export class Clients {
       const pid = this.#pids.get(id) ?? (await engine.inspect(ctx, 'containers', id))?.State.Pid ?? 0;
       if (pid === 0) continue;
       this.#pids.set(id, pid);
-      found.push({ client: { id, name: Names[0]?.slice(1) ?? id, pid }, networks });
+      const client = { id, name: Names[0]?.slice(1) ?? id, pid };
+      found.push({ client, networks, subnets: subnetsOf(listed, addresses) });
     }
     return found;
   }
+}
+
+/** Returns the subnets of a container in which these addresses are. */
+function subnetsOf({ NetworkSettings }: ContainerSummary, addresses: readonly Address[]): string[] {
+  return Object.entries(NetworkSettings.Networks).flatMap(([name, { IPAddress: own, IPPrefixLen: bits }]) => {
+    if (typeof own !== 'string' || !isIPv4(own) || typeof bits !== 'number') return [];
+    const subnet = `${own}/${String(bits)}`;
+    return addresses.some(({ address, network }) => network === name && isInSubnet(address, subnet))
+      ? subnet
+      : [];
+  });
 }

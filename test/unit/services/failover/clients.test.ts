@@ -33,7 +33,11 @@ function startHost(clusterApi = true) {
   const kernel = { peers: [OLD], unanswered: [] as string[] };
   let onChange: (name: string) => void = () => undefined;
   const listed = Object.entries({ web: 'proxy', other: 'lan' }).map(([Id, network]) =>
-    containerSummaryShape.parse({ Id, Names: [`/${Id}`], NetworkSettings: { Networks: { [network]: {} } } }),
+    containerSummaryShape.parse({
+      Id,
+      Names: [`/${Id}`],
+      NetworkSettings: { Networks: { [network]: { IPAddress: '10.210.0.2', IPPrefixLen: 22 } } },
+    }),
   );
   const engine = {
     list: () => Promise.resolve(listed),
@@ -105,6 +109,18 @@ it('reloads a client that asks for the former address, but only when there is a 
   expect(clients.problems()['clients']).toBe(
     'web still uses a former address of project orders: run "docker restart web"',
   );
+});
+
+it('ends connections to an address that the lost host has not recorded, but only after a failover', async () => {
+  const { calls, kernel, write } = startHost();
+  const unrecorded = '10.210.3.7';
+  kernel.unanswered = [unrecorded, NEW, '10.210.4.7'];
+  write(BACK);
+  await quiet();
+  expect(calls).toEqual([]);
+  write({ ...BACK, number: 2 });
+  await untilTrue(() => calls.length > 1);
+  expect(new Set(calls)).toEqual(new Set([`web forgets ${unrecorded}`]));
 });
 
 it('does nothing without CLUSTER_API', async () => {
