@@ -43,7 +43,7 @@ export function judgeApplications(
   if (!status.workloads) return null;
   const nameOf = namesOfNodes(nodes);
   const volumeByName = new Map(status.volumes.volumes.map((volume) => [volume.name, volume]));
-  const rows = withUnlisted(status, parts).map(({ node, ...application }): ApplicationRow => {
+  const rows = applicationsToShow(status, parts).map(({ node, ...application }): ApplicationRow => {
     const volumes = application.volumes.flatMap((name) => volumeByName.get(name) ?? []);
     const known = { ...application, host: nameOf(node), volumes: volumes.map(({ name }) => name) };
     const notes = parts.flatMap((part) => part.notesOnApplication?.(known, volumes) ?? []);
@@ -94,10 +94,17 @@ export function isAbout(
   return host === application.host || volumes.some((name) => application.volumes.includes(name));
 }
 
-function withUnlisted(status: Status, parts: readonly OverviewPart[]): Application[] {
+function applicationsToShow(status: Status, parts: readonly OverviewPart[]): Application[] {
   const { nodes } = status.nodes;
   const nameOf = namesOfNodes(nodes);
-  const all = currentApplications(status);
+  const outdated = parts.flatMap((part) => part.outdated ?? []);
+  const isOutdated = ({ kind, name, node }: Application) =>
+    outdated.some((one) => one.kind === kind && one.name === name && one.host === nameOf(node));
+  const reported = currentApplications(status);
+  // Until the new host has the containers, the old row is the only one.
+  const hasSuccessor = ({ kind, name }: Application) =>
+    reported.some((other) => other.kind === kind && other.name === name && !isOutdated(other));
+  const all = reported.filter((one) => !(isOutdated(one) && hasSuccessor(one)));
   for (const { host, ...unlisted } of parts.flatMap((part) => part.unlisted ?? [])) {
     const node = nodes.find(({ id }) => nameOf(id) === host)?.id;
     if (node === undefined) continue;

@@ -47,6 +47,8 @@ export interface OverviewPart {
    * Applications that users expect to see although the inventory may lack them, such as a stopped project.
    */
   readonly unlisted?: readonly UnlistedApplication[];
+  /** Applications that the inventory may still have although they have left that host. */
+  readonly outdated?: readonly KnownApplication[];
 }
 
 export interface UnlistedApplication extends KnownApplication, Pick<Application, 'state' | 'volumes'> {}

@@ -38,6 +38,8 @@ export interface FailoverView {
   /** Set if its host is lost, and the standby is about to take over, or waits for FAILOVER_PAUSE first. */
   readonly takeover?: 'due' | 'paused';
   readonly failovers: number;
+  /** The hosts from which it has failed over, and which have not removed its containers yet. */
+  readonly formerHosts?: readonly string[];
 }
 
 /** Answers from the cache, also without etcd. */
@@ -85,7 +87,14 @@ export function listFailovers(deps: FailoverDeps): FailoverView[] {
     const { differentFiles, separations } = record;
     const warnings = { ...(differentFiles && { differentFiles }), ...(separations && { separations }) };
     const fallback = view.state === 'unready' && hasLastVersion(deps, record) && { hasLastVersion: true };
-    return [{ ...view, ...warnings, ...fallback }, ...nameConflicts];
+    const formerHosts = deps.records
+      .nodeRecords()
+      .filter(({ id }) => id !== record.node && hasEviction(deps.cache, id, record.name))
+      .map(({ id }) => nameOf(id));
+    return [
+      { ...view, ...warnings, ...fallback, ...(formerHosts.length > 0 && { formerHosts }) },
+      ...nameConflicts,
+    ];
   });
 }
 

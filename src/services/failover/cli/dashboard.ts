@@ -21,6 +21,10 @@ export const dashboard: DashboardPart = {
           state: state === 'stopped' ? state : 'running',
           volumes: [],
         })),
+      // A host that returns has a heartbeat before its engine answers.
+      outdated: (answer?.failovers ?? []).flatMap(({ formerHosts = [], kind, name }) =>
+        formerHosts.map((host) => ({ host, kind, name })),
+      ),
       notesOnApplication({ host, kind, name }) {
         const view = answer?.failovers.find(
           (one) => one.host === host && one.kind === kind && one.name === name,

@@ -35,7 +35,7 @@ export function evictionsOf({ cache, node }: EvictionDeps): ProjectEviction[] {
 
 /** True if any host still has to remove the containers of a project. It answers from memory. */
 export function hasEviction(cache: RecordCache, node: string, name: string): boolean {
-  return evictionsOf({ cache, node }).some((eviction) => eviction.name === name);
+  return cache.get(failoverKeys.projectEviction(node, name)) !== null;
 }
 
 /** Asks shared state whether this host has lost a project: after a boot, the cache may be outdated. */

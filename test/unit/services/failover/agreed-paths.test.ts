@@ -27,7 +27,8 @@ const REFUSAL = /now leads to \/etc\/other.*project accept shop/;
 
 function statusOf(deps: FailoverDeps, record: FailoverRecord): string {
   const failovers = stub<FailoverRecords>({ all: () => [record] });
-  return JSON.stringify([...failoverFindings(listFailovers({ ...deps, failovers }))]);
+  const cache = stub<FailoverDeps['cache']>({ get: () => null });
+  return JSON.stringify([...failoverFindings(listFailovers({ ...deps, cache, failovers }))]);
 }
 
 async function start() {

@@ -2,6 +2,9 @@
 import { describe, expect, it } from 'vitest';
 import { adminClientOf } from '../../../../src/admin/client.js';
 import { dashboard } from '../../../../src/services/failover/cli/dashboard.js';
+import { judgeApplications } from '../../../../src/cli/applications.js';
+import type { Status } from '../../../../src/admin/status/finding.js';
+import { failoverKeys } from '../../../../src/services/failover/keys.js';
 import { standbyOf } from '../../../../src/services/failover/standby-text.js';
 import { failoverFindings } from '../../../../src/services/failover/status.js';
 import type { FailoverDeps } from '../../../../src/services/failover/deps.js';
@@ -25,15 +28,21 @@ const shop: FailoverRecord = {
 
 const messageOf = (...changes: Partial<FailoverRecord>[]) => messageWith(['one', 'two', 'three'], changes);
 
-function messageWith(etcdHosts: readonly string[], changes: readonly Partial<FailoverRecord>[]) {
+function messageWith(
+  etcdHosts: readonly string[],
+  changes: readonly Partial<FailoverRecord>[],
+  keys: readonly string[] = [],
+) {
   const failovers = listFailovers(
     stub({
       failovers: stub<FailoverDeps['failovers']>({ all: () => changes.map((one) => ({ ...shop, ...one })) }),
+      cache: stub<FailoverDeps['cache']>({ get: (key) => (keys.includes(key) ? stub({}) : null) }),
       etcdHosts: () => etcdHosts,
       liveness: stub<FailoverDeps['liveness']>({ unavailableMs: (node) => Number(node === 'away') }),
       records: stub<FailoverDeps['records']>({
         nodeName: (id) => id,
         nodeNames: () => (id) => id,
+        nodeRecords: () => etcdHosts.map((id) => stub({ id })),
         isOfCluster: (node) => node !== 'removed',
       }),
     }),
@@ -111,4 +120,33 @@ describe('the standby of a project', () => {
     ]);
     expect(unlisted).toMatchObject([{ kind: 'container', name: 'shop', host: 'one' }]);
   });
+});
+
+it('lists a project only on its new host while the old one, which is back, still reports it', async () => {
+  const hosts = ['one', 'two', 'three'];
+  const message = messageWith(
+    hosts,
+    [{}, { name: 'blog' }],
+    ['shop', 'blog'].map((name) => failoverKeys.projectEviction('three', name)),
+  );
+  const on = (node: string, name: string) =>
+    ({ kind: 'project', name, node, state: 'running', containers: [], stopped: [], volumes: [] }) as const;
+  const status = stub<Status>({
+    nodes: { nodes: hosts.map((id) => aliveNode(id, id)), problem: null },
+    volumes: stub({ volumes: [] }),
+    workloads: {
+      applications: [on('one', 'shop'), on('three', 'shop'), on('three', 'wiki'), on('three', 'blog')],
+      stops: [],
+    },
+    parts: [],
+  });
+  const part = await dashboard.readOverview!(
+    adminClientOf(() => Promise.resolve(message)),
+    status,
+  );
+  expect(judgeApplications(status, [part], [])).toMatchObject([
+    { name: 'blog', host: 'three' },
+    { name: 'shop', host: 'one' },
+    { name: 'wiki', host: 'three' },
+  ]);
 });
