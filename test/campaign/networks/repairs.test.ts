@@ -113,6 +113,28 @@ test('a firewall or an MTU that loses packets is named, and its host is no stand
   await one.ok('rm', '-f', 'shop');
 });
 
+test('a failover also ends a silent connection to an address of the lost host that no record has', async () => {
+  const [three, four] = [lab.host(3), lab.host(4)];
+  await three.ok('run', '-d', '--name', 'unrecorded', '--network', 'proxy', ...webServer('unrecorded'));
+  await three.ok('run', '-d', '--name', 'moving', '--network', 'proxy', '-l', 'openebs.failover=true', 'lab');
+  await until(four, 'docker openebs project ls', /^moving .* web3 +web\d$/m);
+  const address = await three.ok(
+    'inspect',
+    '-f',
+    '{{.NetworkSettings.Networks.proxy.IPAddress}}',
+    'unrecorded',
+  );
+  const inBlog = 'nsenter --net --target $(docker inspect -f {{.State.Pid}} blog)';
+  const connections = `${inBlog} ss -Htn state established dst ${address} | wc -l`;
+  const client = `exec 3<>/dev/tcp/${address}/80; while sleep 1; do printf x >&3; done`;
+  await typeOk(four, `${inBlog} bash -c '${client}' >/dev/null 2>&1 &`);
+  await until(four, connections, /^1/);
+  await three.powerOff();
+  await until(four, connections, /^0/).finally(() => three.powerOn());
+  expect(four.log()).toContain('ended silent connections');
+  await until(three, 'docker node ls --format {{.ManagerStatus}} | grep .', /^((Leader|Reachable)\n){3}$/);
+});
+
 test('a call that has gone to the dead leader of the Swarm gets its answer from the next one', async () => {
   const leader = await lab
     .host(1)

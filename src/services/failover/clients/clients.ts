@@ -5,8 +5,8 @@
  * INVARIANTS
  * - The Swarm gives a former address to other containers. So a connection to it is ended only at the
  *   failover, or if the client's own kernel has found nobody there.
- * - A connection to any other address is ended only right after a failover, in the project's overlay, and if
- *   the kernel has found nobody there.
+ * - A connection to any other address is ended only right after a failover, in that project's overlay, and if
+ *   this very connection has been silent for seconds.
  * - No container is stopped or restarted.
  */
 import { isIPv4 } from 'node:net';
@@ -36,6 +36,9 @@ export const CLIENTS_PACE = {
   quietMs: 300_000,
 };
 
+/** For each client and check. Each takes a process, and the other clients wait for the next check. */
+const MAX_ENDED = 20;
+
 /** A client that uses a former address, although the project runs again. The times are monotonic. */
 interface Straggler {
   readonly name: string;
@@ -59,9 +62,8 @@ export class Clients {
   /** Those of failovers since the last check. */
   #lost: Address[] = [];
   #changedMs = -Infinity;
-  /** By project: how often it had failed over at the last change of its record. */
-  readonly #numbers = new Map<string, number>();
-  #failedOverMs = -Infinity;
+  /** By project: how often it has failed over, and when this process has last seen that. */
+  readonly #failovers = new Map<string, { readonly number: number; readonly atMs: number }>();
 
   constructor(ctx: Ctx, deps: ClientsDeps, sockets: Sockets, pace = CLIENTS_PACE) {
     this.#deps = deps;
@@ -115,9 +117,9 @@ export class Clients {
   }
 
   #noteNumber(name: string, number: number | undefined): void {
-    if (number === undefined) return void this.#numbers.delete(name);
-    if (number > (this.#numbers.get(name) ?? number)) this.#failedOverMs = performance.now();
-    this.#numbers.set(name, number);
+    if (number === undefined) return void this.#failovers.delete(name);
+    const last = this.#failovers.get(name) ?? { number, atMs: -Infinity };
+    this.#failovers.set(name, { number, atMs: number > last.number ? performance.now() : last.atMs });
   }
 
   async #check(ctx: Ctx): Promise<number | null> {
@@ -129,15 +131,17 @@ export class Clients {
     const former = records.flatMap(({ formerAddresses = [] }) => formerAddresses);
     const clients = await this.#clientsIn(ctx, former);
     const lost = this.#lost.splice(0);
-    const checks = clients.map(async ({ client, networks, subnets }) => {
+    const ofRecentFailovers = records
+      .filter(({ name }) => performance.now() - (this.#failovers.get(name)?.atMs ?? -Infinity) < fastForMs)
+      .flatMap(({ formerAddresses = [] }) => formerAddresses);
+    const checks = clients.map(async ({ client, listed, networks }) => {
       const isNear = ({ network }: Address) => networks.includes(network);
       if (lost.some(isNear)) await this.#endConnections(ctx, client, lost.filter(isNear));
       const unanswered = await this.#sockets.unansweredOf(client);
       for (const record of records)
         for (const one of record.formerAddresses ?? [])
           if (isNear(one) && unanswered.includes(one.address)) await this.#cure(ctx, client, record, one);
-      const inOverlay = unanswered.filter((address) => subnets.some((one) => isInSubnet(address, one)));
-      await this.#endUnrecorded(ctx, client, inOverlay);
+      await this.#endUnrecorded(ctx, client, subnetsOf(listed, ofRecentFailovers));
     });
     for (const result of await Promise.allSettled(checks))
       if (result.status === 'rejected') ctx.log.warn({ err: result.reason }, 'cannot bring a client back');
@@ -153,16 +157,16 @@ export class Clients {
   }
 
   /** The lost host may have started a container in its last second, and not have recorded its address. */
-  async #endUnrecorded(ctx: Ctx, client: Client, unanswered: readonly string[]): Promise<void> {
-    if (unanswered.length === 0 || performance.now() - this.#failedOverMs > this.#pace.fastForMs) return;
-    const recorded = this.#deps.failovers
-      .all()
-      .flatMap(({ addresses = [], formerAddresses = [] }) => [...addresses, ...formerAddresses]);
-    for (const address of new Set(unanswered)) {
-      if (recorded.some((one) => one.address === address)) continue;
-      await this.#sockets.forget(ctx, client, address);
-      ctx.log.debug({ container: client.name, address }, 'ended the connections to a silent address');
-    }
+  async #endUnrecorded(ctx: Ctx, client: Client, subnets: readonly string[]): Promise<void> {
+    if (subnets.length === 0) return;
+    const current = this.#deps.failovers.all().flatMap(({ addresses = [] }) => addresses);
+    const silent = (await this.#sockets.silentOf(client))
+      .filter(({ peer }) => subnets.some((subnet) => isInSubnet(peer, subnet)))
+      .filter(({ peer }) => !current.some(({ address }) => address === peer))
+      .slice(0, MAX_ENDED);
+    for (const connection of silent) await this.#sockets.end(ctx, client, connection);
+    const addresses = [...new Set(silent.map(({ peer }) => peer))];
+    if (silent.length > 0) ctx.log.info({ container: client.name, addresses }, 'ended silent connections');
   }
 
   async #cure(ctx: Ctx, client: Client, record: FailoverRecord, former: Address): Promise<void> {
@@ -187,7 +191,7 @@ export class Clients {
   /** Returns the running containers of the user in the networks of these addresses. */
   async #clientsIn(ctx: Ctx, addresses: readonly Address[]) {
     const { engine } = this.#deps;
-    const found: { client: Client; networks: string[]; subnets: string[] }[] = [];
+    const found: { client: Client; listed: ContainerSummary; networks: string[] }[] = [];
     for (const listed of await engine.list(ctx, 'containers', { status: ['running'] })) {
       const { Id: id, Names, NetworkSettings } = listed;
       const networks = Object.keys(NetworkSettings.Networks);
@@ -195,8 +199,7 @@ export class Clients {
       const pid = this.#pids.get(id) ?? (await engine.inspect(ctx, 'containers', id))?.State.Pid ?? 0;
       if (pid === 0) continue;
       this.#pids.set(id, pid);
-      const client = { id, name: Names[0]?.slice(1) ?? id, pid };
-      found.push({ client, networks, subnets: subnetsOf(listed, addresses) });
+      found.push({ client: { id, name: Names[0]?.slice(1) ?? id, pid }, listed, networks });
     }
     return found;
   }

@@ -14,6 +14,12 @@ export interface Client {
   readonly pid: number;
 }
 
+/** A TCP connection of a client. */
+export interface Connection {
+  readonly peer: string;
+  readonly localPort: number;
+}
+
 /** All addresses are IPv4. A container that has ended has none. */
 export interface Sockets {
   /** Returns the addresses to which it has a TCP connection, or is opening one. */
@@ -24,6 +30,10 @@ export interface Sockets {
   unansweredOf(client: Client): Promise<string[]>;
   /** Ends its TCP connections to the address with an error, and takes the address from `unansweredOf`. */
   forget(ctx: Ctx, client: Client, address: string): Promise<void>;
+  /** Returns its TCP connections that have got no answer for several seconds. */
+  silentOf(client: Client): Promise<Connection[]>;
+  /** Ends one connection with an error. */
+  end(ctx: Ctx, client: Client, connection: Connection): Promise<void>;
   /** Lets its nginx or HAProxy resolve all names again. Does nothing to any other program. */
   reload(ctx: Ctx, client: Client): Promise<void>;
 }
@@ -35,6 +45,8 @@ export interface Sockets {
 const RELOADING = ['nginx', 'haproxy', 'openresty'];
 /** How often a packet has been repeated without an answer: for about 1 s, and for about 6 s. */
 const STUCK = { connecting: 1, connected: 5 };
+/** The same for several seconds: a busy server may drop the first packets of a connection. */
+const SILENT = { connecting: 3, connected: 5 };
 const TCP_SYN_SENT = '02';
 const TCP_TIME_WAIT = '06';
 const ARP_INCOMPLETE = '0x0';
@@ -54,10 +66,7 @@ export class HostSockets implements Sockets {
     const rows = await this.#table(pid, 'net/arp');
     const unresolved = rows.flatMap(([address = '', , flags]) => (flags === ARP_INCOMPLETE ? address : []));
     // The overlay can go on answering ARP for a container of a dead host.
-    const stuck = (await this.#connectionsOf(pid)).filter(
-      ({ retransmits, state }) =>
-        retransmits >= (state === TCP_SYN_SENT ? STUCK.connecting : STUCK.connected),
-    );
+    const stuck = await this.#repeatingOf(pid, STUCK);
     return [...unresolved, ...stuck.map(({ peer }) => peer)];
   }
 
@@ -67,6 +76,18 @@ export class HostSockets implements Sockets {
     for (const [known, , , , , device = ''] of await this.#table(pid, 'net/arp'))
       if (known === address)
         await runCommand(ctx, ...inside('ip', 'neighbour', 'delete', address, 'dev', device));
+  }
+
+  silentOf({ pid }: Client): Promise<Connection[]> {
+    return this.#repeatingOf(pid, SILENT);
+  }
+
+  async end(ctx: Ctx, { pid }: Client, { localPort, peer }: Connection): Promise<void> {
+    const filter = ['dst', peer, 'sport', '=', `:${String(localPort)}`];
+    await mustRun(
+      ctx,
+      ...inNetworkOf(this.#core.paths, pid)('ss', '--kill', '--tcp', '--numeric', ...filter),
+    );
   }
 
   async reload(ctx: Ctx, { id, pid }: Client): Promise<void> {
@@ -102,14 +123,22 @@ export class HostSockets implements Sockets {
     return (await Promise.all(children.map((child) => this.#findMasters(child, pids.length)))).flat();
   }
 
+  async #repeatingOf(pid: number, least: typeof STUCK): Promise<Connection[]> {
+    return (await this.#connectionsOf(pid)).filter(
+      ({ retransmits, state }) =>
+        retransmits >= (state === TCP_SYN_SENT ? least.connecting : least.connected),
+    );
+  }
+
   async #connectionsOf(pid: number) {
     const rows = [...(await this.#table(pid, 'net/tcp')), ...(await this.#table(pid, 'net/tcp6'))];
-    return rows.flatMap(([, , remote = '', state, , , retransmits = '0']) => {
+    return rows.flatMap(([, local = '', remote = '', state, , , retransmits = '0']) => {
       // The bytes are in the order of the processor. IPv6 sockets show IPv4 behind a prefix.
       const [, hex] = /^(?:0{16}FFFF0000)?([0-9A-F]{8}):/.exec(remote) ?? [];
       if (hex === undefined || state === TCP_TIME_WAIT) return [];
       const peer = Buffer.from(hex, 'hex').reverse().join('.');
-      return { peer, state, retransmits: parseInt(retransmits, 16) };
+      const localPort = parseInt(local.slice(-4), 16);
+      return { peer, localPort, state, retransmits: parseInt(retransmits, 16) };
     });
   }
 

@@ -30,7 +30,7 @@ const quiet = () => delay(50);
 /** `web` is in the project's network, and `other` in one with the same addresses. */
 function startHost(clusterApi = true) {
   const [calls, records] = [[] as string[], [] as FailoverRecord[]];
-  const kernel = { peers: [OLD], unanswered: [] as string[] };
+  const kernel = { peers: [OLD], unanswered: [] as string[], silent: [] as string[] };
   let onChange: (name: string) => void = () => undefined;
   const listed = Object.entries({ web: 'proxy', other: 'lan' }).map(([Id, network]) =>
     containerSummaryShape.parse({
@@ -56,6 +56,8 @@ function startHost(clusterApi = true) {
     peersOf: () => Promise.resolve(kernel.peers),
     unansweredOf: () => Promise.resolve(kernel.unanswered),
     forget: (_ctx, { name }, address) => Promise.resolve(void calls.push(`${name} forgets ${address}`)),
+    silentOf: () => Promise.resolve(kernel.silent.map((peer) => ({ peer, localPort: 40_000 }))),
+    end: (_ctx, { name }, { peer }) => Promise.resolve(void calls.push(`${name} ends one to ${peer}`)),
     reload: (_ctx, { name }) => Promise.resolve(void calls.push(`${name} reloads`)),
   };
   const life = new AbortController();
@@ -114,13 +116,14 @@ it('reloads a client that asks for the former address, but only when there is a 
 it('ends connections to an address that the lost host has not recorded, but only after a failover', async () => {
   const { calls, kernel, write } = startHost();
   const unrecorded = '10.210.3.7';
-  kernel.unanswered = [unrecorded, NEW, '10.210.4.7'];
+  kernel.unanswered = ['10.210.3.8'];
+  kernel.silent = [unrecorded, NEW, '10.210.4.7'];
   write(BACK);
   await quiet();
   expect(calls).toEqual([]);
   write({ ...BACK, number: 2 });
   await untilTrue(() => calls.length > 1);
-  expect(new Set(calls)).toEqual(new Set([`web forgets ${unrecorded}`]));
+  expect(new Set(calls)).toEqual(new Set([`web ends one to ${unrecorded}`]));
 });
 
 it('does nothing without CLUSTER_API', async () => {
