@@ -51,8 +51,10 @@ export function judgeContainer(container: Container, history: History, nowMs: nu
 
 function judgeStopped(container: Container, history: History, nowMs: number): Verdict {
   const { ExitCode: exitCode, FinishedAt } = container.State;
-  const { error, failure } = containerStateOf(container);
-  if (error !== '') return failure === null ? { fault: 'cannot start' } : judgeRetriedStart(history);
+  const { error, failure, hasRestartPolicy } = containerStateOf(container);
+  if (error !== '' && failure === null) return { fault: 'cannot start' };
+  // A user ends the wait of a container by removing its restart policy.
+  if (error !== '') return hasRestartPolicy ? judgeRetriedStart(history) : null;
   // Docker would have restarted it, unless a user or the plugin has stopped it.
   const wouldRestart = ['always', 'unless-stopped'].includes(container.HostConfig.RestartPolicy?.Name ?? '');
   if (exitCode === 0 || wouldRestart || history.isManuallyStopped) return null;

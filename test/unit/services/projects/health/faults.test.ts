@@ -34,11 +34,6 @@ it.each<[string, JsonObject, Partial<History>, string | null]>([
   ['has finished its work', { ...exited, ExitCode: 0 }, {}, null],
   ['was stopped by a user, and ends with an error then', exited, { isManuallyStopped: true }, null],
   ['lacks its program', { ExitCode: 127, Error: 'executable file not found' }, {}, 'cannot start'],
-  ['has only just failed at a mount', unmounted, {}, 'undecided'],
-  ['waits for its volume', unmounted, { ...forLong, wait: 'waiting' }, 'undecided'],
-  ['is held back', unmounted, { ...forLong, wait: 'held back' }, null],
-  ['has failed at a mount that nobody repeats', unmounted, forLong, 'cannot start'],
-  ['has lost its own network', { ExitCode: 128, Error: 'network 3f2a not found' }, forLong, 'cannot start'],
   ['fails its check', { Running: true, Health: { Status: 'unhealthy', FailingStreak: 3 } }, {}, 'unhealthy'],
   ['was paused a moment ago', { Running: true, Health: { Status: 'unhealthy', FailingStreak: 0 } }, {}, null],
   [
@@ -54,6 +49,20 @@ it.each<[string, JsonObject, Partial<History>, string | null]>([
 it('leaves a stopped container with a restart policy alone, as in a shutdown', () => {
   expect(judge(exited, {}, { HostConfig: { RestartPolicy: { Name: 'always' } } })).toBeNull();
   expect(judge(exited, {}, { HostConfig: { RestartPolicy: { Name: 'on-failure' } } })).toBe('exited');
+});
+
+it.each<[string, JsonObject, Partial<History>, string | null]>([
+  ['has only just failed at a mount', unmounted, {}, 'undecided'],
+  ['waits for its volume', unmounted, { ...forLong, wait: 'waiting' }, 'undecided'],
+  ['is held back', unmounted, { ...forLong, wait: 'held back' }, null],
+  ['has failed at a mount that nobody repeats', unmounted, forLong, 'cannot start'],
+  ['has lost its own network', { ExitCode: 128, Error: 'network 3f2a not found' }, forLong, 'cannot start'],
+])('a container with a restart policy that %s', (_case, state, history, expected) => {
+  expect(judge(state, history, { HostConfig: { RestartPolicy: { Name: 'always' } } })).toBe(expected);
+});
+
+it('leaves a container alone whose wait the user has ended', () => {
+  expect(judge(unmounted, forLong, { HostConfig: { RestartPolicy: { Name: 'no' } } })).toBeNull();
 });
 
 const waiting = { Running: true, Restarting: true };
