@@ -51,11 +51,14 @@ async function read({ admin, documents, readSlow }: StatusSources): Promise<Stat
  * During a move, both hosts have the containers, and the new host gets the Compose files last. The advice for
  * a stray copy would remove the containers with which the old host takes the project back.
  */
-function findingsOf(report: ProjectReport, { operations }: Documents): readonly ProjectFinding[] {
+function findingsOf(report: ProjectReport, { nodes, operations }: Documents): readonly ProjectFinding[] {
   const { gaps, host, name, problems, realHost } = report;
-  const move = operations?.operations.find(
-    ({ kind, state, subject }) => kind === 'project move' && state === 'running' && subject === name,
-  );
+  // The move of a lost host counts as running until that host is back.
+  const isAlive = (node: string) =>
+    nodes.nodes.some(({ id, state }) => id === node && state !== 'unavailable');
+  const move = operations?.operations
+    .filter(({ kind, state, subject }) => kind === 'project move' && state === 'running' && subject === name)
+    .find(({ node }) => isAlive(node));
   if (move !== undefined && realHost !== undefined) return [];
   return move === undefined || move.host === host ? [...problems, ...gaps] : problems;
 }

@@ -14,7 +14,9 @@ async function findings(
   projects: readonly ProjectReport[] = [],
 ): Promise<string[]> {
   const health = stub<Documents['health']>({ node: 'a' });
-  const nodes = stub<Documents['nodes']>({ nodes: [stub<NodeMessage>({ id: 'a' })] });
+  const nodes = stub<Documents['nodes']>({
+    nodes: [stub<NodeMessage>({ id: 'a' }), stub<NodeMessage>({ id: 'lost', state: 'unavailable' })],
+  });
   const admin = adminClientOf(() => Promise.resolve({ problems, projects, host: 'web1' }));
   const part = await status.read!({
     admin,
@@ -93,7 +95,12 @@ it('takes the two copies of a project for no problem while it moves', async () =
     ...rollback(subject, state),
     kind: 'project move',
   });
-  const operations = [move('shop', 'running'), move('wiki', 'succeeded'), move('blog', 'running')];
+  const operations = [
+    move('shop', 'running'),
+    move('wiki', 'succeeded'),
+    move('blog', 'running'),
+    { ...move('wiki', 'running'), node: 'lost' },
+  ];
   expect((await findings(operations, [], projects)).filter((one) => one.startsWith('wrong'))).toEqual([
     'wrong project shop on host web2: it does not work',
     'wrong project wiki: it is a stray copy',
