@@ -206,7 +206,8 @@ export class RbdPool {
    */
   async snap(verb: 'create' | 'rm' | 'rollback', image: string, snapshot: string): Promise<void> {
     const args = ['snap', verb, '--no-progress', this.spec(`${image}@${snapshot}`)];
-    if (verb === 'create') await this.#write(args);
+    // Any writers are paused already. Asking the clients of the image to pause them costs two round trips.
+    if (verb === 'create') await this.#write([...args, '--skip-quiesce']);
     else if (verb === 'rollback') await this.#run(args, LONG);
     else await this.#removeSnapshot(image, args);
   }

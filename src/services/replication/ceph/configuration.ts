@@ -23,7 +23,8 @@ const QUICK_DETECTION: Settings = {
   mon_client_ping_interval: 1,
   mon_client_ping_timeout: 4,
   mon_client_hunt_interval_max_multiple: 2,
-  paxos_propose_interval: 0.3,
+  // Each snapshot also waits for a proposal, while its writers are blocked.
+  paxos_propose_interval: 0.1,
   mon_mgr_beacon_grace: 10,
   mgr_stats_period: 2,
   mon_clock_drift_allowed: 1,
