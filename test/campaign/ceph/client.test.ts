@@ -10,6 +10,7 @@ import {
   imageSpec,
   poolArguments,
 } from '../../../src/dataplane/pools/ceph/client/ceph.js';
+import { canWrite } from '../../../src/dataplane/pools/ceph/client/write-test.js';
 import { createLog } from '../../../src/log.js';
 import { type LocalCephClient, startLocalCeph } from '../../support/ceph-client.js';
 import { type LabCeph, RBD_POOL, startCeph } from '../../support/ceph.js';
@@ -97,6 +98,13 @@ test('input and output are binary', async () => {
     '1 MiB',
   );
 });
+
+test.for(['web1', 'XHVT:PQ7D:WS5S', '7d444840-9dc0-11d1-b245-5ffdce74fad2'])(
+  'the write test passes on a host with the ID %s',
+  async (node) => {
+    expect(await canWrite(ctx, ceph, pool, node)).toBe(true);
+  },
+);
 
 test('the monitors answer a user with the least rights', async () => {
   expect(await ceph.ask(ctx, pool, { prefix: 'status' })).toMatchObject({ fsid: pool.fsid });

@@ -25,7 +25,8 @@ export async function canWrite(
   pool: CephPool,
   node: string,
 ): Promise<boolean> {
-  const image = imageSpec(pool, `openebs_write_test_${node}`);
+  // Before version 23, Docker's IDs have colons, and for QEMU a colon ends the name of an image.
+  const image = imageSpec(pool, `openebs_write_test_${node.replaceAll(':', '_')}`);
   const layout = [`--size=${SIZE}`, `--object-size=${OBJECT_SIZE}`, '--image-feature=layering'];
   const steps = ['-c', `write 0 ${SIZE}`, '-c', `read 0 ${SIZE}`];
   const ctx = withDeadline(caller, WRITE_MS);
