@@ -80,7 +80,7 @@ export interface UrgentRequest {
 export interface UrgentSnapshot extends AsyncDisposable {
   /** Resolves when the writers go on, also after a failure. */
   readonly released: Promise<void>;
-  /** Call it when a container starts or stops, and so may wait for a volume. The time limit then begins. */
+  /** Call it when a container starts, and so may wait for a volume. The time then counts for the limit. */
   readonly noteWaiting: () => void;
   /**
    * Makes the captures snapshots. After a failure, some of the volumes may have theirs.

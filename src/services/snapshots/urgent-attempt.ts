@@ -6,8 +6,8 @@
  * INVARIANTS
  * - A capture counts only if its pause has held to its end, and no other host has attached the volume.
  * - No pause ends before all have begun, so the captures are of one point in time.
- * - It ends `LIMIT_MS` after a container has begun to wait for it, even if it still makes progress. On a busy
- *   host, the update itself needs seconds until then.
+ * - Containers wait `LIMIT_MS` for it in all, even if it still makes progress. The time between the end of an
+ *   old container and the start of the new one does not count: on a busy host, Docker needs seconds for that.
  */
 import { randomBytes } from 'node:crypto';
 import type { VolumeRecord } from '../../cluster/state/records.js';
@@ -54,6 +54,7 @@ interface Part {
 const LIMIT_MS = 2000;
 /** For the writers, as in a scheduled snapshot of a project. */
 const MAX_HOLD_MS = 5000;
+const WATCH_MS = 50;
 const RENEW_MS = 500;
 /** How long a commit waits for an operation that has reserved a volume, such as a backup. */
 const RESERVED_MS = 30_000;
@@ -70,7 +71,8 @@ export class UrgentAttempt implements UrgentSnapshot {
   readonly #id = randomBytes(8).toString('hex');
   readonly #createdAt = new Date().toISOString();
   readonly #parts: Part[] = [];
-  readonly #waiting = Promise.withResolvers<undefined>();
+  /** A container waits until the writers go on. */
+  #isAwaited = false;
   #heldMs = 0;
 
   constructor(ctx: Ctx, core: Core, request: UrgentRequest) {
@@ -81,7 +83,7 @@ export class UrgentAttempt implements UrgentSnapshot {
   }
 
   readonly noteWaiting = (): void => {
-    this.#waiting.resolve(undefined);
+    this.#isAwaited = true;
   };
 
   async commit(): Promise<void> {
@@ -111,9 +113,7 @@ export class UrgentAttempt implements UrgentSnapshot {
     const { signal: ended } = urgency;
     for (const { name } of this.#request.volumes)
       this.#core.pauses.announceUrgent({ volume: name, id: this.#id }, { ended, onWait: this.noteWaiting });
-    if (this.#core.stopping.isAnyStopping) this.noteWaiting();
-    void this.#giveUpAfter(MAX_HOLD_MS, ended);
-    void this.#waiting.promise.then(() => this.#giveUpAfter(LIMIT_MS, ended));
+    void this.#giveUpAtLimit(ended);
     const sinceMs = performance.now();
     try {
       await unlessAborted(this.#take(), this.#ctx.signal);
@@ -245,12 +245,27 @@ export class UrgentAttempt implements UrgentSnapshot {
     await this.#core.link.request(ctx, pausedOn, pauseRoute, { ...key, action });
   }
 
-  async #giveUpAfter(limitMs: number, ended: AbortSignal): Promise<void> {
-    await sleep(limitMs, ended);
-    if (ended.aborted) return;
+  async #giveUpAtLimit(ended: AbortSignal): Promise<void> {
+    const limitMs = await this.#awaitLimit(ended);
+    if (limitMs === null) return;
     const names = few(this.#parts.filter(({ isPaused }) => isPaused).map(({ volume }) => volume.name));
     const text = `the snapshot of ${names} took more than ${formatDuration(limitMs)}, and the update could not wait: check whether the host is overloaded`;
     this.#over.abort(new AppError('conflict', text));
+  }
+
+  /** Returns the limit that has passed, or null if the writers go on before. */
+  async #awaitLimit(ended: AbortSignal): Promise<number | null> {
+    // A process that writes to a frozen volume cannot stop.
+    const isAwaited = () => this.#isAwaited || this.#core.stopping.mayAnyBeStopping;
+    const endMs = performance.now() + MAX_HOLD_MS;
+    for (let waitedMs = 0; waitedMs < LIMIT_MS;) {
+      const [sinceMs, wasAwaited] = [performance.now(), isAwaited()];
+      if (sinceMs >= endMs) return MAX_HOLD_MS;
+      await sleep(Math.min(WATCH_MS, LIMIT_MS - waitedMs), ended);
+      if (ended.aborted) return null;
+      if (wasAwaited || isAwaited()) waitedMs += performance.now() - sinceMs;
+    }
+    return LIMIT_MS;
   }
 
   /** Cleaning up also runs after a failure, and while the plugin stops. */

@@ -79,11 +79,6 @@ export class EarlySnapshot implements AsyncDisposable {
     return Math.max(0, this.#joinedAtMs + JOIN_MS - performance.now());
   }
 
-  /** Call it when a container of the project starts or stops. */
-  noteWaiting(): void {
-    this.#urgent.noteWaiting();
-  }
-
   /** Makes later containers take a snapshot of their own. */
   close(): void {
     this.#isClosed = true;
@@ -109,7 +104,9 @@ export class EarlySnapshot implements AsyncDisposable {
     );
   }
 
+  /** Call it when any container of the project starts. */
   noteStart(id: string, atMs: number): void {
+    this.#urgent.noteWaiting();
     if (this.#starts.get(id) === null) this.#starts.set(id, atMs);
   }
 

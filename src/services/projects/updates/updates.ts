@@ -150,7 +150,6 @@ export class Updates {
     const watched = this.#watched.get(name);
     if (watched === undefined) return;
     if (action === 'create') this.#onCreate(watched, event);
-    if (['start', 'kill'].includes(action)) for (const early of watched.earlySnapshots) early.noteWaiting();
     if (action === 'start')
       for (const early of watched.earlySnapshots) early.noteStart(actorId, timeMsOf(event));
     if (action === 'start') this.#onStart(watched, actorId);

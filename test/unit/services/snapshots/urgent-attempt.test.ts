@@ -1,5 +1,6 @@
 /** Urgent snapshots, on two hosts in memory. Host one takes them. */
 import { beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
+import type { DockerEvent } from '../../../../src/docker/docker-event.js';
 import { AppError } from '../../../../src/errors.js';
 import type { FailPoint } from '../../../../src/lib/fail-points.js';
 import type { UrgentSnapshot } from '../../../../src/services/snapshots/snapshot-service.js';
@@ -8,6 +9,7 @@ import { type Node, NODES } from '../../../fakes/services/snapshots/snapshot-clu
 import { UndoCluster } from '../../../fakes/services/snapshots/undo-cluster.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { eventually } from '../../../support/eventually.js';
+import { stub } from '../../../support/stub.js';
 
 let cluster: UndoCluster;
 
@@ -50,6 +52,11 @@ function holdAt(point: FailPoint) {
     opened.resolve(undefined);
   };
   return { reached: reached.promise, open };
+}
+
+function report(action: string, attributes = {}): void {
+  const event = stub<DockerEvent>({ type: 'container', action, actorId: 'db-app', attributes });
+  depsOf().stopping.onEvent({ kind: 'event', event });
 }
 
 function expectNothingLeft(): void {
@@ -169,14 +176,6 @@ describe('an urgent snapshot fails, and lets the writers go on,', () => {
     await expectFailure(await take(), 'would delay the update for more than 2s');
   });
 
-  it('later if no container waits for it', async () => {
-    const point = holdAt('before snapshot capture');
-    const urgent = await take(['db']);
-    await urgent.released;
-    point.open();
-    await expectFailure(urgent, 'took more than 5s');
-  });
-
   it('if it takes too long, and then lets a container start', async () => {
     const point = holdAt('before snapshot capture');
     const urgent = await take(['db']);
@@ -185,6 +184,25 @@ describe('an urgent snapshot fails, and lets the writers go on,', () => {
     await urgent.released;
     point.open();
     await expectFailure(urgent, 'the snapshot of db took more than 2s');
+  });
+
+  it('if it takes too long while a container stops, whatever its signal', async () => {
+    const point = holdAt('before snapshot capture');
+    const urgent = await take(['db']);
+    report('kill', { signal: '10' });
+    await urgent.released;
+    point.open();
+    await expectFailure(urgent, 'took more than 2s');
+  });
+
+  it('later if no container waits for it any more', async () => {
+    const point = holdAt('before snapshot capture');
+    report('kill', { signal: '15' });
+    const urgent = await take(['db']);
+    report('die');
+    await urgent.released;
+    point.open();
+    await expectFailure(urgent, 'took more than 5s');
   });
 
   it('if the pool has no room at its commit', async () => {
