@@ -9,6 +9,7 @@ import { openebsOk } from '../../support/cli.js';
 import { whyNoConda } from '../../support/conda.js';
 import { waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
+import { statusOf } from '../../support/product.js';
 import { PoolLab, SMALL_POOL, typeOk, untilHealed } from '../../support/replicated-pool.js';
 import { say } from '../../support/say.js';
 import { inSnapshot } from '../../support/snapshots.js';
@@ -86,11 +87,16 @@ async function startWithReplicatedPool(): Promise<LabHost> {
   return lab.host(1);
 }
 
-/** A snapshot in Ceph is no file, so that needs a clone, which is slower. */
-function versionIn(snapshot: string): Promise<string> {
+async function versionIn(snapshot: string): Promise<string> {
   if (POOL === 'instant') return inSnapshot(host, snapshot, 'cat version');
-  return host.shellOk(`docker volume create -d openebs -o from=${snapshot} copy >/dev/null
-    docker run --rm --network none -v copy:/data lab cat /data/version; docker volume rm copy >/dev/null`);
+  const [volume = '', name = ''] = snapshot.split('@');
+  const { id } = await statusOf(host, volume);
+  // The initiator has Ceph's tool and a key. A clone would take longer than the update.
+  const rbd = `docker exec openebs-initiator-${id} rbd -c /spec/secret --id openebs`;
+  const image = `openebs/openebs-${id}`;
+  return host.shellOk(`whole=$(${rbd} snap ls ${image} | grep -o ' ${name},[^ ]*' | tr -d ' ')
+    ${rbd} export --no-progress "${image}@$whole" - >/var/lib/copy.img
+    unshare -m sh -ec 'mount -o loop /var/lib/copy.img /mnt; cat /mnt/data/version'`);
 }
 
 const edit = (variable: string) => `sed -i 's/^${variable}=.*/${variable}=${String(version)}/' .env`;
