@@ -19,6 +19,12 @@ export interface Claims {
   add(replica: ReplicaKey, bytes: ClaimedBytes): Promise<Claim>;
 }
 
+/**
+ * `uncounted` takes only the replicas whose count is missing or may be too low. `sharing` also takes those
+ * that shared blocks the last time.
+ */
+export type RecountScope = 'uncounted' | 'sharing';
+
 /** The blocks of a replica, in bytes. */
 export interface BlockCounts {
   /** The space that a full copy needs. */

@@ -13,7 +13,7 @@
  */
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
-import type { Claims } from './claims.js';
+import type { Claims, RecountScope } from './claims.js';
 import type { MovedReplica, MoveMarks } from './move-marks.js';
 import type { PoolDisk } from './pool-space.js';
 import type { Replica, ReplicaKey } from './replica.js';
@@ -76,10 +76,10 @@ export interface Pool {
   /** Like `Snapshots.estimate`, for this much data that is about to come into the pool. */
   estimateSnapshot(dataBytes: number): Promise<SnapshotCost>;
   /**
-   * Counts again what its replicas share (claims.ts). Skips those that shared nothing the last time. Never
-   * rejects.
+   * Counts again what its replicas share (claims.ts). Never rejects.
+   * @param scope `sharing` unless given
    */
-  recountClaims(): Promise<void>;
+  recountClaims(scope?: RecountScope): Promise<void>;
 
   // A pool that does not answer may reject these four calls, or list nothing. So an empty list proves
   // nothing.

@@ -32,7 +32,9 @@ import { Borrowers } from './borrowers.js';
 import { type BalloonsDeps, DiskMeasurements } from './disk-measurements.js';
 import {
   BYTES_PER_MS,
+  canReuseClaims,
   changesOf,
+  type ClaimsCount,
   demandOf,
   isWriting,
   LOW_PAUSE_MS,
@@ -330,15 +332,16 @@ export class Balloons {
       const sinceMs = performance.now();
       /** Volumes whose balloon cannot be resized now, or should not. */
       const stuck = new Set<string>(resizes.takeFailures());
-      for (const one of await this.#disks.poolsOn(id, pool)) await this.#deps.pools.of(one).recountClaims();
+      const claims = await this.#countClaims(id, pool);
       await using slowed = new SlowedWriters(this.#deps, resizes);
       for (let round = 1; ; round++) {
-        const { disk, volumes } = await this.#measureAfterReclaim(ctx, pool, slowed, resizes.isBusy);
+        const state = { wasResizing: resizes.isBusy, hasOldClaims: claims.atMs < sinceMs };
+        const { disk, volumes } = await this.#measureAfterReclaim(ctx, pool, slowed, state);
         const freeBytes = disk.freeBytes + (await this.#loanOf(pool, disk, volumes));
         const changes = await this.#resize(ctx, { ...disk, freeBytes }, volumes, stuck);
         if (changes === 'more' && round < ROUNDS) continue;
         const isComplete = changes === 'none' && stuck.size === 0 && !resizes.isBusy;
-        const plan = planOf(disk, volumes, isComplete);
+        const plan = { ...planOf(disk, volumes, isComplete), claims };
         this.#plans.set(id, {
           ...plan,
           sinceMs,
@@ -347,6 +350,14 @@ export class Balloons {
         return;
       }
     });
+  }
+
+  async #countClaims(diskId: string, pool: string): Promise<ClaimsCount> {
+    const disk = await this.#disks.diskOf(pool);
+    const [plan, atMs] = [this.#plans.get(diskId), performance.now()];
+    const reused = plan && canReuseClaims(plan, disk, atMs) ? plan.claims : null;
+    await this.#disks.recountClaims(diskId, pool, reused ? 'uncounted' : 'sharing');
+    return reused ?? { atMs, rootFreeBytes: disk.rootFreeBytes };
   }
 
   #hasPlanSince(diskId: string, atMs: number): boolean {
@@ -359,7 +370,7 @@ export class Balloons {
     ctx: Ctx,
     pool: string,
     slowed: SlowedWriters,
-    wasResizing: boolean,
+    { hasOldClaims, wasResizing }: { readonly hasOldClaims: boolean; readonly wasResizing: boolean },
   ): Promise<{ disk: PoolDisk; volumes: MountedVolume[] }> {
     const measured = await this.#disks.measureDisk(pool);
     const { disk, volumes } = measured;
@@ -371,10 +382,13 @@ export class Balloons {
     if (writers.length === 0) return measured;
     const demand = demandOf(pool, volumes, writers);
     const fast = writers.filter((one) => one.isMountedHere && one.balloon > 0 && isWriting(one));
-    if (demand.bytesOn(disk, Infinity) > 0 && (await this.#hasTrashOn(disk.id)))
-      await Promise.all(fast.map(({ id }) => slowed.add(ctx, id)));
+    const mayPurge = demand.bytesOn(disk, Infinity) > 0 && (await this.#hasTrashOn(disk.id));
+    if (hasOldClaims && !mayPurge) return measured;
+    if (mayPurge) await Promise.all(fast.map(({ id }) => slowed.add(ctx, id)));
+    // A count that is too high must not cost a deleted volume.
+    if (hasOldClaims) await this.#disks.recountClaims(disk.id, pool, 'sharing');
     const hasFreed = await this.#deps.trash.reclaim(ctx, pool, demand);
-    return hasFreed ? this.#disks.measureDisk(pool) : measured;
+    return hasFreed || hasOldClaims ? this.#disks.measureDisk(pool) : measured;
   }
 
   /** Lists the trash only if the volumes need a loan. */

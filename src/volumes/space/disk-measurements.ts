@@ -1,5 +1,6 @@
 /** Measures the disks of this host and the volumes on them, for balloons.ts. */
 import type { FileSystemSpace } from '../../dataplane/file-systems/balloon.js';
+import type { RecountScope } from '../../dataplane/pools/claims.js';
 import { type PoolDisk, withoutGrowth } from '../../dataplane/pools/pool-space.js';
 import type { Pools } from '../../dataplane/pools/pools.js';
 import type { TargetRecord, VolumeRecord } from '../../cluster/state/records.js';
@@ -73,7 +74,7 @@ export class DiskMeasurements {
   }
 
   /** Returns the pool, and the others on its disk that store volumes. */
-  async poolsOn(diskId: string, pool: string): Promise<Set<string>> {
+  async #poolsOn(diskId: string, pool: string): Promise<Set<string>> {
     const sharing = new Set([pool]);
     for (const other of new Set(this.ownVolumes().map(({ volume }) => activeReplica(volume).pool))) {
       const found = other === pool ? null : await this.findDisk(other);
@@ -82,11 +83,16 @@ export class DiskMeasurements {
     return sharing;
   }
 
+  /** Counts the claims of the pool, and of the others on its disk. */
+  async recountClaims(diskId: string, pool: string, scope: RecountScope): Promise<void> {
+    for (const one of await this.#poolsOn(diskId, pool)) await this.#deps.pools.of(one).recountClaims(scope);
+  }
+
   /** The disk of the pool, and all volumes on it that are mounted here or on other hosts. */
   async measureDisk(pool: string): Promise<{ disk: PoolDisk; volumes: MountedVolume[] }> {
     const own = this.ownVolumes();
     const disk = await this.diskOf(pool);
-    const sharing = await this.poolsOn(disk.id, pool);
+    const sharing = await this.#poolsOn(disk.id, pool);
     const here = own.filter(
       ({ volume }) => sharing.has(activeReplica(volume).pool) && !this.preparing.has(volume.id),
     );

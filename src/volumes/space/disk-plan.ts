@@ -43,6 +43,14 @@ export interface Plan {
   /** When its measurement began, and until when it is valid, by the monotonic clock. */
   readonly sinceMs: number;
   readonly validUntilMs: number;
+  /** May be that of an earlier plan. */
+  readonly claims: ClaimsCount;
+}
+
+/** When the claims on a disk were counted, by the monotonic clock, and its `rootFreeBytes` at that time. */
+export interface ClaimsCount {
+  readonly atMs: number;
+  readonly rootFreeBytes: number;
 }
 
 /** Assumed write speed. Most disks are slower. */
@@ -76,6 +84,8 @@ const RETRY_MS = 1000;
  * next commit, after 30 s.
  */
 const SETTLE_MS = 35_000;
+/** Less than `SETTLE_MS`, so that the last plan after a change counts the claims. */
+const REUSE_CLAIMS_MS = 30_000;
 /** Measures and resizes up to this many times, because other programs may use space while balloons grow. */
 export const ROUNDS = 4;
 
@@ -138,7 +148,7 @@ export function planOf(
   disk: PoolDisk,
   volumes: readonly MountedVolume[],
   isComplete: boolean,
-): Omit<Plan, 'sinceMs' | 'validUntilMs'> {
+): Omit<Plan, 'sinceMs' | 'validUntilMs' | 'claims'> {
   // An image that is ahead of its writers needs no more plans than its whole disk would.
   const growthBytes = disk.freeBytes < enoughFreeBytes(disk) ? 0 : (disk.growthBytes ?? 0);
   // A volume gets more space after it has used a part of its share.
@@ -158,14 +168,25 @@ export function planOf(
   };
 }
 
+/**
+ * True if the next plan needs no new count of the claims, which takes a process for each volume that has a
+ * snapshot. An old count can only be too high, and an overwrite of shared blocks shows in the free space.
+ */
+export function canReuseClaims({ claims, toleranceBytes }: Plan, disk: PoolDisk, nowMs: number): boolean {
+  const isSame = Math.abs(disk.rootFreeBytes - claims.rootFreeBytes) < toleranceBytes;
+  return isSame && nowMs - claims.atMs < REUSE_CLAIMS_MS;
+}
+
 /** How long a plan is valid while the free space of the disk stays the same. */
 export function validMs(
-  { isComplete, freeBytes }: Pick<Plan, 'freeBytes' | 'isComplete'>,
+  { isComplete, freeBytes, claims }: Pick<Plan, 'freeBytes' | 'isComplete' | 'claims'>,
   before: Plan | undefined,
 ): number {
   if (!isComplete) return RETRY_MS;
   const isSettled =
-    before?.isComplete === true && Math.abs(freeBytes - before.freeBytes) < before.toleranceBytes;
+    before?.isComplete === true &&
+    claims !== before.claims &&
+    Math.abs(freeBytes - before.freeBytes) < before.toleranceBytes;
   return isSettled ? Infinity : SETTLE_MS;
 }
 

@@ -12,7 +12,7 @@ import { KeyedMutex } from '../../../lib/keyed-mutex.js';
 import { reportsErrno } from '../../command.js';
 import type { Mounter } from '../../mounts/mounter.js';
 import { VOLUME_ID } from '../../volume-id.js';
-import type { BlockCounts, Claim, ClaimedBytes, Claims } from '../claims.js';
+import type { BlockCounts, Claim, ClaimedBytes, Claims, RecountScope } from '../claims.js';
 import type { ReplicaKey } from '../replica.js';
 import type { TrashedReplica } from '../pool.js';
 import { backingDirectory, backingFile, snapshotsDirectory } from './layout.js';
@@ -46,19 +46,19 @@ export class FileClaims implements Claims {
     this.#options = options;
   }
 
-  async recount(pool: string): Promise<void> {
+  async recount(pool: string, scope: RecountScope = 'sharing'): Promise<void> {
     // Ignores errors, because the volume checks report a pool that cannot be read.
-    await this.#recount(pool).catch(() => undefined);
+    await this.#recount(pool, scope).catch(() => undefined);
   }
 
-  async #recount(pool: string): Promise<void> {
+  async #recount(pool: string, scope: RecountScope): Promise<void> {
     const { paths } = this.#options;
     const open = await this.#open(pool);
     if (open.type !== XFS_MAGIC && open.type !== BTRFS_MAGIC) return;
     const known = open.ledger.volumeIds();
     const names = new Set(await onPool(pool, () => readdir(paths.view(paths.pool(pool)))));
     for (const volumeId of known.filter((id) => !names.has(id))) open.ledger.forget(volumeId);
-    const due = [...names].filter((name) => VOLUME_ID.test(name) && open.ledger.mayShare(name));
+    const due = [...names].filter((name) => VOLUME_ID.test(name) && open.ledger.isDue(name, scope));
     await forEachConcurrently(due, AT_ONCE, async (volumeId) => {
       const replica = { pool, volumeId };
       const record = open.ledger.beginCount(volumeId);

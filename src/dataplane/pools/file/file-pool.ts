@@ -75,7 +75,7 @@ function createFilePool(name: string, options: FilePoolOptions, parts: SharedPar
     rejectUnsupported: () => undefined,
     sharesBlocks: () => snapshots.sharesBlocks(name),
     estimateSnapshot: (dataBytes) => snapshots.estimateIn(name, dataBytes),
-    recountClaims: () => claims.recount(name),
+    recountClaims: (scope) => claims.recount(name, scope),
     list: () => listReplicas(paths, name),
     listTrash: async () =>
       Promise.all((await listTrash(paths, name)).map((data) => claims.withoutShared(data))),

@@ -2,7 +2,7 @@
  * Remembers the claims on each pool (pools/claims.ts), so that `diskOf` can subtract them without reading any
  * file.
  */
-import type { Claim, ClaimedBytes } from '../claims.js';
+import type { Claim, ClaimedBytes, RecountScope } from '../claims.js';
 
 /** A claim that has not been released. */
 interface OpenClaim extends ClaimedBytes {
@@ -34,10 +34,10 @@ export class PoolLedger {
     return [...this.#counts.keys()];
   }
 
-  /** False if the replica is known to share nothing: only a claim changes that. */
-  mayShare(volumeId: string): boolean {
+  /** A replica that is known to share nothing is never due: only a claim changes that. */
+  isDue(volumeId: string, scope: RecountScope): boolean {
     const count = this.#counts.get(volumeId);
-    return count?.isCurrent !== true || count.sharedBytes > 0;
+    return count?.isCurrent !== true || (scope === 'sharing' && count.sharedBytes > 0);
   }
 
   /** Drops the count of a replica that has left the pool. */

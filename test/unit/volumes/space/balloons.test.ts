@@ -52,6 +52,10 @@ let purgeMs: number;
 let keptForRoot: number;
 /** Number of volumes that were measured. */
 let measured: number;
+/** What the volumes share with their snapshots, and what the pool has counted of that. */
+let shared: number;
+let claimed: number;
+const recounts: unknown[] = [];
 let isEtcdAvailable: boolean;
 /** How long `host` has been unavailable; null while that is unknown. */
 let unavailableMs: number | null;
@@ -70,6 +74,7 @@ beforeEach(() => {
   purgeMs = 0;
   keptForRoot = 0;
   measured = 0;
+  shared = claimed = recounts.length = 0;
   isEtcdAvailable = true;
   unavailableMs = 0;
   stopping = new AbortController();
@@ -102,7 +107,8 @@ const trashBytes = () => trash.reduce((sum, bytes) => sum + bytes, 0);
 function disk(): PoolDisk {
   const used = [...volumes.values()].reduce((sum, volume) => sum + allocatedBy(volume), otherData);
   const free = 20 * GIB - used - trashBytes();
-  return { id: 'disk', sizeBytes: 20 * GIB, freeBytes: Math.max(0, free - keptForRoot), rootFreeBytes: free };
+  const freeBytes = Math.max(0, free - keptForRoot - claimed);
+  return { id: 'disk', sizeBytes: 20 * GIB, freeBytes, rootFreeBytes: free };
 }
 
 /** The node `host` stores all volumes, on a disk of 20 GiB. */
@@ -131,7 +137,10 @@ function start(node: string): Balloons {
     pools: stub<Pools>({
       of: () =>
         stub<Pool>({
-          recountClaims: () => Promise.resolve(),
+          recountClaims(scope) {
+            if (scope === 'sharing') claimed = shared;
+            return Promise.resolve(void recounts.push(scope));
+          },
           disk: () => Promise.resolve(disk()),
           usage: ({ volumeId: id }) => {
             const volume = volumes.get(id);
@@ -313,6 +322,21 @@ describe('a disk with a trash', () => {
     [purgeMs, writer.busyMs] = [2000, 2000];
     expect(await write(writer, GIB, 250 * MIB)).toBe(GIB);
     expect(writer.isSlowed).toBe(false);
+  });
+
+  it('keeps it if the volumes share less than at the last count', async () => {
+    trash = [2 * GIB];
+    claimed = shared = 4 * GIB;
+    const writer = put('writer', 'host');
+    await startWith(500 * MIB);
+    shared = 0;
+    // The writes are still in memory, so the free space of the disk is the same.
+    for (let step = 0; step < 40; step++) {
+      writer.used += 10 * MIB;
+      writer.deleted -= 10 * MIB;
+      await vi.advanceTimersByTimeAsync(TICK_MS);
+    }
+    expect([trash, claimed]).toEqual([[2 * GIB], 0]);
   });
 
   it('notices writes that are still in memory', async () => {
@@ -615,6 +639,51 @@ it('mounts in a small pool measure few other volumes, and never promise too much
   for (let number = 41; number <= 80; number += 1) await mount(number);
   // All others at each mount would be 2,400 at least.
   expect(measured).toBeLessThan(1200);
+});
+
+describe('the blocks that volumes share with their snapshots', () => {
+  let balloons: Balloons;
+
+  beforeEach(async () => {
+    [otherData, shared] = [8 * GIB, 4 * GIB];
+    put('db', 'host', 4 * GIB);
+    balloons = start('host');
+    balloons.start({ ...ctx, signal: stopping.signal });
+    await vi.advanceTimersByTimeAsync(80_000);
+    balloons.unmounted();
+    await vi.advanceTimersByTimeAsync(2000);
+    recounts.length = 0;
+  });
+
+  it('are not counted for each mount, but once after the last one', async () => {
+    const before = promised();
+    shared = 2 * GIB;
+    for (let round = 0; round < 5; round++) {
+      balloons.unmounted();
+      await vi.advanceTimersByTimeAsync(2000);
+    }
+    expect(recounts).toEqual(Array(5).fill('uncounted'));
+    await vi.advanceTimersByTimeAsync(36_000);
+    expect(promised()).toBeGreaterThan(before + GIB);
+    await vi.advanceTimersByTimeAsync(40_000);
+    recounts.length = 0;
+    await vi.advanceTimersByTimeAsync(600_000);
+    expect(recounts).toEqual([]);
+  });
+
+  it('are counted at once if a volume overwrites them', async () => {
+    const before = promised();
+    [otherData, shared] = [10 * GIB, 2 * GIB];
+    await vi.advanceTimersByTimeAsync(1000);
+    expect([claimed, promised()]).toEqual([2 * GIB, before]);
+  });
+
+  it('are counted at once after a snapshot was deleted', async () => {
+    shared = 0;
+    balloons.claimsFell('default');
+    await vi.advanceTimersByTimeAsync(2000);
+    expect(claimed).toBe(0);
+  });
 });
 
 it('the space of an unmounted volume goes to the others', async () => {
