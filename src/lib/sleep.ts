@@ -43,6 +43,19 @@ export async function unlessAborted<T>(promise: Promise<T>, signal: AbortSignal)
 }
 
 /**
+ * Resolves like `work`, or with undefined if the signal aborts first. Work that has begun continues, and none
+ * begins after that.
+ */
+export async function untilAborted<T>(work: () => Promise<T>, signal?: AbortSignal): Promise<T | undefined> {
+  if (signal === undefined) return work();
+  if (isAborted(signal)) return undefined;
+  return unlessAborted(work(), signal).catch((reason: unknown) => {
+    if (signal.aborted) return undefined;
+    throw reason;
+  });
+}
+
+/**
  * Reads the signal again. TypeScript remembers an earlier `signal.aborted === false`, even after an await.
  */
 export function isAborted(signal: AbortSignal): boolean {

@@ -44,7 +44,7 @@ async function beginPause(ctx: Ctx, core: Core, input: AttemptKey): Promise<bool
   const skipsLock = pauses.isUrgent(key) && counts.total(volume.id) > 0;
   const isMounted =
     (skipsLock && (await pauses.beginIfMounted(ctx, volume, key.id))) ||
-    (await work.locks.run(ctx, volume.name, () => pauses.begin(ctx, volume, key.id)));
+    (await work.locks.runUrgently(ctx, volume.name, () => pauses.begin(ctx, volume, key.id)));
   await pauses.sync(ctx, key);
   return isMounted;
 }

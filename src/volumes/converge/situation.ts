@@ -29,6 +29,8 @@ export interface ConvergeOptions {
    * stopped.
    */
   readonly inBackground?: boolean;
+  /** Ends the wait for Ceph of a convergence in the background (`VolumeLocks.urged`). */
+  readonly urged?: AbortSignal;
   /**
    * After this signal aborts, no further step begins. Unlike the caller's signal, it lets the current step
    * finish.

@@ -207,6 +207,32 @@ export class VolumeWork {
 /** Runs one operation at a time per volume. */
 class VolumeLocks {
   readonly #locks = new KeyedMutex();
+  /** The callers of `runUrgently` that do not have their lock yet. */
+  readonly #urgent = new Set<{ readonly name: string }>();
+  /** By volume name: belongs to the present holder of the lock. */
+  readonly #urges = new Map<string, AbortController>();
+
+  /**
+   * Returns a signal that aborts when a container waits for the volume's lock, which the caller holds. A
+   * check then stops waiting for Ceph, whose answers can take seconds.
+   */
+  urged(name: string): AbortSignal {
+    const urge = this.#urges.get(name) ?? new AbortController();
+    this.#urges.set(name, urge);
+    if ([...this.#urgent].some((caller) => caller.name === name)) urge.abort();
+    return urge.signal;
+  }
+
+  /** Like `run`, for work that a container waits for. */
+  runUrgently<T>(ctx: Ctx, name: string, operation: () => Promise<T>): Promise<T> {
+    const caller = { name };
+    this.#urgent.add(caller);
+    this.#urges.get(name)?.abort();
+    return this.run(ctx, name, () => {
+      this.#urgent.delete(caller);
+      return operation();
+    }).finally(() => this.#urgent.delete(caller));
+  }
 
   /**
    * Waits for the volume's lock, and runs the operation.
@@ -223,7 +249,7 @@ class VolumeLocks {
     try {
       return await this.#locks.run(name, signal, () => {
         progress.hasStarted = true;
-        return operation();
+        return operation().finally(() => this.#urges.delete(name));
       });
     } catch (reason) {
       if (progress.hasStarted || !signal.aborted) throw reason;

@@ -136,7 +136,7 @@ export class LocalVolumeService implements VolumeService {
     const ctx = withDeadline(caller, this.#deps.mountTimeoutMs);
     const { counts, paths } = this.#deps;
     const answerBy = performance.now() + this.#deps.mountTimeoutMs + UNDO_MS;
-    const mounting = this.#work.locks.run(ctx, name, async () => {
+    const mounting = this.#work.locks.runUrgently(ctx, name, async () => {
       const volume = await this.#waitForVolume(ctx, name);
       this.#rejectIfUnusable(name);
       await this.#deps.pauses.giveWay(name);
@@ -215,7 +215,7 @@ export class LocalVolumeService implements VolumeService {
     const wasCopy = lateReleases.noteUnmount(name, mountId);
     const nextMount = this.#releases.nextMount(name);
     const dropped = Promise.withResolvers<undefined>();
-    const unmounting = this.#work.locks.run(ctx, name, async () => {
+    const unmounting = this.#work.locks.runUrgently(ctx, name, async () => {
       const volume = records.volume(name);
       if (!volume) return;
       await this.#deps.pauses.giveWay(name);

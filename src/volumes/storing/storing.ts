@@ -7,6 +7,7 @@ import { PortTakenError } from '../../dataplane/roles/role-client.js';
 import { findFreePort } from '../../dataplane/vsm/ports.js';
 import type { TargetObservation } from '../../dataplane/vsm/targets.js';
 import { AppError } from '../../errors.js';
+import { untilAborted } from '../../lib/sleep.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import type { Executor, ConvergeOptions, ConvergeSituation } from '../converge/situation.js';
 import {
@@ -117,9 +118,10 @@ export class Storing {
     const isInPlace = isSettled && !isInCutover(volume);
     // The steps of using must not wait for the pool: each request is slow, and a pool that is down must not
     // prevent a detach.
-    if (isInPlace && (options.inBackground !== true || records.usedBy(volume) !== undefined))
-      return { storedBytes: replica.sizeBytes, isInTrash: false, target: NO_TARGET };
-    const storedBytes = await pool.sizeOf(replica);
+    const assumed = { storedBytes: replica.sizeBytes, isInTrash: false, target: NO_TARGET };
+    if (isInPlace && (options.inBackground !== true || records.usedBy(volume) !== undefined)) return assumed;
+    const storedBytes = await untilAborted(() => pool.sizeOf(replica), isInPlace ? options.urged : undefined);
+    if (storedBytes === undefined) return assumed;
     const isInTrash = storedBytes === null && (await pool.findInTrash(replica))?.hasData === true;
     if (!isSettled || isInTrash) await records.fetch(ctx, volume.name);
     return { storedBytes, isInTrash, target: NO_TARGET };

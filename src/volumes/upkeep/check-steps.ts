@@ -4,10 +4,11 @@
  */
 import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
+import { untilAborted } from '../../lib/sleep.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import { targetSpec, wantedOf } from '../converge/wanted.js';
 import { mustGrowMounted, mustReplicaGrow } from '../records/growth.js';
-import { isControlledBy, isHeldByOperation, isRestoring, replicaOf } from '../records/volume.js';
+import { isControlledBy, isHeldByOperation, isRestoring, isShared, replicaOf } from '../records/volume.js';
 import type { ConnectedDeps } from '../connected-deps.js';
 import { recordAdmission } from '../storing/admissions.js';
 import { findDataProblem } from '../storing/data-problems.js';
@@ -21,8 +22,11 @@ const RECORD_MS = 1000;
 /** Updates the problem that the volume's Status shows. Returns true if there is none. */
 export async function reportProblem(ctx: Ctx, deps: ConnectedDeps, volume: VolumeRecord): Promise<boolean> {
   const { converger, work } = deps;
-  const problem =
-    (await findDataProblem(ctx, deps, volume)) ?? (await converger.using.deadDevices.problemOf(volume));
+  // The check of an image in Ceph does not need the lock, so it may go on without. The next check repeats it.
+  const urged = isShared(volume) ? work.locks.urged(volume.name) : undefined;
+  const found = await untilAborted(() => findDataProblem(ctx, deps, volume), urged);
+  if (found === undefined) return false;
+  const problem = found ?? (await converger.using.deadDevices.problemOf(volume));
   if (problem === null) work.problems.delete(volume.name);
   else work.problems.set(volume.name, problem);
   return problem === null;

@@ -357,7 +357,7 @@ export class Upkeep {
     const users = await correctCounts(ctx, this.#deps, volume);
     if (users === 'unknown') return;
     try {
-      await work.converge(ctx, name, { inBackground: true });
+      await work.converge(ctx, name, { inBackground: true, urged: work.locks.urged(name) });
     } catch (reason) {
       await recordFailure(ctx, this.#deps, volume, reason);
       throw reason;

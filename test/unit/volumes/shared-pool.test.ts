@@ -141,6 +141,29 @@ it('does not keep the regular check waiting while its pool does not answer', asy
   answer.resolve(undefined);
 });
 
+it.for(['sizeOf', 'maintain'] as const)('is mounted while a check waits for %s of its pool', async (call) => {
+  const asked = vi.spyOn(cluster.plugin('one').deps.pools.of(SHARED_POOL), call);
+  asked.mockReturnValueOnce(new Promise<never>(() => undefined));
+  await check('one');
+  await expect.poll(() => asked, POLLING).toHaveBeenCalledOnce();
+  await mount('one');
+  expect(writers()).toEqual(['one']);
+  expect(cluster.plugin('one').work.problems.size).toBe(0);
+});
+
+it('is unmounted while a check waits for its pool, and the next check reports its problem', async () => {
+  await mount('one');
+  const { deps, work } = cluster.plugin('one');
+  const asked = vi.spyOn(deps.pools.of(SHARED_POOL), 'maintain');
+  asked.mockReturnValueOnce(new Promise<never>(() => undefined)).mockRejectedValue(new Error('it is full'));
+  await check('one');
+  await expect.poll(() => asked, POLLING).toHaveBeenCalledOnce();
+  await unmount('one');
+  expect(writers()).toEqual([]);
+  await check('one');
+  await expect.poll(() => work.problems.get('db')?.text, POLLING).toContain('it is full');
+});
+
 it('is not attached by a former user that starts with an outdated cache', async () => {
   await mount('two');
   cluster.lose('two');
