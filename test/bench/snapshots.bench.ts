@@ -38,22 +38,28 @@ afterAll(async () => {
 });
 
 /**
- * Compares the rate for `BULK_MIB` in a directory with that of plain restic. Each is without its fixed cost:
- * the time of a second backup, which finds no change.
+ * Compares the rate for `BULK_MIB` of new files in a directory with that of plain restic. Each is without its
+ * fixed cost: the time of a second backup, which finds no change.
  */
 async function reportBackup(figure: string, words: string, directory: string): Promise<void> {
   const rateOf = async (backup: () => Promise<unknown>) => {
     const [firstMs, fixedMs] = [await timedMs(backup), await timedMs(backup)];
     return (BULK_MIB * 1000) / Math.max(1, firstMs - fixedMs);
   };
-  const own = await rateOf(() => backUp(host, words));
-  await repository.run(`rm -rf /var/lib/plain; restic -r /var/lib/plain init
-    for file in ${directory}/*; do dd if=$file iflag=nocache count=0; done`);
-  const plain = await rateOf(() => repository.run(`cd ${directory}; restic -r /var/lib/plain backup .`));
-  atLeast(figure, own, {
+  // Direct writes keep the files out of the page cache, which a snapshot could not use.
+  const write = `dd if=/dev/urandom of=${directory}/$n bs=1M count=${String(FILE_MIB)} iflag=fullblock oflag=direct`;
+  const [own, plain]: [number[], number[]] = [[], []];
+  for (let round = 0; round < sized(3, 1); round += 1) {
+    await host.shellOk(`for n in $(seq ${String(BULK_MIB / FILE_MIB)}); do ${write}; done`);
+    own.push(await rateOf(() => backUp(host, words)));
+    await repository.run(`rm -rf /var/lib/plain; restic -r /var/lib/plain init
+      for file in ${directory}/*; do dd if=$file iflag=nocache count=0; done`);
+    plain.push(await rateOf(() => repository.run(`cd ${directory}; restic -r /var/lib/plain backup .`)));
+  }
+  atLeast(figure, median(own), {
     unit: 'MiB/s',
-    goal: 0.9 * plain,
-    yardstick: `90 % of plain restic (${plain.toFixed(0)} MiB/s)`,
+    goal: 0.9 * median(plain),
+    yardstick: `90 % of plain restic (${median(plain).toFixed(0)} MiB/s)`,
   });
 }
 
@@ -146,10 +152,8 @@ test('measures the stop of project protect, and the backup of a directory beside
   await shop.run(`${compose} down -v; docker volume rm shop_db-original; rm docker-compose*.yml`);
   const library = new ComposeProject(host, 'library');
   library.write('docker-compose.yml', { services: { app: { image: 'lab', volumes: ['./media:/media'] } } });
-  const write = `dd if=/dev/urandom of=media/$n bs=1M count=${String(FILE_MIB)} iflag=fullblock oflag=direct`;
   await library.run(`${compose} -p library up -d; date >media/first`);
   await backUp(host, '--project library');
-  await library.run(`for n in $(seq ${String(BULK_MIB / FILE_MIB)}); do ${write}; done`);
   await reportBackup('first backup of a directory', '--project library', `${library.directory}/media`);
   // A night later, the plugin checks again which repository it has.
   await sleep(sized(31_000, 0));
@@ -178,13 +182,9 @@ test('measures a snapshot after scattered writes', async () => {
   await host.shellOk('docker rm -f scattered; docker volume rm scattered', { timeoutMs: LONG_WAIT_MS });
 });
 
-// Direct writes keep the files out of the page cache, which the snapshot could not use.
 test('measures a backup beside plain restic', async () => {
-  const files = BULK_MIB / FILE_MIB;
   await createVolume(host, 'saved', { size: '10G', pool: 'instant' });
   await startIdle(host, 'saved', 'saved');
-  const write = `dd if=/dev/urandom of=/data/$n bs=1M count=${String(FILE_MIB)} iflag=fullblock oflag=direct`;
-  await inside(host, 'saved', `for n in $(seq ${String(files)}); do ${write}; done`);
   const directory = `/proc/${await host.ok('inspect', '--format', '{{.State.Pid}}', 'saved')}/root/data`;
   await reportBackup('first backup of a volume in use', 'saved', directory);
   const storedBytes = async () => Number.parseInt(await repository.run('du -sb $RESTIC_REPOSITORY'));
