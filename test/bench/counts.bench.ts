@@ -3,11 +3,12 @@
  * a request on hosts with more and more projects.
  */
 import { join } from 'node:path';
-import { afterAll, beforeAll, expect, test } from 'vitest';
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { startApplicationHost } from '../support/applications.js';
 import { openebsOk } from '../support/cli.js';
+import { startDashboard } from '../support/dashboard.js';
 import { waitFor } from '../support/exec.js';
-import { countFlushes, mountModelDisk } from '../support/flushes.js';
+import { countFlushes, type ModelDisk, mountModelDisk } from '../support/flushes.js';
 import type { LabHost } from '../support/lab.js';
 import { addProjects, projectNames } from '../support/many-projects.js';
 import {
@@ -19,6 +20,7 @@ import {
   startIdle,
   startProductHost,
 } from '../support/product.js';
+import { PoolLab, typeOk, untilHealed } from '../support/replicated-pool.js';
 import { POOLS } from '../support/snapshots.js';
 import { count, COUNTING_ENGINE, type Counts } from './counts.js';
 import { FLUSHES, WORK } from './figures.js';
@@ -38,6 +40,23 @@ afterAll(async () => {
   report('counts');
 });
 
+async function reportFlushes(on: LabHost, kind: keyof typeof FLUSHES, pool: string, disk: ModelDisk) {
+  await createVolume(on, pool, { pool, size: '1G' });
+  await startIdle(on, pool, pool);
+  const data = `/proc/${await on.ok('inspect', '--format', '{{.State.Pid}}', pool)}/root/data`;
+  for (const commit of ['overwrites', 'appends'] as const) {
+    const countIn = (directory: string) =>
+      countFlushes(on, disk, directory, commit, kind === 'replicated pool');
+    const plain = await countIn(`${disk.directory}/directory`);
+    atMost(`flushes for a commit that ${commit}, ${kind}`, await countIn(data), {
+      goal: FLUSHES[kind][commit],
+      unit: '',
+      yardstick: `fixed; a directory needs ${plain.toFixed(1)}`,
+    });
+  }
+  await on.shellOk(`docker rm -f ${pool}; docker volume rm ${pool}`);
+}
+
 test('counts the flushes of a commit', async () => {
   const [ext4, xfs] = [await mountModelDisk(host, 'ext4'), await mountModelDisk(host, 'xfs')];
   await host.shellOk(`cd ${POOLS}; mkdir on-ext4 on-xfs
@@ -48,20 +67,21 @@ test('counts the flushes of a commit', async () => {
     ['pool on XFS', 'on-xfs', xfs],
     ['pool in an image', 'in-image', ext4],
   ] as const;
-  for (const [kind, pool, disk] of pools) {
-    await createVolume(host, pool, { pool, size: '1G' });
-    await startIdle(host, pool, pool);
-    const data = `/proc/${await host.ok('inspect', '--format', '{{.State.Pid}}', pool)}/root/data`;
-    for (const commit of ['overwrites', 'appends'] as const) {
-      const plain = await countFlushes(host, disk, `${disk.directory}/directory`, commit);
-      atMost(`flushes for a commit that ${commit}, ${kind}`, await countFlushes(host, disk, data, commit), {
-        goal: FLUSHES[kind][commit],
-        unit: '',
-        yardstick: `fixed; a directory needs ${plain.toFixed(1)}`,
-      });
-    }
-    await host.shellOk(`docker rm -f ${pool}; docker volume rm ${pool}`);
-  }
+  for (const [kind, pool, disk] of pools) await reportFlushes(host, kind, pool, disk);
+});
+
+test.runIf(hasLongFigures)('counts the flushes on one host of a replicated pool', async () => {
+  const lab = new PoolLab({ settings: NO_TRASH });
+  onTestFinished(() => lab.close());
+  await lab.form();
+  const disk = await mountModelDisk(lab.host(1), 'ext4');
+  await typeOk(
+    lab.host(1),
+    `mkdir -p /var/lib/openebs/replicated; mount --bind ${disk.directory}/pool /var/lib/openebs/replicated
+    docker openebs pool create safe --replicas 3 --size 4G`,
+  );
+  await untilHealed(lab.host(1));
+  await reportFlushes(lab.host(1), 'replicated pool', 'safe', disk);
 });
 
 async function snapshotProject(): Promise<void> {
@@ -70,6 +90,13 @@ async function snapshotProject(): Promise<void> {
   const [status, text] = await exchange(socket, 'POST', '/v1/projects/snapshots', '{"project":"p1"}');
   expect(status, text).toBe(200);
   await waitFor('the snapshot has ended', () => ended() > before);
+}
+
+/** The dashboard reads everything again only after a change. */
+async function countOverview(): Promise<Counts> {
+  const dashboard = await startDashboard(host);
+  const read = `curl -sf --noproxy '*' -H 'Authorization: Bearer ${dashboard.secret}' ${dashboard.origin}/api/overview`;
+  return count(host, () => host.shellOk(read), snapshotProject).finally(() => dashboard.stop());
 }
 
 async function countRequests(size: number): Promise<Record<keyof typeof WORK, Counts>> {
@@ -81,8 +108,9 @@ async function countRequests(size: number): Promise<Record<keyof typeof WORK, Co
   };
   const volume = (round: number) => ({ Name: `of-${String(size)}-${String(round)}` });
   const call = (method: 'Mount' | 'Unmount') => () => ask(method, { ...volume(0), ID: 'bench' });
+  // An unusual size, because the plugin inspects each foreign loop device of the machine that has it too.
   const create = await count(host, (round) =>
-    ask('Create', { ...volume(round), Opts: { pool: 'instant', size: '1G' } }),
+    ask('Create', { ...volume(round), Opts: { pool: 'instant', size: '1027M' } }),
   );
   await call('Mount')();
   return {
@@ -94,9 +122,11 @@ async function countRequests(size: number): Promise<Record<keyof typeof WORK, Co
     remove: await count(host, (round) => ask('Remove', volume(round))),
     'snapshot of a project': await count(host, snapshotProject),
     'snapshot ls of a project': await count(host, () => askAdmin(host, '/v1/project-snapshots?name=p1')),
+    // The notifier reads the same.
     status: await count(host, () => openebsOk(host, 'status')),
     'project ls': await count(host, () => openebsOk(host, 'project ls')),
     'volume ls': await count(host, () => openebsOk(host, 'volume ls')),
+    'dashboard after a change': await countOverview(),
   };
 }
 

@@ -29,6 +29,7 @@ export const FLUSHES = {
   'pool on ext4': { overwrites: 2.2, appends: 4.4 },
   'pool on XFS': { overwrites: 1.2, appends: 4.4 },
   'pool in an image': { overwrites: 2.2, appends: 7.5 },
+  'replicated pool': { overwrites: 1.6, appends: 3.6 },
 };
 
 const work = (processes: number, calls: number, writes: number) => ({
@@ -48,6 +49,7 @@ export const WORK = {
   status: work(1, 3, 1),
   'project ls': work(1, 1, 1),
   'volume ls': work(1, 1, 1),
+  'dashboard after a change': work(1, 3, 1),
 };
 
 function rowsOf(table: Record<string, object>, nameOf: (row: string, column: string) => string) {
@@ -71,6 +73,8 @@ const THREE_COPIES = 'three OSDs share the two processors of one machine';
 export const figures = {
   counts: {
     ...rowsOf(FLUSHES, (pool, commit) => `flushes for a commit that ${commit}, ${pool}`),
+    'flushes for a commit that overwrites, replicated pool': { isLong: true },
+    'flushes for a commit that appends, replicated pool': { isLong: true },
     ...rowsOf(WORK, (request, kind) => `${request}: ${kind}`),
   },
   projects: {

@@ -19,12 +19,17 @@ export async function mountModelDisk(host: LabHost, type: 'ext4' | 'xfs'): Promi
   return { directory, device };
 }
 
-/** Returns the flushes for each commit of 8 KiB to a file in this directory. */
+/**
+ * Returns the flushes for each commit of 8 KiB to a file in this directory.
+ * @param hasOthers other programs flush the disk too, such as Ceph's monitor. This then subtracts the flushes
+ * of a pause that is as long as the commits.
+ */
 export async function countFlushes(
   host: LabHost,
   { device }: ModelDisk,
   directory: string,
   commit: 'overwrites' | 'appends',
+  hasOthers = false,
 ): Promise<number> {
   const [flushes, file] = [`awk '{ print $16 }' /sys/block/${device}/stat`, `${directory}/${commit}`];
   const start = commit === 'overwrites' ? '1m' : '8k';
@@ -32,5 +37,9 @@ export async function countFlushes(
   const script = `rm -f ${file}; xfs_io -f -c 'pwrite 0 ${start}' -c fsync ${file} >/dev/null; before=$(${flushes})
     for n in $(seq ${String(COMMITS)}); do xfs_io -c "pwrite $((n * 8))k 8k" -c fdatasync ${file} >/dev/null; sleep 0.01; done
     echo $(($(${flushes}) - before))`;
-  return Number(await host.shellOk(script)) / COMMITS;
+  const sinceMs = performance.now();
+  const all = Number(await host.shellOk(script));
+  const seconds = ((performance.now() - sinceMs) / 1000).toFixed(2);
+  const pause = `before=$(${flushes}); sleep ${seconds}; echo $(($(${flushes}) - before))`;
+  return (all - (hasOthers ? Number(await host.shellOk(pause)) : 0)) / COMMITS;
 }
