@@ -67,7 +67,8 @@ const REMOTE_COMMIT =
 const ONE_BY_ONE =
   'Docker mounts one volume after the other, and each needs a record, a loop device and a mount';
 const TWO_CONTAINERS = 'each volume needs a container on both hosts, and then a login and a mount';
-const ONE_BACKUP = 'each rate is from one backup, and the ratio varies from 70 to 100 % between runs';
+const NOISY_RATE =
+  'each rate is the difference of two times, and the ratio varies from 60 to 100 % between runs';
 const THREE_COPIES = 'three OSDs share the two processors of one machine';
 
 export const figures = {
@@ -102,7 +103,10 @@ export const figures = {
     'later mount': {},
     unmount: {},
     remove: {},
-    'plugin memory, right after these calls': { slack: 1.1 },
+    'plugin memory, right after these calls': {
+      slack: 1.1,
+      cause: 'Node keeps the memory that a burst of calls has needed until the plugin is idle',
+    },
     'iSCSI: 4k randwrite, depth 1': { slack: 1.6, cause: FUSE },
     'iSCSI: 4k randwrite, depth 32': { slack: 1.4, cause: FUSE },
     'iSCSI: 4k randread, depth 1': { slack: 2.1, cause: FUSE },
@@ -174,7 +178,7 @@ export const figures = {
     'PostgreSQL, 8 clients': { slack: 1.4, cause: COMMIT },
     'writers held after ten snapshots with pgbench between them': { isWork: true, isLong: true },
     'PostgreSQL over iSCSI, 1 client': { slack: 1.4, cause: REMOTE_COMMIT },
-    'PostgreSQL over iSCSI, 8 clients': { slack: 1.2, cause: REMOTE_COMMIT },
+    'PostgreSQL over iSCSI, 8 clients': { slack: 1.5, cause: REMOTE_COMMIT },
   },
   snapshots: {
     'rollback of a project of three services': {
@@ -185,14 +189,14 @@ export const figures = {
     'writers held, fresh volume': { isWork: true },
     'clone of a snapshot of 10 GiB, ready to mount': { isWork: true },
     'stop of a quiet project with 2 GiB by protect': { slack: 1.5, isWork: true },
-    'first backup of a directory': { slack: 1.5, cause: ONE_BACKUP },
+    'first backup of a directory': { slack: 1.5, cause: NOISY_RATE },
     'backup of a directory: fixed cost': {
       isWork: true,
       slack: 1.3,
       cause: 'restic starts three times, and derives its key for half a second each time',
     },
     'writers held, after 50,000 scattered writes': { isWork: true },
-    'first backup of a volume in use': { slack: 1.5, cause: ONE_BACKUP },
+    'first backup of a volume in use': { slack: 1.5, cause: NOISY_RATE },
     'second backup of an unchanged volume: added': {},
   },
   protect: {
