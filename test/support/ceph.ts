@@ -210,9 +210,11 @@ export class LabCeph {
     return pools.find(({ name }) => name === RBD_POOL)?.stats.stored ?? 0;
   }
 
+  /** A pool that is only `nearfull` or `backfillfull` still takes writes, and does not count. */
   async isFull(pool = RBD_POOL): Promise<boolean> {
     const pools = await this.ceph('osd', 'pool', 'ls', 'detail');
-    return new RegExp(`'${pool}' .* flags \\S*full`).test(pools);
+    const flags = new RegExp(`'${pool}' .* flags (\\S+)`).exec(pools)?.[1] ?? '';
+    return flags.split(',').includes('full');
   }
 
   /**

@@ -66,7 +66,11 @@ async function startWrite(container: string, text: string): Promise<() => Promis
   await one.ok('exec', '-d', container, 'sh', '-c', `${write(text)}; echo $? >/tmp/${text}`);
   const waiting =
     'read reads writes </sys/dev/block/$(stat -c %Hd:%Ld /data)/inflight; echo $((reads + writes))';
-  await waitFor('the write waits', async () => Number(await inside(one, container, waiting)) > 0);
+  await waitFor('the write waits', async () => {
+    const code = await inside(one, container, `cat /tmp/${text} 2>/dev/null || true`);
+    if (code !== '') throw new Error(`it has ended with exit code ${code}`);
+    return Number(await inside(one, container, waiting)) > 0;
+  });
   const result = () => inside(one, container, `grep . /tmp/${text}`);
   return () => waitFor('the write has ended', result, { ignoreErrors: true });
 }
