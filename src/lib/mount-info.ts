@@ -23,9 +23,23 @@ export interface MountEntry {
   readonly superOptions: readonly string[];
 }
 
+/**
+ * Makes a parser of a mount table return its last result while the text is the same. The mount of one volume
+ * reads such tables about ten times, and a host with 40 applications has hundreds of lines in them.
+ */
+export function reusingLast<T>(parse: (table: string) => T): (table: string) => T {
+  let last: { readonly table: string; readonly result: T } | undefined;
+  return (table) => {
+    if (last?.table !== table) last = { table, result: parse(table) };
+    return last.result;
+  };
+}
+
+const parseOwnMounts = reusingLast(parseMountInfo);
+
 /** Returns the mounts that this process sees, in the order in which they were mounted. */
-export async function readMounts(): Promise<MountEntry[]> {
-  return parseMountInfo(await readFile('/proc/self/mountinfo', 'utf8'));
+export async function readMounts(): Promise<readonly MountEntry[]> {
+  return parseOwnMounts(await readFile('/proc/self/mountinfo', 'utf8'));
 }
 
 /** Reads the mounts from the text of a file /proc/PID/mountinfo. */

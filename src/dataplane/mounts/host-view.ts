@@ -23,6 +23,7 @@ import {
   type MountEntry,
   parseMountInfo,
   readMounts,
+  reusingLast,
   type MountDifference,
   mountAt,
   mountpointsIn,
@@ -70,6 +71,8 @@ interface Directories {
   readonly parent: string;
   readonly onHost: string;
   readonly inPlugin: string;
+  /** Finds the mounts above and below `onHost` in the text of the host's mount table. */
+  readonly treeOf: (table: string) => MountTree;
 }
 
 /** Each change takes one or two steps. The limit ends the loop if a step has no effect. */
@@ -263,10 +266,12 @@ async function findDirectories(paths: HostPaths): Promise<Directories | null> {
   const parent = await findParentProcess(paths.view);
   if (parent === null) return null;
   await makeDirectory(paths, paths.state);
+  const onHost = await resolveLinks(path.join(parent, 'root'), paths.state);
   return {
     parent,
-    onHost: await resolveLinks(path.join(parent, 'root'), paths.state),
+    onHost,
     inPlugin: await realpath(paths.view(paths.state)),
+    treeOf: reusingLast((table) => parseTree(onHost, table)),
   };
 }
 
@@ -276,17 +281,16 @@ async function findHostProcess({ parent }: Directories): Promise<string> {
 }
 
 /** Falls back to init, as `findHostProcess` does, but needs only one call. */
-async function readHostMounts({ parent }: Directories): Promise<MountEntry[]> {
+async function readHostTree({ parent, treeOf }: Directories): Promise<MountTree> {
   const read = (process: string) => readFile(path.join(process, 'mountinfo'), 'utf8');
-  return parseMountInfo(await read(parent).catch(() => read(path.join(path.dirname(parent), '1'))));
+  return treeOf(await read(parent).catch(() => read(path.join(path.dirname(parent), '1'))));
 }
 
 /** Leaves out the mounts of containers and volumes, which change often. */
-async function readHostTree(directories: Directories): Promise<MountTree> {
-  const directory = directories.onHost;
+function parseTree(directory: string, table: string): MountTree {
   const isRelated = ({ mountpoint }: MountEntry) =>
     contains(directory, mountpoint) || contains(mountpoint, directory);
-  return { directory, mounts: (await readHostMounts(directories)).filter(isRelated) };
+  return { directory, mounts: parseMountInfo(table).filter(isRelated) };
 }
 
 /**
