@@ -73,7 +73,10 @@ export class RecordCache {
   #current = false;
   readonly #loaded: LoadedCache;
   readonly #options: RecordCacheOptions;
+  /** Only `#set` changes it. */
   readonly #entries: Map<string, Entry>;
+  /** Prefix -> its entries, until the next change. Each lookup of a volume lists several short prefixes. */
+  readonly #lists = new Map<string, readonly Entry[]>();
   /** Prefix -> the last revision that its watch has reported. */
   readonly #reported = new Map<string, number>();
   /** Key -> revision of a write or read of this process that the watch has not reported yet. */
@@ -127,8 +130,11 @@ export class RecordCache {
     return this.#entries.get(key) ?? null;
   }
 
-  list(prefix: string): Entry[] {
-    return [...this.#entries.values()].filter((entry) => entry.key.startsWith(prefix));
+  list(prefix: string): readonly Entry[] {
+    const entries =
+      this.#lists.get(prefix) ?? [...this.#entries.values()].filter(({ key }) => key.startsWith(prefix));
+    this.#lists.set(prefix, entries);
+    return entries;
   }
 
   /** Reads one key from shared state, linearizably, and remembers the result. */
@@ -170,13 +176,13 @@ export class RecordCache {
    */
   async assume(key: string, value: string): Promise<void> {
     this.#ahead.delete(key);
-    this.#entries.set(key, { key, value, createRevision: 0, modRevision: 0 });
+    this.#set(key, { key, value, createRevision: 0, modRevision: 0 });
     await this.#save();
   }
 
   /** Removes what is known of this key, until shared state reports it again. */
   forget(key: string): void {
-    this.#entries.delete(key);
+    this.#set(key, null);
     this.#ahead.delete(key);
     this.#saveSoon();
   }
@@ -237,6 +243,7 @@ export class RecordCache {
     const before = this.#entries.get(key);
     if (entry) this.#entries.set(key, entry);
     else this.#entries.delete(key);
+    this.#lists.clear();
     return before?.modRevision !== entry?.modRevision || before?.value !== entry?.value;
   }
 

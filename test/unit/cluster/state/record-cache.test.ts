@@ -64,6 +64,24 @@ describe('the cache', () => {
     await cache.close();
   });
 
+  it('filters a prefix once, and again after each kind of change', async () => {
+    const { state, send } = scripted();
+    const cache = await open(state);
+    const values = () => cache.list('/p/').map(({ value }) => value);
+    expect(cache.list('/p/')).toBe(cache.list('/p/'));
+    await cache.record(5, [{ put: '/p/a', value: 'own' }]);
+    expect(values()).toEqual(['own']);
+    send({ type: 'changes', revision: 6, changes: [{ type: 'put', entry: entry('/p/b', 'seen', 6) }] });
+    expect(values()).toEqual(['own', 'seen']);
+    await cache.assume('/p/c', 'assumed');
+    expect(values()).toEqual(['own', 'seen', 'assumed']);
+    cache.forget('/p/a');
+    expect(values()).toEqual(['seen', 'assumed']);
+    await cache.refresh(ctx, '/p/b');
+    expect(values()).toEqual(['assumed']);
+    await cache.close();
+  });
+
   it('keeps its own deletion when older events arrive, and accepts newer ones', async () => {
     const { state, send } = scripted();
     const cache = await open(state);
