@@ -1,5 +1,5 @@
 /**
- * Compares a volume in a Ceph pool with `qemu-img bench` on the same RBD image, which uses no FUSE, loop
+ * Compares a volume in a Ceph pool with `qemu-img bench` on an equal RBD image, which uses no FUSE, loop
  * device or file system.
  */
 import { writeFileSync } from 'node:fs';
@@ -117,34 +117,18 @@ async function qemuBench(image: string, { rw, block, depth }: Job, requests: num
   return requestsPerSecond(output, requests);
 }
 
-/** Requests per second. */
-interface Figures {
-  readonly volume: number;
-  readonly direct: number;
-}
-
-/** Runs each job through a new volume and then directly on its image. */
-async function measureJobs(name: string): Promise<Figures[]> {
-  await createVolume(host, name, { pool: 'ceph', size: `${String(FILE_MIB + 128)}M` });
-  await startIdle(host, 'fio', name);
-  await writeFile(host, 'fio');
-  const throughVolume: number[] = [];
-  for (const job of JOBS) throughVolume.push(await fio(host, 'fio', job));
-  await host.ok('rm', '-f', 'fio');
-  await untilReleased(name);
-  const image = `openebs-${(await statusOf(host, name)).id}`;
-  // Ceph answers reads of unwritten parts faster.
-  await ceph.rbd('bench', image, '--io-type=write', '--io-size=4M', `--io-total=${String(FILE_MIB + 128)}M`);
-  const figures: Figures[] = [];
-  for (const [index, job] of JOBS.entries()) {
-    const volume = throughVolume[index] ?? NaN;
-    figures.push({
-      volume,
-      direct: await qemuBench(image, job, sized(Math.ceil(3 * volume), job.depth * 10)),
-    });
+async function compareWithQemu(image: string, job: Job): Promise<void> {
+  // They take turns, for about a second each, because the speed of a machine changes within seconds.
+  const [ours, theirs]: [number[], number[]] = [[], []];
+  for (let round = 0; round < sized(3, 1); round += 1) {
+    ours.push(await fio(host, 'fio', job, 1));
+    theirs.push(await qemuBench(image, job, sized(Math.ceil(1.5 * median(ours)), job.depth * 10)));
   }
-  await openebsOk(host, `volume rm --now ${name}`);
-  return figures;
+  atLeast(`Ceph: ${nameOf(job)}`, median(ours), {
+    goal: SHARE * median(theirs),
+    unit: unitOf(job),
+    yardstick: `60 % of qemu-img bench (${median(theirs).toFixed(0)})`,
+  });
 }
 
 test('measures the memory', async () => {
@@ -170,15 +154,18 @@ test('measures the memory', async () => {
 test('measures reads and writes', async () => {
   const settings = `[global]\nmon_host = ${ceph.monitors}\nkey = ${ceph.login.secret}\nkeyring = /dev/null\n`;
   writeFileSync(join(host.lib, 'ceph.conf'), settings);
-  const figures = await measureJobs('io');
-  for (const [index, job] of JOBS.entries()) {
-    const of = (side: keyof Figures) => figures[index]?.[side] ?? NaN;
-    atLeast(`Ceph: ${nameOf(job)}`, of('volume'), {
-      goal: SHARE * of('direct'),
-      unit: unitOf(job),
-      yardstick: `60 % of qemu-img bench (${of('direct').toFixed(0)})`,
-    });
-  }
+  const size = `${String(FILE_MIB + 128)}M`;
+  await createVolume(host, 'io', { pool: 'ceph', size });
+  await startIdle(host, 'fio', 'io');
+  await writeFile(host, 'fio');
+  await createVolume(host, 'direct', { pool: 'ceph', size });
+  const image = `openebs-${(await statusOf(host, 'direct')).id}`;
+  // Ceph answers reads of unwritten parts faster.
+  await ceph.rbd('bench', image, '--io-type=write', '--io-size=4M', `--io-total=${size}`);
+  for (const job of JOBS) await compareWithQemu(image, job);
+  await host.ok('rm', '-f', 'fio');
+  await untilReleased('io');
+  await openebsOk(host, 'volume rm --now io direct');
 });
 
 /** Takes a volume in the pool of the host through the commands that its users have. */
