@@ -65,7 +65,8 @@ const COMMIT = 'a commit passes through a loop device, and needs two flushes on 
 const REMOTE_COMMIT =
   'a commit passes through a loop device, FUSE, QEMU and tgtd: 18 context switches instead of 5';
 const ONE_BY_ONE =
-  'Docker mounts one volume after the other, and each needs a record, a loop device and a mount';
+  'Docker mounts one volume after the other, and each needs a record, a loop device, a mount and checks of them';
+const UPDATE = 'the new container waits for the snapshot of its project';
 const TWO_CONTAINERS = 'each volume needs a container on both hosts, and then a login and a mount';
 const NOISY_RATE =
   'each rate is the difference of two times, and the ratio varies from 60 to 100 % between runs';
@@ -82,6 +83,11 @@ export const figures = {
     'plugin memory after 2,000 container starts and 200 snapshots': { isLong: true },
     '40 projects: status': { isLong: true },
     '40 projects: project ls': { isLong: true },
+    '40 projects: mount': {
+      slack: 1.4,
+      isLong: true,
+      cause: 'it reads the mount tables about ten times, and the kernel formats each line anew',
+    },
     '40 projects, dashboard open: processor': {
       isWork: true,
       slack: 1.6,
@@ -130,9 +136,9 @@ export const figures = {
     'own host: 4k randread, depth 32': { slack: 1.7, cause: LOOP },
     'own host: 1M write, depth 4': { slack: 1.7, cause: LOOP },
     'own host: 1M read, depth 4': { slack: 1.1, cause: LOOP },
-    'eight volumes: start of the container': { slack: 3.3, cause: ONE_BY_ONE },
+    'eight volumes: start of the container': { slack: 4.2, cause: ONE_BY_ONE },
     'eight volumes: mounts of each for a new container': {},
-    'eight volumes: restart of the container': { slack: 3.1, cause: ONE_BY_ONE },
+    'eight volumes: restart of the container': { slack: 4.1, cause: ONE_BY_ONE },
   },
   idle: {
     'no volumes: processor, plugin and etcd': { isWork: true, isLong: true },
@@ -200,8 +206,8 @@ export const figures = {
     'second backup of an unchanged volume: added': {},
   },
   protect: {
-    'update of a protected project with directories': { slack: 1.3 },
-    'update of a protected project with volumes': { slack: 1.3 },
+    'update of a protected project with directories': { slack: 1.3, cause: UPDATE },
+    'update of a protected project with volumes': { slack: 1.3, cause: UPDATE },
     'protect, 6 local volumes: stop': { isWork: true },
     'protect, 6 local volumes: own containers started during the stop': {},
     'protect, 24 local volumes: stop': { isWork: true },

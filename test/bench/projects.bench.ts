@@ -6,9 +6,10 @@ import { startApplicationHost } from '../support/applications.js';
 import { openebsOk } from '../support/cli.js';
 import { startDashboard } from '../support/dashboard.js';
 import { sleep } from '../support/exec.js';
+import { exchange } from '../support/product.js';
 import type { LabHost } from '../support/lab.js';
 import { addProjects, copySnapshots, projectNames } from '../support/many-projects.js';
-import { createVolume } from '../support/product.js';
+import { createVolume, driverSocket } from '../support/product.js';
 import { snapshotOk, takeSnapshot } from '../support/snapshots.js';
 import { readProcesses } from './processes.js';
 import { atMost, hasLongFigures, median, report, sized, timedMs } from './table.js';
@@ -40,14 +41,36 @@ async function medianMs(command: string): Promise<number> {
   return median(times);
 }
 
+/** The median time for which Docker waits for the mount of a volume that was used before. */
+async function mountMs(): Promise<number> {
+  const socket = await driverSocket(host);
+  const body = JSON.stringify({ Name: 'probe', ID: 'bench' });
+  const call = async (method: string) => {
+    const [status, text] = await exchange(socket, 'POST', `/VolumeDriver.${method}`, body);
+    expect(status, text).toBe(200);
+  };
+  await createVolume(host, 'probe', { pool: 'instant', size: '100M' });
+  const times: number[] = [];
+  for (let round = 0; round < sized(15, 1); round += 1) {
+    times.push(await timedMs(() => call('Mount')));
+    await call('Unmount');
+    // The work that follows an unmount must not slow the next mount down.
+    await sleep(sized(500, 0));
+  }
+  await openebsOk(host, 'volume rm --now probe');
+  return median(times);
+}
+
 const pluginMb = () =>
   readProcesses(host).find(({ command }) => command.includes('dist/main.js'))!.residentMb;
 const COMMANDS = ['status', 'project ls'];
 const emptyMs: number[] = [];
+let emptyMountMs = NaN;
 
 test.runIf(hasLongFigures)('measures the commands on an empty host', async () => {
   await sleep(sized(25_000, 0));
   for (const command of COMMANDS) emptyMs.push(await medianMs(command));
+  emptyMountMs = await mountMs();
 });
 
 test.runIf(hasLongFigures)('measures the memory after many starts and snapshots', LONG, async () => {
@@ -90,6 +113,11 @@ test.runIf(hasLongFigures)('measures the commands with 40 projects', LONG, async
       unit: 'ms',
       yardstick: `1.5 x on an empty host (${emptyMs[index]!.toFixed(0)} ms)`,
     });
+  atMost('40 projects: mount', await mountMs(), {
+    goal: 1.5 * emptyMountMs,
+    unit: 'ms',
+    yardstick: `1.5 x on an empty host (${emptyMountMs.toFixed(0)} ms)`,
+  });
 });
 
 test.runIf(hasLongFigures)('measures that host with an open dashboard', LONG, async () => {

@@ -78,7 +78,14 @@ export function judge(figure: Measured, { cause, slack = 1, isWork }: Figure = {
   const limit = isMoreBetter ? goal / factor : goal * factor;
   const reaches = (bound: number) => (isMoreBetter ? value >= bound : value <= bound);
   const verdict = reaches(goal) ? 'ok' : reaches(limit) ? 'goal missed' : 'LIMIT BROKEN';
-  return { ...figure, cause, limit, slowness, verdict: isEmpty(figure) ? 'EMPTY' : verdict };
+  const machine = `this machine is ${slowness.toFixed(1)} times slower than the one of the goal`;
+  return {
+    ...figure,
+    cause: cause ?? (isWork && verdict === 'goal missed' && reaches(goal * slowness) ? machine : undefined),
+    limit,
+    slowness,
+    verdict: isEmpty(figure) ? 'EMPTY' : verdict,
+  };
 }
 
 /** Any value would reach a minimum of 0. */

@@ -22,3 +22,11 @@ it('a slower machine widens only the limit of work with a fixed goal', () => {
   expect(judge(figure, { isWork: true }, 3)).toMatchObject({ goal: 100, limit: 300, verdict: 'goal missed' });
   expect(judge(figure, {}, 3)).toMatchObject({ limit: 100, verdict: 'LIMIT BROKEN' });
 });
+
+it('blames a slower machine for a missed goal only as far as it is slower', () => {
+  const figure = { name: '', unit: '', yardstick: '', goal: 100, isMoreBetter: false };
+  const causeOf = (value: number, isWork: boolean) =>
+    judge({ ...figure, value }, { isWork, slack: 2 }, 2).cause;
+  expect(causeOf(200, true)).toContain('2.0 times slower');
+  expect([causeOf(100, true), causeOf(201, true), causeOf(200, false)]).toEqual(new Array(3).fill(undefined));
+});
