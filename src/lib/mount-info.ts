@@ -4,6 +4,7 @@
  */
 import { readFile } from 'node:fs/promises';
 import path from 'node:path';
+import { reusingLast } from './reusing-last.js';
 
 /** One line of /proc/self/mountinfo (proc(5)). */
 export interface MountEntry {
@@ -23,18 +24,7 @@ export interface MountEntry {
   readonly superOptions: readonly string[];
 }
 
-/**
- * Makes a parser of a mount table return its last result while the text is the same. The mount of one volume
- * reads such tables about ten times, and a host with 40 applications has hundreds of lines in them.
- */
-export function reusingLast<T>(parse: (table: string) => T): (table: string) => T {
-  let last: { readonly table: string; readonly result: T } | undefined;
-  return (table) => {
-    if (last?.table !== table) last = { table, result: parse(table) };
-    return last.result;
-  };
-}
-
+/** One mount of a volume reads the table many times, and a large host has hundreds of lines in it. */
 const parseOwnMounts = reusingLast(parseMountInfo);
 
 /** Returns the mounts that this process sees, in the order in which they were mounted. */

@@ -16,6 +16,7 @@ import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { exists } from '../../lib/files.js';
 import { findParentProcess, resolveLinks } from '../../lib/host-root.js';
+import { reusingLast } from '../../lib/reusing-last.js';
 import { mustSucceed, runCommand } from '../command.js';
 import { makeDirectory } from '../directories.js';
 import type { HostPaths } from '../host-paths.js';
@@ -23,7 +24,6 @@ import {
   type MountEntry,
   parseMountInfo,
   readMounts,
-  reusingLast,
   type MountDifference,
   mountAt,
   mountpointsIn,
@@ -271,7 +271,7 @@ async function findDirectories(paths: HostPaths): Promise<Directories | null> {
     parent,
     onHost,
     inPlugin: await realpath(paths.view(paths.state)),
-    treeOf: reusingLast((table) => parseTree(onHost, table)),
+    treeOf: reusingLast((table: string) => parseTree(onHost, table)),
   };
 }
 

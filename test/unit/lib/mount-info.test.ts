@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { parseMountInfo, reusingLast } from '../../../src/lib/mount-info.js';
+import { parseMountInfo } from '../../../src/lib/mount-info.js';
 import { prunable } from '../../../src/dataplane/mounts/foreign-mounts.js';
 
 const lines = (...all: string[]) => parseMountInfo(`${all.join('\n')}\n`);
@@ -24,13 +24,6 @@ describe('mountinfo', () => {
       source: '/dev/loop3',
       superOptions: ['ro', 'stripe=4'],
     });
-  });
-
-  it('is parsed again only after a change, also after a change back', () => {
-    const parse = reusingLast(parseMountInfo);
-    const table = (mode: string) => `24 22 7:3 / /mnt rw - ext4 /dev/loop3 ${mode}\n`;
-    expect(parse(table('rw'))).toBe(parse(table('rw')));
-    expect(['ro', 'rw'].map((mode) => parse(table(mode))[0]?.superOptions)).toEqual([['ro'], ['rw']]);
   });
 
   it('distinguishes a read-only mount from a read-only file system', () => {
