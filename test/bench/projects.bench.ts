@@ -6,10 +6,9 @@ import { startApplicationHost } from '../support/applications.js';
 import { openebsOk } from '../support/cli.js';
 import { startDashboard } from '../support/dashboard.js';
 import { sleep } from '../support/exec.js';
-import { exchange } from '../support/product.js';
 import type { LabHost } from '../support/lab.js';
 import { addProjects, copySnapshots, projectNames } from '../support/many-projects.js';
-import { createVolume, driverSocket } from '../support/product.js';
+import { createVolume, driverSocket, exchange } from '../support/product.js';
 import { snapshotOk, takeSnapshot } from '../support/snapshots.js';
 import { readProcesses } from './processes.js';
 import { atMost, hasLongFigures, median, report, sized, timedMs } from './table.js';
@@ -46,8 +45,8 @@ async function mountMs(): Promise<number> {
   const socket = await driverSocket(host);
   const body = JSON.stringify({ Name: 'probe', ID: 'bench' });
   const call = async (method: string) => {
-    const [status, text] = await exchange(socket, 'POST', `/VolumeDriver.${method}`, body);
-    expect(status, text).toBe(200);
+    const [, text] = await exchange(socket, 'POST', `/VolumeDriver.${method}`, body);
+    expect(JSON.parse(text)).toMatchObject({ Err: '' });
   };
   await createVolume(host, 'probe', { pool: 'instant', size: '100M' });
   const times: number[] = [];
