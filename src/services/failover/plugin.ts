@@ -21,6 +21,7 @@ import { isCutOffFromTarget, serveTargetTest } from './takeover/target-test.js';
 import { rejectIfFailedOver } from './takeover/evictions.js';
 import { clusterExtension } from './cluster-extension.js';
 import { status } from './status.js';
+import { listFailovers } from './view.js';
 
 /** Has a file for each project of which this host is the standby, with its configuration. */
 const STANDBY_DIRECTORY = 'standby';
@@ -59,12 +60,11 @@ export const plugin: ServicePlugin<Preparation> = {
     takeovers.onSettled((name) => {
       preparation.check(name);
     });
-    const viewOf = ({ name, node: own }: ProjectRecord) =>
-      preparation
-        .views()
-        .find(
-          (one) => one.kind === 'project' && one.name === name && one.host === core.records.nodeName(own),
-        );
+    const viewOf = ({ name, node: own }: ProjectRecord) => {
+      const record = deps.failovers.get(name);
+      const views = listFailovers(deps, record ? [record] : []);
+      return views.find(({ host, kind }) => kind === 'project' && host === core.records.nodeName(own));
+    };
     projects.extend({
       ...createProjectExtension(viewOf),
       ...moveHooks(deps),

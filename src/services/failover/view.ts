@@ -43,7 +43,7 @@ export interface FailoverView {
 }
 
 /** Answers from the cache, also without etcd. */
-export function listFailovers(deps: FailoverDeps): FailoverView[] {
+export function listFailovers(deps: FailoverDeps, records = deps.failovers.all()): FailoverView[] {
   const nameOf = deps.records.nodeNames();
   const isCurrent = (record: FailoverRecord) =>
     isUnavailable(deps.liveness, record.node)
@@ -51,10 +51,7 @@ export function listFailovers(deps: FailoverDeps): FailoverView[] {
         deps.records.isOfCluster(record.node) || lastVersionOf(record) !== undefined
       : // The record of removed containers stays for a moment, because they may be in an update.
         record.takeover !== undefined || record.observed?.containers.length !== 0;
-  const all = deps.failovers
-    .all()
-    .filter(isCurrent)
-    .toSorted((one, other) => one.name.localeCompare(other.name));
+  const all = records.filter(isCurrent).toSorted((one, other) => one.name.localeCompare(other.name));
   return all.flatMap((record) => {
     const container = containerNameOf(record.name);
     const standby = (isDown(deps, record) ? record.former?.standby : record.standby) ?? null;
