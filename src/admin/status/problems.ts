@@ -32,11 +32,15 @@ export function problemsOf(status: Status, more: readonly Finding[] = []): Probl
     const causes = causedBy.map((host) => failures.find((failure) => failure.host === host));
     return level === 'note' || causes.includes(undefined) ? undefined : causes[0];
   };
+  const applications = currentApplications(status);
   const problems = findings
     .filter((finding) => causeOf(finding) === undefined)
     .map((finding) => {
-      const consequences = findings.filter((other) => causeOf(other) === finding);
-      const problem = { ...finding, ...impactOf(status, [finding, ...consequences]), consequences };
+      const consequences = finding.isHostFailure
+        ? findings.filter((other) => causeOf(other) === finding)
+        : [];
+      const impact = impactOf(status, applications, [finding, ...consequences]);
+      const problem = { ...finding, ...impact, consequences };
       return isRestarting(status, finding) ? asRestart(problem) : problem;
     });
   return problems.toSorted((one, other) => rankOf(one) - rankOf(other));
@@ -67,20 +71,29 @@ function rankOf({ atRisk, down, isHostFailure, level }: Problem): number {
   return atRisk.length > 0 ? 2 : 3;
 }
 
-function impactOf(documents: Documents, findings: readonly Finding[]): Pick<Problem, 'atRisk' | 'down'> {
+function impactOf(
+  documents: Documents,
+  applications: readonly Application[],
+  findings: readonly Finding[],
+): Pick<Problem, 'atRisk' | 'down'> {
   const namesOf = (some: readonly Finding[]) =>
-    [...new Set(some.flatMap((finding) => affectedBy(documents, finding)))].toSorted();
+    [...new Set(some.flatMap((finding) => affectedBy(documents, applications, finding)))].toSorted();
   const problems = findings.filter(({ level }) => level === 'wrong');
   const down = namesOf(problems.filter(({ isOutage }) => isOutage));
   return { down, atRisk: namesOf(problems).filter((name) => !down.includes(name)) };
 }
 
-function affectedBy(documents: Documents, { application, host, pool, volumes = [] }: Finding): string[] {
+function affectedBy(
+  documents: Documents,
+  applications: readonly Application[],
+  { application, host, pool, volumes = [] }: Finding,
+): string[] {
   if (application !== undefined) return [application];
   const nameOf = namesOfNodes(documents.nodes.nodes);
-  const inPool = documents.volumes.volumes.filter(({ status }) => pool !== undefined && status.pool === pool);
+  const inPool =
+    pool === undefined ? [] : documents.volumes.volumes.filter(({ status }) => status.pool === pool);
   const affected = new Set([...volumes, ...inPool.map(({ name }) => name)]);
-  return currentApplications(documents)
+  return applications
     .filter((one) => nameOf(one.node) === host || one.volumes.some((name) => affected.has(name)))
     .map(({ name }) => name);
 }
