@@ -120,7 +120,7 @@ export interface Access {
   detach(ctx: Ctx, volumeId: string, options?: DetachOptions): Promise<void>;
   /**
    * Returns the IDs of the volumes that have a device on this host, in any state. A quick list may include
-   * devices that have just gone.
+   * devices that have just gone, and those of other adapters.
    */
   list(isQuick?: boolean): Promise<string[]>;
   /**

@@ -46,8 +46,10 @@ export function createRbdAccess(options: RbdAccessOptions): Required<Access> {
     },
     observe: async (ctx, volumeId) =>
       (await isRbdInitiator(roles, volumeId)) ? initiators.observe(ctx, volumeId) : ABSENT,
-    async list() {
+    async list(isQuick) {
       const all = await initiators.list();
+      // Each change of a record asks for a quick list, and the kind of each initiator costs a read.
+      if (isQuick === true) return all;
       const isOwn = await Promise.all(all.map((volumeId) => isRbdInitiator(roles, volumeId)));
       return all.filter((_, index) => isOwn[index]);
     },
