@@ -75,7 +75,7 @@ export class RecordCache {
   readonly #options: RecordCacheOptions;
   /** Only `#set` changes it. */
   readonly #entries: Map<string, Entry>;
-  /** Prefix -> its entries, until the next change. Each lookup of a volume lists several short prefixes. */
+  /** Prefix -> its entries, until one changes. Each lookup of a volume lists several short prefixes. */
   readonly #lists = new Map<string, readonly Entry[]>();
   /** Prefix -> the last revision that its watch has reported. */
   readonly #reported = new Map<string, number>();
@@ -130,6 +130,7 @@ export class RecordCache {
     return this.#entries.get(key) ?? null;
   }
 
+  /** Returns the same array until an entry with the prefix changes. */
   list(prefix: string): readonly Entry[] {
     const entries =
       this.#lists.get(prefix) ?? [...this.#entries.values()].filter(({ key }) => key.startsWith(prefix));
@@ -243,7 +244,7 @@ export class RecordCache {
     const before = this.#entries.get(key);
     if (entry) this.#entries.set(key, entry);
     else this.#entries.delete(key);
-    this.#lists.clear();
+    for (const prefix of this.#lists.keys()) if (key.startsWith(prefix)) this.#lists.delete(prefix);
     return before?.modRevision !== entry?.modRevision || before?.value !== entry?.value;
   }
 

@@ -98,11 +98,9 @@ export class ProjectProblems {
    */
   #readRecords(): (found: Found) => unknown[] {
     const { records } = this.#deps;
-    const [live, deleted] = [records.volumes(), records.trash.all()];
+    const [live, deleted] = [records.volumesById(), records.trash.all()];
     return ({ volumes }) =>
-      volumes.map(
-        ({ id }) => live.find((one) => one.id === id) ?? deleted.find((one) => one.volume.id === id),
-      );
+      volumes.map(({ id }) => live.get(id ?? '') ?? deleted.find((one) => one.volume.id === id));
   }
 }
 

@@ -8,7 +8,7 @@ import { observeNetwork, type SavedImage, type SavedNetwork } from '../../docker
 import { AppError } from '../../errors.js';
 import { unlessAborted } from '../../lib/sleep.js';
 import type { DeletedVolume } from '../../volumes/records/trash-records.js';
-import { restorableVolumes } from '../../volumes/trash/deleted-volumes.js';
+import { isRestorable } from '../../volumes/trash/deleted-volumes.js';
 import type { ProjectDeps } from './deps.js';
 import { imagesOf, type SavedVolume } from './model/definition.js';
 import type { Manifest } from './model/manifest.js';
@@ -133,7 +133,8 @@ export class UsabilityCheck {
 
 /** Returns a saved volume if it can be restored from the trash. */
 export function findDeletedVolume(deps: ProjectDeps, { id }: SavedVolume): DeletedVolume | undefined {
-  return restorableVolumes(deps).find(({ volume }) => volume.id === id);
+  const deleted = id === null ? null : deps.records.trash.get(id);
+  return deleted && isRestorable(deps, deleted) ? deleted : undefined;
 }
 
 function stateOfRemoved(deps: ProjectDeps, manifest: Manifest, volume: SavedVolume): PartState {

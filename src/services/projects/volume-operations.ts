@@ -56,7 +56,8 @@ export async function haveSnapshots(
  * removed.
  */
 export function knownVolume({ records }: ProjectDeps, { id }: SavedVolume): VolumeRecord | null {
-  return records.volumes().find((one) => one.id === id && one.status !== 'removing') ?? null;
+  const volume = id === null ? undefined : records.volumesById().get(id);
+  return volume && volume.status !== 'removing' ? volume : null;
 }
 
 /** Like `knownVolume`, but asks shared state about the saved name first. */

@@ -227,6 +227,6 @@ async function deleteTemporarySnapshot(ctx: Ctx, core: Core, clone: Clone): Prom
   if (origin === undefined) return;
   await pools.of(origin.pool).snapshots.delete(ctx, origin, temporaryName(clone));
   snapshotSpace.released(origin.pool);
-  const volume = records.volumes().find(({ id }) => id === origin.volumeId);
+  const volume = records.volumesById().get(origin.volumeId);
   if (volume !== undefined) await snapshotChanges.note(ctx, volume);
 }

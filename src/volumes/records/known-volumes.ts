@@ -15,6 +15,7 @@ import type { RecordCache } from '../../cluster/state/record-cache.js';
 import { AppError, type ErrorCode } from '../../errors.js';
 import { attempt } from '../../lib/attempt.js';
 import { type NameOf, namesOfHosts } from '../../lib/host-names.js';
+import { reusingLast } from '../../lib/reusing-last.js';
 import type { Entry } from '../../cluster/state/state.js';
 import { beingRemovedError, incompleteVolumeError, reservedError } from '../volume-errors.js';
 import { isBookkeeping, replicaOn } from './volume.js';
@@ -34,6 +35,10 @@ export function nodeSettingsOf(cache: Pick<RecordCache, 'get'>, node: string): N
 export class KnownVolumes {
   /** For the records of services. */
   readonly cache: RecordCache;
+  readonly #byId = reusingLast(
+    (entries: readonly Entry[]) =>
+      new Map(decodeAll(records.volume, entries).map((volume) => [volume.id, volume])),
+  );
 
   constructor(cache: RecordCache) {
     this.cache = cache;
@@ -108,11 +113,17 @@ export class KnownVolumes {
    */
   hasRecordOf(volumeId: string): boolean {
     if (this.cache.get(keys.target(volumeId)) ?? this.cache.get(keys.attachment(volumeId))) return true;
+    if (this.volumesById().has(volumeId)) return true;
     return this.cache.list(keys.volumes).some(({ value }) => value.includes(`"${volumeId}"`));
   }
 
   volumes(): VolumeRecord[] {
     return decodeAll(records.volume, this.cache.list(keys.volumes));
+  }
+
+  /** Like `volumes`, for lookups. Later changes do not appear in the map. */
+  volumesById(): ReadonlyMap<string, VolumeRecord> {
+    return this.#byId(this.cache.list(keys.volumes));
   }
 
   /** Names of the volumes of which the node has a replica or the attachment. */
@@ -272,7 +283,10 @@ export class KnownVolumes {
   #namesOf(changed: readonly string[]): string[] {
     const isNamed = (key: string) => key.startsWith(keys.volumes);
     const named = changed.filter(isNamed).map((key) => key.slice(keys.volumes.length));
-    const others = new Set(changed.filter((key) => !isNamed(key)));
+    const others = new Set(
+      changed.filter((key) => key.startsWith(keys.targets) || key.startsWith(keys.attachments)),
+    );
+    if (others.size === 0) return [...new Set(named)];
     const belonging = this.volumes().filter(
       ({ id }) => others.has(keys.target(id)) || others.has(keys.attachment(id)),
     );

@@ -4,6 +4,7 @@
  * succeeds.
  */
 import type { Ctx } from '../../context.js';
+import { reusingLast } from '../../lib/reusing-last.js';
 import { keys } from '../../cluster/state/keys.js';
 import type { RecordCache, RecordedChange } from '../../cluster/state/record-cache.js';
 import {
@@ -13,7 +14,7 @@ import {
   type TargetRecord,
   type VolumeRecord,
 } from '../../cluster/state/records.js';
-import type { Comparison } from '../../cluster/state/state.js';
+import type { Comparison, Entry } from '../../cluster/state/state.js';
 import { unchanged } from '../../cluster/state/transaction.js';
 import { deleteIdKey, idKeys, putIdKey } from './id-keys.js';
 import { decodeAll } from './known-volumes.js';
@@ -45,6 +46,13 @@ const MAX_EARLY_DELETIONS = 200;
 export class TrashRecords {
   readonly #cache: RecordCache;
   readonly #transact: Transact;
+  /** Each lookup of a volume asks for its name, and a busy host has thousands of deleted volumes. */
+  readonly #indexOf = reusingLast((entries: readonly Entry[]) => {
+    const all = entries
+      .flatMap(({ key }) => this.get(key.slice(keys.trash.length)) ?? [])
+      .sort((one, other) => other.deletion.deletedAt.localeCompare(one.deletion.deletedAt));
+    return { all, byName: Map.groupBy(all, ({ volume }) => volume.name) };
+  });
 
   constructor(cache: RecordCache, transact: Transact) {
     this.#cache = cache;
@@ -52,11 +60,13 @@ export class TrashRecords {
   }
 
   /** Lists the deleted volumes of all hosts, the most recently deleted first. Skips damaged records. */
-  all(): DeletedVolume[] {
-    return this.#cache
-      .list(keys.trash)
-      .flatMap(({ key }) => this.get(key.slice(keys.trash.length)) ?? [])
-      .sort((one, other) => other.deletion.deletedAt.localeCompare(one.deletion.deletedAt));
+  all(): readonly DeletedVolume[] {
+    return this.#indexOf(this.#cache.list(keys.trash)).all;
+  }
+
+  /** Like `all`, but only those that had this name. */
+  named(name: string): readonly DeletedVolume[] {
+    return this.#indexOf(this.#cache.list(keys.trash)).byName.get(name) ?? [];
   }
 
   /** Null also for a damaged record. */

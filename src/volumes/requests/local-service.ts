@@ -20,7 +20,6 @@ import type { ConnectedDeps } from '../connected-deps.js';
 import { type NewVolume, readNewVolume } from '../placement.js';
 import { parseVolumeName, isControlledBy } from '../records/volume.js';
 import type { VolumeKey } from '../records/volume-records.js';
-import { restorableVolumes } from '../trash/deleted-volumes.js';
 import { mountFailure, beingRemovedError, incompleteVolumeError } from '../volume-errors.js';
 import { describeCloning, readNewClone, waitUntilCopied } from './cloning.js';
 import { createVolume, waitUntilCreated } from './creation.js';
@@ -273,8 +272,7 @@ export class LocalVolumeService implements VolumeService {
   /** Like `list`, with the status of each volume. */
   inspectAll(): readonly VolumeView[] {
     const hosts = knownHosts(this.#deps);
-    const deleted = restorableVolumes(this.#deps);
-    return this.#describeAll((volume) => viewVolume(this.#deps, volume, hosts, deleted));
+    return this.#describeAll((volume) => viewVolume(this.#deps, volume, hosts));
   }
 
   #describeAll<View>(describe: (volume: VolumeRecord) => View): (View | VolumeView)[] {

@@ -8,12 +8,11 @@ import type { AttachmentRecord, TargetRecord, VolumeRecord } from '../../cluster
 import { inspectedOptions } from '../../config/volume-options/options.js';
 import { describeGrowth } from '../records/growth.js';
 import type { UnreadableVolume } from '../records/known-volumes.js';
-import type { DeletedVolume } from '../records/trash-records.js';
 import { activeReplica, optionsOf, isStoredOn } from '../records/volume.js';
 import { describeCloning } from './cloning.js';
 import { healthOf, type KnownHosts, ownProblemOf, reportedProblemOf } from './volume-health.js';
 import type { VolumeListEntry, VolumeStatus, VolumeView } from './volume-service.js';
-import { restorableVolumes, restoreHint } from '../trash/deleted-volumes.js';
+import { restoreHint } from '../trash/deleted-volumes.js';
 import { describePopulating } from '../volume-errors.js';
 import type { ConnectedDeps } from '../connected-deps.js';
 
@@ -40,12 +39,7 @@ export function listVolume(
 }
 
 /** Returns the output of `docker volume inspect`. It contains no secrets. */
-export function viewVolume(
-  deps: ConnectedDeps,
-  volume: VolumeRecord,
-  hosts = knownHosts(deps),
-  deleted = restorableVolumes(deps),
-): VolumeView {
+export function viewVolume(deps: ConnectedDeps, volume: VolumeRecord, hosts = knownHosts(deps)): VolumeView {
   const { id, name } = volume;
   const options = optionsOf(volume);
   const { target, attachment, damage } = readRelated(deps, volume);
@@ -78,14 +72,14 @@ export function viewVolume(
       ...spaceOf(volume, space),
       ...deps.extensions.status(deps, volume),
       error: errors.filter((error) => error !== null).join('. Also, '),
-      ...restorableOf(name, deleted),
+      ...restorableOf(deps, name),
       repaired: deps.repairs.of(name),
     },
   };
 }
 
-function restorableOf(name: string, deleted: readonly DeletedVolume[]): Pick<VolumeStatus, 'restorable'> {
-  const restorable = restoreHint(name, deleted);
+function restorableOf(deps: ConnectedDeps, name: string): Pick<VolumeStatus, 'restorable'> {
+  const restorable = restoreHint(deps, name);
   return restorable === null ? {} : { restorable };
 }
 

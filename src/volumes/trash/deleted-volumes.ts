@@ -33,11 +33,14 @@ export interface DeletedVolumeView {
 }
 
 /** Lists the volumes that can be restored, the most recently deleted first. */
-export function restorableVolumes({ node, records }: Deps): DeletedVolume[] {
-  return records.trash.all().filter(({ volume, deletion }) => {
-    const host = storingNode(volume) ?? node;
-    return !deletion.isPurging && (host === node || records.isOfCluster(host));
-  });
+export function restorableVolumes(deps: Deps): DeletedVolume[] {
+  return deps.records.trash.all().filter((deleted) => isRestorable(deps, deleted));
+}
+
+/** False if it is being purged, or if its host has left the cluster. */
+export function isRestorable({ node, records }: Deps, { volume, deletion }: DeletedVolume): boolean {
+  const host = storingNode(volume) ?? node;
+  return !deletion.isPurging && (host === node || records.isOfCluster(host));
 }
 
 /**
@@ -59,8 +62,8 @@ export function viewDeleted({ records }: Deps, { volume, deletion }: DeletedVolu
 }
 
 /** Tells the user of a volume how to get an earlier one with the same name back. Null: there is none. */
-export function restoreHint(name: string, restorable: readonly DeletedVolume[]): string | null {
-  const [newest, ...older] = restorable.filter(({ volume }) => volume.name === name);
+export function restoreHint(deps: Deps, name: string): string | null {
+  const [newest, ...older] = deps.records.trash.named(name).filter((deleted) => isRestorable(deps, deleted));
   if (newest === undefined) return null;
   const { deletedAt, expiresAt } = newest.deletion;
   const more = older.length === 0 ? '' : '. "docker openebs volume ls --deleted" also lists older ones';

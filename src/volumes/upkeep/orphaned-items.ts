@@ -63,7 +63,7 @@ async function lastCopies({ paths, pools, records }: OrphanedItemDeps): Promise<
   // The old data in a shared pool becomes the volume again, or `orphanedData` reports it.
   return (await pools.collect('host', (pool) => pool.listMoved())).flatMap((moved) => {
     const { volumeId } = moved;
-    const volume = records.trash.get(volumeId)?.volume ?? records.volumes().find(({ id }) => id === volumeId);
+    const volume = records.trash.get(volumeId)?.volume ?? records.volumesById().get(volumeId);
     const host = volume ? storingNode(volume) : records.readableTarget(volumeId)?.node;
     if (host === null || (host !== undefined && records.isOfCluster(host))) return [];
     return {

@@ -293,7 +293,7 @@ export class Upkeep {
    */
   async #checkHidden(volumeId: string): Promise<void> {
     const { background, records } = this.#deps;
-    const volume = records.volumes().find(({ id }) => id === volumeId);
+    const volume = records.volumesById().get(volumeId);
     if (volume) await this.#reconcileNamed(background, volume.name, new Set(), 'all');
   }
 

@@ -78,7 +78,7 @@ export class Reports implements BackupReports {
     repository: Pick<Repository, 'id' | 'name'>,
     found: readonly Decline<Backup>[],
   ): Promise<void> {
-    const record = this.#core.records.volumes().find(({ id }) => id === volume.id);
+    const record = this.#core.records.volumesById().get(volume.id);
     const known = (record && summaryOf(record).drops) ?? [];
     if (known.length + found.length === 0) return;
     const all = found.map((drop) => sizeDropOf(drop, repository));

@@ -248,7 +248,10 @@ export class BareSteps {
       tracker: stub<ProjectDeps['tracker']>({
         change: (_ctx, _project, change) => Promise.resolve(void (this.state = change(this.state))),
       }),
-      records: stub<ProjectDeps['records']>({ fetch: () => Promise.resolve(null), volumes: () => [] }),
+      records: stub<ProjectDeps['records']>({
+        fetch: () => Promise.resolve(null),
+        volumesById: () => new Map(),
+      }),
       store: stub<ProjectDeps['store']>({
         findState: () => Promise.resolve(this.state),
         list: () => Promise.resolve({ manifests: this.manifests, damaged: [] }),

@@ -50,8 +50,9 @@ export class BareProject {
       liveness: stub<ProjectDeps['liveness']>({ unavailableMs: (node) => (node === 'lost' ? 60_000 : 0) }),
       records: stub<ProjectDeps['records']>({
         complete: true,
-        trash: stub<ProjectDeps['records']['trash']>({ all: () => [] }),
+        trash: stub<ProjectDeps['records']['trash']>({ all: () => [], get: () => null }),
         volumes,
+        volumesById: () => new Map(volumes().map((one) => [one.id, one])),
         volume,
         readableVolume: volume,
         fetch: (_ctx, name) => Promise.resolve(volume(name)),

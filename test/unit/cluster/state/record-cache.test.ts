@@ -68,7 +68,7 @@ describe('the cache', () => {
     const { state, send } = scripted();
     const cache = await open(state);
     const values = () => cache.list('/p/').map(({ value }) => value);
-    expect(cache.list('/p/')).toBe(cache.list('/p/'));
+    const unchanged = cache.list('/p/other/');
     await cache.record(5, [{ put: '/p/a', value: 'own' }]);
     expect(values()).toEqual(['own']);
     send({ type: 'changes', revision: 6, changes: [{ type: 'put', entry: entry('/p/b', 'seen', 6) }] });
@@ -79,6 +79,7 @@ describe('the cache', () => {
     expect(values()).toEqual(['seen', 'assumed']);
     await cache.refresh(ctx, '/p/b');
     expect(values()).toEqual(['assumed']);
+    expect(cache.list('/p/other/')).toBe(unchanged);
     await cache.close();
   });
 

@@ -27,7 +27,7 @@ function restoreNames(names: Record<string, string>): Promise<void> {
     pathMounts: noPathMounts(),
     records: stub<ProjectDeps['records']>({
       volume,
-      volumes,
+      volumesById: () => new Map(volumes().map((one) => [one.id, one])),
       fetch: (_ctx, name) => Promise.resolve(volume(name)),
     }),
     engine: asEngine(new MemoryEngine()),

@@ -70,7 +70,7 @@ const look = (containers: string[], isAlive = false, { here = [], elsewhere = []
       trash: stub({ get: () => null }),
       nodeName: (id) => id,
       volume: () => null,
-      volumes: () => [],
+      volumesById: () => new Map(),
       readableVolume: () => null,
       readableTarget: (id) =>
         id === 'vknown1111' ? ({ volume: 'db', node: 'FORMER' } as TargetRecord) : null,
