@@ -1,7 +1,7 @@
 /** Prints the figures of the last `make bench`, the worst verdicts last, where the reader's eye is. */
 import { readdirSync, readFileSync } from 'node:fs';
 import { table } from '../../src/cli/output/table.js';
-import { FOLDER, hasLongFigures, median, type Row } from './table.js';
+import { FOLDER, hasLongFigures, type Row } from './table.js';
 
 const rows = readdirSync(FOLDER)
   .filter((file) => file.endsWith('.json'))
@@ -27,10 +27,10 @@ for (const verdict of ['ok', 'goal missed', 'EMPTY', 'LIMIT BROKEN'] as const) {
   for (const { cause, name } of rows.filter((row) => row.verdict === verdict))
     if (verdict === 'goal missed') console.log(`${name}: ${cause ?? 'the cause is not known'}`);
 }
-const slowness = median(rows.map((row) => row.slowness));
+const slowness = Math.max(...rows.map((row) => row.slowness));
 if (slowness >= 1.1)
   console.log(
-    `This machine is about ${slowness.toFixed(1)} times slower than the one of the limits. The limits of fixed times and of processor time are that much wider.`,
+    `This machine was up to ${slowness.toFixed(1)} times slower than the one of the limits. The limits of fixed times and of processor time grow with that.`,
   );
 if (!hasLongFigures)
   console.log(

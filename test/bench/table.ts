@@ -24,7 +24,7 @@ interface Measured extends Expected {
 export interface Row extends Measured {
   readonly cause: string | undefined;
   readonly limit: number;
-  /** See `measureSlowness`. */
+  /** See `measureSlowness`. It is 1 for a figure without `isWork`. */
   readonly slowness: number;
   readonly verdict: 'ok' | 'goal missed' | 'LIMIT BROKEN' | 'EMPTY';
 }
@@ -47,16 +47,22 @@ export const BULK_MIB = process.env['BENCH'] === 'long' ? 2048 : sized(512, 8);
 /** Gets a file for each bench. */
 export const FOLDER = isShort ? 'build/bench-short' : 'build/bench';
 
-const measured: Measured[] = [];
+const measured: (Measured & Pick<Row, 'slowness'>)[] = [];
+
+/** Measures the machine beside each figure that depends on it, because its speed changes within minutes. */
+function add(figure: Measured): void {
+  const isWork = Object.values<Record<string, Figure>>(figures).some((known) => known[figure.name]?.isWork);
+  measured.push({ ...figure, slowness: isWork && !isShort ? measureSlowness() : 1 });
+}
 
 /** Adds a figure that should not be above its goal. */
 export function atMost(name: string, value: number, expected: Expected): void {
-  measured.push({ name, value, ...expected, isMoreBetter: false });
+  add({ name, value, ...expected, isMoreBetter: false });
 }
 
 /** Adds a figure that should not be below its goal. */
 export function atLeast(name: string, value: number, expected: Expected): void {
-  measured.push({ name, value, ...expected, isMoreBetter: true });
+  add({ name, value, ...expected, isMoreBetter: true });
 }
 
 /** How long Node takes to start and end on the machine on which the limits were chosen. */
@@ -104,8 +110,7 @@ export function save(file: string, content: string): void {
  */
 export function report(bench: keyof typeof figures): void {
   const known: Record<string, Figure> = figures[bench];
-  const slowness = isShort ? 1 : measureSlowness();
-  const rows = measured.map((figure) => judge(figure, known[figure.name], slowness));
+  const rows = measured.map((figure) => judge(figure, known[figure.name], figure.slowness));
   save(`${bench}.json`, `${JSON.stringify(rows, null, 2)}\n`);
   const wanted = Object.keys(known).filter((name) => hasLongFigures || !known[name]?.isLong);
   const names = rows.map(({ name }) => name);
