@@ -191,7 +191,11 @@ export const figures = {
       slack: 2.6,
       cause: 'it then watches containers without a health check for 2 s, which `compose up` does not',
     },
-    'snapshot of a mounted 10 GiB volume': { isWork: true },
+    'snapshot of a mounted 10 GiB volume': {
+      isWork: true,
+      slack: 1.5,
+      cause: 'the writers wait for a third of it, and it also saves each step in etcd and on the disk',
+    },
     'writers held, fresh volume': { isWork: true },
     'clone of a snapshot of 10 GiB, ready to mount': { isWork: true },
     'stop of a quiet project with 2 GiB by protect': { slack: 1.5, isWork: true },
