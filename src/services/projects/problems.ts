@@ -28,7 +28,7 @@ interface Found {
 interface Kept extends Found {
   readonly atMs: number;
   readonly stamp: string;
-  /** What `#recordsOf` has returned. */
+  /** What the function of `#readRecords` has returned. */
   readonly records: readonly unknown[];
 }
 
@@ -84,12 +84,21 @@ export class ProjectProblems {
   async #of(ctx: Ctx, check: UsabilityCheck, project: string, maxAgeMs: number) {
     const stamp = `${await this.#deps.store.stampOf(project)} ${String(this.#changes)}`;
     const kept = this.#kept.get(project);
-    const isFresh = kept?.stamp === stamp && !kept.isVolatile && Math.abs(Date.now() - kept.atMs) < maxAgeMs;
+    const isFresh =
+      kept?.stamp === stamp &&
+      !kept.isVolatile &&
+      !this.#hasDeletedVolume(kept) &&
+      Math.abs(Date.now() - kept.atMs) < maxAgeMs;
     const recordsOf = this.#readRecords();
     if (isFresh && recordsOf(kept).every((one, index) => one === kept.records[index])) return kept.problems;
     const found = await problemsOf(ctx, this.#deps, check, project);
     this.#kept.set(project, { ...found, atMs: Date.now(), stamp, records: recordsOf(found) });
     return found.problems;
+  }
+
+  /** The advice for a volume in the trash also depends on the hosts, and on the names of other volumes. */
+  #hasDeletedVolume({ volumes }: Found): boolean {
+    return volumes.some(({ id }) => id !== null && this.#deps.records.trash.get(id) !== null);
   }
 
   /**

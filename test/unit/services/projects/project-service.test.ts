@@ -701,6 +701,17 @@ describe('a snapshot that cannot be used', () => {
     expect(await problems()).toEqual([expect.stringContaining('before the last rollback, cannot be used')]);
   });
 
+  it('advises a name that is still free, for as long as its volume is in the trash', async () => {
+    await succeeded(beginSnapshot('good'));
+    await replaceVolumes();
+    const { keptAs } = await succeeded(beginRollback('good', first));
+    await shop.removeVolume(`data-${keptAs}`);
+    const advisedName = async () => /--as (data.*?)"/.exec((await problems()).join())?.[1] ?? '';
+    const taken = await advisedName();
+    await shop.createVolume(taken, 'other rows');
+    expect(await advisedName()).not.toBeOneOf([taken, '']);
+  });
+
   it('is listed with the part that it lacks, and is no problem once a newer one exists', async () => {
     await succeeded(beginSnapshot('one'));
     shop.snapshots.delete('files');
