@@ -74,6 +74,18 @@ hash_of() {
     ) | sha256sum | cut -c1-64
 }
 
+# source_commit: prints the commit of the source, with "-dirty" if the code differs from it. Prints nothing if it is unknown.
+source_commit() {
+    if [ -e "$top/.git" ] && commit=$(git -C "$top" rev-parse --verify --quiet HEAD 2>/dev/null); then
+        changes=$(git -C "$top" --no-optional-locks status --porcelain -- src plugin config.json package.json package-lock.json)
+        printf '%.8s%s\n' "$commit" "${changes:+-dirty}"
+    else
+        # `git archive` replaces this text with the commit (.gitattributes).
+        # shellcheck disable=SC2016
+        printf '%s\n' '$Format:%H$' | sed -n 's/^\([0-9a-f]\{8\}\).*/\1/p'
+    fi
+}
+
 hash_text() { printf '%s\n' "$*" | sha256sum | cut -c1-64; }
 
 size_mb() { echo $((($(du -skx "$1" | cut -f1) + 1023) / 1024)); }

@@ -8,6 +8,8 @@ import { isatty } from 'node:tty';
 /** Defined by the build (plugin/build/cli.sh). */
 declare const OPENEBS_VERSION: string | undefined;
 const version = typeof OPENEBS_VERSION === 'string' ? OPENEBS_VERSION : 'unknown';
+declare const OPENEBS_COMMIT: string | undefined;
+const commit = typeof OPENEBS_COMMIT === 'string' && OPENEBS_COMMIT !== '' ? OPENEBS_COMMIT : undefined;
 
 /**
  * Docker reads this from each plugin before it shows help: https://docs.docker.com/engine/extend/cli_plugins/
@@ -35,6 +37,7 @@ async function main(args: readonly string[]): Promise<number> {
     env: process.env,
     extensions: await loadCliExtensions(),
     version,
+    commit,
     isRoot: process.getuid?.() === 0,
     sudoUser: SUDO_UID && SUDO_GID ? { uid: Number(SUDO_UID), gid: Number(SUDO_GID) } : undefined,
     isOnScreen,

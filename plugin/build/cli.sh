@@ -42,7 +42,8 @@ build_script() {
     # no import().
     PATH=$top/node_modules/.bin:$PATH esbuild "$top/src/cli-main.ts" "$@" --bundle --platform=node --target=node18 --format=cjs \
         --supported:dynamic-import=false --minify-syntax --legal-comments=none --log-level=warning "--inject:$work/page.mjs" --loader:.md=text \
-        --banner:js='#!/usr/bin/env node' "--define:OPENEBS_VERSION=\"$version\"" "--outfile=$work/docker-openebs" ||
+        --banner:js='#!/usr/bin/env node' "--define:OPENEBS_VERSION=\"$version\"" "--define:OPENEBS_COMMIT=\"$(source_commit)\"" \
+        "--outfile=$work/docker-openebs" ||
         die 'esbuild cannot bundle the command' 'see the messages above'
     chmod 755 "$work/docker-openebs"
     cmp -s "$work/docker-openebs" "$script" || mv "$work/docker-openebs" "$script"

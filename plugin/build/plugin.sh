@@ -12,7 +12,8 @@ rootfs=$build/plugin/rootfs
 [ -e "$top/config.json" ] || die 'config.json, the description of the plugin, is missing' 'restore it: git checkout config.json'
 [ -e "$top/node_modules/.package-lock.json" ] || die 'the npm packages are not installed' 'run: npm ci'
 
-plugin_hash=$(hash_text "$(cat "$build/image.hash") $(ceph_reference) $node_version $(hash_of src config.json package.json package-lock.json \
+commit=$(source_commit)
+plugin_hash=$(hash_text "$(cat "$build/image.hash") $(ceph_reference) $node_version $commit $(hash_of src config.json package.json package-lock.json \
     tsconfig.json plugin/build/base/common.sh plugin/build/base/plugin.sh plugin/build/plugin.sh plugin/build/cli.sh plugin/release/uninstall.sh \
     docs/troubleshooting.md docs/recovery.md)")
 
@@ -105,7 +106,8 @@ rm -rf "$app/dist/cli" "$app/dist/cli-main.js" "$app"/dist/services/*/cli
 cp "$node" "$build/plugin.new/rootfs/usr/bin/node"
 cp "$programs/openebs-mounter" "$build/plugin.new/rootfs/usr/bin/"
 chmod 755 "$build/plugin.new/rootfs/usr/bin/node" "$build/plugin.new/rootfs/usr/bin/openebs-mounter"
-cp "$top/package.json" "$top/config.json" "$app/"
+cp "$top/config.json" "$app/"
+sed "1s/{/{ \"commit\": \"$commit\",/" "$top/package.json" >"$app/package.json"
 cp -a "$modules" "$app/node_modules"
 (cd "$app" && "$top/node_modules/.bin/node" --input-type=module -e '
     import { pluginConfigWith } from "./dist/config/config.js";

@@ -64,11 +64,11 @@ const ENGINE_MS = 15_000;
  */
 export function openAdminSocket(ctx: Ctx, parts: AdminParts, mode: Serving | Refusing): AdminServer {
   const { host, cluster, volumes, maintenance } = parts;
-  const { paths, shared, version } = host;
+  const { paths, shared, build } = host;
   const serving = 'refusal' in mode ? null : mode;
   const view = clusterViewOf(host, cluster, serving?.clustering);
   const reports = reportRoutes({
-    health: () => ({ version, ...maintenance.health() }),
+    health: () => ({ ...build, ...maintenance.health() }),
     cluster: () => view.cluster(ctx),
     nodes: () => view.nodes(ctx),
     volumes: () => listVolumes(volumes.service.inspectAll(), volumes.deps),

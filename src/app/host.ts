@@ -18,8 +18,9 @@ import { rejectLostState } from './startup/lost-state.js';
 import {
   type LoadedIdentity,
   loadNodeIdentity,
+  type PluginBuild,
+  readPluginBuild,
   readPluginId,
-  readPluginVersion,
   saveCluster,
 } from './startup/node-identity.js';
 import { rejectSecondPlugin } from './startup/other-plugins.js';
@@ -57,8 +58,7 @@ export interface Host extends Pick<PluginProcess, 'appDirectory'> {
   readonly identity: LoadedIdentity;
   /** Name of the image of the plugin's own containers. */
   readonly image: string;
-  /** Version of the plugin. */
-  readonly version: string;
+  readonly build: PluginBuild;
   readonly shared: SharedState;
 }
 
@@ -92,11 +92,11 @@ export async function openHost(ctx: Ctx, plugin: PluginProcess): Promise<Host> {
   });
   await transition.catch(explain(service, 'the change to another cluster'));
   const identity = await loadNodeIdentity(paths, config.nodeId, async () => (await engine.info(ctx)).id);
-  const version = await readPluginVersion(appDirectory);
+  const build = await readPluginBuild(appDirectory);
   service.waitsFor('its certificates and settings');
   const shared = await connectState(ctx, config, { paths, roles, image, cluster: identity.cluster });
   const jobs = new ContainerJobs({ engine, paths, cluster: identity.cluster });
-  return { appDirectory, config, paths, engine, roles, jobs, repairs, identity, image, version, shared };
+  return { appDirectory, config, paths, engine, roles, jobs, repairs, identity, image, build, shared };
 }
 
 /**

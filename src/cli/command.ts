@@ -53,6 +53,8 @@ export interface Input {
 export interface ProcessContext {
   /** Version of `docker openebs`. */
   readonly version: string;
+  /** The commit that it was built from. Missing if the build did not know it. */
+  readonly commit?: string | undefined;
   readonly isRoot: boolean;
   /** Who has typed `sudo`. Missing without it. */
   readonly sudoUser?: { readonly uid: number; readonly gid: number } | undefined;

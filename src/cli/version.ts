@@ -4,13 +4,13 @@ import { facts } from './output/table.js';
 
 /** Runs `version`. It prints the version of this program even if the plugin does not answer. */
 export const showVersion: Run = async (_call, context) => {
-  const client = { version: context.version, node: process.version };
-  const own = ['docker openebs', client.version] as const;
+  const client = { version: context.version, commit: context.commit ?? null, node: process.version };
+  const own = ['docker openebs', describeBuild(client.version, client.commit)] as const;
   try {
-    const { version, node } = await context.admin.get('/v1/health');
+    const { version, commit = null, node } = await context.admin.get('/v1/health');
     return {
-      document: { client, plugin: { version, node }, error: '' },
-      text: facts([own, ['plugin', `${version} on host ${hostname()}`]]),
+      document: { client, plugin: { version, commit, node }, error: '' },
+      text: facts([own, ['plugin', `${describeBuild(version, commit)} on host ${hostname()}`]]),
     };
   } catch (reason) {
     if (!(reason instanceof Failure)) throw reason;
@@ -19,3 +19,7 @@ export const showVersion: Run = async (_call, context) => {
     return { document, text: facts([own]), notes: [message], exitCode };
   }
 };
+
+function describeBuild(version: string, commit: string | null): string {
+  return `${version} (commit ${commit ?? 'unknown'})`;
+}

@@ -22,6 +22,7 @@ let queries: EventsQuery[];
 
 const health: HealthMessage = {
   version: '0.1.0',
+  commit: '0a1b2c3d',
   node: 'ID-A',
   cluster: 'born',
   healthy: true,
@@ -359,13 +360,14 @@ describe('docker openebs', () => {
   it('version shows the versions of the command and the plugin, or only that of the command if the plugin does not answer', async () => {
     expect(await run('version')).toEqual({
       code: 0,
-      out: `docker openebs   0.1.0\nplugin           0.1.0 on host ${hostname()}\n`,
+      out: `docker openebs   0.1.0 (commit unknown)\nplugin           0.1.0 (commit 0a1b2c3d) on host ${hostname()}\n`,
       err: '',
     });
+    expect(await json('version')).toMatchObject({ client: { commit: null }, plugin: { commit: '0a1b2c3d' } });
     await close();
     const alone = await run('version');
     expect(alone.code).toBe(3);
-    expect(alone.out).toBe('docker openebs   0.1.0\n');
+    expect(alone.out).toBe('docker openebs   0.1.0 (commit unknown)\n');
     expect(alone.err).toMatch(/^no plugin listens at .*: correct --socket, or start the plugin\n$/);
     expect(await json('version')).toMatchObject({ client: { version: '0.1.0' }, plugin: null });
   });

@@ -2,6 +2,7 @@
  * `docker openebs` as an administrator uses it: the built script is in the folder where docker finds its CLI
  * plugins.
  */
+import { existsSync } from 'node:fs';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { checksOf, cliFolder as folder, openebs as openebsOn, untilStatus, withCli } from '../support/cli.js';
 import { startDashboard } from '../support/dashboard.js';
@@ -116,8 +117,11 @@ test('events filters by type, action and object', async () => {
   expect(await openebs('events --since tomorrow')).toMatchObject({ code: 2 });
 });
 
-test('version shows the versions of the command and the plugin', async () => {
-  expect(await runOk('version')).toMatch(/^docker openebs +\d+\.\d+\.\d+\nplugin +\d+\.\d+\.\d+ on host /);
+test('version shows the same version and commit for the command and the plugin', async () => {
+  const commit = existsSync('.git') ? '[0-9a-f]{8}(-dirty)?' : '\\w+';
+  expect(await runOk('version')).toMatch(
+    new RegExp(`^docker openebs +(\\d+\\.\\d+\\.\\d+ \\(commit ${commit}\\))\nplugin +\\1 on host `),
+  );
 });
 
 test("docker's own completion and the script for bash complete names of volumes", async () => {

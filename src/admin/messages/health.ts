@@ -11,6 +11,8 @@ import type { PathProblem } from '../../volumes/paths/path-mounts.js';
 /** GET /v1/health. Answered from memory. */
 export interface HealthMessage extends HealthReport {
   readonly version: string;
+  /** The commit that the plugin was built from. Missing if the build did not know it. */
+  readonly commit?: string | undefined;
 }
 
 export interface HealthReport {

@@ -196,7 +196,7 @@ async function describeNode(ctx: Ctx, parts: BackgroundParts): Promise<NodeDescr
     hostname: info.hostname,
     address: config.targetAddress,
     engineVersion: info.version,
-    pluginVersion: parts.host.version,
+    pluginVersion: parts.host.build.version,
     pools: await readPools(paths),
     // Labels from `docker openebs host label` override the setting NODE_LABELS, which overrides labels of the
     // engine.

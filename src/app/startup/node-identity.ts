@@ -121,9 +121,15 @@ export async function readPluginId(): Promise<string> {
   );
 }
 
-/** Reads the version from package.json in this directory. */
-export async function readPluginVersion(directory: string): Promise<string> {
+export interface PluginBuild {
+  readonly version: string;
+  /** Missing if the build did not know its commit. */
+  readonly commit?: string;
+}
+
+/** Reads package.json in this directory, to which plugin/build/plugin.sh has added the commit. */
+export async function readPluginBuild(directory: string): Promise<PluginBuild> {
   const text = await readFile(path.join(directory, 'package.json'), 'utf8');
-  const { version } = JSON.parse(text) as { version?: string };
-  return version ?? 'unknown';
+  const { version = 'unknown', commit } = JSON.parse(text) as Partial<PluginBuild>;
+  return commit ? { version, commit } : { version };
 }
