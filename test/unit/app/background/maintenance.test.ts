@@ -120,7 +120,7 @@ function start(
         });
       },
     }),
-    version: '1.2.3',
+    build: { version: '1.2.3' },
   });
   const parts: MaintenanceParts = {
     host,
