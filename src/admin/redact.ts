@@ -1,15 +1,28 @@
-/** Removes secrets from the answers of the admin socket. */
-import { isSecretName } from '../lib/secrets.js';
+/** Removes the plugin's own passwords and keys from the answers of the admin socket. */
 
-/**
- * Copies a JSON value and replaces secrets at any depth. The name of a field decides whether it is a secret.
- */
+/** The fields in which records have them. */
+export const SECRET_FIELDS: ReadonlySet<string> = new Set([
+  'adminSecret',
+  'chapSecret',
+  'credentials',
+  'monitorSecret',
+  'password',
+  'privateKey',
+  'secret',
+  'secretSum',
+  'secretUrl',
+]);
+
+/** Copies a JSON value, and replaces these fields at any depth. */
 export function redact<Value>(value: Value): Value;
 export function redact(value: unknown): unknown {
   if (Array.isArray(value)) return value.map(redact<unknown>);
   if (typeof value !== 'object' || value === null) return value;
   return Object.fromEntries(
-    Object.entries(value).map(([name, inner]) => [name, isSecretName(name) ? '[redacted]' : redact(inner)]),
+    Object.entries(value).map(([name, inner]) => [
+      name,
+      SECRET_FIELDS.has(name) ? '[redacted]' : redact(inner),
+    ]),
   );
 }
 

@@ -4,6 +4,7 @@ import { z } from 'zod';
 import { AppError } from '../errors.js';
 import { type DayStart, isTimeZone } from '../lib/day-start.js';
 import { parseDuration } from '../lib/duration.js';
+import { withoutPassword } from '../lib/secrets.js';
 import { quote } from '../lib/text.js';
 import { formatSize, MAX_VOLUME_BYTES, parseSize, sizeSyntax } from '../lib/size.js';
 
@@ -44,7 +45,7 @@ export function text<T>(read: (value: string) => T) {
 }
 
 function notAllowed(value: string, allowed: string): AppError {
-  return new AppError('invalid_argument', `${quote(value)} is not allowed: give ${allowed}`);
+  return new AppError('invalid_argument', `${quote(withoutPassword(value))} is not allowed: give ${allowed}`);
 }
 
 /** A setting that must match the pattern. `allowed` describes that for users. */

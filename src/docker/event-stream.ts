@@ -230,7 +230,7 @@ export class EventStream {
     if (event === null) {
       this.#counts.malformed += 1;
       if (this.#counts.malformed === 1)
-        this.#log.warn({ line: line.slice(0, 200) }, 'cannot parse a Docker event');
+        this.#log.warn({ characters: line.length }, 'cannot parse a Docker event');
       return;
     }
     const nanos = BigInt(event.timeNano);

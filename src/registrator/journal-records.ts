@@ -8,6 +8,7 @@
  * holds the records of one prefix and one host at a time, and the result.
  */
 import { createHash } from 'node:crypto';
+import { isDeepStrictEqual } from 'node:util';
 import { type Ctx, withDeadline } from '../context.js';
 import {
   actionName,
@@ -18,10 +19,10 @@ import {
 } from '../docker/docker-event.js';
 import { AppError } from '../errors.js';
 import { roleInEvent } from '../docker/container-labels.js';
-import { isSecret, mayBeCommand } from '../lib/secrets.js';
 import { keys } from '../cluster/state/keys.js';
 import { type EventRecord, records } from '../cluster/state/records.js';
 import type { Entry, State } from '../cluster/state/state.js';
+import { publicEvent } from './public-events.js';
 
 /**
  * A record further in the future than this comes from a wrong clock. Smaller differences between hosts are
@@ -52,19 +53,13 @@ export function isRoutineEvent(event: DockerEvent): boolean {
   return routineActions.includes(name) || isForFiles;
 }
 
-/**
- * The record of an event. A value that was cut ends in "…", and the record has `truncated`. The attributes
- * include labels, so values that look like secrets or commands are replaced.
- */
+/** The record of an event. A value that was cut ends in "…", and the record has `truncated`. */
 export function recordOf(node: string, event: DockerEvent): EventRecord {
   const attributes: [string, string][] = [];
   let bytes = 0;
   let truncated = false;
   for (const [name, value] of Object.entries(event.attributes)) {
-    const pair: [string, string] = [
-      cut(name, MAX_NAME),
-      isSecret(name, value) || isCommandLabel(event, name, value) ? '[redacted]' : cut(value, MAX_VALUE),
-    ];
+    const pair: [string, string] = [cut(name, MAX_NAME), cut(value, MAX_VALUE)];
     bytes += encodedBytes(pair[0]) + encodedBytes(pair[1]);
     if (pair[0] !== name || pair[1].endsWith('…')) truncated = true;
     if (bytes > MAX_ATTRIBUTES) {
@@ -77,7 +72,7 @@ export function recordOf(node: string, event: DockerEvent): EventRecord {
     schema: 1,
     node,
     type: event.type,
-    action: cut(withoutArguments(event.action), MAX_NAME),
+    action: cut(event.action, MAX_NAME),
     actor: cut(event.actorId, MAX_NAME),
     attributes: Object.fromEntries(attributes),
     scope: event.scope,
@@ -86,15 +81,18 @@ export function recordOf(node: string, event: DockerEvent): EventRecord {
   };
 }
 
-/** Only the events of containers and images have labels. Those of Compose are names and paths. */
-function isCommandLabel({ type }: DockerEvent, name: string, value: string): boolean {
-  const hasLabels = type === 'container' || type === 'image';
-  return hasLabels && !name.startsWith('com.docker.compose.') && mayBeCommand(name, value);
-}
+/** The types whose events have labels or settings of users. The plugin has no events of these types. */
+const TYPES_WITH_LABELS = ['container', 'image', 'daemon'];
 
-/** Removes the arguments of a command that runs in a container, because they can contain passwords. */
-function withoutArguments(action: string): string {
-  return /^(exec_\w+: \S+) /.exec(action)?.[1] ?? action;
+/**
+ * Returns the new value for a saved event that has more than `publicEvent` allows today. Null if the event
+ * can stay as it is.
+ */
+export function redactedValueOf(entry: Pick<Entry, 'key' | 'value'>): string | null {
+  const saved = records.event.decodeOrNull(entry);
+  if (saved === null || !TYPES_WITH_LABELS.includes(saved.type)) return null;
+  const allowed = publicEvent(saved);
+  return isDeepStrictEqual(allowed, saved) ? null : records.event.encode(allowed);
 }
 
 /**
@@ -167,8 +165,8 @@ export interface JournalQuery {
   /** Events with one of these types, e.g. `container`. Type `journal` reports missing events. */
   readonly types?: readonly string[] | undefined;
   /**
-   * Events with one of these actions. The part after a colon is optional: `exec_create` finds `exec_create:
-   * ls`.
+   * Events with one of these actions. The part after a colon is optional: `health_status` finds
+   * `health_status: healthy`.
    */
   readonly actions?: readonly string[] | undefined;
   /** ID of the object, at least its first 12 digits, or its name. */

@@ -8,8 +8,8 @@
  * replays, retries and restarts cause no duplicates.
  *
  * The keys are read once, at the start, and kept in memory, so trimming costs only deletes. The journal is
- * trimmed after each write and every few minutes. Only this node writes its records, and they never change,
- * so deletes need no comparison.
+ * trimmed after each write and every few minutes. Only this node writes its records, so deletes need no
+ * comparison. A record changes only at the start, if it has a value that may not leave this host.
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import { type Ctx, withDeadline } from '../context.js';
@@ -29,8 +29,10 @@ import {
   journalKey,
   noteOf,
   recordOf,
+  redactedValueOf,
   timeOf,
 } from './journal-records.js';
+import { publicEvent } from './public-events.js';
 
 export interface JournalOptions {
   state: State;
@@ -63,6 +65,8 @@ interface Loss {
 
 /** Attempts for a transaction that the store rejects for a permanent reason. */
 const MAX_REJECTIONS = 3;
+/** So many of the largest records fit into `batchBytes`. */
+const REDACTED_AT_ONCE = 25;
 
 /** Queues the events of the stream, writes them in groups, and deletes old records. */
 export class Journal {
@@ -70,6 +74,8 @@ export class Journal {
   readonly #limits: JournalLimits;
   readonly #queue: Put[] = [];
   #queuedBytes = 0;
+  /** The new values of saved events. */
+  readonly #toRedact: Put[] = [];
   readonly #index = new JournalIndex();
   readonly #closing = new AbortController();
   readonly #aborted = new AbortController();
@@ -89,7 +95,7 @@ export class Journal {
     this.#backoff = createBackoff({ minMs: this.#limits.retryMinMs, maxMs: this.#limits.retryMaxMs });
     this.#pace = createPace({ perSecond: this.#limits.bytesPerSecond, burst: this.#limits.burstBytes });
     this.#subscription = options.stream.subscribe((item) => {
-      this.accept(item);
+      this.accept(item.kind === 'event' ? { ...item, event: publicEvent(item.event) } : item);
     });
     this.#running = this.#run();
   }
@@ -114,7 +120,7 @@ export class Journal {
       );
   }
 
-  /** Queues an item. The journal does that itself for those of its stream. */
+  /** Queues an event of the plugin itself, with all its attributes. The journal follows its stream by itself. */
   accept(item: StreamItem): void {
     if (item.kind === 'dropout') {
       if (item.dropout.reason !== 'renewed')
@@ -158,6 +164,7 @@ export class Journal {
   async #run(): Promise<void> {
     let loaded = false;
     while (!loaded && !this.#aborted.signal.aborted) loaded = await this.#untilDone((ctx) => this.#load(ctx));
+    await this.#redactSaved();
     while (!this.#aborted.signal.aborted) {
       await this.#trim();
       if (!(await this.#workToDo())) return;
@@ -165,14 +172,29 @@ export class Journal {
       if (batch.length > 0) await this.#write(batch);
       // Limits the write rate. New events wait in the queue during this pause. If the queue overflows, the
       // oldest events are lost and counted.
-      const bytes = batch.reduce((sum, put) => sum + bytesOf(put), 0);
-      await this.#pace(bytes, this.#closing.signal);
+      await this.#pace(totalBytesOf(batch), this.#closing.signal);
     }
   }
 
   async #load(ctx: Ctx): Promise<void> {
     const { entries } = await this.#options.state.range(ctx, keys.eventsOf(this.#options.node));
-    for (const entry of entries) this.#index.add(entry.key, bytesOf(entry));
+    for (const entry of entries) {
+      const value = redactedValueOf(entry);
+      if (value !== null) this.#toRedact.push({ key: entry.key, value });
+      this.#index.add(entry.key, bytesOf({ key: entry.key, value: value ?? entry.value }));
+    }
+  }
+
+  /** The next start continues if the journal closes first. */
+  async #redactSaved(): Promise<void> {
+    while (this.#toRedact.length > 0 && !this.#closing.signal.aborted) {
+      const puts = this.#toRedact.splice(0, REDACTED_AT_ONCE);
+      const then = puts.map(({ key, value }) => ({ put: key, value }));
+      await this.#untilDone(async (ctx) => {
+        await this.#options.state.transact(ctx, { if: [], then });
+      });
+      await this.#pace(totalBytesOf(puts), this.#closing.signal);
+    }
   }
 
   /**
@@ -295,6 +317,10 @@ export class Journal {
 
 function bytesOf({ key, value }: Put): number {
   return Buffer.byteLength(key) + Buffer.byteLength(value);
+}
+
+function totalBytesOf(puts: readonly Put[]): number {
+  return puts.reduce((sum, put) => sum + bytesOf(put), 0);
 }
 
 interface JournalBounds {

@@ -221,7 +221,7 @@ const groups: readonly MetricGroup<Scrape>[] = [
       reconnects_total: 'Reconnects to the event stream. Some after a Docker restart are normal.',
       events_total: 'Events received, without duplicates.',
       duplicates_total: 'Events received again after a reconnect and skipped.',
-      malformed_total: 'Invalid lines in the event stream; the log has the first one.',
+      malformed_total: 'Invalid lines in the event stream.',
     },
     read: ({ stream }) => ({ all: { ...stream, reconnects: Math.max(0, stream.connects - 1) } }),
   },

@@ -406,7 +406,7 @@ function servicesOf(container: InspectedContainer, hostname: string, address: st
   const metadata = serviceMetadata(Config.Env ?? [], Config.Labels ?? {});
   if (!isServing(container) || 'ignore' in metadata) return [];
   const published = Object.entries(NetworkSettings.Ports ?? {}).filter(([, bindings]) => bindings?.length);
-  const { name: base = Config.Image.replace(/:.*/, ''), tags = '', ...attributes } = metadata;
+  const { name: base = Config.Image.replace(/:.*/, ''), tags = '' } = metadata;
   return published.flatMap(([exposed, bindings]) => {
     const [port = '', protocol = 'tcp'] = exposed.split('/');
     const udp = protocol === 'udp' ? ['udp'] : [];
@@ -420,7 +420,7 @@ function servicesOf(container: InspectedContainer, hostname: string, address: st
       port: Number(HostPort),
       protocol,
       tags: [...tags.split(',').filter((tag) => tag !== ''), ...udp],
-      attributes,
+      attributes: {},
     }));
   });
 }

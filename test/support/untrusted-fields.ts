@@ -6,6 +6,7 @@
 import { globSync, readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 import { z } from 'zod';
+import { SECRET_FIELDS } from '../../src/admin/redact.js';
 import { asList, asObject } from '../../src/lib/json.js';
 import type { OperationKind } from '../../src/operations/operation.js';
 
@@ -93,6 +94,16 @@ export function testUntrustedFields({ harmless, kinds, records, sources }: Untru
     expect(
       Object.entries(records).flatMap(([name, { shape }]) => unclassified('Records', name, shape)),
     ).toEqual([]);
+  });
+
+  it('the admin socket hides each field of a record whose name says that it is a secret', () => {
+    const schemas = JSON.stringify(
+      Object.values(records).map(({ shape }) =>
+        z.toJSONSchema(shape, { io: 'input', unrepresentable: 'any' }),
+      ),
+    );
+    const names = schemas.match(/(?<=")\w*(secret|passw|token|credential|privateKey)\w*(?=":)/gi) ?? [];
+    expect(names.filter((name) => !SECRET_FIELDS.has(name))).toEqual([]);
   });
 
   it('each text field of an operation that any host may ask for is classified', () => {

@@ -45,23 +45,12 @@ export function reportRoutes(deps: ReportRouteDeps) {
       isReadOnly: true,
       handle: async () => ({ neighbours: redact(await deps.neighbours()) }),
     }),
-    get('/v1/nodes', {
-      isReadOnly: true,
-      async handle(): Promise<NodesMessage> {
-        const { nodes, problem } = await deps.nodes();
-        // Redacts only labels. Other fields have names of pools and volumes as keys: a pool called "secrets"
-        // must stay visible.
-        return { nodes: nodes.map((node) => ({ ...node, labels: redact(node.labels) })), problem };
-      },
-    }),
+    get('/v1/nodes', { isReadOnly: true, handle: () => deps.nodes() }),
     get('/v1/volumes', { isReadOnly: true, handle: async () => redact(await deps.volumes()) }),
     get('/v1/events', {
       isReadOnly: true,
       input: eventsInput,
-      async handle(input): Promise<EventsMessage> {
-        const { events, truncated, damaged } = await deps.events(eventsQueryOf(input, Date.now()));
-        return { events: redact(events), truncated, damaged };
-      },
+      handle: (input) => deps.events(eventsQueryOf(input, Date.now())),
     }),
     get('/v1/registry', { handle: () => redact(deps.registry()) }),
     get('/v1/revision', { handle: async () => ({ revision: await deps.revision() }) }),

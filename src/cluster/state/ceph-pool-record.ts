@@ -1,4 +1,4 @@
-/** The format of the record of a Ceph pool. The name of the field `secret` makes `redact` hide it. */
+/** The format of the record of a Ceph pool. admin/redact.ts lists its field `secret`. */
 import { z } from 'zod';
 import { poolPattern } from '../../config/values.js';
 import { type Codec, codec } from './codec.js';

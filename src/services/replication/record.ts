@@ -27,7 +27,7 @@ export const addressShape = z
   .refine((value) => isIP(value) !== 0 && !value.includes('%'), 'not an IP address');
 export const secretShape = cephPoolShape.shape.secret;
 
-/** These values become lines of ceph.conf. `redact` hides the fields with the word `secret`. */
+/** These values become lines of ceph.conf. admin/redact.ts lists the secret ones. */
 export const settingsShape = z.object({
   name: cephPoolShape.shape.name,
   /** The ID of its Ceph. */

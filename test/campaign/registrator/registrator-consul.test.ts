@@ -69,11 +69,17 @@ const test = it.skipIf(whyNoConsul !== null);
 
 test('the registrator registers services with their checks in Consul', async () => {
   await startAgent();
-  await startWeb('checked', ['18085:85'], { NAME: 'checked', CHECK_TCP: 'true', REGION: 'eu' });
-  await host.ok('run', '-d', ...run, ...consul, '--services', '{"tags":"docker"}');
+  await startWeb('checked', ['18085:85'], {
+    NAME: 'checked',
+    CHECK_TCP: 'true',
+    REGION: 'eu',
+    ROLE_KEY: 'hunter2',
+  });
+  await host.ok('run', '-d', ...run, ...consul, '--services', '{"tags":"docker","attributes":"region"}');
   const named = async () => Object.values(await listServices()).find(({ Service }) => Service === 'checked');
   await waitFor('the service is registered', async () => (await named()) !== undefined);
   expect(await named()).toMatchObject({ Port: 18085, Tags: ['docker'], Meta: { region: 'eu' } });
+  expect(JSON.stringify(await listServices())).not.toContain('hunter2');
   expect(await checkOf((await named())?.ID ?? '')).toMatchObject({ Type: 'tcp' });
   await host.ok('pause', 'checked');
   await waitFor('the service of the paused container is removed', async () => (await named()) === undefined);

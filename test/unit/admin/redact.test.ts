@@ -6,14 +6,14 @@ describe('redact', () => {
     const value = {
       chapUser: 'u',
       chapSecret: 'x',
-      list: [{ Password: 'x', passwordFile: 'x', deep: { oldSecrets: ['x'] } }],
+      list: [{ password: 'x', secrets: 'a pool', deep: { credentials: { sshKey: 'x' } } }],
       none: null,
       n: 1,
     };
     expect(redact(value)).toEqual({
       chapUser: 'u',
       chapSecret: '[redacted]',
-      list: [{ Password: '[redacted]', passwordFile: '[redacted]', deep: { oldSecrets: '[redacted]' } }],
+      list: [{ password: '[redacted]', secrets: 'a pool', deep: { credentials: '[redacted]' } }],
       none: null,
       n: 1,
     });

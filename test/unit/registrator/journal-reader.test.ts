@@ -94,8 +94,8 @@ describe('readJournal', () => {
     ['types', { types: ['container'] }, ['c1', 'exec', '4f'.repeat(32)]],
     ['several types', { types: ['volume', 'journal'] }, ['data', 'a']],
     ['actions', { actions: ['create', 'dropout'] }, ['data', 'a']],
-    ["an action's name", { actions: ['exec_create'] }, ['exec']],
-    ['a whole action', { actions: ['exec_create: ls'] }, ['exec']],
+    ["an action's name", { actions: ['health_status'] }, ['probe']],
+    ['a whole action', { actions: ['health_status: healthy'] }, ['probe']],
     ['a part of an action', { actions: ['exec'] }, []],
     ['an id', { actor: 'c1' }, ['c1']],
     ['a name', { actor: 'web' }, ['c1', 'exec']],
@@ -104,7 +104,7 @@ describe('readJournal', () => {
     ['all of them', { types: ['container'], actions: ['start'], actor: 'web' }, ['c1']],
   ])('finds events by %s', async (_by, query, ids) => {
     await write('a', now - 9n, { actorId: 'c1' });
-    await write('a', now - 8n, { actorId: 'exec', action: 'exec_create: ls -l' });
+    await write('a', now - 8n, { actorId: 'probe', action: 'health_status: healthy' });
     await write('b', now - 7n, { actorId: '4f'.repeat(32), attributes: {} });
     await write('a', now - 6n, { type: 'volume', action: 'create', actorId: 'data', attributes: {} });
     await write('a', now - 5n, { type: 'journal', action: 'dropout', actorId: 'a', attributes: {} });

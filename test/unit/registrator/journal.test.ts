@@ -1,6 +1,7 @@
 import { afterEach, expect, test } from 'vitest';
 import type { DockerEvent, EventListener, Dropout, StreamItem } from '../../../src/docker/docker-event.js';
 import { Journal, type JournalLimits } from '../../../src/registrator/journal.js';
+import { journalKey, recordOf } from '../../../src/registrator/journal-records.js';
 import { keys } from '../../../src/cluster/state/keys.js';
 import { type EventRecord, records } from '../../../src/cluster/state/records.js';
 import { uniqueNano } from '../../fakes/engine-server.js';
@@ -107,7 +108,7 @@ test('writes up to a hundred events per transaction', async () => {
 
 test('keeps transactions far below the size limit of etcd', async () => {
   const { state, journal, send } = start({ batchBytes: 12_000 });
-  const attributes = { big: 'x'.repeat(4000) };
+  const attributes = { name: 'x'.repeat(4000) };
   send(...events(20).map((one) => ({ ...one, attributes })));
   await waitFor('all are written', () => journal.stats().written === 20);
   for (const { then } of state.transactions) expect(then.length).toBeLessThanOrEqual(6);
@@ -116,7 +117,7 @@ test('keeps transactions far below the size limit of etcd', async () => {
 test('limits the write rate in a flood of events, and counts the events that are lost', async () => {
   const bounds = { bytesPerSecond: 25_000, burstBytes: 10_000, queueRecords: 20, batchRecords: 10 };
   const { journal, send } = start(bounds);
-  const attributes = { big: 'x'.repeat(1000) };
+  const attributes = { name: 'x'.repeat(1000) };
   const began = performance.now();
   for (let round = 0; round < 30; round++) {
     send(...events(10).map((one) => ({ ...one, attributes })));
@@ -302,14 +303,14 @@ test('records a dropout in the stream, but not a renewed stream', async () => {
 test('cuts a huge label and marks the record as truncated', async () => {
   const { state, journal, send } = start();
   const attributes = Object.fromEntries(
-    Array.from({ length: 40 }, (_, n) => [`label${String(n)}`, 'é'.repeat(9000)]),
+    Array.from({ length: 40 }, (_, n) => [n === 0 ? 'name' : String(n).padEnd(900, 'x'), 'é'.repeat(9000)]),
   );
   send(event('start', { attributes }));
   await waitFor('it is written', () => journal.stats().written === 1);
   const [record] = await stored(state);
   expect(record).toMatchObject({ truncated: true });
   expect(JSON.stringify(record).length).toBeLessThan(20_000);
-  expect(record!.attributes['label0']).toHaveLength(1022);
+  expect(record!.attributes['name']).toHaveLength(1022);
 });
 
 test('saves the queued events when it closes', async () => {
@@ -331,4 +332,40 @@ test('closes in time while the store is unavailable, and logs that events are lo
     level: 'warn',
     msg: expect.stringContaining('events lost at shutdown') as string,
   });
+});
+
+test('saves no value of a label, but all that the plugin says in its own events', async () => {
+  const { state, journal, send } = start();
+  send(event('start', { attributes: { name: 'web', DB_PASS: 'hunter2' } }));
+  journal.accept(toItem(event('purge', { type: 'volume', attributes: { why: 'the pool is full' } })));
+  await waitFor('both are written', () => journal.stats().written === 2);
+  expect((await stored(state)).map(({ attributes }) => attributes)).toEqual([
+    { name: 'web', DB_PASS: '[redacted]' },
+    { why: 'the pool is full' },
+  ]);
+});
+
+test('removes the values of labels from the events that were saved with them', async () => {
+  const state = createFaultyState();
+  const ctx = { log: createLogLines().log, signal: AbortSignal.timeout(5000), requestId: 'test' };
+  const own = event('purge', { type: 'volume', attributes: { why: 'the pool is full' } });
+  const labeled = Array.from({ length: 60 }, () =>
+    event('exec_start: /notify/hunter2', { attributes: { name: 'web', DB_PASS: 'hunter2' } }),
+  );
+  const then = [own, ...labeled].map((one) => ({
+    put: journalKey(node, one),
+    value: records.event.encode(recordOf(node, one)),
+  }));
+  await state.transact(ctx, { if: [], then });
+
+  const { journal, send } = start({}, state);
+  send(event());
+  await waitFor('a new event is written', () => journal.stats().written === 1);
+  const found = await stored(state);
+  expect(found).toHaveLength(62);
+  expect(JSON.stringify(found)).not.toContain('hunter2');
+  expect(found.slice(0, 2)).toMatchObject([
+    { attributes: own.attributes },
+    { action: 'exec_start', attributes: { name: 'web', DB_PASS: '[redacted]' } },
+  ]);
 });

@@ -1,9 +1,10 @@
 /** The labels and environment variables with which a container describes its services. */
-import { isSecret, isSecretName, withoutPassword } from '../../../lib/secrets.js';
 import type { ContainerOfSubject } from '../policy.js';
 
 /** Keys that are fields of a service, not attributes. */
 const FIELDS = ['name', 'id', 'tags', 'ignore'];
+/** The attributes that need no option. */
+const KNOWN_ATTRIBUTES = ['network'];
 
 /**
  * Reads the metadata that a container declares for its services, by the rules of gliderlabs/registrator.
@@ -11,10 +12,13 @@ const FIELDS = ['name', 'id', 'tags', 'ignore'];
  * SERVICE_IGNORE and any other SERVICE_KEY apply to all ports, SERVICE_80_NAME to one port, and
  * SERVICE_53_UDP_NAME to one port and protocol. The most specific one counts; among equally specific ones, a
  * label overrides a variable.
+ * @param named the keys that may become attributes, in lower case. Programs also keep their secrets in
+ * variables such as SERVICE_ROLE_KEY
  */
 export function readDeclaredMetadata(
   { env }: Pick<ContainerOfSubject, 'env'>,
   labels: Readonly<Record<string, string>>,
+  named: readonly string[],
 ): DeclaredMetadata {
   const items = [...Object.entries(env), ...Object.entries(labels)].flatMap(
     ([name, value]) => parse(name, value) ?? [],
@@ -27,7 +31,8 @@ export function readDeclaredMetadata(
   // The common metadata counts once more for each port with metadata of its own, because it is processed
   // again there.
   const chars = charsOf(items) + byPort.size * charsOf(common);
-  return { common, byPort, shared: metadataFrom(common), chars };
+  const allowed = new Set([...KNOWN_ATTRIBUTES, ...named]);
+  return { common, byPort, allowed, shared: metadataFrom(common, allowed), chars };
 }
 
 /** What the labels and variables of one container declare. */
@@ -36,6 +41,8 @@ export interface DeclaredMetadata {
   readonly common: readonly Item[];
   /** The items for single ports. */
   readonly byPort: ReadonlyMap<number, readonly Item[]>;
+  /** The keys that may become attributes. */
+  readonly allowed: ReadonlySet<string>;
   /**
    * The metadata of all ports that have no items of their own. There can be thousands of them, so they share
    * this object.
@@ -59,11 +66,11 @@ export function declaredPorts({ byPort }: DeclaredMetadata): { port: number; pro
 
 /** The metadata of the service at one port: the items for all ports, overridden by those for this one. */
 export function metadataOf(
-  { common, byPort, shared: usual }: DeclaredMetadata,
+  { common, byPort, allowed, shared: usual }: DeclaredMetadata,
   { port, protocol }: { readonly port: number; readonly protocol: string },
 ): ServiceMetadata {
   const own = (byPort.get(port) ?? []).filter((item) => (item.protocol ?? protocol) === protocol);
-  return own.length === 0 ? usual : metadataFrom([...common, ...own]);
+  return own.length === 0 ? usual : metadataFrom([...common, ...own], allowed);
 }
 
 /** The metadata of the service at one port. A text is empty if the container does not declare it. */
@@ -76,17 +83,15 @@ export interface ServiceMetadata {
   readonly ignore: boolean;
   /** True if the name was declared for this port alone. */
   readonly isNamedByPort: boolean;
-  /** All other metadata, without secrets. */
+  /** The other metadata, as far as it is allowed. */
   readonly attributes: Readonly<Record<string, string>>;
-  /** The keys that `attributes` leaves out. */
-  readonly secrets: readonly string[];
-  /**
-   * The attributes that define a check. They include passwords, because the check would fail without them.
-   */
+  /** The keys that are neither allowed nor a part of a check. */
+  readonly leftOut: readonly string[];
+  /** What defines a check. Only Consul gets it, because a path or a command can have a password. */
   readonly checks: Readonly<Record<string, string>>;
 }
 
-function metadataFrom(declared: readonly Item[]): ServiceMetadata {
+function metadataFrom(declared: readonly Item[], allowed: ReadonlySet<string>): ServiceMetadata {
   // The map keeps the last item of each key, which is the most specific one. The sort is stable, so a label
   // overrides an environment variable that is equally specific.
   const all = new Map(
@@ -94,7 +99,6 @@ function metadataFrom(declared: readonly Item[]): ServiceMetadata {
   );
   const textOf = (key: string) => all.get(key)?.value ?? '';
   const others = [...all.values()].filter(({ key, value }) => !FIELDS.includes(key) && value !== '');
-  const isPublic = ({ key, value }: Item) => (isCheck(key) && !isSecretName(key)) || !isSecret(key, value);
   return {
     chars: charsOf(declared),
     name: textOf('name'),
@@ -104,9 +108,9 @@ function metadataFrom(declared: readonly Item[]): ServiceMetadata {
     ignore: textOf('ignore') !== '',
     isNamedByPort: all.get('name')?.port !== undefined,
     attributes: Object.fromEntries(
-      others.filter(isPublic).map(({ key, value }) => [key, isCheck(key) ? publicCheck(key, value) : value]),
+      others.filter(({ key }) => allowed.has(key)).map(({ key, value }) => [key, value]),
     ),
-    secrets: others.filter((item) => !isPublic(item)).map(({ key }) => key),
+    leftOut: others.map(({ key }) => key).filter((key) => !allowed.has(key) && !isCheck(key)),
     checks: Object.fromEntries(
       others.filter(({ key }) => isCheck(key)).map(({ key, value }) => [key, value]),
     ),
@@ -115,11 +119,6 @@ function metadataFrom(declared: readonly Item[]): ServiceMetadata {
 
 function charsOf(items: readonly Item[]): number {
   return items.reduce((sum, { key, value }) => sum + key.length + value.length, 0);
-}
-
-/** A command can have a password in any form. */
-function publicCheck(key: string, value: string): string {
-  return ['check_script', 'check_cmd'].includes(key) ? '[redacted]' : withoutPassword(value);
 }
 
 function isCheck(key: string): boolean {

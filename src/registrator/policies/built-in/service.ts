@@ -10,6 +10,6 @@ export interface RegisteredService {
   readonly protocol: string;
   readonly tags: readonly string[];
   readonly attributes: Readonly<Record<string, string>>;
-  /** The attributes that define a check for Consul. */
+  /** What defines a check for Consul. No other backend gets it. */
   readonly checks: Readonly<Record<string, string>>;
 }

@@ -15,9 +15,10 @@
  * - Containers of `docker compose run` are not registered.
  * - A port that is not exposed is registered if it is reachable, and the container declares a service for it.
  * - Replicas with the same SERVICE_ID are all registered.
+ * - Only the SERVICE_ keys that the option `attributes` names become attributes.
  *
- * The option `compatible` restores the behaviour of gliderlabs/registrator for all but IDs, IPv6 and
- * replicas.
+ * The option `compatible` restores the behaviour of gliderlabs/registrator for all but IDs, IPv6,
+ * replicas and attributes.
  */
 import { z } from 'zod';
 import { isLoopback } from '../../../lib/addresses.js';
@@ -89,6 +90,16 @@ const config = z.strictObject({
     .describe("name of the container label that contains the address of the container's services"),
   network: z.string().default('').describe('network whose address is used with `internal`'),
   tags: z.string().default('').describe('tags of all services, separated by commas'),
+  attributes: z
+    .string()
+    .refine(
+      (text) => splitTags(text).every((key) => !/^(service|\d+)_|[*\s]/i.test(key)),
+      'must name each key without SERVICE_ and without a port, as in "region,version"',
+    )
+    .default('')
+    .describe(
+      'keys that become attributes, separated by commas: `region` for `SERVICE_REGION` and `SERVICE_80_REGION`',
+    ),
   scripts: z
     .boolean()
     .default(false)
@@ -156,7 +167,7 @@ function asReplica(containerId: string, service: RegisteredService, given: Servi
 function servicesOf(subject: Subject, given: ServicesConfig, remarks: Remarks): RegisteredService[] {
   const { container, labels } = subject;
   if (container?.running !== true) return [];
-  const declared = readDeclaredMetadata(container, labels);
+  const declared = readDeclaredMetadata(container, labels, splitTags(given.attributes.toLowerCase()));
   const ports = portsOf(container, declared, given);
   const endpoints = ports.flatMap((port) => endpointsOf(subject, container, port, given));
   const missing = unreachableServices(endpoints, declared, subject);
@@ -260,7 +271,7 @@ function isRegistered(
   given: ServicesConfig,
   remarks: Remarks,
 ): boolean {
-  const { ignore, name, id, secrets } = metadata;
+  const { ignore, name, id, leftOut } = metadata;
   const port = `port ${nameOf(endpoint.port)}`;
   if (ignore) remarks.expected(`${port} has SERVICE_IGNORE`);
   else if (name === '' && given.explicit)
@@ -274,8 +285,8 @@ function isRegistered(
       remarks.problem(
         'its SERVICE_ID is not used, because IDs of the form HOST:NAME:PORT are reserved: choose another one',
       );
-    if (secrets.length > 0)
-      remarks.expected(`attributes that look like secrets are left out: ${few(secrets)}`);
+    if (leftOut.length > 0)
+      remarks.expected(`left out, because the option "attributes" does not name them: ${few(leftOut)}`);
     return true;
   }
   return false;

@@ -1,6 +1,4 @@
-/**
- * The format of the record of a backup repository. The names of its secret fields make `redact` hide them.
- */
+/** The format of the record of a backup repository. admin/redact.ts lists its secret fields. */
 import { z } from 'zod';
 import { type Codec, codec } from '../../../cluster/state/codec.js';
 

@@ -124,7 +124,11 @@ describe('the policy services with the layout consul', () => {
       },
     };
     const node = { id: 'n1', hostname: 'host', address: '10.0.0.1' };
-    const policy = createInstance(services, 'test', { layout: 'consul', scripts: true });
+    const policy = createInstance(services, 'test', {
+      layout: 'consul',
+      scripts: true,
+      attributes: 'region',
+    });
     const keys = keysOf(await policy.run(policySubjectOf('container', container.id, inspect, node)));
     expect([...keys].map(([key, value]): unknown[] => [key, JSON.parse(value)])).toEqual([
       [

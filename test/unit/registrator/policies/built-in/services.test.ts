@@ -110,7 +110,7 @@ describe('services of containers', () => {
 
   it('have the name, tags and attributes that the container declares', async () => {
     const env = ['SERVICE_NAME=db', 'SERVICE_TAGS=master,backups', 'SERVICE_REGION=us2'];
-    expect(await registered({ ...redis, env })).toEqual({
+    expect(await registered({ ...redis, env }, { attributes: 'region' })).toEqual({
       '/openebs/services/db/hostname:redis.0:6379': {
         id: 'hostname:redis.0:6379',
         name: 'db',
@@ -139,7 +139,7 @@ describe('services of containers', () => {
       '/p/https/https.12345': '192.168.1.102:4443',
       '/p/http/hostname:nginx.0:80': '192.168.1.102:8000',
     });
-    const all = await registered({ ...nginx, env }, { prefix: '/p' });
+    const all = await registered({ ...nginx, env }, { prefix: '/p', attributes: 'sni' });
     expect(all['/p/https/https.12345']).toMatchObject({ tags: ['www'], attributes: { sni: 'enabled' } });
     expect(all['/p/http/hostname:nginx.0:80']).toMatchObject({ tags: ['www'], attributes: {} });
   });
@@ -210,14 +210,14 @@ describe('services of containers', () => {
   it.each([
     ['SERVICE_443_NAME=tls', /^problem: .*port 443/],
     ['SERVICE_ID=host:other:80', /^problem: .*SERVICE_ID is not used/],
-    ['SERVICE_TOKEN=x', /^expected: .*secrets.*token$/],
+    ['SERVICE_TOKEN=x', /^expected: .*"attributes".*token$/],
     ['SERVICE_CHECK_SCRIPT=true', /^problem: .*always critical/],
     ['SERVICE_CHECK_HTPP=/', /^problem: check_htpp is no option/],
     [`SERVICE_LONG=${'x'.repeat(513)}`, /^problem: .*no room for long/],
   ])('have a reason for each label without effect (%#)', async (variable, reason) => {
-    expect(Object.keys(await registered({ ...redis, env: [variable] }, { layout: 'consul' }))).toHaveLength(
-      1,
-    );
+    expect(
+      Object.keys(await registered({ ...redis, env: [variable] }, { layout: 'consul', attributes: 'long' })),
+    ).toHaveLength(1);
     expect(said).toEqual([expect.stringMatching(reason)]);
   });
 
@@ -276,20 +276,6 @@ describe('services of containers', () => {
 
   it('of "docker compose run" are registered with the option compatible', async () => {
     expect(await registered({ ...redis, labels: oneOff }, { compatible: true })).not.toEqual({});
-  });
-
-  it('do not contain secrets', async () => {
-    const env = [
-      'SERVICE_NAME=db',
-      'SERVICE_PASSWORD=x',
-      'SERVICE_6379_AUTH_TOKEN=x',
-      'SERVICE_URL=postgres://u:p@db/x',
-      'SERVICE_REGION=eu',
-      'SERVICE_DOCS=https://example.org/a@b',
-    ];
-    const found = Object.values(await registered({ ...redis, env }));
-    expect(found).toMatchObject([{ attributes: { region: 'eu', docs: 'https://example.org/a@b' } }]);
-    expect(JSON.stringify(found)).not.toMatch(/password|token|postgres/);
   });
 
   it('are registered when they are healthy, and also when they are unhealthy if the option healthyOnly is off', async () => {
@@ -411,10 +397,50 @@ describe('services of containers', () => {
         Meta: {},
       },
     });
-    expect(Object.values(await registered({ ...redis, env }))).toMatchObject([
-      { attributes: { check_script: '[redacted]' } },
-    ]);
+    expect(JSON.stringify(await registered({ ...redis, env }))).not.toContain('u:p');
   });
+
+  describe.each(['json', 'consul'])('in the layout %s', (layout) => {
+    const declared = {
+      SERVICE_ROLE_KEY: 'hunter2',
+      SERVICE_BASE64_APP: 'hunter2',
+      SERVICE_6379_KEY: 'hunter2',
+      SERVICE_6379_TCP_X: 'hunter2',
+      SERVICE_CHECK_KEY: 'hunter2',
+      SERVICE_REGION: 'eu',
+      SERVICE_6379_TOKEN_KIND: 'jwt',
+      SERVICE_NAME: 'cache',
+    };
+    const env = Object.entries(declared).map((pair) => pair.join('='));
+    const attributesOf = (keys: object) =>
+      Object.values(keys).map((value: Record<string, unknown>) => value['attributes'] ?? value['Meta']);
+
+    it.each([{ env }, { labels: declared }])(
+      'have only the attributes that the option names',
+      async (given) => {
+        const byDefault = await registered({ ...redis, ...given }, { layout });
+        expect(attributesOf(byDefault)).toEqual([{}]);
+        expect(JSON.stringify(byDefault)).toContain('cache');
+        expect(said.join()).toMatch(/option "attributes" does not name them: role_key, /);
+        expect(JSON.stringify([byDefault, said])).not.toContain('hunter2');
+        const named = await registered({ ...redis, ...given }, { layout, attributes: 'REGION, token_kind' });
+        expect(attributesOf(named)).toEqual([{ region: 'eu', token_kind: 'jwt' }]);
+      },
+    );
+  });
+
+  it('have the path of a check only at Consul', async () => {
+    const given = { ...redis, env: ['SERVICE_CHECK_HTTP=/health?key=hunter2'] };
+    expect(JSON.stringify(await registered(given))).not.toContain('hunter2');
+    expect(JSON.stringify(await registered(given, { layout: 'consul' }))).toContain('/health?key=hunter2');
+  });
+
+  it.each(['SERVICE_REGION', 'zone,80_region', '*', 'zone region'])(
+    'refuse the attributes %s',
+    (attributes) => {
+      expect(() => createInstance(services, 'test', { attributes })).toThrow('as in "region,version"');
+    },
+  );
 
   it('are all registered if several ports have the same SERVICE_ID', async () => {
     const env = ['SERVICE_ID=one', 'SERVICE_NAME=web'];
