@@ -98,7 +98,7 @@ describe('readJournal', () => {
     ['a whole action', { actions: ['health_status: healthy'] }, ['probe']],
     ['a part of an action', { actions: ['exec'] }, []],
     ['an id', { actor: 'c1' }, ['c1']],
-    ['a name', { actor: 'web' }, ['c1', 'exec']],
+    ['a name', { actor: 'web' }, ['c1', 'probe']],
     ['the beginning of an id', { actor: '4f4f4f4f4f4f' }, ['4f'.repeat(32)]],
     ['an ID that is too short', { actor: '4f4f' }, []],
     ['all of them', { types: ['container'], actions: ['start'], actor: 'web' }, ['c1']],
