@@ -120,7 +120,7 @@ export class Journal {
       );
   }
 
-  /** Queues an event of the plugin itself, with all its attributes. The journal follows its stream by itself. */
+  /** Queues an event of the plugin itself, with all its attributes. Docker's come from the stream. */
   accept(item: StreamItem): void {
     if (item.kind === 'dropout') {
       if (item.dropout.reason !== 'renewed')

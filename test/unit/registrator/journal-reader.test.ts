@@ -91,7 +91,7 @@ describe('readJournal', () => {
   });
 
   it.each<[string, JournalQuery, string[]]>([
-    ['types', { types: ['container'] }, ['c1', 'exec', '4f'.repeat(32)]],
+    ['types', { types: ['container'] }, ['c1', 'probe', '4f'.repeat(32)]],
     ['several types', { types: ['volume', 'journal'] }, ['data', 'a']],
     ['actions', { actions: ['create', 'dropout'] }, ['data', 'a']],
     ["an action's name", { actions: ['health_status'] }, ['probe']],
