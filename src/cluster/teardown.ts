@@ -1,6 +1,5 @@
 /** Carries out `cluster down` on this host, after teardown-decision.ts has decided it. */
 import { rm } from 'node:fs/promises';
-import { z } from 'zod';
 import { type Ctx, withDeadline } from '../context.js';
 import type { HostPaths } from '../dataplane/host-paths.js';
 import type { RoleContainers } from '../dataplane/roles/role-container.js';
@@ -10,7 +9,7 @@ import { readPoolNames, requireDirectory } from '../dataplane/pools/file/pool-di
 import type { Pools } from '../dataplane/pools/pools.js';
 import { AppError, hasCode } from '../errors.js';
 import { failPoint } from '../lib/fail-points.js';
-import { readJsonFile } from '../lib/files.js';
+import { readJsonFile } from '../lib/formats/json-file.js';
 import { sleep } from '../lib/sleep.js';
 import { keys } from './state/keys.js';
 import { records, type TeardownRecord } from './state/records.js';
@@ -20,7 +19,7 @@ import { cephPoolRecord } from './state/ceph-pool-record.js';
 import type { ClusterExtension } from './extension.js';
 import { ETCD_CONTAINER } from './members/etcd-container.js';
 import { readable } from './readable.js';
-import { decideTransition } from './transition.js';
+import { decideTransition, teardownMarkFormat } from './transition.js';
 import { readTeardown, findUnfinishedNodes } from './teardown-decision.js';
 
 export interface HostTeardownDeps {
@@ -243,10 +242,8 @@ async function deleteDecision(ctx: Ctx, state: State, teardown: TeardownRecord):
   if (ok) ctx.log.info({ cluster: teardown.cluster }, 'the cluster runs again after it was taken down');
 }
 
-const marker = z.looseObject({ id: z.string() });
-
 /** ID of the last teardown that this host has carried out. */
 async function readFinishedTeardown({ paths }: Pick<HostTeardownDeps, 'paths'>): Promise<string | null> {
   const damaged = `${paths.finishedTeardown}, in which the plugin notes that this host was taken down with its cluster, is damaged: remove this file`;
-  return (await readJsonFile(paths.view(paths.finishedTeardown), marker, damaged))?.id ?? null;
+  return (await readJsonFile(paths.view(paths.finishedTeardown), teardownMarkFormat, damaged))?.id ?? null;
 }

@@ -10,7 +10,9 @@ import type { HostPaths } from '../dataplane/host-paths.js';
 import type { RoleContainers } from '../dataplane/roles/role-container.js';
 import { poolMarker } from '../dataplane/pools/file/layout.js';
 import type { Engine } from '../docker/engine.js';
-import { readJsonFile, removeDurably, writeFileAtomic } from '../lib/files.js';
+import { removeDurably } from '../lib/files.js';
+import { Format } from '../lib/formats/format.js';
+import { readJsonFile, writeJsonFile } from '../lib/formats/json-file.js';
 import { failPoint } from '../lib/fail-points.js';
 import { retryUntilDone } from '../lib/retry.js';
 import { unlessAborted } from '../lib/sleep.js';
@@ -49,9 +51,13 @@ export type ClusterSwitch = Exclude<Transition, { kind: 'recover' | 'teardown' }
 /** The replacement of the cluster's etcd. */
 export type Recovery = Extract<Transition, { kind: 'recover' }>;
 
+export const transitionFormat = new Format('transition', shape);
+/** Names the last teardown that this host has carried out. */
+export const teardownMarkFormat = new Format('teardown mark', z.object({ id: z.string() }));
+
 /** Stores a decision for the next start. */
 export async function decideTransition(paths: HostPaths, transition: Transition): Promise<void> {
-  await writeFileAtomic(paths.view(paths.transition), JSON.stringify(transition));
+  await writeJsonFile(paths.view(paths.transition), transitionFormat, transition);
 }
 
 /**
@@ -62,7 +68,7 @@ export function readTransition(paths: HostPaths): Promise<Transition | null> {
   const damaged =
     `${paths.transition}, which stores a pending join, leave, recovery or teardown of this host, is damaged: remove this file, ` +
     'and repeat the command that was pending: docker openebs cluster join, leave, recover, restore or down';
-  return readJsonFile(paths.view(paths.transition), shape, damaged);
+  return readJsonFile(paths.view(paths.transition), transitionFormat, damaged);
 }
 
 export interface TransitionParts {
@@ -137,7 +143,7 @@ async function carryOutTeardown(
   await removePins(ctx);
   await failPoint('after teardown engine');
   if (purge) await removeState(paths);
-  else await writeFileAtomic(paths.view(paths.finishedTeardown), JSON.stringify({ id }));
+  else await writeJsonFile(paths.view(paths.finishedTeardown), teardownMarkFormat, { id });
   await failPoint('after teardown files');
   await removeDurably(paths.view(paths.transition));
   ctx.log.warn({ cluster, purge }, 'teardown complete on this host: disabling the plugin');

@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import { open, readdir, readFile, rename, rm, stat, unlink } from 'node:fs/promises';
+import { open, readdir, rename, rm, stat, unlink } from 'node:fs/promises';
 import path from 'node:path';
 import { AppError } from '../errors.js';
 import { failPoint } from './fail-points.js';
@@ -91,25 +91,6 @@ export async function removeUnlessDirectory(file: string): Promise<void> {
   await unlessMissing(unlink(file)).catch((reason: unknown) => {
     if ((reason as NodeJS.ErrnoException).code !== 'EISDIR') throw reason;
   });
-}
-
-/**
- * Reads a JSON file of the plugin. Null if it does not exist.
- * @param shape throws if the content is invalid, as a schema of zod does
- * @param damaged message for a file that is unreadable or invalid, with the remedy
- * @throws AppError `internal`
- */
-export async function readJsonFile<T>(
-  file: string,
-  shape: { parse(value: unknown): T },
-  damaged: string,
-): Promise<T | null> {
-  try {
-    return shape.parse(JSON.parse(await readFile(file, 'utf8')));
-  } catch (cause) {
-    if ((cause as NodeJS.ErrnoException).code === 'ENOENT') return null;
-    throw new AppError('internal', damaged, { cause });
-  }
 }
 
 /** True if the file exists. False if it does not, or if a parent directory cannot be read. */

@@ -9,9 +9,14 @@ export function parseJson(text: string): unknown {
   return attempt(() => JSON.parse(text) as unknown);
 }
 
-/** Returns the value if it is an object, and otherwise an empty object. An array is no object. */
+/** An array is no object. */
+export function isObject(value: unknown): value is JsonObject {
+  return typeof value === 'object' && value !== null && !Array.isArray(value);
+}
+
+/** Returns the value if it is an object, and otherwise an empty object. */
 export function asObject(value: unknown): JsonObject {
-  return typeof value === 'object' && value !== null && !Array.isArray(value) ? (value as JsonObject) : {};
+  return isObject(value) ? value : {};
 }
 
 /** Returns the value if it is a string, and otherwise an empty string. */

@@ -11,17 +11,15 @@ import { mkdir, readdir } from 'node:fs/promises';
 import path from 'node:path';
 import { z } from 'zod';
 import { AppError } from '../errors.js';
-import {
-  exists,
-  readJsonFile,
-  removeDurably,
-  syncPath,
-  unlessMissing,
-  writeFileAtomic,
-} from '../lib/files.js';
+import { exists, removeDurably, syncPath, unlessMissing } from '../lib/files.js';
+import { Format } from '../lib/formats/format.js';
+import { readJsonFile, writeJsonFile } from '../lib/formats/json-file.js';
 import type { OperationRecord } from '../cluster/state/records.js';
 
-const requestShape = z.object({ kind: z.string(), parameters: z.unknown() });
+export const requestFormat = new Format(
+  'operation request',
+  z.object({ kind: z.string(), parameters: z.unknown() }),
+);
 
 /** A record asks for an operation that this host has not begun. */
 export class UnrequestedError extends AppError {
@@ -49,7 +47,7 @@ export class LocalRequests {
     this.#added.add(id);
     const made = await mkdir(this.#directory, { recursive: true, mode: 0o700 });
     if (made !== undefined) await syncPath(path.dirname(made));
-    await writeFileAtomic(this.#fileOf(id), JSON.stringify({ kind, parameters }));
+    await writeJsonFile(this.#fileOf(id), requestFormat, { kind, parameters });
   }
 
   /**
@@ -58,7 +56,7 @@ export class LocalRequests {
    */
   async parametersOf({ id, kind }: OperationRecord): Promise<unknown> {
     const damaged = `the file of operation ${id} in /var/lib/openebs/operations is damaged: repeat the command`;
-    const request = await readJsonFile(this.#fileOf(id), requestShape, damaged);
+    const request = await readJsonFile(this.#fileOf(id), requestFormat, damaged);
     if (request?.kind === kind) return request.parameters;
     throw new UnrequestedError(kind);
   }

@@ -9,6 +9,7 @@ import { z } from 'zod';
 import type { DockerEvent } from '../docker/docker-event.js';
 import type { Inspected } from '../docker/objects.js';
 import { asObject, asText } from '../lib/json.js';
+import { Format } from '../lib/formats/format.js';
 import type { RunFile } from './run-files.js';
 
 const withState = (inspected: Inspected, change: object): Inspected => ({
@@ -72,8 +73,9 @@ const SIGRTMIN = 34;
 const SAVE_AFTER_MS = 100;
 
 /** By container and number of the signal: when it was last sent, in milliseconds since 1970. */
-export const signalsNote = z.record(z.string(), z.record(z.string(), z.number()));
+const signalsNote = z.record(z.string(), z.record(z.string(), z.number()));
 type Signals = z.infer<typeof signalsNote>;
+export const signalsFormat = new Format('stop signals', z.object({ note: signalsNote }));
 
 /**
  * Tracks the containers that are being stopped, from their stop signal until they exit. There is no time

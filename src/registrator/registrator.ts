@@ -18,10 +18,11 @@ import { z } from 'zod';
 import type { EventStream } from '../docker/event-stream.js';
 import type { EngineObjects, Inspected, ObjectKind } from '../docker/objects.js';
 import { isAborted, sleep } from '../lib/sleep.js';
+import { Format } from '../lib/formats/format.js';
 import type { Log } from '../log.js';
 import type { State } from '../cluster/state/state.js';
 import type { Backends, CloseMode, BackendStats } from './backends/backend.js';
-import { signalsNote, StopSignals } from './container-life.js';
+import { signalsFormat, StopSignals } from './container-life.js';
 import { openRunFile, type RunDirectory } from './run-files.js';
 import { type PolicyCall, Evaluation } from './evaluation.js';
 import { type ObjectLimits, ObservedObjects, type ObjectStats } from './observed-objects.js';
@@ -31,6 +32,8 @@ import type { NodeOfSubject } from './policies/policy.js';
 import type { RegistrationProblem } from './problems.js';
 import { parseSource, Registry } from './registry.js';
 import { TraefikFiles } from './traefik/files.js';
+
+export const replicasFormat = new Format('known replicas', z.object({ note: z.array(z.string()) }));
 
 export interface RegistratorOptions {
   /** Shared state with configurations of policies for all hosts. Null: only files configure policies. */
@@ -92,7 +95,7 @@ export class Registrator {
       backends,
       log,
       undefined,
-      directory && openRunFile(directory, 'replicas', z.array(z.string()), log),
+      directory && openRunFile(directory, 'replicas', replicasFormat, log),
     );
     this.#evaluation = new Evaluation({ registry: this.#registry, node, log, evaluated });
     this.#observed = new ObservedObjects({
@@ -100,7 +103,7 @@ export class Registrator {
       objects,
       log,
       onChange: (kind, id, object) => this.#onChange(kind, id, object),
-      stopping: new StopSignals(directory && openRunFile(directory, 'signals', signalsNote, log)),
+      stopping: new StopSignals(directory && openRunFile(directory, 'signals', signalsFormat, log)),
       ...(limits ? { limits } : {}),
     });
     const started = Promise.race([this.ready, sleep(START_MS, this.#closing.signal)]);

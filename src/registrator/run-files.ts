@@ -11,9 +11,8 @@ import {
   writeFileSync,
 } from 'node:fs';
 import path from 'node:path';
-import type { z } from 'zod';
 import { attempt } from '../lib/attempt.js';
-import { parseJson } from '../lib/json.js';
+import type { Format } from '../lib/formats/format.js';
 import type { Log } from '../log.js';
 
 /** The directory for the files of one registrator. */
@@ -36,20 +35,20 @@ export interface RunFile<T> {
   write(value: T): void;
 }
 
-/** Returns this registrator's file with this name. Its content must have the given shape. */
+/** Returns this registrator's file with this name. */
 export function openRunFile<T>(
   directory: RunDirectory,
   name: string,
-  shape: z.ZodType<T>,
+  format: Format<{ note: T }>,
   log: Log,
 ): RunFile<T> {
   const file = path.join(directory.path, 'registrators', `${directory.instance}.${name}.json`);
   let isReported = false;
   return {
-    read: () => shape.safeParse(parseJson(attempt(() => readFileSync(file, 'utf8')) ?? '')).data,
+    read: () => format.decodeOrNull(attempt(() => readFileSync(file, 'utf8')))?.note,
     write(value) {
       try {
-        if (directory.isReadOnly !== true) replaceFile(file, JSON.stringify(value), 'owner');
+        if (directory.isReadOnly !== true) replaceFile(file, format.encode({ note: value }), 'owner');
       } catch (err) {
         if (!isReported)
           log.warn({ err }, `cannot write to ${directory.shown}, so a restart loses the note "${name}"`);

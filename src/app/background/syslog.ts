@@ -6,11 +6,11 @@
  * line that was sent. If the receiver is unavailable, a limited number of lines is queued, and the oldest are
  * dropped.
  */
-import { readFile } from 'node:fs/promises';
 import { request } from 'node:http';
 import { connect, isIP, type Socket } from 'node:net';
 import path from 'node:path';
 import { connect as connectTls } from 'node:tls';
+import { z } from 'zod';
 import type { Config } from '../../config/config.js';
 import { readSettingFile } from '../../config/setting-file.js';
 import type { Syslog } from '../../config/values.js';
@@ -27,13 +27,18 @@ import {
   readJson,
   sizeOf,
 } from '../../docker/container-logs.js';
-import { writeFileAtomic } from '../../lib/files.js';
+import { Format } from '../../lib/formats/format.js';
+import { readJsonFile, writeJsonFile } from '../../lib/formats/json-file.js';
 import { openHttp } from '../../lib/http-call.js';
 import { asObject, asText, parseJson } from '../../lib/json.js';
 import { Queue } from '../../lib/queue.js';
 import { RecentMap } from '../../lib/recent-map.js';
 import { createBackoff, retryUntilDone } from '../../lib/retry.js';
 import { isAborted, sleep, unlessAborted } from '../../lib/sleep.js';
+
+const progressShape = z.object({ savedAt: z.string(), positions: z.record(z.string(), z.string()) });
+type Progress = z.infer<typeof progressShape>;
+export const progressFormat = new Format('syslog progress', progressShape);
 
 export interface SyslogParts {
   readonly config: Pick<Config, 'dockerSocket' | 'syslog'>;
@@ -220,10 +225,9 @@ export class SyslogSender {
   }
 
   async #load(): Promise<void> {
-    const saved = asObject(parseJson(await readFile(this.#deps.file, 'utf8').catch(() => '')));
-    for (const [id, time] of Object.entries(asObject(saved['positions'])))
-      this.#positions.set(id, asText(time));
-    this.#since = Number(saved['savedAt']) || Date.now() / 1000;
+    const saved = await readJsonFile(this.#deps.file, progressFormat, 'damaged').catch(() => null);
+    for (const [id, time] of Object.entries(saved?.positions ?? {})) this.#positions.set(id, time);
+    this.#since = Number(saved?.savedAt) || Date.now() / 1000;
   }
 
   /**
@@ -239,17 +243,17 @@ export class SyslogSender {
   }
 
   /** The content of the file for the lines that are sent now. */
-  #progress(): string {
+  #progress(): Progress {
     this.#hasChanged = false;
     // The first line of a container can still be waiting, or not be read yet: then its log has no position.
     const oldest = Date.parse(this.#waiting.first?.time ?? '') || Date.now();
     const isReading = performance.now() - this.#startedAt < READ_MS;
     const savedAt = String(isReading ? this.#since : Math.max(this.#since, (oldest - READ_MS) / 1000));
-    return JSON.stringify({ savedAt, positions: Object.fromEntries(this.#positions) });
+    return { savedAt, positions: Object.fromEntries(this.#positions) };
   }
 
-  async #save({ log }: Ctx, progress: string): Promise<void> {
-    await writeFileAtomic(this.#deps.file, progress).catch((err: unknown) => {
+  async #save({ log }: Ctx, progress: Progress): Promise<void> {
+    await writeJsonFile(this.#deps.file, progressFormat, progress).catch((err: unknown) => {
       log.debug({ err }, 'cannot save which logs were sent');
     });
   }

@@ -9,15 +9,17 @@ import { z } from 'zod';
 import type { HostPaths } from '../../dataplane/host-paths.js';
 import { PROPAGATED_MOUNT } from '../../dataplane/mounts/host-mounts.js';
 import { readMounts } from '../../lib/mount-info.js';
+import { Format } from '../../lib/formats/format.js';
+import { readJsonFile, writeJsonFile } from '../../lib/formats/json-file.js';
 import { type RoleContainers, parseRoleName } from '../../dataplane/roles/role-container.js';
 import { AppError } from '../../errors.js';
-import { readJsonFile, writeFileAtomic } from '../../lib/files.js';
 import { few, quote } from '../../lib/text.js';
 import type { VolumeRecords } from '../../volumes/records/volume-records.js';
 
 const shape = z.object({ node: z.string().min(1), cluster: z.string().min(1) });
 /** The IDs of this host and of its cluster. */
 export type NodeIdentity = z.infer<typeof shape>;
+export const identityFormat = new Format('node identity', shape);
 
 type IdentityPath = Pick<HostPaths, 'identity' | 'view'>;
 
@@ -45,7 +47,7 @@ export async function loadNodeIdentity(
 }
 
 export async function saveNodeIdentity(paths: IdentityPath, { node, cluster }: NodeIdentity): Promise<void> {
-  await writeFileAtomic(paths.view(paths.identity), JSON.stringify({ node, cluster }));
+  await writeJsonFile(paths.view(paths.identity), identityFormat, { node, cluster });
 }
 
 /**
@@ -105,7 +107,7 @@ export async function saveCluster(paths: IdentityPath, cluster: string): Promise
 
 function read(paths: IdentityPath): Promise<NodeIdentity | null> {
   const damaged = `${paths.identity} is damaged: restore it, or set NODE_ID to the former node ID of this host ("docker openebs host ls" on another host shows it) and remove the file`;
-  return readJsonFile(paths.view(paths.identity), shape, damaged);
+  return readJsonFile(paths.view(paths.identity), identityFormat, damaged);
 }
 
 /**

@@ -3,14 +3,15 @@ import { z } from 'zod';
 import type { Config } from '../../config/config.js';
 import type { HostPaths } from '../../dataplane/host-paths.js';
 import { AppError } from '../../errors.js';
-import { readJsonFile, writeFileAtomic } from '../../lib/files.js';
+import { Format } from '../../lib/formats/format.js';
+import { readJsonFile, writeJsonFile } from '../../lib/formats/json-file.js';
 import { keys } from '../../cluster/state/keys.js';
 import { readLocalState } from '../../cluster/state/local/local-state.js';
 import { readCachedEntries } from '../../cluster/state/record-cache.js';
 
 type Location = Config['cluster'];
 
-const storedShape = z.object({ cluster: z.enum(['etcd', 'none']) });
+export const locationFormat = new Format('state location', z.object({ cluster: z.enum(['etcd', 'none']) }));
 
 /**
  * Prevents a change of the setting CLUSTER from hiding volumes: it decides whether records are in etcd or in
@@ -22,13 +23,13 @@ const storedShape = z.object({ cluster: z.enum(['etcd', 'none']) });
 export async function recordStateLocation(paths: HostPaths, location: Location): Promise<AppError | null> {
   const file = paths.view(paths.keptIn);
   const damaged = `${paths.keptIn} is damaged: replace its content with the previous value of CLUSTER, {"cluster":"etcd"} or {"cluster":"none"}`;
-  const stored = (await readJsonFile(file, storedShape, damaged))?.cluster;
+  const stored = (await readJsonFile(file, locationFormat, damaged))?.cluster;
   if (stored === location) return null;
   if (stored !== undefined) {
     const count = await countVolumes(paths, stored);
     if (count !== 0) return hiddenVolumes(paths, stored, count);
   }
-  await writeFileAtomic(file, JSON.stringify({ cluster: location }));
+  await writeJsonFile(file, locationFormat, { cluster: location });
   return null;
 }
 

@@ -16,7 +16,9 @@ import { mkdir, readFile, rm } from 'node:fs/promises';
 import path from 'node:path';
 import { z } from 'zod';
 import { AppError } from '../../errors.js';
-import { readJsonFile, unlessMissing, writeFileAtomic } from '../../lib/files.js';
+import { unlessMissing, writeFileAtomic } from '../../lib/files.js';
+import { Format } from '../../lib/formats/format.js';
+import { readJsonFile, writeJsonFile } from '../../lib/formats/json-file.js';
 import { rotationSteps } from '../state/cluster-records.js';
 import type { RotationRecord } from '../state/records.js';
 import { issueAuthority, newKeyPem, type Signer } from './issuer.js';
@@ -45,6 +47,7 @@ const shape = z.object({
   former: z.string().min(1),
 });
 type StoredProgress = z.infer<typeof shape>;
+export const successorFormat = new Format('successor authority', shape);
 
 /**
  * Returns the SHA-256 of a certificate (DER), hexadecimal. Join tokens and discovery identify an authority by
@@ -85,7 +88,7 @@ export function readRotationProgress(directory: string): Promise<StoredProgress 
   const damaged =
     `${file}, which stores the progress of rotating the certificate authority, is damaged: remove that file. This host then ` +
     'repeats the current step';
-  return readJsonFile(file, shape, damaged);
+  return readJsonFile(file, successorFormat, damaged);
 }
 
 /**
@@ -139,7 +142,7 @@ async function replace(directory: string, name: string, content: string): Promis
 }
 
 function writeProgress(directory: string, progress: StoredProgress): Promise<void> {
-  return writeFileAtomic(path.join(directory, 'successor.json'), JSON.stringify(progress));
+  return writeJsonFile(path.join(directory, 'successor.json'), successorFormat, progress);
 }
 
 function checkAuthority(

@@ -9,13 +9,9 @@ import { z } from 'zod';
 import { type Ctx, withDeadline } from '../../context.js';
 import type { HostPaths } from '../../dataplane/host-paths.js';
 import { AppError } from '../../errors.js';
-import {
-  exists,
-  readJsonFile,
-  removeUnlessDirectory,
-  unlessMissing,
-  writeFileAtomic,
-} from '../../lib/files.js';
+import { exists, removeUnlessDirectory, unlessMissing } from '../../lib/files.js';
+import { Format } from '../../lib/formats/format.js';
+import { readJsonFile, writeJsonFile } from '../../lib/formats/json-file.js';
 import type { Members } from '../state/members.js';
 import { isLoopbackUrl } from './membership.js';
 import { logFilesIn, readDataOwner } from './etcd-log.js';
@@ -39,6 +35,7 @@ const shape = z.object({
 });
 /** Which etcd member the data on this host belongs to. */
 export type MemberIdentity = z.infer<typeof shape>;
+export const memberIdentityFormat = new Format('member identity', shape);
 
 const KEPT = 3;
 
@@ -49,11 +46,11 @@ const KEPT = 3;
 export function readMemberIdentity(paths: HostPaths): Promise<MemberIdentity | null> {
   const file = paths.etcdIncarnation;
   const damaged = `${file} is damaged, so the plugin does not know its etcd member and cannot start etcd: restore that file. If most etcd members work on other hosts, move the file and ${paths.etcdData}/member away instead: this host then gets a new member`;
-  return readJsonFile(paths.view(file), shape, damaged);
+  return readJsonFile(paths.view(file), memberIdentityFormat, damaged);
 }
 
 export async function writeMemberIdentity(paths: HostPaths, identity: MemberIdentity): Promise<void> {
-  await writeFileAtomic(paths.view(paths.etcdIncarnation), JSON.stringify(identity));
+  await writeJsonFile(paths.view(paths.etcdIncarnation), memberIdentityFormat, identity);
 }
 
 /** Creates and stores the identity of the first member of a new etcd. */

@@ -7,7 +7,8 @@ import { networkInterfaces } from 'node:os';
 import { z } from 'zod';
 import type { HostPaths } from '../../dataplane/host-paths.js';
 import { AppError } from '../../errors.js';
-import { readJsonFile, writeFileAtomic } from '../../lib/files.js';
+import { Format } from '../../lib/formats/format.js';
+import { readJsonFile, writeJsonFile } from '../../lib/formats/json-file.js';
 import { hostPort, type Interfaces, isLoopback, reachableAddresses } from '../../lib/addresses.js';
 
 const shape = z.object({
@@ -25,6 +26,7 @@ const shape = z.object({
 });
 /** What a host knows about its cluster before etcd answers. */
 export type Membership = z.infer<typeof shape>;
+export const membershipFormat = new Format('membership', shape);
 
 /**
  * Reads the membership from disk; null if there is none.
@@ -34,7 +36,7 @@ export function readMembership(paths: HostPaths): Promise<Membership | null> {
   const damaged =
     `${paths.membership}, which stores how this host reaches its cluster, is damaged: restore it in this form: ` +
     `{"schema":1,"advertise":"ADDRESS OF THIS HOST","endpoints":["https://ADDRESS OF A MEMBER:23790"],"incarnation":0}`;
-  return readJsonFile(paths.view(paths.membership), shape, damaged);
+  return readJsonFile(paths.view(paths.membership), membershipFormat, damaged);
 }
 
 /** Loads the membership. A host that has joined no cluster has no file, and runs alone on loopback. */
@@ -65,7 +67,7 @@ export class SavedMembership {
 }
 
 export async function writeMembership(paths: HostPaths, membership: Membership): Promise<void> {
-  await writeFileAtomic(paths.view(paths.membership), JSON.stringify(membership));
+  await writeJsonFile(paths.view(paths.membership), membershipFormat, membership);
 }
 
 /** Returns the URL of an etcd port. */

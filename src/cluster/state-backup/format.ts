@@ -19,6 +19,7 @@ import type { EtcdState } from '../state/etcd/etcd-state.js';
 import { keys } from '../state/keys.js';
 import { records } from '../state/records.js';
 import type { StateSnapshot } from '../state/state.js';
+import { Format } from '../../lib/formats/format.js';
 
 const head = z.object({
   schema: z.literal(1),
@@ -32,6 +33,7 @@ const head = z.object({
 });
 /** The first line of a state backup. */
 export type StateBackupHead = z.infer<typeof head>;
+export const headFormat = new Format('state backup', head);
 const line = z.tuple([z.string().min(1), z.string()]);
 
 export interface StateBackup {
@@ -75,7 +77,7 @@ export async function encodeStateBackup({ entries, revision }: StateSnapshot, no
     keys: kept.length,
     sum: hash('sha256', lines),
   };
-  return promisify(gzip)(`${JSON.stringify(first)}\n${lines}`);
+  return promisify(gzip)(`${headFormat.encode(first)}\n${lines}`);
 }
 
 /**
@@ -99,7 +101,7 @@ export async function decodeStateBackup(file: string, content: Buffer): Promise<
   try {
     const text = (await promisify(gunzip)(content)).toString('utf8');
     const end = text.indexOf('\n');
-    const first = head.parse(JSON.parse(text.slice(0, end)));
+    const first = headFormat.decode(text.slice(0, end), 'it');
     const lines = text.slice(end + 1);
     if (hash('sha256', lines) !== first.sum) throw new AppError('invalid_argument', 'its checksum is wrong');
     const entries = lines === '' ? [] : lines.split('\n').map((one) => line.parse(JSON.parse(one)));

@@ -4,7 +4,8 @@
  */
 import { randomUUID } from 'node:crypto';
 import { z } from 'zod';
-import { AppError, hasCode } from '../../errors.js';
+import { AppError } from '../../errors.js';
+import { Format } from '../../lib/formats/format.js';
 
 interface StoredRecord {
   readonly key: string;
@@ -13,6 +14,7 @@ interface StoredRecord {
 
 /** Encodes and decodes the records of one kind. */
 export interface Codec<T> {
+  readonly format: Format<object>;
   /** Describes the fields. */
   readonly shape: z.ZodType;
   encode(record: T): string;
@@ -29,62 +31,37 @@ export interface Codec<T> {
   decodeToReplace(stored: StoredRecord | null): T | null;
 }
 
-type Shape<Fields extends z.ZodRawShape> = z.ZodObject<{ schema: z.ZodLiteral<1> } & Fields, z.core.$loose>;
+/** The prefix of some keys -> the format of their values. */
+export type FormatsByPrefix = Readonly<Record<string, Format<object>>>;
+
+type Shape<Fields extends z.ZodRawShape> = z.ZodObject<{ schema: z.ZodNumber } & Fields, z.core.$loose>;
 
 /**
  * Creates the codec for one kind of record from the shapes of its fields.
- * @param kind names the record in errors
+ * @param kind names the record in errors, and its format
  */
 export function codec<Fields extends z.ZodRawShape>(
   kind: string,
   fields: Fields,
 ): Codec<z.infer<Shape<Fields>>> {
-  const shape: Shape<Fields> = z.looseObject({ schema: z.literal(1), ...fields });
-  const decode = (key: string, value: string) => {
-    const json = parse(value);
-    const { schema } = (json ?? {}) as { readonly schema?: unknown };
-    if (typeof schema === 'number' && schema > 1)
-      throw new AppError(
-        'conflict',
-        `the ${kind} record at ${key} was written by a newer version of this plugin (schema ` +
-          `${String(schema)}; the version on this host reads only schema 1): upgrade the plugin on this host`,
-      );
-    const parsed = shape.safeParse(json);
-    if (parsed.success) return parsed.data;
-    throw new AppError(
-      'internal',
-      `the ${kind} record at ${key} is damaged: ${z.prettifyError(parsed.error)}`,
-    );
-  };
-  const decodeOrNull = ({ key, value }: StoredRecord) => {
-    try {
-      return decode(key, value);
-    } catch {
-      return null;
-    }
-  };
+  const shape: Shape<Fields> = z.looseObject({ schema: z.number().positive(), ...fields });
+  const format = new Format(kind, shape);
+  const subjectOf = (key: string) => `the ${kind} record at ${key}`;
+  const decodeOrNull = ({ value }: StoredRecord) => format.decodeOrNull(value);
   return {
+    format,
     shape,
-    encode: (record) => JSON.stringify({ ...record, nonce: randomUUID() }),
-    decode,
-    decodeOrNull,
-    decodeAll: (stored) => stored.map(decodeOrNull).filter((record) => record !== null),
-    decodeToReplace(stored) {
+    encode: (record) => format.encode({ ...record, nonce: randomUUID() }),
+    decode(key, value) {
       try {
-        return stored && decode(stored.key, stored.value);
+        return format.decode(value, subjectOf(key));
       } catch (reason) {
-        if (hasCode(reason, 'conflict')) throw reason;
-        return null;
+        if (!(reason instanceof z.ZodError)) throw reason;
+        throw new AppError('internal', `${subjectOf(key)} is damaged: ${z.prettifyError(reason)}`);
       }
     },
+    decodeOrNull,
+    decodeAll: (stored) => stored.map(decodeOrNull).filter((record) => record !== null),
+    decodeToReplace: (stored) => stored && format.decodeToReplace(stored.value, subjectOf(stored.key)),
   };
-}
-
-/** The text itself if it is not JSON, which no record accepts. */
-function parse(value: string): unknown {
-  try {
-    return JSON.parse(value);
-  } catch {
-    return value;
-  }
 }

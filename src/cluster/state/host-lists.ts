@@ -16,7 +16,7 @@ interface Named {
 }
 
 interface HostList<Item> {
-  schema: 1;
+  schema: number;
   node: string;
   projects: Item[];
 }

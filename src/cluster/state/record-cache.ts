@@ -20,6 +20,7 @@ import { z } from 'zod';
 import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { writeFileAtomic } from '../../lib/files.js';
+import { Format } from '../../lib/formats/format.js';
 import { onDisk } from '../../lib/on-disk.js';
 import type { Log } from '../../log.js';
 import type { Entry, State, Watch, WatchEvent } from './state.js';
@@ -55,7 +56,8 @@ const cacheFiles: CacheFiles = {
   },
   async save(file, stored) {
     await mkdir(path.dirname(file), { recursive: true, mode: 0o700 });
-    await writeFileAtomic(file, JSON.stringify({ checksum: checksum(stored), ...stored }));
+    // Nothing of the former file is worth keeping: the records are whole in their values.
+    await writeFileAtomic(file, cacheFormat.encode({ checksum: checksum(stored), ...stored }));
   },
 };
 
@@ -303,6 +305,7 @@ const entryShape = z.object({
   modRevision: z.int(),
 });
 const fileShape = z.object({ checksum: z.string(), complete: z.boolean(), entries: z.array(entryShape) });
+export const cacheFormat = new Format('record cache', fileShape);
 
 export type StoredCache = Omit<z.infer<typeof fileShape>, 'checksum'>;
 
@@ -321,7 +324,7 @@ export async function readCachedEntries(file: string, prefix: string): Promise<r
 
 /** @throws the reason why the file cannot be used */
 async function readStored(file: string): Promise<StoredCache> {
-  const stored = fileShape.parse(JSON.parse(await readFile(file, 'utf8')));
+  const stored = cacheFormat.decode(await readFile(file, 'utf8'), 'it');
   if (stored.checksum === checksum(stored)) return stored;
   throw new SyntaxError('its checksum is wrong');
 }

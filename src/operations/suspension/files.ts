@@ -9,13 +9,13 @@ import { savedContainerShape, savedNetworkShape } from '../../docker/saved-conta
 import {
   childOf,
   exists,
-  readJsonFile,
   removeDurably,
   removeUnfinished,
   syncPath,
   unlessMissing,
-  writeFileAtomic,
 } from '../../lib/files.js';
+import { Format } from '../../lib/formats/format.js';
+import { readJsonFile, writeJsonFile } from '../../lib/formats/json-file.js';
 
 const containerShape = savedContainerShape.extend({
   /**
@@ -53,6 +53,7 @@ const recordShape = z.object({
 });
 
 export type SuspensionRecord = z.infer<typeof recordShape>;
+export const suspensionFormat = new Format('suspension', recordShape);
 
 export const EMPTY_RECORD: SuspensionRecord = {
   volumes: [],
@@ -86,7 +87,7 @@ export class SuspensionFiles {
   }
 
   read(operation: string): Promise<SuspensionRecord | null> {
-    return readJsonFile(this.#fileOf(operation), recordShape, `${this.pathOf(operation)} is damaged`);
+    return readJsonFile(this.#fileOf(operation), suspensionFormat, `${this.pathOf(operation)} is damaged`);
   }
 
   has(operation: string): Promise<boolean> {
@@ -97,7 +98,7 @@ export class SuspensionFiles {
     const file = this.#fileOf(operation);
     const made = await mkdir(path.dirname(file), { recursive: true, mode: 0o700 });
     if (made !== undefined) await syncPath(path.dirname(made));
-    await writeFileAtomic(file, JSON.stringify(record));
+    await writeJsonFile(file, suspensionFormat, record);
   }
 
   remove(operation: string): Promise<void> {

@@ -9,6 +9,7 @@ import path from 'node:path';
 import { z } from 'zod';
 import { AppError } from '../../errors.js';
 import { attempt } from '../../lib/attempt.js';
+import { Format } from '../../lib/formats/format.js';
 import { parseJson } from '../../lib/json.js';
 import type { Log } from '../../log.js';
 import { keys } from '../../cluster/state/keys.js';
@@ -22,6 +23,12 @@ import { publishedContainer, routesOf } from './container-routes.js';
 import { mergeRoutes } from './document.js';
 import type { RoutedContainer } from './names.js';
 import type { Version } from './versions.js';
+
+/** The policies whose files this registrator has written. */
+export const ownedFormat = new Format(
+  'traefik files',
+  z.object({ note: z.array(z.string().regex(policyName)) }),
+);
 
 export interface TraefikFilesOptions {
   readonly state: Pick<State, 'watch'>;
@@ -65,12 +72,7 @@ export class TraefikFiles {
 
   constructor(options: TraefikFilesOptions) {
     this.#options = options;
-    this.#runFile = openRunFile(
-      options.directory,
-      'traefik',
-      z.array(z.string().regex(policyName)),
-      options.log,
-    );
+    this.#runFile = openRunFile(options.directory, 'traefik', ownedFormat, options.log);
     this.#owned = new Set(this.#runFile.read());
   }
 

@@ -17,6 +17,7 @@ import { z } from 'zod';
 import { fileSystems } from '../../config/values.js';
 import { AppError } from '../../errors.js';
 import { periods as allPeriods } from '../../lib/time-schedule.js';
+import { Format } from '../../lib/formats/format.js';
 import {
   definitionShape,
   deploymentShape,
@@ -68,6 +69,12 @@ export const volumeDescriptionShape = z.object({
 });
 /** What is needed to create a volume again. */
 export type VolumeDescription = z.infer<typeof volumeDescriptionShape>;
+export const volumeFormat = new Format('volume description', volumeDescriptionShape);
+
+export const directoryFormat = new Format(
+  'directory description',
+  z.object({ project: z.string().optional(), source: z.string() }),
+);
 
 const savedPlaceShape = placeShape.extend({
   /** The name of its backups, if it is backed up in place. */
@@ -83,7 +90,7 @@ const savedPlaceShape = placeShape.extend({
 /** A place of a project at the time of its backup. */
 export type SavedPlace = z.infer<typeof savedPlaceShape>;
 
-export const projectDescriptionShape = z.object({
+const projectDescriptionShape = z.object({
   schema: z.literal(1),
   name: z.string(),
   /** Name of the host on which it ran. */
@@ -107,6 +114,7 @@ export const projectDescriptionShape = z.object({
 });
 /** What is needed to start a project again. */
 export type ProjectDescription = z.infer<typeof projectDescriptionShape>;
+export const projectFormat = new Format('project description', projectDescriptionShape);
 
 /** restic takes a comma for the end of a tag, so a value with one could add any other tag. */
 const tagValue = z.string().regex(/^[^,]{0,255}$/);

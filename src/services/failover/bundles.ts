@@ -4,8 +4,9 @@ import path from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { z } from 'zod';
 import { AppError } from '../../errors.js';
-import { removeUnfinished, unlessMissing, writeFileAtomic } from '../../lib/files.js';
-import { parseJson } from '../../lib/json.js';
+import { removeUnfinished, unlessMissing } from '../../lib/files.js';
+import { Format } from '../../lib/formats/format.js';
+import { writeJsonFile } from '../../lib/formats/json-file.js';
 import { definitionShape } from '../projects/front.js';
 import { failoverName, bundleVersion } from './failover-record.js';
 import { titleOf } from './records.js';
@@ -31,10 +32,12 @@ export const standbyBundleShape = z.object({
  * All that a standby needs to start a project. It contains secrets: it never goes into shared state or a log.
  */
 export type StandbyBundle = z.infer<typeof standbyBundleShape>;
+export const bundleFormat = new Format('standby bundle', standbyBundleShape);
 
 const digestsShape = z.record(z.string(), z.string());
 /** Path -> digest (archives.ts). */
 export type Digests = Readonly<z.infer<typeof digestsShape>>;
+export const digestsFormat = new Format('file digests', z.object({ digests: digestsShape }));
 
 export type BundleKey = Pick<StandbyBundle, 'name' | 'version'>;
 
@@ -57,8 +60,7 @@ export class ReceivedBundles {
   /** Returns null if the bundle is missing or damaged. */
   async find(key: BundleKey): Promise<StandbyBundle | null> {
     const text = await unlessMissing(readFile(this.#fileOf(key), 'utf8'));
-    // The error of a parser could quote a password.
-    return standbyBundleShape.safeParse(parseJson(text ?? '')).data ?? null;
+    return bundleFormat.decodeOrNull(text);
   }
 
   /** @throws `not_found` if the bundle is missing or damaged */
@@ -74,7 +76,7 @@ export class ReceivedBundles {
   /** Resolves when the bundle is on the disk. */
   async save(bundle: StandbyBundle): Promise<void> {
     await mkdir(this.#directory, { recursive: true, mode: 0o700 });
-    await writeFileAtomic(this.#fileOf(bundle), JSON.stringify(bundle));
+    await writeJsonFile(this.#fileOf(bundle), bundleFormat, bundle);
   }
 
   delete(key: BundleKey): Promise<void> {
@@ -118,11 +120,11 @@ export class ReceivedBundles {
 
 async function readDigests(file: string): Promise<Digests> {
   const text = await unlessMissing(readFile(file, 'utf8'));
-  return digestsShape.safeParse(parseJson(text ?? '')).data ?? {};
+  return digestsFormat.decodeOrNull(text)?.digests ?? {};
 }
 
 async function writeDigests(file: string, digests: Digests): Promise<void> {
   if (isDeepStrictEqual(digests, await readDigests(file))) return;
   await mkdir(path.dirname(file), { recursive: true, mode: 0o700 });
-  await writeFileAtomic(file, JSON.stringify(digests));
+  await writeJsonFile(file, digestsFormat, { digests });
 }

@@ -4,6 +4,7 @@
  */
 import { z } from 'zod';
 import { type Codec, codec } from '../../cluster/state/codec.js';
+import { Format } from '../../lib/formats/format.js';
 
 /** Checks the name of a Compose project, or `container.NAME`. It becomes a part of a path. */
 export const failoverName = z
@@ -101,6 +102,9 @@ export const failoverRecord = codec('failover', {
 
 /** A project or a single container with the label `openebs.failover`. */
 export type FailoverRecord = typeof failoverRecord extends Codec<infer Value> ? Value : never;
+
+/** A host has stopped its plugin on purpose. Only the existence of the record counts. */
+export const pauseFormat = new Format('failover pause', z.object({ since: z.string() }));
 
 /**
  * The codec of the record that tells a host which project it has lost. That host deletes it when it has

@@ -2,7 +2,9 @@
 import { z } from 'zod';
 import { endpointShape } from '../../docker/shapes.js';
 import type { SwarmState } from '../../docker/swarm-control.js';
-import { readJsonFile, removeDurably, writeFileAtomic } from '../../lib/files.js';
+import { removeDurably } from '../../lib/files.js';
+import { Format } from '../../lib/formats/format.js';
+import { readJsonFile, writeJsonFile } from '../../lib/formats/json-file.js';
 
 export const HOST_FILE = 'networks.json';
 
@@ -16,7 +18,6 @@ const connectionShape = z.object({
 export type Connection = z.infer<typeof connectionShape>;
 
 const shape = z.object({
-  schema: z.literal(1),
   /**
    * Set from before the plugin lets the engine join a Swarm until that has left it. `nodeId` is empty until
    * the engine has one.
@@ -25,11 +26,12 @@ const shape = z.object({
   /** The networks that have a pin. */
   pinned: z.array(z.string()).readonly(),
   /** The containers in these networks. Docker forgets them when a user makes it leave the Swarm. */
-  connected: z.array(connectionShape).readonly().default([]),
+  connected: z.array(connectionShape).readonly(),
   /** Saved before the plugin disconnects these containers, and dropped when it has connected them again. */
   disconnected: z.array(connectionShape).readonly(),
 });
-export type HostState = Omit<z.infer<typeof shape>, 'schema'>;
+export type HostState = z.infer<typeof shape>;
+export const hostFormat = new Format('host networks', shape);
 
 const NOTHING: HostState = { joined: null, pinned: [], connected: [], disconnected: [] };
 
@@ -55,13 +57,13 @@ export class HostFile {
   /** Only the first call reads the disk. */
   async read(): Promise<HostState> {
     const damaged = `/var/lib/openebs/${HOST_FILE} is damaged: remove it`;
-    return (this.#state ??= (await readJsonFile(this.#file, shape, damaged)) ?? NOTHING);
+    return (this.#state ??= (await readJsonFile(this.#file, hostFormat, damaged)) ?? NOTHING);
   }
 
   async change(changes: Partial<HostState>): Promise<void> {
     const state = { ...(await this.read()), ...changes };
     if (isEmpty(state)) await removeDurably(this.#file);
-    else await writeFileAtomic(this.#file, JSON.stringify({ ...state, schema: 1 }));
+    else await writeJsonFile(this.#file, hostFormat, state);
     this.#state = state;
   }
 }

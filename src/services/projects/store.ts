@@ -2,16 +2,17 @@
 import { mkdir, readdir, readFile, rm, stat } from 'node:fs/promises';
 import { z } from 'zod';
 import { AppError } from '../../errors.js';
-import { childOf, readJsonFile, removeUnfinished, unlessMissing, writeFileAtomic } from '../../lib/files.js';
-import { parseJson } from '../../lib/json.js';
+import { childOf, removeUnfinished, unlessMissing } from '../../lib/files.js';
+import { Format } from '../../lib/formats/format.js';
+import { readJsonFile, subjectOf, writeJsonFile } from '../../lib/formats/json-file.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { RecentMap } from '../../lib/recent-map.js';
 import { parseSnapshotName } from '../../lib/snapshot-names.js';
 import { versionOf } from './comparison.js';
-import { type Definition, definitionShape } from './model/definition.js';
-import { type Manifest, manifestShape } from './model/manifest.js';
-import { type ProjectOriginal, projectOriginalShape } from './model/original.js';
-import { type ProjectState, projectStateShape } from './model/state.js';
+import { type Definition, definitionFormat } from './model/definition.js';
+import { type Manifest, manifestFormat } from './model/manifest.js';
+import { originalsFormat, type ProjectOriginal } from './model/original.js';
+import { type ProjectState, stateFormat } from './model/state.js';
 
 const PREFIX = 'snapshot-';
 const SUFFIX = '.json';
@@ -30,6 +31,7 @@ const interruptedShape = z.object({
 });
 /** A rollback that has ended without its command, which restores the files. */
 export type InterruptedRollback = z.infer<typeof interruptedShape>;
+export const interruptedFormat = new Format('interrupted rollback', interruptedShape);
 
 /** The snapshots of one project. */
 export interface StoredManifests<Value = Manifest> {
@@ -121,9 +123,8 @@ export class ProjectStore {
       if (last?.stamp === stamp) return last;
       const text = await this.#text(project, file);
       if (text === null) return null;
-      // The error of a parser could quote a password from the file.
-      const { data } = manifestShape.safeParse(parseJson(text));
-      return { stamp, value: data ? reduce(data) : null };
+      const manifest = manifestFormat.decodeOrNull(text);
+      return { stamp, value: manifest && reduce(manifest) };
     };
     const files = (await unlessMissing(readdir(this.#directoryOf(project)))) ?? [];
     const reads = files
@@ -141,8 +142,7 @@ export class ProjectStore {
 
   /** Reads one manifest. Returns null if it is missing or damaged. */
   async find(project: string, name: string): Promise<Manifest | null> {
-    const text = await this.#text(project, fileOf(name));
-    return manifestShape.safeParse(parseJson(text ?? '')).data ?? null;
+    return manifestFormat.decodeOrNull(await this.#text(project, fileOf(name)));
   }
 
   /**
@@ -172,7 +172,7 @@ export class ProjectStore {
   }
 
   save(manifest: Manifest): Promise<void> {
-    return this.#write(manifest.project, fileOf(manifest.name), manifest);
+    return this.#write(manifest.project, fileOf(manifest.name), manifestFormat, manifest);
   }
 
   /**
@@ -183,7 +183,7 @@ export class ProjectStore {
     const { name, project } = manifest;
     return this.#writes.run(project, new AbortController().signal, async () => {
       if ((await this.find(project, name))?.state !== state) return false;
-      await this.#replace(project, fileOf(name), manifest);
+      await this.#replace(project, fileOf(name), manifestFormat, manifest);
       return true;
     });
   }
@@ -195,11 +195,11 @@ export class ProjectStore {
 
   /** Returns null if it is missing or damaged. The next capture then writes it again. */
   async findDefinition(project: string): Promise<Definition | null> {
-    return definitionShape.safeParse(parseJson((await this.#text(project, DEFINITION)) ?? '')).data ?? null;
+    return definitionFormat.decodeOrNull(await this.#text(project, DEFINITION));
   }
 
   saveDefinition(definition: Definition): Promise<void> {
-    return this.#write(definition.project, DEFINITION, definition);
+    return this.#write(definition.project, DEFINITION, definitionFormat, definition);
   }
 
   /**
@@ -208,11 +208,11 @@ export class ProjectStore {
    */
   findState(project: string): Promise<ProjectState | null> {
     const damaged = `/var/lib/openebs/projects/${project}/${STATE} is damaged: delete it, and run "docker openebs project protect ${project}"`;
-    return readJsonFile(this.#pathOf(project, STATE), projectStateShape, damaged);
+    return readJsonFile(this.#pathOf(project, STATE), stateFormat, damaged);
   }
 
   saveState(project: string, state: ProjectState): Promise<void> {
-    return this.#write(project, STATE, state);
+    return this.#write(project, STATE, stateFormat, state);
   }
 
   /** Deletes the state and the definition of a project. Its snapshots and its originals stay. */
@@ -223,27 +223,27 @@ export class ProjectStore {
   /** Returns none if the file is damaged: that must not block an import, and it deletes no data. */
   async originals(project: string): Promise<ProjectOriginal[]> {
     const text = await this.#text(project, ORIGINALS);
-    return z.array(projectOriginalShape).safeParse(parseJson(text ?? '')).data ?? [];
+    return originalsFormat.decodeToReplace(text, subjectOf(originalsFormat))?.originals ?? [];
   }
 
   /** The caller needs no lock of the project. */
   changeOriginals(project: string, change: (now: ProjectOriginal[]) => ProjectOriginal[]): Promise<void> {
     return this.#changesOfOriginals.run(project, new AbortController().signal, async () => {
       const changed = change(await this.originals(project));
-      if (changed.length > 0) await this.#write(project, ORIGINALS, changed);
+      if (changed.length > 0) await this.#write(project, ORIGINALS, originalsFormat, { originals: changed });
       else await rm(this.#pathOf(project, ORIGINALS), { force: true });
     });
   }
 
   /** Reads what `saveMove` has written. Returns null if the project is not moving. */
-  findMove<Plan>(project: string, shape: z.ZodType<Plan>): Promise<Plan | null> {
+  findMove<Plan extends object>(project: string, format: Format<Plan>): Promise<Plan | null> {
     const damaged = `/var/lib/openebs/projects/${project}/${MOVE} is damaged: make sure that only one host has the project, and delete the file`;
-    return readJsonFile(this.#pathOf(project, MOVE), shape, damaged);
+    return readJsonFile(this.#pathOf(project, MOVE), format, damaged);
   }
 
   /** Writes the plan for the move of a project atomically. */
-  saveMove(project: string, plan: object): Promise<void> {
-    return this.#write(project, MOVE, plan);
+  saveMove<Plan extends object>(project: string, format: Format<Plan>, plan: Plan): Promise<void> {
+    return this.#write(project, MOVE, format, plan);
   }
 
   /** Deletes that plan if it exists. */
@@ -253,12 +253,12 @@ export class ProjectStore {
 
   /** Returns null if the last rollback was not interrupted. */
   async findInterruptedRollback(project: string): Promise<InterruptedRollback | null> {
-    return interruptedShape.safeParse(parseJson((await this.#text(project, INTERRUPTED)) ?? '')).data ?? null;
+    return interruptedFormat.decodeOrNull(await this.#text(project, INTERRUPTED));
   }
 
   /** Notes an interrupted rollback. */
   saveInterruptedRollback(project: string, rollback: InterruptedRollback): Promise<void> {
-    return this.#write(project, INTERRUPTED, rollback);
+    return this.#write(project, INTERRUPTED, interruptedFormat, rollback);
   }
 
   /** Deletes that note if it exists. */
@@ -278,18 +278,28 @@ export class ProjectStore {
     return unlessMissing(readFile(this.#pathOf(project, file), 'utf8'));
   }
 
-  async #write(project: string, file: string, value: object): Promise<void> {
+  async #write<Value extends object>(
+    project: string,
+    file: string,
+    format: Format<Value>,
+    value: Value,
+  ): Promise<void> {
     const directory = this.#directoryOf(project);
     await mkdir(directory, { recursive: true, mode: 0o700 });
     // One write would take the temporary file of another one for the leftover of a crash.
     await this.#writes.run(project, new AbortController().signal, async () => {
       await removeUnfinished(directory);
-      await this.#replace(project, file, value);
+      await this.#replace(project, file, format, value);
     });
   }
 
-  async #replace(project: string, file: string, value: object): Promise<void> {
-    await writeFileAtomic(this.#pathOf(project, file), JSON.stringify(value));
+  async #replace<Value extends object>(
+    project: string,
+    file: string,
+    format: Format<Value>,
+    value: Value,
+  ): Promise<void> {
+    await writeJsonFile(this.#pathOf(project, file), format, value);
     // Two writes within one tick of the kernel's clock can have the same stamp.
     for (const known of [this.#manifests, this.#outlines]) known.get(project)?.delete(file);
     this.#changes.set(project, (this.#changes.get(project) ?? 0) + 1);

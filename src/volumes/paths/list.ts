@@ -2,7 +2,9 @@
  * Which volume belongs at which path of this host. Only root on this host adds an entry, so the list is a
  * file, and no record. It imports no package, because the boot reads it.
  */
-import { readJsonFile, removeDurably, writeFileAtomic } from '../../lib/files.js';
+import { removeDurably } from '../../lib/files.js';
+import { Format } from '../../lib/formats/format.js';
+import { readJsonFile, writeJsonFile } from '../../lib/formats/json-file.js';
 import { asObject } from '../../lib/json.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { isWithin } from '../../lib/paths.js';
@@ -36,19 +38,19 @@ function isPathMount(value: unknown): value is PathMount {
   return [id, named, path, project, renamedFrom, volume].every((field) => typeof field === 'string');
 }
 
-const listShape = {
+export const pathListFormat = new Format('path mounts', {
   parse(value: unknown): StoredPathList {
     const { dataRoot, mounts } = asObject(value);
     if (typeof dataRoot === 'string' && Array.isArray(mounts) && mounts.every(isPathMount))
       return { dataRoot, mounts };
     throw new TypeError('a field is missing or has the wrong type');
   },
-};
+});
 
 /** @throws `internal` if the file is damaged */
 export async function readPathList(file: string): Promise<StoredPathList> {
   const damaged = `${PATH_LIST_FILE} is damaged, so the plugin cannot mount the directories of protected projects: correct it, or restore it from a backup of the host`;
-  return (await readJsonFile(file, listShape, damaged)) ?? { dataRoot: '', mounts: [] };
+  return (await readJsonFile(file, pathListFormat, damaged)) ?? { dataRoot: '', mounts: [] };
 }
 
 /** True if a container that binds this source gets the volume, or a part of it. */
@@ -122,7 +124,7 @@ export class PathList {
     return this.#writes.run('', new AbortController().signal, async () => {
       const changed = change(this.#stored);
       if (changed.mounts.length === 0) await removeDurably(this.#file);
-      else await writeFileAtomic(this.#file, JSON.stringify(changed));
+      else await writeJsonFile(this.#file, pathListFormat, changed);
       this.#stored = changed;
     });
   }

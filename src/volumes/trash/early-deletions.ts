@@ -9,7 +9,8 @@ import { rm } from 'node:fs/promises';
 import { z } from 'zod';
 import { type Ctx, withDeadline } from '../../context.js';
 import type { OwnEvents } from '../../docker/own-events.js';
-import { readJsonFile, writeFileAtomic } from '../../lib/files.js';
+import { Format } from '../../lib/formats/format.js';
+import { readJsonFile, writeJsonFile } from '../../lib/formats/json-file.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { formatSize } from '../../lib/size.js';
 import { type EarlyDeletion, earlyDeletionShape } from '../../cluster/state/records.js';
@@ -23,6 +24,11 @@ export interface Announcer {
 }
 
 const DELIVERY_MS = 60_000;
+
+export const reportsFormat = new Format(
+  'purge reports',
+  z.object({ deletions: z.array(earlyDeletionShape) }),
+);
 
 /** Says in one sentence what was deleted, when and why. */
 export function describeEarlyDeletion({ name, host, allocatedBytes, purgedAt, why }: EarlyDeletion): string {
@@ -96,9 +102,10 @@ export class EarlyDeletions {
 
   #load(): Promise<void> {
     const read = async () => {
-      const shape = z.array(earlyDeletionShape);
-      const saved = await readJsonFile(this.#file, shape, `${this.#file} is damaged`).catch(() => null);
-      for (const deletion of saved ?? []) this.#pending.set(deletion.volumeId, deletion);
+      const saved = await readJsonFile(this.#file, reportsFormat, `${this.#file} is damaged`).catch(
+        () => null,
+      );
+      for (const deletion of saved?.deletions ?? []) this.#pending.set(deletion.volumeId, deletion);
     };
     return (this.#loading ??= read());
   }
@@ -108,7 +115,7 @@ export class EarlyDeletions {
     const write = () =>
       this.#pending.size === 0
         ? rm(this.#file, { force: true })
-        : writeFileAtomic(this.#file, JSON.stringify([...this.#pending.values()]));
+        : writeJsonFile(this.#file, reportsFormat, { deletions: [...this.#pending.values()] });
     await this.#locks.run('file', ctx.signal, write).catch((err: unknown) => {
       ctx.log.debug({ err }, 'cannot save the reports about purges');
     });

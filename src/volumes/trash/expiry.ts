@@ -6,7 +6,8 @@
 import { rm } from 'node:fs/promises';
 import { z } from 'zod';
 import type { TrashedReplica } from '../../dataplane/pools/pool.js';
-import { readJsonFile, writeFileAtomic } from '../../lib/files.js';
+import { Format } from '../../lib/formats/format.js';
+import { readJsonFile, writeJsonFile } from '../../lib/formats/json-file.js';
 
 /** One stay of a volume in the trash. A volume that is restored and removed again begins a new stay. */
 export type Stay = Pick<TrashedReplica, 'volumeId' | 'deletedAtMs'>;
@@ -17,6 +18,7 @@ const SAVE_MS = 600_000;
 /** Milliseconds by stay. */
 const agesShape = z.record(z.string(), z.number().nonnegative());
 type Ages = z.infer<typeof agesShape>;
+export const agesFormat = new Format('trash ages', z.object({ ages: agesShape }));
 
 /** Knows the time that each deleted volume has left. */
 export class Expiry {
@@ -67,14 +69,14 @@ export class Expiry {
   }
 
   async #read(): Promise<Ages> {
-    const ages = await readJsonFile(this.#file, agesShape, `${this.#file} is damaged`).catch(() => ({}));
-    this.#hasFile = ages !== null;
-    return ages ?? {};
+    const stored = await readJsonFile(this.#file, agesFormat, 'damaged').catch(() => ({ ages: {} }));
+    this.#hasFile = stored !== null;
+    return stored?.ages ?? {};
   }
 
   async #save(ages: Ages): Promise<void> {
     const isNeeded = Object.keys(ages).length > 0;
-    if (isNeeded) await writeFileAtomic(this.#file, JSON.stringify(ages));
+    if (isNeeded) await writeJsonFile(this.#file, agesFormat, { ages });
     else if (this.#hasFile) await rm(this.#file, { force: true });
     this.#hasFile = isNeeded;
   }

@@ -14,6 +14,7 @@ import type { DeadFileSystem } from '../../dataplane/file-systems/file-systems.j
 import type { HostPaths } from '../../dataplane/host-paths.js';
 import { AppError } from '../../errors.js';
 import { attempt } from '../../lib/attempt.js';
+import { Format } from '../../lib/formats/format.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import type { DataProblem } from '../storing/data-problems.js';
 
@@ -41,8 +42,9 @@ export interface DeadDevice extends KnownDevice {
 const known = z.object({ device: z.string(), sequence: z.string() });
 const shape = z.object({
   mounted: z.record(z.string(), known),
-  dead: z.record(z.string(), z.array(known.extend({ what: z.string(), notedAtMs: z.number() }))),
+  dead: z.record(z.string(), z.array(known.extend({ what: z.string(), notedAtMs: z.number() })).readonly()),
 });
+export const devicesFormat = new Format('devices', shape);
 
 /** Returns the path in the plugin of the file with this host's devices. */
 export function devicesFile(paths: HostPaths): string {
@@ -68,7 +70,7 @@ export class DeadDevices {
   constructor(file: string, isInUse: IsDeviceInUse) {
     this.#isInUse = isInUse;
     this.#file = file;
-    const stored = attempt(() => shape.parse(JSON.parse(readFileSync(file, 'utf8'))));
+    const stored = devicesFormat.decodeOrNull(attempt(() => readFileSync(file, 'utf8')));
     this.#mounted = new Map(Object.entries(stored?.mounted ?? {}));
     this.#dead = new Map(Object.entries(stored?.dead ?? {}));
   }
@@ -153,7 +155,7 @@ export class DeadDevices {
     attempt(() => {
       if (this.#mounted.size + this.#dead.size === 0) rmSync(this.#file, { force: true });
       else {
-        writeFileSync(`${this.#file}.new`, JSON.stringify(devices), { mode: 0o600 });
+        writeFileSync(`${this.#file}.new`, devicesFormat.encode(devices), { mode: 0o600 });
         renameSync(`${this.#file}.new`, this.#file);
       }
     });

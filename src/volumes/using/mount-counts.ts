@@ -12,6 +12,7 @@ import path from 'node:path';
 import { z } from 'zod';
 import { AppError } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
+import { Format } from '../../lib/formats/format.js';
 import { writeFileAtomic } from '../../lib/files.js';
 import type { Log } from '../../log.js';
 
@@ -20,6 +21,8 @@ const shape = z.object({
   engineRun: z.string(),
   volumes: z.record(z.string(), z.record(z.string(), z.int().positive())),
 });
+export const countsFormat = new Format('mount counts', shape);
+
 /** Mount id -> count. */
 type Mounts = ReadonlyMap<string, number>;
 
@@ -235,7 +238,7 @@ function textOf(bootId: string, { engineRun, volumes }: Stored): string {
   const counted = Object.fromEntries(
     ofDocker.filter(([, mounts]) => mounts.size > 0).map(([id, mounts]) => [id, Object.fromEntries(mounts)]),
   );
-  return JSON.stringify({ bootId, engineRun, volumes: counted });
+  return countsFormat.encode({ bootId, engineRun, volumes: counted });
 }
 
 function withoutPath(mounts: Mounts): Mounts {
@@ -271,7 +274,7 @@ async function read(file: string, bootId: string, log: Log): Promise<Stored> {
   const nothing: Stored = { engineRun: '', volumes: new Map() };
   await mkdir(path.dirname(file), { recursive: true, mode: 0o700 });
   try {
-    const stored = shape.parse(JSON.parse(await readFile(file, 'utf8')));
+    const stored = countsFormat.decode(await readFile(file, 'utf8'), file);
     if (stored.bootId !== bootId) return nothing;
     const volumes = new Map(
       Object.entries(stored.volumes).map(([id, mounts]) => [id, asUnseen(Object.values(mounts))]),

@@ -7,7 +7,8 @@ import { rm } from 'node:fs/promises';
 import { z } from 'zod';
 import type { Ctx } from '../../context.js';
 import type { ContainerState } from '../../docker/container-state.js';
-import { readJsonFile, writeFileAtomic } from '../../lib/files.js';
+import { Format } from '../../lib/formats/format.js';
+import { readJsonFile, writeJsonFile } from '../../lib/formats/json-file.js';
 import { RecentMap } from '../../lib/recent-map.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import type { FailedStart } from './verdicts.js';
@@ -34,7 +35,7 @@ export interface SeenVolume {
   readonly use: number;
 }
 
-const shape = z.record(
+const notesShape = z.record(
   z.string(),
   z.object({
     startedAtMs: z.number(),
@@ -44,6 +45,7 @@ const shape = z.record(
     volumeIds: z.record(z.string(), z.string().nullable()),
   }),
 );
+export const notesFormat = new Format('failed starts', z.object({ containers: notesShape }));
 
 /**
  * How many mounts and events are kept. They are needed only until the next inspection of the containers,
@@ -112,12 +114,14 @@ export class FailedStarts {
    */
   async load({ log }: Ctx): Promise<void> {
     if (this.#saved !== null) return;
-    const stored = await readJsonFile(this.#file, shape, `${this.#file} is damaged`).catch((err: unknown) => {
-      log.warn({ err }, 'ignoring the notes about containers that wait for their volumes');
-      return null;
-    });
-    this.#notes = new Map(Object.entries(stored ?? {}));
-    this.#saved = JSON.stringify(stored ?? {});
+    const stored = await readJsonFile(this.#file, notesFormat, `${this.#file} is damaged`).catch(
+      (err: unknown) => {
+        log.warn({ err }, 'ignoring the notes about containers that wait for their volumes');
+        return null;
+      },
+    );
+    this.#notes = new Map(Object.entries(stored?.containers ?? {}));
+    this.#saved = JSON.stringify(stored?.containers ?? {});
   }
 
   /** Brings the note about a stopped container up to date. */
@@ -179,10 +183,12 @@ export class FailedStarts {
    */
   async keepOnly({ log }: Ctx, ids: ReadonlySet<string>): Promise<void> {
     this.#notes = new Map([...this.#notes].filter(([id]) => ids.has(id)));
-    const text = JSON.stringify(Object.fromEntries(this.#notes));
+    const containers = Object.fromEntries(this.#notes);
+    const text = JSON.stringify(containers);
     if (text === this.#saved) return;
     try {
-      await (this.#notes.size === 0 ? rm(this.#file, { force: true }) : writeFileAtomic(this.#file, text));
+      if (this.#notes.size === 0) await rm(this.#file, { force: true });
+      else await writeJsonFile(this.#file, notesFormat, { containers });
       this.#saved = text;
     } catch (err) {
       log.debug({ err }, 'cannot save the notes about containers that wait for their volumes: retrying');

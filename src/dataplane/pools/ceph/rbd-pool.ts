@@ -3,6 +3,7 @@ import { z } from 'zod';
 import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
 import { parseJson } from '../../../lib/json.js';
+import { Format } from '../../../lib/formats/format.js';
 import { sleep } from '../../../lib/sleep.js';
 import {
   type Ceph,
@@ -44,6 +45,8 @@ const stateShape = z.object({
   successor: cutoverShape.extend({ pool: z.string() }).optional(),
   cutover: cutoverShape.optional(),
 });
+
+export const imageStateFormat = new Format('RBD image state', stateShape);
 
 /** What the plugin keeps in the metadata of an image. */
 export interface RbdImageState extends z.infer<typeof stateShape> {
@@ -166,10 +169,11 @@ export class RbdPool {
 
   async stateOf(image: string): Promise<RbdImageState> {
     const metadata = await this.#metadataOf(image);
-    const { data } = stateShape.safeParse(parseJson(metadata[STATE_KEY] ?? '{}'));
-    if (data !== undefined) return { ...data, isRollingBack: ROLLBACK_KEY in metadata };
+    const subject = `the metadata ${STATE_KEY} of the volume's image`;
+    const data = imageStateFormat.decodeToReplace(metadata[STATE_KEY] ?? '{}', subject);
+    if (data !== null) return { ...data, isRollingBack: ROLLBACK_KEY in metadata };
     const remedy = `see "rbd image-meta list ${this.spec(image)}"`;
-    throw new AppError('conflict', `the metadata ${STATE_KEY} of the volume's image is damaged: ${remedy}`);
+    throw new AppError('conflict', `${subject} is damaged: ${remedy}`);
   }
 
   async setState(image: string, state: RbdImageState): Promise<void> {
@@ -178,7 +182,7 @@ export class RbdPool {
       'set',
       this.spec(image),
       STATE_KEY,
-      JSON.stringify(stateShape.parse(state)),
+      imageStateFormat.encode(stateShape.parse(state)),
     ]);
   }
 

@@ -6,7 +6,8 @@
  * freeze protects the writers.
  */
 import { z } from 'zod';
-import { readJsonFile, writeFileAtomic } from '../../../lib/files.js';
+import { Format } from '../../../lib/formats/format.js';
+import { readJsonFile, writeJsonFile } from '../../../lib/formats/json-file.js';
 
 /** In bytes per ms. */
 export interface CopySpeed {
@@ -26,6 +27,10 @@ const DAYS = 3;
 const speed = z.number().positive();
 const history = z.object({ best: speed, days: z.array(z.object({ day: z.string(), speed })).min(1) });
 type History = z.infer<typeof history>;
+export const speedsFormat = new Format(
+  'copy speeds',
+  z.object({ pools: z.array(z.tuple([z.string(), history])) }),
+);
 
 const NEW_POOL: History = { best: ASSUMED_SPEED, days: [{ day: '', speed: ASSUMED_SPEED }] };
 
@@ -48,12 +53,12 @@ export class CopySpeeds {
     if (bytes < MIN_MEASURED_BYTES) return;
     const histories = await this.#load();
     histories.set(pool, withCopy(histories.get(pool) ?? NEW_POOL, bytes / ms));
-    await writeFileAtomic(this.#file, JSON.stringify([...histories])).catch(() => undefined);
+    await writeJsonFile(this.#file, speedsFormat, { pools: [...histories] }).catch(() => undefined);
   }
 
   #load(): Promise<Map<string, History>> {
-    this.#histories ??= readJsonFile(this.#file, z.array(z.tuple([z.string(), history])), 'damaged').then(
-      (entries) => new Map(entries),
+    this.#histories ??= readJsonFile(this.#file, speedsFormat, 'damaged').then(
+      (stored) => new Map(stored?.pools),
       () => new Map(),
     );
     return this.#histories;

@@ -16,6 +16,7 @@ import { z } from 'zod';
 import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
 import { attempt } from '../../../lib/attempt.js';
+import { Format } from '../../../lib/formats/format.js';
 import { SharedCalls } from '../../../lib/shared-calls.js';
 import type { HostPaths } from '../../host-paths.js';
 import type { HostMounts } from '../../mounts/host-view.js';
@@ -56,9 +57,13 @@ interface Search {
   readonly done: Promise<void>;
 }
 
-const shape = z.array(
-  z.object({ pool: z.string(), volumeId: z.string(), identity: z.string(), mountpoint: z.string() }),
-);
+const fileShape = z.object({
+  pool: z.string(),
+  volumeId: z.string(),
+  identity: z.string(),
+  mountpoint: z.string(),
+});
+export const hiddenFilesFormat = new Format('hidden files', z.object({ files: z.array(fileShape) }));
 
 export class HiddenFiles {
   readonly #life: Ctx;
@@ -79,8 +84,8 @@ export class HiddenFiles {
     this.#life = life;
     this.#deps = deps;
     this.#list = deps.paths.view(path.join(deps.paths.run, 'hidden-files.json'));
-    const stored = attempt(() => shape.parse(JSON.parse(readFileSync(this.#list, 'utf8')))) ?? [];
-    this.#hidden = new Map(stored.map((file) => [file.volumeId, file]));
+    const stored = hiddenFilesFormat.decodeOrNull(attempt(() => readFileSync(this.#list, 'utf8')));
+    this.#hidden = new Map(stored?.files.map((file) => [file.volumeId, file]));
   }
 
   /**
@@ -251,7 +256,8 @@ export class HiddenFiles {
     attempt(() => {
       if (this.#hidden.size === 0) rmSync(this.#list, { force: true });
       else {
-        writeFileSync(`${this.#list}.new`, JSON.stringify([...this.#hidden.values()]), { mode: 0o600 });
+        const text = hiddenFilesFormat.encode({ files: [...this.#hidden.values()] });
+        writeFileSync(`${this.#list}.new`, text, { mode: 0o600 });
         renameSync(`${this.#list}.new`, this.#list);
       }
     });

@@ -25,10 +25,10 @@ import { type PoolPaths, writeToPool } from './pool-probe.js';
 import { readFromPool } from './pool-directory.js';
 import { overwriteInPlace } from './replica-directory.js';
 import {
-  description,
   DESCRIPTION_FILE,
   forgetDescriptions,
   readSnapshotDescription,
+  encodeDescription,
 } from './snapshot-descriptions.js';
 import { eraseSnapshots, moveAside } from './snapshot-files.js';
 import type { StagingArea } from './staging.js';
@@ -105,7 +105,7 @@ export class IncomingFiles {
 
   /** Marks a snapshot as complete. */
   describe(snapshot: Snapshot): Promise<void> {
-    const text = `${JSON.stringify(description.parse(snapshot), null, 2)}\n`;
+    const text = encodeDescription(snapshot);
     const file = path.join(this.directoryOf(snapshot.name), DESCRIPTION_FILE);
     return this.#write(() => writeFileAtomic(file, text));
   }

@@ -5,7 +5,7 @@
 import { readdir, rename, rm } from 'node:fs/promises';
 import path from 'node:path';
 import { z } from 'zod';
-import { attempt } from '../../../lib/attempt.js';
+import { Format } from '../../../lib/formats/format.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import { syncPath, unlessMissing, writeFileAtomic } from '../../../lib/files.js';
 import { readUntrusted } from '../../../lib/untrusted-files.js';
@@ -24,7 +24,10 @@ import type { StagingArea } from './staging.js';
 const CUTOVER_FILE = 'cutover.json';
 const MAX_CUTOVER_BYTES = 1024;
 
-const cutoverShape = z.object({ node: z.string(), generation: z.int().positive() });
+export const cutoverFormat = new Format(
+  'cutover',
+  z.object({ node: z.string(), generation: z.int().positive() }),
+);
 
 export function createMoveMarks(
   paths: PoolPaths,
@@ -54,7 +57,7 @@ export function createMoveMarks(
     },
     noteCutover: (replica, { node, generation }) =>
       changePool(paths, replica.pool, () =>
-        writeFileAtomic(cutoverFile(paths, replica), JSON.stringify({ node, generation })),
+        writeFileAtomic(cutoverFile(paths, replica), cutoverFormat.encode({ node, generation })),
       ),
     readCutover: (replica) => readCutover(paths, replica),
   };
@@ -122,7 +125,7 @@ async function readCutover(paths: HostPaths, replica: ReplicaKey): Promise<Cutov
   const text = await onPool(replica.pool, () =>
     readUntrusted(cutoverFile(paths, replica), MAX_CUTOVER_BYTES),
   );
-  return attempt(() => cutoverShape.parse(JSON.parse(text?.toString() ?? ''))) ?? null;
+  return cutoverFormat.decodeOrNull(text?.toString());
 }
 
 async function renameDurably(paths: HostPaths, from: string, to: string): Promise<void> {

@@ -5,19 +5,25 @@
 import { lstat, readFile } from 'node:fs/promises';
 import path from 'node:path';
 import { z } from 'zod';
-import { attempt } from '../../../lib/attempt.js';
+import { Format } from '../../../lib/formats/format.js';
 import { unlessMissing } from '../../../lib/files.js';
 import { snapshotShape } from '../snapshots.js';
 
 export const DESCRIPTION_FILE = 'snapshot.json';
 
-export const description = snapshotShape.extend({
+const description = snapshotShape.extend({
   /** Differs from the name of the directory if somebody has copied or renamed that. */
   name: z.string().optional(),
   replacedGeneration: z.number().optional(),
 });
 
 type Description = z.infer<typeof description>;
+export const descriptionFormat = new Format('snapshot description', description);
+
+/** Returns the content of the file. It has only the fields of a description. */
+export function encodeDescription(snapshot: Description): string {
+  return descriptionFormat.encodeReadably(description.parse(snapshot));
+}
 
 interface Known {
   /** Changes whenever somebody writes or replaces the file. */
@@ -41,7 +47,7 @@ export async function readSnapshotDescription(directory: string): Promise<Descri
   const earlier = known.get(parent)?.get(name);
   if (earlier?.version === version) return earlier.content;
   const text = await unlessMissing(readFile(file, 'utf8'));
-  const content = attempt(() => description.parse(JSON.parse(text ?? '')));
+  const content = descriptionFormat.decodeOrNull(text) ?? undefined;
   known.set(parent, (known.get(parent) ?? new Map<string, Known>()).set(name, { version, content }));
   return content;
 }

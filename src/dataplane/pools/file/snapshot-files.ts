@@ -23,10 +23,10 @@ import { eraseDirectory } from './keeper-jobs.js';
 import { type PoolPaths, writeToPool } from './pool-probe.js';
 import { identify, readFromPool } from './pool-directory.js';
 import {
-  description,
   DESCRIPTION_FILE,
   forgetDescriptions,
   readSnapshotDescription,
+  encodeDescription,
 } from './snapshot-descriptions.js';
 import type { StagingArea } from './staging.js';
 
@@ -212,8 +212,8 @@ export async function publish(paths: PoolPaths, replica: ReplicaKey, draft: Draf
   // pool.
   await eraseSnapshot(paths, replica, label.name);
   const write = async () => {
-    const text = JSON.stringify(description.parse({ ...snapshot, replacedGeneration }), null, 2);
-    await writeFile(path.join(directory, DESCRIPTION_FILE), `${text}\n`, { mode: 0o600, flush: true });
+    const text = encodeDescription({ ...snapshot, replacedGeneration });
+    await writeFile(path.join(directory, DESCRIPTION_FILE), text, { mode: 0o600, flush: true });
     await syncPath(directory);
     await mkdir(path.dirname(destination), { mode: 0o700 }).catch((reason: unknown) => {
       if ((reason as NodeJS.ErrnoException).code !== 'EEXIST') throw reason;

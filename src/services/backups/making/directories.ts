@@ -13,7 +13,14 @@ import { plain } from '../../../lib/text.js';
 import { observeContainers } from '../../../docker/compose-objects.js';
 import { UntrustedLinkError } from '../../../dataplane/user-files/open-path.js';
 import { describePlace, jobMountOf, type Project, rejectChangedPaths } from '../../projects/front.js';
-import { type Backup, type BackupIdentity, DATA_PATH, DIRECTORY_FILE, type SavedPlace } from '../format.js';
+import {
+  type Backup,
+  type BackupIdentity,
+  DATA_PATH,
+  DIRECTORY_FILE,
+  type SavedPlace,
+  directoryFormat,
+} from '../format.js';
 import { parseLocation } from '../restic/location.js';
 import type { OnProgress, Repository } from '../restic/restic.js';
 import type { BackupDeps } from '../deps.js';
@@ -91,7 +98,7 @@ export async function uploadDirectory(ctx: Ctx, deps: BackupDeps, upload: Direct
   );
   // For a job, Docker would create a volume that is missing.
   if (kind === 'local volume' && (await deps.engine.inspect(ctx, 'volumes', source)) === null) throw gone;
-  const content = `${JSON.stringify({ schema: 1, project: identity.project, source }, null, 2)}\n`;
+  const content = directoryFormat.encodeReadably({ project: identity.project, source });
   try {
     const target = isFile ? path.join(DATA_PATH, path.basename(source)) : DATA_PATH;
     return await deps.userDisk.withMount(ctx, jobMountOf(place, target), async (mount) => {

@@ -10,19 +10,14 @@ import { mkdir } from 'node:fs/promises';
 import path from 'node:path';
 import { z } from 'zod';
 import type { HostPaths } from '../../../dataplane/host-paths.js';
-import {
-  childOf,
-  exists,
-  readJsonFile,
-  removeDurably,
-  syncPath,
-  writeFileAtomic,
-} from '../../../lib/files.js';
+import { childOf, exists, removeDurably, syncPath } from '../../../lib/files.js';
+import { Format } from '../../../lib/formats/format.js';
+import { readJsonFile, writeJsonFile } from '../../../lib/formats/json-file.js';
 
 /** The directory in `paths.state`. */
 export const UPLOADS_DIRECTORY = 'uploads';
 
-const noteShape = z.object({ upload: z.string().min(1) });
+export const uploadFormat = new Format('open upload', z.object({ upload: z.string().min(1) }));
 
 /** The upload of one operation, which runs one at a time. */
 export class OpenUpload {
@@ -37,7 +32,7 @@ export class OpenUpload {
     const upload = randomBytes(8).toString('hex');
     const made = await mkdir(path.dirname(this.#file), { recursive: true, mode: 0o700 });
     if (made !== undefined) await syncPath(path.dirname(made));
-    await writeFileAtomic(this.#file, JSON.stringify({ upload }));
+    await writeJsonFile(this.#file, uploadFormat, { upload });
     return upload;
   }
 
@@ -47,7 +42,7 @@ export class OpenUpload {
    */
   async find(): Promise<string | null> {
     const damaged = `the file ${path.basename(this.#file)} in /var/lib/openebs/${UPLOADS_DIRECTORY} is damaged: repeat the backup`;
-    return (await readJsonFile(this.#file, noteShape, damaged))?.upload ?? null;
+    return (await readJsonFile(this.#file, uploadFormat, damaged))?.upload ?? null;
   }
 
   /** Does nothing if no upload is open. */

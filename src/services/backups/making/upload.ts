@@ -24,6 +24,8 @@ import {
   VOLUME_FILE,
   type VolumeDescription,
   volumeDescriptionShape,
+  projectFormat,
+  volumeFormat,
 } from '../format.js';
 import type { BackupDeps } from '../deps.js';
 import { knownDefault } from '../records.js';
@@ -127,7 +129,7 @@ async function uploadHere(
     return deps.restic.backup(ctx, repository, {
       identity,
       image,
-      files: [jsonFile(VOLUME_FILE, description)],
+      files: [{ path: VOLUME_FILE, content: volumeFormat.encodeReadably(description) }],
       onProgress,
     });
   });
@@ -140,9 +142,5 @@ export function filesOfProject(description: ProjectDescription): JobFile[] {
     const { base64, gid, mode, uid } = copy;
     return { path: `${PROJECT_FILES_PATH}${path}`, content: Buffer.from(base64, 'base64'), mode, uid, gid };
   });
-  return [jsonFile(PROJECT_FILE, description), ...plain];
-}
-
-function jsonFile(path: string, value: object): JobFile {
-  return { path, content: `${JSON.stringify(value, null, 2)}\n` };
+  return [{ path: PROJECT_FILE, content: projectFormat.encodeReadably(description) }, ...plain];
 }

@@ -23,9 +23,7 @@ const summaryShape = z.object({
   scheduled: z.object({ at: z.string(), repositoryId: z.string() }).optional(),
   /** The directories that have shrunk sharply. `sequence` is that of the first smaller backup. */
   drops: z
-    .array(
-      z.object({ name: z.string(), text: z.string(), sequence: z.int(), isLarge: z.boolean().default(true) }),
-    )
+    .array(z.object({ name: z.string(), text: z.string(), sequence: z.int(), isLarge: z.boolean() }))
     .optional(),
   /** The name of a directory's backups -> the sequence number up to which the user has released its drops. */
   releasedDrops: z.record(z.string(), z.int()).optional(),

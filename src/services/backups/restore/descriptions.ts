@@ -1,9 +1,8 @@
 /** Reads what a backup says about its volume or its project. That is untrusted input. */
-import type { z } from 'zod';
 import type { Ctx } from '../../../context.js';
 import { textOf } from '../../../dataplane/user-files/shapes.js';
 import { AppError } from '../../../errors.js';
-import { parseJson } from '../../../lib/json.js';
+import type { Format } from '../../../lib/formats/format.js';
 import { quote } from '../../../lib/text.js';
 import { labelsOf, PROJECT_LABEL } from '../../../docker/container-labels.js';
 import { isAnonymousVolume } from '../../../lib/anonymous-volumes.js';
@@ -22,11 +21,11 @@ import {
   needsUnknownFileSystem,
   PROJECT_FILE,
   type ProjectDescription,
-  projectDescriptionShape,
   type SavedPlace,
   VOLUME_FILE,
   type VolumeDescription,
-  volumeDescriptionShape,
+  projectFormat,
+  volumeFormat,
 } from '../format.js';
 import type { Repository, Restic } from '../restic/restic.js';
 import type { ProjectBackup } from './restore-requests.js';
@@ -55,11 +54,11 @@ export async function openBackup(
 }
 
 export function readVolumeDescription(ctx: Ctx, open: OpenBackup): Promise<VolumeDescription> {
-  return read(ctx, open, { path: VOLUME_FILE, maxBytes: MAX_VOLUME_BYTES }, volumeDescriptionShape);
+  return read(ctx, open, { path: VOLUME_FILE, maxBytes: MAX_VOLUME_BYTES }, volumeFormat);
 }
 
 export function readProjectDescription(ctx: Ctx, open: OpenBackup): Promise<ProjectDescription> {
-  return read(ctx, open, { path: PROJECT_FILE, maxBytes: MAX_PROJECT_BYTES }, projectDescriptionShape);
+  return read(ctx, open, { path: PROJECT_FILE, maxBytes: MAX_PROJECT_BYTES }, projectFormat);
 }
 
 export async function readProjectBackup(ctx: Ctx, open: OpenBackup): Promise<ProjectBackup> {
@@ -131,16 +130,15 @@ function unnamedVolumesOf({
   });
 }
 
-async function read<Description>(
+async function read<Description extends object>(
   ctx: Ctx,
   { restic, repository, backup }: OpenBackup,
   file: { readonly path: string; readonly maxBytes: number },
-  shape: z.ZodType<Description>,
+  format: Format<Description>,
 ): Promise<Description> {
   const text = await restic.readFile(ctx, repository, { id: backup.id, ...file });
-  // The error of a parser could quote a password from the file.
-  const { data } = shape.safeParse(parseJson(text));
-  if (data !== undefined) return data;
+  const description = format.decodeOrNull(text);
+  if (description !== null) return description;
   throw new AppError(
     'conflict',
     `${file.path} in backup ${backup.id.slice(0, 8)} of ${backup.name} is damaged, or a newer version has written it: ` +

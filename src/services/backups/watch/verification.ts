@@ -13,7 +13,6 @@ import { z } from 'zod';
 import { poolPattern } from '../../../config/values.js';
 import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
-import { parseJson } from '../../../lib/json.js';
 import { formatSize } from '../../../lib/size.js';
 import type { OperationKind, RunningOperation } from '../../../operations/operation.js';
 import { mayAbandonLater, type Population } from '../../../operations/populating/populator.js';
@@ -22,13 +21,7 @@ import { backupPlanOf, lineageOf } from '../backup-plan.js';
 import { INSTANT_POOL } from '../../../volumes/pools/instant-pool.js';
 import { activeReplica, isReachableFrom, replicaOf, storingNode } from '../../../volumes/records/volume.js';
 import type { BackupDeps } from '../deps.js';
-import {
-  type Backup,
-  backupShape,
-  needsUnknownFileSystem,
-  VOLUME_FILE,
-  volumeDescriptionShape,
-} from '../format.js';
+import { type Backup, backupShape, needsUnknownFileSystem, VOLUME_FILE, volumeFormat } from '../format.js';
 import { throwUnlessIntact } from '../repositories/integrity.js';
 import type { Repository } from '../restic/restic.js';
 import { poolForTemporaryCopy, withinHalfOfPool } from './verification-space.js';
@@ -205,8 +198,8 @@ export class Verifications {
   async #readOptions(ctx: Ctx, repository: Repository, { id }: Backup): Promise<Record<string, string>> {
     const request = { id, path: VOLUME_FILE, maxBytes: MAX_DESCRIPTION_BYTES };
     const text = await this.#deps.restic.readFile(ctx, repository, request);
-    const { data } = volumeDescriptionShape.safeParse(parseJson(text));
-    if (data === undefined)
+    const data = volumeFormat.decodeOrNull(text);
+    if (data === null)
       throw new AppError(
         'internal',
         `backup ${id.slice(0, 8)} has no valid ${VOLUME_FILE}: make a new backup`,

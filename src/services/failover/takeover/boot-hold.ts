@@ -6,7 +6,8 @@ import { mkdir, rm } from 'node:fs/promises';
 import path from 'node:path';
 import { findHeldContainers, type HeldContainer, holdContainers } from '../../../docker/boot-hold.js';
 import { labelsOf, PROJECT_LABEL, SINGLE_CONTAINER } from '../../../docker/container-labels.js';
-import { readJsonFile, writeFileAtomic } from '../../../lib/files.js';
+import { Format } from '../../../lib/formats/format.js';
+import { readJsonFile, writeJsonFile } from '../../../lib/formats/json-file.js';
 import { locateOnHost } from '../../../lib/host-root.js';
 import { asObject, asText, type JsonObject } from '../../../lib/json.js';
 
@@ -22,14 +23,14 @@ export interface HoldList {
 
 const isText = (value: unknown) => typeof value === 'string';
 
-const listShape = {
+export const holdListFormat = new Format('boot hold', {
   parse(value: unknown): HoldList {
     const { dataRoot, engineRun, projects } = asObject(value);
     if (isText(dataRoot) && isText(engineRun) && Array.isArray(projects) && projects.every(isText))
       return { dataRoot, engineRun, projects };
     throw new TypeError('a field is missing or has the wrong type');
   },
-};
+});
 
 const FILE = '/var/lib/openebs/boot-hold.json';
 
@@ -55,7 +56,7 @@ export class BootHold {
     const file = this.#view(FILE);
     if (list === null) return rm(file, { force: true });
     await mkdir(path.dirname(file), { recursive: true });
-    await writeFileAtomic(file, JSON.stringify(list));
+    await writeJsonFile(file, holdListFormat, list);
   }
 
   /**
@@ -81,7 +82,7 @@ export class BootHold {
 }
 
 function readList(file: string): Promise<HoldList | null> {
-  return readJsonFile(file, listShape, `${FILE} is damaged: the plugin replaces it`);
+  return readJsonFile(file, holdListFormat, `${FILE} is damaged: the plugin replaces it`);
 }
 
 /** The label may come from an image. That is harmless: it only delays the start of the container. */

@@ -5,6 +5,7 @@
 import { type Ctx, withDeadline } from '../../../context.js';
 import { settingOf } from '../../../config/config.js';
 import { msToNextTick } from '../../../lib/sleep.js';
+import { pauseFormat } from '../failover-record.js';
 import { type NextRun, WorkQueue } from '../../../lib/work-queue.js';
 import { titleOf } from '../records.js';
 import { Activation } from './activation.js';
@@ -132,7 +133,7 @@ export class Takeovers {
     const ctx = withDeadline({ ...this.#ctx, signal: new AbortController().signal }, PAUSE_WRITE_MS);
     try {
       const lease = await ownState.lease(ctx, pauseMs);
-      const value = JSON.stringify({ since: new Date().toISOString() });
+      const value = pauseFormat.encode({ since: new Date().toISOString() });
       await ownState.transact(ctx, {
         if: [],
         then: [{ put: failoverKeys.failoverPause(node), value, lease }],

@@ -8,6 +8,7 @@ import {
 } from '../../../docker/saved-container.js';
 import { volumeSpecShape } from '../../../docker/shapes.js';
 import { deploymentShape } from './deployment.js';
+import { Format } from '../../../lib/formats/format.js';
 
 export const savedVolumeShape = z.object({
   name: z.string(),
@@ -41,6 +42,7 @@ export const definitionShape = z.object({
  * backups, moves and standbys carry it in this form. It contains secrets.
  */
 export type Definition = z.infer<typeof definitionShape>;
+export const definitionFormat = new Format('project definition', definitionShape);
 
 /** The objects of a project in the engine. */
 export type ProjectObjects = Pick<Definition, 'containers' | 'networks' | 'volumes'>;

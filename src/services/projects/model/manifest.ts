@@ -5,6 +5,7 @@
 import { z } from 'zod';
 import { definitionShape, type SavedVolume, savedVolumeShape } from './definition.js';
 import { updateShape } from './update.js';
+import { Format } from '../../../lib/formats/format.js';
 
 const savedDirectoryShape = z.object({
   /** The source of the place. */
@@ -56,6 +57,7 @@ export const manifestShape = definitionShape.extend({
 });
 /** A project snapshot: the definition at that time, and when and why it was taken. */
 export type Manifest = z.infer<typeof manifestShape>;
+export const manifestFormat = new Format('project snapshot', manifestShape);
 
 /** Returns the small directories that a rollback to this snapshot restores. */
 export function existingDirectories({ directories = [] }: Manifest): SavedDirectory[] {

@@ -2,6 +2,15 @@
 import path from 'node:path';
 import { z } from 'zod';
 import { isWithin } from '../../../lib/paths.js';
+import { Format } from '../../../lib/formats/format.js';
+
+const overrideFileShape = z.object({
+  path: z.string(),
+  directories: z.array(z.object({ path: z.string(), volume: z.string() })),
+});
+
+/** A Compose file that gives services their volumes, and the directories that these volumes have replaced. */
+export type OverrideFile = z.infer<typeof overrideFileShape>;
 
 export const protectionShape = z.object({
   /** When the user has last changed it, RFC 3339. */
@@ -13,7 +22,9 @@ export const protectionShape = z.object({
   /** The keys of the places that are left out. */
   excluded: z.array(z.string()),
   /** The keys of the places that it has turned into volumes. */
-  converted: z.array(z.string()).default([]),
+  converted: z.array(z.string()),
+  /** Only in a protection that commit 87e67408 has made (protection/override-file.ts). */
+  overrideFile: overrideFileShape.optional(),
   /** The directory of the project, as these paths have it. */
   directory: z.string().optional(),
 });
@@ -23,13 +34,19 @@ export type Protection = z.infer<typeof protectionShape>;
 
 /** Returns the protection of a project whose directory was moved, or restored elsewhere. */
 export function inDirectory(protection: Protection, directory: string): Protection {
-  const { converted, directory: from = directory, excluded, kept } = protection;
+  const { converted, directory: from = directory, excluded, kept, overrideFile } = protection;
   const moved = (key: string) => (isWithin(key, from) ? path.join(directory, path.relative(from, key)) : key);
   return {
     ...protection,
     kept: kept.map(moved),
     excluded: excluded.map(moved),
     converted: converted.map(moved),
+    ...(overrideFile && {
+      overrideFile: {
+        path: moved(overrideFile.path),
+        directories: overrideFile.directories.map((one) => ({ ...one, path: moved(one.path) })),
+      },
+    }),
     directory,
   };
 }
@@ -73,3 +90,4 @@ export const projectStateShape = z.object({
 
 /** What a host remembers about a project besides its definition. */
 export type ProjectState = z.infer<typeof projectStateShape>;
+export const stateFormat = new Format('project state', projectStateShape);

@@ -11,6 +11,7 @@ import type { ProjectDeps } from '../deps.js';
 import type { PreflightFinding } from './findings.js';
 import { type Definition, definitionShape } from '../model/definition.js';
 import { checkHost, checkOwnHost } from './checks.js';
+import { Format } from '../../../lib/formats/format.js';
 
 /** The name of the kind of operation. */
 export const PROJECT_MOVE = 'project move';
@@ -43,6 +44,7 @@ const planShape = z.object({
 });
 /** The state of a move. */
 export type Plan = z.infer<typeof planShape>;
+export const planFormat = new Format('project move', planShape);
 
 /**
  * Makes the plan for a project that has not stopped yet.
@@ -84,11 +86,11 @@ export function inSituation(situation: string): (cause: unknown) => never {
 
 /** Reads the plan of a project. Returns null if it has none. */
 export function findPlan({ store }: ProjectDeps, project: string): Promise<Plan | null> {
-  return store.findMove(project, planShape);
+  return store.findMove(project, planFormat);
 }
 
 /** Writes a plan to the disk, and returns it. */
 export async function savePlan({ store }: ProjectDeps, plan: Plan): Promise<Plan> {
-  await store.saveMove(plan.definition.project, plan);
+  await store.saveMove(plan.definition.project, planFormat, plan);
   return plan;
 }

@@ -9,7 +9,8 @@
 import path from 'node:path';
 import { z } from 'zod';
 import type { HostPaths } from '../../../dataplane/host-paths.js';
-import { readJsonFile, writeFileAtomic } from '../../../lib/files.js';
+import { Format } from '../../../lib/formats/format.js';
+import { readJsonFile, writeJsonFile } from '../../../lib/formats/json-file.js';
 import { versionShape } from '../ceph/admin.js';
 import { memberShape, membersShape, secretShape, settingsShape } from '../record.js';
 
@@ -58,6 +59,7 @@ const fileShape = memberShape.extend({
 });
 /** It contains keys: never log it. */
 export type MemberFile = z.infer<typeof fileShape>;
+export const memberFormat = new Format('pool member', fileShape);
 
 type Paths = Pick<HostPaths, 'state' | 'view'>;
 
@@ -73,9 +75,9 @@ export function memberPath({ state }: Pick<HostPaths, 'state'>, name = ''): stri
 export function readMemberFile(paths: Paths): Promise<MemberFile | null> {
   const file = memberPath(paths, 'member.json');
   const damaged = `${file} is damaged: remove it, and replace the copy of this host with "docker openebs pool add POOL HOST"`;
-  return readJsonFile(paths.view(file), fileShape, damaged);
+  return readJsonFile(paths.view(file), memberFormat, damaged);
 }
 
 export function writeMemberFile(paths: Paths, file: MemberFile): Promise<void> {
-  return writeFileAtomic(paths.view(memberPath(paths, 'member.json')), JSON.stringify(file));
+  return writeJsonFile(paths.view(memberPath(paths, 'member.json')), memberFormat, file);
 }

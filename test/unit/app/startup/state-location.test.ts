@@ -50,7 +50,7 @@ async function keepHere(volumes: number): Promise<void> {
 describe('a change of CLUSTER', () => {
   it.each(['etcd', 'none'] as const)('to %s is accepted and stored on a new host', async (to) => {
     expect(await change(to)).toBeNull();
-    expect(JSON.parse(readFileSync(join(home, 'kept-in.json'), 'utf8'))).toEqual({ cluster: to });
+    expect(JSON.parse(readFileSync(join(home, 'kept-in.json'), 'utf8'))).toEqual({ schema: 1, cluster: to });
     await writeCache(3);
     expect(await change(to)).toBeNull();
   });

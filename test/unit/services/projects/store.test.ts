@@ -11,7 +11,7 @@ it('notices that somebody else has changed or removed a manifest that it has rea
     rmSync(directory, { recursive: true });
   });
   const [files, file] = [new ProjectStore(directory), join(directory, 'shop/snapshot-one.json')];
-  const parse = vi.spyOn(manifestShape, 'safeParse');
+  const parse = vi.spyOn(manifestShape, 'parse');
   onTestFinished(() => {
     parse.mockRestore();
   });

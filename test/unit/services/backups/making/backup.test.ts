@@ -6,7 +6,7 @@ import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { AllowedRepositories } from '../../../../../src/services/backups/restic/allowed-repositories.js';
 import {
   identityOf,
-  projectDescriptionShape,
+  projectFormat,
   tagsOf,
   volumeDescriptionShape,
 } from '../../../../../src/services/backups/format.js';
@@ -398,7 +398,7 @@ it('backs up a secret that Compose has copied into a container', async () => {
   );
   await cluster.ended(await cluster.begin('shop', { type: 'project' }));
   const description = cluster.restic.stored.at(-1)!.files['/openebs/project.json']!;
-  expect(projectDescriptionShape.parse(JSON.parse(description)).objects?.containers).toMatchObject([
+  expect(projectFormat.decode(description, 'it').objects?.containers).toMatchObject([
     { copiedFiles: [{ path: '/run/secrets/key' }] },
   ]);
 });
@@ -425,7 +425,7 @@ it('backs up the volumes of a project from two hosts at one time, and then its f
   expect(Object.keys(plain)).toEqual(
     ['compose.yml', 'sub/more.yml', 'sub/key', 'db.env'].map((name) => `/files/srv/shop/${name}`),
   );
-  expect(projectDescriptionShape.parse(JSON.parse(description))).toMatchObject({
+  expect(projectFormat.decode(description, 'it')).toMatchObject({
     host: 'two',
     volumes: ['db', 'files'],
     backups: cluster.restic.stored.slice(0, 2).map(({ backup }) => backup.id),
