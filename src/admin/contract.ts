@@ -11,6 +11,7 @@ import type { notificationRoutes } from './routes/notifications.js';
 import type { operationRoutes } from './routes/operations.js';
 import type { placementRoutes } from './routes/placement.js';
 import type { poolRoutes } from './routes/pools.js';
+import type { recordRoutes } from './routes/records.js';
 import type { reportRoutes } from './routes/reports.js';
 import type { trashRoutes } from './routes/trash.js';
 import type { volumeRoutes } from './routes/volumes.js';
@@ -24,6 +25,7 @@ export interface RouteGroups {
   readonly operations: typeof operationRoutes;
   readonly placement: typeof placementRoutes;
   readonly pools: typeof poolRoutes;
+  readonly records: typeof recordRoutes;
   readonly reports: typeof reportRoutes;
   readonly trash: typeof trashRoutes;
   readonly volumes: typeof volumeRoutes;

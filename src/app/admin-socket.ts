@@ -8,6 +8,7 @@ import { notificationRoutes } from '../admin/routes/notifications.js';
 import { operationRoutes } from '../admin/routes/operations.js';
 import { placementRoutes } from '../admin/routes/placement.js';
 import { poolRoutes } from '../admin/routes/pools.js';
+import { recordRoutes } from '../admin/routes/records.js';
 import { reportRoutes } from '../admin/routes/reports.js';
 import { type TrashRequests, trashRoutes } from '../admin/routes/trash.js';
 import { type VolumeRouteDeps, volumeRoutes } from '../admin/routes/volumes.js';
@@ -110,6 +111,7 @@ function servingRoutes(ctx: Ctx, parts: AdminParts, serving: Serving): AdminRout
     ...poolRoutes(ctx, volumes, serving.core.events, () => maintenance.publishNode()),
     ...placementRoutes(volumes.scheduling),
     ...operationRoutes(ctx, operations, records),
+    ...recordRoutes(ctx, cluster, records),
     ...workloadRoutes(ctx, host.shared.state, volumes.deps),
     ...notificationRoutes(ctx, serving.core.notifications),
     ...nodeRoutes(serving.nodeRequests),

@@ -1,11 +1,12 @@
 import type { Ctx } from '../context.js';
 import type { HostPaths } from '../dataplane/host-paths.js';
+import type { FormatsByPrefix } from './state/codec.js';
 import type { State } from './state/state.js';
 
 /** What the cluster does with the keys of a service. State backups omit those below `keys.transient`. */
 export interface ClusterExtension {
-  /** Each host keeps the keys with these prefixes in its cache, which also answers without etcd. */
-  readonly cachedPrefixes?: readonly string[];
+  /** Each host keeps these records in its cache, which also answers without etcd. */
+  readonly cachedRecords?: FormatsByPrefix;
   /** Returns the keys that are deleted with the record of a host that leaves, or is removed. */
   keysOfHost?(node: string): readonly string[];
   /** Returns why this host may leave its cluster only by force, with the remedy. Null if it may leave. */

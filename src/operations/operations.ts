@@ -9,7 +9,7 @@ import { InterruptiblePause } from '../lib/sleep.js';
 import { quote } from '../lib/text.js';
 import { keys } from '../cluster/state/keys.js';
 import { newOperationRecord } from '../cluster/state/operation-record.js';
-import { type OperationRecord, records } from '../cluster/state/records.js';
+import { type OperationRecord, records, type VolumeRecord } from '../cluster/state/records.js';
 import { changesOf, type Comparison, type Entry, type State } from '../cluster/state/state.js';
 import { unchanged } from '../cluster/state/transaction.js';
 import type { VolumeRecords, VolumeKey } from '../volumes/records/volume-records.js';
@@ -22,6 +22,7 @@ import {
   type OperationRequest,
 } from './operation.js';
 import { ResultExpiry } from './results.js';
+import { canceledInPlaceOf } from './unreadable.js';
 
 export interface OperationsDeps {
   /** This host. */
@@ -186,12 +187,15 @@ export class Operations {
 
   /**
    * Asks the host of the operation to stop it and to clean up. If that host was removed from the cluster,
-   * ends the operation at once.
+   * ends the operation at once. An operation whose record cannot be read ends without its `undo`.
    * @throws `not_found`; `conflict` if it has ended, or has passed its point of no return
    */
   async cancel(ctx: Ctx, id: string): Promise<OperationRecord> {
+    const entry = await this.#findEntry(ctx, id);
+    const isUnreadable = entry !== null && records.operation.decodeOrNull(entry) === null;
+    if (isUnreadable && entry.key === keys.operation(id)) return this.#cancelUnreadable(ctx, id, entry);
     // An operation without a record cannot free its volumes itself after a restart.
-    if ((await this.#findEntry(ctx, id)) === null) await this.freeVolumes(ctx, id);
+    if (entry === null || isUnreadable) await this.freeVolumes(ctx, id);
     const operation = await this.get(ctx, id);
     if (operation.state === 'running' && !this.#deps.records.isOfCluster(operation.node))
       return this.#endWithoutHost(ctx, operation);
@@ -232,11 +236,7 @@ export class Operations {
 
   /** Ends all reservations of an operation whose record is missing. */
   async freeVolumes(ctx: Ctx, id: string): Promise<void> {
-    const { entries } = await this.#deps.state.range(ctx, keys.volumes);
-    const reserved = records.volume
-      .decodeAll(entries)
-      .filter(({ reservation }) => reservation?.operation === id);
-    for (const { name } of reserved) await this.#deps.records.unreserve(ctx, name, id);
+    for (const { name } of await this.#reservedBy(ctx, id)) await this.#deps.records.unreserve(ctx, name, id);
   }
 
   /** For the runner: frees the volumes of the operation, and then records its end. */
@@ -286,6 +286,23 @@ export class Operations {
     if (!volume) throw new AppError('not_found', `volume ${name} does not exist`);
     this.#deps.records.rejectIfBusy(queuesWhenBusy ? { ...volume, reservation: undefined } : volume);
     return { name, id: volume.id };
+  }
+
+  async #reservedBy(ctx: Ctx, id: string): Promise<VolumeRecord[]> {
+    const { entries } = await this.#deps.state.range(ctx, keys.volumes);
+    return records.volume.decodeAll(entries).filter(({ reservation }) => reservation?.operation === id);
+  }
+
+  /**
+   * Replaces the record, and does not just free the volumes: a step may still be writing to them. The runner
+   * of its host first ends that step.
+   */
+  async #cancelUnreadable(ctx: Ctx, id: string, entry: Entry): Promise<OperationRecord> {
+    const operation = canceledInPlaceOf(this.#deps, { id, entry, reserved: await this.#reservedBy(ctx, id) });
+    if (!(await this.#write(ctx, operation, entry))) return this.cancel(ctx, id);
+    if (!this.#deps.records.isOfCluster(operation.node)) return this.#endWithoutHost(ctx, operation);
+    await this.cancelChildren(ctx, id);
+    return operation;
   }
 
   /** The end comes first, so that the operation can begin no further child. */

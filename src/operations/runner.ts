@@ -83,7 +83,10 @@ export function startRunner(ctx: Ctx, deps: RunnerDeps): void {
       !key.startsWith(keys.operationResults) || runs.has(key.slice(keys.operationResults.length));
     const changed = records.operation.decodeAll(putEntries(event).filter(isRelevant));
     if (event.type === 'snapshot') {
-      const unfinished = changed.filter(isUnfinished).map(({ id }) => id);
+      // By their keys: a newer version of the plugin needs the request of a record that this one cannot read.
+      const unfinished = putEntries(event)
+        .filter(({ key }) => key.startsWith(keys.unfinishedOperations))
+        .map(({ key }) => key.slice(keys.unfinishedOperations.length));
       deps.localRequests.removeAllExcept(unfinished).catch((err: unknown) => {
         ctx.log.warn({ err }, 'cannot remove the requests of operations that have ended');
       });

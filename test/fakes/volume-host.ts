@@ -348,7 +348,7 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
         prefixes: [
           ...[keys.volumes, keys.targets, keys.attachments, keys.trash, keys.earlyDeletions, keys.cephPools],
           ...(cluster ? [keys.nodes, keys.formerNodes, keys.allNodeSettings] : []),
-          ...(host.extensions ?? []).flatMap((one) => one.cluster?.cachedPrefixes ?? []),
+          ...(host.extensions ?? []).flatMap((one) => Object.keys(one.cluster?.cachedRecords ?? {})),
         ],
         file: join(directory, 'cache/records.json'),
         files: cacheFiles,

@@ -37,6 +37,7 @@ const decisions: Record<string, Record<string, string>> = {
     '/v1/pools/problems': READ_ONLY,
     '/v1/trash': READ_ONLY,
     '/v1/trash/early-deletions': READ_ONLY,
+    '/v1/unreadable-records': READ_ONLY,
     '/v1/volumes': READ_ONLY,
     '/v1/records': 'all records; only the names of fields hide their secrets',
     '/v1/cluster/state-backups/cluster': 'opens a file that the caller names',

@@ -9,6 +9,7 @@ import { type Documents, type Finding, local, nameOfTask, note, type Status, wro
 import { isOnlyVoter, ownMemberFailure } from './member-failure.js';
 import { earlyDeletionFindings, volumeFindings, remoteUseFindings } from './volume-findings.js';
 import { diskFindings, nodeFindings, removedHostFindings } from './host-findings.js';
+import { unreadableRecordFindings } from './record-findings.js';
 import { observationFindings } from './registrator-findings.js';
 import { spaceFindings } from './space-findings.js';
 
@@ -36,6 +37,7 @@ export function findingsOf(documents: Status): Finding[] {
     ...removedHostFindings(documents),
     ...cephFindings(documents),
     ...volumeFindings(documents),
+    ...unreadableRecordFindings(documents),
     ...spaceFindings(documents),
     ...earlyDeletionFindings(documents),
     ...waitingContainerFindings(documents),

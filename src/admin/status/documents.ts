@@ -51,11 +51,12 @@ async function readDocuments(admin: AdminClient, readSlow: ReadSlow): Promise<Do
     readSlow('/v1/pools/ceph'),
     getIfAnswered(admin, '/v1/pools/problems'),
   ]);
-  const [earlyDeletions, operations, workloads, notifications] = await Promise.all([
+  const [earlyDeletions, operations, workloads, notifications, unreadable] = await Promise.all([
     getIfAnswered(admin, '/v1/trash/early-deletions'),
     cluster.etcd.usable ? getIfAnswered(admin, '/v1/operations') : undefined,
     cluster.etcd.usable ? getIfAnswered(admin, '/v1/applications') : undefined,
     cluster.etcd.usable ? getIfAnswered(admin, '/v1/notifications') : undefined,
+    cluster.etcd.usable ? readSlow('/v1/unreadable-records') : undefined,
   ]);
   return {
     health,
@@ -68,5 +69,6 @@ async function readDocuments(admin: AdminClient, readSlow: ReadSlow): Promise<Do
     operations,
     workloads,
     notifications,
+    unreadable,
   };
 }

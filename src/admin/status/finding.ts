@@ -30,6 +30,8 @@ export interface Documents {
   readonly workloads?: AnswerOf<'GET', '/v1/applications'> | undefined;
   /** Missing if etcd does not answer. */
   readonly notifications?: AnswerOf<'GET', '/v1/notifications'> | undefined;
+  /** Missing if etcd does not answer. */
+  readonly unreadable?: AnswerOf<'GET', '/v1/unreadable-records'> | undefined;
 }
 
 /** The documents, and what the services say. */

@@ -16,6 +16,7 @@ import { SameClusterState } from '../../cluster/state/same-cluster.js';
 import type { State } from '../../cluster/state/state.js';
 import { recordStateLocation } from './state-location.js';
 import type { ClusterExtension } from '../../cluster/extension.js';
+import { cachedRecordsOf } from '../../cluster/state/cached-records.js';
 
 /** The connection to shared state, wherever that is. */
 export interface SharedState {
@@ -170,22 +171,7 @@ export async function openRecords(
   });
   cache = await openRecordCache({
     state,
-    prefixes: [
-      keys.volumes,
-      keys.targets,
-      keys.attachments,
-      keys.trash,
-      keys.earlyDeletions,
-      keys.cluster,
-      keys.nodes,
-      keys.formerNodes,
-      keys.peers,
-      keys.allNodeSettings,
-      keys.placement,
-      keys.cephPools,
-      keys.notifications,
-      ...extensions.flatMap(({ cachedPrefixes = [] }) => cachedPrefixes),
-    ],
+    prefixes: Object.keys(cachedRecordsOf(extensions)),
     file: paths.view(paths.recordCache),
     log: ctx.log,
   });

@@ -103,6 +103,7 @@ export const keys = {
   notification: (kind: string) => `${root}/notifications/${kind}`,
   notifications: `${root}/notifications/`,
   eviction: (node: string, volumeId: string) => `${root}/evictions/${node}/${volumeId}`,
+  evictions: `${root}/evictions/`,
   evictionsOf: (node: string) => `${root}/evictions/${node}/`,
   event: (node: string, time: string, sequence: string) => `${root}/events/${node}/${time}-${sequence}`,
   /** The value that one registrator (`owner`) wants for a key. That key can be anywhere in etcd. */

@@ -33,7 +33,7 @@ import { ProjectRestores } from './restore/project/project-restores.js';
 import { Restores } from './restore/restores.js';
 import { maxHoldSetting } from './settings.js';
 import { volumeExtension } from './volume-extension.js';
-import { clusterExtension } from './records.js';
+import { clusterExtension } from './cluster-extension.js';
 import { SavedFiles } from './making/saved-files.js';
 import { Integrity } from './repositories/integrity.js';
 import { status } from './status.js';

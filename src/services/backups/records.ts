@@ -2,7 +2,6 @@
  * The keys of backups in shared state, and their small records. repositories/ has the record of a repository.
  */
 import { z } from 'zod';
-import type { ClusterExtension } from '../../cluster/extension.js';
 import { type Codec, codec } from '../../cluster/state/codec.js';
 import { keys } from '../../cluster/state/keys.js';
 import type { RecordCache } from '../../cluster/state/record-cache.js';
@@ -22,16 +21,6 @@ export const backupKeys = {
   /** Has a key for each host, with the last runs for its projects. */
   projectBackups: `${keys.root}project-backups/`,
 } as const;
-
-export const clusterExtension: ClusterExtension = {
-  cachedPrefixes: [
-    backupKeys.backupDefault,
-    backupKeys.repositories,
-    backupKeys.projectBackups,
-    backupKeys.appendOnly(''),
-  ],
-  keysOfHost: (node) => [`${backupKeys.projectBackups}${node}`],
-};
 
 /** Its options apply to each volume that does not set them itself. */
 export const backupDefaultRecord = codec('backup default', {

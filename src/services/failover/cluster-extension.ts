@@ -2,11 +2,15 @@ import type { ClusterExtension } from '../../cluster/extension.js';
 import type { State } from '../../cluster/state/state.js';
 import { unchanged } from '../../cluster/state/transaction.js';
 import type { Ctx } from '../../context.js';
-import { failoverRecord } from './failover-record.js';
+import { failoverRecord, pauseFormat, projectEviction } from './failover-record.js';
 import { failoverKeys } from './keys.js';
 
 export const clusterExtension: ClusterExtension = {
-  cachedPrefixes: [failoverKeys.failovers, failoverKeys.failoverPauses, failoverKeys.projectEvictions],
+  cachedRecords: {
+    [failoverKeys.failovers]: failoverRecord.format,
+    [failoverKeys.failoverPauses]: pauseFormat,
+    [failoverKeys.projectEvictions]: projectEviction.format,
+  },
   keysOfHost: (node) => [failoverKeys.failoverPause(node)],
   beforeLeave: {
     run: endFailovers,

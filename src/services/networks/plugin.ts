@@ -15,7 +15,7 @@ import { HOST_FILE, HostFile } from './host-file.js';
 import { findInterface } from './interfaces.js';
 import { endCallsToLostHosts } from './lost-leader.js';
 import { NetworkHost } from './network-host.js';
-import { NetworkRecords, NETWORKS_KEY } from './record.js';
+import { NetworkRecords, NETWORKS_KEY, networksRecord } from './record.js';
 import { NetworkRequests } from './requests.js';
 import { applyRoute, pinAddressRoute, reportRoute, swarmRoute, testRoute } from './routes.js';
 import { status } from './status.js';
@@ -33,7 +33,7 @@ const EVENTS_MS = 500;
 export const plugin: ServicePlugin<null> = {
   status,
   files: [HOST_FILE],
-  cluster: { cachedPrefixes: [NETWORKS_KEY] },
+  cluster: { cachedRecords: { [NETWORKS_KEY]: networksRecord.format } },
   start(ctx, core, apiOf) {
     const { clusterId, config, engine, link, paths } = core;
     const ofPins = { cluster: clusterId, engine, paths };

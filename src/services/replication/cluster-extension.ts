@@ -6,7 +6,7 @@ import { readMemberFile } from './member/member-file.js';
 import { isOfNode, POOL_KEY, type PoolRecord, poolRecord } from './record.js';
 
 export const clusterExtension: ClusterExtension = {
-  cachedPrefixes: [POOL_KEY],
+  cachedRecords: { [POOL_KEY]: poolRecord.format },
   async leaveBlocker(ctx, state, node) {
     const record = await readRecord(ctx, state);
     if (!record?.members.some((member) => isOfNode(member, node))) return null;

@@ -389,6 +389,64 @@ it('runs no step with a checkpoint of another shape', async () => {
   expect(ran).toEqual(['first', 'second']);
 });
 
+describe('a record that cannot be read', () => {
+  async function rewrite(id: string, change: (stored: object) => string): Promise<void> {
+    const { key, value } = (await memory.get(ctx, keys.operation(id)))!;
+    await memory.transact(ctx, { if: [], then: [{ put: key, value: change(JSON.parse(value) as object) }] });
+  }
+  const newer = (stored: object) => JSON.stringify({ ...stored, schema: 99 });
+
+  it.each([
+    ['lacks a field', (stored: object) => JSON.stringify({ ...stored, attempts: undefined })],
+    ['is no JSON', () => '{"schema":1,"id'],
+    ['is empty', () => ''],
+  ])(
+    'and %s is canceled from any host, but frees the volume only after its step has ended',
+    async (_, change) => {
+      const [reached, ending] = [Promise.withResolvers<undefined>(), Promise.withResolvers<undefined>()];
+      work['second'] = async ({ signal }) => {
+        reached.resolve(undefined);
+        await once(signal, 'abort');
+        ran.push('interrupted');
+        await ending.promise;
+        signal.throwIfAborted();
+      };
+      const id = await begin();
+      await reached.promise;
+      await rewrite(id, change);
+      await two.operations.cancel(ctx, id);
+      await expect.poll(() => ran).toContain('interrupted');
+      expect((await recordsOf.get('two')!.fetchRecord(ctx, 'db'))?.reservation?.operation).toBe(id);
+      ending.resolve(undefined);
+      await until(id, { state: 'canceled', kind: 'polish', subject: 'db' });
+      expect(ran).toEqual(['first', 'second', 'interrupted']);
+      await expectFree();
+      work = {};
+      await until(await begin(), { state: 'succeeded' });
+    },
+  );
+
+  it('frees the volume at once if its host was removed', async () => {
+    const second = pauseIn('second');
+    const id = await begin();
+    await second.reached;
+    await rewrite(id, (stored) => JSON.stringify({ ...stored, node: 'removed', state: 7 }));
+    expect(await two.operations.cancel(ctx, id)).toMatchObject({ state: 'canceled' });
+    await expectFree();
+  });
+
+  it('of a newer version is canceled only by its own host', async () => {
+    const second = pauseIn('second');
+    const id = await begin();
+    await second.reached;
+    await rewrite(id, newer);
+    await expect(two.operations.cancel(ctx, id)).rejects.toThrow('on host one: cancel it there');
+    await one.operations.cancel(ctx, id);
+    await until(id, { state: 'canceled' });
+    await expectFree();
+  });
+});
+
 describe('a step with a limit of attempts', () => {
   it('retries the errors that it declares until the last attempt, and so does its undo', async () => {
     const areLast: boolean[] = [];

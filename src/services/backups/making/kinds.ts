@@ -295,8 +295,8 @@ async function scheduledVolumes(
 async function acquireDailyPrune(ctx: Ctx, { state }: BackupDeps, repository: Repository): Promise<boolean> {
   const [key, now] = [backupKeys.prune(repository.id), new Date()];
   const entry = await state.get(ctx, key);
-  const last = entry && new Date(pruneRecord.decode(key, entry.value).at);
-  if (last && periodNumber('daily', last) === periodNumber('daily', now)) return false;
+  const last = pruneRecord.decodeToReplace(entry);
+  if (last && periodNumber('daily', new Date(last.at)) === periodNumber('daily', now)) return false;
   const value = pruneRecord.encode({ schema: 1, at: now.toISOString() });
   return (await state.transact(ctx, { if: [unchanged(key, entry)], then: [{ put: key, value }] })).ok;
 }

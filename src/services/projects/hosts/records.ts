@@ -15,11 +15,6 @@ import { type HostListDeps, HostLists } from '../../../cluster/state/host-lists.
 
 const PREFIX = `${keys.root}projects/`;
 
-export const clusterExtension: ClusterExtension = {
-  cachedPrefixes: [PREFIX],
-  keysOfHost: (node) => [`${PREFIX}${node}`],
-};
-
 const summaryShape = projectStateShape
   .omit({ databases: true, realPaths: true, smallDirectories: true })
   .extend({
@@ -34,6 +29,11 @@ export type ProjectSummary = z.infer<typeof summaryShape>;
 export type ProjectRecord = ProjectSummary & { readonly node: string };
 
 export const projectListRecord = codec('project list', { node: z.string(), projects: z.array(summaryShape) });
+
+export const clusterExtension: ClusterExtension = {
+  cachedRecords: { [PREFIX]: projectListRecord.format },
+  keysOfHost: (node) => [`${PREFIX}${node}`],
+};
 
 export type ProjectRecords = HostLists<ProjectSummary>;
 

@@ -35,7 +35,7 @@ import type { Node, PluginParts } from '../snapshots/snapshot-cluster.js';
 import { UndoCluster } from '../snapshots/undo-cluster.js';
 import { ctx, type Extensions } from '../../volume-host.js';
 import { volumeExtension } from '../../../../src/services/backups/volume-extension.js';
-import { clusterExtension } from '../../../../src/services/backups/records.js';
+import { clusterExtension } from '../../../../src/services/backups/cluster-extension.js';
 import { asEngine } from '../../memory-engine.js';
 import { projectsOf } from '../projects/projects.js';
 

@@ -26,7 +26,7 @@ import type { Node, PluginParts } from '../snapshots/snapshot-cluster.js';
 import { UndoCluster } from '../snapshots/undo-cluster.js';
 import { ctx, type Extensions } from '../../volume-host.js';
 import { volumeExtension } from '../../../../src/services/backups/volume-extension.js';
-import { clusterExtension } from '../../../../src/services/backups/records.js';
+import { clusterExtension } from '../../../../src/services/backups/cluster-extension.js';
 import { realDisk } from '../../real-disk.js';
 import type { AdminRoute } from '../../../../src/admin/route.js';
 import { restoreRoutes } from '../../../../src/services/backups/admin-routes.js';

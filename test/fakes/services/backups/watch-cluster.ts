@@ -37,7 +37,7 @@ import { DISK_BYTES } from '../../pool.js';
 import { UndoCluster } from '../snapshots/undo-cluster.js';
 import { ctx, type Extensions } from '../../volume-host.js';
 import { volumeExtension } from '../../../../src/services/backups/volume-extension.js';
-import { clusterExtension } from '../../../../src/services/backups/records.js';
+import { clusterExtension } from '../../../../src/services/backups/cluster-extension.js';
 import { LostBackups } from '../../../../src/services/backups/watch/lost-backups.js';
 import { Reports } from '../../../../src/services/backups/watch/reports.js';
 import { VerificationSchedules } from '../../../../src/services/backups/watch/verification-schedules.js';

@@ -80,6 +80,23 @@ const withVolumes = (...volumes: Documents['volumes']['volumes'][number][]): Doc
 const cases: readonly Case[] = [
   { name: 'no problems', documents: well },
   {
+    name: 'records that cannot be read, except that of a volume, which the list of volumes has',
+    documents: {
+      ...well,
+      unreadable: {
+        records: [
+          { key: '/openebs/operations/unfinished/1a', kind: 'operation', isNewer: false, volumes: ['db'] },
+          { key: '/openebs/repositories/far', kind: 'repository', isNewer: true, volumes: [] },
+          { key: '/openebs/volumes/old', kind: 'volume', isNewer: false, volumes: [] },
+        ],
+      },
+    },
+    wrong: [
+      'operation 1a: its record is damaged, and it has reserved db',
+      'record /openebs/repositories/far: this repository record was written by a newer version',
+    ],
+  },
+  {
     name: 'a plugin that is starting gets no advice about etcd',
     documents: { ...withHealth({ isStarting: true }), cluster: { ...well.cluster, etcd: down } },
     wrong: ['this host: its plugin is still starting'],
