@@ -97,7 +97,7 @@ check_purge() {
 # Prints the protected projects whose directories or local volumes have become volumes. Reads files, because the plugin may be gone.
 converted_projects() {
     {
-        grep -ls '"converted":\["' "${data_dir:-$state_dir}"/projects/*/state.json | sed 's,/state.json$,,; s,.*/,,'
+        grep -Els '"(converted":\["|conversions":\[\{|overrideFile":)' "${data_dir:-$state_dir}"/projects/*/state.json | sed 's,/state.json$,,; s,.*/,,'
         field_of_paths project
     } | sort -u | paste -s -d ' ' -
 }

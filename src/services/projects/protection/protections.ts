@@ -7,6 +7,7 @@ import type { Imports, ExportPlan } from '../../imports/front.js';
 import type { ProjectService } from '../project-service.js';
 import { commitCostIn, COST_IN_IMAGE } from './commit-cost.js';
 import { ProjectOriginals } from './originals.js';
+import { rejectIfOverridden } from './override-file.js';
 import {
   copiedPathsOf,
   type Planned,
@@ -148,6 +149,7 @@ export class Protections {
     if (protection === undefined && paths.length === 0)
       throw new AppError('conflict', `project ${project} is not protected`);
     const stored = await definitions.capture(ctx, project);
+    if (stored) await rejectIfOverridden(ctx, this.#projects.deps, stored, protection?.overrideFile);
     const places = stored ? await tracker.placesOf(ctx, stored) : [];
     const converted = places.filter(
       ({ key, kind }) => kind === 'volume' && protection?.converted.includes(key),

@@ -47,7 +47,7 @@ beforeEach(() => {
       ...core,
       store: stub<ProjectDeps['store']>({ findState: () => Promise.resolve(host.state) }),
       definitions: stub<ProjectDeps['definitions']>({
-        capture: () => Promise.resolve(stub({ containers: [] })),
+        capture: () => Promise.resolve(stub({ containers: [], deployment: stub({ files: [] }) })),
       }),
       tracker: stub<ProjectDeps['tracker']>({ placesOf: () => Promise.resolve(places) }),
     }),
