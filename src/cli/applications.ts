@@ -14,6 +14,7 @@ import type { OverviewPart } from './dashboard/part.js';
 import { blockerOf } from './dashboard/sources.js';
 import { shownState } from './nodes.js';
 import type { ServiceViews } from './service-views.js';
+import type { ApplicationFacts } from './application-facts.js';
 
 /** The title of the safeguard that the pools give. */
 export const COPIES = 'Copies';
@@ -53,7 +54,8 @@ export function judgeApplications(
     return {
       ...known,
       state: isDown ? 'down' : hostBlocker === null ? known.state : 'unknown',
-      isProtected: notes.some(({ isProtected }) => isProtected),
+      ...notes.reduce<ApplicationFacts>((all, { facts }) => ({ ...all, ...facts }), {}),
+      hasSafeguard: notes.some(({ hasSafeguard }) => hasSafeguard),
       blocker: hostBlocker ?? volumes.map(blockerOf).find(Boolean) ?? null,
       disabled: Object.fromEntries(notes.flatMap(({ disabled = {} }) => Object.entries(disabled))),
       safeguards: {
@@ -80,7 +82,7 @@ export function safeguardsOf(
 
 /** For example `Nothing protects 2 of 3 applications: blog, wiki`. Empty if there is no such application. */
 export function describeUnprotected(applications: readonly ApplicationRow[]): string {
-  const names = applications.filter(({ isProtected }) => !isProtected).map(({ name }) => name);
+  const names = applications.filter(({ hasSafeguard }) => !hasSafeguard).map(({ name }) => name);
   if (names.length === 0) return '';
   return `Nothing protects ${String(names.length)} of ${count(applications.length, 'application')}: ${few(names)}`;
 }

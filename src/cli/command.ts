@@ -8,8 +8,13 @@ import type { ServiceViews } from './service-views.js';
 
 /**
  * The code of a command. `Options` has a field for each of its own options: see command-line/declaration.ts.
+ * `Json` is what the shape in its declaration accepts. Without it, the code can only pass on the output of
+ * another command.
  */
-export type Run<Options = unknown> = (call: Call<Options>, context: CommandContext) => Promise<Output>;
+export type Run<Options = unknown, Json = never> = (
+  call: Call<Options>,
+  context: CommandContext,
+) => Promise<Output<Json>>;
 
 /** What the user has typed after the name of a command. */
 export interface Call<Options = unknown> {
@@ -25,17 +30,17 @@ export interface CommonOptions {
 }
 
 /** What a command prints at its end. */
-export interface Output {
+export interface Output<Json = unknown> {
   /** The output for people. Build it with output/table.ts if it contains foreign text. */
   readonly text: string;
   /** Replaces a `text` that is only a name, if a person reads the output. Scripts get the name. */
   readonly sentence?: string;
   /** Returns the colour of a line of `text` at a terminal. */
   readonly colourOf?: (line: string) => Colour | undefined;
-  /** The output for programs, printed as JSON. If it is missing, each item is a line of JSON. */
-  readonly document?: unknown;
-  /** The objects to which a template of the user applies. By default it applies to the document. */
-  readonly items?: readonly unknown[];
+  /** The output for programs. JSON and templates get only the fields that the command declares. */
+  readonly document: Json;
+  /** Without `--format`, the command prints JSON instead of `text`. */
+  readonly prefersJson?: boolean;
   /** Lines for standard error, printed after the output. */
   readonly notes?: readonly string[];
   /** If it is missing, the command has succeeded. */

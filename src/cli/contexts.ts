@@ -15,11 +15,13 @@ import { exists, writeFileAtomic } from '../lib/files.js';
 import { socketFolder } from './cluster-engine.js';
 import { exitCodes, Failure, type Run } from './command.js';
 import { table } from './output/table.js';
+import type { contextsJson } from './json/cluster.js';
+import type { JsonOf } from './json/shape.js';
 
 /** The bits of a mode that let other users write. A symbolic link has them too. */
 const WRITABLE_BY_OTHERS = 0o022;
 
-export const updateContexts: Run = async (call, context) => {
+export const updateContexts: Run<unknown, JsonOf<typeof contextsJson>> = async (call, context) => {
   const { dockerConfig } = context;
   const made = await writeContexts(dockerConfig, socketFolder(call));
   await followContexts(dockerConfig, socketFolder(call)).catch((reason: unknown) => {
@@ -29,7 +31,7 @@ export const updateContexts: Run = async (call, context) => {
     name,
     isForeign ? 'not changed: this context belongs to somebody else' : `unix://${socket}`,
   ]);
-  return { document: { contexts: made }, items: made, text: table(['CONTEXT', 'ENGINE'], rows) };
+  return { document: { contexts: made }, text: table(['CONTEXT', 'ENGINE'], rows) };
 };
 
 /**

@@ -4,6 +4,8 @@ import { Failure, type Run } from './command.js';
 import { askNodes, findNode } from './nodes.js';
 import { namesOfNodes } from '../admin/host-names.js';
 import { count, table } from './output/table.js';
+import type { eventJson } from './json/maintenance.js';
+import type { JsonOf } from './json/shape.js';
 
 interface EventsOptions {
   readonly since: string | undefined;
@@ -15,7 +17,7 @@ interface EventsOptions {
   readonly limit: string | undefined;
 }
 
-export const showEvents: Run<EventsOptions> = async (call, context) => {
+export const showEvents: Run<EventsOptions, readonly JsonOf<typeof eventJson>[]> = async (call, context) => {
   const { nodes } = await askNodes(context);
   const name = call.options.host;
   const node = name === undefined ? undefined : findNode(nodes, name);
@@ -33,7 +35,7 @@ export const showEvents: Run<EventsOptions> = async (call, context) => {
   const rows = events.map((event) => eventRow(event, nameOf(event.node)));
   const more = `showing only the newest ${count(events.length, 'event')}: use --until or a larger --limit to see older ones`;
   return {
-    items: events,
+    document: events,
     text: table(['TIME', 'HOST', 'TYPE', 'ACTION', 'OBJECT', 'ATTRIBUTES'], rows),
     notes: [
       ...(truncated ? [more] : []),

@@ -1,5 +1,7 @@
 /** Prints a section of the pages for bad days, because a host has no copy of them and may be offline. */
 import { NotFound, type Run } from './command.js';
+import type { explanationJson } from './json/maintenance.js';
+import type { JsonOf } from './json/shape.js';
 
 /** The build defines both from docs/ (plugin/build/cli.sh). */
 declare const TROUBLESHOOTING_PAGE: string;
@@ -25,7 +27,7 @@ export function sectionsOf(pages: readonly string[]): Map<string, string> {
 }
 
 /** Runs `explain`. Without a topic, it lists them. */
-export const explain: Run = ({ names: [topic] }) => {
+export const explain: Run<unknown, JsonOf<typeof explanationJson>> = ({ names: [topic] }) => {
   const sections = sectionsOf([TROUBLESHOOTING_PAGE, RECOVERY_PAGE]);
   const text = topic === undefined ? `${[...sections.keys()].join('\n')}\n` : sections.get(topic);
   if (text === undefined)

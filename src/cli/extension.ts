@@ -2,6 +2,8 @@
 import type { Command } from './command-line/declaration.js';
 import type { ServiceActions } from './command.js';
 import type { ServiceViews } from './service-views.js';
+import type { Fields } from './json/shape.js';
+import type { VolumeStatus } from '../volumes/requests/volume-service.js';
 
 /**
  * Each start of the command loads this object, so keep it small: a command loads its code only when it runs.
@@ -16,4 +18,6 @@ export interface CliExtension extends ServiceViews, ServiceActions {
   readonly eventTypes?: readonly string[];
   /** Its options of volumes that can change, which the help of `volume update` lists. */
   readonly changeableOptions?: readonly string[];
+  /** The fields that it adds to the status of a volume, for the JSON of `volume ls` and `volume inspect`. */
+  readonly volumeStatus?: Fields<VolumeStatus>;
 }

@@ -1,7 +1,8 @@
 /** What the commands that take names of objects have in common. */
 import { few, nearest, quote } from '../lib/text.js';
 import { type Call, exitCodes, Failure, NotFound, type Output } from './command.js';
-import { json } from './output/table.js';
+import type { removedJson } from './json/common.js';
+import type { JsonOf } from './json/shape.js';
 
 export interface InspectOptions {
   readonly pretty: boolean;
@@ -18,14 +19,13 @@ export function showFound<Thing extends object>(
   call: Call<InspectOptions>,
   results: readonly (Thing | Failure)[],
   details: (thing: Thing) => string,
-): Output {
+): Output<readonly Thing[]> {
   const found = results.filter((one): one is Thing => !(one instanceof Failure));
   const failures = results.filter((one) => one instanceof Failure);
-  const isPretty = call.options.pretty || call.options.format === 'table';
   return {
     document: found,
-    items: found,
-    text: isPretty ? found.map((thing) => details(thing)).join('\n') : json(found),
+    prefersJson: !call.options.pretty,
+    text: found.map((thing) => details(thing)).join('\n'),
     notes: failures.map(({ message }) => message),
     exitCode: failures.length > 0 ? exitCodes.failed : exitCodes.ok,
   };
@@ -37,12 +37,12 @@ export function showFound<Thing extends object>(
  * @param field lists the objects whose request has succeeded in the JSON output
  * @param isHarmless true for a failure that is shown, but does not count for the exit code
  */
-export async function forEachName(
+export async function forEachName<Field extends string>(
   names: readonly string[],
-  field: string,
+  field: Field,
   remove: (name: string) => Promise<unknown>,
   isHarmless: (failure: Failure) => boolean = () => false,
-): Promise<Output> {
+): Promise<Output<Record<Field, readonly string[]>>> {
   const removed: string[] = [];
   const failures: Failure[] = [];
   for (const name of names) {
@@ -56,7 +56,8 @@ export async function forEachName(
     }
   }
   return {
-    document: { [field]: removed },
+    // The cast: the compiler widens a computed key to any string.
+    document: { [field]: removed } as Record<Field, string[]>,
     text: removed.map((name) => `${name}\n`).join(''),
     ...(removed.length > 0 && { sentence: `${field} ${removed.join(', ')}` }),
     notes: failures.map(({ message }) => message),
@@ -68,7 +69,7 @@ export async function forEachName(
 export function removeEach(
   { names, options }: Call<ForceOption>,
   remove: (name: string) => Promise<unknown>,
-): Promise<Output> {
+): Promise<Output<JsonOf<typeof removedJson>>> {
   return forEachName(names, 'removed', remove, (failure) => options.force && failure instanceof NotFound);
 }
 

@@ -12,6 +12,9 @@ import { plain, quote, splitPair } from '../lib/text.js';
 import { type Call, type ExitCode, exitCodes, Failure, type Run } from './command.js';
 import { askCluster } from './cluster-engine.js';
 import { jsonLine } from './output/table.js';
+import { logLineJson } from './json/maintenance.js';
+import type { JsonOf } from './json/shape.js';
+import { select } from './json/select.js';
 
 interface LogsOptions {
   readonly follow: boolean;
@@ -25,7 +28,7 @@ interface LogsOptions {
 
 const HOST = 'openebs.host';
 
-export const showLogs: Run<LogsOptions> = async (call, context) => {
+export const showLogs: Run<LogsOptions, readonly JsonOf<typeof logLineJson>[]> = async (call, context) => {
   const ask = (path: string, signal: AbortSignal) => askCluster(call, { path, signal });
   const { signal } = new AbortController();
   const info = asObject(parseJson(await text(await ask('/info', signal))));
@@ -54,7 +57,7 @@ export const showLogs: Run<LogsOptions> = async (call, context) => {
     clearInterval(alive);
   }
   for (const name of unseen) fail(`no container has the name ${quote(name)}`);
-  return { text: '', exitCode };
+  return { document: [], text: '', exitCode };
 };
 
 /**
@@ -128,7 +131,7 @@ export function formatLine(
   { format, timestamps }: Pick<Call<LogsOptions>['options'], 'format' | 'timestamps'>,
   line: LogLine,
 ): string {
-  if (format === 'json') return jsonLine(line);
+  if (format === 'json') return jsonLine(select(logLineJson, line));
   const shown = `${timestamps ? `${line.time} ` : ''}${line.container} | ${line.text.replaceAll(COLOURS, '')}`;
   return `${shown.split('\t').map(plain).join('\t')}\n`;
 }

@@ -9,6 +9,8 @@ import { namesOfNodes } from '../admin/host-names.js';
 import { count } from './output/table.js';
 import { votersFor } from '../admin/status/etcd-findings.js';
 import { waitFor } from './wait.js';
+import type { hostSettingsJson, removedHostJson } from './json/cluster.js';
+import type { JsonOf } from './json/shape.js';
 
 export interface DrainOptions {
   readonly undo: boolean;
@@ -18,7 +20,10 @@ interface RemoveOptions {
   readonly force: boolean;
 }
 
-export const labelNode: Run = async ({ names: [name = '', ...texts] }, context) => {
+export const labelNode: Run<unknown, JsonOf<typeof hostSettingsJson>> = async (
+  { names: [name = '', ...texts] },
+  context,
+) => {
   const labels = parseLabelChanges(texts);
   const found = await resolveNode(context, name);
   const document = await changeSettings(context, found, { labels });
@@ -27,7 +32,7 @@ export const labelNode: Run = async ({ names: [name = '', ...texts] }, context) 
   return { document, text: `host ${found.shown} now has ${text}\n` };
 };
 
-export const drainNode: Run<DrainOptions> = async (call, context) => {
+export const drainNode: Run<DrainOptions, JsonOf<typeof hostSettingsJson>> = async (call, context) => {
   const found = await resolveNode(context, call.names[0] ?? '');
   const drained = !call.options.undo;
   const notes = drained ? await warnOfFewerVoters(context, found) : [];
@@ -61,7 +66,7 @@ export async function warnOfFewerVoters(
   ];
 }
 
-export const removeNode: Run<RemoveOptions> = async (call, context) => {
+export const removeNode: Run<RemoveOptions, JsonOf<typeof removedHostJson>> = async (call, context) => {
   const { node, shown } = await resolveNode(context, call.names[0] ?? '');
   const force = call.options.force ? '1' : undefined;
   await context.admin.remove('/v1/nodes/:node', { node: node.id, force });

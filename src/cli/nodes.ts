@@ -6,8 +6,10 @@ import { type CommandContext, exitCodes, Failure, type Run } from './command.js'
 import { type InspectOptions, notFound, showFound } from './inspect.js';
 import { type ListOptions, listOf } from './output/listing.js';
 import { facts, size, span } from './output/table.js';
+import type { hostJson, hostRowJson } from './json/cluster.js';
+import type { JsonOf } from './json/shape.js';
 
-export const listNodes: Run<ListOptions> = async (call, context) => {
+export const listNodes: Run<ListOptions, readonly JsonOf<typeof hostRowJson>[]> = async (call, context) => {
   const { nodes, problem } = await askNodes(context);
   const nameOf = namesOfNodes(nodes);
   const rows = new Map(nodes.map((node) => [node.id, row(node, nameOf(node.id))]));
@@ -16,6 +18,9 @@ export const listNodes: Run<ListOptions> = async (call, context) => {
     name: nameOf(node.id),
     host: nameOf(node.id),
     state: shownState(node),
+    engine: node.engineVersion,
+    plugin: node.pluginVersion,
+    free: freeSpaceOf(node),
   }));
   const heads = ['HOST', 'STATE', 'ADDRESS', 'ENGINE', 'PLUGIN', 'FREE'];
   return {
@@ -24,7 +29,10 @@ export const listNodes: Run<ListOptions> = async (call, context) => {
   };
 };
 
-export const inspectNodes: Run<InspectOptions> = async (call, context) => {
+export const inspectNodes: Run<InspectOptions, readonly JsonOf<typeof hostJson>[]> = async (
+  call,
+  context,
+) => {
   const { nodes } = await askNodes(context);
   const found = call.names.map((name) => findNode(nodes, name));
   return showFound(call, found, details);
@@ -66,9 +74,12 @@ export function stateOf(node: NodeMessage): string {
 
 function row(node: NodeMessage, name: string): readonly string[] {
   const { self, address, engineVersion, pluginVersion } = node;
-  const free = Object.values(node.pools).reduce((sum, { freeBytes }) => sum + freeBytes, 0);
-  const shown = Object.keys(node.pools).length === 0 ? '' : size(free);
-  return [self ? `${name} *` : name, stateOf(node), address, engineVersion, pluginVersion, shown];
+  return [self ? `${name} *` : name, stateOf(node), address, engineVersion, pluginVersion, freeSpaceOf(node)];
+}
+
+function freeSpaceOf({ pools }: NodeMessage): string {
+  const free = Object.values(pools).reduce((sum, { freeBytes }) => sum + freeBytes, 0);
+  return Object.keys(pools).length === 0 ? '' : size(free);
 }
 
 function details(node: NodeMessage): string {

@@ -5,13 +5,23 @@ import { forEachName, type ForceOption, removeEach } from './inspect.js';
 import { offer } from './offer.js';
 import { type ListOptions, listOf } from './output/listing.js';
 import { readLine } from './secret-files.js';
+import type {
+  newNotificationJson,
+  notificationRowJson,
+  testedNotificationsJson,
+} from './json/maintenance.js';
+import type { JsonOf } from './json/shape.js';
+import type { removedJson } from './json/common.js';
 
 interface AddOptions {
   readonly urlFile: string;
   readonly successes: boolean;
 }
 
-export const addNotification: Run<AddOptions> = async ({ names: [name], options }, context) => {
+export const addNotification: Run<AddOptions, JsonOf<typeof newNotificationJson>> = async (
+  { names: [name], options },
+  context,
+) => {
   // The parser has checked that the argument is one of the kinds.
   const kind = name as NotificationKind;
   const url = await readLine('--url-file', options.urlFile, context, `URL for ${kind}`);
@@ -37,17 +47,29 @@ export async function offerNotification(context: CommandContext): Promise<void> 
   });
 }
 
-export const listNotifications: Run<ListOptions> = async ({ options }, { admin }) => {
+export const listNotifications: Run<ListOptions, readonly JsonOf<typeof notificationRowJson>[]> = async (
+  { options },
+  { admin },
+) => {
   const { notifications } = await admin.get('/v1/notifications');
   const heads = ['SERVICE', 'SERVER', 'NOTIFIED OF', 'PROBLEM'];
-  const rowOf = ({ kind, server, isForFailuresOnly, failure }: (typeof notifications)[number]) =>
+  const items = notifications.map((one) => ({
+    ...one,
+    service: one.kind,
+    problem:
+      one.server === undefined ? 'the restore has not brought back its URL' : (one.failure?.reason ?? ''),
+  }));
+  const rowOf = ({ kind, server, isForFailuresOnly, problem }: (typeof items)[number]) =>
     server === undefined
-      ? [kind, '-', '-', 'the restore has not brought back its URL']
-      : [kind, server, isForFailuresOnly ? 'problems' : 'problems, successes', failure?.reason ?? ''];
-  return listOf({ items: notifications, heads, rowOf }, options);
+      ? [kind, '-', '-', problem]
+      : [kind, server, isForFailuresOnly ? 'problems' : 'problems, successes', problem];
+  return listOf({ items, heads, rowOf }, options);
 };
 
-export const testNotifications: Run = async ({ names }, { admin }) => {
+export const testNotifications: Run<unknown, JsonOf<typeof testedNotificationsJson>> = async (
+  { names },
+  { admin },
+) => {
   const { notifications } = await admin.get('/v1/notifications');
   const kinds = names.length > 0 ? names : notifications.map(({ kind }) => kind);
   if (kinds.length === 0)
@@ -55,5 +77,5 @@ export const testNotifications: Run = async ({ names }, { admin }) => {
   return forEachName(kinds, 'tested', (kind) => admin.post('/v1/notifications/tests', { kind }));
 };
 
-export const removeNotifications: Run<ForceOption> = (call, { admin }) =>
+export const removeNotifications: Run<ForceOption, JsonOf<typeof removedJson>> = (call, { admin }) =>
   removeEach(call, (kind) => admin.remove('/v1/notifications/:kind', { kind }));

@@ -6,8 +6,13 @@ import { forEachName } from './inspect.js';
 import { type ListOptions, listOf } from './output/listing.js';
 import { size } from './output/table.js';
 import { waitFor } from './wait.js';
+import type { canceledOperationsJson, operationRowJson } from './json/maintenance.js';
+import type { JsonOf } from './json/shape.js';
 
-export const listOperations: Run<ListOptions> = async ({ options }, { admin }) => {
+export const listOperations: Run<ListOptions, readonly JsonOf<typeof operationRowJson>[]> = async (
+  { options },
+  { admin },
+) => {
   const { operations } = await admin.get('/v1/operations');
   const heads = ['OPERATION', 'KIND', 'SUBJECT', 'HOST', 'STATE', 'DETAILS'];
   const rowOf = (one: OperationMessage) => [
@@ -18,7 +23,8 @@ export const listOperations: Run<ListOptions> = async ({ options }, { admin }) =
     one.state,
     detailsOf(one),
   ];
-  return listOf({ items: operations, heads, rowOf }, options);
+  const items = operations.map((one) => ({ ...one, operation: one.id }));
+  return listOf({ items, heads, rowOf }, options);
 };
 
 /** Says that the plugin does the work, which Ctrl-C therefore does not end. */
@@ -29,7 +35,7 @@ export function explainInterrupt(context: CommandContext, work: string, id: stri
   );
 }
 
-export const cancelOperations: Run = ({ names }, { admin }) =>
+export const cancelOperations: Run<unknown, JsonOf<typeof canceledOperationsJson>> = ({ names }, { admin }) =>
   forEachName(names, 'canceled', (id) => admin.remove('/v1/operations/:id', { id }));
 
 /**

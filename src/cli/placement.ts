@@ -9,6 +9,8 @@ import { askCluster } from './cluster-engine.js';
 import { type Call, exitCodes, Failure, type Output, type Run } from './command.js';
 import { table } from './output/table.js';
 import { parseOptArguments } from './volume-options.js';
+import type { placementDefaultJson, placementJson } from './json/volumes.js';
+import type { JsonOf } from './json/shape.js';
 
 interface ExplainOptions {
   readonly opt: readonly string[];
@@ -22,7 +24,7 @@ interface DefaultOptions {
   readonly clear: boolean;
 }
 
-export const explainSchedule: Run<ExplainOptions> = async (call, context) => {
+export const explainSchedule: Run<ExplainOptions, JsonOf<typeof placementJson>> = async (call, context) => {
   if (call.options.container) return explainContainer(call);
   const { hosts } = await context.admin.post('/v1/schedule', {
     name: call.names[0] ?? '',
@@ -35,14 +37,13 @@ export const explainSchedule: Run<ExplainOptions> = async (call, context) => {
   });
   return {
     document: { hosts },
-    items: hosts,
     text: table(['HOST', 'ANSWER', 'REASON'], rows),
     notes: chosen ? [] : ['no host can store this volume'],
     exitCode: chosen ? exitCodes.ok : exitCodes.failed,
   };
 };
 
-async function explainContainer(call: Call<ExplainOptions>): Promise<Output> {
+async function explainContainer(call: Call<ExplainOptions>): Promise<Output<JsonOf<typeof placementJson>>> {
   const { label, project } = call.options;
   const labels = project === undefined ? label : [...label, `${PROJECT_LABEL}=${project}`];
   const spec = {
@@ -57,7 +58,10 @@ async function explainContainer(call: Call<ExplainOptions>): Promise<Output> {
   return { document: { host, why }, text: table(['HOST', 'ANSWER', 'REASON'], [[host, 'chosen', why]]) };
 }
 
-export const defaultPlacement: Run<DefaultOptions> = async (call, context) => {
+export const defaultPlacement: Run<DefaultOptions, JsonOf<typeof placementDefaultJson>> = async (
+  call,
+  context,
+) => {
   const [isReset, isSet] = [call.options.clear, call.names.length > 0];
   if (isReset && isSet) throw new Failure(exitCodes.usage, 'use either --clear or OPTION=VALUE, not both');
   const request = { options: call.names.join(' ') };

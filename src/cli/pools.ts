@@ -7,6 +7,9 @@ import { type Call, type CommandContext, exitCodes, Failure, type Output, type R
 import { type ForceOption, removeEach } from './inspect.js';
 import { type ListOptions, listOf } from './output/listing.js';
 import { size } from './output/table.js';
+import type { poolRowJson } from './json/volumes.js';
+import type { JsonOf } from './json/shape.js';
+import type { onlyNameJson, removedJson } from './json/common.js';
 
 /** Longer than the plugin waits for another host. */
 const LIST_MS = 30_000;
@@ -26,27 +29,42 @@ interface CreateOptions {
   readonly force: boolean;
 }
 
-export const listPools: Run<ListOptions> = async ({ options }, { admin }) => {
+export const listPools: Run<ListOptions, readonly JsonOf<typeof poolRowJson>[]> = async (
+  { options },
+  { admin },
+) => {
   const { pools } = await admin.get('/v1/pools', {}, LIST_MS);
   const heads = ['NAME', 'HOST', 'KIND', 'SIZE', 'FREE', 'RESERVED', 'VOLUMES', 'SNAPSHOTS'];
   const problems = pools.filter(({ problem }) => problem !== '');
   return {
-    ...listOf({ items: pools, heads, rowOf: row }, options),
+    ...listOf({ items: pools.map(withColumns), heads, rowOf: row }, options),
     notes: problems.map(({ name, host, problem }) =>
       host === '' ? `${name} is ${problem}` : `${name} on ${host}: ${problem}`,
     ),
   };
 };
 
-function row(pool: PoolView): readonly string[] {
-  const { name, host, kind, sizeBytes, freeBytes, claimedBytes, volumes, hasInstantSnapshots } = pool;
-  const space = [sizeBytes, freeBytes, claimedBytes].map((bytes) => (sizeBytes === 0 ? '-' : size(bytes)));
+function withColumns(pool: PoolView): JsonOf<typeof poolRowJson> {
+  const { sizeBytes, freeBytes, claimedBytes, hasInstantSnapshots } = pool;
+  const shown = (bytes: number) => (sizeBytes === 0 ? '-' : size(bytes));
   const snapshots = hasInstantSnapshots === null ? '-' : hasInstantSnapshots ? 'instant' : 'copy';
+  return {
+    ...pool,
+    size: shown(sizeBytes),
+    free: shown(freeBytes),
+    reserved: shown(claimedBytes),
+    snapshots,
+  };
+}
+
+function row(pool: JsonOf<typeof poolRowJson>): readonly string[] {
+  const { name, host, kind, sizeBytes, volumes, snapshots } = pool;
+  const space = [pool.size, pool.free, pool.reserved];
   const present = pool.growthBytes > 0 ? ` (now ${size(sizeBytes - pool.growthBytes)})` : '';
   return [name, host || '(all)', (kind || '-') + present, ...space, String(volumes), snapshots];
 }
 
-export const createPool: Run<CreateOptions> = async (call, context) => {
+export const createPool: Run<CreateOptions, JsonOf<typeof onlyNameJson>> = async (call, context) => {
   const [name = ''] = call.names;
   const { cephConf, device, force, keyring, namespace, rbdPool, size: wanted, user } = call.options;
   const directory = call.options.directory === undefined ? undefined : path.resolve(call.options.directory);
@@ -65,7 +83,7 @@ export const createPool: Run<CreateOptions> = async (call, context) => {
 async function createCephPool(
   { names: [name = ''], options }: Call<CreateOptions>,
   context: CommandContext,
-): Promise<Output> {
+): Promise<Output<JsonOf<typeof onlyNameJson>>> {
   const { cephConf: conf, force, keyring, namespace = '', rbdPool, user } = options;
   if (rbdPool === undefined)
     throw new Failure(
@@ -86,19 +104,25 @@ async function createCephPool(
   return { document: { name }, text: `${name}\n`, notes: remarks };
 }
 
-export const defaultPool: Run = async ({ names: [name] }, { admin }) => {
+export const defaultPool: Run<unknown, JsonOf<typeof onlyNameJson>> = async (
+  { names: [name] },
+  { admin },
+) => {
   const document = await (name === undefined
     ? admin.get('/v1/pools/default')
     : admin.post('/v1/pools/default', { name }));
   return { document, text: `${document.name}\n` };
 };
 
-export const resizePool: Run = async ({ names: [name = '', newSize] }, { admin }) => {
+export const resizePool: Run<unknown, JsonOf<typeof onlyNameJson>> = async (
+  { names: [name = '', newSize] },
+  { admin },
+) => {
   await admin.post('/v1/pools/resize', { name, size: newSize }, CHANGE_MS);
   return { document: { name }, text: `${name}\n` };
 };
 
-export const removePools: Run<ForceOption> = async (call, { admin }) => {
+export const removePools: Run<ForceOption, JsonOf<typeof removedJson>> = async (call, { admin }) => {
   const remarks: string[] = [];
   const output = await removeEach(call, async (name) => {
     const body = call.options.force ? { name, force: true } : { name };

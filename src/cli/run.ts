@@ -29,6 +29,7 @@ import { plain, splitLines } from '../lib/text.js';
 import { requireOwnEngine } from './own-host.js';
 import { needsRoot, withSudo } from './sudo.js';
 import { watchWorkingDirectory } from './working-directory.js';
+import { shapeFor } from './json/select.js';
 
 /** The process, with its arguments and environment. */
 export interface CliProcess extends ProcessContext {
@@ -84,7 +85,7 @@ async function run(program: CliProcess): Promise<ExitCode> {
   }
   const { command, call } = parsed;
   // An invalid format must fail before the command changes anything.
-  const format = formatterFor(call.options.format);
+  const format = formatterFor(shapeFor(command.json, call.options), call.options.format);
   const runCommand = await command.load();
   // The script for completion is the same on all hosts, and each new shell asks for it.
   const target = command.name === 'completion' ? { context: 'default' } : globals;

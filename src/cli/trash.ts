@@ -5,6 +5,9 @@ import { exitCodes, Failure, type Run } from './command.js';
 import { type ForceOption, removeEach } from './inspect.js';
 import { count, size, span } from './output/table.js';
 import { findPoint, TIME_FORMS } from './point-in-time.js';
+import type { removedJson } from './json/common.js';
+import type { JsonOf } from './json/shape.js';
+import type { DeletedVolumeRow, restoredVolumeJson } from './json/volumes.js';
 
 /** Longer than the plugin waits for the host with the data. */
 const TIMEOUT_MS = 60_000;
@@ -18,10 +21,13 @@ interface RestoreOptions {
   readonly as: string | undefined;
 }
 
-export const removeVolumes: Run<RemoveOptions> = (call, { admin }) =>
+export const removeVolumes: Run<RemoveOptions, JsonOf<typeof removedJson>> = (call, { admin }) =>
   removeEach(call, (name) => admin.post('/v1/trash/remove', { name, now: call.options.now }, TIMEOUT_MS));
 
-export const restoreVolume: Run<RestoreOptions> = async ({ names: [typed = ''], options }, { admin }) => {
+export const restoreVolume: Run<RestoreOptions, JsonOf<typeof restoredVolumeJson>> = async (
+  { names: [typed = ''], options },
+  { admin },
+) => {
   const name = options.at === undefined ? typed : await findDeleted(admin, typed, options.at);
   const answer = await admin.post('/v1/trash/restore', { name, newName: options.as }, TIMEOUT_MS);
   const { restored, others, purged } = answer;
@@ -51,6 +57,15 @@ async function findDeleted(admin: AdminClient, name: string, at: string): Promis
 }
 
 export const deletedHeads = ['NAME', 'ID', 'SIZE', 'ON DISK', 'DATA ON', 'DELETED', 'KEPT FOR'];
+
+export function withDeletedColumns(volume: DeletedVolumeView): DeletedVolumeRow {
+  return {
+    ...volume,
+    size: size(volume.sizeBytes),
+    onDisk: size(volume.allocatedBytes),
+    dataOn: volume.host,
+  };
+}
 
 export function deletedRow(volume: DeletedVolumeView): readonly string[] {
   const { name, id, sizeBytes, allocatedBytes, host, deletedAt, expiresAt } = volume;

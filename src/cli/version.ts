@@ -1,9 +1,11 @@
 import { hostname } from 'node:os';
 import { Failure, type Run } from './command.js';
 import { facts } from './output/table.js';
+import type { versionsJson } from './json/maintenance.js';
+import type { JsonOf } from './json/shape.js';
 
 /** Runs `version`. It prints the version of this program even if the plugin does not answer. */
-export const showVersion: Run = async (_call, context) => {
+export const showVersion: Run<unknown, JsonOf<typeof versionsJson>> = async (_call, context) => {
   const client = { version: context.version, commit: context.commit ?? null, node: process.version };
   const own = ['docker openebs', describeBuild(client.version, client.commit)] as const;
   try {

@@ -2,12 +2,14 @@
 import type { InputOf } from '../admin/contract.js';
 import { quote } from '../lib/text.js';
 import { exitCodes, Failure, type Run } from './command.js';
+import type { updatedVolumeJson } from './json/volumes.js';
+import type { JsonOf } from './json/shape.js';
 
 interface UpdateOptions {
   readonly opt: readonly string[];
 }
 
-export const updateVolume: Run<UpdateOptions> = async (
+export const updateVolume: Run<UpdateOptions, JsonOf<typeof updatedVolumeJson>> = async (
   { names: [volume = ''], options: { opt } },
   { admin },
 ) => {

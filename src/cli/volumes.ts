@@ -2,14 +2,15 @@
 import type { NodesMessage, VolumesMessage } from '../admin/messages.js';
 import { UP_TO_DISK } from '../lib/size.js';
 import { quote } from '../lib/text.js';
-import type { DeletedVolumeView } from '../volumes/trash/deleted-volumes.js';
 import { exitCodes, Failure, type Run } from './command.js';
 import { type InspectOptions, notFound, forEachName, showFound } from './inspect.js';
 import { askNodes, findNode } from './nodes.js';
 import { type Filter, type ListOptions, listOf } from './output/listing.js';
 import { facts, size } from './output/table.js';
 import type { ServiceViews, VolumeColumn } from './service-views.js';
-import { deletedHeads, deletedRow } from './trash.js';
+import { deletedHeads, deletedRow, withDeletedColumns } from './trash.js';
+import type { DeletedVolumeRow, forgottenVolumesJson, VolumeRow } from './json/volumes.js';
+import type { JsonOf } from './json/shape.js';
 
 interface VolumeListOptions extends ListOptions {
   readonly deleted: boolean;
@@ -17,14 +18,17 @@ interface VolumeListOptions extends ListOptions {
 
 type Volume = VolumesMessage['volumes'][number];
 
-export const listVolumes: Run<VolumeListOptions> = async ({ options }, context) => {
+export const listVolumes: Run<VolumeListOptions, readonly VolumeRow[] | readonly DeletedVolumeRow[]> = async (
+  { options },
+  context,
+) => {
   const { nodes, problem } = await askNodes(context);
   const invalid = options.filter.find((text) => /^unhealthy=(?!(true|false)$)/.test(text));
   if (invalid !== undefined)
     throw new Failure(exitCodes.usage, `invalid --filter ${quote(invalid)}: use true or false`);
   if (options.deleted) {
-    const { volumes: items } = await context.admin.get('/v1/trash');
-    const filters = filtersOf<DeletedVolumeView>(nodes, (volume) => volume);
+    const items = (await context.admin.get('/v1/trash')).volumes.map(withDeletedColumns);
+    const filters = filtersOf<DeletedVolumeRow>(nodes, (volume) => volume);
     // "volume rm --now" deletes from the trash only by ID.
     return listOf({ items, heads: deletedHeads, rowOf: deletedRow, idOf: ({ id }) => id, filters }, options);
   }
@@ -32,8 +36,8 @@ export const listVolumes: Run<VolumeListOptions> = async ({ options }, context) 
   const columns = context.services.flatMap(({ volumeColumns = [] }) => volumeColumns);
   const titles = columns.map(({ title }) => title);
   const heads = ['NAME', 'STATE', 'SIZE', 'USED', 'FS', 'DATA ON', 'ATTACHED TO', ...titles, 'PROBLEM'];
-  const items = volumes.toSorted((a, b) => (a.name < b.name ? -1 : 1));
-  const filters = filtersOf<Volume>(nodes, ({ status }) => status);
+  const items = volumes.toSorted((a, b) => (a.name < b.name ? -1 : 1)).map(withColumns);
+  const filters = filtersOf<VolumeRow>(nodes, ({ status }) => status);
   return {
     ...listOf({ items, heads, rowOf: (volume) => row(volume, columns), filters }, options),
     notes:
@@ -43,7 +47,7 @@ export const listVolumes: Run<VolumeListOptions> = async ({ options }, context) 
   };
 };
 
-export const inspectVolumes: Run<InspectOptions> = async (call, context) => {
+export const inspectVolumes: Run<InspectOptions, readonly Volume[]> = async (call, context) => {
   const { volumes } = await context.admin.get('/v1/volumes');
   const names = volumes.map(({ name }) => name);
   const found = call.names.map(
@@ -52,7 +56,7 @@ export const inspectVolumes: Run<InspectOptions> = async (call, context) => {
   return showFound(call, found, (volume) => details(volume, context.services));
 };
 
-export const forgetVolumes: Run = ({ names }, { admin }) =>
+export const forgetVolumes: Run<unknown, JsonOf<typeof forgottenVolumesJson>> = ({ names }, { admin }) =>
   forEachName(names, 'forgotten', (name) => admin.remove('/v1/volumes/:name', { name }));
 
 /** Returns the filters for facts that have no column. */
@@ -77,13 +81,26 @@ function filtersOf<Item>(
 
 const MAX_ERROR_LENGTH = 60;
 
-function row(volume: Volume, columns: readonly VolumeColumn[]): readonly string[] {
-  const { name, status } = volume;
+function withColumns(volume: Volume): VolumeRow {
+  const { status } = volume;
   const { state = '', sizeBytes, usedBytes, fs = '', error = '' } = status;
   const { attachedHost = status.attachedTo ?? '' } = status;
-  const sizes = [shownSize(sizeBytes), shownSize(usedBytes)];
+  const sizes = { size: shownSize(sizeBytes), used: shownSize(usedBytes) };
+  return {
+    ...volume,
+    ...sizes,
+    state,
+    fs,
+    dataOn: locationOf(status),
+    attachedTo: attachedHost,
+    problem: error,
+  };
+}
+
+function row(volume: VolumeRow, columns: readonly VolumeColumn[]): readonly string[] {
+  const { name, state, used, fs, dataOn, attachedTo, problem } = volume;
   const texts = columns.map(({ textOf }) => textOf(volume));
-  return [name, state, ...sizes, fs, locationOf(status), attachedHost, ...texts, shorten(error)];
+  return [name, state, volume.size, used, fs, dataOn, attachedTo, ...texts, shorten(problem)];
 }
 
 /** No host stores a volume in a Ceph pool. */
@@ -121,7 +138,7 @@ function details(volume: Volume, services: readonly ServiceViews[]): string {
     ['pool', status.pool],
     ['target', status.target],
     ['iqn', status.iqn],
-    ['vsm', status.vsm],
+    ['vsm', status.vsm === 'asleep' ? 'asleep until another host mounts the volume' : status.vsm],
     ['attached to', attachedHost === '' ? 'no host' : attachedHost],
     ['mounts here', mountsHere === undefined ? undefined : String(mountsHere)],
     ['mounted at', hostMountpoint],

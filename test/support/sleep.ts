@@ -4,7 +4,7 @@ import { LONG_WAIT_MS, waitFor } from './exec.js';
 import type { LabHost } from './lab.js';
 import { statusOf } from './product.js';
 
-export const ASLEEP = 'asleep until another host mounts the volume';
+export const ASLEEP = 'asleep';
 
 /** `NAME STATE` of each container of the volume's target, without the volume's ID. */
 export async function targetsOf(host: LabHost, volume: string): Promise<string> {

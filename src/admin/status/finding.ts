@@ -73,7 +73,13 @@ export interface StatusPart {
   /** One line about each shared pool that the service runs, by its name. The dashboard shows it too. */
   readonly poolStates?: Readonly<Record<string, string>>;
   /** Further fields of `volumes` in the JSON. */
-  readonly volumeCounts?: Readonly<Record<string, number>>;
+  readonly volumeCounts?: ServiceCounts;
+}
+
+export interface ServiceCounts {
+  readonly snapshots?: number;
+  /** The volumes that have a backup. */
+  readonly backedUp?: number;
 }
 
 /** Marks findings that no other host can find. */

@@ -6,6 +6,8 @@ import { facts, table } from '../output/table.js';
 import { waitFor } from '../wait.js';
 import type { TimeoutOption } from './change.js';
 import { confirmClusterId, type ConfirmOption } from './confirm.js';
+import type { authorityJson } from '../json/cluster.js';
+import type { JsonOf } from '../json/shape.js';
 
 interface AuthorityOptions extends ConfirmOption, TimeoutOption {
   readonly rotate: boolean;
@@ -19,7 +21,7 @@ const steps: Readonly<Record<Rotation['step'], string>> = {
   forget: 'step 3 of 3, all hosts stop trusting the old authority',
 };
 
-export const showAuthority: Run<AuthorityOptions> = async (call, context) => {
+export const showAuthority: Run<AuthorityOptions, JsonOf<typeof authorityJson>> = async (call, context) => {
   const authority = call.options.rotate
     ? await rotate(call, context)
     : await context.admin.get('/v1/cluster/ca');

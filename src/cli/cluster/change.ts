@@ -7,6 +7,8 @@ import type { Call, CommandContext, Output } from '../command.js';
 import { socketFolder } from '../cluster-engine.js';
 import { followContexts } from '../contexts.js';
 import { waitFor } from '../wait.js';
+import type { membershipJson } from '../json/cluster.js';
+import type { JsonOf } from '../json/shape.js';
 
 export interface TimeoutOption {
   /** In milliseconds. */
@@ -53,7 +55,10 @@ export async function changeCluster(
  * etcd, which the plugin may still change.
  * @param what follows the name of the host
  */
-export function showMembership({ id, node, formation }: ClusterMessage, what: string): Output {
+export function showMembership(
+  { id, node, formation }: ClusterMessage,
+  what: string,
+): Output<JsonOf<typeof membershipJson>> {
   const { role = null, advertise = null } = formation ?? {};
   return { document: { cluster: id, node, advertise, role }, text: `host ${hostname()} ${what}\n` };
 }

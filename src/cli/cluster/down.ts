@@ -14,13 +14,15 @@ import { namesOfNodes } from '../../admin/host-names.js';
 import { waitFor } from '../wait.js';
 import type { TimeoutOption } from './change.js';
 import { confirmClusterId, type ConfirmOption } from './confirm.js';
+import type { clusterDownJson } from '../json/cluster.js';
+import type { JsonOf } from '../json/shape.js';
 
 interface DownOptions extends ConfirmOption, TimeoutOption {
   readonly purge: boolean;
   readonly force: boolean;
 }
 
-export const takeClusterDown: Run<DownOptions> = async (call, context) => {
+export const takeClusterDown: Run<DownOptions, JsonOf<typeof clusterDownJson>> = async (call, context) => {
   const { purge, force, timeout: timeoutMs } = call.options;
   const known = await clusterUnlessDown(context, purge);
   if (known === null)

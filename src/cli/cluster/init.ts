@@ -8,6 +8,8 @@ import { untilStarted } from '../install/usable.js';
 import { count } from '../output/table.js';
 import { changeCluster, type TimeoutOption } from './change.js';
 import { invite, requestToken } from './tokens.js';
+import type { newClusterJson, votersJson } from '../json/cluster.js';
+import type { JsonOf } from '../json/shape.js';
 
 interface InitOptions extends TimeoutOption {
   readonly advertise: string;
@@ -20,7 +22,7 @@ interface InitOptions extends TimeoutOption {
  * Runs `cluster init`. If it runs again with the same address, it only creates another token. With another
  * address, it moves this host there, and creates a token only for `--hosts`.
  */
-export const initCluster: Run<InitOptions> = async (call, context) => {
+export const initCluster: Run<InitOptions, JsonOf<typeof newClusterJson>> = async (call, context) => {
   const { advertise: address, clusterApi, voters, hosts } = call.options;
   if (isIP(address) === 0)
     throw new Failure(
@@ -50,7 +52,7 @@ export const initCluster: Run<InitOptions> = async (call, context) => {
   return { text: invite(context, created, clusterApi), document: { ...document, token, expiresAt } };
 };
 
-export const setVoters: Run = async (call, context) => {
+export const setVoters: Run<unknown, JsonOf<typeof votersJson>> = async (call, context) => {
   // The parser has checked that the argument is one of the allowed numbers.
   const request = { voters: Number(call.names[0]) as VoterCount };
   await context.admin.post('/v1/cluster/voters', request);

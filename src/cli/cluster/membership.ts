@@ -9,6 +9,8 @@ import { turnClusterApiOn } from '../install/settings.js';
 import { untilStarted } from '../install/usable.js';
 import { count } from '../output/table.js';
 import { changeCluster, showMembership, type TimeoutOption } from './change.js';
+import type { membershipJson } from '../json/cluster.js';
+import type { JsonOf } from '../json/shape.js';
 
 interface JoinOptions extends TimeoutOption {
   readonly advertise: string | undefined;
@@ -21,7 +23,7 @@ export interface LeaveOptions extends TimeoutOption {
   readonly force: boolean;
 }
 
-export const joinCluster: Run<JoinOptions> = async (call, context) => {
+export const joinCluster: Run<JoinOptions, JsonOf<typeof membershipJson>> = async (call, context) => {
   const body: InputOf<'POST', '/v1/cluster/join'> = {
     token: await tokenOf(call, context),
     advertise: call.options.advertise,
@@ -54,7 +56,7 @@ async function tokenOf({ names: [given = ''] }: Call, context: CommandContext): 
   return line;
 }
 
-export const leaveCluster: Run<LeaveOptions> = async (call, context) => {
+export const leaveCluster: Run<LeaveOptions, JsonOf<typeof membershipJson>> = async (call, context) => {
   const before = await context.admin.get('/v1/cluster');
   const body: InputOf<'POST', '/v1/cluster/leave'> = { force: call.options.force };
   if (call.options.force) await reportLosses(context, before);

@@ -5,11 +5,13 @@ import { quote } from '../../lib/text.js';
 import { type Call, type CommandContext, type Output, type Run } from '../command.js';
 import { changeCluster, showMembership, type TimeoutOption } from './change.js';
 import { confirmClusterId, type ConfirmOption } from './confirm.js';
+import type { membershipJson } from '../json/cluster.js';
+import type { JsonOf } from '../json/shape.js';
 
 type RecoverOptions = ConfirmOption & TimeoutOption;
 
 /** Runs `cluster recover`, which uses the data of the member on this host. */
-export const recoverCluster: Run<RecoverOptions> = async (call, context) => {
+export const recoverCluster: Run<RecoverOptions, JsonOf<typeof membershipJson>> = async (call, context) => {
   const { id } = await context.admin.get('/v1/cluster');
   const what =
     "This starts a new etcd with the data of this host's member. Records that only the other members have " +
@@ -18,7 +20,10 @@ export const recoverCluster: Run<RecoverOptions> = async (call, context) => {
 };
 
 /** Runs `cluster state-backup restore`, which uses a state backup. */
-export const restoreStateBackup: Run<RecoverOptions> = async (call, context) => {
+export const restoreStateBackup: Run<RecoverOptions, JsonOf<typeof membershipJson>> = async (
+  call,
+  context,
+) => {
   const file = path.resolve(call.names[0] ?? '');
   // A new host has a cluster of its own, or none.
   const { id } = await context.admin.get('/v1/cluster/state-backups/cluster', { file });
@@ -38,7 +43,7 @@ async function recover(
   call: Call<RecoverOptions>,
   context: CommandContext,
   body: InputOf<'POST', '/v1/cluster/recover'>,
-): Promise<Output> {
+): Promise<Output<JsonOf<typeof membershipJson>>> {
   const cluster = await changeCluster(call, context, {
     request: (timeoutMs) => context.admin.post('/v1/cluster/recover', body, timeoutMs),
     // Only this ID shows that the recovery is complete: the cluster looks the same before and after.

@@ -3,6 +3,8 @@ import { exitCodes, Failure, type Run } from '../command.js';
 import { type ListOptions, listOf } from '../output/listing.js';
 import { count, size } from '../output/table.js';
 import { LOG_COMMAND } from '../../lib/finding.js';
+import type { stateBackupJson, stateBackupRowJson } from '../json/cluster.js';
+import type { JsonOf } from '../json/shape.js';
 
 /** This is enough for a large etcd on a slow disk. */
 const BACKUP_MS = 300_000;
@@ -11,7 +13,7 @@ const BACKUP_MS = 300_000;
  * Runs `cluster state-backup`. Standard output has only the path, so that a script can pass it to `cluster
  * state-backup restore`.
  */
-export const makeStateBackup: Run = async (_call, context) => {
+export const makeStateBackup: Run<unknown, JsonOf<typeof stateBackupJson>> = async (_call, context) => {
   const [created] = (await context.admin.post('/v1/cluster/state-backups', {}, BACKUP_MS)).backups;
   if (created === undefined)
     throw new Failure(
@@ -24,7 +26,10 @@ export const makeStateBackup: Run = async (_call, context) => {
   return { document: created, text: `${file}\n`, notes: [note] };
 };
 
-export const listStateBackups: Run<ListOptions> = async (call, context) => {
+export const listStateBackups: Run<ListOptions, readonly JsonOf<typeof stateBackupRowJson>[]> = async (
+  call,
+  context,
+) => {
   const { backups } = await context.admin.get('/v1/cluster/state-backups');
   const heads = ['FILE', 'CREATED', 'CLUSTER', 'KEYS', 'SIZE', 'REVISION'];
   const rowOf = ({ file, createdAt, cluster, keys, bytes, revision }: (typeof backups)[number]) => [
@@ -38,5 +43,6 @@ export const listStateBackups: Run<ListOptions> = async (call, context) => {
   const notes = call.options.quiet
     ? []
     : ['these files contain the records of the cluster, but not the data in volumes'];
-  return { ...listOf({ items: backups, heads, rowOf }, call.options), notes };
+  const items = backups.map((one) => ({ ...one, created: one.createdAt, size: size(one.bytes) }));
+  return { ...listOf({ items, heads, rowOf }, call.options), notes };
 };

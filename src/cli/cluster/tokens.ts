@@ -5,6 +5,9 @@ import type { CommandContext, Run } from '../command.js';
 import { type ForceOption, removeEach } from '../inspect.js';
 import { type ListOptions, listOf } from '../output/listing.js';
 import { printLines } from '../command.js';
+import type { newTokenJson, tokenRowJson } from '../json/cluster.js';
+import type { JsonOf } from '../json/shape.js';
+import type { removedJson } from '../json/common.js';
 
 interface CreateOptions {
   readonly hosts: number | undefined;
@@ -13,7 +16,7 @@ interface CreateOptions {
   readonly quiet: boolean;
 }
 
-export const createToken: Run<CreateOptions> = async (call, context) => {
+export const createToken: Run<CreateOptions, JsonOf<typeof newTokenJson>> = async (call, context) => {
   const created = await requestToken(context, {
     ttlMs: call.options.ttl,
     hosts: call.options.hosts,
@@ -24,7 +27,7 @@ export const createToken: Run<CreateOptions> = async (call, context) => {
   };
 };
 
-export const listTokens: Run<ListOptions> = async (call, context) => {
+export const listTokens: Run<ListOptions, readonly JsonOf<typeof tokenRowJson>[]> = async (call, context) => {
   const { tokens } = await context.admin.get('/v1/cluster/tokens');
   const heads = ['TOKEN', 'CREATED', 'EXPIRES', 'JOINED'];
   const rowOf = ({ id, createdAt, expiresAt, joined, hosts }: (typeof tokens)[number]) => [
@@ -33,10 +36,16 @@ export const listTokens: Run<ListOptions> = async (call, context) => {
     expiresAt,
     `${String(joined)} of ${String(hosts)}`,
   ];
-  return listOf({ items: tokens, heads, rowOf }, call.options);
+  const items = tokens.map((one) => ({
+    ...one,
+    token: one.id,
+    created: one.createdAt,
+    expires: one.expiresAt,
+  }));
+  return listOf({ items, heads, rowOf }, call.options);
 };
 
-export const revokeTokens: Run<ForceOption> = (call, { admin }) =>
+export const revokeTokens: Run<ForceOption, JsonOf<typeof removedJson>> = (call, { admin }) =>
   removeEach(call, (id) => admin.remove('/v1/cluster/tokens/:id', { id }));
 
 export function requestToken(

@@ -48,5 +48,5 @@ compdef __docker_openebs docker
 
 export const scripts = { bash, zsh } as const;
 
-export const printScript: Run = ({ names: [shell] }) =>
-  Promise.resolve({ text: shell === 'zsh' ? zsh : bash });
+export const printScript: Run<unknown, null> = ({ names: [shell] }) =>
+  Promise.resolve({ document: null, text: shell === 'zsh' ? zsh : bash });

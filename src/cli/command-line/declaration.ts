@@ -4,6 +4,7 @@
  */
 import type { Call, CommonOptions, Run } from '../command.js';
 import { always, text, type ValueType } from './values.js';
+import type { Shape } from '../json/shape.js';
 
 export interface Command {
   /** The words that the user types, for example `volume ls`. */
@@ -29,7 +30,12 @@ export interface Command {
    * then call only routes that have `isReadOnly`. All other commands need root.
    */
   readonly isReadOnly?: true | ((call: Call) => boolean);
-  /** Loads the code only when the command runs, so that the program starts fast. */
+  /** What `--format json` prints, and what templates can read. Scripts rely on it: see docs/compatibility.md. */
+  readonly json: Shape;
+  /**
+   * Loads the code only when the command runs, so that the program starts fast. No code has this type, so a
+   * declaration must go through `withOptions` or `withoutOptions`, which check it against `json`.
+   */
   load(): Promise<Run>;
 }
 
@@ -59,30 +65,43 @@ export interface Argument {
   readonly isRepeated?: boolean;
 }
 
-interface CommandWithOptions<Options> extends Omit<Command, 'options' | 'isReadOnly' | 'load'> {
+interface Declaration<Options, Json> extends Omit<Command, 'options' | 'isReadOnly' | 'json' | 'load'> {
   readonly isReadOnly?: true | ((call: Call<NoInfer<Options>>) => boolean);
   readonly options: NoInfer<OptionsFor<Options>>;
-  load(): Promise<Run<Options>>;
+  readonly json: Shape<Json>;
+  load(): Promise<Run<Options, NoInfer<Json>>>;
 }
 
 /**
- * Declares a command that has options. The compiler checks that they are exactly those that its code reads.
+ * Declares a command that has options. The compiler checks that they are exactly those that its code reads,
+ * and that its result has each field of its JSON.
  */
-export function withOptions<Options>(command: CommandWithOptions<Options>): Command {
-  return command as Command;
+export function withOptions<Options, Json>(command: Declaration<Options, Json>): Command {
+  // The cast: the parser gives the code the declared options, and the shape decides what is printed.
+  return command as unknown as Command;
+}
+
+export function withoutOptions<Json>(command: Omit<Declaration<unknown, Json>, 'options'>): Command {
+  return withOptions({ ...command, options: {} });
 }
 
 /** What a later service adds to a command. */
-export interface Addition extends Partial<Omit<Command, 'name' | 'load'>> {
+export interface Addition<Json> extends Partial<Omit<Command, 'name' | 'json' | 'load'>> {
+  /** Gets the shape of the command's JSON, and returns one that also fits the results of the new code. */
+  readonly json?: (former: Shape) => Shape<Json>;
   /** Gets the code of the command, and returns the new one. */
-  wrap(run: Run): Promise<Run<never>>;
+  wrap(run: Run): Promise<Run<never, NoInfer<Json>>>;
 }
 
 /**
  * Returns a replacement for the command with this name. Its new details come first, and its options are
  * added. Other fields replace those of the command.
  */
-export function extend(commands: readonly Command[], name: string, addition: Addition): Command {
+export function extend<Json = never>(
+  commands: readonly Command[],
+  name: string,
+  addition: Addition<Json>,
+): Command {
   const command = commands.find((one) => one.name === name);
   if (command === undefined) throw new TypeError(`there is no command ${name}`);
   return {
@@ -90,7 +109,8 @@ export function extend(commands: readonly Command[], name: string, addition: Add
     ...addition,
     details: [addition.details, command.details].filter(Boolean).join('\n'),
     options: { ...command.options, ...addition.options },
-    // The cast: the options of both are declared here.
+    json: addition.json?.(command.json) ?? command.json,
+    // The cast: the options and the JSON of both are declared here.
     load: async () => (await addition.wrap(await command.load())) as Run,
   };
 }

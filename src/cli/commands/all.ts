@@ -26,7 +26,7 @@ const GROUPS = {
 /** Returns the commands of the core and of the services. */
 export function commandTableOf(extensions: readonly CliExtension[]): CommandTable {
   const commands = [
-    ...volumeCommands(extensions.flatMap((extension) => extension.changeableOptions ?? [])),
+    ...volumeCommands(extensions),
     ...healthCommands(extensions.flatMap((extension) => extension.eventTypes ?? [])),
     ...hostCommands,
     ...maintenanceCommands,

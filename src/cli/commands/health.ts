@@ -6,10 +6,14 @@ import {
   repeated,
   withDefault,
   withOptions,
+  withoutOptions,
 } from '../command-line/declaration.js';
 import { always, text, wholeNumber } from '../command-line/values.js';
 import { idleTime, listenAddress, publicUrl } from '../dashboard/options.js';
 import { hostName } from './shared.js';
+import { statusJson } from '../json/status.js';
+import { lines, none } from '../json/shape.js';
+import { diagnosisJson, eventJson, logLineJson } from '../json/maintenance.js';
 
 const DOCKER_EVENT_TYPES = ['container', 'image', 'plugin', 'volume', 'network', 'daemon'];
 
@@ -35,6 +39,7 @@ const reportCommands: readonly Command[] = [
       verbose: flag('Also show the consequences of each problem, and the parts of the plugin', 'v'),
     },
     isReadOnly: true,
+    json: statusJson,
     load: async () => (await import('../status/cluster-status.js')).showStatus,
   }),
   withOptions({
@@ -55,9 +60,10 @@ const reportCommands: readonly Command[] = [
       idle: withDefault(idleTime, 'End when no browser has shown the page for this long, or "never"', '15m'),
       service: flag('Let systemd keep it running, by default on 127.0.0.1:876'),
     },
+    json: none,
     load: async () => (await import('../dashboard/command.js')).runDashboard,
   }),
-  {
+  withoutOptions({
     name: 'doctor',
     summary: 'Check whether this host can run volumes, and show how to fix problems',
     examples: ['doctor'],
@@ -65,8 +71,9 @@ const reportCommands: readonly Command[] = [
       'Works without the plugin and etcd. Writes one temporary file to measure the disk and changes nothing else. The exit\n' +
       'code is 1 if a check fails. Without root, it skips the checks that need root.',
     isReadOnly: true,
+    json: diagnosisJson,
     load: async () => (await import('../doctor/doctor.js')).runDoctor,
-  },
+  }),
   withOptions({
     name: 'logs',
     summary: 'Show the logs of containers on all hosts, in the order of time',
@@ -84,6 +91,7 @@ const reportCommands: readonly Command[] = [
       label: repeated(text('KEY=VALUE'), 'Only show containers with this label'),
       host: repeated(hostName, 'Only show containers of this host'),
     },
+    json: lines(logLineJson),
     load: async () => (await import('../logs.js')).showLogs,
   }),
 ];
@@ -119,6 +127,7 @@ function eventsCommand(eventTypes: readonly string[]): Command {
       ),
     },
     isReadOnly: true,
+    json: lines(eventJson),
     load: async () => (await import('../events.js')).showEvents,
   });
 }

@@ -1,7 +1,16 @@
 /** Declares the commands that maintain the cluster as a whole. */
-import { type Command, flag, withOptions } from '../command-line/declaration.js';
+import { type Command, flag, withOptions, withoutOptions } from '../command-line/declaration.js';
 import { text } from '../command-line/values.js';
 import { confirm, listOptions, timeout, voterCount } from './shared.js';
+import {
+  authorityJson,
+  clusterDownJson,
+  membershipJson,
+  stateBackupJson,
+  stateBackupRowJson,
+  votersJson,
+} from '../json/cluster.js';
+import { lines } from '../json/shape.js';
 
 const ASKS_FOR_ID = 'The command asks you to type the cluster ID.';
 
@@ -11,13 +20,14 @@ const stateBackupFile = text('FILE', async (admin) => {
 });
 
 export const maintenanceCommands: readonly Command[] = [
-  {
+  withoutOptions({
     name: 'cluster voters',
     summary: 'Set the number of hosts that run a voting etcd member: 1, 3 or 5',
     examples: ['cluster voters 5'],
     arguments: [{ type: voterCount }],
+    json: votersJson,
     load: async () => (await import('../cluster/init.js')).setVoters,
-  },
+  }),
   withOptions({
     name: 'cluster ca',
     summary: 'Show or rotate the certificate authority of the cluster',
@@ -34,22 +44,25 @@ export const maintenanceCommands: readonly Command[] = [
       timeout: timeout('10m'),
     },
     isReadOnly: ({ options }) => !options.rotate,
+    json: authorityJson,
     load: async () => (await import('../cluster/authority.js')).showAuthority,
   }),
-  {
+  withoutOptions({
     name: 'cluster state-backup',
     summary: 'Back up the records of the cluster (not the data in volumes) to a file on this host',
     examples: ['cluster state-backup'],
     details:
       'The file contains the records of all volumes, hosts and registrations. Back up the data in volumes separately.',
+    json: stateBackupJson,
     load: async () => (await import('../cluster/state-backups.js')).makeStateBackup,
-  },
+  }),
   withOptions({
     name: 'cluster state-backup ls',
     summary: 'List the state backups (records, not the data in volumes) on this host, newest first',
     examples: ['cluster state-backup ls'],
     options: listOptions('paths'),
     isReadOnly: true,
+    json: lines(stateBackupRowJson),
     load: async () => (await import('../cluster/state-backups.js')).listStateBackups,
   }),
   withOptions({
@@ -59,6 +72,7 @@ export const maintenanceCommands: readonly Command[] = [
     details: `FILE is a path on this host. Data in volumes does not change. ${ASKS_FOR_ID}`,
     arguments: [{ type: stateBackupFile }],
     options: { confirm, timeout: timeout('2m') },
+    json: membershipJson,
     load: async () => (await import('../cluster/recovery.js')).restoreStateBackup,
   }),
   withOptions({
@@ -67,6 +81,7 @@ export const maintenanceCommands: readonly Command[] = [
     examples: ['cluster recover'],
     details: `Run the command on one host only: one that was running when the others failed, because it has the newest data.\nThe other hosts then use its etcd.\n${ASKS_FOR_ID}`,
     options: { confirm, timeout: timeout('2m') },
+    json: membershipJson,
     load: async () => (await import('../cluster/recovery.js')).recoverCluster,
   }),
   withOptions({
@@ -86,6 +101,7 @@ export const maintenanceCommands: readonly Command[] = [
       confirm,
       timeout: timeout('5m'),
     },
+    json: clusterDownJson,
     load: async () => (await import('../cluster/down.js')).takeClusterDown,
   }),
 ];

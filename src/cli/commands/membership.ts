@@ -2,6 +2,9 @@
 import { type Command, flag, optional, required, withOptions } from '../command-line/declaration.js';
 import { always, duration, text, wholeNumber } from '../command-line/values.js';
 import { ignoreMissing, listOptions, timeout, voterCount } from './shared.js';
+import { membershipJson, newClusterJson, newTokenJson, tokenRowJson } from '../json/cluster.js';
+import { lines } from '../json/shape.js';
+import { removedJson } from '../json/common.js';
 
 const hosts = optional(wholeNumber(1), 'Number of hosts that can join with the token, 1 to 100 (default 1)');
 
@@ -32,6 +35,7 @@ export const membershipCommands: readonly Command[] = [
       clusterApi,
       timeout: timeout('2m'),
     },
+    json: newClusterJson,
     load: async () => (await import('../cluster/init.js')).initCluster,
   }),
   withOptions({
@@ -55,6 +59,7 @@ export const membershipCommands: readonly Command[] = [
       clusterApi,
       timeout: timeout('2m'),
     },
+    json: membershipJson,
     load: async () => (await import('../cluster/membership.js')).joinCluster,
   }),
   withOptions({
@@ -66,6 +71,7 @@ export const membershipCommands: readonly Command[] = [
       ttl: optional(duration, 'Time until the token expires, 1m to 7d (default 1h)'),
       quiet: flag('Only display the token', 'q'),
     },
+    json: newTokenJson,
     load: async () => (await import('../cluster/tokens.js')).createToken,
   }),
   withOptions({
@@ -74,6 +80,7 @@ export const membershipCommands: readonly Command[] = [
     examples: ['cluster token ls'],
     options: listOptions('IDs'),
     isReadOnly: true,
+    json: lines(tokenRowJson),
     load: async () => (await import('../cluster/tokens.js')).listTokens,
   }),
   withOptions({
@@ -84,6 +91,7 @@ export const membershipCommands: readonly Command[] = [
     details: 'Hosts that have already joined stay in the cluster.',
     arguments: [{ type: tokenId, isRepeated: true }],
     options: { force: ignoreMissing },
+    json: removedJson,
     load: async () => (await import('../cluster/tokens.js')).revokeTokens,
   }),
   withOptions({
@@ -98,6 +106,7 @@ export const membershipCommands: readonly Command[] = [
       yes: flag('Do not ask', 'y'),
       timeout: timeout('2m'),
     },
+    json: membershipJson,
     load: async () => (await import('../cluster/membership.js')).leaveCluster,
   }),
 ];

@@ -1,8 +1,11 @@
 /** Declares the commands for notifications. */
 import { notificationKinds } from '../../cluster/notifications/notification-kinds.js';
-import { type Command, flag, withDefault, withOptions } from '../command-line/declaration.js';
+import { type Command, flag, withDefault, withOptions, withoutOptions } from '../command-line/declaration.js';
 import { oneOf, text } from '../command-line/values.js';
 import { ignoreMissing, listOptions } from './shared.js';
+import { newNotificationJson, notificationRowJson, testedNotificationsJson } from '../json/maintenance.js';
+import { lines } from '../json/shape.js';
+import { removedJson } from '../json/common.js';
 
 const service = oneOf(notificationKinds);
 
@@ -19,6 +22,7 @@ export const notifyCommands: readonly Command[] = [
       urlFile: withDefault(text('FILE'), 'File with the URL; - is standard input', '-'),
       successes: flag('Also report each backup and verification that has succeeded'),
     },
+    json: newNotificationJson,
     load: async () => (await import('../notify.js')).addNotification,
   }),
   withOptions({
@@ -27,22 +31,25 @@ export const notifyCommands: readonly Command[] = [
     examples: ['notify ls'],
     options: listOptions('names'),
     isReadOnly: true,
+    json: lines(notificationRowJson),
     load: async () => (await import('../notify.js')).listNotifications,
   }),
-  {
+  withoutOptions({
     name: 'notify test',
     summary: 'Send a test notification',
     details: 'Without an argument, it calls all URLs.',
     examples: ['notify test'],
     arguments: [{ type: service, isOptional: true }],
+    json: testedNotificationsJson,
     load: async () => (await import('../notify.js')).testNotifications,
-  },
+  }),
   withOptions({
     name: 'notify rm',
     summary: 'Stop calling a URL',
     examples: ['notify rm ntfy'],
     arguments: [{ type: service, isRepeated: true }],
     options: { force: ignoreMissing },
+    json: removedJson,
     load: async () => (await import('../notify.js')).removeNotifications,
   }),
 ];

@@ -1,6 +1,7 @@
 /** Declares the commands for the placement of volumes and containers. */
 import { type Command, flag, optional, repeated, withOptions } from '../command-line/declaration.js';
 import { text } from '../command-line/values.js';
+import { placementDefaultJson, placementJson } from '../json/volumes.js';
 
 export const placementCommands: readonly Command[] = [
   withOptions({
@@ -18,6 +19,7 @@ export const placementCommands: readonly Command[] = [
       label: repeated(text('KEY=VALUE'), 'With --container: set a label, such as openebs.strategy=spread'),
       project: optional(text('PROJECT'), 'With --container: the Compose project of the container'),
     },
+    json: placementJson,
     load: async () => (await import('../placement.js')).explainSchedule,
   }),
   withOptions({
@@ -30,6 +32,7 @@ export const placementCommands: readonly Command[] = [
     arguments: [{ type: text('OPTION=VALUE'), isOptional: true, isRepeated: true }],
     options: { clear: flag('Reset the default: a host stores the volumes that are created on it') },
     isReadOnly: ({ names, options }) => names.length === 0 && !options.clear,
+    json: placementDefaultJson,
     load: async () => (await import('../placement.js')).defaultPlacement,
   }),
 ];

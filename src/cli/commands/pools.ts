@@ -1,7 +1,10 @@
 /** Declares the commands for pools. */
-import { type Command, flag, optional, withOptions } from '../command-line/declaration.js';
+import { type Command, flag, optional, withOptions, withoutOptions } from '../command-line/declaration.js';
 import { text } from '../command-line/values.js';
 import { listOptions } from './shared.js';
+import { poolRowJson } from '../json/volumes.js';
+import { lines } from '../json/shape.js';
+import { onlyNameJson, removedJson } from '../json/common.js';
 
 const poolName = text('NAME', async (admin) => {
   const { pools } = await admin.get('/v1/pools');
@@ -19,6 +22,7 @@ export const poolCommands: readonly Command[] = [
       'it can still get from its disk.',
     options: listOptions('names'),
     isReadOnly: true,
+    json: lines(poolRowJson),
     load: async () => (await import('../pools.js')).listPools,
   }),
   withOptions({
@@ -49,9 +53,10 @@ export const poolCommands: readonly Command[] = [
       default: flag('Make the Ceph pool the default of the cluster'),
       force: flag('Take the RBD pool although another cluster of this plugin has used it', 'f'),
     },
+    json: onlyNameJson,
     load: async () => (await import('../pools.js')).createPool,
   }),
-  {
+  withoutOptions({
     name: 'pool default',
     summary: 'Show or set the pool of new volumes for the cluster',
     examples: ['pool default safe'],
@@ -59,9 +64,10 @@ export const poolCommands: readonly Command[] = [
       'NAME is a Ceph pool, or "default" for the pool of each host. The option pool and the setting DEFAULT_POOL override it.',
     arguments: [{ type: poolName, isOptional: true }],
     isReadOnly: ({ names }) => names.length === 0,
+    json: onlyNameJson,
     load: async () => (await import('../pools.js')).defaultPool,
-  },
-  {
+  }),
+  withoutOptions({
     name: 'pool resize',
     summary: 'Make a pool of this host larger',
     examples: ['pool resize fast 200G'],
@@ -69,8 +75,9 @@ export const poolCommands: readonly Command[] = [
       'SIZE is the new size of an image. For a device, extend the device first, and give no size. Works while containers use\n' +
       'the volumes. A pool cannot shrink.',
     arguments: [{ type: poolName }, { type: text('SIZE'), isOptional: true }],
+    json: onlyNameJson,
     load: async () => (await import('../pools.js')).resizePool,
-  },
+  }),
   withOptions({
     name: 'pool rm',
     summary: 'Remove empty pools of this host, or of Ceph',
@@ -80,6 +87,7 @@ export const poolCommands: readonly Command[] = [
       'The RBD pool of a Ceph pool stays.',
     arguments: [{ type: poolName, isRepeated: true }],
     options: { force: flag('For a Ceph that is lost: forget its volumes, and delete no data', 'f') },
+    json: removedJson,
     load: async () => (await import('../pools.js')).removePools,
   }),
 ];

@@ -1,39 +1,64 @@
 /** Declares the commands for volumes. */
-import { type Command, flag, optional, repeated, withOptions } from '../command-line/declaration.js';
+import {
+  type Command,
+  flag,
+  optional,
+  repeated,
+  withOptions,
+  withoutOptions,
+} from '../command-line/declaration.js';
 import { text } from '../command-line/values.js';
 import { ABOUT_POINT, ignoreMissing, listOptions, point, pretty, volumeName } from './shared.js';
+import { operationJson, removedJson } from '../json/common.js';
+import {
+  forgottenVolumesJson,
+  restoredVolumeJson,
+  updatedVolumeJson,
+  volumeListOf,
+  volumeWith,
+} from '../json/volumes.js';
+import { list, type ObjectShape } from '../json/shape.js';
+import type { VolumeMessage } from '../../admin/messages.js';
+import type { CliExtension } from '../extension.js';
 
 const deletedVolumeName = text('NAME', async (admin) => {
   const { volumes } = await admin.get('/v1/trash');
   return [...new Set(volumes.map(({ name }) => name))];
 });
 
+function readingCommands(volume: ObjectShape<VolumeMessage>): readonly Command[] {
+  return [
+    withOptions({
+      name: 'volume ls',
+      summary: 'List volumes',
+      commonRank: 12,
+      examples: ['volume ls', 'volume ls --filter state=full', 'volume ls --deleted'],
+      details:
+        'STATE is ready, full, unhealthy (PROBLEM says why), unavailable (the host with the data is down), lost (that host was\n' +
+        'removed), unknown (this host cannot reach etcd), creating, removing or unreadable. USED is the space that its files use.\n' +
+        'Beside the columns, the filters are host=HOST (stores the data), attached=HOST, pool=POOL and unhealthy=true|false.',
+      options: {
+        ...listOptions('names; with --deleted, IDs'),
+        deleted: flag('List the removed volumes that can be restored'),
+      },
+      isReadOnly: true,
+      json: volumeListOf(volume),
+      load: async () => (await import('../volumes.js')).listVolumes,
+    }),
+    withOptions({
+      name: 'volume inspect',
+      summary: 'Display detailed information on one or more volumes',
+      examples: ['volume inspect db --pretty'],
+      arguments: [{ type: volumeName, isRepeated: true }],
+      options: { pretty },
+      isReadOnly: true,
+      json: list(volume),
+      load: async () => (await import('../volumes.js')).inspectVolumes,
+    }),
+  ];
+}
+
 const commonCommands: readonly Command[] = [
-  withOptions({
-    name: 'volume ls',
-    summary: 'List volumes',
-    commonRank: 12,
-    examples: ['volume ls', 'volume ls --filter state=full', 'volume ls --deleted'],
-    details:
-      'STATE is ready, full, unhealthy (PROBLEM says why), unavailable (the host with the data is down), lost (that host was\n' +
-      'removed), unknown (this host cannot reach etcd), creating, removing or unreadable. USED is the space that its files use.\n' +
-      'Beside the columns, the filters are host=HOST (stores the data), attached=HOST, pool=POOL and unhealthy=true|false.',
-    options: {
-      ...listOptions('names; with --deleted, IDs'),
-      deleted: flag('List the removed volumes that can be restored'),
-    },
-    isReadOnly: true,
-    load: async () => (await import('../volumes.js')).listVolumes,
-  }),
-  withOptions({
-    name: 'volume inspect',
-    summary: 'Display detailed information on one or more volumes',
-    examples: ['volume inspect db --pretty'],
-    arguments: [{ type: volumeName, isRepeated: true }],
-    options: { pretty },
-    isReadOnly: true,
-    load: async () => (await import('../volumes.js')).inspectVolumes,
-  }),
   withOptions({
     name: 'volume rm',
     summary: 'Remove volumes, or delete them for good',
@@ -43,6 +68,7 @@ const commonCommands: readonly Command[] = [
       'volume in the trash, from "volume ls --deleted". A name never deletes a volume that is already in the trash.',
     arguments: [{ type: volumeName, isRepeated: true }],
     options: { now: flag('Delete the data at once: nobody can restore it'), force: ignoreMissing },
+    json: removedJson,
     load: async () => (await import('../trash.js')).removeVolumes,
   }),
   withOptions({
@@ -55,9 +81,10 @@ const commonCommands: readonly Command[] = [
       at: optional(point, 'Take the one with this ID, or the last one removed up to this time'),
       as: optional(text('NAME'), 'Give it another name'),
     },
+    json: restoredVolumeJson,
     load: async () => (await import('../trash.js')).restoreVolume,
   }),
-  {
+  withoutOptions({
     name: 'volume resize',
     summary: 'Make a volume larger',
     examples: ['volume resize db 40G'],
@@ -65,11 +92,12 @@ const commonCommands: readonly Command[] = [
       'SIZE is the new size, such as 40G. Works on any host, also while containers use the volume. On a host without the\n' +
       'capability CAP_SYS_RESOURCE, an ext4 in use grows at its next mount. A volume cannot shrink.',
     arguments: [{ type: volumeName }, { type: text('SIZE') }],
+    json: operationJson,
     load: async () => (await import('../resize.js')).resizeVolume,
-  },
+  }),
 ];
 
-const forgetCommand: Command = {
+const forgetCommand: Command = withoutOptions({
   name: 'volume forget',
   summary: 'Remove volumes whose data is lost',
   examples: ['volume forget db'],
@@ -77,11 +105,13 @@ const forgetCommand: Command = {
     'Use it if the host that stores a volume runs, but the data is lost, for example after the host was reinstalled. Deletes\n' +
     'no data: if the disk comes back, "docker openebs status" shows where the data is.',
   arguments: [{ type: volumeName, isRepeated: true }],
+  json: forgottenVolumesJson,
   load: async () => (await import('../volumes.js')).forgetVolumes,
-};
+});
 
-/** @param changeable the options of services that can change */
-export function volumeCommands(changeable: readonly string[]): readonly Command[] {
+export function volumeCommands(extensions: readonly CliExtension[]): readonly Command[] {
+  const changeable = extensions.flatMap((extension) => extension.changeableOptions ?? []);
+  const volume = volumeWith(extensions.flatMap((extension) => extension.volumeStatus ?? []));
   const updateCommand = withOptions({
     name: 'volume update',
     summary: 'Change options of a volume',
@@ -92,7 +122,8 @@ export function volumeCommands(changeable: readonly string[]): readonly Command[
       'options were edited.',
     arguments: [{ type: volumeName }],
     options: { opt: repeated(text('KEY=VALUE'), 'Set an option, such as autogrow=100G', 'o') },
+    json: updatedVolumeJson,
     load: async () => (await import('../volume-options.js')).updateVolume,
   });
-  return [...commonCommands, updateCommand, forgetCommand];
+  return [...readingCommands(volume), ...commonCommands, updateCommand, forgetCommand];
 }

@@ -27,7 +27,7 @@ interface DashboardOptions {
 }
 
 /** Prints the link, and serves the page until it has been idle for the given time. */
-export const runDashboard: Run<DashboardOptions> = async ({ options }, context) => {
+export const runDashboard: Run<DashboardOptions, null> = async ({ options }, context) => {
   const { idle, listen = { address: '127.0.0.1', port: 0 }, secretFile } = options;
   if (options.service) {
     const settings = {
@@ -70,7 +70,7 @@ export const runDashboard: Run<DashboardOptions> = async ({ options }, context) 
   await ended;
   return {
     text: '',
-    items: [],
+    document: null,
     notes: [`The dashboard has ended after ${span(idle / 1000)} without a visitor.`],
   };
 };

@@ -5,6 +5,7 @@
 import type { OperationMessage, VolumeMessage } from '../../admin/messages.js';
 import type { DeletedVolumeView } from '../../volumes/trash/deleted-volumes.js';
 import type { Finding } from '../../lib/finding.js';
+import type { ApplicationFacts } from '../application-facts.js';
 
 /** GET /api/overview */
 export interface Overview {
@@ -242,13 +243,13 @@ export interface VolumeRow
 }
 
 /** A Compose project on one host, or a container outside of any project that has a volume. */
-export interface ApplicationRow extends Subject, SubjectState {
+export interface ApplicationRow extends Subject, SubjectState, ApplicationFacts {
   readonly kind: 'project' | 'container';
   readonly host: string;
   /** `down`: a problem keeps it from working. `unknown`: the plugin of its host does not report. */
   readonly state: 'running' | 'partly running' | 'stopped' | 'down' | 'unknown';
   /** It gets snapshots or backups without a command. */
-  readonly isProtected: boolean;
+  readonly hasSafeguard: boolean;
   readonly containers: readonly string[];
   /** Those of its containers that do not run, except those that are meant to end. */
   readonly stopped: readonly string[];

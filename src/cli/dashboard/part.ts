@@ -15,6 +15,7 @@ import type {
   ShownCommand,
   VolumeNotes,
 } from './messages.js';
+import type { ApplicationFacts } from '../application-facts.js';
 
 /**
  * The handlers, by method and path: `GET /api/overview`. Each returns a JSON value or a Buffer, or rejects
@@ -57,7 +58,9 @@ export type KnownApplication = Pick<ApplicationRow, 'host' | 'kind' | 'name'>;
 
 export interface ApplicationNotes {
   /** True if the service keeps copies of its data by itself. */
-  readonly isProtected?: boolean;
+  readonly hasSafeguard?: boolean;
+  /** Its fields replace those of an earlier service. */
+  readonly facts?: ApplicationFacts;
   /** By the title in `Layout.safeguards`. */
   readonly safeguards?: Readonly<Record<string, Cell>>;
   readonly gaps?: readonly Gap[];
@@ -85,6 +88,11 @@ export function shareOfVolumes(some: readonly unknown[], all: readonly unknown[]
 /** Turns `hourly:24,daily:7` into `hourly, daily`. Empty if there is no schedule. */
 export function periodsOf(schedule = ''): string {
   return [...(parseSchedule(schedule)?.keys() ?? [])].join(', ');
+}
+
+/** Returns the first of the schedules of some volumes, or null if a volume has none. */
+export function scheduleOfAll(schedules: readonly (string | undefined)[]): string | null {
+  return schedules.every((schedule) => periodsOf(schedule) !== '') ? (schedules[0] ?? null) : null;
 }
 
 /** The time limit of requests that wait for another host, or for a server. */

@@ -21,7 +21,7 @@ export interface ServiceSettings {
 }
 
 /** @throws Failure if the host has no systemd, or the service does not start */
-export async function installService({ listen, secretFile, url }: ServiceSettings): Promise<Output> {
+export async function installService({ listen, secretFile, url }: ServiceSettings): Promise<Output<null>> {
   const address = hostPort(listen.address, listen.port);
   const words = ['--listen', address, '--idle', 'never', '--secret-file', path.resolve(secretFile)];
   await systemctl('show', '--property=Version');
@@ -31,6 +31,7 @@ export async function installService({ listen, secretFile, url }: ServiceSetting
   await systemctl('enable', UNIT);
   await systemctl('restart', UNIT);
   return {
+    document: null,
     text: `${url?.href ?? `http://${address}/`}\n`,
     notes: [
       `Open this link in a browser, and enter the secret: sudo cat ${secretFile}`,

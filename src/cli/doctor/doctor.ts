@@ -23,13 +23,14 @@ import {
   checkVolumes,
 } from './plugin.js';
 import { checkPorts } from './ports.js';
+import type { diagnosisJson } from '../json/maintenance.js';
+import type { JsonOf } from '../json/shape.js';
 
-export const runDoctor: Run = async (_call, context) => {
+export const runDoctor: Run<unknown, JsonOf<typeof diagnosisJson>> = async (_call, context) => {
   const checks = await runChecks(context);
   const healthy = !checks.some(({ state }) => state === 'fail');
   return {
     document: { healthy, checks },
-    items: checks,
     text: textOf(checks),
     exitCode: healthy ? exitCodes.ok : exitCodes.failed,
   };

@@ -12,13 +12,15 @@ import { pluginsOf } from './plugins.js';
 import { requireDataDirectory, requireSuitableHost } from './preflight.js';
 import { finishStart, PLUGIN_COPY, replacePlugin } from './replace.js';
 import { checkSettings } from './settings.js';
+import type { installedJson } from '../json/maintenance.js';
+import type { JsonOf } from '../json/shape.js';
 
 interface InstallOptions {
   readonly cephClient: string | undefined;
   readonly skipChecks: boolean;
 }
 
-export const installPlugin: Run<InstallOptions> = async (call, context) => {
+export const installPlugin: Run<InstallOptions, JsonOf<typeof installedJson>> = async (call, context) => {
   const [folder = '', ...settings] = call.names;
   const plugins = pluginsOf(context);
   const archive = await readArchive(path.resolve(folder));

@@ -4,8 +4,10 @@ import { type Call, type CommandContext, exitCodes, Failure, type Run } from '..
 import { requireDataDirectory } from './preflight.js';
 import { pluginsOf } from './plugins.js';
 import { finishStart, replacePlugin } from './replace.js';
+import type { settingsJson } from '../json/maintenance.js';
+import type { JsonOf } from '../json/shape.js';
 
-export const setSettings: Run = async (call, context) => {
+export const setSettings: Run<unknown, JsonOf<typeof settingsJson>> = async (call, context) => {
   const settings = call.names;
   await changeSettings(call, context, settings);
   return { document: Object.fromEntries(settings.map(splitPair)), text: `${settings.join('\n')}\n` };

@@ -1,4 +1,4 @@
-/** The output of each command `ls`: its table, JSON, templates and filters have the same columns. */
+/** The output of each command `ls`: its table and its filters have the same columns. */
 import { quote, splitPair } from '../../lib/text.js';
 import { exitCodes, Failure, type Output } from '../command.js';
 import { table } from './table.js';
@@ -22,26 +22,18 @@ export interface Listing<Item> {
 }
 
 /**
- * Lists the items that match the filters. In JSON and templates, an item has a field for each column. Where
- * it has that field itself, its exact value stays.
+ * Lists the items that match the filters.
  * @throws Failure `usage` for an invalid filter
  */
-export function listOf<Item extends object>(listing: Listing<Item>, options: ListOptions): Output {
+export function listOf<Item>(listing: Listing<Item>, options: ListOptions): Output<readonly Item[]> {
   const { heads, rowOf, idOf = (item: Item) => rowOf(item)[0] ?? '' } = listing;
   const found = listing.items.filter(matcherOf(listing, options.filter));
-  const columnsOf = (item: Item) =>
-    Object.fromEntries(rowOf(item).map((cell, index) => [fieldOf(heads[index] ?? ''), cell]));
   return {
-    items: found.map((item) => ({ ...columnsOf(item), ...item })),
+    document: found,
     text: options.quiet
       ? Array.from(new Set(found.map(idOf)), (id) => `${id}\n`).join('')
       : table(heads, found.map(rowOf)),
   };
-}
-
-/** `DATA ON` becomes `dataOn`. */
-function fieldOf(head: string): string {
-  return head.toLowerCase().replaceAll(/ (.)/g, (_, letter: string) => letter.toUpperCase());
 }
 
 /**

@@ -5,12 +5,12 @@
 import { plain, quote } from '../../lib/text.js';
 import { exitCodes, Failure } from '../command.js';
 import { table } from './table.js';
+import type { Shape } from '../json/shape.js';
+import { asObject } from '../../lib/json.js';
 
 type Part = string | Action;
 interface Action {
-  /** The first field, such as `.Status.Name`. */
-  readonly field: string;
-  /** The last part of `field`. Used as column heading. */
+  /** The last part of its first field: `Name` for `.Status.Name`. Used as column heading. */
   readonly name: string;
   readonly value: (item: unknown) => unknown;
 }
@@ -26,37 +26,37 @@ const functions: Readonly<Record<string, (...values: readonly unknown[]) => unkn
 };
 
 /**
- * Returns a function that formats objects: a line for each, or a table. It throws a Failure `usage` for an
- * unknown field.
- * @throws Failure `usage` for an invalid template, with the reason
+ * Returns a function that formats objects: a line for each, or a table. A field that an object lacks is empty.
+ * @param shape that of each object
+ * @throws Failure `usage` for an invalid template or an unknown field, with the reason
  */
-export function parseTemplate(source: string): (items: readonly unknown[]) => string {
+export function parseTemplate(source: string, shape: Shape): (items: readonly unknown[]) => string {
   const [, head = '', body = ''] = /^(table\s+)?([^]*)$/.exec(source) ?? [];
   const unescaped = body.replaceAll(String.raw`\t`, '\t').replaceAll(String.raw`\n`, '\n');
   if (head === '') {
-    const parts = partsOf(unescaped);
-    return (items) => renderAll(items, parts, (item) => `${fillIn(parts, item)}\n`).join('');
+    const parts = partsOf(unescaped, shape);
+    return (items) => items.map((item) => `${fillIn(parts, item)}\n`).join('');
   }
-  const columns = unescaped.split('\t').map(partsOf);
+  const columns = unescaped.split('\t').map((column) => partsOf(column, shape));
   const heads = columns.map((parts) =>
     parts.map((part) => (typeof part === 'string' ? part : part.name)).join(''),
   );
   return (items) =>
     table(
       heads.map((one) => one.toUpperCase()),
-      renderAll(items, columns.flat(), (item) => columns.map((parts) => fillIn(parts, item))),
+      items.map((item) => columns.map((parts) => fillIn(parts, item))),
     );
 }
 
-function partsOf(source: string): Part[] {
+function partsOf(source: string, shape: Shape): Part[] {
   const parts = source.split(/\{\{-?([^]*?)-?\}\}/);
   if (parts.some((part, index) => index % 2 === 0 && /\{\{|\}\}/.test(part)))
     throw invalidTemplate(source, 'a brace is missing');
-  return parts.map((part, index) => (index % 2 === 0 ? part : actionOf(part.trim())));
+  return parts.map((part, index) => (index % 2 === 0 ? part : actionOf(part.trim(), shape)));
 }
 
 /** Parses the text between double braces, such as `.Name`, `json .Status` or `.Name | upper`. */
-function actionOf(source: string): Action {
+function actionOf(source: string, shape: Shape): Action {
   if (source === '') throw invalidTemplate(source, 'it is empty');
   const steps = source.split('|').map((step) => step.match(/"[^"]*"|\S+/g) ?? []);
   let field = '';
@@ -67,6 +67,7 @@ function actionOf(source: string): Action {
     const values = (isCall ? words.slice(1) : words).map((word) => {
       if (word.startsWith('"')) return () => word.slice(1, -1);
       if (!/^\.[\w.]*$/.test(word)) throw invalidTemplate(source, `${quote(word)} is not supported`);
+      requireField(shape, namesOf(word));
       field ||= word;
       return (item: unknown) => fieldOf(item, word);
     });
@@ -75,7 +76,7 @@ function actionOf(source: string): Action {
     const all = before === null ? values : [...values, before];
     return (item) => (call ? call(...all.map((one) => one(item))) : all[0]?.(item));
   }, null);
-  return { field, name: field.split('.').at(-1) ?? '', value: value ?? ((item) => item) };
+  return { name: field.split('.').at(-1) ?? '', value: value ?? ((item) => item) };
 }
 
 function invalidTemplate(source: string, why: string): Failure {
@@ -86,40 +87,32 @@ function invalidTemplate(source: string, why: string): Failure {
   );
 }
 
-/**
- * Reads a field by its path. It ignores case, because Docker's field names start with a capital letter and
- * ours do not.
- */
+function namesOf(path: string): string[] {
+  return path.split('.').filter((name) => name !== '');
+}
+
+/** Docker's field names start with a capital letter, and ours do not. */
+function findIgnoringCase<Value>(fields: Readonly<Record<string, Value>>, name: string): Value | undefined {
+  return Object.entries(fields).find(([key]) => key.toLowerCase() === name.toLowerCase())?.[1];
+}
+
 function fieldOf(item: unknown, path: string): unknown {
-  return path
-    .split('.')
-    .filter((name) => name !== '')
-    .reduce<unknown>((value, name) => {
-      // The field is known even if its object is missing now, like the version of a plugin that does not
-      // answer.
-      if (value === null) return null;
-      if (typeof value !== 'object') return undefined;
-      return Object.entries(value).find(([key]) => key.toLowerCase() === name.toLowerCase())?.[1];
-    }, item);
+  return namesOf(path).reduce((value, name) => findIgnoringCase(asObject(value), name), item);
 }
 
 /**
- * Renders each item. A field that only some items have is empty in the others.
- * @throws Failure if no item has the field
+ * Checks a path against the declared fields, also those that no item has now.
+ * @throws Failure `usage`
  */
-function renderAll<Result>(
-  items: readonly unknown[],
-  parts: readonly Part[],
-  render: (item: unknown) => Result,
-): Result[] {
-  for (const part of parts) {
-    if (typeof part === 'string' || items.length === 0) continue;
-    if (items.some((item) => fieldOf(item, part.field) !== undefined)) continue;
-    const known = Object.keys(items[0] ?? {}).join(', ');
-    const text = `--format: unknown field ${quote(part.name)}; existing fields: ${known}`;
-    throw new Failure(exitCodes.usage, text);
+function requireField(shape: Shape, [name, ...rest]: readonly string[]): void {
+  if (name === undefined || shape.type === 'any') return;
+  const fields = shape.type === 'object' ? shape.fields : {};
+  const field = shape.type === 'map' ? shape.item : findIgnoringCase(fields, name);
+  if (field === undefined) {
+    const known = Object.keys(fields).join(', ') || 'none';
+    throw new Failure(exitCodes.usage, `--format: unknown field ${quote(name)}; existing fields: ${known}`);
   }
-  return items.map(render);
+  requireField(field, rest);
 }
 
 function fillIn(parts: readonly Part[], item: unknown): string {

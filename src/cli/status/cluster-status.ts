@@ -15,14 +15,22 @@ import { type Space, cephSpaceOf } from '../../admin/status/ceph-findings.js';
 import { leadOf, type Problem, problemsOf, verdictOf } from '../../admin/status/problems.js';
 import { readStatus } from '../../admin/status/documents.js';
 import { etcdDetails, etcdLine } from './etcd-status.js';
-import { type Documents, type Finding, poolStatesOf, type Status } from '../../admin/status/finding.js';
+import {
+  type Documents,
+  type Finding,
+  poolStatesOf,
+  type ServiceCounts,
+  type Status,
+} from '../../admin/status/finding.js';
 import { pluginFindings } from './plugin-findings.js';
+import type { statusJson } from '../json/status.js';
+import type { JsonOf } from '../json/shape.js';
 
 interface StatusOptions {
   readonly verbose: boolean;
 }
 
-export const showStatus: Run<StatusOptions> = async (call, context) => {
+export const showStatus: Run<StatusOptions, JsonOf<typeof statusJson>> = async (call, context) => {
   await untilStarted(context);
   // With --socket, the engine may be another host's.
   const listing = call.options.socket === undefined ? listPlugins(context.engine).catch(() => []) : [];
@@ -71,7 +79,7 @@ function summaryOf({ health, cluster, nodes, volumes: { volumes }, ceph, parts =
       byState: Object.fromEntries(tally(volumes.map(stateOf))),
       attached: volumes.filter(isAttached).length,
       asleep: volumes.filter(isAsleep).length,
-      ...Object.fromEntries(parts.flatMap(({ volumeCounts = {} }) => Object.entries(volumeCounts))),
+      ...parts.reduce<ServiceCounts>((all, { volumeCounts }) => ({ ...all, ...volumeCounts }), {}),
     },
     records: { complete: health.recordsComplete ?? null, cache: health.cache ?? null },
     orphanedItems: health.orphanedItems ?? [],
@@ -193,7 +201,7 @@ function isAsleep({ status }: VolumeMessage): boolean {
   return (status.vsm ?? 'awake') !== 'awake';
 }
 
-function registratorOf(registry: RegistryMessage | null) {
+function registratorOf(registry: RegistryMessage | null): JsonOf<typeof statusJson>['registrator'] {
   const backends = Object.values(registry?.backends ?? {});
   return {
     state: registry === null ? 'off' : registry.ready ? 'ready' : 'catching up',

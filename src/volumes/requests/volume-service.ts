@@ -85,8 +85,8 @@ export interface VolumeStatus extends Partial<Omit<VolumeOptions, 'access'>> {
   /** `address:port` */
   readonly target?: string;
   readonly iqn?: string;
-  /** Whether the container of the target runs. */
-  readonly vsm?: 'awake' | 'asleep until another host mounts the volume';
+  /** Whether the container of the target runs. It sleeps until another host mounts the volume. */
+  readonly vsm?: 'awake' | 'asleep';
   /** Node that has the volume attached; empty: none. */
   readonly attachedTo?: string;
   /** Name of that node. */

@@ -137,7 +137,7 @@ function vsmOf(
 ): NonNullable<VolumeStatus['vsm']> {
   const isNeeded = converger.using.accessOf(volumeId) === 'iscsi' || (attachment?.node ?? node) !== node;
   const sleeps = !isNeeded && (converger.storing.idle.isAsleep(volumeId) ?? isAsleep) === true;
-  return sleeps ? 'asleep until another host mounts the volume' : 'awake';
+  return sleeps ? 'asleep' : 'awake';
 }
 
 /**

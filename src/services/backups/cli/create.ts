@@ -8,6 +8,8 @@ import { size, table } from '../../../cli/output/table.js';
 import { openProject } from '../../projects/cli/front.js';
 import { confirmSnapshotCost, UNASKED_HOLD_MS } from '../../snapshots/cli/front.js';
 import type { YesOption } from '../../../cli/consent.js';
+import type { defaultOptionsJson, newBackupsJson, releasedBackupsJson } from './json.js';
+import type { JsonOf } from '../../../cli/json/shape.js';
 
 interface CreateOptions extends YesOption {
   readonly project: string | undefined;
@@ -25,7 +27,10 @@ const UPLOAD_TIMEOUT_MS = 14 * 24 * 3_600_000;
 const ONE_ROW = '"docker openebs backup ls" shows these parts as one backup, with an ID of its own';
 
 /** Runs `backup create`. The backup continues if the command is interrupted. */
-export const createBackup: Run<CreateOptions> = async ({ names: [volume], options }, context) => {
+export const createBackup: Run<CreateOptions, JsonOf<typeof newBackupsJson>> = async (
+  { names: [volume], options },
+  context,
+) => {
   const { admin } = context;
   const name = volume ?? options.project;
   if (name === undefined || (volume !== undefined && options.project !== undefined))
@@ -61,10 +66,10 @@ export const createBackup: Run<CreateOptions> = async ({ names: [volume], option
   };
 };
 
-export const releaseBackups: Run<{ readonly always: boolean; readonly project: string | undefined }> = async (
-  { names, options },
-  context,
-) => {
+export const releaseBackups: Run<
+  { readonly always: boolean; readonly project: string | undefined },
+  JsonOf<typeof releasedBackupsJson>
+> = async ({ names, options }, context) => {
   const { always: isForGood, project } = options;
   if ((project === undefined) === (names.length === 0))
     throw new Failure(exitCodes.usage, 'name either volumes, or a project with --project');
@@ -78,7 +83,10 @@ export const releaseBackups: Run<{ readonly always: boolean; readonly project: s
   );
 };
 
-export const backupDefault: Run = async ({ names }, { admin }) => {
+export const backupDefault: Run<unknown, JsonOf<typeof defaultOptionsJson>> = async (
+  { names },
+  { admin },
+) => {
   if (names.some((text) => !text.includes('=')))
     throw new Failure(exitCodes.usage, 'use OPTION=VALUE, such as backup=daily:7');
   const request = { options: Object.fromEntries(names.map(splitPair)) };

@@ -12,6 +12,8 @@ import type { FileListing } from '../restore/browsing.js';
 import type { RestoreRequest } from '../restore/restore-requests.js';
 import { prepareDirectory } from './restore/directory.js';
 import { READ_TIMEOUT_MS, readPoints } from './restore/request.js';
+import type { fileRowJson } from './json.js';
+import type { JsonOf } from '../../../cli/json/shape.js';
 
 interface FilesOptions extends ListOptions {
   readonly project: string | undefined;
@@ -23,7 +25,10 @@ interface FilesOptions extends ListOptions {
 /** Unlike /tmp, it is on a disk. */
 const STAGING = '/var/tmp/openebs-restore-';
 
-export const listFiles: Run<FilesOptions> = async ({ names: [volume], options }, { admin }) => {
+export const listFiles: Run<FilesOptions, readonly JsonOf<typeof fileRowJson>[]> = async (
+  { names: [volume], options },
+  { admin },
+) => {
   const { at, project, repo: repository } = options;
   if (volume !== undefined && project !== undefined)
     throw new Failure(
@@ -38,13 +43,17 @@ export const listFiles: Run<FilesOptions> = async ({ names: [volume], options },
     { ...request, workingDirectory: process.cwd() },
     READ_TIMEOUT_MS,
   );
+  const items = entries.map((entry) => ({
+    ...entry,
+    size: entry.type === 'file' || entry.sizeBytes > 0 ? size(entry.sizeBytes) : '',
+  }));
   const listing = {
-    items: entries,
+    items,
     heads: ['PATH', 'TYPE', 'SIZE'],
-    rowOf: ({ path: shown, sizeBytes, type }: (typeof entries)[number]) => [
-      shown,
-      type === 'dir' ? 'directory' : type,
-      type === 'file' || sizeBytes > 0 ? size(sizeBytes) : '',
+    rowOf: (item: (typeof items)[number]) => [
+      item.path,
+      item.type === 'dir' ? 'directory' : item.type,
+      item.size,
     ],
   };
   return {

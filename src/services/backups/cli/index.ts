@@ -4,6 +4,7 @@ import { createFilesApi } from './dashboard/files.js';
 import { dashboard } from './dashboard/part.js';
 import { status } from '../status.js';
 import { volumeColumns, volumeFacts } from './volumes.js';
+import { volumeStatusJson } from './json.js';
 
 export const cli: CliExtension = {
   commands: backupCommands,
@@ -13,6 +14,7 @@ export const cli: CliExtension = {
   status,
   volumeColumns,
   volumeFacts,
+  volumeStatus: volumeStatusJson,
   dashboard,
   createPageApi: createFilesApi,
   offerAfterProtect: async (context, options) =>

@@ -5,6 +5,8 @@ import { exitCodes, type Run } from '../../../cli/command.js';
 import { type ListOptions, listOf } from '../../../cli/output/listing.js';
 import { type WhyOption, withWhyKept } from '../../../cli/output/why-kept.js';
 import { count, size } from '../../../cli/output/table.js';
+import type { backupRowJson } from './json.js';
+import type { JsonOf } from '../../../cli/json/shape.js';
 
 /** Longer than the plugin waits for a repository that does not answer. */
 const LIST_MS = 10 * 60_000;
@@ -15,7 +17,10 @@ interface BackupListOptions extends ListOptions, WhyOption {
   readonly all: boolean;
 }
 
-export const listBackups: Run<BackupListOptions> = async ({ names: [volume], options }, { admin }) => {
+export const listBackups: Run<BackupListOptions, readonly JsonOf<typeof backupRowJson>[]> = async (
+  { names: [volume], options },
+  { admin },
+) => {
   const query = { repository: options.repo };
   const answer = await admin.get('/v1/repositories/backups', query, LIST_MS);
   const selected = answer.backups
@@ -32,11 +37,14 @@ export const listBackups: Run<BackupListOptions> = async ({ names: [volume], opt
   const idOf = (backup: BackupMessage) => (ambiguous.has(shortId(backup)) ? backup.id : shortId(backup));
   const rowOf = (backup: BackupMessage) => [idOf(backup), ...cellsOf(backup, showsParts)];
   const heads = ['ID', 'VOLUME', 'PROJECT', 'TIME', 'KIND', 'SIZE', 'ADDED', 'REPOSITORY'];
+  const items = (showsParts ? backups : joinRuns(backups)).map((backup) => ({
+    ...backup,
+    volume: backup.type === 'volume' ? backup.name : null,
+    size: size(backup.sizeBytes),
+    added: size(backup.addedBytes),
+  }));
   return {
-    ...listOf(
-      withWhyKept({ items: showsParts ? backups : joinRuns(backups), heads, rowOf }, options),
-      options,
-    ),
+    ...listOf(withWhyKept({ items, heads, rowOf }, options), options),
     notes: [
       ...answer.problems,
       ...(backups.length === 0 ? [describeId(answer.backups, volume ?? '') ?? []].flat() : []),

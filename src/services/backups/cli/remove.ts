@@ -7,6 +7,8 @@ import { quote } from '../../../lib/text.js';
 import type { BackupMessage } from '../admin-routes.js';
 import { runKeyOf } from '../runs.js';
 import { READ_TIMEOUT_MS } from './restore/request.js';
+import type { removedJson } from '../../../cli/json/common.js';
+import type { JsonOf } from '../../../cli/json/shape.js';
 
 interface RemoveOptions extends YesOption {
   readonly force: boolean;
@@ -15,7 +17,10 @@ interface RemoveOptions extends YesOption {
 
 const SHORT_ID_LENGTH = 8;
 
-export const removeBackups: Run<RemoveOptions> = async ({ names, options }, context) => {
+export const removeBackups: Run<RemoveOptions, JsonOf<typeof removedJson>> = async (
+  { names, options },
+  context,
+) => {
   const { admin } = context;
   const { backups, problems } = await admin.get(
     '/v1/repositories/backups',

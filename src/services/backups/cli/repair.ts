@@ -2,6 +2,8 @@
 import type { RepairResult } from '../repositories/integrity.js';
 import { exitCodes, Failure, type Run } from '../../../cli/command.js';
 import { table } from '../../../cli/output/table.js';
+import type { repairedRepositoryJson } from './json.js';
+import type { JsonOf } from '../../../cli/json/shape.js';
 
 type Damaged = RepairResult['damaged'];
 
@@ -14,7 +16,10 @@ interface RepairOptions {
 const REPAIR_TIMEOUT_MS = 24 * 3_600_000;
 
 /** Runs `backup repo repair`. It fails while a backup is damaged. */
-export const repairRepository: Run<RepairOptions> = async ({ names: [name = ''], options }, { admin }) => {
+export const repairRepository: Run<RepairOptions, JsonOf<typeof repairedRepositoryJson>> = async (
+  { names: [name = ''], options },
+  { admin },
+) => {
   if (options.force && !options.removeDamaged)
     throw new Failure(exitCodes.usage, '--force works only with --remove-damaged');
   const removable = options.force ? 'all' : 'replaced';

@@ -9,6 +9,9 @@ import { removeEach } from '../../../cli/inspect.js';
 import { type ListOptions, listOf } from '../../../cli/output/listing.js';
 import { size } from '../../../cli/output/table.js';
 import { readLine, readText } from '../../../cli/secret-files.js';
+import type { newRepositoryJson, repositoryRowJson } from './json.js';
+import type { JsonOf } from '../../../cli/json/shape.js';
+import type { onlyNameJson, removedJson } from '../../../cli/json/common.js';
 
 /** Longer than the plugin waits for a repository that does not answer. */
 const CHANGE_MS = 10 * 60_000;
@@ -47,7 +50,10 @@ const WARNING =
   'Keep the password and the URL in a safe place outside this cluster. The password is shown only once.\n' +
   'Without it, all backups in this repository are lost.\n';
 
-export const addRepository: Run<AddOptions> = async ({ names: [name = '', url = ''], options }, context) => {
+export const addRepository: Run<AddOptions, JsonOf<typeof newRepositoryJson>> = async (
+  { names: [name = '', url = ''], options },
+  context,
+) => {
   const access = await readAccess(options, context);
   const isGenerated = access.password === undefined;
   const password = access.password ?? newSecret();
@@ -66,7 +72,7 @@ export const addRepository: Run<AddOptions> = async ({ names: [name = '', url = 
     const text = `there is no repository at ${url}: check the URL, or create one with this password with --create`;
     throw new Failure(exitCodes.failed, text);
   }
-  const document = isGenerated ? { ...repository, password } : repository;
+  const document = { ...repository, password: isGenerated ? password : undefined };
   const isAlone = (await getIfAnswered(context.admin, '/v1/nodes'))?.nodes.length === 1;
   const notes = [...notesOnKeys(repository), ...(isAlone ? [] : notesForOtherHosts(repository))];
   return { document, text: `${name}\n`, sentence: `added repository ${name}`, notes };
@@ -99,7 +105,10 @@ function notesForOtherHosts({ kind, name, url }: RepositoryView): string[] {
   return [`Run this on each other host with Compose projects, unless you have set CLUSTER_API=on: ${allow}`];
 }
 
-export const updateRepository: Run<UpdateOptions> = async ({ names: [name = ''], options }, context) => {
+export const updateRepository: Run<UpdateOptions, JsonOf<typeof onlyNameJson>> = async (
+  { names: [name = ''], options },
+  context,
+) => {
   const body = {
     ...(await readAccess(options, context)),
     name,
@@ -110,7 +119,10 @@ export const updateRepository: Run<UpdateOptions> = async ({ names: [name = ''],
   return { document: { name }, text: `${name}\n` };
 };
 
-export const listRepositories: Run<ListOptions> = async ({ options }, { admin }) => {
+export const listRepositories: Run<ListOptions, readonly JsonOf<typeof repositoryRowJson>[]> = async (
+  { options },
+  { admin },
+) => {
   const { repositories } = await admin.get('/v1/repositories');
   const limit = (bytes: number) => (bytes === 0 ? '-' : `${size(bytes)}/s`);
   const rowOf = ({ downloadLimit, isDefault, name, uploadLimit, url }: (typeof repositories)[number]) => [
@@ -121,10 +133,11 @@ export const listRepositories: Run<ListOptions> = async ({ options }, { admin })
     limit(downloadLimit),
   ];
   const heads = ['NAME', 'URL', 'DEFAULT', 'UPLOAD LIMIT', 'DOWNLOAD LIMIT'];
-  return listOf({ items: repositories, heads, rowOf }, options);
+  const items = repositories.map((one) => ({ ...one, default: one.isDefault ? 'yes' : 'no' }));
+  return listOf({ items, heads, rowOf }, options);
 };
 
-export const removeRepositories: Run<RemoveOptions> = async (call, { admin }) => {
+export const removeRepositories: Run<RemoveOptions, JsonOf<typeof removedJson>> = async (call, { admin }) => {
   const { repositories } = await admin.get('/v1/repositories');
   const notes: string[] = [];
   const output = await removeEach(call, async (name) => {

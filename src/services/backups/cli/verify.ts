@@ -4,6 +4,8 @@ import { openProject } from '../../projects/cli/front.js';
 import { forEachName } from '../../../cli/inspect.js';
 import { followOperation } from '../../../cli/operations.js';
 import { confirmContainers } from './rehearsal-consent.js';
+import type { verificationJson } from './json.js';
+import type { JsonOf } from '../../../cli/json/shape.js';
 
 const BEGIN_TIMEOUT_MS = 120_000;
 /** The plugin has its own, shorter limits for a repository that does not answer. */
@@ -19,7 +21,10 @@ interface VerifyOptions {
 }
 
 /** Verifies one volume after the other, and prints the names of those that have passed. */
-export const verifyBackups: Run<VerifyOptions> = async ({ names, options }, context) => {
+export const verifyBackups: Run<VerifyOptions, JsonOf<typeof verificationJson>> = async (
+  { names, options },
+  context,
+) => {
   const { host: node, pool, project, readAll } = options;
   if (project !== undefined && (names.length > 0 || node !== undefined || readAll))
     throw new Failure(exitCodes.usage, '--project works without VOLUME, --host and --read-all');
@@ -42,7 +47,7 @@ async function rehearse(
   context: CommandContext,
   project: string,
   { pool, repo, yes }: VerifyOptions,
-): Promise<Output> {
+): Promise<Output<JsonOf<typeof verificationJson>>> {
   const { admin } = await openProject(context, project);
   const backup = { project, repository: repo };
   const { preview } = await admin.post('/v1/projects/rehearsal-previews', backup, READ_TIMEOUT_MS);
@@ -58,7 +63,7 @@ async function rehearse(
       cause: reason,
     });
   });
-  return { document: { project, result: remarks.join('; ') }, text: `${project}\n`, notes: remarks };
+  return { document: { project, remarks }, text: `${project}\n`, notes: remarks };
 }
 
 async function volumesWithBackups({ admin }: CommandContext): Promise<string[]> {

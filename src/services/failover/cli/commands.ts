@@ -1,5 +1,6 @@
 import { type Command, flag, withOptions } from '../../../cli/command-line/declaration.js';
 import { projectName } from '../../projects/cli/front.js';
+import { failoverJson } from './json.js';
 
 export const projectFailover: Command = withOptions({
   name: 'project failover',
@@ -10,5 +11,6 @@ export const projectFailover: Command = withOptions({
     'to end the wait after a clean shutdown. It says how old the version is, and asks.',
   arguments: [{ type: projectName }],
   options: { yes: flag('Do not ask', 'y') },
+  json: failoverJson,
   load: async () => (await import('./failover.js')).failOverProject,
 });

@@ -29,9 +29,10 @@ export const dashboard: DashboardPart = {
         const view = answer?.failovers.find(
           (one) => one.host === host && one.kind === kind && one.name === name,
         );
-        if (view === undefined && nodes.length === 1) return {};
+        const facts = answer ? { standby: view?.standby ?? null, failover: view?.state ?? null } : {};
+        if (view === undefined && nodes.length === 1) return { facts };
         const absent: Cell = { text: answer ? 'none' : 'unknown', tone: 'absent' };
-        return { safeguards: { [STANDBY]: view ? standbyOf(view) : absent } };
+        return { facts, safeguards: { [STANDBY]: view ? standbyOf(view) : absent } };
       },
     };
   },

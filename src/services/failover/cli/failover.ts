@@ -3,8 +3,10 @@ import { printLines, type Run } from '../../../cli/command.js';
 import { requireConsent } from '../../../cli/consent.js';
 import { span } from '../../../lib/duration.js';
 import type { FailoverPlan } from '../takeover/request.js';
+import type { failoverJson } from './json.js';
+import type { JsonOf } from '../../../cli/json/shape.js';
 
-export const failOverProject: Run<{ readonly yes: boolean }> = async (
+export const failOverProject: Run<{ readonly yes: boolean }, JsonOf<typeof failoverJson>> = async (
   { names: [name = ''], options },
   context,
 ) => {

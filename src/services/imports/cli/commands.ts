@@ -6,6 +6,7 @@ import {
   withOptions,
 } from '../../../cli/command-line/declaration.js';
 import { text } from '../../../cli/command-line/values.js';
+import { importedVolumeJson } from './json.js';
 
 const opt = repeated(text('KEY=VALUE'), 'Set an option of each new volume, such as size=50G', 'o');
 
@@ -24,5 +25,6 @@ export const volumeImport: Command = withOptions({
     opt,
     recreate: flag('Stop the containers that have the volume, and create them again'),
   },
+  json: importedVolumeJson,
   load: async () => (await import('./imports.js')).importVolume,
 });

@@ -6,6 +6,8 @@ import type { BegunImport } from '../imports.js';
 import { type CommandContext, exitCodes, Failure, type Output, type Run } from '../../../cli/command.js';
 import { followOperation } from '../../../cli/operations.js';
 import { parseOptArguments } from '../../../cli/volume-options.js';
+import type { importedVolumeJson } from './json.js';
+import type { JsonOf } from '../../../cli/json/shape.js';
 
 const BEGIN_TIMEOUT_MS = 5 * 60_000;
 /** A copy of a large volume takes hours. */
@@ -18,7 +20,10 @@ interface VolumeImportOptions {
   readonly rbdImage: string | undefined;
 }
 
-export const importVolume: Run<VolumeImportOptions> = async ({ names: [volume = ''], options }, context) => {
+export const importVolume: Run<VolumeImportOptions, JsonOf<typeof importedVolumeJson>> = async (
+  { names: [volume = ''], options },
+  context,
+) => {
   if (options.rbdImage !== undefined) return importImage(context, volume, options.rbdImage, options);
   const request: InputOf<'POST', '/v1/imports/volumes'> = {
     volume,
@@ -35,7 +40,7 @@ async function importImage(
   volume: string,
   image: string,
   { from, opt, recreate }: VolumeImportOptions,
-): Promise<Output> {
+): Promise<Output<JsonOf<typeof importedVolumeJson>>> {
   if (from !== undefined || recreate)
     throw new Failure(
       exitCodes.usage,

@@ -2,6 +2,7 @@ import { type Command, flag, optional, withOptions } from '../../../cli/command-
 import { text } from '../../../cli/command-line/values.js';
 import { undoDrain } from '../../../cli/commands/hosts.js';
 import { hostName, volumeName } from '../../../cli/commands/shared.js';
+import { drainJson, moveJson } from './json.js';
 
 export const volumeMove: Command = withOptions({
   name: 'volume move',
@@ -20,6 +21,7 @@ export const volumeMove: Command = withOptions({
     ),
     restart: flag('Stop the containers that use the volume, and start them again afterwards'),
   },
+  json: moveJson,
   load: async () => (await import('./move.js')).moveVolume,
 });
 
@@ -37,5 +39,6 @@ export const nodeDrain: Command = withOptions({
     restart: flag('Also move volumes that are in use: their containers stop briefly, and start again'),
     undo: undoDrain,
   },
+  json: drainJson,
   load: async () => (await import('./drain.js')).drainWithMoves,
 });

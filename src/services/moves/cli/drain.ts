@@ -9,13 +9,16 @@ import {
   warnOfFewerVoters,
 } from '../../../cli/node-settings.js';
 import { followMove } from '../../../cli/operations.js';
+import type { drainJson } from './json.js';
+import type { JsonOf } from '../../../cli/json/shape.js';
+import type { operationJson } from '../../../cli/json/common.js';
 
 interface MovingDrainOptions extends DrainOptions {
   readonly move: boolean;
   readonly restart: boolean;
 }
 
-export const drainWithMoves: Run<MovingDrainOptions> = async (call, context) => {
+export const drainWithMoves: Run<MovingDrainOptions, JsonOf<typeof drainJson>> = async (call, context) => {
   const { move, restart, undo } = call.options;
   if (undo && move) throw new Failure(exitCodes.usage, '--undo moves no volumes: leave out --move');
   if (restart && !move) throw new Failure(exitCodes.usage, '--restart needs --move');
@@ -24,7 +27,11 @@ export const drainWithMoves: Run<MovingDrainOptions> = async (call, context) => 
 };
 
 /** The plugin moves the volumes, and continues if the command is interrupted. */
-async function drainAndMove(context: CommandContext, found: FoundNode, restart: boolean): Promise<Output> {
+async function drainAndMove(
+  context: CommandContext,
+  found: FoundNode,
+  restart: boolean,
+): Promise<Output<JsonOf<typeof operationJson>>> {
   const { node, nodes, shown } = found;
   if (node.state === 'unavailable' || node.isStopped === true)
     throw new Failure(

@@ -1,6 +1,8 @@
 /** The command `volume move`. */
 import type { Run } from '../../../cli/command.js';
 import { explainInterrupt, followMove } from '../../../cli/operations.js';
+import type { moveJson } from './json.js';
+import type { JsonOf } from '../../../cli/json/shape.js';
 
 export interface MoveOptions {
   readonly pool: string | undefined;
@@ -8,7 +10,10 @@ export interface MoveOptions {
 }
 
 /** Starts a move, and prints its progress until it ends. The move continues if the command is interrupted. */
-export const moveVolume: Run<MoveOptions> = async ({ names: [volume = '', node], options }, context) => {
+export const moveVolume: Run<MoveOptions, JsonOf<typeof moveJson>> = async (
+  { names: [volume = '', node], options },
+  context,
+) => {
   const { id } = await context.admin.post('/v1/moves', {
     volume,
     node,

@@ -3,6 +3,9 @@ import { text } from '../../../cli/command-line/values.js';
 import { listOptions } from '../../../cli/commands/shared.js';
 import type { CliExtension } from '../../../cli/extension.js';
 import { status } from '../status.js';
+import { networkRowJson, newNetworkJson } from './json.js';
+import { lines } from '../../../cli/json/shape.js';
+import { removedJson } from '../../../cli/json/common.js';
 
 const networkName = text('NAME', async (admin) =>
   (await admin.get('/v1/networks')).networks.map(({ name }) => name),
@@ -22,6 +25,7 @@ const commands: readonly Command[] = [
       encrypted: flag('Let Docker encrypt its traffic between the hosts, with IPsec'),
       yes: flag('Do not ask', 'y'),
     },
+    json: newNetworkJson,
     load: async () => (await import('./networks.js')).createNetwork,
   }),
   withOptions({
@@ -30,6 +34,7 @@ const commands: readonly Command[] = [
     examples: ['network ls'],
     options: listOptions('names'),
     isReadOnly: true,
+    json: lines(networkRowJson),
     load: async () => (await import('./networks.js')).listNetworks,
   }),
   withOptions({
@@ -39,6 +44,7 @@ const commands: readonly Command[] = [
     details: 'With the last one, the hosts leave the Swarm that the plugin has made.',
     arguments: [{ type: networkName, isRepeated: true }],
     options: { force: flag('Do it although a host does not answer', 'f') },
+    json: removedJson,
     load: async () => (await import('./networks.js')).removeNetworks,
   }),
 ];

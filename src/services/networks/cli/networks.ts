@@ -5,6 +5,9 @@ import { type ForceOption, removeEach } from '../../../cli/inspect.js';
 import { type ListOptions, listOf } from '../../../cli/output/listing.js';
 import { few } from '../../../lib/text.js';
 import type { CreationPlan } from '../plan.js';
+import type { networkRowJson, newNetworkJson } from './json.js';
+import type { JsonOf } from '../../../cli/json/shape.js';
+import type { removedJson } from '../../../cli/json/common.js';
 
 /** The engine waits 20 s for each step that a Swarm does not answer. */
 const REQUEST_MS = 10 * 60_000;
@@ -15,7 +18,10 @@ interface CreateOptions {
   readonly yes: boolean;
 }
 
-export const createNetwork: Run<CreateOptions> = async ({ names: [name = ''], options }, context) => {
+export const createNetwork: Run<CreateOptions, JsonOf<typeof newNetworkJson>> = async (
+  { names: [name = ''], options },
+  context,
+) => {
   const request = { name, isInternal: options.internal, isEncrypted: options.encrypted };
   const plan = await context.admin.post('/v1/networks/plans', request, REQUEST_MS);
   if (plan.swarm === 'new' || plan.conversions.length > 0) {
@@ -69,7 +75,10 @@ function describePlan(name: string, { conversions, hosts, swarm }: CreationPlan)
   return [...(swarm === 'new' ? costs : []), ...converted];
 }
 
-export const listNetworks: Run<ListOptions> = async ({ options }, { admin }) => {
+export const listNetworks: Run<ListOptions, readonly JsonOf<typeof networkRowJson>[]> = async (
+  { options },
+  { admin },
+) => {
   const { networks } = await admin.get('/v1/networks', {}, REQUEST_MS);
   const heads = ['NETWORK', 'HOSTS', 'CONTAINERS'];
   const rowOf = ({ containers, hosts, name }: (typeof networks)[number]) => [
@@ -78,12 +87,12 @@ export const listNetworks: Run<ListOptions> = async ({ options }, { admin }) => 
     String(containers.length),
   ];
   return {
-    ...listOf({ items: networks, heads, rowOf }, options),
+    ...listOf({ items: networks.map((one) => ({ ...one, network: one.name })), heads, rowOf }, options),
     notes: [...new Set(networks.flatMap(({ faults, problems }) => [...problems, ...faults]))],
   };
 };
 
-export const removeNetworks: Run<ForceOption> = async (call, { admin }) => {
+export const removeNetworks: Run<ForceOption, JsonOf<typeof removedJson>> = async (call, { admin }) => {
   const { force } = call.options;
   const notes: string[] = [];
   const output = await removeEach(call, async (name) => {

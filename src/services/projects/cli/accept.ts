@@ -5,9 +5,11 @@ import { count, plain } from '../../../lib/text.js';
 import type { PathChange } from '../model/state.js';
 import { openProject } from './open-project.js';
 import { CHANGE_TIMEOUT_MS } from './snapshots.js';
+import type { acceptedPathsJson } from './json.js';
+import type { JsonOf } from '../../../cli/json/shape.js';
 
 /** Runs `project accept`. The plugin accepts only what the command has shown. */
-export const acceptPaths: Run<{ readonly yes: boolean }> = async (
+export const acceptPaths: Run<{ readonly yes: boolean }, JsonOf<typeof acceptedPathsJson>> = async (
   { names: [project = ''], options },
   context,
 ) => {

@@ -6,6 +6,8 @@ import { exitCodes, Failure, type Run } from '../../../cli/command.js';
 import { AGE, type ApplicationRow, type Cell } from '../../../cli/dashboard/messages.js';
 import { listOf, type ListOptions } from '../../../cli/output/listing.js';
 import { timeSince } from '../../../cli/point-in-time.js';
+import type { projectRowJson } from './json.js';
+import type { JsonOf } from '../../../cli/json/shape.js';
 
 interface Column {
   readonly head: string;
@@ -15,7 +17,10 @@ interface Column {
 /** Its text names another host, so it follows the column of the project's own. */
 const STANDBY = 'Standby';
 
-export const listProjects: Run<ListOptions> = async ({ options }, { admin, services }) => {
+export const listProjects: Run<ListOptions, readonly JsonOf<typeof projectRowJson>[]> = async (
+  { options },
+  { admin, services },
+) => {
   const status = await readStatus(admin, services);
   const parts = await readOverviewParts(admin, services, status);
   const all = judgeApplications(status, parts, problemsOf(status));
@@ -32,9 +37,10 @@ export const listProjects: Run<ListOptions> = async ({ options }, { admin, servi
     ...(status.nodes.nodes.length > 1 ? [{ head: 'HOST', textOf: ({ host }: ApplicationRow) => host }] : []),
     ...titles.filter((title) => title === STANDBY).map(columnOf),
   ];
+  const listed = options.quiet ? all.filter(({ kind }) => kind === 'project') : all;
   return listOf(
     {
-      items: options.quiet ? all.filter(({ kind }) => kind === 'project') : all,
+      items: listed.map((application) => ({ ...application, project: application.name })),
       heads: columns.map(({ head }) => head),
       rowOf: (application) => columns.map(({ textOf }) => textOf(application)),
       filters: { host: ({ host }, name) => host === name },

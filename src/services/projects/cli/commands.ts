@@ -5,11 +5,26 @@ import {
   optional,
   repeated,
   withOptions,
+  withoutOptions,
 } from '../../../cli/command-line/declaration.js';
 import type { Run } from '../../../cli/command.js';
 import { text } from '../../../cli/command-line/values.js';
 import { hostName, listOptions } from '../../../cli/commands/shared.js';
 import { snapshotCommands, volume } from '../../snapshots/cli/front.js';
+import {
+  acceptedPathsJson,
+  inspectedProjectJson,
+  movedProjectJson,
+  projectRollbackJson,
+  projectRowJson,
+  projectSnapshotJson,
+  projectSnapshotRowJson,
+  protectedProjectJson,
+  prunedProjectJson,
+  unprotectedProjectJson,
+} from './json.js';
+import { byOption, lines } from '../../../cli/json/shape.js';
+import { removedJson } from '../../../cli/json/common.js';
 
 export const projectName = text('PROJECT', async (admin) => (await admin.get('/v1/projects')).names);
 
@@ -24,7 +39,10 @@ const projectOrHost = text('PROJECT', async (admin) => {
 const WITHOUT_PROJECT = 'In the directory of a project or below it, you can leave out PROJECT.';
 const optionalName = { type: text('NAME'), isOptional: true };
 
-async function inCurrentProject<Options>(run: Run<Options>, nameCount?: number): Promise<Run<Options>> {
+async function inCurrentProject<Options, Json>(
+  run: Run<Options, Json>,
+  nameCount?: number,
+): Promise<Run<Options, Json>> {
   return (await import('./current-project.js')).withCurrentProject(run, nameCount);
 }
 
@@ -43,6 +61,7 @@ export const snapshotCommandsWithProjects: readonly Command[] = [
     ],
     arguments: [optionalVolume, optionalName],
     options: { project },
+    json: (ofVolume) => byOption('project', projectSnapshotJson, ofVolume),
     wrap: async (run) => (await import('./either.js')).createForEither(run),
   }),
   extend(snapshotCommands, 'snapshot ls', {
@@ -52,6 +71,7 @@ export const snapshotCommandsWithProjects: readonly Command[] = [
       'before rollback (the state that a rollback has replaced).',
     examples: ['snapshot ls --project shop', 'snapshot ls db'],
     options: { project },
+    json: (ofVolume) => byOption('project', lines(projectSnapshotRowJson), ofVolume),
     wrap: async (run) => (await import('./either.js')).listForEither(run),
   }),
   extend(snapshotCommands, 'snapshot rollback', {
@@ -68,12 +88,14 @@ export const snapshotCommandsWithProjects: readonly Command[] = [
     ],
     arguments: [optionalVolume],
     options: { project, keepData: flag('Take back only the images and files of a project, not its data') },
+    json: (ofVolume) => byOption('project', projectRollbackJson, ofVolume),
     wrap: async (run) => (await import('./either.js')).rollBackEither(run),
   }),
   extend(snapshotCommands, 'snapshot rm', {
     details: 'With --project, give only their names. It also deletes the images that only they have kept.',
     examples: ['snapshot rm db@before-update', 'snapshot rm --project shop before-update'],
     options: { project },
+    json: () => removedJson,
     wrap: async (run) => (await import('./either.js')).removeForEither(run),
   }),
 ];
@@ -92,7 +114,7 @@ export function leaveWithMoves(commands: readonly Command[]): Command {
 }
 
 export const projectCommands: readonly Command[] = [
-  {
+  withoutOptions({
     name: 'project inspect',
     summary: 'Show where a project keeps data, and what protects it',
     commonRank: 5,
@@ -101,8 +123,9 @@ export const projectCommands: readonly Command[] = [
       'A gap is data that no backup brings back. "docker openebs project protect" closes most gaps.\n' +
       WITHOUT_PROJECT,
     arguments: [optionalProject],
+    json: inspectedProjectJson,
     load: async () => inCurrentProject((await import('./inspect.js')).inspectProject),
-  },
+  }),
   withOptions({
     name: 'project accept',
     summary: 'Accept that the paths of a project lead elsewhere now',
@@ -113,6 +136,7 @@ export const projectCommands: readonly Command[] = [
       WITHOUT_PROJECT,
     arguments: [optionalProject],
     options: { yes: flag('Do not ask', 'y') },
+    json: acceptedPathsJson,
     load: async () => inCurrentProject((await import('./accept.js')).acceptPaths),
   }),
   withOptions({
@@ -127,6 +151,7 @@ export const projectCommands: readonly Command[] = [
       WITHOUT_PROJECT,
     arguments: [{ type: projectOrHost, isOptional: true }, { type: hostName }],
     options: { force: flag('Move it although local volumes or files stay behind', 'f') },
+    json: movedProjectJson,
     load: async () => inCurrentProject((await import('./move.js')).moveProject, 2),
   }),
   withOptions({
@@ -138,6 +163,7 @@ export const projectCommands: readonly Command[] = [
       'Lists the Compose projects of all hosts, and the other containers that have an openebs volume or a standby.',
     options: listOptions('names'),
     isReadOnly: true,
+    json: lines(projectRowJson),
     load: async () => (await import('./applications.js')).listProjects,
   }),
 ];
@@ -175,6 +201,7 @@ export const projectProtect: Command = withOptions({
     dryRun: flag('Only show the plan'),
     yes: flag('Do not ask', 'y'),
   },
+  json: protectedProjectJson,
   load: async () => inCurrentProject((await import('./protection.js')).protectProject),
 });
 
@@ -185,6 +212,7 @@ export const projectUnprotect: Command = withOptions({
   details: 'Copies the present data back, and ends the schedules. Its backups stay.\n' + WITHOUT_PROJECT,
   arguments: [optionalProject],
   options: { yes: flag('Do not ask', 'y') },
+  json: unprotectedProjectJson,
   load: async () => inCurrentProject((await import('./protection.js')).unprotectProject),
 });
 
@@ -198,5 +226,6 @@ export const projectPrune: Command = withOptions({
     WITHOUT_PROJECT,
   arguments: [optionalProject],
   options: { yes: flag('Do not ask', 'y') },
+  json: prunedProjectJson,
   load: async () => inCurrentProject((await import('./originals.js')).pruneProject),
 });

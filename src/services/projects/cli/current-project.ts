@@ -11,7 +11,10 @@ import { SEARCH_TIMEOUT_MS } from './open-project.js';
  * Gives a command the project of the working directory as its first name, if the user has left that out.
  * @param nameCount how many names the command takes, with that of the project
  */
-export function withCurrentProject<Options>(run: Run<Options>, nameCount = 1): Run<Options> {
+export function withCurrentProject<Options, Json>(
+  run: Run<Options, Json>,
+  nameCount = 1,
+): Run<Options, Json> {
   return async (call, context) => {
     if (call.names.length >= nameCount) return run(call, context);
     const project = await findProjectIn(context, process.cwd());

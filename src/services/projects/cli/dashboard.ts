@@ -11,6 +11,7 @@ import {
   type ApplicationNotes,
   type DashboardPart,
   type KnownApplication,
+  scheduleOfAll,
   SLOW_MS,
   volumesIn,
 } from '../../../cli/dashboard/part.js';
@@ -20,6 +21,7 @@ import type { ListedProject, ListedSnapshot } from '../project-requests.js';
 import type { ProjectReport } from '../reports.js';
 import { forwardingTo } from './open-project.js';
 import { meaningOf } from './snapshot-meaning.js';
+import type { ApplicationFacts } from '../../../cli/application-facts.js';
 
 /** What ran at some time. */
 type Version = Pick<ListedSnapshot, 'images' | 'version'>;
@@ -56,19 +58,38 @@ export const dashboard: DashboardPart = {
     };
   },
   async readOverview(admin) {
-    const { projects = [] } = (await getIfAnswered(admin, '/v1/project-reports')) ?? {};
+    const answer = await getIfAnswered(admin, '/v1/project-reports');
+    const projects = answer?.projects ?? [];
     return {
       unlisted: projects
         .filter(({ hasContainers, isPromised }) => isPromised && !hasContainers)
         .map(({ host, name, volumes }) => ({ host, name, volumes, kind: 'project', state: 'stopped' })),
       notesOnApplication(application, volumes) {
         const { host, kind, name } = application;
+        if (kind !== 'project') return { facts: factsOn(undefined) };
         const report = projects.find((one) => one.name === name && one.host === host);
-        return kind === 'project' ? notesOn(application, report, volumes) : {};
+        return { ...notesOn(application, report, volumes), facts: answer ? factsOn(report) : {} };
       },
     };
   },
 };
+
+function factsOn(report: ProjectReport | undefined): ApplicationFacts {
+  const {
+    isProtected = false,
+    placesWithoutUndo = [],
+    snapshotSchedule,
+    undoesUpdates = false,
+  } = report ?? {};
+  // The records of its volumes can lag behind the schedule of the project.
+  const schedule = scheduleOfAll([snapshotSchedule]);
+  return {
+    isProtected,
+    placesWithoutUndo,
+    undoesUpdates,
+    ...(schedule !== null && { snapshotSchedule: schedule }),
+  };
+}
 
 function notesOn(
   { host, name }: KnownApplication,
@@ -84,7 +105,7 @@ function notesOn(
   const partial: Cell = { ...undo, tone: 'warn', text: `${undo.text}, without ${few(placesWithoutUndo, 1)}` };
   return {
     safeguards: { [UNDO]: undo.tone === 'good' && placesWithoutUndo.length > 0 ? partial : undo },
-    isProtected,
+    hasSafeguard: isProtected,
     gaps,
     runs: isProtected ? [] : [{ label: 'Protect', query: { command: 'protect', project: name, host } }],
     commands: [{ purpose: 'List all its data', words: ['project', 'inspect', name] }],

@@ -8,6 +8,9 @@ import type { YesOption } from '../../../cli/consent.js';
 import { withProjectHint } from './open-project.js';
 import { type RollbackOptions, rollBackProject } from './rollback.js';
 import { listProjectSnapshots, removeProjectSnapshots, snapshotProject } from './snapshots.js';
+import type { JsonOf } from '../../../cli/json/shape.js';
+import type { removedJson } from '../../../cli/json/common.js';
+import type { projectRollbackJson, projectSnapshotJson, projectSnapshotRowJson } from './json.js';
 
 interface ProjectOption {
   readonly project: string | undefined;
@@ -17,16 +20,16 @@ interface EitherRollbackOptions extends RollbackOptions, ProjectOption {
   readonly at: string | undefined;
 }
 
-interface Choice<Options> {
+interface Choice<Options, Json> {
   readonly ofVolume: Run;
   /** Gets the project as its first name. */
-  readonly ofProject: Run<Options>;
+  readonly ofProject: Run<Options, Json>;
   /** How many arguments can follow `--project NAME`. */
   readonly maxNames: number;
   readonly isVolumeOptional?: boolean;
 }
 
-function either<Options>(choice: Choice<Options>): Run<Options & ProjectOption> {
+function either<Options, Json>(choice: Choice<Options, Json>): Run<Options & ProjectOption, Json> {
   return (call, context) => {
     const { names, options } = call;
     if (options.project === undefined) {
@@ -40,21 +43,27 @@ function either<Options>(choice: Choice<Options>): Run<Options & ProjectOption> 
   };
 }
 
-export function createForEither(ofVolume: Run): Run<YesOption & ProjectOption> {
+export function createForEither(
+  ofVolume: Run,
+): Run<YesOption & ProjectOption, JsonOf<typeof projectSnapshotJson>> {
   return either({ ofVolume, ofProject: snapshotProject, maxNames: 1 });
 }
 
-export function listForEither(ofVolume: Run): Run<ListOptions & WhyOption & ProjectOption> {
+export function listForEither(
+  ofVolume: Run,
+): Run<ListOptions & WhyOption & ProjectOption, readonly JsonOf<typeof projectSnapshotRowJson>[]> {
   return either({ ofVolume, ofProject: listProjectSnapshots, maxNames: 0, isVolumeOptional: true });
 }
 
-export function removeForEither(ofVolume: Run): Run<ForceOption & ProjectOption> {
+export function removeForEither(ofVolume: Run): Run<ForceOption & ProjectOption, JsonOf<typeof removedJson>> {
   return either({ ofVolume, ofProject: removeProjectSnapshots, maxNames: Infinity });
 }
 
 /** As in the other commands, the name of a snapshot can also follow that of the project. */
-export function rollBackEither(ofVolume: Run): Run<EitherRollbackOptions> {
-  const ofProject: Run<EitherRollbackOptions> = (
+export function rollBackEither(
+  ofVolume: Run,
+): Run<EitherRollbackOptions, JsonOf<typeof projectRollbackJson>> {
+  const ofProject: Run<EitherRollbackOptions, JsonOf<typeof projectRollbackJson>> = (
     { names, options }: Call<EitherRollbackOptions>,
     context,
   ) => {

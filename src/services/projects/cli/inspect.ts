@@ -10,8 +10,13 @@ import { describeOriginals, findOriginals, notesOnOriginals } from './originals.
 import { keptUpdatesOf } from '../model/kept-updates.js';
 import type { Protection } from '../model/state.js';
 import { CHANGE_TIMEOUT_MS } from './snapshots.js';
+import type { inspectedProjectJson } from './json.js';
+import type { JsonOf } from '../../../cli/json/shape.js';
 
-export const inspectProject: Run = async ({ names: [project = ''] }, context) => {
+export const inspectProject: Run<unknown, JsonOf<typeof inspectedProjectJson>> = async (
+  { names: [project = ''] },
+  context,
+) => {
   const open = await openProject(context, project);
   const inspection = await open.admin.post('/v1/projects/inspections', { project }, CHANGE_TIMEOUT_MS);
   const originals = await findOriginals(context.admin, open);

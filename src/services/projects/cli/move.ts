@@ -8,6 +8,8 @@ import type { BegunMove, ProjectMoveRequest } from '../project-requests.js';
 import { readDeployment, toComposeProject } from './deployment.js';
 import { openProject } from './open-project.js';
 import { CHANGE_TIMEOUT_MS } from './snapshots.js';
+import type { movedProjectJson } from './json.js';
+import type { JsonOf } from '../../../cli/json/shape.js';
 
 export interface ProjectMoveOptions {
   readonly force: boolean;
@@ -30,7 +32,7 @@ async function requestMove(
 }
 
 /** Runs `project move`. The move continues if the command is interrupted. */
-export const moveProject: Run<ProjectMoveOptions> = async (
+export const moveProject: Run<ProjectMoveOptions, JsonOf<typeof movedProjectJson>> = async (
   { names: [project = '', name = ''], options },
   context,
 ) => {

@@ -49,7 +49,7 @@ export async function openProject(
 }
 
 /** Explains `--project` to a user who has given the name of a project where a command expects a volume. */
-export function withProjectHint<Options>(run: Run<Options>): Run<Options> {
+export function withProjectHint<Options, Json>(run: Run<Options, Json>): Run<Options, Json> {
   return async (call, context) => {
     const [name] = call.names;
     try {

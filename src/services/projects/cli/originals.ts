@@ -7,9 +7,14 @@ import { few, plain } from '../../../lib/text.js';
 import type { OriginalView } from '../protection/originals.js';
 import type { OpenProject } from './open-project.js';
 import { CHANGE_TIMEOUT_MS, OPERATION_TIMEOUT_MS } from './snapshots.js';
+import type { prunedProjectJson } from './json.js';
+import type { JsonOf } from '../../../cli/json/shape.js';
 
 /** It asks only this host, because originals stay behind when their project moves. */
-export const pruneProject: Run<YesOption> = async ({ names: [project = ''], options }, context) => {
+export const pruneProject: Run<YesOption, JsonOf<typeof prunedProjectJson>> = async (
+  { names: [project = ''], options },
+  context,
+) => {
   const { admin } = context;
   const originals = await listOn(admin, project);
   if (originals.length === 0)

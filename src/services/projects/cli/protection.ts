@@ -23,6 +23,8 @@ import { findOriginals, nameOriginals, notesOnOriginals } from './originals.js';
 import { describeSnapshots } from './inspect.js';
 import { CHANGE_TIMEOUT_MS, OPERATION_TIMEOUT_MS } from './snapshots.js';
 import { describePlace, gapOf, isBackedUpInPlace } from '../places/place.js';
+import type { protectedProjectJson, unprotectedProjectJson } from './json.js';
+import type { JsonOf } from '../../../cli/json/shape.js';
 
 interface ProtectOptions extends YesOption {
   readonly pool: string | undefined;
@@ -35,7 +37,10 @@ interface ProtectOptions extends YesOption {
 
 const UNCHANGED = 'nothing was changed';
 
-export const protectProject: Run<ProtectOptions> = async ({ names: [project = ''], options }, context) => {
+export const protectProject: Run<ProtectOptions, JsonOf<typeof protectedProjectJson>> = async (
+  { names: [project = ''], options },
+  context,
+) => {
   const open = await openProject(context, project);
   const { admin } = open;
   const { keep, convert, exclude, pool } = options;
@@ -85,7 +90,10 @@ async function offerTheRest(context: CommandContext, { protection }: ProtectionP
   return failures;
 }
 
-async function report({ admin, view }: OpenProject, notes: readonly string[]): Promise<Output> {
+async function report(
+  { admin, view }: OpenProject,
+  notes: readonly string[],
+): Promise<Output<JsonOf<typeof protectedProjectJson>>> {
   const inspection = await admin.post('/v1/projects/inspections', { project: view.name }, CHANGE_TIMEOUT_MS);
   return {
     document: inspection,
@@ -166,7 +174,10 @@ const STAYING: Readonly<Record<string, string>> = {
   'read-only': 'is only read, and is not backed up',
 };
 
-export const unprotectProject: Run<YesOption> = async ({ names: [project = ''], options }, context) => {
+export const unprotectProject: Run<YesOption, JsonOf<typeof unprotectedProjectJson>> = async (
+  { names: [project = ''], options },
+  context,
+) => {
   const open = await openProject(context, project);
   const { admin } = open;
   const plan = await admin.post('/v1/projects/export-plans', { project }, CHANGE_TIMEOUT_MS);

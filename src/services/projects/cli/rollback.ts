@@ -26,6 +26,8 @@ import { type OpenProject, openProject } from './open-project.js';
 import { type RestoredFiles, restoreFiles, restoreFilesOn } from './project-files.js';
 import { describePlan, questionOf } from './rollback-plan.js';
 import { CHANGE_TIMEOUT_MS, damagedNote, OPERATION_TIMEOUT_MS } from './snapshots.js';
+import type { projectRollbackJson } from './json.js';
+import type { JsonOf } from '../../../cli/json/shape.js';
 
 export interface RollbackOptions extends YesOption {
   readonly dryRun: boolean;
@@ -36,7 +38,10 @@ export interface RollbackOptions extends YesOption {
  * Takes the name of the project, and a point in time. The plugin finishes the data and the containers without
  * this command, but not the files.
  */
-export const rollBackProject: Run<RollbackOptions> = async (call, context) => {
+export const rollBackProject: Run<RollbackOptions, JsonOf<typeof projectRollbackJson>> = async (
+  call,
+  context,
+) => {
   const [project = '', at] = call.names;
   const { dryRun, keepData, yes } = call.options;
   const open = await openProject(context, project);
@@ -77,7 +82,11 @@ interface Rollback {
   readonly begun: BegunRollback;
 }
 
-async function carryOut(context: CommandContext, open: OpenProject, rollback: Rollback): Promise<Output> {
+async function carryOut(
+  context: CommandContext,
+  open: OpenProject,
+  rollback: Rollback,
+): Promise<Output<JsonOf<typeof projectRollbackJson>>> {
   const { begun, plan, snapshot } = rollback;
   const { keepData, project } = plan;
   const { keptAs, firstKeptAs, volumes, unchangedVolumes, skippedVolumes, setAside } = begun;

@@ -16,6 +16,9 @@ import { readDeployment, toComposeProject } from './deployment.js';
 import { ageOf, readProject } from './list.js';
 import { openProject } from './open-project.js';
 import { meaningOf } from './snapshot-meaning.js';
+import type { projectSnapshotJson, projectSnapshotRowJson } from './json.js';
+import type { JsonOf } from '../../../cli/json/shape.js';
+import type { removedJson } from '../../../cli/json/common.js';
 
 /**
  * Longer than the plugin waits for an earlier operation, for a volume from the trash, or for the deletion of
@@ -28,7 +31,10 @@ export const OPERATION_TIMEOUT_MS = 24 * 3_600_000;
 /**
  * Takes the names of the project and of the snapshot. The snapshot continues if the command is interrupted.
  */
-export const snapshotProject: Run<YesOption> = async ({ names: [project = '', name], options }, context) => {
+export const snapshotProject: Run<YesOption, JsonOf<typeof projectSnapshotJson>> = async (
+  { names: [project = '', name], options },
+  context,
+) => {
   const open = await openProject(context, project);
   const { admin } = open;
   const onDisk = await readDeployment(open, toComposeProject(open), open.view.mounted);
@@ -49,10 +55,10 @@ export function damagedNote(project: string, damaged: readonly string[]): string
   return `the file of snapshot ${few(damaged)} in /var/lib/openebs/projects/${project} is damaged: delete it with "docker openebs snapshot rm -p ${project} ${damaged.join(' ')}", which leaves the snapshots of its volumes`;
 }
 
-export const listProjectSnapshots: Run<ListOptions & WhyOption> = async (
-  { names: [project = ''], options },
-  context,
-) => {
+export const listProjectSnapshots: Run<
+  ListOptions & WhyOption,
+  readonly JsonOf<typeof projectSnapshotRowJson>[]
+> = async ({ names: [project = ''], options }, context) => {
   const view = (await readProject(context, project)) ?? (await findElsewhere(context, project));
   if (view) return listSnapshots(view, options);
   throw notFound('project', project, (await context.admin.get('/v1/projects')).names);
@@ -68,7 +74,8 @@ async function findElsewhere(context: CommandContext, project: string): Promise<
 function listSnapshots(
   { name, snapshots, damaged, isSavingUpdate }: ListedProject,
   options: ListOptions & WhyOption,
-): Output {
+): Output<readonly JsonOf<typeof projectSnapshotRowJson>[]> {
+  const items = snapshots.map((one) => ({ ...one, snapshot: one.name }));
   const heads = ['SNAPSHOT', 'CREATED', 'KIND', 'USABLE', 'VOLUMES', 'IMAGES'];
   const rowOf = (one: ListedSnapshot) => [
     one.name,
@@ -79,7 +86,7 @@ function listSnapshots(
     few(one.images),
   ];
   return {
-    ...listOf(withWhyKept({ items: snapshots, heads, rowOf }, options), options),
+    ...listOf(withWhyKept({ items, heads, rowOf }, options), options),
     notes: [
       ...snapshots.flatMap(notesOnSnapshot),
       ...(damaged.length > 0 ? [damagedNote(name, damaged)] : []),
@@ -98,7 +105,7 @@ function notesOnSnapshot(snapshot: ListedSnapshot): string[] {
     .map((text) => `${name}: ${text}`);
 }
 
-export const removeProjectSnapshots: Run<ForceOption> = async (
+export const removeProjectSnapshots: Run<ForceOption, JsonOf<typeof removedJson>> = async (
   { names: [project = '', ...names], options },
   context,
 ) => {

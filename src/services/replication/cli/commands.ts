@@ -6,6 +6,7 @@ import {
   repeated,
   withDefault,
   withOptions,
+  withoutOptions,
 } from '../../../cli/command-line/declaration.js';
 import { port, text, wholeNumber } from '../../../cli/command-line/values.js';
 import { hostCommands } from '../../../cli/commands/hosts.js';
@@ -14,6 +15,9 @@ import { poolCommands as ofCore } from '../../../cli/commands/pools.js';
 import { hostName } from '../../../cli/commands/shared.js';
 import { nodeDrain } from '../../moves/cli/front.js';
 import { leaveWithMoves } from '../../projects/cli/front.js';
+import { repairJson, replicatedPoolJson } from './json.js';
+import { byOption, foreign } from '../../../cli/json/shape.js';
+import { removedJson } from '../../../cli/json/common.js';
 
 const poolName = text('NAME', async (admin) => {
   const { name } = await admin.get('/v1/replicated-pool/name');
@@ -40,6 +44,7 @@ export const poolCommands: readonly Command[] = [
       ),
       yes,
     },
+    json: replicatedPoolJson,
     load: async () => (await import('./pools.js')).addHost,
   }),
   withOptions({
@@ -51,9 +56,10 @@ export const poolCommands: readonly Command[] = [
       'that the cluster has lost. It asks before it continues with the last of three hosts.',
     arguments: [{ type: poolName }],
     options: { dryRun: flag('Only show what it would do'), yes },
+    json: repairJson,
     load: async () => (await import('./pools.js')).repairPool,
   }),
-  {
+  withoutOptions({
     name: 'pool upgrade',
     summary: 'Upgrade the Ceph of the replicated pool',
     examples: ['pool upgrade safe'],
@@ -61,11 +67,12 @@ export const poolCommands: readonly Command[] = [
       'Upgrade the plugin on all hosts first: that leaves the pool on its version of Ceph. This command restarts one host after\n' +
       'the other, while writers go on. There is no way back, so make backups first.',
     arguments: [{ type: poolName }],
+    json: replicatedPoolJson,
     load: async () => (await import('./pools.js')).upgradePool,
-  },
+  }),
 ];
 
-export const cephCommand: Command = {
+export const cephCommand: Command = withoutOptions({
   name: 'ceph',
   summary: "Run Ceph's own tool on the replicated pool (for experts)",
   examples: ['ceph osd tree'],
@@ -74,8 +81,9 @@ export const cephCommand: Command = {
     'can destroy the pool. It sees no file of this host, and prints its output when it has ended.',
   arguments: [{ type: text('WORD'), isRepeated: true }],
   passesOptionsOn: true,
+  json: foreign,
   load: async () => (await import('./pools.js')).runCeph,
-};
+});
 
 export const replacements: readonly Command[] = [
   extend(ofCore, 'pool create', {
@@ -94,12 +102,14 @@ export const replacements: readonly Command[] = [
       quick: flag('With --replicas: do not write the files first. Commits then need twice the flushes'),
       unencrypted: flag('With --replicas: do not encrypt the traffic between the hosts'),
     },
+    json: (other) => byOption('replicas', replicatedPoolJson, other),
     wrap: async (run) => (await import('./pools.js')).orCreateReplicated(run),
   }),
   extend(ofCore, 'pool resize', {
     summary: 'Make the replicated pool or a pool of this host larger',
     details:
       'For the replicated pool, SIZE is what each host gives. Its hosts grow one after the other, while writers go on.',
+    json: () => replicatedPoolJson,
     wrap: async (run) => (await import('./pools.js')).orResizeReplicated(run),
   }),
   extend(ofCore, 'pool rm', {
@@ -110,6 +120,7 @@ export const replacements: readonly Command[] = [
       oldCopy: flag("Only delete this host's copy of a replicated pool that no longer uses it"),
       yes,
     },
+    json: () => removedJson,
     wrap: async (run) => (await import('./pools.js')).orRemoveReplicated(run),
   }),
   extend([nodeDrain], 'host drain', {

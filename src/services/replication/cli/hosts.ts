@@ -42,7 +42,7 @@ function settledMembership(context: CommandContext, node: string): Promise<Membe
   });
 }
 
-function withNotes(output: Output, ...notes: string[]): Output {
+function withNotes(output: Output<never>, ...notes: string[]): Output<never> {
   return { ...output, notes: [...(output.notes ?? []), ...notes] };
 }
 

@@ -14,6 +14,9 @@ import { askNodes, findNode } from '../../../cli/nodes.js';
 import { explainInterrupt, followMove } from '../../../cli/operations.js';
 import { parseJson } from '../../../lib/json.js';
 import { lines } from '../../../cli/output/table.js';
+import type { repairJson, replicatedPoolJson } from './json.js';
+import type { JsonOf } from '../../../cli/json/shape.js';
+import type { removedJson } from '../../../cli/json/common.js';
 
 /** The plugin may have to wait for a Ceph and for hosts that do not answer. */
 export const REQUEST_MS = 120_000;
@@ -36,7 +39,7 @@ interface CreateOptions extends MediumOptions {
 
 const OF_OTHER_POOLS = ['rbdPool', 'namespace', 'cephConf', 'keyring', 'user', 'force'];
 
-export function orCreateReplicated(other: Run): Run<CreateOptions> {
+export function orCreateReplicated(other: Run): Run<CreateOptions, JsonOf<typeof replicatedPoolJson>> {
   return (call, context) => {
     const { directory, host, quick, replicas, unencrypted } = call.options;
     const given = Object.entries(call.options).filter(([, value]) => value !== undefined && value !== false);
@@ -113,7 +116,7 @@ async function report(
   { admin }: CommandContext,
   name: string,
   notes: readonly string[] = [],
-): Promise<Output> {
+): Promise<Output<JsonOf<typeof replicatedPoolJson>>> {
   const { pool } = await admin.get('/v1/replicated-pool', {}, REQUEST_MS);
   const state = pool ? [`pool ${name}: ${pool.summary}`] : [];
   return {
@@ -127,7 +130,7 @@ export async function replicatedPoolName({ admin }: CommandContext): Promise<str
   return (await admin.get('/v1/replicated-pool/name')).name;
 }
 
-export function orResizeReplicated(other: Run): Run {
+export function orResizeReplicated(other: Run): Run<unknown, JsonOf<typeof replicatedPoolJson>> {
   return async (call, context) => {
     const [name = '', size] = call.names;
     if (name !== (await replicatedPoolName(context))) return other(call, context);
@@ -147,7 +150,7 @@ interface RemoveOptions {
   readonly yes: boolean;
 }
 
-export function orRemoveReplicated(other: Run): Run<RemoveOptions> {
+export function orRemoveReplicated(other: Run): Run<RemoveOptions, JsonOf<typeof removedJson>> {
   return async (call, context) => {
     const { force, oldCopy } = call.options;
     const [name = ''] = call.names;
@@ -180,7 +183,10 @@ interface AddOptions extends MediumOptions {
   readonly yes: boolean;
 }
 
-export const addHost: Run<AddOptions> = async ({ names: [name = '', host = ''], options }, context) => {
+export const addHost: Run<AddOptions, JsonOf<typeof replicatedPoolJson>> = async (
+  { names: [name = '', host = ''], options },
+  context,
+) => {
   const { device, force, size } = options;
   const { node, shown } = await resolveNode(context, host);
   const { pool } = await context.admin.get('/v1/replicated-pool', {}, REQUEST_MS);
@@ -201,18 +207,26 @@ export const addHost: Run<AddOptions> = async ({ names: [name = '', host = ''], 
   ]);
 };
 
-export const upgradePool: Run = async ({ names: [name = ''] }, context) => {
+export const upgradePool: Run<unknown, JsonOf<typeof replicatedPoolJson>> = async (
+  { names: [name = ''] },
+  context,
+) => {
   const { id } = await context.admin.post('/v1/replicated-pool/upgrade', { name }, REQUEST_MS);
   return report(context, name, (await followMove(context, id)).remarks);
 };
 
-export const repairPool: Run<{ readonly dryRun: boolean; readonly yes: boolean }> = async (call, context) => {
+export const repairPool: Run<
+  { readonly dryRun: boolean; readonly yes: boolean },
+  JsonOf<typeof repairJson>
+> = async (call, context) => {
   const [name = ''] = call.names;
   const plan = await context.admin.post('/v1/replicated-pool/repair-plan', { name }, REQUEST_MS);
   const { actions, blocker, warning } = plan;
   if (blocker !== null) throw new Failure(exitCodes.failed, `nothing was changed, because ${blocker}`);
-  if (actions.length === 0 && warning === null)
-    return report(context, name, ['it has nothing that this command repairs']);
+  if (actions.length === 0 && warning === null) {
+    const output = await report(context, name, ['it has nothing that this command repairs']);
+    return call.options.dryRun ? { ...output, document: plan } : output;
+  }
   const text = lines([
     'The repair will:',
     ...actions.map((action) => `  ${action}`),
@@ -231,7 +245,7 @@ export const repairPool: Run<{ readonly dryRun: boolean; readonly yes: boolean }
   return report(context, name);
 };
 
-export const runCeph: Run = async ({ names, options }, { admin }) => {
+export const runCeph: Run<unknown, unknown> = async ({ names, options }, { admin }) => {
   const words =
     options.format === undefined || options.format === 'table' ? names : [...names, '--format=json'];
   const { code, errors, output } = await admin.post('/v1/replicated-pool/tool', { words }, TOOL_MS);

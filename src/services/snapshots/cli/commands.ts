@@ -1,6 +1,9 @@
 import { type Command, flag, optional, withOptions } from '../../../cli/command-line/declaration.js';
 import { text } from '../../../cli/command-line/values.js';
 import { ABOUT_POINT, listOptions, point, pretty, volumeName } from '../../../cli/commands/shared.js';
+import { rollbackJson, snapshotJson, snapshotRowJson } from './json.js';
+import { lines, list } from '../../../cli/json/shape.js';
+import { removedJson } from '../../../cli/json/common.js';
 
 export const volume = text('VOLUME', volumeName.suggest);
 
@@ -26,6 +29,7 @@ export const snapshotCommands: readonly Command[] = [
       'more than 5 s. NAME is the time in UTC by default.',
     arguments: [{ type: volume }, { type: text('NAME'), isOptional: true }],
     options: { yes: flag('Do not ask, however long writers will wait', 'y') },
+    json: snapshotJson,
     load: async () => (await import('./snapshots.js')).createSnapshot,
   }),
   withOptions({
@@ -39,6 +43,7 @@ export const snapshotCommands: readonly Command[] = [
     arguments: [{ type: volume, isOptional: true }],
     options: { why: flag('Show why each snapshot is kept'), ...listOptions('VOLUME@NAME') },
     isReadOnly: true,
+    json: lines(snapshotRowJson),
     load: async () => (await import('./snapshots.js')).listSnapshots,
   }),
   withOptions({
@@ -48,6 +53,7 @@ export const snapshotCommands: readonly Command[] = [
     arguments: [{ type: snapshotReference, isRepeated: true }],
     options: { pretty },
     isReadOnly: true,
+    json: list(snapshotJson),
     load: async () => (await import('./snapshots.js')).inspectSnapshots,
   }),
   withOptions({
@@ -66,6 +72,7 @@ export const snapshotCommands: readonly Command[] = [
       dryRun: flag('Only show the plan'),
       yes: flag('Do not ask', 'y'),
     },
+    json: rollbackJson,
     load: async () => (await import('./snapshots.js')).rollBack,
   }),
   withOptions({
@@ -78,6 +85,7 @@ export const snapshotCommands: readonly Command[] = [
     options: {
       force: flag('Also delete a part of a project snapshot, which can then no longer be rolled back', 'f'),
     },
+    json: removedJson,
     load: async () => (await import('./snapshots.js')).removeSnapshots,
   }),
 ];

@@ -13,6 +13,7 @@ import {
   type DashboardPart,
   oldestOf,
   periodsOf,
+  scheduleOfAll,
   shareOfVolumes,
   volumesIn,
 } from '../../../cli/dashboard/part.js';
@@ -20,6 +21,7 @@ import { size } from '../../../cli/output/table.js';
 import type { SnapshotCost } from '../../../dataplane/pools/snapshots.js';
 import type { SnapshotMessage } from '../admin-routes.js';
 import { describeCost, UNASKED_HOLD_MS } from './cost.js';
+import type { ApplicationFacts } from '../../../cli/application-facts.js';
 
 const LAST_SNAPSHOT = { title: 'Last snapshot', isColumn: true, isFact: false };
 /** The title of the safeguard that snapshots give. */
@@ -45,11 +47,19 @@ export const dashboard: DashboardPart = {
     Promise.resolve({
       notesOn,
       notesOnApplication: (_application, volumes) => ({
-        isProtected: volumes.some(({ status }) => periodsOf(status.snapshotSchedule) !== ''),
+        facts: factsOn(volumes),
+        hasSafeguard: volumes.some(({ status }) => periodsOf(status.snapshotSchedule) !== ''),
         safeguards: { [UNDO]: undoOf(volumes) },
       }),
     }),
 };
+
+function factsOn(volumes: readonly VolumeMessage[]): ApplicationFacts {
+  return {
+    snapshotSchedule: scheduleOfAll(volumes.map(({ status }) => status.snapshotSchedule)),
+    lastSnapshotAt: oldestOf(volumes.map(({ status }) => status.lastSnapshotAt)) ?? null,
+  };
+}
 
 function notesOn({ status: { lastSnapshotAt, skippedSnapshot } }: VolumeMessage): Partial<VolumeNotes> {
   return {

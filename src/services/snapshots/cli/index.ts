@@ -3,6 +3,7 @@ import { snapshotCommands } from './commands.js';
 import { dashboard } from './dashboard.js';
 import { status } from '../status.js';
 import { volumeFacts } from './volumes.js';
+import { volumeStatusJson } from './json.js';
 
 export const cli: CliExtension = {
   commands: snapshotCommands,
@@ -11,5 +12,6 @@ export const cli: CliExtension = {
   changeableOptions: ['snapshots'],
   status,
   volumeFacts,
+  volumeStatus: volumeStatusJson,
   dashboard,
 };

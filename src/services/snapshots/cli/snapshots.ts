@@ -17,6 +17,9 @@ import { facts, size } from '../../../cli/output/table.js';
 import { describeTime, findPoint, timeSince } from '../../../cli/point-in-time.js';
 import { confirmSnapshotCost } from './cost.js';
 import { requireConsent, type YesOption } from '../../../cli/consent.js';
+import type { rollbackJson, snapshotJson, snapshotRowJson } from './json.js';
+import type { JsonOf } from '../../../cli/json/shape.js';
+import type { removedJson } from '../../../cli/json/common.js';
 
 /** A copy of a large volume takes hours. */
 const COPY_TIMEOUT_MS = 24 * 3_600_000;
@@ -24,7 +27,10 @@ const COPY_TIMEOUT_MS = 24 * 3_600_000;
 const REMOVE_TIMEOUT_MS = 120_000;
 
 /** Runs `snapshot create`. The snapshot continues if the command is interrupted. */
-export const createSnapshot: Run<YesOption> = async ({ names: [volume = '', name], options }, context) => {
+export const createSnapshot: Run<YesOption, JsonOf<typeof snapshotJson>> = async (
+  { names: [volume = '', name], options },
+  context,
+) => {
   const { admin } = context;
   if (name !== undefined) asUsage(() => parseSnapshotName(name));
   const cost = await admin.get('/v1/snapshots/cost', { volume });
@@ -46,7 +52,10 @@ interface RollbackOptions extends YesOption {
 }
 
 /** Runs `snapshot rollback`. The rollback continues if the command is interrupted. */
-export const rollBack: Run<RollbackOptions> = async ({ names: [typed = ''], options }, context) => {
+export const rollBack: Run<RollbackOptions, JsonOf<typeof rollbackJson>> = async (
+  { names: [typed = ''], options },
+  context,
+) => {
   const { admin } = context;
   const { at, dryRun, restart } = options;
   const snapshot = await chooseSnapshot(admin, typed, at);
@@ -115,27 +124,39 @@ async function chooseSnapshot(
  * Runs `snapshot ls`. A volume whose host does not answer is reported, and does not hide the snapshots of
  * others.
  */
-export const listSnapshots: Run<ListOptions & WhyOption> = async ({ names, options }, { admin }) => {
+export const listSnapshots: Run<ListOptions & WhyOption, readonly JsonOf<typeof snapshotRowJson>[]> = async (
+  { names, options },
+  { admin },
+) => {
   const volumes = names.length > 0 ? names : await volumesWithSnapshots(admin);
   const lists = await Promise.all(volumes.map((volume) => snapshotsOf(admin, volume).catch(asFailure)));
   const failures = lists.filter((list) => list instanceof Failure);
   if (names.length > 0 && failures[0]) throw failures[0];
   const snapshots = lists.flatMap((list) => (list instanceof Failure ? [] : list));
+  const items = snapshots.map((one) => ({
+    ...one,
+    snapshot: referenceOf(one),
+    size: size(one.sizeBytes),
+    onDisk: onDisk(one),
+  }));
   const heads = ['SNAPSHOT', 'CREATED', 'KIND', 'SIZE', 'ON DISK'];
   return {
-    ...listOf(withWhyKept({ items: snapshots, heads, rowOf }, options), options),
+    ...listOf(withWhyKept({ items, heads, rowOf }, options), options),
     notes: failures.map(({ message }) => message),
     exitCode: failures[0]?.exitCode ?? exitCodes.ok,
   };
 };
 
-export const inspectSnapshots: Run<InspectOptions> = async (call, { admin }) => {
+export const inspectSnapshots: Run<InspectOptions, readonly JsonOf<typeof snapshotJson>[]> = async (
+  call,
+  { admin },
+) => {
   const references = call.names.map((text) => asUsage(() => parseSnapshotReference(text)));
   const results = references.map((reference) => findSnapshot(admin, reference));
   return showFound(call, await Promise.all(results.map((result) => result.catch(asFailure))), detailsOf);
 };
 
-export const removeSnapshots: Run<ForceOption> = (call, { admin }) => {
+export const removeSnapshots: Run<ForceOption, JsonOf<typeof removedJson>> = (call, { admin }) => {
   const { force } = call.options;
   for (const text of call.names) asUsage(() => parseSnapshotReference(text));
   return removeEach(call, (snapshot) =>

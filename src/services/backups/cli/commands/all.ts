@@ -12,6 +12,9 @@ import { backupWatchCommands } from './watch.js';
 import { repositoryCommands, repositoryName } from './repositories.js';
 import { restoreCommand } from './restore.js';
 import { ABOUT_POINT, listOptions, point, volumeName } from '../../../../cli/commands/shared.js';
+import { backupRowJson, fileRowJson } from '../json.js';
+import { lines } from '../../../../cli/json/shape.js';
+import { removedJson } from '../../../../cli/json/common.js';
 
 export const backupCommands: readonly Command[] = [
   ...backupRunCommands,
@@ -32,6 +35,7 @@ export const backupCommands: readonly Command[] = [
       ...listOptions('IDs'),
     },
     isReadOnly: true,
+    json: lines(backupRowJson),
     load: async () => (await import('../list.js')).listBackups,
   }),
   withOptions({
@@ -55,6 +59,7 @@ export const backupCommands: readonly Command[] = [
       ),
       ...listOptions('paths'),
     },
+    json: lines(fileRowJson),
     load: async () => withProjectHint((await import('../files.js')).listFiles),
   }),
   withOptions({
@@ -69,6 +74,7 @@ export const backupCommands: readonly Command[] = [
       force: flag('Ignore IDs that no backup has', 'f'),
       yes: flag('Do not ask', 'y'),
     },
+    json: removedJson,
     load: async () => (await import('../remove.js')).removeBackups,
   }),
   ...backupWatchCommands,

@@ -2,6 +2,9 @@ import { parseSize } from '../../../../lib/size.js';
 import { type Command, flag, optional, withOptions } from '../../../../cli/command-line/declaration.js';
 import { text, type ValueType } from '../../../../cli/command-line/values.js';
 import { listOptions } from '../../../../cli/commands/shared.js';
+import { newRepositoryJson, repairedRepositoryJson, repositoryRowJson } from '../json.js';
+import { lines } from '../../../../cli/json/shape.js';
+import { onlyNameJson, removedJson } from '../../../../cli/json/common.js';
 
 /** The name of an existing repository. */
 export const repositoryName = text('NAME', async (admin) => {
@@ -44,6 +47,7 @@ export const repositoryCommands: readonly Command[] = [
       ...accessOptions,
       create: flag('With --password-file: create the repository if there is none'),
     },
+    json: newRepositoryJson,
     load: async () => (await import('../repositories.js')).addRepository,
   }),
   withOptions({
@@ -52,6 +56,7 @@ export const repositoryCommands: readonly Command[] = [
     examples: ['backup repo ls'],
     options: listOptions('names'),
     isReadOnly: true,
+    json: lines(repositoryRowJson),
     load: async () => (await import('../repositories.js')).listRepositories,
   }),
   withOptions({
@@ -66,6 +71,7 @@ export const repositoryCommands: readonly Command[] = [
       url: optional(text('URL'), 'The repository has moved to this URL. Also allows the URL on this host'),
       default: flag('Use this repository unless a volume or a command names another'),
     },
+    json: onlyNameJson,
     load: async () => (await import('../repositories.js')).updateRepository,
   }),
   withOptions({
@@ -83,6 +89,7 @@ export const repositoryCommands: readonly Command[] = [
         'f',
       ),
     },
+    json: repairedRepositoryJson,
     load: async () => (await import('../repair.js')).repairRepository,
   }),
   withOptions({
@@ -93,6 +100,7 @@ export const repositoryCommands: readonly Command[] = [
       'Their backups stay. The cluster forgets the password, which you need to add a repository again.',
     arguments: [{ type: repositoryName, isRepeated: true }],
     options: { force: flag('Also if the backups of volumes go there', 'f') },
+    json: removedJson,
     load: async () => (await import('../repositories.js')).removeRepositories,
   }),
 ];

@@ -9,6 +9,7 @@ import { oneOf, text } from '../../../../cli/command-line/values.js';
 import { repositoryName } from './repositories.js';
 import { projectName, withProjectHint } from '../../../projects/cli/front.js';
 import { ABOUT_POINT, hostName, point, volumeName } from '../../../../cli/commands/shared.js';
+import { restorationJson } from '../json.js';
 
 export const restoreCommand: Command = withOptions({
   name: 'backup restore',
@@ -48,5 +49,6 @@ export const restoreCommand: Command = withOptions({
     yes: flag('Do not ask before writing files where the backup says, or replacing lost volumes', 'y'),
     dryRun: flag('Only show what would be restored'),
   },
+  json: restorationJson,
   load: async () => withProjectHint((await import('../restore/restore.js')).restoreBackups),
 });

@@ -1,8 +1,15 @@
-import { type Command, flag, optional, withOptions } from '../../../../cli/command-line/declaration.js';
+import {
+  type Command,
+  flag,
+  optional,
+  withOptions,
+  withoutOptions,
+} from '../../../../cli/command-line/declaration.js';
 import { text } from '../../../../cli/command-line/values.js';
 import { projectName, withProjectHint } from '../../../projects/cli/front.js';
 import { repositoryName } from './repositories.js';
 import { volumeName } from '../../../../cli/commands/shared.js';
+import { defaultOptionsJson, newBackupsJson, releasedBackupsJson } from '../json.js';
 
 export const backupRunCommands: readonly Command[] = [
   withOptions({
@@ -23,6 +30,7 @@ export const backupRunCommands: readonly Command[] = [
       allowMissingFiles: flag('With --project: accept that files are gone which its last backup has'),
       yes: flag('Do not ask, however long writers will wait for the snapshot', 'y'),
     },
+    json: newBackupsJson,
     load: async () => withProjectHint((await import('../create.js')).createBackup),
   }),
   withOptions({
@@ -37,9 +45,10 @@ export const backupRunCommands: readonly Command[] = [
       project: optional(projectName, 'Release the directories of this Compose project', 'p'),
       always: flag('Also after later drops, until you run the command without this option'),
     },
+    json: releasedBackupsJson,
     load: async () => (await import('../create.js')).releaseBackups,
   }),
-  {
+  withoutOptions({
     name: 'backup default',
     summary: 'Show or change the backup schedule of all volumes that have none of their own',
     examples: ['backup default backup=daily:7,weekly:4'],
@@ -48,6 +57,7 @@ export const backupRunCommands: readonly Command[] = [
       'volumes that exist already. Without OPTION=VALUE the command shows the default.',
     arguments: [{ type: text('OPTION=VALUE'), isOptional: true, isRepeated: true }],
     isReadOnly: ({ names }) => names.length === 0,
+    json: defaultOptionsJson,
     load: async () => (await import('../create.js')).backupDefault,
-  },
+  }),
 ];

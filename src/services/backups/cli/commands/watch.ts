@@ -4,6 +4,7 @@ import { projectName } from '../../../projects/cli/front.js';
 import { hostName, volumeName } from '../../../../cli/commands/shared.js';
 
 import { repositoryName } from './repositories.js';
+import { verificationJson } from '../json.js';
 
 export const backupWatchCommands: readonly Command[] = [
   withOptions({
@@ -25,6 +26,7 @@ export const backupWatchCommands: readonly Command[] = [
       readAll: flag('Also download and check the data of all other backups in the repository'),
       yes: flag('With --project: do not ask before starting containers that only the backup has', 'y'),
     },
+    json: verificationJson,
     load: async () => (await import('../verify.js')).verifyBackups,
   }),
 ];

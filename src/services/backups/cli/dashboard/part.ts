@@ -16,7 +16,7 @@ import { costOf, maxHoldMsOf } from '../../../snapshots/cli/front.js';
 import type { BackupsMessage } from '../../admin-routes.js';
 import { type FallbackKind, fallbackKindOf } from '../fallback.js';
 import { BACKUP_KINDS, historyOf, listRuns } from './history.js';
-import { backupsOf, listRepositories, listSchedules, rehearsalOf } from './schedules.js';
+import { backupsOf, factsOn, listRepositories, listSchedules, rehearsalOf } from './schedules.js';
 
 const LAST_BACKUP = { title: 'Last backup', isColumn: true, isFact: true };
 const LAST_VERIFICATION = { title: 'Last verification', isColumn: false, isFact: true };
@@ -142,7 +142,8 @@ async function readOverview(admin: AdminClient, documents: Documents): Promise<O
         host !== self && isOnThisHost(name) && `host ${self} has a project with the same name`;
       const ofVolumes = plans.volumes.filter((one) => volumes.some((volume) => volume.name === one.name));
       return {
-        isProtected: [plan, ...ofVolumes].some((one) => one?.schedule),
+        facts: factsOn(plan, volumes, plans.volumes),
+        hasSafeguard: [plan, ...ofVolumes].some((one) => one?.schedule),
         safeguards: {
           [BACKUPS]: backupsOf(plan, volumes, plans.volumes),
           [REHEARSAL]: rehearsalOf(plan, volumes),

@@ -2,11 +2,12 @@
 import type { AdminClient } from '../../../../admin/client.js';
 import type { VolumeMessage } from '../../../../admin/messages.js';
 import { AGE, type Cell, type Listing, type Subject } from '../../../../cli/dashboard/messages.js';
-import { oldestOf, periodsOf, shareOfVolumes } from '../../../../cli/dashboard/part.js';
+import { oldestOf, periodsOf, scheduleOfAll, shareOfVolumes } from '../../../../cli/dashboard/part.js';
 import { span } from '../../../../cli/output/table.js';
 import { few } from '../../../../lib/text.js';
 import type { ListedPlan, ListedProjectPlan } from '../../plan-list.js';
 import type { RepositoryView } from '../../repositories/repository-service.js';
+import type { ApplicationFacts } from '../../../../cli/application-facts.js';
 
 const AGO = `${AGE} ago`;
 
@@ -19,16 +20,13 @@ export function backupsOf(
   volumes: readonly VolumeMessage[],
   plans: readonly ListedPlan[],
 ): Cell {
-  const own = plans
-    .filter(({ name }) => volumes.some((volume) => volume.name === name))
-    .map((plan) => (project?.isProtected ? { ...plan, schedule: project.schedule } : plan));
-  const all = own.length === 0 && project ? [project] : own;
+  const all = plansOf(project, volumes, plans);
   const saved = all.filter(({ last }) => last);
   const scheduled = all.filter(({ schedule }) => schedule !== '');
   const time = oldestOf(saved.map(({ last }) => last?.at));
   const isPartial = saved.length < all.length;
   const age = { time, detail: time && (isPartial ? `${shareOfVolumes(saved, all)}, ${AGO}` : `last ${AGO}`) };
-  const problem = project?.failure ? 'failed' : volumes.map(runProblemOf).find(Boolean);
+  const problem = problemOf(project, volumes);
   if (problem !== undefined)
     return { time, detail: time && `last good one ${AGO}`, text: problem, tone: 'bad' };
   if (scheduled.length === 0)
@@ -38,6 +36,41 @@ export function backupsOf(
   return isPartial
     ? { text, tone: 'warn', time, detail: age.detail ?? 'no backup yet' }
     : { ...age, text, tone: 'good' };
+}
+
+/** Returns what `backupsOf` and `rehearsalOf` say, as values. */
+export function factsOn(
+  project: ListedProjectPlan | undefined,
+  volumes: readonly VolumeMessage[],
+  plans: readonly ListedPlan[],
+): ApplicationFacts {
+  const all = plansOf(project, volumes, plans);
+  return {
+    backupSchedule: scheduleOfAll(all.map(({ schedule }) => schedule)),
+    lastBackupAt: oldestOf(all.map(({ last }) => last?.at)) ?? null,
+    backupProblem: problemOf(project, volumes) ?? null,
+    lastRehearsalAt: project?.rehearsal?.at ?? null,
+    hasRehearsalFailed: project?.rehearsalFailure !== undefined,
+  };
+}
+
+/** Returns the plans of the volumes of an application, or that of a project without volumes. */
+function plansOf(
+  project: ListedProjectPlan | undefined,
+  volumes: readonly VolumeMessage[],
+  plans: readonly ListedPlan[],
+): ListedPlan[] {
+  const own = plans
+    .filter(({ name }) => volumes.some((volume) => volume.name === name))
+    .map((plan) => (project?.isProtected ? { ...plan, schedule: project.schedule } : plan));
+  return own.length === 0 && project ? [project] : own;
+}
+
+function problemOf(
+  project: ListedProjectPlan | undefined,
+  volumes: readonly VolumeMessage[],
+): string | undefined {
+  return project?.failure ? 'failed' : volumes.map(runProblemOf).find(Boolean);
 }
 
 /** A single container has no rehearsals, so this shows the verifications of its volumes. */

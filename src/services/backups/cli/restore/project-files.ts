@@ -9,6 +9,8 @@ import type { FileListing } from '../../restore/browsing.js';
 import type { RestoreRequest } from '../../restore/restore-requests.js';
 import { copyOut, withFile } from '../files.js';
 import { READ_TIMEOUT_MS } from './request.js';
+import type { restorationJson } from '../json.js';
+import type { JsonOf } from '../../../../cli/json/shape.js';
 
 /** Returns a listing for each path of the request. */
 export async function findFiles({ admin }: CommandContext, request: RestoreRequest): Promise<FileListing[]> {
@@ -36,7 +38,7 @@ export async function copyFiles(
   context: CommandContext,
   listings: readonly FileListing[],
   { directory, dryRun, paths }: Destination,
-): Promise<Output> {
+): Promise<Output<JsonOf<typeof restorationJson>>> {
   const restored = paths.map((typed) => path.join(directory, path.basename(typed)));
   const taken = restored.find((target, index) => existsSync(target) || restored.indexOf(target) < index);
   if (taken !== undefined)
@@ -50,7 +52,10 @@ export async function copyFiles(
   const times = new Set(
     listings.map(({ backup }) => `from backup ${backup.id.slice(0, 8)} of ${describeTime(backup.time)}`),
   );
-  return { document: { restored }, text: lines(restored), notes: [...times] };
+  const document = dryRun
+    ? { restores: [], files: restored, problems: [] }
+    : { restored, projects: [], problems: [] };
+  return { document, text: lines(restored), notes: [...times] };
 }
 
 const pathOf = ({ fd }: FileHandle) => `/proc/self/fd/${String(fd)}`;

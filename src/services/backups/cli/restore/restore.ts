@@ -37,6 +37,8 @@ import { copyFiles, findFiles } from './project-files.js';
 import { commandOf, READ_TIMEOUT_MS, type RestoreOptions, requestOf } from './request.js';
 import { findMountpoints } from '../../restore/project/mountpoints.js';
 import type { AgreedDirectory, ProjectRestore } from '../../restore/project/request.js';
+import type { restorationJson } from '../json.js';
+import type { JsonOf } from '../../../../cli/json/shape.js';
 
 /** A large volume over a slow line takes days. */
 const RESTORE_TIMEOUT_MS = 14 * 24 * 3_600_000;
@@ -51,7 +53,9 @@ interface PlannedProject {
   readonly paths: PathsPlan;
 }
 
-export const restoreBackups: Run<RestoreOptions> = async (call, context) => {
+type RestoreOutput = Output<JsonOf<typeof restorationJson>>;
+
+export const restoreBackups: Run<RestoreOptions, JsonOf<typeof restorationJson>> = async (call, context) => {
   const request = requestOf(call);
   const { directory, paths, project, restart } = request;
   const { dryRun } = call.options;
@@ -69,7 +73,7 @@ async function carryOut(
   context: CommandContext,
   request: RestoreRequest,
   options: RestoreOptions,
-): Promise<Output> {
+): Promise<RestoreOutput> {
   const { dryRun } = options;
   const isOfProjects = request.volume === undefined;
   const { operation: running } =
@@ -187,7 +191,7 @@ class Restore {
     return planned;
   }
 
-  preview(projects: readonly PlannedProject[]): Output {
+  preview(projects: readonly PlannedProject[]): RestoreOutput {
     const files = projects.flatMap((project) =>
       [...project.files.files, ...project.directories.directories, ...project.paths.paths].map(
         ({ target }) => target,
@@ -230,7 +234,7 @@ class Restore {
     return (await this.#context.admin.post('/v1/project-restores', agreed, READ_TIMEOUT_MS)).operation;
   }
 
-  async followProjects(operation: string, projects: readonly PlannedProject[]): Promise<Output> {
+  async followProjects(operation: string, projects: readonly PlannedProject[]): Promise<RestoreOutput> {
     explainInterrupt(this.#context, 'restore', operation);
     await followMove(this.#context, operation).catch((reason: unknown) => {
       // The result says what has failed, and also what has not.
@@ -246,7 +250,7 @@ class Restore {
     return this.#output({ restored: this.#restored, projects: result.projects }, lines(this.#restored));
   }
 
-  async restoreVolume(): Promise<Output> {
+  async restoreVolume(): Promise<RestoreOutput> {
     for (const planned of this.#plan.restores) {
       try {
         await this.#follow(planned, await this.#begin(planned));
@@ -342,7 +346,7 @@ class Restore {
     this.#problems.push(`${what}: ${(reason as Error).message}`);
   }
 
-  #output(document: object, text: string): Output {
+  #output<Result>(document: Result, text: string): Output<Result & { readonly problems: readonly string[] }> {
     const problems = [...this.#problems, ...this.#gaps];
     return {
       document: { ...document, problems },

@@ -1,0 +1,62 @@
+/** The JSON that commands of several groups print. */
+import type { OperationMessage } from '../../admin/messages.js';
+import type { Finding } from '../../lib/finding.js';
+import {
+  boolean,
+  enumOf,
+  maybe,
+  message,
+  messages,
+  named,
+  number,
+  object,
+  string,
+  strings,
+} from './shape.js';
+
+export const onlyNameJson = object({ name: string });
+
+/** The result of a command `rm`. */
+export const removedJson = object({ removed: strings });
+
+export const operationJson = named<OperationMessage>('operation', {
+  id: string,
+  kind: string,
+  subject: string,
+  node: string,
+  host: string,
+  parent: maybe(string),
+  state: enumOf('running', 'succeeded', 'failed', 'canceled'),
+  step: message,
+  ending: maybe(string),
+  progress: maybe(
+    object<NonNullable<OperationMessage['progress']>>({
+      doneBytes: number,
+      totalBytes: number,
+      activity: maybe(message),
+    }),
+  ),
+  error: message,
+  remarks: messages,
+  createdAt: string,
+  endedAt: maybe(string),
+});
+
+export const findingJson = named<Finding>('finding', {
+  level: enumOf('wrong', 'note'),
+  object: message,
+  what: message,
+  meanwhile: message,
+  todo: message,
+  host: maybe(string),
+  volumes: maybe(strings),
+  pool: maybe(string),
+  application: maybe(string),
+  isOutage: maybe(boolean),
+  isHostFailure: maybe(boolean),
+  causedBy: maybe(strings),
+  isLocal: maybe(boolean),
+});
+
+/** What is wrong, and what to do about it. */
+export const adviceJson = object({ what: message, todo: message });

@@ -1,0 +1,124 @@
+/** The JSON of the commands `backup ...`. */
+import {
+  boolean,
+  byOption,
+  enumOf,
+  extended,
+  type Fields,
+  list,
+  map,
+  maybe,
+  message,
+  messages,
+  named,
+  number,
+  object,
+  string,
+  strings,
+} from '../../../cli/json/shape.js';
+import type { VolumeStatus } from '../../../volumes/requests/volume-service.js';
+import type { BackupProblem } from '../backup-health.js';
+import type { Backup } from '../format.js';
+import type { RepositoryView } from '../repositories/repository-service.js';
+import type { PlannedRestore } from '../restore/restore-requests.js';
+
+const problem = object<BackupProblem>({
+  kind: string,
+  text: message,
+  project: maybe(string),
+  repository: maybe(string),
+});
+
+export const volumeStatusJson: Fields<VolumeStatus> = {
+  backupSchedule: maybe(string),
+  backupRepository: maybe(string),
+  backupVerification: maybe(string),
+  lastBackupAt: maybe(string),
+  lastBackupIn: maybe(string),
+  backupVerifiedAt: maybe(string),
+  backupProblems: maybe(list(problem)),
+};
+
+const backup = named<Backup>('backup', {
+  id: string,
+  type: enumOf('volume', 'project', 'directory'),
+  name: string,
+  project: maybe(string),
+  time: string,
+  kind: enumOf('manual', 'schedule'),
+  sizeBytes: number,
+  addedBytes: number,
+  fileCount: number,
+  incomplete: maybe(enumOf('marked', 'lacks files')),
+  isOfFailedRun: maybe(boolean),
+  run: string,
+  lineage: string,
+  source: maybe(string),
+  upload: maybe(string),
+  periods: maybe(strings),
+  sequence: maybe(number),
+  due: maybe(string),
+});
+
+export const backupRowJson = extended(backup, {
+  repository: string,
+  volume: maybe(string),
+  size: message,
+  added: message,
+  isKept: boolean,
+  whyKept: messages,
+});
+
+export const newBackupsJson = object({
+  repository: string,
+  backups: list(object({ name: string, id: string, sizeBytes: number, addedBytes: number })),
+  notes: messages,
+});
+
+export const fileRowJson = object({ path: string, type: string, sizeBytes: number, size: message });
+
+export const releasedBackupsJson = object({ released: strings });
+
+export const defaultOptionsJson = object({ options: map(string) });
+
+export const verificationJson = byOption(
+  'project',
+  object({ project: string, remarks: messages }),
+  object({ verified: strings }),
+);
+
+const plannedRestore = object<PlannedRestore>({
+  backup,
+  target: string,
+  action: enumOf('create', 'replace', 'extract'),
+  lostWith: maybe(string),
+  running: maybe(string),
+});
+
+export const restorationJson = byOption(
+  'dryRun',
+  object({ restores: list(plannedRestore), files: strings, problems: messages }),
+  object({ restored: strings, projects: strings, problems: messages }),
+);
+
+const repository = named<RepositoryView>('repository', {
+  name: string,
+  id: string,
+  kind: string,
+  url: string,
+  node: string,
+  isDefault: boolean,
+  uploadLimit: number,
+  downloadLimit: number,
+  hostKeys: strings,
+});
+
+/** It has a password only if the command has generated one. */
+export const newRepositoryJson = extended(repository, { password: maybe(string) });
+
+export const repositoryRowJson = extended(repository, { default: string });
+
+export const repairedRepositoryJson = object({
+  damaged: list(extended(backup, { isReplaced: boolean })),
+  removed: list(backup),
+});

@@ -1,0 +1,55 @@
+/** The JSON of the commands for the snapshots of volumes. */
+import { adviceJson, operationJson } from '../../../cli/json/common.js';
+import {
+  boolean,
+  byOption,
+  extended,
+  type Fields,
+  list,
+  maybe,
+  message,
+  messages,
+  named,
+  number,
+  object,
+  string,
+  strings,
+} from '../../../cli/json/shape.js';
+import type { VolumeStatus } from '../../../volumes/requests/volume-service.js';
+import type { SnapshotMessage } from '../admin-routes.js';
+
+export const volumeStatusJson: Fields<VolumeStatus> = {
+  snapshots: maybe(number),
+  snapshotSchedule: maybe(string),
+  lastSnapshot: maybe(string),
+  lastSnapshotAt: maybe(string),
+  skippedSnapshot: maybe(message),
+  longSnapshotHold: maybe(adviceJson),
+  snapshotDrops: maybe(list(object({ snapshot: string, fromBytes: number, toBytes: number }))),
+};
+
+export const snapshotJson = named<SnapshotMessage>('snapshot', {
+  volume: string,
+  name: string,
+  kind: string,
+  createdAt: string,
+  sequence: number,
+  project: maybe(string),
+  periods: maybe(strings),
+  operation: string,
+  sizeBytes: number,
+  allocatedBytes: number,
+  fileSystemBytes: maybe(number),
+  dataBytes: maybe(number),
+  isCopy: boolean,
+  exchangedWith: maybe(object({ name: string, fileSystemBytes: number })),
+  whyKept: messages,
+});
+
+export const snapshotRowJson = extended(snapshotJson, { snapshot: string, size: message, onDisk: message });
+
+export const rollbackJson = byOption(
+  'dryRun',
+  object({ volume: string, snapshot: snapshotJson, restart: boolean }),
+  operationJson,
+);
