@@ -82,7 +82,8 @@ export function withOptions<Options, Json>(command: Declaration<Options, Json>):
 }
 
 export function withoutOptions<Json>(command: Omit<Declaration<unknown, Json>, 'options'>): Command {
-  return withOptions({ ...command, options: {} });
+  // The cast: as in `withOptions`.
+  return command as unknown as Command;
 }
 
 /** What a later service adds to a command. */

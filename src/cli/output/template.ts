@@ -59,7 +59,7 @@ function partsOf(source: string, shape: Shape): Part[] {
 function actionOf(source: string, shape: Shape): Action {
   if (source === '') throw invalidTemplate(source, 'it is empty');
   const steps = source.split('|').map((step) => step.match(/"[^"]*"|\S+/g) ?? []);
-  let field = '';
+  const fields: string[] = [];
   const value = steps.reduce<((item: unknown) => unknown) | null>((before, words) => {
     const [first = ''] = words;
     const isCall = /^[a-z]/.test(first);
@@ -67,8 +67,7 @@ function actionOf(source: string, shape: Shape): Action {
     const values = (isCall ? words.slice(1) : words).map((word) => {
       if (word.startsWith('"')) return () => word.slice(1, -1);
       if (!/^\.[\w.]*$/.test(word)) throw invalidTemplate(source, `${quote(word)} is not supported`);
-      requireField(shape, namesOf(word));
-      field ||= word;
+      fields.push(word);
       return (item: unknown) => fieldOf(item, word);
     });
     if (isCall ? call === undefined : values.length !== 1)
@@ -76,7 +75,8 @@ function actionOf(source: string, shape: Shape): Action {
     const all = before === null ? values : [...values, before];
     return (item) => (call ? call(...all.map((one) => one(item))) : all[0]?.(item));
   }, null);
-  return { name: field.split('.').at(-1) ?? '', value: value ?? ((item) => item) };
+  for (const field of fields) requireField(shape, namesOf(field));
+  return { name: fields[0]?.split('.').at(-1) ?? '', value: value ?? ((item) => item) };
 }
 
 function invalidTemplate(source: string, why: string): Failure {

@@ -144,7 +144,7 @@ describe.skipIf(whyNoConda !== null)('a protected application', () => {
       docker openebs project protect -o backup=monthly:2 --yes`);
     await waitFor(
       'it has its backup',
-      async () => /last \d+ s ago/.test(await shop.run("docker openebs project ls --format '{{.Backups}}'")),
+      async () => /^\d{4}-/m.test(await shop.run("docker openebs project ls --format '{{.LastBackupAt}}'")),
       { everyMs: 2000 },
     );
     await waitFor(

@@ -12,7 +12,7 @@ async function begin() {
       printLines(context, [`deletes ${project}`]);
       await requireConsent(context, { yes: false }, { question: 'Wipe?', outcome: 'nothing was wiped' });
       changes.push(project);
-      return { text: 'done\n', notes: ['a note'] };
+      return { document: null, text: 'done\n', notes: ['a note'] };
     },
   });
   const { id } = (await api['POST /api/runs']!({ command: 'wipe', project: 'shop', yes: 'true' })) as {

@@ -1,12 +1,15 @@
 import { expect, it } from 'vitest';
 import { formatterFor } from '../../../../src/cli/output/format.js';
 import { listOf } from '../../../../src/cli/output/listing.js';
+import { lines, number, object, string } from '../../../../src/cli/json/shape.js';
 
 const items = [
   { name: 'shop_db', state: 'unavailable', host: 'web1', seconds: 40 },
   { name: 'wiki_db', state: 'available', host: 'web10', seconds: 0 },
   { name: 'cache', state: 'available', host: 'web1', seconds: 0 },
 ];
+
+const row = object({ name: string, seconds: number });
 
 function show(format: string, ...filter: string[]): string {
   const heads = ['VOLUME', 'STATE', 'DATA ON'];
@@ -15,12 +18,12 @@ function show(format: string, ...filter: string[]): string {
     `${one.state} ${String(one.seconds)} s`,
     one.host,
   ];
-  return formatterFor(format)(listOf({ items, heads, rowOf }, { filter, quiet: false }));
+  return formatterFor(lines(row), format)(listOf({ items, heads, rowOf }, { filter, quiet: false }));
 }
 
-it('has a field for each column, and keeps exact values', () => {
-  expect(JSON.parse(show('json', 'name=shop'))).toEqual({ ...items[0], volume: 'shop_db', dataOn: 'web1' });
-  expect(show('{{.Volume}} {{.State}} {{.DataOn}}', 'name=shop')).toBe('shop_db unavailable web1\n');
+it('gives JSON and templates the exact values of the rows that match', () => {
+  expect(JSON.parse(show('json', 'name=shop'))).toEqual({ name: 'shop_db', seconds: 40 });
+  expect(show('{{.Name}} {{.Seconds}}', 'name=shop')).toBe('shop_db 40\n');
 });
 
 it.each([

@@ -1,10 +1,18 @@
 import { describe, expect, it } from 'vitest';
 import { parseTemplate } from '../../../../src/cli/output/template.js';
+import { map, maybe, message, number, object, string, strings } from '../../../../src/cli/json/shape.js';
 
 const items = [
   { name: 'db', usedBytes: 5, status: { node: 'a', error: '', tags: ['x', 'y'] } },
   { name: 'web', status: { node: 'b' } },
 ];
+
+const shape = object<Record<string, never>>({
+  name: string,
+  usedBytes: maybe(number),
+  status: maybe(object({ node: string, error: message, tags: strings })),
+  labels: map(string),
+});
 
 describe('--format with a template', () => {
   it.each([
@@ -19,13 +27,13 @@ describe('--format with a template', () => {
     [String.raw`table {{.Name}}\t{{.Status.Node}}`, 'NAME   NODE\ndb     a\nweb    b\n'],
     ['fixed', 'fixed\nfixed\n'],
   ])('%s', (template, text) => {
-    expect(parseTemplate(template)(items)).toBe(text);
+    expect(parseTemplate(template, shape)(items)).toBe(text);
   });
 
   it('prints objects as JSON, and nothing for an empty list', () => {
-    expect(parseTemplate('{{.}}')([{ a: 1 }])).toBe('{"a":1}\n');
-    expect(parseTemplate('{{.Name}}')([])).toBe('');
-    expect(parseTemplate('{{.Plugin.Version}}')([{ plugin: null }])).toBe('\n');
+    expect(parseTemplate('{{.}}', shape)([{ a: 1 }])).toBe('{"a":1}\n');
+    expect(parseTemplate('{{.Name}}', shape)([])).toBe('');
+    expect(parseTemplate('{{.Status.Node}}', shape)([{ status: null }])).toBe('\n');
   });
 
   it.each([
@@ -34,12 +42,18 @@ describe('--format with a template', () => {
     ['{{range .Tags}}', '"range" is not supported'],
     ['{{.Name .Id}}', 'is not supported'],
   ])('rejects %s with the reason', (template, reason) => {
-    expect(() => parseTemplate(template)).toThrow(reason);
+    expect(() => parseTemplate(template, shape)).toThrow(reason);
   });
 
-  it('rejects a field that no object has', () => {
-    expect(() => parseTemplate('{{.Nmae}}')(items)).toThrow(
-      'unknown field "Nmae"; existing fields: name, usedBytes',
-    );
+  it('leaves a declared field empty, although no object has it now', () => {
+    expect(parseTemplate('{{.UsedBytes}}{{.Labels.disk}}', shape)([{ name: 'web' }])).toBe('\n');
+  });
+
+  it.each([
+    ['{{.Nmae}}', 'unknown field "Nmae"; existing fields: name, usedBytes'],
+    ['{{join .Status.Tags .Status.Nod}}', 'unknown field "Nod"; existing fields: node, error, tags'],
+    ['{{.Name.First}}', 'unknown field "First"; existing fields: none'],
+  ])('rejects %s before there is any object', (template, reason) => {
+    expect(() => parseTemplate(template, shape)).toThrow(reason);
   });
 });

@@ -28,7 +28,7 @@ interface Situation {
 
 /** Returns the requests that change something, `core` for the command of the core, and the exit code. */
 async function run<Options>(
-  wrap: (core: Run) => Run<Options>,
+  wrap: (core: Run) => Run<Options, unknown>,
   names: string[],
   options: object,
   { copies = 3, plan, three, two }: Situation = {},
@@ -58,7 +58,7 @@ async function run<Options>(
   const context = stub<CommandContext>({ admin, input, printError: () => undefined });
   const core: Run = () => {
     seen.push('core');
-    return Promise.resolve({ document: {}, text: '' });
+    return Promise.resolve({ document: {} as never, text: '' });
   };
   try {
     const { exitCode = exitCodes.ok } = await wrap(core)(

@@ -19,7 +19,10 @@ let directory: string;
 async function namesIn(cwd: string, names: string[] = [], nameCount = 1): Promise<string> {
   vi.spyOn(process, 'cwd').mockReturnValue(cwd);
   const admin = adminClientOf(async () => ({ projects: await listDirectories(ctx, host.service.deps) }));
-  const run = withCurrentProject((call) => Promise.resolve({ text: call.names.join(' ') }), nameCount);
+  const run = withCurrentProject(
+    (call) => Promise.resolve({ document: null, text: call.names.join(' ') }),
+    nameCount,
+  );
   return (await run({ names, options: {} }, stub<CommandContext>({ admin }))).text;
 }
 

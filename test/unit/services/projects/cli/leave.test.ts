@@ -85,7 +85,7 @@ function retire({
   });
   const leave = () => {
     seen.changes.push('left');
-    return Promise.resolve({ document: {}, text: '' });
+    return Promise.resolve({ document: {} as never, text: '' });
   };
   const given = { to: 'web3', yes: true, force: false, timeout: 1, ...options };
   return {

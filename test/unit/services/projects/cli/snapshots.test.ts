@@ -348,6 +348,6 @@ it.each([
 
 it('calls a snapshot unusable whose containers mount a path that is gone', async () => {
   const context = contextWith({ boundPaths: ['/no/such/path'] });
-  expect((await list(context, 'shop')).items).toMatchObject([{ usable: 'no' }]);
+  expect((await list(context, 'shop')).document).toMatchObject([{ usable: 'no' }]);
   await expect(rollBack(context)).rejects.toThrow('/no/such/path, which no longer exists');
 });

@@ -13,7 +13,11 @@ const RUNNING = { running: 'op' };
 let printed: string[];
 
 /** Returns the last word of each route that the command calls after its plan, and when it prints that. */
-async function callsOf(command: typeof protectProject, plan: object, given: object): Promise<string> {
+async function callsOf(
+  command: typeof protectProject | typeof unprotectProject,
+  plan: object,
+  given: object,
+): Promise<string> {
   const calls: string[] = [];
   printed = [];
   const answers: Record<string, unknown> = {
