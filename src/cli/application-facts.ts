@@ -1,6 +1,6 @@
 /**
- * What the services know about an application, as values for scripts. A field is null if the application has no
- * such thing, and missing if its service cannot tell, for example while etcd does not answer.
+ * What the services know about an application, as values for scripts. A field is null if the application has
+ * no such thing, and missing if its service cannot tell, for example while etcd does not answer.
  */
 export interface ApplicationFacts {
   /** `project protect` has run for it. */

@@ -10,6 +10,6 @@ export interface EventsMessage {
   readonly damaged: number;
 }
 
-type EventField = 'node' | 'type' | 'action' | 'actor' | 'attributes' | 'timeNano';
+type EventField = 'node' | 'type' | 'action' | 'actor' | 'attributes' | 'scope' | 'timeNano';
 /** One Docker event of a host. */
 export type EventMessage = Readonly<Pick<EventRecord, EventField>>;

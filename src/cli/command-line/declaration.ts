@@ -30,7 +30,7 @@ export interface Command {
    * then call only routes that have `isReadOnly`. All other commands need root.
    */
   readonly isReadOnly?: true | ((call: Call) => boolean);
-  /** What `--format json` prints, and what templates can read. Scripts rely on it: see docs/compatibility.md. */
+  /** What `--format json` prints, and what templates can read. Scripts rely on it. */
   readonly json: Shape;
   /**
    * Loads the code only when the command runs, so that the program starts fast. No code has this type, so a

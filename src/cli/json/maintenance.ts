@@ -45,6 +45,7 @@ export const eventJson = object<EventMessage>({
   action: string,
   actor: string,
   attributes: map(string),
+  scope: string,
 });
 
 export const logLineJson = object<LogLine>({

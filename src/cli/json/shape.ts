@@ -1,6 +1,7 @@
 /**
  * Declares the JSON of a command. A shape selects the fields that are printed, and the reference is generated
- * from it. The compiler checks the values, so printing rejects nothing: the command has done its work by then.
+ * from it. The compiler checks the values. Printing rejects none, because the command has done its work by
+ * then.
  */
 
 /** Describes how a `Value` is printed. */

@@ -26,7 +26,7 @@ const functions: Readonly<Record<string, (...values: readonly unknown[]) => unkn
 };
 
 /**
- * Returns a function that formats objects: a line for each, or a table. A field that an object lacks is empty.
+ * Returns a function that formats objects: a line for each, or a table. A missing field is empty.
  * @param shape that of each object
  * @throws Failure `usage` for an invalid template or an unknown field, with the reason
  */
