@@ -3,8 +3,9 @@
  * policies.
  */
 import type { DockerEvent, EventListener } from './docker-event.js';
+import type { EventName } from './event-names.js';
 
-export type OwnEvent = Pick<DockerEvent, 'type' | 'action' | 'actorId' | 'attributes'>;
+export type OwnEvent = EventName & Pick<DockerEvent, 'actorId' | 'attributes'>;
 
 /** Passes the events of the plugin on to its listeners. */
 export class OwnEvents {

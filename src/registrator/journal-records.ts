@@ -23,6 +23,7 @@ import { keys } from '../cluster/state/keys.js';
 import { type EventRecord, records } from '../cluster/state/records.js';
 import type { Entry, State } from '../cluster/state/state.js';
 import { publicEvent } from './public-events.js';
+import type { ActionOf } from '../docker/event-names.js';
 
 /**
  * A record further in the future than this comes from a wrong clock. Smaller differences between hosts are
@@ -102,7 +103,7 @@ export function redactedValueOf(entry: Pick<Entry, 'key' | 'value'>): string | n
  */
 export function noteOf(
   node: string,
-  action: 'dropout' | 'lost',
+  action: ActionOf<'journal'>,
   dropout: Omit<Dropout, 'reason'> & { reason: string },
 ) {
   const { reason, detail, sinceNano: since, untilNano: until, count } = dropout;

@@ -27,7 +27,7 @@ const GROUPS = {
 export function commandTableOf(extensions: readonly CliExtension[]): CommandTable {
   const commands = [
     ...volumeCommands(extensions),
-    ...healthCommands(extensions.flatMap((extension) => extension.eventTypes ?? [])),
+    ...healthCommands(extensions.flatMap((extension) => Object.keys(extension.eventNames ?? {}))),
     ...hostCommands,
     ...maintenanceCommands,
     ...membershipCommands,

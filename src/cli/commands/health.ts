@@ -14,6 +14,7 @@ import { hostName } from './shared.js';
 import { statusJson } from '../json/status.js';
 import { lines, none } from '../json/shape.js';
 import { diagnosisJson, eventJson, logLineJson } from '../json/maintenance.js';
+import { coreEvents } from '../../docker/event-names.js';
 
 const DOCKER_EVENT_TYPES = ['container', 'image', 'plugin', 'volume', 'network', 'daemon'];
 
@@ -110,7 +111,7 @@ function eventsCommand(eventTypes: readonly string[]): Command {
       type: repeated(
         text(
           'TYPE',
-          always([...DOCKER_EVENT_TYPES, ...eventTypes, 'pool', 'operation', 'suspension', 'journal']),
+          always([...new Set([...DOCKER_EVENT_TYPES, ...eventTypes, ...Object.keys(coreEvents)])]),
         ),
         'Only display this type, such as container, volume, snapshot, project, pool or journal (lost events)',
       ),

@@ -8,6 +8,7 @@ import {
   type SuspensionFiles,
   type SuspensionRecord,
 } from './files.js';
+import type { ActionOf } from '../../docker/event-names.js';
 
 interface StoredDeps {
   readonly events: OwnEvents;
@@ -77,13 +78,13 @@ export class StoredSuspension {
     await this.change(ctx, container, { problem });
   }
 
-  async reportNote(ctx: Ctx, container: string, action: string, note: string): Promise<void> {
+  async reportNote(ctx: Ctx, container: string, action: ActionOf<'suspension'>, note: string): Promise<void> {
     ctx.log.warn({ operation: this.#operation, container }, note);
     this.#noteEvent(container, action, note);
     await this.update(ctx, { notes: [...new Set([...this.#record.notes, note])] });
   }
 
-  #noteEvent(container: string, action: string, text: string): void {
+  #noteEvent(container: string, action: ActionOf<'suspension'>, text: string): void {
     const attributes = { operation: this.#operation, text };
     this.#deps.events.note({ type: 'suspension', action, actorId: container, attributes });
   }

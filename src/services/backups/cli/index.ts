@@ -5,12 +5,13 @@ import { dashboard } from './dashboard/part.js';
 import { status } from '../status.js';
 import { volumeColumns, volumeFacts } from './volumes.js';
 import { volumeStatusJson } from './json.js';
+import { eventNames } from '../event-names.js';
 
 export const cli: CliExtension = {
   commands: backupCommands,
   groups: { backup: 'Manage backups and their repositories' },
-  eventTypes: ['backup'],
   changeableOptions: ['backup', 'backup-repo', 'backup-verify'],
+  eventNames,
   status,
   volumeColumns,
   volumeFacts,

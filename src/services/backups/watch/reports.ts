@@ -12,6 +12,7 @@ import type { Backup } from '../format.js';
 import type { Repository } from '../restic/restic.js';
 import type { BackupReports, FailedRun, RestoreReport, VolumeBackup } from './backup-reports.js';
 import { withSummary, type BackupSummary, type SizeDrop, summaryOf } from '../volume-fields.js';
+import type { ActionOf } from '../../../docker/event-names.js';
 
 /**
  * Limits the size of a record: each host keeps all volume records in memory, and restic's errors can be very
@@ -152,7 +153,7 @@ export class Reports implements BackupReports {
     }
   }
 
-  #note(action: string, { name }: VolumeKey, attributes: Record<string, string>): void {
+  #note(action: ActionOf<'backup'>, { name }: VolumeKey, attributes: Record<string, string>): void {
     this.#core.events.note({ type: 'backup', action, actorId: name, attributes });
   }
 }

@@ -6,6 +6,7 @@ import { status } from '../status.js';
 import { networkRowJson, newNetworkJson } from './json.js';
 import { lines } from '../../../cli/json/shape.js';
 import { removedJson } from '../../../cli/json/common.js';
+import { eventNames } from '../event-names.js';
 
 const networkName = text('NAME', async (admin) =>
   (await admin.get('/v1/networks')).networks.map(({ name }) => name),
@@ -52,5 +53,6 @@ const commands: readonly Command[] = [
 export const cli: CliExtension = {
   commands,
   groups: { network: 'Connect containers of different hosts' },
+  eventNames,
   status,
 };

@@ -11,12 +11,13 @@ import {
 import { dashboard } from './dashboard.js';
 import { pageCommands } from './page-commands.js';
 import { status } from '../status.js';
+import { eventNames } from '../event-names.js';
 
 export const cli: CliExtension = {
   commands: [...projectCommands, projectProtect, projectUnprotect, projectPrune],
   replacements: [...snapshotCommandsWithProjects, leaveWithMoves(membershipCommands)],
   groups: { project: 'Protect and move Compose projects' },
-  eventTypes: ['project'],
+  eventNames,
   status,
   dashboard,
   pageCommands,

@@ -12,6 +12,7 @@ import type { CallHost } from '../member/routes.js';
 import type { ReplicatedPool } from '../pool.js';
 import type { PoolRecord } from '../record.js';
 import type { PoolObservation, ObservedMember } from '../observation.js';
+import type { ActionOf } from '../../../docker/event-names.js';
 
 export interface ChangeDeps extends Core {
   readonly pool: ReplicatedPool;
@@ -115,7 +116,7 @@ export class Change<Parameters extends OfPool = OfPool, Checkpoint = unknown> {
   }
 
   /** Notes an event for the journal. */
-  note(action: string, attributes: Readonly<Record<string, string>> = {}): void {
+  note(action: ActionOf<'pool'>, attributes: Readonly<Record<string, string>> = {}): void {
     this.deps.events.note({ type: 'pool', action, actorId: this.operation.parameters.name, attributes });
   }
 }
