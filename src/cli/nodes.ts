@@ -61,7 +61,7 @@ export function findNode(nodes: readonly NodeMessage[], name: string): NodeMessa
 }
 
 /** Returns the state of a node for users. A stopped plugin is shown as a separate state. */
-export function shownState({ state, isStopped }: NodeMessage): string {
+export function shownState({ state, isStopped }: NodeMessage): JsonOf<typeof hostJson>['state'] {
   return isStopped === true ? 'plugin stopped' : state;
 }
 

@@ -6,25 +6,13 @@ import { existsSync, globSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { format, resolveConfig } from 'prettier';
 import { describe, expect, it } from 'vitest';
-import { z } from 'zod';
 import { isReadOnlyCall } from '../../src/cli/command-line/declaration.js';
-import { usageOf } from '../../src/cli/command-line/help.js';
 import { parseCommandLine } from '../../src/cli/command-line/parser.js';
-import { parseConfig, pluginConfigWith } from '../../src/config/config.js';
 import { createHostPaths } from '../../src/dataplane/host-paths.js';
-import { createMetrics, type MetricsSource } from '../../src/registrator/metrics.js';
-import type { PolicyDefinition } from '../../src/registrator/policies/policy.js';
-import { loadbalancer } from '../../src/registrator/policies/built-in/loadbalancer.js';
-import { services } from '../../src/registrator/policies/built-in/services.js';
-import { skydns } from '../../src/registrator/policies/built-in/skydns.js';
-import { traefik } from '../../src/registrator/policies/built-in/traefik.js';
-import { settings as registratorSettings } from '../../src/registrator/standalone/setting-table.js';
-import { optionTable } from '../../src/config/volume-options/options.js';
-import { commands, commandTable } from '../support/commands.js';
-import { stub } from '../support/stub.js';
-import { VolumeExtensions } from '../../src/volumes/extensions.js';
-import { loadPlugins, loadSettings } from '../../src/services/list.js';
+import { commandTable } from '../support/commands.js';
+import { loadPlugins } from '../../src/services/list.js';
 import { rowsOf } from '../support/untrusted-fields.js';
+import { code, tables } from '../reference/tables.js';
 
 const plugins = await loadPlugins();
 
@@ -38,97 +26,6 @@ const maps = [
   ...globSync('docs/decisions/*.md').toSorted(),
 ];
 const textOf = (page: string) => readFileSync(page, 'utf8');
-
-type Row = readonly string[];
-const code = (text: string) => (text === '' ? '' : text.includes('`') ? `\`\`${text}\`\`` : `\`${text}\``);
-
-function table(heads: Row, rows: readonly Row[]): string {
-  const line = (cells: Row) => `| ${cells.map((cell) => cell.replaceAll('|', String.raw`\|`)).join(' | ')} |`;
-  return [line(heads), line(heads.map(() => '---')), ...rows.map(line)].join('\n');
-}
-
-function settingsTable(all: Readonly<Record<string, readonly [string, string]>>): string {
-  const rows = Object.entries(all).map(([name, [fallback, meaning]]) => [
-    code(name),
-    code(fallback),
-    meaning,
-  ]);
-  return table(['Setting', 'Default', 'Meaning'], rows);
-}
-
-/** The settings that no user should need. docs/tuning.md has them. */
-const TUNING =
-  /^(NODE_ID|ACCESS|MEMBER_GRACE|MAX_VOLUMES|TARGET_ADDRESS|VSM_IDLE|SCHEDULER_FAILURE|REGISTRY_AT_STOP|BACKUP_MAX_HOLD|\w+_TIMEOUT|(EVENTS|STATE_BACKUP)_\w+)$/;
-
-function policyTable<Config>({ config }: PolicyDefinition<Config>): string {
-  const schema = z.toJSONSchema(config, { io: 'input' }) as {
-    properties: Record<string, { default: string | boolean; description?: string }>;
-  };
-  const rows = Object.entries(schema.properties).map(([name, option]) => [
-    code(name),
-    code(String(option.default)),
-    option.description ?? '',
-  ]);
-  return table(['Option', 'Default', 'Meaning'], rows);
-}
-
-async function metricsTable(): Promise<string> {
-  // Names and help texts do not depend on the values.
-  const none = stub<MetricsSource>({
-    healthy: true,
-    stream: { connected: true, connects: 1, events: 0, duplicates: 0, malformed: 0 },
-  });
-  const groups = plugins
-    .flatMap(({ metrics = [] }) => metrics)
-    .map((group) => ({ ...group, read: () => ({}) }));
-  const text = await createMetrics(() => none, groups).text();
-  const rows = Array.from(
-    text.matchAll(/^# HELP (\S+) (.*)\n# TYPE \S+ (\S+)$/gm),
-    ([, name, help, kind]) => [code(name ?? ''), kind ?? '', help ?? ''],
-  );
-  return table(['Metric', 'Kind', 'Meaning'], rows);
-}
-
-async function tables(): Promise<Readonly<Record<string, string>>> {
-  const { env } = pluginConfigWith(await loadSettings());
-  const settingsOf = (isTuning: boolean) =>
-    settingsTable(
-      Object.fromEntries(
-        env
-          .filter(({ name }) => TUNING.test(name) === isTuning)
-          .map(({ name, value, description }) => [name, [value, description]]),
-      ),
-    );
-  return {
-    'volume-options': table(
-      ['Option', 'Default', 'Meaning', 'Allowed'],
-      optionTable(
-        parseConfig({}).defaults,
-        new VolumeExtensions(plugins.flatMap((one) => one.volumes ?? [])).options,
-      ).map(([name, fallback, meaning, allowed]) => [
-        code(name),
-        fallback,
-        meaning,
-        allowed === 'see below' ? 'a list for each file system: `-o help` prints it' : allowed,
-      ]),
-    ),
-    settings: settingsOf(false),
-    tuning: settingsOf(true),
-    'registrator-settings': settingsTable(registratorSettings),
-    commands: table(
-      ['Command', 'What it does'],
-      commands.map((command) => [
-        code(`${command.isReadOnly ? '' : 'sudo '}docker openebs ${usageOf(command)}`),
-        command.summary,
-      ]),
-    ),
-    'policy-services': policyTable(services),
-    'policy-traefik': policyTable(traefik),
-    'policy-skydns': policyTable(skydns),
-    'policy-loadbalancer': policyTable(loadbalancer),
-    metrics: await metricsTable(),
-  };
-}
 
 describe('the documentation', () => {
   it.each(pages)('%s has the same tables as the code', async (page) => {

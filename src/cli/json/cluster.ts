@@ -24,11 +24,13 @@ export const poolSpacesJson = map(
 );
 
 /** `host ls` has one more state: see `shownState`. */
-export const hostJson = named<Omit<NodeMessage, 'state'> & { readonly state: string }>('host', {
+export const hostJson = named<
+  Omit<NodeMessage, 'state'> & { readonly state: NodeMessage['state'] | 'plugin stopped' }
+>('host', {
   id: string,
   hostname: string,
   self: boolean,
-  state: string,
+  state: enumOf('alive', 'unavailable', 'unknown', 'plugin stopped'),
   isStopped: maybe(boolean),
   drained: boolean,
   address: string,

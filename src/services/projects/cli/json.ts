@@ -36,7 +36,7 @@ export const projectRowJson = extended(applicationJson, { project: string });
 
 const snapshotSummary = named<SnapshotSummary>('snapshot summary', {
   name: string,
-  kind: string,
+  kind: enumOf('manual', 'schedule', 'update', 'rollback'),
   createdAt: string,
   update: maybe(
     object<NonNullable<SnapshotSummary['update']>>({

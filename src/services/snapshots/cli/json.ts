@@ -3,6 +3,7 @@ import { adviceJson, operationJson } from '../../../cli/json/common.js';
 import {
   boolean,
   byOption,
+  enumOf,
   extended,
   type Fields,
   list,
@@ -31,7 +32,7 @@ export const volumeStatusJson: Fields<VolumeStatus> = {
 export const snapshotJson = named<SnapshotMessage>('snapshot', {
   volume: string,
   name: string,
-  kind: string,
+  kind: enumOf('manual', 'schedule', 'rollback', 'project', 'clone'),
   createdAt: string,
   sequence: number,
   project: maybe(string),

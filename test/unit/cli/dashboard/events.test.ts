@@ -14,6 +14,7 @@ const kinds = [
 const journal = Array.from({ length: 3000 }, (_, index): EventMessage => ({
   node: 'a',
   action: String(index),
+  scope: 'local',
   timeNano: String(1_700_000_000_000_000_000n + BigInt(index)),
   ...(kinds[index % 10] ?? { type: 'container', actor: 'c2', attributes: own }),
 }));
