@@ -1,4 +1,4 @@
-/** The labels of containers that users set or read. unit/compatibility.test.ts compares them with the source. */
+/** The labels of containers for users. unit/compatibility.test.ts compares them with the source. */
 
 export const LABELS: Readonly<Record<string, string>> = {
   'openebs.node': 'Run it on [this host](docker-api.md)',

@@ -1,4 +1,4 @@
-/** Generates the parts of docs/ between `<!-- table: NAME -->` and `<!-- /table -->` from the declarations. */
+/** Generates the parts of docs/ between `<!-- table: NAME -->` and `<!-- /table -->`. */
 import { z } from 'zod';
 import { usageOf } from '../../src/cli/command-line/help.js';
 import { parseConfig, pluginConfigWith } from '../../src/config/config.js';
