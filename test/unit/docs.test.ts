@@ -64,15 +64,14 @@ describe('the documentation', () => {
   });
 
   it('says in README.md how the product works, what it cannot do, and which network it needs', () => {
-    const words = ['driver: openebs', 'VSM', 'iSCSI', 'etcd', 'registrator', 'CLUSTER=none', 'Why not NFS?'];
+    const words = ['driver: openebs', 'VSM', 'iSCSI', 'etcd', 'registrator', 'CLUSTER=none', 'volume plugin'];
     for (const text of [...words, 'private network', 'session.svg'])
       expect(textOf('README.md')).toContain(text);
   });
 
-  it.each(pages)('%s names the plugin only with a placeholder that a release fills in', (page) => {
-    const commands = /^(?:sudo )?docker plugin (?:install|upgrade) .*?(\S+\/\S+)/gm;
-    const names = Array.from(textOf(page).matchAll(commands), ([, name = '']) => name);
-    expect(names.filter((name) => !/^(REGISTRY\/plugin|registry\.example\.com\/)/.test(name))).toEqual([]);
+  it.each(pages)('%s takes the name of the plugin from the shell', (page) => {
+    const commands = textOf(page).match(/^(?:sudo )?docker plugin (?:install|upgrade) .*/gm) ?? [];
+    expect(commands.filter((command) => !command.includes(' "$'))).toEqual([]);
   });
 
   it.each([...pages, ...maps])('%s has no broken link', (page) => {

@@ -4,9 +4,11 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { buildCephClient } from '../../support/ceph-client.js';
 import { type LabCeph, RBD_POOL, startCeph } from '../../support/ceph.js';
+import { execOk } from '../../support/exec.js';
 import { type LabHost, type LabProcess, startLabHost } from '../../support/lab.js';
 import { pluginFolder, registryName, repository, startRegistry } from '../../support/lab-seed.js';
 import { INSTALL, type, typeOk } from '../../support/new-user.js';
+import { blockOf } from '../../support/pages.js';
 import { createVolume, imageOf, runOn } from '../../support/product.js';
 
 const CREATE_POOL = `docker openebs pool create ceph --ceph-conf /var/lib/ceph.conf --keyring /var/lib/keyring --rbd-pool ${RBD_POOL}`;
@@ -44,8 +46,12 @@ afterAll(async () => {
 });
 
 test('a pushed plugin works, and pulls no client before the first Ceph pool', async () => {
-  const env = { DOCKER_HOST: 'unix:///run/docker.sock', PLUGIN_FOLDER: pluginFolder };
-  await host.shellOk(`${repository}/plugin/release/push.sh ${registryName}`, { env, timeoutMs: 600_000 });
+  const env = { DOCKER_HOST: `unix://${host.socket}`, PLUGIN: registryName, PLUGIN_FOLDER: pluginFolder };
+  await execOk('sh', ['-ec', blockOf('../README', 'make push')], {
+    cwd: repository,
+    env,
+    timeoutMs: 600_000,
+  });
   expect(await typeOk(host, `${INSTALL}; docker openebs status`)).toContain('All is well.');
   await createVolume(host, 'local');
   await runOn(host, 'local', 'true');

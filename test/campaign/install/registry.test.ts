@@ -32,20 +32,16 @@ afterAll(() => closeAll([host, first]));
  * Returns the block of commands in a page that has this text, with the name of a plugin in the lab's
  * registry.
  */
-const blockWith = (page: string, text: string, plugin: string) =>
-  blockOf(page, text)
-    .replaceAll('sudo ', '')
-    .replace(/REGISTRY\/plugin:\S+-\$\(uname -m\)/, plugin);
+const blockWith = (page: string, text: string, plugin: string) => `PLUGIN=${plugin}\n${blockOf(page, text)}`;
 
 const step = createSequence();
 
 step('the first commands of README.md install the plugin, and the plugin installs its command', async () => {
-  const printed = await typeOk(host, blockWith('../README', 'docker volume create --driver', registryName));
+  const printed = await typeOk(host, blockWith('../README', 'docker plugin install', registryName));
   expect(printed).toContain('All is well.');
 });
 
 step('the host joins a cluster, uses its volumes, and backs one up', async () => {
-  await typeOk(host, 'docker openebs volume rm --now db');
   await createVolume(first, 'shared', { size: '200M' });
   const invitation = await openebsOk(first, `cluster init --advertise ${first.address} --hosts 1`);
   await typeOk(host, 'docker openebs cluster join -', `${tokenIn(invitation)}\n`);

@@ -152,7 +152,7 @@ describe.skipIf(whyNoConsul !== null)('on a host with Docker alone,', () => {
   afterAll(() => host.close());
 
   page('install.md, and the first commands of troubleshooting.md', async () => {
-    await type(blockOf('install', 'plugin install').replace(/REGISTRY.*/, registryName), /All is well/);
+    await type(`PLUGIN=${registryName}\n${blockOf('install', 'plugin install')}`, /All is well/);
     await type(blockOf('troubleshooting', 'doctor'), /All is well/);
     await createVolume(host, 'db', { size: '100M' });
     await type(on('db', 'echo kept >/data/note'));

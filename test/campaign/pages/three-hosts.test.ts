@@ -80,11 +80,12 @@ describe.skipIf(whyNoConda !== null)('on three hosts,', () => {
   });
 
   page('README.md', async () => {
-    await follow(web3, blockOf('../README', 'CLUSTER_API=on'), / far$/m);
     await web3.ok('tag', 'lab', 'postgres:18');
-    await createVolume(web3, 'db', { size: '100M' });
-    expect(await followToDashboard(web3, blockOf('../README', 'snapshot create'))).toMatch(/^db +\w+/m);
-    await follow(web3, 'docker rm -f pg; docker openebs volume rm --now db');
+    await installCompose(web3, '5.5.1');
+    const compose = 'docker compose -p readme -f -';
+    const file = blockOf('../README', 'services:');
+    await follow(web3, `${compose} up -d; docker volume ls`, /^openebs\S* +readme_data$/m, file);
+    await follow(web3, `${compose} down; docker openebs volume rm --now readme_data`, /^/, file);
   });
 
   page('dashboard.md', async () => {
