@@ -29,7 +29,7 @@ hosts: ## start three hosts with the plugin that form a cluster, to try things o
 campaign: ## run the long tests; PART=2/12 or PART=registrator runs a part, SINCE=COMMIT those for the changes since then (DRY=1 only names them), REPORT=1 shows what has run
 	@PART='$(PART)' SINCE='$(SINCE)' DRY='$(DRY)' REPORT='$(REPORT)' plugin/dev/campaign.sh
 
-check: ## check types, lint rules, format and the Perl of the roles
+check: ## lint all code, and check its format and the types of the source
 	@plugin/dev/setup.sh check
 	@plugin/dev/check.sh
 

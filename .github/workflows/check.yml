@@ -16,8 +16,7 @@ jobs:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
       - uses: actions/setup-node@a0853c24544627f65ddf259abe73b1d18a591444 # v5.0.0
         with: { node-version: 24 }
-      - run: npm ci
-      - run: npm run types && npm run lint && npm run format
+      - run: sudo --preserve-env=PATH make check
       - run: sudo --preserve-env=PATH npm test
   full:
     needs: quick

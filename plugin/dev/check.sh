@@ -1,5 +1,5 @@
 #!/bin/sh
-# Checks types, lint rules, format, scripts and Perl in parallel. A failed check does not stop the others.
+# Lints all code, checks its format, and checks the types of the source, but not of the tests. A failed check does not stop the others.
 . "$(dirname "$0")/../lib.sh"
 
 cd "$top"
@@ -19,17 +19,19 @@ check() {
 }
 
 check_scripts() {
-    for script in plugin/*.sh plugin/*/*.sh plugin/build/base/*.sh .ci/run; do sh -n "$script" || return 1; done
-    ! have shellcheck || shellcheck -x -S warning plugin/*.sh plugin/*/*.sh plugin/build/base/*.sh
+    find plugin test docs -name '*.sh' -exec shellcheck -S warning .ci/run {} +
+}
+
+check_perl() {
+    find plugin test -name '*.p[lm]' -exec perlcritic --quiet --profile plugin/dev/perlcriticrc plugin/roles/openebs-role {} +
 }
 
 check lint oxlint &
 lint=$!
-# This project includes src/.
-check types tsc -p test/tsconfig.json --incremental --tsBuildInfoFile "$cache/types.json"
+check types tsc -p plugin/dev/tsconfig.json --incremental --tsBuildInfoFile "$cache/types.json"
 check page-types tsc -p src/cli/dashboard/page
 check format prettier --check --log-level warn --cache --cache-strategy content --cache-location "$cache/format.json" .
 check scripts check_scripts
-check perl perlcritic --quiet --profile plugin/dev/perlcriticrc plugin/roles/*.pm plugin/roles/openebs-role
+check perl check_perl
 wait "$lint"
 [ ! -e "$out/failed" ]

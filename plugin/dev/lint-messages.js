@@ -148,7 +148,7 @@ function comesFrom(context, node, fits, visited = new Set()) {
   return fits(node) || partsOf(context, node).some((part) => comesFrom(context, part, fits, visited));
 }
 
-/** Whether the name of a variable, a property or a function such as `messageOf` ends with one of the words. */
+/** Whether the name of a variable, a property or a function such as `messageOf` ends with such a word. */
 function isNamed(node, words) {
   const isGetter = node.type === 'CallExpression' && nameOf(node.callee).endsWith('Of');
   const word = lastWordOf(nameOf(isGetter ? node.callee : node));

@@ -27,6 +27,7 @@ refresh_lists() {
 
 want_check() {
     want 'have perlcritic' libperl-critic-perl 'checks the Perl of the roles'
+    want 'have shellcheck' shellcheck 'checks the scripts'
 }
 
 want_build() {

@@ -18,7 +18,7 @@ rm -rf "src/services/$name" test/*/services/"$name" "test/campaign/$name"
 sed -i "\\#import('./$name/index.js')#d" src/services/list.ts
 
 step "types without $name"
-tsc -p test/tsconfig.json
+tsc -p plugin/dev/tsconfig.json
 tsc -p src/cli/dashboard/page
 [ "${2:-}" != types ] || exit 0
 

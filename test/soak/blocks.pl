@@ -1,3 +1,4 @@
+#!/usr/bin/perl
 # Writes numbered, checksummed blocks to a file, and flushes each block before it acknowledges it. Or checks such a file.
 # usage: perl blocks.pl write FILE | check FILE ACKED
 #
@@ -11,7 +12,10 @@ use IO::Handle;
 my ($BLOCKS, $SIZE, $HEAD) = (4096, 4096, 64);
 my ($mode, $path, $acked) = @ARGV;
 
-sub block_of { return ($_[0] * 7919) % $BLOCKS }
+sub block_of {
+    my ($number) = @_;
+    return ($number * 7919) % $BLOCKS;
+}
 
 # Returns the 32-bit FNV-1a hash of a block's words.
 sub sum {
@@ -30,7 +34,7 @@ sub content {
 # Returns the number of the write that a block contains, or undef if it was never written. Dies if the block is damaged.
 sub number_in {
     my ($text, $index) = @_;
-    return undef if $text eq "\0" x $SIZE;
+    return if $text eq "\0" x $SIZE;
     my ($number, $sum) = substr($text, 0, $HEAD) =~ /\Ablock (\d+) (\d+) *\z/ or die "block $index has an invalid header\n";
     die "block $index contains write $number of another block\n" if block_of($number) != $index;
     my $body = substr $text, $HEAD;
@@ -56,11 +60,12 @@ sub read_block {
         return { index => $index, text => $text, why => $@ } if $try == 5;
         select undef, undef, undef, 0.05;
     }
+    return;
 }
 
 sysopen my $file, $path, O_RDWR | ($mode eq 'write' ? O_CREAT : 0) or die "cannot open $path: $!\n";
 my @found = map { read_block($file, $_) } 0 .. $BLOCKS - 1;
-my ($highest) = sort { $b <=> $a } map { ref $_ ? 0 : $_ // 0 } @found;
+my ($highest) = reverse sort { $a <=> $b } map { ref $_ ? 0 : $_ // 0 } @found;
 
 # A small ext4 has blocks of 1 KiB, so a power failure during a write of 4 KiB may leave some of them unchanged. No file system
 # promises more. So the write that was in progress may be incomplete, but no other.
@@ -76,7 +81,7 @@ for my $block (grep { ref } @found) {
     $found[$block->{index}] = $torn;
 }
 
-if ($mode eq 'check') {
+sub check {
     my @lost;
     for my $number (($acked > $BLOCKS ? $acked - $BLOCKS + 1 : 1) .. $acked) {
         my $now = $found[block_of($number)] // 0;
@@ -87,10 +92,13 @@ if ($mode eq 'check') {
     exit 0;
 }
 
+check() if $mode eq 'check';
+
 $| = 1;
 $SIG{TERM} = sub { exit 0 };
 print "begin $highest\n";
-for (my $number = $highest + 1; ; $number++) {
+my $number = $highest;
+while (++$number) {
     sysseek $file, block_of($number) * $SIZE, SEEK_SET or die "seek: $!\n";
     my $text = content($number);
     my $done = syswrite $file, $text;
