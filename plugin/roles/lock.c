@@ -32,6 +32,8 @@ enum { BLOCKLIST_SECONDS = 315360000, PING_MS = 3000, WATCH_SECONDS = 5, SILENCE
 enum { CMPXATTR_OP_EQ = 1, LOCK_MODE_EXCLUSIVE = 0, EBLOCKLISTED = ESHUTDOWN };
 #define LOCK_NAME "rbd_lock"
 #define MARK_ATTRIBUTE "openebs.writer"
+/* Commit 87e67408 has its mark here, with the same text. Its writers keep running through an upgrade. */
+#define FORMER_ATTRIBUTE "openebs.claim"
 
 /* The functions of Ceph's C interface. All its handles are pointers. */
 #define RADOS_FUNCTIONS(F) \
@@ -88,6 +90,8 @@ struct watch {
 static void *pool, *cluster, *opening;
 static char header[TEXT_BYTES];
 static struct mark own;
+/* The text of `own` without its client. */
+static char released[TEXT_BYTES];
 static int has_mark;
 /* Of the client that has opened the image last; NULL until the first one has. */
 static struct watch *watch;
@@ -101,12 +105,12 @@ static void find_real_functions(void)
     RBD_FUNCTIONS(FIND)
 }
 
-static int replace_mark(const char *before, const char *after)
+static int replace_mark(const char *attribute, const char *before, const char *after)
 {
     void *operation = ceph.rados_create_write_op();
     ceph.rados_write_op_assert_exists(operation);
-    ceph.rados_write_op_cmpxattr(operation, MARK_ATTRIBUTE, CMPXATTR_OP_EQ, before, strlen(before));
-    ceph.rados_write_op_setxattr(operation, MARK_ATTRIBUTE, after, strlen(after));
+    ceph.rados_write_op_cmpxattr(operation, attribute, CMPXATTR_OP_EQ, before, strlen(before));
+    ceph.rados_write_op_setxattr(operation, attribute, after, strlen(after));
     const int result = ceph.rados_write_op_operate(operation, pool, header, NULL, 0);
     ceph.rados_release_write_op(operation);
     return result;
@@ -115,10 +119,8 @@ static int replace_mark(const char *before, const char *after)
 /* Spares this client the blocklist, whose entries all daemons of Ceph keep. Call it only when no write is in progress. */
 static void release_mark(void)
 {
-    char text[TEXT_BYTES];
-    snprintf(text, sizeof text, "%s %" PRIu64, own.volume, own.epoch);
     if (has_mark)
-        replace_mark(own.text, text);
+        replace_mark(MARK_ATTRIBUTE, own.text, released);
     has_mark = 0;
 }
 
@@ -139,10 +141,10 @@ static void require(int result, const char *action)
         END(FAILED, "cannot %s: %s", action, strerror(-result));
 }
 
-static int read_mark(void *io, struct mark *mark)
+static int read_mark(void *io, const char *attribute, struct mark *mark)
 {
     memset(mark, 0, sizeof *mark);
-    const int result = ceph.rados_getxattr(io, header, MARK_ATTRIBUTE, mark->text, sizeof mark->text - 1);
+    const int result = ceph.rados_getxattr(io, header, attribute, mark->text, sizeof mark->text - 1);
     sscanf(mark->text, "%63s %" SCNu64 " %" SCNu64 " %127s", mark->volume, &mark->epoch, &mark->client.id, mark->client.address);
     return result == -ENODATA ? 0 : result;
 }
@@ -192,7 +194,7 @@ static uint64_t take_former_mark(struct mark *former, uint64_t lock_owner)
     if (lock_owner != former->client.id)
         END(FENCED, TAKEN_OVER);
     blocklist(&former->client);
-    const int result = replace_mark(former->text, own.text);
+    const int result = replace_mark(MARK_ATTRIBUTE, former->text, own.text);
     if (result == -ECANCELED)
         END(FENCED, TAKEN_OVER);
     require(result, "write to the header of the image");
@@ -200,12 +202,12 @@ static uint64_t take_former_mark(struct mark *former, uint64_t lock_owner)
     return former->client.id;
 }
 
-/* Returns the client that this has cut off; 0: none. */
-static uint64_t take_mark(void)
+/* Puts this text in place of the mark of an earlier writer. Returns the client that it has cut off; 0: none. */
+static uint64_t supersede(const char *attribute, const char *text)
 {
     for (;;) {
         struct mark last;
-        require(read_mark(pool, &last), "read the header of the image");
+        require(read_mark(pool, attribute, &last), "read the header of the image");
         /* Epochs begin again when another volume imports the image. */
         const int is_imported = strcmp(last.volume, own.volume) != 0;
         if ((is_imported || last.epoch >= own.epoch) && last.client.id != 0 && answers(&last.client))
@@ -217,13 +219,24 @@ static uint64_t take_mark(void)
         }
         if (last.client.id != 0)
             blocklist(&last.client);
-        const int result = replace_mark(last.text, own.text);
+        const int result = replace_mark(attribute, last.text, text);
         if (result == -ECANCELED)
             continue;
         require(result, "write to the header of the image");
-        has_mark = 1;
         return last.client.id;
     }
+}
+
+/* Returns the client that this has cut off; 0: none. */
+static uint64_t take_mark(void)
+{
+    struct mark former;
+    require(read_mark(pool, FORMER_ATTRIBUTE, &former), "read the header of the image");
+    /* The epoch stays there, so that a host that is not upgraded yet cannot come back with an earlier one. */
+    const uint64_t earlier = former.text[0] == '\0' ? 0 : supersede(FORMER_ATTRIBUTE, released);
+    const uint64_t last = supersede(MARK_ATTRIBUTE, own.text);
+    has_mark = 1;
+    return last != 0 ? last : earlier;
 }
 
 struct lock {
@@ -271,7 +284,7 @@ static void *watch_mark(void *argument)
         struct mark now;
         sleep(WATCH_SECONDS);
         pthread_mutex_lock(&watched->closing);
-        const int result = watched->has_ended ? -ENOENT : read_mark(watched->pool, &now);
+        const int result = watched->has_ended ? -ENOENT : read_mark(watched->pool, MARK_ATTRIBUTE, &now);
         /* The mark also tells it if somebody has cleared the blocklist. */
         const int is_lost = result == -EBLOCKLISTED || (result > 0 && strcmp(now.text, watched->mark.text) != 0);
         if (is_lost && !watched->has_ended) {
@@ -305,6 +318,7 @@ static void describe_own_mark(void *image)
     own.client.id = ceph.rados_get_instance_id(cluster);
     snprintf(own.client.address, sizeof own.client.address, "%s", address);
     snprintf(own.text, sizeof own.text, "%s %" PRIu64 " %" PRIu64 " %s", volume, own.epoch, own.client.id, address);
+    snprintf(released, sizeof released, "%s %" PRIu64, volume, own.epoch);
     free(address);
 }
 

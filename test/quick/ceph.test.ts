@@ -10,13 +10,14 @@ import { beforeAll, expect, it, onTestFinished } from 'vitest';
 import { z } from 'zod';
 import { type DeviceSpec } from '../../src/dataplane/access/access.js';
 import { createRbdAccess } from '../../src/dataplane/access/rbd-access.js';
-import { imageSpec } from '../../src/dataplane/pools/ceph/client/ceph.js';
+import { imageSpec, poolArguments } from '../../src/dataplane/pools/ceph/client/ceph.js';
 import { createHostPaths } from '../../src/dataplane/host-paths.js';
 import type { Mounter } from '../../src/dataplane/mounts/mounter.js';
 import { createRoleContainers } from '../../src/dataplane/roles/role-container.js';
 import { imageOf } from '../../src/dataplane/pools/ceph/names.js';
 import type { Engine } from '../../src/docker/engine.js';
 import { ctx } from '../fakes/volume-host.js';
+import { filesOf } from '../formats/samples.js';
 import { startLocalRole } from '../support/ceph-client.js';
 import { execOk } from '../support/exec.js';
 import { type SmallCeph, startSmallCeph } from '../support/small-ceph.js';
@@ -33,7 +34,7 @@ beforeAll(async () => {
 }, 1_200_000);
 
 /** Attaches the volume as a new host does, and returns its device. */
-function attach(epoch: number): Promise<string> {
+function attach(epoch: number, volumeId = VOLUME): Promise<string> {
   const root = mkdtempSync(join(tmpdir(), 'host-'));
   const paths = createHostPaths(root, root);
   const engine = stub<Engine>({
@@ -52,12 +53,12 @@ function attach(epoch: number): Promise<string> {
     drainSeconds: 1,
   });
   onTestFinished(async () => {
-    await access.detach(ctx, VOLUME);
+    await access.detach(ctx, volumeId);
     rmSync(root, { recursive: true });
   });
   const volume = {
     volume: 'db',
-    volumeId: VOLUME,
+    volumeId,
     pool: 'ceph',
     sizeBytes: 2 ** 22,
     sectorBytes: 512,
@@ -97,3 +98,24 @@ it('a takeover keeps the data, blocklists the former user for ten years, and nev
   await expect(attach(1)).rejects.toThrow('is using the volume');
   expect(await read(device)).toBe('second');
 });
+
+it.each(['87e67408', '6464414f'])(
+  'the mark of a writer of commit %s keeps its epoch, and gets it blocklisted',
+  async (commit) => {
+    const [sample] = filesOf(commit, 'ceph/writer-mark.txt').values();
+    const [attribute = '', mark = ''] = String(sample).split('\n');
+    const [volumeId = '', epoch, , address = ''] = mark.split(' ');
+    const image = imageSpec(ceph.pool, imageOf(volumeId));
+    await ceph.client.rbd(ctx, ceph.pool, ['create', '--size=4M', image]);
+    const { id } = JSON.parse(await ceph.client.rbd(ctx, ceph.pool, ['info', '--format=json', image])) as {
+      id: string;
+    };
+    const write = ['rados', ...poolArguments(ceph.pool), 'setxattr', `rbd_header.${id}`, attribute, mark];
+    expect(await ceph.client.run(ctx, ceph.pool, write)).toMatchObject({ code: 0 });
+
+    await expect(attach(Number(epoch) - 1, volumeId)).rejects.toThrow('another host has taken over');
+    expect(await blocklist()).not.toHaveProperty([address]);
+    await attach(Number(epoch) + 1, volumeId);
+    expect(await blocklist()).toHaveProperty([address]);
+  },
+);
