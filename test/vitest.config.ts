@@ -38,7 +38,14 @@ export default defineConfig({
       reportsDirectory: 'build/coverage',
     },
     projects: [
-      { test: { ...withoutHosts, name: 'unit', include: ['test/unit/**/*.test.ts'] } },
+      {
+        test: {
+          ...withoutHosts,
+          name: 'unit',
+          include: ['test/unit/**/*.test.ts'],
+          setupFiles: process.env['RECORD_SAMPLES'] === undefined ? [] : ['test/formats/record-writes.ts'],
+        },
+      },
       {
         test: {
           ...withoutHosts,
