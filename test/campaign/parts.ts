@@ -177,6 +177,7 @@ export const coveredByNone = [
   'plugin/dev/perlcriticrc',
   'plugin/dev/setup.sh',
   'plugin/dev/test.sh',
+  'plugin/dev/tsconfig.json',
   'plugin/dev/up.sh',
 ];
 

@@ -95,7 +95,8 @@ function splitNames(source: string): string {
 }
 
 it('uses no private word in the names and comments of the code', () => {
-  const files = globSync('{src,plugin}/**/*.{ts,tsx,js,c,h,pm,sh}');
+  // Migrations name the fields of the past.
+  const files = globSync('{src,plugin}/**/*.{ts,tsx,js,c,h,pm,sh}', { exclude: ['**/migrations.ts'] });
   expect(files.length).toBeGreaterThan(500);
   const found = files.flatMap((file) => {
     const words = splitNames(`${file}\n${readFileSync(file, 'utf8')}`);
