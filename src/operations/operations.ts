@@ -22,7 +22,7 @@ import {
   type OperationRequest,
 } from './operation.js';
 import { ResultExpiry } from './results.js';
-import { canceledInPlaceOf } from './unreadable.js';
+import { canceledInPlaceOf, type UnreadableOperation } from './unreadable.js';
 
 export interface OperationsDeps {
   /** This host. */
@@ -187,15 +187,16 @@ export class Operations {
 
   /**
    * Asks the host of the operation to stop it and to clean up. If that host was removed from the cluster,
-   * ends the operation at once. An operation whose record cannot be read ends without its `undo`.
+   * ends the operation at once. An operation whose record is missing or unreadable ends without its `undo`.
    * @throws `not_found`; `conflict` if it has ended, or has passed its point of no return
    */
   async cancel(ctx: Ctx, id: string): Promise<OperationRecord> {
     const entry = await this.#findEntry(ctx, id);
-    const isUnreadable = entry !== null && records.operation.decodeOrNull(entry) === null;
-    if (isUnreadable && entry.key === keys.operation(id)) return this.#cancelUnreadable(ctx, id, entry);
-    // An operation without a record cannot free its volumes itself after a restart.
-    if (entry === null || isUnreadable) await this.freeVolumes(ctx, id);
+    if (entry?.key !== keys.operation(id) || records.operation.decodeOrNull(entry) === null) {
+      const reserved = await this.#reservedBy(ctx, id);
+      if (reserved.length > 0 || entry?.key === keys.operation(id))
+        return this.#cancelUnreadable(ctx, { id, entry, reserved });
+    }
     const operation = await this.get(ctx, id);
     if (operation.state === 'running' && !this.#deps.records.isOfCluster(operation.node))
       return this.#endWithoutHost(ctx, operation);
@@ -297,8 +298,9 @@ export class Operations {
    * Replaces the record, and does not just free the volumes: a step may still be writing to them. The runner
    * of its host first ends that step.
    */
-  async #cancelUnreadable(ctx: Ctx, id: string, entry: Entry): Promise<OperationRecord> {
-    const operation = canceledInPlaceOf(this.#deps, { id, entry, reserved: await this.#reservedBy(ctx, id) });
+  async #cancelUnreadable(ctx: Ctx, unreadable: UnreadableOperation): Promise<OperationRecord> {
+    const { entry, id } = unreadable;
+    const operation = canceledInPlaceOf(this.#deps, unreadable);
     if (!(await this.#write(ctx, operation, entry))) return this.cancel(ctx, id);
     if (!this.#deps.records.isOfCluster(operation.node)) return this.#endWithoutHost(ctx, operation);
     await this.cancelChildren(ctx, id);

@@ -1,14 +1,18 @@
-/** Makes the record that ends an operation whose own record cannot be read. */
+/** Operations whose record is missing or cannot be read. Their volumes stay reserved until a user cancels. */
+import { keys } from '../cluster/state/keys.js';
 import { newOperationRecord } from '../cluster/state/operation-record.js';
 import { type OperationRecord, records, type VolumeRecord } from '../cluster/state/records.js';
-import type { Entry } from '../cluster/state/state.js';
+import type { Entry, State } from '../cluster/state/state.js';
+import type { UnreadableRecord } from '../cluster/state/unreadable-records.js';
+import type { Ctx } from '../context.js';
 import { AppError } from '../errors.js';
 import { asObject, asText, parseJson } from '../lib/json.js';
 import type { VolumeRecords } from '../volumes/records/volume-records.js';
 
-interface UnreadableOperation {
+export interface UnreadableOperation {
   readonly id: string;
-  readonly entry: Entry;
+  /** Null if the record is missing. */
+  readonly entry: Entry | null;
   /** The volumes that it has reserved. */
   readonly reserved: readonly VolumeRecord[];
 }
@@ -21,16 +25,34 @@ interface ThisHost {
 const NOT_UNDONE =
   'its record could not be read, so nothing was undone: check its volumes, and repeat its command';
 
+/** Returns the operations that have reserved a volume, and have no record that would ever free it. */
+export async function findMissingOperations(
+  ctx: Ctx,
+  state: State,
+  known: VolumeRecords,
+): Promise<UnreadableRecord[]> {
+  const missing = new Set<string>();
+  for (const { name, reservation } of known.volumes()) {
+    if (reservation === undefined) continue;
+    const key = keys.operation(reservation.operation);
+    if ((await state.get(ctx, key)) !== null) continue;
+    // An operation frees its volumes before its record goes, but the cache may not know that yet.
+    if ((await known.fetchRecord(ctx, name))?.reservation?.operation === reservation.operation)
+      missing.add(key);
+  }
+  return Array.from(missing, (key) => ({ key, kind: 'operation', cause: 'missing' }));
+}
+
 /**
- * The result names no step, so no `undo` runs. With a wrong step or checkpoint, that could take back work
- * that had succeeded.
+ * Returns the record that ends such an operation. It names no step, so no `undo` runs. With a wrong step or
+ * checkpoint, that could take back work that had succeeded.
  * @throws `conflict` if another host runs it with a newer version, and so can cancel it properly
  */
 export function canceledInPlaceOf(
   host: ThisHost,
   { entry, id, reserved }: UnreadableOperation,
 ): OperationRecord {
-  const stored = asObject(parseJson(entry.value));
+  const stored = asObject(parseJson(entry?.value ?? ''));
   const { reservation } = reserved[0] ?? {};
   const node = asText(stored['node']) || (reservation?.node ?? host.node);
   const isNewer = Number(stored['schema']) > records.operation.format.schema;

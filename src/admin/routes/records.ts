@@ -8,6 +8,7 @@ import {
 import type { Ctx } from '../../context.js';
 import type { VolumeRecords } from '../../volumes/records/volume-records.js';
 import { get } from '../route.js';
+import { findMissingOperations } from '../../operations/unreadable.js';
 
 export interface UnreadableRecordMessage extends UnreadableRecord {
   /** For an operation: the names of the volumes that it has reserved. */
@@ -25,7 +26,10 @@ export function recordRoutes(ctx: Ctx, sources: RecordSources, records: VolumeRe
       // Only keys, and no value.
       isReadOnly: true,
       async handle(): Promise<{ records: UnreadableRecordMessage[] }> {
-        const found = await findUnreadableRecords(ctx, sources);
+        const found = [
+          ...(await findUnreadableRecords(ctx, sources)),
+          ...(await findMissingOperations(ctx, sources.state, records)),
+        ];
         return { records: found.map((record) => ({ ...record, volumes: reservedBy(record.key) })) };
       },
     }),

@@ -6,6 +6,11 @@ import { about, type Documents, type Finding, wrong } from './finding.js';
 import { few } from '../../lib/text.js';
 
 const UPGRADE = 'upgrade the plugin on this host';
+const CAUSES: Readonly<Record<UnreadableRecord['cause'], string>> = {
+  damaged: 'is damaged',
+  missing: 'is missing',
+  newer: 'was written by a newer version of the plugin',
+};
 
 export function* unreadableRecordFindings({ unreadable }: Documents): Generator<Finding> {
   for (const record of unreadable?.records ?? []) {
@@ -14,7 +19,7 @@ export function* unreadableRecordFindings({ unreadable }: Documents): Generator<
     const isOperation = record.key.startsWith(keys.unfinishedOperations);
     const finding = isOperation ? aboutOperation(record) : aboutRecord(record);
     // A host with the newer version can read it.
-    yield record.isNewer ? { ...finding, isLocal: true } : finding;
+    yield record.cause === 'newer' ? { ...finding, isLocal: true } : finding;
   }
 }
 
@@ -26,8 +31,8 @@ function aboutOperation(record: UnreadableRecordMessage): Finding {
     { volumes: record.volumes },
     wrong(
       `operation ${id}`,
-      `its record ${causeOf(record)}${reserved}`,
-      record.isNewer ? `${UPGRADE}, or end the operation: ${cancel}` : cancel,
+      `its record ${CAUSES[record.cause]}${reserved}`,
+      record.cause === 'newer' ? `${UPGRADE}, or end the operation: ${cancel}` : cancel,
       'its volumes get no snapshots or backups, and cannot be changed or removed',
     ),
   );
@@ -36,12 +41,8 @@ function aboutOperation(record: UnreadableRecordMessage): Finding {
 function aboutRecord(record: UnreadableRecord): Finding {
   return wrong(
     `record ${record.key}`,
-    `this ${record.kind} record ${causeOf(record)}`,
-    record.isNewer ? UPGRADE : 'repair it: docker openebs explain a-record-is-damaged',
+    `this ${record.kind} record ${CAUSES[record.cause]}`,
+    record.cause === 'newer' ? UPGRADE : 'repair it: docker openebs explain a-record-is-damaged',
     'the plugin skips it, or refuses the commands that need it',
   );
-}
-
-function causeOf({ isNewer }: UnreadableRecord): string {
-  return isNewer ? 'was written by a newer version of the plugin' : 'is damaged';
 }

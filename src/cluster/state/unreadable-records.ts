@@ -17,8 +17,8 @@ export interface UnreadableRecord {
   readonly key: string;
   /** The name of its format, such as `repository`. */
   readonly kind: string;
-  /** A newer version of the plugin has written it. Otherwise it is damaged. */
-  readonly isNewer: boolean;
+  /** `newer`: a newer version of the plugin has written it. `missing`: another record needs it. */
+  readonly cause: 'damaged' | 'missing' | 'newer';
 }
 
 export interface RecordSources {
@@ -54,13 +54,15 @@ export async function findUnreadableRecords(
 }
 
 function unreadableAmong(entries: readonly Entry[], format: Format<object>): UnreadableRecord[] {
-  return entries.flatMap((entry) => {
+  return entries.flatMap((entry): UnreadableRecord[] => {
     try {
       if (!readable.has(entry)) format.decode(entry.value, entry.key);
       readable.add(entry);
       return [];
     } catch (reason) {
-      return { key: entry.key, kind: format.name, isNewer: hasCode(reason, 'conflict') };
+      return [
+        { key: entry.key, kind: format.name, cause: hasCode(reason, 'conflict') ? 'newer' : 'damaged' },
+      ];
     }
   });
 }

@@ -15,6 +15,7 @@ import type { State } from '../../../src/cluster/state/state.js';
 import type { VolumeRecords } from '../../../src/volumes/records/volume-records.js';
 import { createMemoryState } from '../../fakes/memory-state.js';
 import { createVolumeHost, ctx, type VolumeHost, type VolumeProcess } from '../../fakes/volume-host.js';
+import { findMissingOperations } from '../../../src/operations/unreadable.js';
 
 const checkpoint = z.object({ count: z.int().default(0), note: z.string().optional() });
 type Checkpoint = z.infer<typeof checkpoint>;
@@ -310,7 +311,7 @@ it.each(['its runner', 'a cancellation'])(
     await first.reached;
     await memory.transact(ctx, { if: [], then: [{ delete: keys.operation(id) }] });
     if (who === 'its runner') first.goOn();
-    else await expect(two.operations.cancel(ctx, id)).rejects.toMatchObject({ code: 'not_found' });
+    else await two.operations.cancel(ctx, id);
     await vi.waitFor(expectFree, { timeout: 20_000 });
   },
 );
@@ -434,6 +435,30 @@ describe('a record that cannot be read', () => {
     expect(await two.operations.cancel(ctx, id)).toMatchObject({ state: 'canceled' });
     await expectFree();
   });
+
+  it.each([null, '{"schema":1,"id'])(
+    'with the result %j is found by its reservation, and canceled',
+    async (result) => {
+      const known = recordsOf.get('two')!;
+      const volume = (await known.fetchRecord(ctx, 'db'))!;
+      const second = pauseIn('second');
+      const running = await begin();
+      await second.reached;
+      await expect.poll(() => known.volume('db')?.reservation?.operation).toBe(running);
+      expect(await findMissingOperations(ctx, memory, known)).toEqual([]);
+      second.goOn();
+      await until(running, { state: 'succeeded' });
+      await known.reserve(ctx, volume, { operation: 'lost', kind: 'polish', node: 'one', hold: 'none' });
+      if (result !== null)
+        await memory.transact(ctx, { if: [], then: [{ put: keys.operationResult('lost'), value: result }] });
+      expect(await findMissingOperations(ctx, memory, known)).toMatchObject([
+        { key: keys.operation('lost') },
+      ]);
+      await two.operations.cancel(ctx, 'lost');
+      await until('lost', { state: 'canceled', subject: 'db' });
+      await expectFree();
+    },
+  );
 
   it('of a newer version is canceled only by its own host', async () => {
     const second = pauseIn('second');

@@ -85,9 +85,9 @@ const cases: readonly Case[] = [
       ...well,
       unreadable: {
         records: [
-          { key: '/openebs/operations/unfinished/1a', kind: 'operation', isNewer: false, volumes: ['db'] },
-          { key: '/openebs/repositories/far', kind: 'repository', isNewer: true, volumes: [] },
-          { key: '/openebs/volumes/old', kind: 'volume', isNewer: false, volumes: [] },
+          { key: '/openebs/operations/unfinished/1a', kind: 'operation', cause: 'damaged', volumes: ['db'] },
+          { key: '/openebs/repositories/far', kind: 'repository', cause: 'newer', volumes: [] },
+          { key: '/openebs/volumes/old', kind: 'volume', cause: 'damaged', volumes: [] },
         ],
       },
     },
