@@ -162,6 +162,7 @@ export class ProjectService implements ProjectRequests {
       const { damaged } = await deps.store.list(project);
       if (!damaged.includes(snapshot))
         return removeSnapshot(ctx, deps, await deps.store.getComplete(project, snapshot));
+      await deps.store.rejectIfNewer(project, snapshot);
       await deps.store.delete(project, snapshot);
       await releaseImages(ctx, deps, project);
     });

@@ -188,6 +188,12 @@ export class ProjectStore {
     });
   }
 
+  /** @throws `conflict` if a newer version of the plugin has written it: `list` counts that as damaged */
+  async rejectIfNewer(project: string, name: string): Promise<void> {
+    const text = await this.#text(project, fileOf(name));
+    manifestFormat.decodeToReplace(text, `snapshot ${name} of project ${project}`);
+  }
+
   /** Deletes a manifest if it exists. */
   delete(project: string, name: string): Promise<void> {
     return rm(this.#pathOf(project, fileOf(name)), { force: true });

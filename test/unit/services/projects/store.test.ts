@@ -38,3 +38,18 @@ it('writes files of one project that overlap in time', async () => {
   await Promise.all([write(5), files.projects().then(() => write(5)), write(3)]);
   expect(await files.findState('shop')).toEqual(state);
 });
+
+it('tells the manifest of a newer version from a damaged one, which a user may remove', async () => {
+  const directory = mkdtempSync(join(tmpdir(), 'manifests-'));
+  onTestFinished(() => {
+    rmSync(directory, { recursive: true });
+  });
+  mkdirSync(join(directory, 'shop'));
+  writeFileSync(join(directory, 'shop/snapshot-newer.json'), '{"schema":99}');
+  writeFileSync(join(directory, 'shop/snapshot-damaged.json'), '{"schema":1}');
+  const store = new ProjectStore(directory);
+  await store.rejectIfNewer('shop', 'damaged');
+  await expect(store.rejectIfNewer('shop', 'newer')).rejects.toThrow(
+    'snapshot newer of project shop was written by a newer',
+  );
+});
