@@ -79,6 +79,9 @@ export class Export {
   /** This is the point of no return. Afterwards the copies are final. */
   async removeContainers(ctx: Ctx): Promise<void> {
     const users = saveAll(await this.#findUsers(ctx, { rejectsOthers: false }));
+    // If the operation is ended by force, containers must not start on an empty local volume.
+    const danger = `its unprotect has not finished, so its data may be in NAME.from-openebs-${this.#operation.id}, and its volumes in the trash`;
+    await this.#users.suspend(ctx, users, danger);
     await this.#users.remove(ctx, users, this.#names());
     // Somebody may have started a container since the comparison.
     await this.#whileStopped(ctx, async (pair) => {

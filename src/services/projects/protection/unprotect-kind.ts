@@ -15,6 +15,7 @@ import { setPaths } from '../sending/path-mounts.js';
 export const PROJECT_UNPROTECT = 'project unprotect';
 
 const REMOVING = 'preparing the switch';
+const ENDING = 'ending the protection';
 
 export function unprotectKind(deps: ProjectDeps, imports: Imports): OperationKind<ExportPlan> {
   return {
@@ -44,10 +45,12 @@ export function unprotectKind(deps: ProjectDeps, imports: Imports): OperationKin
         retry: RETRY_ALWAYS,
         run: (ctx, operation) => imports.exportOf(operation).replaceVolumes(ctx),
       },
-      { name: 'ending the protection', run: (ctx, operation) => endProtection(ctx, deps, operation) },
+      { name: ENDING, run: (ctx, operation) => endProtection(ctx, deps, operation) },
     ],
     async undo(ctx, operation) {
       if (!operation.hasReached(REMOVING)) await imports.exportOf(operation).undo(ctx);
+      // All data is back by then.
+      else if (operation.hasReached(ENDING)) await operation.containers.resume(ctx);
     },
   };
 }
