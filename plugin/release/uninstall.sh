@@ -98,6 +98,9 @@ check_purge() {
 converted_projects() {
     {
         grep -Els '"(converted":\["|conversions":\[\{|overrideFile":)' "${data_dir:-$state_dir}"/projects/*/state.json | sed 's,/state.json$,,; s,.*/,,'
+        # The first line of an override file of commit 87e67408, in the copy that the definition has.
+        first_line=$(printf '# Written by "docker openebs project protect"' | base64 -w0)
+        grep -Fls "$first_line" "${data_dir:-$state_dir}"/projects/*/definition.json | sed 's,/definition.json$,,; s,.*/,,'
         field_of_paths project
     } | sort -u | paste -s -d ' ' -
 }

@@ -13,12 +13,12 @@ import type { OverrideFile } from '../model/state.js';
 const FIRST_LINE = '# Written by "docker openebs project protect"';
 const MAX_FILE_BYTES = 2 ** 20;
 
-/** For a project whose state no longer lists its directories. */
-const UNKNOWN_DIRECTORIES = [
-  'For each link PATH that leads to /proc/moved-to-openebs-volume/VOLUME:',
-  `  ${copyCommand({ path: 'PATH', volume: 'VOLUME' })}`,
-  'If the override file gives volumes "driver: openebs", add that to your own Compose file: these volumes stay.',
-];
+type Directory = OverrideFile['directories'][number];
+
+/** For a project whose state no longer lists its directories. As it stands, its copy fails. */
+const UNKNOWN_DIRECTORY: Directory = { path: 'PATH', volume: 'VOLUME' };
+const WHICH_DIRECTORIES =
+  'Repeat the lines with PATH and VOLUME for each link PATH that leads to /proc/moved-to-openebs-volume/VOLUME.';
 
 /**
  * @param known what the protection of the project says
@@ -37,23 +37,35 @@ export async function rejectIfOverridden(
     const now = await userDisk.readFile(ctx, file, MAX_FILE_BYTES);
     if (now !== null && textOf(now).startsWith(FIRST_LINE)) files.push(file);
   }
-  const copies: string[] = [];
-  for (const directory of known?.directories ?? [])
-    if ((await userDisk.kindOf(ctx, directory.path)) !== 'directory') copies.push(copyCommand(directory));
-  if (files.length + copies.length === 0) return;
+  // While the file exists, the volumes have the data, whatever is at the paths.
+  const directories: Directory[] = known === undefined && files.length > 0 ? [UNKNOWN_DIRECTORY] : [];
+  for (const one of known?.directories ?? [])
+    if (files.length > 0 || (await userDisk.kindOf(ctx, one.path)) !== 'directory') directories.push(one);
+  if (files.length + directories.length === 0) return;
+  const commands = [
+    `docker compose --project-name ${project} stop`,
+    ...directories.flatMap(copyCommands),
+    ...files.map((file) => `rm ${forShell(file)}`),
+  ];
   throw new AppError('conflict', [
-    `project ${project} gets its volumes from an override file of an earlier version, so "unprotect" cannot return its data by itself. Nothing was changed. Run as root:`,
-    `  docker compose --project-name ${project} stop`,
-    ...(known ? copies.map((command) => `  ${command}`) : UNKNOWN_DIRECTORIES),
-    ...files.map((file) => `  rm ${forShell(file)}`),
+    `project ${project} gets its volumes from an override file of an earlier version, so "unprotect" cannot return its data by itself. Nothing was changed.`,
+    'If that file mounts a volume that these commands do not copy, first add that mount to your own Compose file.',
+    ...(known ? [] : [`So too for each "driver: openebs" in it. ${WHICH_DIRECTORIES}`]),
+    'Run as root:',
+    // After a failure, the file must stay.
+    ...commands.map((command) => `  ${command} &&`),
     `  docker openebs project unprotect ${project}`,
-    `Then start the project as you always do, in ${deployment.source.directory}, without that file. When it works, remove the volumes that you have copied.`,
+    `Then run "docker compose up -d" in ${deployment.source.directory}, without that file. When the project works, remove the volumes that you have copied, and the links NAME.~1~.`,
   ]);
 }
 
-/** The directory gets its name only when it is complete, so an interrupted copy does not count. */
-function copyCommand(directory: OverrideFile['directories'][number]): string {
-  const [copy, link] = [forShell(`${directory.path}.from-openebs`), forShell(directory.path)];
-  const mounts = `-v ${forShell(directory.volume)}:/from:ro -v ${copy}:/to`;
-  return `docker run --rm ${mounts} busybox cp -a /from/. /to && rm -f ${link} && mv -T ${copy} ${link}`;
+/** What is at the path is set aside, and only when the copy is complete. */
+function copyCommands({ path, volume }: Directory): string[] {
+  const [name, copy] = [forShell(volume), forShell(`${path}.from-openebs`)];
+  return [
+    // `docker run` would create a missing volume, and copy nothing.
+    `docker volume inspect ${name} >/dev/null && rm -rf ${copy}`,
+    `docker run --rm -v ${name}:/from:ro -v ${copy}:/to busybox cp -a /from/. /to`,
+    `sync -f ${copy} && mv -T --backup=numbered ${copy} ${forShell(path)}`,
+  ];
 }

@@ -150,6 +150,11 @@ export class Protections {
       throw new AppError('conflict', `project ${project} is not protected`);
     const stored = await definitions.capture(ctx, project);
     if (stored) await rejectIfOverridden(ctx, this.#projects.deps, stored, protection?.overrideFile);
+    else if (protection?.overrideFile ?? protection?.converted.some((key) => !key.startsWith('/')))
+      throw new AppError(
+        'conflict',
+        `the plugin has no readable definition of project ${project}, so it cannot tell which data to return: run "docker compose up -d" in its directory, and repeat the command`,
+      );
     const places = stored ? await tracker.placesOf(ctx, stored) : [];
     const converted = places.filter(
       ({ key, kind }) => kind === 'volume' && protection?.converted.includes(key),

@@ -62,6 +62,16 @@ it('refuses with the steps that are left, until the directory is back and the fi
   expect(protection.converted).toEqual(['shop_cache']);
 });
 
+it('copies a volume also over a directory that somebody has put at its path, and stops at a failure', async () => {
+  directories.push('/srv/my shop/data');
+  const error = (await check(protection.overrideFile).catch((reason: unknown) => reason)) as Error;
+  const commands = error.message.split('\n').filter((line) => line.startsWith('  '));
+  expect(commands.join('\n')).toMatch(/-v shop_data:\/from[^]*--backup=numbered[^]*rm '.*override.yaml'/);
+  expect(commands.filter((line) => !line.endsWith(' &&'))).toEqual([
+    '  docker openebs project unprotect shop',
+  ]);
+});
+
 it('refuses by the file alone if the state has lost its conversions', async () => {
   await expect(check(undefined)).rejects.toThrow('/proc/moved-to-openebs-volume/VOLUME');
 });

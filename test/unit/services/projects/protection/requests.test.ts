@@ -18,6 +18,7 @@ let host: BareSteps;
 /** The operation that runs, of whichever kind the code asks for. */
 let running: { readonly id: string; readonly node: string; readonly parameters: object }[];
 let places: Place[];
+let hasDefinition: boolean;
 let imports: Imports;
 let protections: Protections;
 
@@ -25,6 +26,7 @@ beforeEach(() => {
   host = new BareSteps();
   running = [];
   places = [];
+  hasDefinition = true;
   const { engine, volumes } = host;
   engine.statusOf = (name) => (engine.volumes.has(name) ? {} : { id: volumes.get(name)?.id ?? '' });
   const core = stub<Core>({
@@ -47,7 +49,8 @@ beforeEach(() => {
       ...core,
       store: stub<ProjectDeps['store']>({ findState: () => Promise.resolve(host.state) }),
       definitions: stub<ProjectDeps['definitions']>({
-        capture: () => Promise.resolve(stub({ containers: [], deployment: stub({ files: [] }) })),
+        capture: () =>
+          Promise.resolve(hasDefinition ? stub({ containers: [], deployment: stub({ files: [] }) }) : null),
       }),
       tracker: stub<ProjectDeps['tracker']>({ placesOf: () => Promise.resolve(places) }),
     }),
@@ -82,6 +85,15 @@ it.each([
   running = [{ id: 'earlier', node, parameters: { project } }];
   protect();
   expect(await protections.unprotect(ctx, 'shop')).toBe(isFollowed ? 'earlier' : 'new');
+});
+
+it('does not end a protection whose converted volumes it cannot tell', async () => {
+  protect('cache');
+  host.addVolume('cache', '');
+  hasDefinition = false;
+  await expect(protections.planRemoval(ctx, 'shop')).rejects.toThrow(
+    'no readable definition of project shop',
+  );
 });
 
 it('copies back only the volumes that it has made, that exist, and that no local volume hides', async () => {
