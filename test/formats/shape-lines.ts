@@ -1,6 +1,6 @@
 /** Describes a stored shape as lines of text, and finds the changes that need a migration. */
 import { z } from 'zod';
-import { asList, asObject } from '../../src/lib/json.js';
+import { asList, asObject, type JsonObject } from '../../src/lib/json.js';
 
 const LIMITS = [
   'format',
@@ -12,6 +12,8 @@ const LIMITS = [
   'minimum',
   'maximum',
   'exclusiveMinimum',
+  'exclusiveMaximum',
+  'multipleOf',
 ];
 const REQUIRED = ' is required';
 
@@ -23,6 +25,11 @@ export function linesOf(shape: z.ZodType, path = ''): string[] {
 
 function describe(schema: unknown, path: string): string[] {
   const fields = asObject(schema);
+  // Another default gives what is stored another meaning.
+  if ('default' in fields) {
+    const { default: value, ...rest } = fields;
+    return [`${path} defaults to ${JSON.stringify(value)}`, ...describe(rest, path)];
+  }
   const alternatives = ['anyOf', 'oneOf', 'allOf'].flatMap((name) => asList(fields[name]));
   if (alternatives.length > 0)
     return alternatives.flatMap((one) => describe(one, path + variantOf(one, alternatives)));
@@ -36,12 +43,19 @@ function describe(schema: unknown, path: string): string[] {
   const entries = asObject(fields['additionalProperties']);
   return [
     ...types.map((type) => `${path}: ${type}${limits}`),
+    ...unknownFieldsOf(fields).map((what) => `${path} ${what} unknown fields`),
+    ...('propertyNames' in fields ? describe(fields['propertyNames'], `${path}{key}`) : []),
     ...asList(fields['required']).map((name) => `${path}.${String(name)}${REQUIRED}`),
     ...properties.flatMap(([name, inner]) => describe(inner, `${path}.${name}`)),
     ...asList(fields['prefixItems']).flatMap((inner, index) => describe(inner, `${path}[${String(index)}]`)),
     ...('items' in fields && fields['items'] !== false ? describe(fields['items'], `${path}[]`) : []),
     ...(Object.keys(entries).length > 0 ? describe(entries, `${path}.*`) : []),
   ];
+}
+
+function unknownFieldsOf({ additionalProperties, properties }: JsonObject): string[] {
+  if (properties === undefined || additionalProperties === false) return [];
+  return additionalProperties === undefined ? ['accepts'] : ['accepts', 'keeps'];
 }
 
 /** Tells the objects of a union apart, by the value of their first fixed field or else by their place. */

@@ -26,6 +26,7 @@ const shapes = [
   })),
 ];
 
+const NAMES = join(SHAPES, '../names.txt');
 const fileOf = (name: string) => `${name.toLowerCase().replaceAll(' ', '-')}.txt`;
 
 it.each(shapes)('$name changes only with a new version and a migration', async ({ lines, name, schema }) => {
@@ -44,6 +45,19 @@ it.each(shapes)('$name changes only with a new version and a migration', async (
 it('no format and no kind of operation is removed or renamed', () => {
   const declared = shapes.map(({ name }) => fileOf(name));
   expect(readdirSync(SHAPES).filter((file) => !declared.includes(file))).toEqual([]);
+});
+
+it('no key and no file gets another name', async () => {
+  const patterns = [
+    /`(\$\{(?:keys\.)?(?:root|transient)\}[\w/-]+)/g,
+    /path\.join\((state, '[^)]+')\)/g,
+    /const \w+ = '((?:\/var\/lib\/openebs\/)?[\w-]+\.json)';/g,
+  ];
+  const source = [...readSources().values()].join('');
+  const found = patterns.flatMap((pattern) => Array.from(source.matchAll(pattern), ([, name = '']) => name));
+  const former = readFileSync(NAMES, 'utf8').trimEnd().split('\n');
+  expect(former.filter((name) => name !== '' && !found.includes(name))).toEqual([]);
+  await expect([...new Set(found)].toSorted().join('\n') + '\n').toMatchFileSnapshot(NAMES);
 });
 
 it('the source stores no JSON without a format', () => {
@@ -67,6 +81,7 @@ describe('a change of a shape', () => {
     ['another type', withItem({ size: z.string() })],
     ['a narrower limit', withItem({ size: z.int().min(5) })],
     ['a pattern', former.extend({ name: z.string().regex(/^a/) })],
+    ['an object that rejects unknown fields', former.strict()],
     ['a value less', withItem({ state: z.enum(['on']) })],
   ])('by %s needs a migration', (_, changed) => {
     expect(breakingChanges(linesOf(former), linesOf(changed))).not.toEqual([]);
