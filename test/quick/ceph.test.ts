@@ -1,21 +1,26 @@
 /**
- * A takeover on a real Ceph, with the real initiators. They run without Docker: test/campaign/ceph/ has the
- * cases with hosts.
+ * A takeover on a real Ceph, with the real initiators, and the key that hosts get. They run without Docker:
+ * test/campaign/ceph/ has the cases with hosts.
  */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { open } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { beforeAll, expect, it, onTestFinished } from 'vitest';
+import { beforeAll, expect, it, onTestFinished, vi } from 'vitest';
 import { z } from 'zod';
 import { type DeviceSpec } from '../../src/dataplane/access/access.js';
 import { createRbdAccess } from '../../src/dataplane/access/rbd-access.js';
-import { imageSpec, poolArguments } from '../../src/dataplane/pools/ceph/client/ceph.js';
+import type { Link } from '../../src/cluster/link/link.js';
+import { keys } from '../../src/cluster/state/keys.js';
+import { type CephPool, imageSpec, poolArguments } from '../../src/dataplane/pools/ceph/client/ceph.js';
 import { createHostPaths } from '../../src/dataplane/host-paths.js';
 import type { Mounter } from '../../src/dataplane/mounts/mounter.js';
 import { createRoleContainers } from '../../src/dataplane/roles/role-container.js';
 import { imageOf } from '../../src/dataplane/pools/ceph/names.js';
 import type { Engine } from '../../src/docker/engine.js';
+import { cephPoolOf } from '../../src/volumes/records/ceph-pool-records.js';
+import { CephPools } from '../../src/volumes/pools/ceph-pools.js';
+import { VolumeCluster } from '../fakes/volume-cluster.js';
 import { ctx } from '../fakes/volume-host.js';
 import { filesOf } from '../formats/samples.js';
 import { startLocalRole } from '../support/ceph-client.js';
@@ -119,3 +124,56 @@ it.each(['87e67408', '6464414f'])(
     expect(await blocklist()).toHaveProperty([address]);
   },
 );
+
+/** The Ceph pools of a cluster in memory, with the real Ceph. */
+async function startPools() {
+  const cluster = await VolumeCluster.start();
+  const { deps } = cluster.plugin('one');
+  vi.spyOn(deps.records, 'clusterId').mockReturnValue('ours');
+  const link = stub<Link>({
+    serveRequest: () => undefined,
+    request: () => Promise.reject(new Error('away')),
+  });
+  const pools = new CephPools(ctx, { ...deps, ceph: ceph.client, link, use: stub({ all: () => [] }) });
+  const allRecords = async () => JSON.stringify(await cluster.memory.range(ctx, keys.root));
+  return { allRecords, pools, records: deps.records.cephPools };
+}
+
+const recordOf = ({ key, ...pool }: CephPool) => ({ ...pool, secret: key });
+const askAdmin = (command: Record<string, unknown>) => ceph.client.ask(ctx, ceph.admin, command);
+
+async function expectLimited(pool: CephPool): Promise<void> {
+  expect(await askAdmin({ prefix: 'auth get', entity: `client.${pool.user}` })).toEqual([
+    expect.objectContaining({ key: pool.key, caps: { mon: 'profile rbd', osd: 'profile rbd pool=docker' } }),
+  ]);
+  await expect(ceph.client.ask(ctx, pool, { prefix: 'auth ls' })).rejects.toThrow(/denied/i);
+}
+
+it('the hosts get a limited key in place of that of an administrator, whatever its name', async () => {
+  const { allRecords, pools, records } = await startPools();
+  const caps = ['mon', 'allow *', 'osd', 'allow *'];
+  const answer = await askAdmin({ prefix: 'auth get-or-create', entity: 'client.boss', caps });
+  const [{ key }] = z.tuple([z.object({ key: z.string() })]).parse(answer);
+  const users = new Set<string>();
+  for (const given of [ceph.admin, { ...ceph.admin, user: 'boss', key }]) {
+    const remarks = await pools.create(ctx, recordOf(given));
+    const stored = cephPoolOf(records.all()[0]!);
+    expect(remarks[0]).toContain(`limited user client.${stored.user}`);
+    expect(await allRecords()).not.toContain(given.key);
+    await expectLimited(stored);
+    users.add(stored.user);
+  }
+  expect(users.size).toBe(1);
+
+  await pools.create(ctx, recordOf(ceph.pool));
+  expect(records.pools()).toMatchObject([{ user: 'openebs', key: ceph.pool.key }]);
+});
+
+it('a stored key of client.admin is replaced', async () => {
+  const { allRecords, pools, records } = await startPools();
+  await records.write(ctx, [{ schema: 1, ...recordOf(ceph.admin), isDefault: true }]);
+  await pools.replaceAdminKeys(ctx);
+  expect(await allRecords()).not.toContain(ceph.admin.key);
+  expect(records.defaultPool()).toBe('ceph');
+  await expectLimited(records.pools()[0]!);
+});

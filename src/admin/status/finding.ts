@@ -99,6 +99,7 @@ const coreTaskNames: Readonly<Record<string, string>> = {
   containers: 'containers of volumes',
   image: 'image for the containers of the plugin',
   ceph: 'Ceph client',
+  cephKeys: 'replacement of the key of client.admin',
   cluster: 'cluster record',
   lostHosts: 'Ceph volumes of a lost host',
   hidden: 'search for hidden volumes',

@@ -127,7 +127,10 @@ export class VolumeTasks {
   #sharedRepairs(): Task[] {
     const { records, trash } = this.#parts.core;
     const hasSharedPools = () => records.cephPools.all().length > 0;
-    return [{ name: 'trash', run: (ctx) => (hasSharedPools() ? trash.tidy(ctx) : Promise.resolve()) }];
+    return [
+      { name: 'trash', run: (ctx) => (hasSharedPools() ? trash.tidy(ctx) : Promise.resolve()) },
+      { name: 'cephKeys', run: (ctx) => this.#parts.volumes.cephPools.replaceAdminKeys(ctx) },
+    ];
   }
 
   #repairs(): Task[] {

@@ -32,8 +32,9 @@ export const poolCommands: readonly Command[] = [
     details:
       'Without options, the pool is an image file that grows as far as its disk allows, and never shrinks. The plugin formats\n' +
       'an image or a device with XFS, which has instant snapshots, and mounts it at each start.\n' +
-      'With --rbd-pool, it tries each right that it needs in Ceph, and all hosts get the key. It finds the files of Proxmox and\n' +
-      'MicroCeph. Repeat the command for a new key or new monitors. Use the pool with: docker volume create -o pool=NAME',
+      'With --rbd-pool, it tries each right that it needs in Ceph, and all hosts get the key. With the key of an\n' +
+      'administrator, it creates a limited user, and the hosts get only that. It finds the files of Proxmox and MicroCeph.\n' +
+      'Repeat the command for a new key or new monitors. Use the pool with: docker volume create -o pool=NAME',
     arguments: [{ type: text('NAME') }],
     options: {
       size: optional(

@@ -1,4 +1,5 @@
 /** Answers the commands `pool ...` for Ceph pools, which belong to the cluster and not to a host. */
+import { isDeepStrictEqual } from 'node:util';
 import { z } from 'zod';
 import { type Ctx, withDeadline } from '../../context.js';
 import type { CephPool } from '../../dataplane/pools/ceph/client/ceph.js';
@@ -9,9 +10,9 @@ import {
   CHECK_MS,
   checkHealth,
 } from '../../dataplane/pools/ceph/client/health.js';
+import { ADMIN_USER, withLimitedUser } from '../../dataplane/pools/ceph/client/limited-user.js';
 import { Ownership } from '../../dataplane/pools/ceph/client/ownership.js';
 import {
-  minimalPermissions,
   listImages,
   logIn,
   readOwner,
@@ -150,12 +151,13 @@ export class CephPools {
 
   /**
    * Checks the pool and the permissions, and adds it to the cluster. If it exists, it gets the new key and
-   * monitors. Returns what the user should know.
+   * monitors. It uses the key of an administrator only to create a limited user. Returns what the user should
+   * know.
    * @throws `invalid_argument` if Ceph refuses something; `conflict` if the name or the RBD pool is taken;
    * `unavailable`
    */
   create(ctx: Ctx, { force = false, isDefault = false, ...given }: CephPoolRequest): Promise<string[]> {
-    const { ceph, node, records } = this.#deps;
+    const { ceph, records } = this.#deps;
     return this.#locks.run('trial', ctx.signal, async () => {
       this.#rejectIfLocal(given.name);
       const pool = await logIn(ctx, ceph, cephPoolOf(given));
@@ -163,12 +165,42 @@ export class CephPools {
       this.#rejectIfTaken(pool);
       await listImages(ctx, ceph, pool);
       if (!force) await this.#rejectIfForeign(ctx, pool);
-      await checkPermissions(ctx, ceph, pool, node);
-      await new Ownership(ceph, pool).acquire(ctx, this.#cluster());
-      const record = await this.#record(ctx, { ...given, fsid: pool.fsid, monitors: pool.monitors });
+      const limited = await this.#withCheckedUser(ctx, pool);
+      await new Ownership(ceph, limited).acquire(ctx, this.#cluster());
+      const { fsid, key: secret, monitors, user } = limited;
+      const record = await this.#record(ctx, { ...given, fsid, monitors, secret, user });
       if (isDefault) await this.setDefault(ctx, pool.name);
-      return remarksOn(pool, await this.#view(ctx, record));
+      const ofUser = `the hosts use the limited user client.${user}. The key of client.${pool.user} is not stored`;
+      return [...(user === pool.user ? [] : [ofUser]), ...remarksOn(await this.#view(ctx, record))];
     });
+  }
+
+  /**
+   * Gives a limited user to each pool whose record has `client.admin`, as one from an old state backup can.
+   * Costs nothing without such a pool. Call it regularly.
+   */
+  async replaceAdminKeys(ctx: Ctx): Promise<void> {
+    const { cephPools } = this.#deps.records;
+    for (const record of cephPools.all().filter(({ user }) => user === ADMIN_USER)) {
+      const { key: secret, user } = await this.#locks.run('trial', ctx.signal, () =>
+        this.#withCheckedUser(ctx, cephPoolOf(record)),
+      );
+      // A user or another host may have changed the record meanwhile.
+      if (!isDeepStrictEqual(await cephPools.fetch(ctx, record.name), record)) continue;
+      if (await cephPools.write(ctx, [{ ...record, secret, user }]))
+        ctx.log.info(
+          { pool: record.name, user },
+          'replaced the key of client.admin by that of a limited user',
+        );
+    }
+  }
+
+  /** Returns the pool with the user that the hosts may get, after a test of its rights. */
+  async #withCheckedUser(ctx: Ctx, pool: CephPool): Promise<CephPool> {
+    const { ceph, node } = this.#deps;
+    const limited = await withLimitedUser(ctx, ceph, pool, this.#cluster());
+    await checkPermissions(ctx, ceph, limited, node);
+    return limited;
   }
 
   /**
@@ -427,18 +459,12 @@ async function repeat(name: string, write: () => Promise<boolean>): Promise<void
   throw new AppError('conflict', `cannot change pool ${name}: other hosts keep changing records. Try again`);
 }
 
-function remarksOn(pool: CephPool, { hosts }: CephPoolView): string[] {
+function remarksOn({ hosts }: CephPoolView): string[] {
   const unhealthy = Map.groupBy(
     hosts.filter(({ state }) => state !== 'ok'),
     ({ problem }) => problem,
   );
-  const remarks = [...unhealthy].map(
+  return [...unhealthy].map(
     ([problem, found]) => `${few(found.map(({ host }) => host))} cannot use the pool yet: ${problem}`,
   );
-  if (pool.user !== 'admin') return remarks;
-  return [
-    ...remarks,
-    'each host now has the key of client.admin, which can destroy all of Ceph. A key with fewer rights is enough: create one with ' +
-      `"ceph auth get-or-create client.openebs ${minimalPermissions(pool)} -o FILE", and repeat this command with --keyring FILE`,
-  ];
 }

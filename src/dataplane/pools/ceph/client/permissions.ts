@@ -18,9 +18,19 @@ export function isDenied(reason: unknown): reason is CephError {
   return reason instanceof CephError && denials.includes(reason.errno);
 }
 
-/** Returns the arguments of `ceph auth` for the least rights that volumes need. */
-export function minimalPermissions({ namespace, rbdPool }: CephPool): string {
-  return `mon 'profile rbd' osd 'profile rbd pool=${rbdPool}${namespace === '' ? '' : ` namespace=${namespace}`}'`;
+/** Returns the least rights that volumes need, by the kind of daemon. */
+export function minimalCapabilities({
+  namespace,
+  rbdPool,
+}: CephPool): Readonly<Record<'mon' | 'osd', string>> {
+  const ofNamespace = namespace === '' ? '' : ` namespace=${namespace}`;
+  return { mon: 'profile rbd', osd: `profile rbd pool=${rbdPool}${ofNamespace}` };
+}
+
+/** Returns these rights as arguments of `ceph auth`. */
+export function minimalPermissions(pool: CephPool): string {
+  const { mon, osd } = minimalCapabilities(pool);
+  return `mon '${mon}' osd '${osd}'`;
 }
 
 /**
