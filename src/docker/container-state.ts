@@ -76,7 +76,15 @@ const FAILED_ATTACHMENT = new RegExp(
 const FAILED_DEPENDENCY = /non[- ]running container|container \S+ is (not running|restarting)/i;
 
 /** Docker 28 aborts a start when its client disconnects. Docker 20.10 completes it. */
-const CANCELED = 'context canceled';
+const CANCELED = /context canceled/;
+
+/** The first one that matches decides. */
+export const START_FAILURES: ReadonlyMap<StartFailure, RegExp> = new Map([
+  ['mount', FAILED_MOUNT],
+  ['network', FAILED_ATTACHMENT],
+  ['dependency', FAILED_DEPENDENCY],
+  ['canceled', CANCELED],
+]);
 
 /** Reads what the plugin needs to know about a container from its inspection. */
 export function containerStateOf(inspected: Container): ContainerState {
@@ -125,14 +133,6 @@ export function restartBlockerOf({ Config, HostConfig, State }: Container): Runn
   return State.Paused ? 'paused' : null;
 }
 
-/**
- * The error of a container's last start, without the text that the engine puts before the error of a volume
- * driver.
- */
-export function driverErrorOf({ error }: ContainerState): string {
-  return error.replace(/^error while mounting volume '[^']*': (VolumeDriver\.Mount: )?/, '');
-}
-
 function stateOf({ Running, Restarting }: Container['State']): ContainerState['state'] {
   if (Restarting) return 'starting';
   return Running ? 'running' : 'stopped';
@@ -145,10 +145,7 @@ export function isEngineDiskFull(error: string): boolean {
 
 /** Reads from the engine's error why a container has not started. */
 export function startFailureOf(error: string): StartFailure | null {
-  if (FAILED_MOUNT.test(error)) return 'mount';
-  if (FAILED_ATTACHMENT.test(error)) return 'network';
-  if (FAILED_DEPENDENCY.test(error)) return 'dependency';
-  return error.includes(CANCELED) ? 'canceled' : null;
+  return [...START_FAILURES].find(([, pattern]) => pattern.test(error))?.[0] ?? null;
 }
 
 /**

@@ -1,6 +1,7 @@
 /**
  * Turns the engine's errors into codes. The engine sends only a status and a sentence, and one status has
- * many meanings. No other file knows these sentences, except container-state.ts for a container's last start.
+ * many meanings. No other file knows these sentences, except container-state.ts and
+ * start-errors.ts for the start of a container.
  */
 
 const TEXTS = {

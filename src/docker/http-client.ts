@@ -34,6 +34,7 @@ import {
   type Summary,
   versionShape,
 } from './shapes.js';
+import { describeFailedStart } from './start-errors.js';
 import { writeTar } from './tar.js';
 
 const REMEMBERED_CONTAINERS = 256;
@@ -140,7 +141,8 @@ export class HttpDockerClient extends DockerClient {
 
   async startContainer(ctx: Ctx, container: string): Promise<void> {
     await this.#rejectUnknownName(ctx, 'containers', container);
-    await this.#post(ctx, `start container ${container}`, `${pathOf('containers', container)}/start`);
+    const path = `${pathOf('containers', container)}/start`;
+    await withPublicError(container, this.#post(ctx, `start container ${container}`, path));
   }
 
   stopContainer(ctx: Ctx, container: string): Promise<void> {
@@ -148,7 +150,7 @@ export class HttpDockerClient extends DockerClient {
   }
 
   restartContainer(ctx: Ctx, container: string): Promise<void> {
-    return this.#stop(ctx, container, 'restart');
+    return withPublicError(container, this.#stop(ctx, container, 'restart'));
   }
 
   async #stop(ctx: Ctx, container: string, verb: 'stop' | 'restart'): Promise<void> {
@@ -359,4 +361,18 @@ function pathOf(collection: Collection, key: string): string {
 
 function nounOf(collection: Collection): string {
   return collection.slice(0, -1);
+}
+
+/** The error can reach shared state and notifications. It has no cause, because the log would show that. */
+async function withPublicError(container: string, start: Promise<unknown>): Promise<void> {
+  try {
+    await start;
+  } catch (reason) {
+    if (refusalOf(reason) === undefined) throw reason;
+    const { code, message } = AppError.from(reason);
+    throw new AppError(
+      code,
+      `cannot start container ${container}: ${describeFailedStart(container, message)}`,
+    );
+  }
 }

@@ -12,7 +12,8 @@
  */
 import path from 'node:path';
 import { type Ctx, withDeadline } from '../../context.js';
-import { type ContainerState, driverErrorOf } from '../../docker/container-state.js';
+import type { ContainerState } from '../../docker/container-state.js';
+import { driverErrorOf } from '../../docker/start-errors.js';
 import type { DockerEvent, StreamItem } from '../../docker/docker-event.js';
 import type { AppError } from '../../errors.js';
 import { type NextRun, WorkQueue } from '../../lib/work-queue.js';
@@ -346,7 +347,7 @@ function problemOf(container: ContainerState, { kind, cause }: ContainerVerdict)
   // Without a known cause, only the last error says what is wrong.
   const error =
     failure === 'mount' || failure === 'network'
-      ? `. Its last start failed: ${driverErrorOf(container)}`
+      ? `. Its last start failed: ${driverErrorOf(container.error)}`
       : '';
   return { name, kind: 'waiting', cause: `${cause}${error}`.slice(0, MAX_CHARACTERS) };
 }
