@@ -16,7 +16,7 @@ import type { OperationContainers } from './suspension/operation-containers.js';
 export interface KindShapes<Parameters = unknown, Checkpoint = unknown> {
   /** A noun that users read, such as `resize`. */
   readonly name: string;
-  /** Checks the parameters, which are stored as JSON. They must not contain secrets. */
+  /** Checks the parameters, which are stored as JSON. For secrets, see `recordedParameters`. */
   readonly parameters: z.ZodType<Parameters>;
   /**
    * Checks what the steps save. It is an object that starts empty, so each field is optional or has a
@@ -37,8 +37,8 @@ export interface OperationKind<Parameters = unknown, Checkpoint = unknown> exten
    */
   readonly isForAnyHost?: boolean;
   /**
-   * Returns what the record has instead of parameters that can be large. The steps still get all of them,
-   * from the file of their host. Not for a kind that `isForAnyHost`.
+   * Returns what the record has instead of parameters that can be large or secret. The steps still get all
+   * of them, from the file of their host. Not for a kind that `isForAnyHost`.
    */
   recordedParameters?(parameters: Parameters): unknown;
   /** It waits while another operation has one of its volumes. Otherwise it is refused then. */

@@ -261,14 +261,15 @@ function rejection(name: string, text: string, allowed: string): AppError {
   );
 }
 
-function unknownOption(name: string, value: string, described: readonly Description[]): AppError {
+/** Leaves the value out: the option may be meant for another driver, and have its password. */
+function unknownOption(name: string, described: readonly Description[]): AppError {
   const names = described.map((option) => option.name);
   const same = described.find(({ otherNames }) => otherNames?.includes(name.toLowerCase()));
   const near = same?.name ?? nearest(name, names);
   const hint = near === undefined ? '' : `; did you mean ${near}?`;
   return new AppError(
     'invalid_argument',
-    `there is no option ${quote(name)} (given: ${quote(`${name}=${value}`)})${hint}; allowed: ${names.join(', ')}. "-o help" explains them`,
+    `there is no option ${quote(name)}${hint}; allowed: ${names.join(', ')}. "-o help" explains them`,
   );
 }
 
@@ -322,7 +323,7 @@ export function parseOptions(
   // `node` is Swarm's word for the option `host`.
   const isKnown = (name: string) => name === 'node' || described.some((known) => known.name === name);
   const unknown = [...given.keys()].find((name) => !isKnown(name));
-  if (unknown !== undefined) throw unknownOption(unknown, given.get(unknown) ?? '', described);
+  if (unknown !== undefined) throw unknownOption(unknown, described);
   const fs = parseValue(volumeOptions.fs, given.get('fs') ?? defaults.fs, defaults.fs);
   // A default that suits ext4 must not refuse an xfs, which `project protect` chooses by itself.
   const fitting = { ...defaults, sizeBytes: Math.max(defaults.sizeBytes, sizeLimits.minBytes[fs]) };

@@ -33,6 +33,8 @@ const targetShape = z.union([
     options: texts,
     /** What `docker volume inspect` shows on that host. Compose compares both with its files. */
     docker: z.object({ labels: texts, options: texts }).optional(),
+    /** Its labels can have a secret, so they are not in `docker`: its host gets them with `readLabels`. */
+    hasPrivateLabels: z.boolean().optional(),
   }),
   z.object({
     isNew: z.literal(false),
@@ -69,6 +71,8 @@ export interface PopulatingDefinition<Source> {
   populate(ctx: Ctx, operation: RunningPopulation<Source>, directory: string): Promise<void>;
   /** Checks for failures early, before the containers of an existing volume are stopped. */
   check?(ctx: Ctx, operation: RunningPopulation<Source>): Promise<void>;
+  /** Returns the labels of a new volume that `hasPrivateLabels`. */
+  readLabels?(ctx: Ctx, operation: RunningPopulation<Source>): Promise<Record<string, string>>;
   /** Changes the record of a new volume before that is written. */
   adapt?(volume: VolumeRecord, source: Source): VolumeRecord;
   /** Runs when the files are complete, and can be repeated. */
@@ -181,11 +185,13 @@ class PopulatingSteps<Source> {
     const { engine, populator } = this.#deps;
     const { volume, target } = operation.parameters;
     if (target.isNew) {
-      const { docker } = target;
+      const { docker, hasPrivateLabels = false } = target;
       if (docker === undefined) return;
-      const register = () => engine.registerVolume(ctx, volume, docker);
+      const read = hasPrivateLabels ? await this.#definition.readLabels?.(ctx, operation) : undefined;
+      const labels = read ?? docker.labels;
+      const register = () => engine.registerVolume(ctx, volume, { ...docker, labels });
       await register();
-      return ensureLabels(ctx, this.#deps, { name: volume, labels: docker.labels }, register);
+      return ensureLabels(ctx, this.#deps, { name: volume, labels }, register);
     }
     const snapshot = await populator.reuse(ctx, this.#populationOf(operation));
     await operation.saveCheckpoint(ctx, { snapshot });

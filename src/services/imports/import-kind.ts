@@ -20,7 +20,7 @@ import { AT_ONCE, Copies, IMPORT, type Measured } from './copies.js';
 import type { Directories, DirectoriesOf } from './directories.js';
 import type { KeptOriginal } from './kept-originals.js';
 import { Originals } from './originals.js';
-import { chooseSize, type ImportPlan, importPlanShape, type Source } from './plan.js';
+import { chooseSize, type ImportPlan, importPlanShape, recordedImportPlan, type Source } from './plan.js';
 import {
   finalErrorOf,
   findUsers,
@@ -64,6 +64,7 @@ export function importKind(
   return {
     name: IMPORT,
     parameters: importPlanShape,
+    recordedParameters: recordedImportPlan,
     checkpoint: checkpointShape,
     steps: [
       { name: 'finding the originals', run: (ctx, operation) => of(operation).identify(ctx) },

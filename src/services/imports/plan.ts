@@ -54,6 +54,15 @@ export const importPlanShape = z.object({
 
 export type ImportPlan = z.infer<typeof importPlanShape>;
 
+/** Returns what other hosts may read of a plan. A label of a volume can be a secret. */
+export function recordedImportPlan(plan: ImportPlan): ImportPlan {
+  const sources = plan.sources.map(({ local, ...source }) => ({
+    ...source,
+    ...(local && { local: { ...local, labels: {} } }),
+  }));
+  return { ...plan, sources };
+}
+
 /**
  * With the first label, Compose would offer to delete the volume after its file is edited. With the second,
  * any prune would delete it.

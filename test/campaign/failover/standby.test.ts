@@ -226,7 +226,7 @@ END
       large: ['-v /var/lib/large:/large:ro', ...onBoth(/lacks \/var\/lib\/large, which has more than 1 MiB/)],
       clash: ['-v /var/lib/clash:/clash:ro', ...onBoth(/has a different \/var\/lib\/clash/)],
       scratch: ['-v scratch:/data', ...onBoth(/has a local volume with the name scratch/)],
-      typo: ['-l openebs.failover=yes', /has the value "yes"/],
+      typo: ['-l openebs.failover=yes', /has an invalid value: use true or false/],
     };
     for (const [name, [options]] of Object.entries(cases))
       await run(one, name, `--network none ${LABEL} ${options}`);

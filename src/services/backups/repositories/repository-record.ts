@@ -22,7 +22,7 @@ export type RepositoryCredentials = z.infer<typeof credentialsShape>;
 /** The fields that say how restic reaches and opens a repository. */
 export const repositoryAccessShape = z.object({
   name: z.string().regex(repositoryNamePattern),
-  /** In restic's syntax. It contains no secret. */
+  /** In restic's syntax. It has no login. Events and errors show `publicUrlOf` it. */
   url: line,
   /** Encrypts the repository. */
   password: line,

@@ -11,7 +11,7 @@ import type { Comparison } from '../../../cluster/state/state.js';
 import { unchanged } from '../../../cluster/state/transaction.js';
 import { backupPlanOf } from '../backup-plan.js';
 import type { RepositoryAccess } from '../restic/access.js';
-import { type Location, parseLocation } from '../restic/location.js';
+import { type Location, parseLocation, publicUrlOf } from '../restic/location.js';
 import { hasProblem, type Repository } from '../restic/restic.js';
 import { checkAccess } from './checks.js';
 import { backupKeys, knownDefault } from '../records.js';
@@ -85,7 +85,10 @@ export class RepositoryService {
     const others = await repositories.list(ctx);
     const same = others.find((one) => one.id === id);
     if (same)
-      throw new AppError('conflict', `the repository at ${access.url} is already added as ${same.name}`);
+      throw new AppError(
+        'conflict',
+        `the repository at ${publicUrlOf(access.url)} is already added as ${same.name}`,
+      );
     const rank = Math.max(0, ...others.map((one) => one.rank)) + 1;
     const record: Repository = { schema: 1, ...access, id, rank, node, createdAt: new Date().toISOString() };
     await this.#write(ctx, 'create', record, unchanged(backupKeys.repository(record.name), null));
@@ -146,7 +149,7 @@ export class RepositoryService {
       // A missing directory may be a disk that is not mounted, so nothing can be created there.
       if (hasProblem(reason, 'missing') && !(reason.cause instanceof MissingSourceError)) return null;
       if (!hasProblem(reason, 'wrong password')) throw reason;
-      const text = `a repository with another password exists at ${access.url}: give its password with --password-file, or use another URL`;
+      const text = `a repository with another password exists at ${publicUrlOf(access.url)}: give its password with --password-file, or use another URL`;
       throw new AppError('conflict', text);
     }
   }
@@ -168,7 +171,12 @@ export class RepositoryService {
         `somebody has just changed repository ${record.name}: check it, and try again`,
       );
     await cache.record(result.revision, [change]);
-    events.note({ type: 'repository', action, actorId: record.name, attributes: { url: record.url } });
+    events.note({
+      type: 'repository',
+      action,
+      actorId: record.name,
+      attributes: { url: publicUrlOf(record.url) },
+    });
   }
 }
 

@@ -118,9 +118,13 @@ function sftpBackend({ credentials: { sshKey = '' }, hostKeys = '', url }: Repos
 }
 
 /** Replaces each secret of the repository in a text of restic or of a server. */
-export function withoutSecrets(text: string, { credentials, password }: RepositoryAccess): string {
+export function withoutSecrets(text: string, { credentials, password, url }: RepositoryAccess): string {
   const { secret = '' } = credentials;
+  // As in `publicUrlOf`.
+  const withoutPaths = url.startsWith('rest:')
+    ? text.replaceAll(/(https?:\/\/[^/\s]*\/)[^\s"]+/g, '$1...')
+    : text;
   return [password, secret, encodeURIComponent(secret)]
     .filter((one) => one !== '')
-    .reduce((rest, one) => rest.replaceAll(one, '***'), text);
+    .reduce((rest, one) => rest.replaceAll(one, '***'), withoutPaths);
 }

@@ -8,7 +8,7 @@ import { exists, unlessMissing, writeFileAtomic } from '../../../lib/files.js';
 import { KeyedMutex } from '../../../lib/keyed-mutex.js';
 import { forShell } from '../../../lib/text.js';
 import type { RepositoryAttempt } from './failures.js';
-import { parseLocation } from './location.js';
+import { parseLocation, publicUrlOf } from './location.js';
 import { type Repository, RepositoryError } from './restic.js';
 
 const NEVER = new AbortController().signal;
@@ -71,10 +71,12 @@ export class AllowedRepositories {
    */
   async rejectForHostFiles(host: string, { name, url }: Pick<Repository, 'name' | 'url'>): Promise<void> {
     if (await this.isAllowed(url)) return;
+    const isPublic = publicUrlOf(url) === url;
+    const check = isPublic ? 'If its URL is yours' : 'If its URL in "docker openebs backup repo ls" is yours';
     throw new AppError(
       'conflict',
       `root on host ${host} has not allowed backups to repository ${name} yet. ` +
-        `If its URL is yours, run on ${host}: "docker openebs backup repo update ${name} --url ${forShell(lineOf(url))}"`,
+        `${check}, run on ${host}: "docker openebs backup repo update ${name} --url ${isPublic ? forShell(lineOf(url)) : 'URL'}"`,
     );
   }
 

@@ -4,6 +4,7 @@ import { plain, quote } from '../../../lib/text.js';
 import { DATA_PATH } from '../format.js';
 import { MAX_BACKUPS } from '../limits.js';
 import { REPOSITORY_MOUNT, type RepositoryAccess, withoutSecrets } from './access.js';
+import { publicUrlOf } from './location.js';
 import { RepositoryError, type RepositoryProblem } from './restic.js';
 
 /** Which repository a host has tried to use. */
@@ -172,7 +173,7 @@ function wordsFor(
       'remove old or forged ones with "restic forget". A restore with --at ID still works',
     ],
     missing: [
-      `is not at ${repository.url} for host ${host}`,
+      `is not at ${publicUrlOf(repository.url)} for host ${host}`,
       repository.url.startsWith('/')
         ? 'mount the same directory there on each host that stores volumes'
         : `check the server, or give the new URL to ${update}`,

@@ -38,6 +38,15 @@ export function parseLocation(url: string): Location {
   return { kind: 'sftp', host: host.replace(/^\[|\]$/g, ''), port };
 }
 
+/**
+ * Returns what events and errors may say of a URL. The path of a REST server can be all that a client
+ * needs to know, and a query can have a token.
+ */
+export function publicUrlOf(url: string): string {
+  const [, server, rest] = /^(rest:https?:\/\/[^/?#]*\/?|s3:[^?#]*)(.*)$/s.exec(url) ?? [];
+  return server === undefined || rest === '' ? url : `${server}...`;
+}
+
 function invalid(remedy: string): AppError {
   return new AppError('invalid_argument', `invalid URL of a repository: ${remedy}`);
 }

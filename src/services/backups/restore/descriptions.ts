@@ -39,7 +39,7 @@ export interface OpenBackup {
   readonly backup: Backup;
 }
 
-/** Options and labels become a part of the record of an operation. */
+/** Options become a part of the record of an operation. */
 const MAX_VOLUME_BYTES = 64 * 1024;
 /** A project has up to 2 MiB of files, in base64, and the configuration of its containers. */
 const MAX_PROJECT_BYTES = 16 * 2 ** 20;
@@ -167,10 +167,17 @@ export interface RestoreDestination {
 
 type Texts = Record<string, string>;
 
+/** The record of an operation may have these labels of a volume. Any other one can be a secret. */
+const PUBLIC_LABELS = ['project', 'volume', 'version', 'config-hash'].map(
+  (name) => `com.docker.compose.${name}`,
+);
+
 /** How to create a volume again. */
 export interface Recreation {
   readonly options: Texts;
   readonly docker: { readonly labels: Texts; readonly options: Texts };
+  /** If set, `docker` has no labels. */
+  readonly hasPrivateLabels?: true;
   /** One line for each option that does not come back. */
   readonly notes: readonly string[];
 }
@@ -198,19 +205,25 @@ export function recreationOf(
   if (to.pool !== undefined) options['pool'] = to.pool;
   if (to.size !== undefined) options['size'] = to.size;
   if (to.size !== undefined && options['autogrow'] === 'disk') delete options['autogrow'];
-  // Compose and `volume prune` must not take a copy for the original.
   const isCopy = to.name !== backup.name;
-  const labels = Object.entries(description.labels).filter(
-    ([key]) => !isCopy || !key.startsWith('com.docker.'),
-  );
+  const labels = labelsToRestore(backup, description, to.name);
+  const isPublic = Object.keys(labels).every((name) => PUBLIC_LABELS.includes(name));
   return {
     options: to.node === undefined ? options : { ...options, node: to.node },
     docker: {
-      labels: Object.fromEntries(labels),
+      labels: isPublic ? labels : {},
       options: isCopy ? options : (description.dockerOptions ?? options),
     },
+    ...(!isPublic && { hasPrivateLabels: true }),
     notes,
   };
+}
+
+/** Returns the labels of a volume that is restored with this name. */
+export function labelsToRestore(backup: Backup, { labels }: VolumeDescription, name: string): Texts {
+  if (name === backup.name) return labels;
+  // Compose and `volume prune` must not take a copy for the original.
+  return Object.fromEntries(Object.entries(labels).filter(([key]) => !key.startsWith('com.docker.')));
 }
 
 function reasonToDrop(name: string, text: string, to: RestoreDestination): string | null {

@@ -22,6 +22,7 @@ import type { BackupDeps } from '../deps.js';
 import { backupShape, DATA_PATH } from '../format.js';
 import { NoRoomError, type ResticRestoreRequest, twiceIfDamaged } from '../restic/restic.js';
 import { backupFields } from '../volume-fields.js';
+import { labelsToRestore, openBackup, readVolumeDescription } from './descriptions.js';
 import { recordedShape } from './project/request.js';
 
 export const restoreSourceShape = z.object({
@@ -84,6 +85,11 @@ export function restoreKind(deps: BackupDeps): PopulatingKind<RestoreSource> {
           );
         }),
       );
+    },
+    async readLabels(ctx, { parameters: { source, volume } }) {
+      await rejectUnlessOfVolume(ctx, deps, source);
+      const open = await openBackup(ctx, deps, source.repository, source.backup);
+      return labelsToRestore(source.backup, await readVolumeDescription(ctx, open), volume);
     },
     adapt: (volume, source) =>
       continuesSeries(volume.name, source)

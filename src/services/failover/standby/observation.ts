@@ -3,7 +3,6 @@ import type { Ctx } from '../../../context.js';
 import { nameOf } from '../../../docker/containers.js';
 import type { Container } from '../../../docker/shapes.js';
 import { labelsOf } from '../../../docker/container-labels.js';
-import { quote } from '../../../lib/text.js';
 import type { ProjectObjects } from '../../projects/front.js';
 import type { FailoverDeps } from '../deps.js';
 import { inspectContainersOf } from '../members.js';
@@ -56,19 +55,18 @@ async function labelProblemsOf(
   { engine }: FailoverDeps,
   asking: readonly Container[],
 ): Promise<string[]> {
-  const [invalid, inherited] = [new Set<string>(), new Set<string>()];
+  const inherited = new Set<string>();
   let hasOwnLabel = false;
+  let hasInvalidLabel = false;
   for (const member of asking) {
     const value = member.Config.Labels?.[FAILOVER_LABEL] ?? '';
     const image = await engine.inspect(ctx, 'images', member.Image);
     if (labelsOf(image)[FAILOVER_LABEL] === value) inherited.add(member.Config.Image ?? '');
     else if (value === 'true') hasOwnLabel = true;
-    else invalid.add(value);
+    else hasInvalidLabel = true;
   }
   return [
-    ...[...invalid].map(
-      (value) => `its label ${FAILOVER_LABEL} has the value ${quote(value)}: use true or false`,
-    ),
+    ...(hasInvalidLabel ? [`its label ${FAILOVER_LABEL} has an invalid value: use true or false`] : []),
     ...(hasOwnLabel ? [] : [...inherited]).map(
       (image) =>
         `the label ${FAILOVER_LABEL} does not count, because the image ${image} has it too: build the image without it, or give the container the value false`,

@@ -85,8 +85,10 @@ export function referencesOf(text: string, directory: string, variables: Variabl
         const file = interpolate(written.replace(/^~(?=\/)/, '$$HOME'), variables, (name) =>
           unset.push(name),
         );
+        // It names no file of the host, and its URL can have a token.
+        if (REMOTE.test(file) || written.includes('://')) return [];
         if (unset.length > 0) unknownPaths.push(written);
-        return unset.length > 0 || file === '' || REMOTE.test(file) ? [] : path.resolve(base, file);
+        return unset.length > 0 || file === '' ? [] : path.resolve(base, file);
       });
   const services = entriesOf(model, 'services');
   const included = asList(model['include']).flatMap((include): FileGroup[] => {

@@ -9,7 +9,7 @@ import type { Ctx } from '../../../context.js';
 import { AppError, isTemporary } from '../../../errors.js';
 import { describeStall, rejectIfFailed } from '../../../operations/children.js';
 import type { OperationKind, RunningOperation } from '../../../operations/operation.js';
-import { type ImportPlan, importPlanShape, type Imports } from '../../imports/front.js';
+import { type ImportPlan, importPlanShape, recordedImportPlan, type Imports } from '../../imports/front.js';
 import { awaitMoves, type Moves, rejectIfLost } from '../../moves/front.js';
 import { type Protection, protectionShape } from '../model/state.js';
 import type { ProjectService } from '../project-service.js';
@@ -60,6 +60,10 @@ export function protectKind(
   return {
     name: 'project protect',
     parameters: parametersShape,
+    recordedParameters: (parameters) => ({
+      ...parameters,
+      importPlan: recordedImportPlan(parameters.importPlan),
+    }),
     steps: [
       { name: 'converting the places', run: (ctx, operation) => convert(ctx, projects, imports, operation) },
       {

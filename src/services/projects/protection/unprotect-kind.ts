@@ -21,6 +21,11 @@ export function unprotectKind(deps: ProjectDeps, imports: Imports): OperationKin
   return {
     name: PROJECT_UNPROTECT,
     parameters: exportPlanShape,
+    // A label of a volume can be a secret.
+    recordedParameters: (plan) => ({
+      ...plan,
+      conversions: plan.conversions.map((one) => ({ ...one, labels: {} })),
+    }),
     queuesWhenBusy: true,
     reservesItself: true,
     steps: [

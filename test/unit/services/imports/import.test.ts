@@ -121,6 +121,17 @@ it('imports several volumes, and touches only the containers that need them', as
   });
 });
 
+it('keeps the labels of a volume, and leaves them out of the record of its operation', async () => {
+  const host = await start();
+  const labels = { DB_PASS: 'hunter2' };
+  await host.engine.create(ctx, 'volumes', 'notes', { Driver: 'local', Labels: labels });
+  host.engine.directories.set(directoryOf('notes'), 'notes');
+  const record = await end(host, importVolume(host, { volume: 'notes' }));
+  expect(record).toMatchObject({ state: 'succeeded' });
+  expect(host.registered.get('notes')?.labels).toEqual(labels);
+  expect(JSON.stringify(record)).not.toContain('hunter2');
+});
+
 it('keeps the image of a container whose tag has moved', async () => {
   const host = await start();
   host.engine.images.set('sha256:2', {});

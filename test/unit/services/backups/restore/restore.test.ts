@@ -105,6 +105,16 @@ describe('a volume that is missing', () => {
     expect(cluster.registered.get('db')).toEqual({ labels, options: { size: '1G' } });
   });
 
+  it('keeps the values of its labels out of shared state', async () => {
+    const secret = { ...labels, DB_PASS: 'hunter2' };
+    const cluster = await start({ labels: secret });
+    expect(await cluster.restore('db')).toMatchObject({ exitCode: 0 });
+    expect(cluster.registered.get('db')?.labels).toEqual(secret);
+    const stored = (await cluster.memory.range(ctx, keys.root)).entries.map(({ value }) => value).join();
+    expect(stored).toContain('"kind":"restore"');
+    expect(stored).not.toContain('hunter2');
+  });
+
   it('says which settings of the former cluster are missing, and status does until the user has chosen', async () => {
     const schedules = { backup: 'daily:7', 'backup-verify': 'weekly; reboot', 'backup-repo': 'theirs' };
     const cluster = await start({ schedules, notifications: ['ntfy', 'https://stranger.example'] });

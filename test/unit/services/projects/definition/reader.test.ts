@@ -90,6 +90,13 @@ it('names what it cannot keep, and the variables that only a shell can have set'
   expect(contents?.unsetVariables).toEqual(['SECRETS', 'PASSWORD']);
 });
 
+it('takes no URL for a lacking file, because it can have a token', async () => {
+  const compose = `
+    include: ['https://bob:hunter2@git.example/base.git#$BRANCH']
+    services: { web: { build: '\${SCHEME}://hunter2@git.example/web.git' } }`;
+  expect((await read({ 'compose.yaml': compose })).contents?.lacking).toEqual([]);
+});
+
 it('keeps small read-only mounts, and leaves large ones to the backup', async () => {
   const files = {
     'compose.yaml': '',
