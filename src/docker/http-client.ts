@@ -370,9 +370,6 @@ async function withPublicError(container: string, start: Promise<unknown>): Prom
   } catch (reason) {
     if (refusalOf(reason) === undefined) throw reason;
     const { code, message } = AppError.from(reason);
-    throw new AppError(
-      code,
-      `cannot start container ${container}: ${describeFailedStart(container, message)}`,
-    );
+    throw new AppError(code, `cannot start container ${container}: ${describeFailedStart(message)}`);
   }
 }

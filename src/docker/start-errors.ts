@@ -44,7 +44,7 @@ export function driverErrorOf(error: string): string {
 }
 
 /** Says why a container has not started, and where its host has the engine's whole error. */
-export function describeFailedStart(container: string, error: string): string {
+export function describeFailedStart(error: string): string {
   const phrases = knownPhrasesOf(error) || 'Docker has refused it';
-  return `${phrases} (for Docker's whole error, see "docker inspect ${container}" on its host)`;
+  return `${phrases} ("docker inspect" on its host shows the whole error)`;
 }

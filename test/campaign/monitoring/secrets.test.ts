@@ -13,7 +13,7 @@ import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import { askEtcd, closeAll, initCluster, joinCluster, waitForVoters } from '../../support/forming.js';
 import type { LabHost, LabProcess } from '../../support/lab.js';
 import { MARKED_LABELS, MARKED_VARIABLES, MARKER } from '../../support/marker.js';
-import { askAdmin, createVolume, runOn, startProductHost } from '../../support/product.js';
+import { askAdmin, createVolume, inside, runOn, startProductHost } from '../../support/product.js';
 import { createSequence } from '../../support/sequence.js';
 
 /** In the URLs of the repository and the webhook. All hosts need these, so their own records have it. */
@@ -108,6 +108,8 @@ async function filesWithMarker(host: LabHost): Promise<string> {
   const search = `find /var/lib/openebs /run/openebs -xdev -type f -size -100M -exec grep -ls ${MARKER} {} +`;
   return (await host.shell(search, { timeoutMs: LONG_WAIT_MS })).stdout;
 }
+
+const keyOnSpare = (container: string) => inside(spare, container, 'echo $SERVICE_ROLE_KEY');
 
 const untilInEtcd = (pattern: RegExp) =>
   waitFor(`etcd has ${String(pattern)}`, async () => (await allOfEtcd()).some((one) => pattern.test(one)), {
@@ -245,8 +247,9 @@ describe.skipIf(whyNoConda !== null)(`a marker in a project ${whyNoConda ?? ''}`
   step('stays there when the protection ends, and reaches only the target of a move', async () => {
     await shop.run(`docker openebs project unprotect shop --yes
       docker openebs project protect shop --yes
-      docker openebs project move shop spare --yes`);
-    expect(await spare.ok('exec', 'shop-app-1', 'printenv', 'SERVICE_ROLE_KEY')).toBe(MARKER);
+      docker openebs project prune shop --yes
+      docker openebs project move shop spare`);
+    expect(await keyOnSpare('shop-app-1')).toBe(MARKER);
     await expectNoMarker();
   });
 
@@ -261,7 +264,7 @@ describe.skipIf(whyNoConda !== null)(`a marker in a project ${whyNoConda ?? ''}`
     await untilInEtcd(/^\/openebs\/failovers\/container.blog .*"version":"/);
     await expectNoMarker();
     await home.powerOff();
-    const read = () => spare.ok('exec', 'blog', 'printenv', 'SERVICE_ROLE_KEY');
+    const read = () => keyOnSpare('blog');
     expect(await waitFor('blog runs', read, { timeoutMs: LONG_WAIT_MS, ignoreErrors: true })).toBe(MARKER);
     await untilNotified(/blog/);
     await openebsOk(other, 'cluster state-backup');

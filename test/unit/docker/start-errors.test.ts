@@ -36,7 +36,7 @@ it.each([
   ['mkdir /var/lib/docker/overlay2/4f: no space left on device', 'no space left on device'],
   ['failed to create task for container: context canceled', 'context canceled'],
 ])('keeps the cause and the kind of a failed start, but nothing that it quotes (%#)', (error, cause) => {
-  const described = describeFailedStart('web', error);
+  const described = describeFailedStart(error);
   expect(described).toContain(cause);
   expect(described).not.toContain('hunter2');
   expect(startFailureOf(described)).toBe(startFailureOf(error));
