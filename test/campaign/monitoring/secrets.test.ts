@@ -7,7 +7,7 @@ import { afterAll, beforeAll, describe, expect } from 'vitest';
 import { z } from 'zod';
 import { addRepository, type BackupServer, startRestServer } from '../../support/backup-servers.js';
 import { openebs, openebsOk, withCli } from '../../support/cli.js';
-import { ComposeProject, installCompose } from '../../support/compose-project.js';
+import { installCompose } from '../../support/compose-project.js';
 import { whyNoConda } from '../../support/conda.js';
 import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import { askEtcd, closeAll, initCluster, joinCluster, waitForVoters } from '../../support/forming.js';
@@ -26,6 +26,8 @@ const WEBHOOK = `
     response.end();
   }).listen(8099, () => console.log('listening'));`;
 
+/** On the host's own disk, which the other hosts do not see. */
+const DIRECTORY = '/var/lib/shop';
 const ALL_KEYS = { key: 'AA==', range_end: 'AA==' };
 const SLEEP = ['sh', '-c', `trap exit TERM; sleep 9999 & wait; : ${MARKER}`];
 
@@ -33,11 +35,20 @@ let home: LabHost;
 let spare: LabHost;
 let other: LabHost;
 const hosts: LabHost[] = [];
-let shop: ComposeProject;
 let server: BackupServer;
 let webhook: LabProcess;
 /** Prints each value that etcd has ever had, also one that lasts for a moment. */
 let history: LabProcess;
+
+function inShop(script: string): Promise<string> {
+  const start = `exec 2>&1; export DOCKER_CONFIG=/run/docker-config; cd ${DIRECTORY}`;
+  return home.shellOk(`${start}\n${script}`, { timeoutMs: LONG_WAIT_MS });
+}
+
+function write(file: string, content: string | object): Promise<string> {
+  const input = typeof content === 'string' ? content : JSON.stringify(content);
+  return home.shellOk(`cat >${DIRECTORY}/${file}`, { input });
+}
 
 function composeFile(version: number): object {
   const labels = { ...MARKED_LABELS, version: `${MARKER}-${String(version)}` };
@@ -143,7 +154,7 @@ describe.skipIf(whyNoConda !== null)(`a marker in a project ${whyNoConda ?? ''}`
     webhook = spare.spawn(process.execPath, ['-e', WEBHOOK]);
     server = await startRestServer(spare);
     await installCompose(home, '5.5.1');
-    shop = new ComposeProject(home, 'marked');
+    await home.shellOk(`mkdir ${DIRECTORY}`);
   }, 900_000);
 
   afterAll(() => closeAll(hosts));
@@ -163,11 +174,11 @@ describe.skipIf(whyNoConda !== null)(`a marker in a project ${whyNoConda ?? ''}`
       'marked',
     );
     await home.ok('rm', 'base');
-    shop.write('compose.yml', composeFile(1));
-    shop.write('.env', `KEY=${MARKER}\n`);
-    shop.write('app.env', `SERVICE_OF_ENV_FILE=${MARKER}\n`);
-    shop.write('key.txt', MARKER);
-    await shop.run(`mkdir uploads; head -c 3000000 /dev/urandom >uploads/picture
+    await write('compose.yml', composeFile(1));
+    await write('.env', `KEY=${MARKER}\n`);
+    await write('app.env', `SERVICE_OF_ENV_FILE=${MARKER}\n`);
+    await write('key.txt', MARKER);
+    await inShop(`mkdir uploads; head -c 3000000 /dev/urandom >uploads/picture
       docker compose up -d --wait
       docker compose exec -T app echo ${MARKER}
       docker compose run --rm -T -e SERVICE_OF_RUN=${MARKER} app echo ${MARKER}`);
@@ -177,24 +188,24 @@ describe.skipIf(whyNoConda !== null)(`a marker in a project ${whyNoConda ?? ''}`
   });
 
   step('stays there when the project is protected, updated and rolled back', async () => {
-    await shop.run('docker openebs project protect shop --yes');
-    shop.write('compose.yml', composeFile(2));
-    await shop.run('docker compose up -d --wait');
-    await shop.run('docker openebs snapshot create --project shop good');
-    shop.write('compose.yml', composeFile(3));
-    await shop.run('docker compose up -d --wait');
-    await shop.run('docker openebs snapshot rollback --project shop --at good --yes');
+    await inShop('docker openebs project protect shop --yes');
+    await write('compose.yml', composeFile(2));
+    await inShop('docker compose up -d --wait');
+    await inShop('docker openebs snapshot create --project shop good');
+    await write('compose.yml', composeFile(3));
+    await inShop('docker compose up -d --wait');
+    await inShop('docker openebs snapshot rollback --project shop --at good --yes');
     await expectNoMarker();
     // The search finds the marker where it belongs.
     expect(await filesWithMarker(home)).toContain('/var/lib/openebs/projects/shop/');
   });
 
   step('stays there and in the repository through a backup, a rehearsal and restores', async () => {
-    await shop.run(`docker openebs backup create --project shop
+    await inShop(`docker openebs backup create --project shop
       docker openebs backup verify --project shop --yes
       docker openebs backup restore shop_db --as copy`);
     expect(await home.ok('volume', 'inspect', '--format', '{{.Labels.DB_PASS}}', 'copy')).toBe(MARKER);
-    await shop.run(`docker compose down -v
+    await inShop(`docker compose down -v
       docker openebs backup restore --project shop --yes
       docker compose up -d --wait`);
     await expectNoMarker();
@@ -229,13 +240,13 @@ describe.skipIf(whyNoConda !== null)(`a marker in a project ${whyNoConda ?? ''}`
     );
     expect(ofShare.stderr).toContain('no option "o"');
 
-    shop.write('compose.yml', `services: {app: [*${MARKER}, "${MARKER}\n\t${MARKER}: :`);
-    shop.write('.env', `${MARKER} "${MARKER}\nKEY='${MARKER}`);
-    await shop.try(
-      'docker openebs snapshot create --project shop broken; docker openebs project inspect shop',
+    await write('compose.yml', `services: {app: [*${MARKER}, "${MARKER}\n\t${MARKER}: :`);
+    await write('.env', `${MARKER} "${MARKER}\nKEY='${MARKER}`);
+    await inShop(
+      'docker openebs snapshot create --project shop broken || true; docker openebs project inspect shop',
     );
-    shop.write('compose.yml', composeFile(2));
-    shop.write('.env', `KEY=${MARKER}\n`);
+    await write('compose.yml', composeFile(2));
+    await write('.env', `KEY=${MARKER}\n`);
 
     await server.stop();
     expect((await openebs(home, 'backup create shop_db')).stderr).toContain('unreachable');
@@ -245,7 +256,7 @@ describe.skipIf(whyNoConda !== null)(`a marker in a project ${whyNoConda ?? ''}`
   });
 
   step('stays there when the protection ends, and reaches only the target of a move', async () => {
-    await shop.run(`docker openebs project unprotect shop --yes
+    await inShop(`docker openebs project unprotect shop --yes
       docker openebs project protect shop --yes
       docker openebs project prune shop --yes
       docker openebs project move shop spare`);
