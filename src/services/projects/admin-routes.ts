@@ -27,6 +27,7 @@ const rollback = z.strictObject({
   project,
   snapshot: z.string(),
   keepData: z.boolean(),
+  dataOnly: z.boolean().optional(),
   onDisk: deploymentShape,
 });
 
@@ -109,6 +110,10 @@ export function projectRoutes(
     get('/v1/projects/:name/cost', {
       input: z.strictObject({ name: project }),
       handle: ({ name }) => projects.estimate(ctx, name),
+    }),
+    get('/v1/projects/:name/newest-data', {
+      input: z.strictObject({ name: project }),
+      handle: async ({ name }) => ({ snapshot: await projects.rollbacks.newestData(ctx, name) }),
     }),
     post('/v1/projects/snapshots', {
       hasFiles: true,

@@ -25,6 +25,7 @@ export interface DraftRequest {
   readonly objects: ProjectObjects;
   readonly deployment: Deployment;
   readonly periods?: readonly string[] | undefined;
+  readonly rollback?: Manifest['rollback'];
   readonly incoming?: SavedVolume[];
   readonly finished?: SavedVolume[];
   /** Only for a rollback: the directories that it is about to restore. */
@@ -42,7 +43,7 @@ const PREFIXES = {
  * @throws `conflict` if the project or one of its volumes has a snapshot of that name
  */
 export async function saveDraft(ctx: Ctx, deps: ProjectDeps, request: DraftRequest): Promise<Manifest> {
-  const { project, kind, objects, periods, incoming = [], finished, restored } = request;
+  const { project, kind, objects, periods, incoming = [], finished, restored, rollback } = request;
   const { networks, volumes } = objects;
   const { manifests, damaged } = await deps.store.list(project);
   const ofVolumes = await Promise.all(
@@ -72,6 +73,7 @@ export async function saveDraft(ctx: Ctx, deps: ProjectDeps, request: DraftReque
     lineage: (await deps.store.findState(project))?.lineage,
     sequence: (manifests.at(-1)?.sequence ?? 0) + 1,
     kind,
+    rollback,
     periods,
     createdAt: now.toISOString(),
     state: 'draft',

@@ -56,8 +56,9 @@ export async function findInterruption(
 export async function findRollbackToFinish(
   ctx: Ctx,
   deps: ProjectDeps,
-  { project, snapshot, keepData, onDisk }: ProjectRollbackRequest,
+  { project, snapshot, keepData, dataOnly, onDisk }: ProjectRollbackRequest,
 ): Promise<Interruption | null> {
+  if (dataOnly) return null;
   const interruption = await findInterruption(ctx, deps, project);
   if (interruption?.snapshot !== snapshot || !interruption.lacksOnlyFiles) return null;
   // The user now wants the data too.

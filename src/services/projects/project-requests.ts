@@ -48,6 +48,8 @@ export interface ProjectRequests {
 
 /** Rolls projects back, under the same rules as `ProjectRequests`. */
 export interface RollbackRequests {
+  /** Returns the name of the snapshot from which a rollback of the data alone takes it. Null: none has any. */
+  newestData(ctx: Ctx, project: string): Promise<string | null>;
   /**
    * Says what a rollback would do. Changes nothing.
    * @throws `not_found`; `conflict` if something that it needs is missing
@@ -167,6 +169,7 @@ export interface RollbackPlan {
   readonly project: string;
   readonly snapshot: SnapshotSummary;
   readonly keepData: boolean;
+  readonly dataOnly: boolean;
   /** The same rollback has begun before. The request would only finish it. */
   readonly isBegun: boolean;
   /** The snapshots of the updates that it undoes, the oldest first. */
@@ -184,6 +187,8 @@ export interface RollbackPlan {
   readonly unchanged: readonly string[];
   /** A sentence for each small directory of the snapshot that it must leave as it is. */
   readonly refusals: readonly string[];
+  /** A sentence for each other consequence that the user may not expect. */
+  readonly warnings: readonly string[];
 }
 
 export interface SnapshotSummary extends Pick<Manifest, 'name' | 'kind' | 'createdAt'> {

@@ -1,6 +1,5 @@
 /** Carries out the requests about the rollback of a project: its plan, its start, and its result. */
 import type { Ctx } from '../../context.js';
-import { observeContainers } from '../../docker/compose-objects.js';
 import { checkStartup, type Startup } from '../../docker/startup.js';
 import { AppError } from '../../errors.js';
 import type { OperationKind } from '../../operations/operation.js';
@@ -9,10 +8,10 @@ import type { ProjectDeps } from './deps.js';
 import { saveDraft } from './draft.js';
 import { findExchanged } from './exchanges.js';
 import { findRollbackToFinish } from './interrupted-rollback.js';
-import { ownVolumeNames, type SavedVolume } from './model/definition.js';
-import type { Deployment } from './model/deployment.js';
+import { ownVolumeNames, type ProjectObjects, type SavedVolume } from './model/definition.js';
 import { existingDirectories, type Manifest } from './model/manifest.js';
 import { parseProjectName } from './model/name.js';
+import { findNewestData } from './newest-data.js';
 import { observeProject, withImages } from './observation.js';
 import type { ProjectLocks } from './project-locks.js';
 import type {
@@ -22,7 +21,12 @@ import type {
   RollbackRequests,
 } from './project-requests.js';
 import type { RollbackStates } from './replacement.js';
-import { checkRollback, prepareRollback, requirePresentVolumes } from './rollback-checks.js';
+import {
+  checkRollback,
+  prepareRollback,
+  rejectIfWithoutData,
+  requirePresentVolumes,
+} from './rollback-checks.js';
 import type { RollbackChoice } from './rollback-command.js';
 import {
   confirmFiles,
@@ -40,6 +44,7 @@ import {
   serviceChanges,
   summaryOf,
   undoneUpdates,
+  warningsOnSoftware,
 } from './rollback-plan.js';
 import { rolledBackVolumes, setAsideVolumes } from './volume-names.js';
 import { knownVolume } from './volume-operations.js';
@@ -65,9 +70,13 @@ export class ProjectRollbacks implements RollbackRequests {
     this.kind = projectRollbackKind(deps);
   }
 
+  async newestData(ctx: Ctx, project: string): Promise<string | null> {
+    return (await findNewestData(ctx, this.#deps, parseProjectName(project)))?.name ?? null;
+  }
+
   async plan(ctx: Ctx, request: ProjectRollbackRequest): Promise<RollbackPlan> {
     const deps = this.#deps;
-    const { project, keepData = false, onDisk } = request;
+    const { project, keepData = false, dataOnly = false, onDisk } = request;
     const saved = await this.#savedOf(request);
     const running = await this.#findRunning(ctx, request);
     if (!running) await this.#checkPaths(ctx, project);
@@ -76,28 +85,32 @@ export class ProjectRollbacks implements RollbackRequests {
       project,
       snapshot: summaryOf(saved),
       keepData,
+      dataOnly,
       isBegun,
       updates: [],
       services: [],
       started: startedBy(saved),
-      files: fileChanges(saved, onDisk),
+      files: dataOnly ? [] : fileChanges(saved, onDisk),
+      warnings: [],
       ...NO_DATA_CHANGES,
     };
     if (isBegun) return plan;
-    const { rest } = await this.#findWork(ctx, saved, request);
     const objects = await observeProject(ctx, deps, project);
+    const { rest } = await this.#findWork(ctx, saved, request, objects);
     await checkRollback(ctx, deps, rest, objects);
     return {
       ...plan,
-      updates: undoneUpdates((await deps.store.list(project)).manifests, saved),
-      services: serviceChanges(objects.containers, saved.containers),
+      updates: dataOnly ? [] : undoneUpdates((await deps.store.list(project)).manifests, saved),
+      services: serviceChanges(objects.containers, rest.containers),
+      started: startedBy(rest),
+      warnings: warningsOnSoftware(saved, request, objects.containers),
       ...(await findDataChanges(ctx, deps, rest, objects)),
     };
   }
 
   async begin(ctx: Ctx, request: ProjectRollbackRequest): Promise<BegunRollback> {
     const deps = this.#deps;
-    const { project, snapshot, keepData, onDisk } = request;
+    const { project, snapshot, keepData, dataOnly } = request;
     const running = await this.#findRunning(ctx, request);
     if (running) return running;
     return this.#locks.run(ctx, project, async () => {
@@ -106,7 +119,7 @@ export class ProjectRollbacks implements RollbackRequests {
       const interruption = await findRollbackToFinish(ctx, deps, request);
       if (interruption) {
         const { operation, firstKeptAs, kept } = interruption;
-        const target = targetOf(saved, interruption);
+        const target = targetOf(saved, interruption, kept);
         return { ...begunRollback(operation, { target, kept }, firstKeptAs), lacksOnlyFiles: true };
       }
       if (request.onlyFinishes)
@@ -114,11 +127,11 @@ export class ProjectRollbacks implements RollbackRequests {
           'conflict',
           `the earlier rollback of project ${project} has ended meanwhile: "docker openebs operation ls" shows how`,
         );
-      const { target, rest, finished, firstKeptAs } = await this.#findWork(ctx, saved, request);
-      const now = await observeContainers(ctx, deps.engine, project);
+      const now = await observeProject(ctx, deps, project);
+      const { target, rest, finished, firstKeptAs } = await this.#findWork(ctx, saved, request, now);
       const preparations = await prepareRollback(ctx, deps, rest, now);
-      const kept = await this.#saveNewerState(ctx, target, onDisk, finished);
-      const parameters = { project, snapshot, keepData, keptAs: kept.name, firstKeptAs };
+      const kept = await this.#saveNewerState(ctx, target, request, finished);
+      const parameters = { project, snapshot, keepData, dataOnly, keptAs: kept.name, firstKeptAs };
       const operation = await this.#locks.begin(ctx, this.kind, parameters);
       return { ...begunRollback(operation, { target, kept }, firstKeptAs), preparations };
     });
@@ -142,9 +155,17 @@ export class ProjectRollbacks implements RollbackRequests {
     if (inspected) rejectChangedPaths(inspected);
   }
 
-  async #findWork(ctx: Ctx, saved: Manifest, choice: RollbackChoice): Promise<Work> {
-    if (choice.keepData) await requirePresentVolumes(ctx, this.#deps, saved);
-    const target = targetOf(saved, choice);
+  async #findWork(
+    ctx: Ctx,
+    saved: Manifest,
+    request: ProjectRollbackRequest,
+    now: ProjectObjects,
+  ): Promise<Work> {
+    if (request.keepData && request.dataOnly)
+      throw new AppError('invalid_argument', 'a rollback cannot both keep the data and take only the data');
+    if (request.keepData) await requirePresentVolumes(ctx, this.#deps, saved);
+    else rejectIfWithoutData(saved);
+    const target = targetOf(saved, request, { ...now, deployment: request.onDisk });
     const firstKeptAs = await this.#keptByFailed(ctx, target);
     const finished = firstKeptAs === undefined ? [] : await findExchanged(ctx, this.#deps, target);
     const rest = { ...target, volumes: target.volumes.filter((volume) => !finished.includes(volume)) };
@@ -153,17 +174,18 @@ export class ProjectRollbacks implements RollbackRequests {
 
   async #findRunning(ctx: Ctx, choice: RollbackChoice): Promise<BegunRollback | null> {
     const { node, operations, store } = this.#deps;
-    const { project, snapshot, keepData = false } = choice;
+    const { project, snapshot, keepData = false, dataOnly = false } = choice;
     const running = (await operations.runningOf(ctx, this.kind)).find(
       (one) => one.node === node && one.parameters.project === project,
     );
     if (running?.parameters.snapshot !== snapshot) return null;
     const begun = running.parameters;
-    if ((begun.keepData ?? false) !== keepData) return null;
-    const target = targetOf(await this.#savedOf(choice), choice);
+    if ((begun.keepData ?? false) !== keepData || (begun.dataOnly ?? false) !== dataOnly) return null;
     const kept = await store.find(project, begun.keptAs);
     // Without that draft, the rollback has failed and is about to end.
-    return kept && begunRollback(running.id, { target, kept }, begun.firstKeptAs);
+    if (kept === null) return null;
+    const target = targetOf(await this.#savedOf(choice), choice, kept);
+    return begunRollback(running.id, { target, kept }, begun.firstKeptAs);
   }
 
   /**
@@ -173,7 +195,7 @@ export class ProjectRollbacks implements RollbackRequests {
   async #saveNewerState(
     ctx: Ctx,
     target: Manifest,
-    onDisk: Deployment,
+    { keepData = false, onDisk }: ProjectRollbackRequest,
     finished: SavedVolume[],
   ): Promise<Manifest> {
     const deps = this.#deps;
@@ -191,6 +213,7 @@ export class ProjectRollbacks implements RollbackRequests {
     return saveDraft(ctx, deps, {
       project,
       kind: 'rollback',
+      rollback: { snapshot: target.name, keepData },
       objects,
       deployment,
       incoming,

@@ -8,7 +8,7 @@ import { usedContainersOf, networksOf, volumesOf } from '../../docker/container-
 import { labelsOf } from '../../docker/container-labels.js';
 import { forEachConcurrently } from '../../lib/concurrently.js';
 import { failPoint } from '../../lib/fail-points.js';
-import type { ProjectDeps } from './deps.js';
+import { setAsideVolumes } from './volume-names.js';
 import { restoreReferences } from './kept-images.js';
 import type { Manifest } from './model/manifest.js';
 import {
@@ -36,7 +36,7 @@ export interface RollbackStates {
  */
 export async function replaceContainers(
   ctx: Ctx,
-  deps: ProjectDeps,
+  deps: TaggingDeps,
   rollback: RollbackStates,
 ): Promise<SavedContainer[]> {
   const { engine } = deps;
@@ -109,7 +109,10 @@ function mustFollow(container: SavedContainer, earlier: SavedContainer): boolean
  * Returns the IDs of the containers that the update has left alone. They stay, with their logs and their own
  * files.
  */
-export function unchangedContainers({ target, kept }: RollbackStates): ReadonlySet<string> {
+export function unchangedContainers(rollback: RollbackStates): ReadonlySet<string> {
+  const { target, kept } = rollback;
+  // The engine keeps the labels of a volume while a container has it.
+  const renamed = setAsideVolumes(rollback).map(({ name }) => name);
   const isSameNetwork = (key: string) => {
     const before = target.networks.find(({ id, name }) => key === id || key === name);
     return kept.networks.some(({ id }) => id === before?.id);
@@ -120,6 +123,7 @@ export function unchangedContainers({ target, kept }: RollbackStates): ReadonlyS
     const now = kept.containers.find((one) => one.id === id && one.name === name);
     const isSame =
       now !== undefined &&
+      !volumesOf(spec).some((volume) => renamed.includes(volume)) &&
       networksOf(spec).every((key) => isSameNetwork(key) && networksOf(now.spec).includes(key)) &&
       !usedContainersOf(spec).some((other) => replaced.has(other));
     (isSame ? unchanged : replaced).add(id);
@@ -127,7 +131,7 @@ export function unchangedContainers({ target, kept }: RollbackStates): ReadonlyS
   return unchanged;
 }
 
-async function restoreNetworks(ctx: Ctx, deps: ProjectDeps, { target, kept }: RollbackStates): Promise<void> {
+async function restoreNetworks(ctx: Ctx, deps: TaggingDeps, { target, kept }: RollbackStates): Promise<void> {
   const hashOf = ({ spec }: SavedNetwork) => labelsOf(spec)[HASH_LABEL];
   for (const network of kept.networks.filter((one) => isOwnNetwork(kept.project, one))) {
     if (target.networks.some((one) => one.name === network.name && hashOf(one) === hashOf(network))) continue;

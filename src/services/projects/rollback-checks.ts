@@ -82,6 +82,18 @@ export async function requirePresentVolumes(
       );
 }
 
+/**
+ * For a rollback that takes the data.
+ * @throws `conflict` if the snapshot of the data has failed
+ */
+export function rejectIfWithoutData(saved: Manifest): void {
+  if (saved.update?.failure === undefined) return;
+  throw refusal(
+    saved,
+    'it has no data. Leave out --at for the newest snapshot that has some, or start its software on the present data with --keep-data',
+  );
+}
+
 async function rejectUnusable(ctx: Ctx, deps: ProjectDeps, target: Manifest): Promise<void> {
   const { intactParts, blockers, usable, warnings } = await new UsabilityCheck(ctx, deps).of(target);
   if (usable === 'unknown') throw new AppError('unavailable', refusal(target, warnings.join('; ')).message);

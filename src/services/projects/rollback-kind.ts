@@ -19,7 +19,7 @@ import type { ProjectDeps } from './deps.js';
 import { keepImages } from './kept-images.js';
 import { objectsOf } from '../../operations/suspension/pins.js';
 import { type Manifest, volumesWithSnapshot } from './model/manifest.js';
-import type { SavedVolume } from './model/definition.js';
+import type { Definition, SavedVolume } from './model/definition.js';
 import { completeSnapshot, holdsReplacedData, settleUnfinished } from './removal.js';
 import { replaceContainers, type RollbackStates, unchangedContainers } from './replacement.js';
 import { type RollbackChoice, rollbackCommand } from './rollback-command.js';
@@ -39,6 +39,7 @@ export const rollbackParameters = z.object({
   project: z.string(),
   snapshot: z.string(),
   keepData: z.boolean().optional(),
+  dataOnly: z.boolean().optional(),
   /** The draft with the newer state. */
   keptAs: z.string().regex(SNAPSHOT_NAME),
   /**
@@ -115,11 +116,32 @@ async function awaitFiles(ctx: Ctx, { operations }: ProjectDeps, id: string): Pr
 
 /**
  * Returns what a rollback takes from a snapshot. With `keepData`, that is a snapshot that has kept no data.
- * The present volumes then count as added ones: they stay as they are, and get a snapshot.
+ * The present volumes then count as added ones: they stay as they are, and get a snapshot. With `dataOnly`, it
+ * is a snapshot that has the present software.
  */
-export function targetOf(saved: Manifest, { keepData }: RollbackChoice): Manifest {
+export function targetOf(
+  saved: Manifest,
+  { dataOnly, keepData }: RollbackChoice,
+  present: Omit<Definition, 'project'>,
+): Manifest {
+  if (dataOnly) return withPresentSoftware(saved, present);
   if (!keepData) return saved;
   return { ...saved, volumes: saved.volumes.map((one) => ({ ...one, id: null })), directories: [] };
+}
+
+function withPresentSoftware(saved: Manifest, present: Omit<Definition, 'project'>): Manifest {
+  // A container may have crashed for lack of its data.
+  const containers = present.containers.map((one) => ({
+    ...one,
+    wasRunning:
+      one.wasRunning || saved.containers.some(({ name, wasRunning }) => name === one.name && wasRunning),
+  }));
+  const volumes = saved.volumes.map((one) => ({
+    ...one,
+    isMounted: present.volumes.some(({ isMounted, name }) => name === one.name && isMounted),
+  }));
+  const deployment = { ...present.deployment, images: [], services: null };
+  return { ...saved, containers, networks: present.networks, volumes, deployment };
 }
 
 export function projectRollbackKind(deps: ProjectDeps): OperationKind<RollbackParameters, Checkpoint> {
@@ -131,7 +153,7 @@ export function projectRollbackKind(deps: ProjectDeps): OperationKind<RollbackPa
     async run(ctx, operation) {
       const { project, snapshot, keptAs } = operation.parameters;
       const [target, kept] = [await deps.store.get(project, snapshot), await deps.store.get(project, keptAs)];
-      await run(ctx, { target: targetOf(target, operation.parameters), kept }, operation);
+      await run(ctx, { target: targetOf(target, operation.parameters, kept), kept }, operation);
     },
   });
   const directories = step('restoring the directories', async (ctx, rollback, operation) => {
@@ -143,6 +165,7 @@ export function projectRollbackKind(deps: ProjectDeps): OperationKind<RollbackPa
     if (remarks.length > 0) await operation.remark(ctx, ...remarks);
   });
   const files = step(FILES_HANDOVER, async (ctx, { target }, operation) => {
+    if (operation.parameters.dataOnly) return;
     await deps.store.deleteInterruptedRollback(target.project);
     await awaitFiles(ctx, deps, operation.id);
   });
@@ -308,7 +331,8 @@ async function restoreContainers(
     ({ name, wasRunning }) => wasRunning && target.containers.some((one) => one.name === name),
   );
   await operation.containers.replace(ctx, returning);
-  const replace = () => replaceContainers(ctx, deps, rollback);
+  const isTagKept = () => operation.parameters.dataOnly === true;
+  const replace = () => replaceContainers(ctx, { ...deps, isTagKept }, rollback);
   // Retries once, because a prune can remove what the first attempt has just created.
   const successors = await replace().catch(replace);
   await operation.containers.replace(ctx, successors, target.networks);
@@ -334,7 +358,7 @@ async function checkFiles(
   operation: Running,
 ): Promise<void> {
   const { project } = target;
-  if (hasRestoredFiles(await deps.operations.get(ctx, operation.id))) return;
+  if (operation.parameters.dataOnly || hasRestoredFiles(await deps.operations.get(ctx, operation.id))) return;
   await deps.store.saveInterruptedRollback(project, { ...operation.parameters, operation: operation.id });
   const files = differingFiles(target.deployment.files, kept.deployment.files);
   if (files.length > 0) throw new AppError('conflict', describeUnrestoredFiles(operation.parameters, files));

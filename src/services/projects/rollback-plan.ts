@@ -1,6 +1,7 @@
 /** Compares a project with a snapshot, to say what a rollback would change. */
 import type { Ctx } from '../../context.js';
 import type { SavedContainer } from '../../docker/saved-container.js';
+import { few } from '../../lib/text.js';
 import { areSameContainers, differingFiles } from './comparison.js';
 import type { ProjectDeps } from './deps.js';
 import { findPlaces } from './draft.js';
@@ -8,7 +9,13 @@ import { ownVolumeNames, type ProjectObjects, type SavedVolume } from './model/d
 import { type Deployment, isOutside } from './model/deployment.js';
 import { existingDirectories, type Manifest } from './model/manifest.js';
 import { describePlace, isLeftBehind } from './places/place.js';
-import type { FileChange, RollbackPlan, ServiceChange, SnapshotSummary } from './project-requests.js';
+import type {
+  FileChange,
+  ProjectRollbackRequest,
+  RollbackPlan,
+  ServiceChange,
+  SnapshotSummary,
+} from './project-requests.js';
 import { describeRefusals, findUnrestorable } from './rollback-directories.js';
 
 /** What a rollback does to the data. */
@@ -70,6 +77,28 @@ export function serviceChanges(
     const stops = after.length > 0 && runs(now) && !runs(after);
     return { service, now: now[0]?.image ?? null, after: after[0]?.image ?? null, ...(stops && { stops }) };
   });
+}
+
+/** Says where the software and the data, or the images and their sources, do not match afterwards. */
+export function warningsOnSoftware(
+  saved: Manifest,
+  { dataOnly, onDisk }: ProjectRollbackRequest,
+  present: readonly SavedContainer[],
+): string[] {
+  const changes = serviceChanges(present, saved.containers);
+  if (dataOnly) {
+    const others = changes.filter(({ now }) => now !== null).map(({ service }) => service);
+    return others.length > 0 ? [`the present version of ${few(others)} has not run on this data`] : [];
+  }
+  const rebuilt = changes.filter(({ after, now }) => after && now && after.id !== now.id);
+  const contexts = [saved.deployment, onDisk]
+    .flatMap(({ contents }) => contents?.services ?? [])
+    .filter(({ name }) => rebuilt.some(({ service }) => service === name))
+    .flatMap(({ buildContext }) => buildContext ?? []);
+  return [...new Set(contexts)].map(
+    (context) =>
+      `the build context ${context} is still the newer one, so "docker compose up --build" would repeat the update: take its files back yourself`,
+  );
 }
 
 /** Leaves out the updates from before the last rollback, which may have undone them already. */

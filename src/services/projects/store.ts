@@ -42,7 +42,10 @@ export interface StoredManifests<Value = Manifest> {
 }
 
 /** What a list of all projects needs of each snapshot. A manifest can have megabytes. */
-export interface Outline extends Pick<Manifest, 'createdAt' | 'kind' | 'name' | 'sequence' | 'state'> {
+export interface Outline extends Pick<
+  Manifest,
+  'createdAt' | 'kind' | 'name' | 'sequence' | 'state' | 'update'
+> {
   /** See `versionOf`. */
   readonly version: string;
 }
@@ -93,12 +96,13 @@ export class ProjectStore {
     return this.#readAll(
       project,
       this.#outlines,
-      ({ containers, createdAt, kind, name, sequence, state }) => ({
+      ({ containers, createdAt, kind, name, sequence, state, update }) => ({
         createdAt,
         kind,
         name,
         sequence,
         state,
+        update,
         version: versionOf(containers),
       }),
     );

@@ -34,7 +34,9 @@ it('undoes "up --build", and starts the service that Compose has stopped for it'
   await deploy('old');
   await deploy('new');
   await shop.run('docker system prune --all --force --filter label=com.docker.compose.project=shop');
-  await shop.run('docker openebs snapshot rollback -p shop --yes');
+  expect(await shop.run('docker openebs snapshot rollback -p shop --yes 2>&1')).toMatch(
+    /the build context \S+ is still the newer one/,
+  );
   expect(await shop.run("docker exec shop-app-1 sh -c 'echo $VERSION $(cat /data/word)'")).toBe('old old');
   expect(await host.ok('inspect', '--format', '{{.State.Status}}', 'shop-proxy-1')).toBe('running');
   const containers = await shop.containers();

@@ -95,6 +95,22 @@ describe.skipIf(whyNoConda !== null)('the rollback of a project', () => {
     expect(await read()).toBe('1 1 jam light');
   });
 
+  it('takes back only the data after rm -rf, although a snapshot has followed', async () => {
+    await shop.inside('db', 'dd if=/dev/urandom of=/data/photos bs=1M count=8');
+    await shop.run('docker openebs snapshot create -p shop full --yes');
+    await shop.inside('db', 'rm -rf /data/* /config/*');
+    await shop.run('docker openebs snapshot create -p shop emptied --yes; docker kill shop-worker-1');
+    await shop.run('echo "# edited" >>compose.yaml');
+    const before = await containers();
+    const printed = await shop.run(`${blockOf('rollback', 'shop --data-only').trim()} --yes`);
+    expect(printed).toMatch(/^skips +emptied /m);
+    expect(await read()).toBe('1 1 jam light');
+    await shop.inside('worker', 'test -s /data/photos');
+    expect(await containers()).toBe(before);
+    expect(await shop.run('cat compose.yaml')).toContain('# edited');
+    expect(await shop.run(`${ROLLBACK} --data-only --dry-run`)).toMatch(/^snapshot +full /m);
+  });
+
   it('asks for a single volume too, and its plan knows the containers that use it', async () => {
     const command = 'docker openebs snapshot rollback shop_data@good';
     expect((await shop.try(`${command} --dry-run`)).stdout).toContain('in use by');

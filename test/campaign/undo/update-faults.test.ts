@@ -124,7 +124,10 @@ describe.skipIf(whyNoConda !== null)('a protected project', () => {
     });
     expect(found.update).toMatchObject({ isLate: true, failure: expect.any(String) as string });
     await order(point.replaceAll(' ', '-'));
-    await rollBack(`--at ${found.name}`);
+    const refused = await shop.try(`docker openebs snapshot rollback -p shop --yes --at ${found.name}`);
+    expect(refused).toMatchObject({ code: 1, stdout: expect.stringContaining('it has no data') as string });
+    expect(await rollBack('--dry-run')).toMatch(new RegExp(`^skips +${found.name} `, 'm'));
+    await rollBack('--keep-data');
     expect(await read()).toBe(`${former} ${point.replaceAll(' ', '-')}`);
     version = Number(former);
   });

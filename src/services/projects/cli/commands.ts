@@ -79,15 +79,20 @@ export const snapshotCommandsWithProjects: readonly Command[] = [
     summary: 'Take a project or a volume back to a snapshot',
     details:
       'A project gets its data, images, containers and files back, and starts again. That needs no registry. The command fails\n' +
-      'if a container does not come up. For a week after an update, the default is the snapshot of that update.',
+      'if a container does not come up. For a week after an update, the default is the newest snapshot from before it that has data.',
     examples: [
       'snapshot rollback --project shop   # undo the last update',
       'snapshot rollback --project shop --keep-data',
+      'snapshot rollback --project shop --data-only',
       'snapshot rollback --project shop --at 3h --dry-run',
       'snapshot rollback db --at before-update --restart',
     ],
     arguments: [optionalVolume],
-    options: { project, keepData: flag('Take back only the images and files of a project, not its data') },
+    options: {
+      project,
+      keepData: flag('Take back only the images and files of a project, not its data'),
+      dataOnly: flag('Take back only the data of a project, by default the newest'),
+    },
     json: (ofVolume) => byOption('project', projectRollbackJson, ofVolume),
     wrap: async (run) => (await import('./either.js')).rollBackEither(run),
   }),

@@ -191,15 +191,25 @@ function wayBackTo(
   if (usable === 'no') return { text: `This snapshot cannot be used: ${blockers.join('; ')}`, commands: [] };
   const exception = leftBehind.length === 0 ? '' : ` It does not restore ${few(leftBehind)}.`;
   const query = { command: 'rollback', project, host, at: name };
-  const restored = update?.failure === undefined ? 'the data, the images' : 'no data, only the images';
+  const hasData = update?.failure === undefined;
+  const restored = hasData ? 'the data, the images' : 'no data, only the images';
   return {
     text: `This restores ${restored} and the Compose files, and keeps the newer state as a snapshot.${exception} It shows its plan, and asks. Use a button, or run this on ${host}:`,
-    commands: [['openebs', 'snapshot', 'rollback', '--project', project, '--at', name]],
+    commands: [
+      [
+        'openebs',
+        'snapshot',
+        'rollback',
+        '--project',
+        project,
+        '--at',
+        name,
+        ...(hasData ? [] : ['--keep-data']),
+      ],
+    ],
     runs: [
-      { label: 'Roll back', query },
-      ...(update?.failure === undefined
-        ? [{ label: 'Roll back, but keep the data', query: { ...query, keepData: 'true' } }]
-        : []),
+      ...(hasData ? [{ label: 'Roll back', query }] : []),
+      { label: 'Roll back, but keep the data', query: { ...query, keepData: 'true' } },
     ],
   };
 }

@@ -75,6 +75,10 @@ export function rollBackEither(
   return (call, context) => {
     if (call.options.keepData && call.options.project === undefined)
       throw new Failure(exitCodes.usage, 'a volume has nothing but data: --keep-data needs --project');
+    if (call.options.dataOnly && call.options.project === undefined)
+      throw new Failure(exitCodes.usage, 'a volume has nothing but data: --data-only needs --project');
+    if (call.options.dataOnly && call.options.keepData)
+      throw new Failure(exitCodes.usage, 'give either --keep-data or --data-only');
     return run(call, context);
   };
 }

@@ -77,6 +77,7 @@ const rollbackPlan = object<RollbackPlan>({
   project: string,
   snapshot: snapshotSummary,
   keepData: boolean,
+  dataOnly: boolean,
   isBegun: boolean,
   updates: list(snapshotSummary),
   services: list(
@@ -88,12 +89,14 @@ const rollbackPlan = object<RollbackPlan>({
   directories: strings,
   unchanged: strings,
   refusals: messages,
+  warnings: messages,
 });
 
 const rollbackResult = object({
   project: string,
   snapshot: string,
   keepData: boolean,
+  dataOnly: boolean,
   keptAs: string,
   firstKeptAs: maybe(string),
   volumes: strings,
@@ -185,6 +188,7 @@ export const acceptedPathsJson = object({
   project: string,
   changes: list(object({ path: string, agreed: maybe(string), now: string })),
   refusals: messages,
+  warnings: messages,
 });
 
 export const movedProjectJson = object({

@@ -14,7 +14,10 @@ export const pageCommands: Readonly<Record<string, PageCommand>> = {
     const names = [await findProject(context, query), query['at'] ?? ''];
     const { rollBackProject } = await import('./rollback.js');
     const keepData = query['keepData'] === 'true';
-    return rollBackProject({ names, options: { yes: false, dryRun: false, keepData } }, context);
+    return rollBackProject(
+      { names, options: { yes: false, dryRun: false, keepData, dataOnly: false } },
+      context,
+    );
   },
 };
 

@@ -6,12 +6,12 @@ import { shownNameOf } from '../../../lib/anonymous-volumes.js';
 import { few } from '../../../lib/text.js';
 import type { FileChange, RollbackPlan, ServiceChange, SnapshotSummary } from '../project-requests.js';
 import { ageOf } from './list.js';
+import type { Chosen } from './rollback-choice.js';
 import { meaningOf } from './snapshot-meaning.js';
 
 const MOST_PLACES = 20;
 
-/** @param earlier another snapshot to suggest */
-export function describePlan(plan: RollbackPlan, earlier?: SnapshotSummary): string {
+export function describePlan(plan: RollbackPlan, { earlier, skipped }: Chosen): string {
   const { files, isBegun, keepData, project, services, snapshot, started, updates } = plan;
   const { text, warning } = meaningOf(snapshot);
   const stopping = services.filter(({ stops }) => stops).map(({ service }) => service);
@@ -21,8 +21,12 @@ export function describePlan(plan: RollbackPlan, earlier?: SnapshotSummary): str
     ['project', project],
     ['back to', describeTime(snapshot.createdAt)],
     ['snapshot', `${snapshot.name} (${text})`],
-    ['warning', keepData ? '' : warning],
-    ...listed('undoes', updates.map(describeUpdate)),
+    ['warning', keepData || plan.dataOnly ? '' : warning],
+    ['skips', skipped ? describeSkipped(plan, skipped) : ''],
+    ...listed('undoes', [
+      ...(updates.length > 1 ? [`${String(updates.length)} updates:`] : []),
+      ...updates.map(describeUpdate),
+    ]),
     ...listed('services', services.map(describeService)),
     ['stopped', started.length === 0 ? 'no container runs afterwards, because none ran then' : stopped],
     ...listed('files', files.map(describeFile)),
@@ -36,6 +40,8 @@ export function describePlan(plan: RollbackPlan, earlier?: SnapshotSummary): str
 export function questionOf(plan: RollbackPlan): string {
   const { isBegun, project, snapshot } = plan;
   if (isBegun) return `Finish the rollback of ${project}?`;
+  if (plan.dataOnly)
+    return `Give ${project} its data of ${timeSince(snapshot.createdAt)} ago, and set the present data aside?`;
   if (setAsideBy(plan).length === 0) return `Roll ${project} back, and keep its present data?`;
   return `Roll ${project} back, and set aside its data of the last ${timeSince(snapshot.createdAt)}?`;
 }
@@ -45,14 +51,14 @@ function setAsideBy({ directories, volumes }: RollbackPlan): string[] {
 }
 
 function factsOnData(plan: RollbackPlan): Fact[] {
-  const { files, refusals, services, unchanged } = plan;
+  const { dataOnly, files, refusals, services, unchanged, warnings } = plan;
   const setAside = few(setAsideBy(plan), MOST_PLACES);
   const risk = 'older software may not read data that a newer version has migrated, or may damage it';
   const hasMoreThanData = files.length + services.length > 0;
   return [
     ['sets aside', setAside && `all that was written since then to ${setAside}`],
     ['keeps', unchanged.length > 0 ? `the present data of ${few(unchanged, MOST_PLACES)}` : ''],
-    ...listed('warning', unchanged.length > 0 ? [...refusals, risk] : refusals),
+    ...listed('warning', [...refusals, ...(unchanged.length > 0 && !dataOnly ? [risk] : []), ...warnings]),
     [
       'way back',
       'the present state becomes a snapshot, and the rollback prints the command that returns to it',
@@ -64,6 +70,12 @@ function factsOnData(plan: RollbackPlan): Fact[] {
 /** Gives each value a line, and only the first one the name. */
 function listed(name: string, values: readonly string[]): Fact[] {
   return values.map((value, index) => [index === 0 ? name : '', value]);
+}
+
+function describeSkipped({ dataOnly }: RollbackPlan, snapshot: SnapshotSummary): string {
+  const { text, warning } = meaningOf(snapshot);
+  const reason = dataOnly ? 'its data is missing, emptied or rolled back' : warning;
+  return `${snapshot.name} (${text}, ${ageOf(snapshot)}): ${reason}`;
 }
 
 function describeUpdate(snapshot: SnapshotSummary): string {

@@ -9,29 +9,29 @@ import {
   type Run,
 } from '../../../cli/command.js';
 import { requireConsent, type YesOption } from '../../../cli/consent.js';
-import { notFound } from '../../../cli/inspect.js';
 import { followOperation } from '../../../cli/operations.js';
-import { findPoint } from '../../../cli/point-in-time.js';
 import { waitFor } from '../../../cli/wait.js';
 import type { Startup } from '../../../docker/startup.js';
 import { shownNameOf } from '../../../lib/anonymous-volumes.js';
 import { isWithin } from '../../../lib/paths.js';
 import { few } from '../../../lib/text.js';
-import type { BegunRollback, ProjectSnapshotView, ProjectView, RollbackPlan } from '../project-requests.js';
+import type { BegunRollback, ProjectSnapshotView, RollbackPlan } from '../project-requests.js';
 import { rollbackCommand } from '../rollback-command.js';
-import { defaultSnapshot, earlierChoice } from '../rollback-target.js';
+import { stateUpTo } from '../rollback-target.js';
 import { readDeployment, toComposeProject } from './deployment.js';
 import { missingPaths } from './list.js';
 import { type OpenProject, openProject } from './open-project.js';
 import { type RestoredFiles, restoreFiles, restoreFilesOn } from './project-files.js';
+import { chooseSnapshot } from './rollback-choice.js';
 import { describePlan, questionOf } from './rollback-plan.js';
-import { CHANGE_TIMEOUT_MS, damagedNote, OPERATION_TIMEOUT_MS } from './snapshots.js';
+import { CHANGE_TIMEOUT_MS, OPERATION_TIMEOUT_MS } from './snapshots.js';
 import type { projectRollbackJson } from './json.js';
 import type { JsonOf } from '../../../cli/json/shape.js';
 
 export interface RollbackOptions extends YesOption {
   readonly dryRun: boolean;
   readonly keepData: boolean;
+  readonly dataOnly: boolean;
 }
 
 /**
@@ -43,21 +43,20 @@ export const rollBackProject: Run<RollbackOptions, JsonOf<typeof projectRollback
   context,
 ) => {
   const [project = '', at] = call.names;
-  const { dryRun, keepData, yes } = call.options;
+  const { dataOnly, dryRun, keepData, yes } = call.options;
   const open = await openProject(context, project);
-  const snapshot = chooseSnapshot(open.view, at, keepData);
-  if (open.isHere) rejectMissingPaths(project, keepData ? { ...snapshot, directories: [] } : snapshot);
+  const chosen = await chooseSnapshot(open, at, call.options);
+  const { snapshot } = chosen;
+  if (open.isHere && !dataOnly)
+    rejectMissingPaths(project, keepData ? { ...snapshot, directories: [] } : snapshot);
   const readRequest = async () => {
     const paths = snapshot.files.map(({ path }) => path);
     const onDisk = await readDeployment(open, toComposeProject(open), open.view.mounted, paths);
-    return { project, snapshot: snapshot.name, keepData, onDisk };
+    return { project, snapshot: snapshot.name, keepData, dataOnly, onDisk };
   };
   const request = await readRequest();
   const plan = await open.admin.post('/v1/projects/rollback-plans', request, CHANGE_TIMEOUT_MS);
-  const text = describePlan(
-    plan,
-    at === undefined ? earlierChoice(open.view.snapshots, snapshot) : undefined,
-  );
+  const text = describePlan(plan, chosen);
   if (dryRun) return { document: plan, text };
   printLines(context, text);
   await requireConsent(context, { yes }, { question: questionOf(plan), outcome: 'nothing was rolled back' });
@@ -88,7 +87,7 @@ async function carryOut(
   rollback: Rollback,
 ): Promise<Output<JsonOf<typeof projectRollbackJson>>> {
   const { begun, plan, snapshot } = rollback;
-  const { keepData, project } = plan;
+  const { dataOnly, keepData, project } = plan;
   const { keptAs, firstKeptAs, volumes, unchangedVolumes, skippedVolumes, setAside } = begun;
   for (const done of begun.preparations) printProgress(context, done);
   if (!begun.lacksOnlyFiles)
@@ -100,7 +99,9 @@ async function carryOut(
     changed,
     problems,
     remarks = [],
-  } = await finishRollback(context, open, begun, forbiddenFiles(rollback));
+  } = await (dataOnly
+    ? finishWithoutFiles(context, begun)
+    : finishRollback(context, open, begun, forbiddenFiles(rollback)));
   // Without its files, the project is not yet the one of the snapshot.
   const startup = await awaitStartup(context, open, problems.length > 0 ? [] : begun.started);
   const isUp = startup.failed.length === 0;
@@ -113,15 +114,16 @@ async function carryOut(
     failedContainers: startup.failed,
   };
   return {
-    document: { project, snapshot: snapshot.name, keepData, keptAs, firstKeptAs, ...done },
+    document: { project, snapshot: snapshot.name, keepData, dataOnly, keptAs, firstKeptAs, ...done },
     text: `${snapshot.name}\n`,
-    sentence: `rolled project ${project} back to snapshot ${snapshot.name}${isUp ? '' : ', but it has not come up'}`,
+    sentence: `rolled ${dataOnly ? 'the data of ' : ''}project ${project} back to snapshot ${snapshot.name}${isUp ? '' : ', but it has not come up'}`,
     notes: [
       ...notesOnVolumes(begun),
       ...changed.map((file) => `rolled back ${file}`),
       ...snapshot.notes,
       ...notesOnContainers(begun, snapshot, changed),
       ...remarks,
+      ...plan.warnings,
       ...notesOnStartup(open, plan, startup),
       ...waysBack(plan, begun),
       ...problems,
@@ -155,7 +157,7 @@ function awaitStartup(
 }
 
 function notesOnStartup(
-  { host, isHere }: OpenProject,
+  { host, isHere, view }: OpenProject,
   { keepData, project, snapshot }: RollbackPlan,
   { ended, failed, unchecked }: Startup,
 ): string[] {
@@ -165,11 +167,22 @@ function notesOnStartup(
       ...(ended.length > 0 ? [`NOT RUNNING, because it has exited without an error: ${few(ended)}`] : []),
     ];
   const where = isHere ? '' : ` on host ${host}`;
-  const withData = rollbackCommand({ project, snapshot: snapshot.name });
+  const used = view.snapshots.find(({ name }) => name === snapshot.name);
+  const state = keepData && used ? stateUpTo(view.snapshots, used) : undefined;
+  const withData = state && rollbackCommand({ project, snapshot: state.name });
   return [
     ...failed.map(({ fault, name }) => `container ${name} ${fault}. To see why${where}: docker logs ${name}`),
-    ...(keepData ? [`if it cannot read the newer data, take the data back too: ${withData}`] : []),
+    ...(withData ? [`if it cannot read the newer data, take the data back too: ${withData}`] : []),
   ];
+}
+
+interface Finished extends RestoredFiles {
+  readonly remarks?: readonly string[];
+}
+
+async function finishWithoutFiles(context: CommandContext, { operation }: BegunRollback): Promise<Finished> {
+  const { remarks } = await followOperation(context, operation, OPERATION_TIMEOUT_MS);
+  return { changed: [], problems: [], remarks };
 }
 
 /** Restores the files when the operation waits for them, and follows it to its end. */
@@ -178,7 +191,7 @@ async function finishRollback(
   { admin, home, isHomeHere, view: { name: project } }: OpenProject,
   begun: BegunRollback,
   forbidden: readonly string[],
-): Promise<RestoredFiles & { readonly remarks?: readonly string[] }> {
+): Promise<Finished> {
   const { operation, handover, lastStep, lacksOnlyFiles } = begun;
   const follow = (...steps: string[]) => followOperation(context, operation, OPERATION_TIMEOUT_MS, ...steps);
   // A slow or repeated command can miss the handover.
@@ -232,38 +245,14 @@ function notesOnContainers(
   return notes;
 }
 
-function waysBack({ keepData, project }: RollbackPlan, { keptAs, firstKeptAs }: BegunRollback): string[] {
+function waysBack(
+  { dataOnly, keepData, project }: RollbackPlan,
+  { keptAs, firstKeptAs }: BegunRollback,
+): string[] {
   // The rollback that has failed may have replaced the data.
   const way = firstKeptAs === undefined ? { snapshot: keptAs, keepData } : { snapshot: firstKeptAs };
-  const command = rollbackCommand({ project, ...way });
+  const command = rollbackCommand({ project, dataOnly, ...way });
   const newer = `the newer state is kept; to return to it: ${command}`;
   if (firstKeptAs === undefined) return [newer];
   return [`what the project has written since the rollback that failed is in snapshot ${keptAs}`, newer];
-}
-
-function chooseSnapshot(view: ProjectView, name: string | undefined, keepData: boolean): ProjectSnapshotView {
-  const { name: project, snapshots, damaged } = view;
-  // The time of a damaged one is unknown, so only a name is safe.
-  const isNamed = snapshots.some((one) => one.name === name);
-  const mayBeDamaged = damaged.length > 0 && !isNamed;
-  if (mayBeDamaged)
-    throw new Failure(exitCodes.failed, `${damagedNote(project, damaged)}, or name another snapshot`);
-  if (name === undefined && view.isSavingUpdate)
-    throw new Failure(
-      exitCodes.failed,
-      `the snapshot of the last update of project ${project} is still being saved: repeat the command in a minute, or name an older one with --at`,
-    );
-  const found =
-    name === undefined
-      ? defaultSnapshot(view, Date.now(), keepData)
-      : findPoint(snapshots, name, `snapshot of project ${project}`);
-  if (found) return found;
-  if (name !== undefined && snapshots.length > 0)
-    throw notFound(
-      'snapshot',
-      name,
-      snapshots.map((one) => one.name),
-    );
-  const text = `project ${project} has no snapshot to go back to: take one with "docker openebs snapshot create -p ${project}"`;
-  throw new Failure(exitCodes.failed, text);
 }

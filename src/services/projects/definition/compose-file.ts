@@ -56,11 +56,12 @@ export interface Grant {
   readonly path: string;
 }
 
-/** What one file says about the mounts of a service. */
+/** What one file says about the mounts and the build of a service. */
 export interface Declaration {
   /** From `extends`. Without a file, that service is in the same one. */
   readonly base: { readonly file: string | undefined; readonly service: string } | null;
   readonly mounts: readonly Omit<DeclaredMount, 'service'>[];
+  readonly buildContext: string | undefined;
 }
 
 /** A build context in a Git repository, on a server, or in an image. */
@@ -100,7 +101,8 @@ export function referencesOf(text: string, directory: string, variables: Variabl
   const builds = services.flatMap(([, { build }]) => (build === undefined ? [] : [build]));
   const contextOf = (build: unknown) =>
     resolve(typeof build === 'string' ? build : (asObject(build)['context'] ?? '.'));
-  const declare = ({ extends: base, volumes }: JsonObject): Declaration => ({
+  const declare = ({ build, extends: base, volumes }: JsonObject): Declaration => ({
+    buildContext: build === undefined ? undefined : contextOf(build)[0],
     base:
       base === undefined
         ? null

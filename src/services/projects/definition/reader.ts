@@ -77,6 +77,8 @@ class Reading {
   /** By service and target: a later file replaces the mount of an earlier one. */
   readonly #mounts = new Map<string, DeclaredMount>();
   readonly #buildContexts = new Set<string>();
+  /** By service. */
+  readonly #contexts = new Map<string, string>();
   readonly #setVariables = new Set<string>();
   readonly #unsetVariables = new Set<string>();
   /** Path -> why it has no copy. */
@@ -125,7 +127,11 @@ class Reading {
       ...(realDirectory !== source.directory && { realDirectory }),
       composeFiles: [...this.#composeFiles],
       extendedFiles: this.#extendedFiles,
-      services: Array.from(this.#profiles, ([name, profiles]) => ({ name, profiles: [...profiles] })),
+      services: Array.from(this.#profiles, ([name, profiles]) => ({
+        name,
+        profiles: [...profiles],
+        buildContext: this.#contexts.get(name),
+      })),
       copiedPaths: this.#grants
         .filter((grant) => this.#copiedSources.has(grant.source))
         .map((grant) => ({ service: grant.service, path: grant.path })),
@@ -231,6 +237,8 @@ class Reading {
     for (const source of named.copiedSources) this.#copiedSources.add(source);
     for (const grant of named.grants) this.#grants.push(grant);
     this.#declarations.set(file, named.declarations);
+    for (const [name, { buildContext }] of named.declarations)
+      if (buildContext !== undefined) this.#contexts.set(name, buildContext);
     for (const [name, profiles] of named.services)
       if (profiles.length > 0 || !this.#profiles.has(name)) this.#profiles.set(name, profiles);
     for (const context of named.buildContexts) this.#buildContexts.add(context);

@@ -17,6 +17,7 @@ import type { Container } from '../../../docker/shapes.js';
 import { RecentMap } from '../../../lib/recent-map.js';
 import { WorkQueue } from '../../../lib/work-queue.js';
 import type { ProjectDeps } from '../deps.js';
+import { stateUpTo } from '../rollback-target.js';
 import type { ProjectRecords } from '../hosts/records.js';
 import type { FailedContainer, ProjectFailure } from '../model/failure.js';
 import { CRASH_MEMORY_MS, type Crash, judgeContainer, type Verdict } from './faults.js';
@@ -181,6 +182,6 @@ export class HealthWatch {
     const { manifests } = await this.#deps.store.list(project);
     const last = manifests.findLast(({ kind }) => kind !== 'schedule');
     const isRecent = last?.kind === 'update' && Date.now() - Date.parse(last.createdAt) <= AFTER_UPDATE_MS;
-    return isRecent ? last.name : undefined;
+    return isRecent ? stateUpTo(manifests, last)?.name : undefined;
   }
 }

@@ -33,7 +33,9 @@ const contents = z.object({
   composeFiles: z.array(z.string()),
   /** Those among them from `extends`. */
   extendedFiles: z.array(z.string()).optional(),
-  services: z.array(z.object({ name: z.string(), profiles: z.array(z.string()) })),
+  services: z.array(
+    z.object({ name: z.string(), profiles: z.array(z.string()), buildContext: z.string().optional() }),
+  ),
   /** Where Compose copies the secrets and configs that come from no file. */
   copiedPaths: z.array(z.object({ service: z.string(), path: z.string() })).optional(),
   /** Without those that depend on a variable of a shell. */

@@ -9,9 +9,9 @@ import { KeyedMutex } from '../../../lib/keyed-mutex.js';
 import { RecentMap } from '../../../lib/recent-map.js';
 import type { ProjectDeps } from '../deps.js';
 import { noteEvent } from '../events.js';
-import type { Definition } from '../model/definition.js';
+import { type Definition, ownVolumeNames } from '../model/definition.js';
 import type { Deployment } from '../model/deployment.js';
-import type { Manifest } from '../model/manifest.js';
+import { existingDirectories, type Manifest } from '../model/manifest.js';
 import type { NewContainer, Update } from '../model/update.js';
 import { PROJECT_GATHERING, PROJECT_MOVE } from '../move/plan.js';
 import { repositoryOf } from '../observation.js';
@@ -84,13 +84,16 @@ export class UpdateJudge {
     const all = await this.#locks.run(project, ctx.signal, () => this.#listPending(project));
     for (const pending of all) {
       const key = `${project}@${pending.name}`;
-      const { contents, failure } = await commitCaptures(ctx, deps, pending, this.#captured.get(key));
+      const completion = await commitCaptures(ctx, deps, pending, this.#captured.get(key));
+      const { contents } = completion;
+      const hasData = await this.#hasData({ ...pending, ...contents });
+      const failure = hasData ? completion.failure : undefined;
       await failPoint('after update has committed its captures');
       await this.#locks.run(project, ctx.signal, async () => {
         // More containers may have joined the update meanwhile.
         const { update } = (await deps.store.find(project, pending.name)) ?? {};
         if (update === undefined) return;
-        const isLate = update.isLate || failure !== undefined;
+        const isLate = hasData && (update.isLate || failure !== undefined);
         const complete = { ...pending, ...contents, update: { ...update, isLate, failure } };
         if (!(await deps.store.saveIfStill('pending', { ...complete, state: 'complete' }))) return;
         noteEvent(deps, 'snapshot', complete);
@@ -99,6 +102,12 @@ export class UpdateJudge {
       this.#captured.delete(key);
     }
     return all.length > 0;
+  }
+
+  /** False if no snapshot of the project could have any data. It cannot be too late then. */
+  async #hasData(manifest: Manifest): Promise<boolean> {
+    const { smallDirectories = [] } = (await this.#deps.store.findState(manifest.project)) ?? {};
+    return [ownVolumeNames(manifest), existingDirectories(manifest), smallDirectories].flat().length > 0;
   }
 
   /** Also forgets the captures whose manifest a move or `unprotect` has removed. */

@@ -188,6 +188,88 @@ describe('a rollback that keeps the data', () => {
   });
 });
 
+it('refuses a snapshot without data, unless the data is to stay', async () => {
+  const { store } = shop.service.deps;
+  const update = {
+    services: ['db'],
+    isLate: true,
+    failure: 'full',
+    containers: [],
+    noticedAt: '',
+    files: '',
+  };
+  await store.save({ ...(await store.get('shop', 'good')), kind: 'update', update });
+  await expect(plan()).rejects.toThrow('it has no data');
+  await expect(rollBack('good', false)).rejects.toThrow('it has no data');
+  expect(await shop.service.rollbacks.newestData(ctx, 'shop')).toBeNull();
+  await rollBack('good', true);
+  expect(stateOf()).toEqual(['db:1', 'new rows']);
+});
+
+describe('a rollback of the data alone', () => {
+  const newestData = () => shop.service.rollbacks.newestData(ctx, 'shop');
+  const idsOf = () => Array.from(shop.engine.containers.values(), ({ id }) => id);
+
+  async function rollBackData(snapshot: string): Promise<BegunRollback> {
+    const begun = await shop.service.rollbacks.begin(ctx, { ...request, snapshot, dataOnly: true });
+    expect(await shop.settled()).toMatchObject({ state: 'succeeded' });
+    return begun;
+  }
+
+  async function takeSnapshot(name: string, allocatedBytes = 2 ** 30): Promise<void> {
+    await shop.service.snapshot(ctx, { project: 'shop', name, onDisk: deploymentOf(second) });
+    await shop.settled();
+    const resized = (shop.snapshots.get('data') ?? []).map((one) =>
+      one.snapshot.name === name ? { ...one, snapshot: { ...one.snapshot, allocatedBytes } } : one,
+    );
+    shop.snapshots.set('data', resized);
+  }
+
+  it('leaves the containers, the tags and the files, and can be undone', async () => {
+    const [ids, pulled] = [idsOf(), shop.pull('db:2', 'newer')];
+    expect(await shop.service.rollbacks.plan(ctx, { ...request, dataOnly: true })).toMatchObject({
+      services: [],
+      files: [],
+      volumes: ['data'],
+      warnings: ['the present version of db, cache has not run on this data'],
+    });
+    const { keptAs } = await rollBackData('good');
+    expect(stateOf()).toEqual(['db:2', 'old rows']);
+    expect([idsOf(), shop.engine.tags.get('db:2'), await problems()]).toEqual([ids, pulled, []]);
+    await rollBackData(keptAs);
+    expect(stateOf()).toEqual(['db:2', 'new rows']);
+  });
+
+  it('takes the former volume out of the trash', async () => {
+    await shop.downWithVolumes();
+    await shop.createVolume('data', 'other rows');
+    await shop.up(second);
+    await rollBackData('good');
+    expect(stateOf()).toEqual(['db:2', 'old rows']);
+  });
+
+  it('takes the data that a rollback has kept, but none that one has given up', async () => {
+    await takeSnapshot('updated');
+    expect(await newestData()).toBe('updated');
+    const { keptAs } = await rollBack('good', true);
+    expect(await newestData()).toBe(keptAs);
+    await rollBackData(keptAs);
+    expect(await newestData()).toBe(keptAs);
+    await rollBack('good', false);
+    expect(await newestData()).toBe('good');
+  });
+
+  it('skips the snapshots of an emptied volume, until it has data again', async () => {
+    await takeSnapshot('smaller', 2 ** 29);
+    expect(await newestData()).toBe('smaller');
+    await takeSnapshot('emptied', 2 ** 15);
+    await takeSnapshot('initialized', 2 ** 20);
+    expect(await newestData()).toBe('smaller');
+    await takeSnapshot('filled', 2 ** 28);
+    expect(await newestData()).toBe('filled');
+  });
+});
+
 const ranFor = (seconds: number) => ({ Running: true, seconds });
 
 it.each([

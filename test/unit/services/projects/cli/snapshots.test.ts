@@ -6,7 +6,11 @@ import { beforeEach, expect, it, onTestFinished, vi } from 'vitest';
 import { adminClientOf } from '../../../../../src/admin/client.js';
 import { type CommandContext, exitCodes } from '../../../../../src/cli/command.js';
 import { type RollbackOptions, rollBackProject } from '../../../../../src/services/projects/cli/rollback.js';
-import { defaultSnapshot, earlierChoice } from '../../../../../src/services/projects/rollback-target.js';
+import {
+  defaultSnapshot,
+  earlierChoice,
+  lastPoint,
+} from '../../../../../src/services/projects/rollback-target.js';
 import type { Startup } from '../../../../../src/docker/startup.js';
 import { listProjectSnapshots } from '../../../../../src/services/projects/cli/snapshots.js';
 import type {
@@ -54,6 +58,8 @@ const plan: RollbackPlan = {
   project: 'shop',
   snapshot: good,
   keepData: false,
+  dataOnly: false,
+  warnings: [],
   isBegun: false,
   updates: [],
   services: [],
@@ -74,6 +80,8 @@ interface Plugin {
   /** The user's answer. Without it, there is no terminal. */
   readonly typed?: string;
   readonly isSavingUpdate?: boolean;
+  /** The snapshots after the first one. */
+  readonly later?: readonly ListedSnapshot[];
 }
 
 let printed: string;
@@ -86,7 +94,7 @@ beforeEach(() => {
 /** A plugin whose rollback has failed for lack of its files, until the command confirms them. */
 function contextWith(
   snapshot: Partial<ListedSnapshot>,
-  { begun, isSavingUpdate, planned, startups = [], typed }: Plugin = {},
+  { begun, isSavingUpdate, later = [], planned, startups = [], typed }: Plugin = {},
 ): CommandContext {
   const project = {
     name: 'shop',
@@ -94,7 +102,7 @@ function contextWith(
     home: 'here',
     version: 'new',
     containers: ['db'],
-    snapshots: [{ ...good, ...snapshot }],
+    snapshots: [{ ...good, ...snapshot }, ...later],
     damaged: [],
     isSavingUpdate,
   };
@@ -125,7 +133,7 @@ function contextWith(
 
 const rollBack = (context: CommandContext, options: Partial<RollbackOptions> = { yes: true }) =>
   rollBackProject(
-    { names: ['shop'], options: { yes: false, dryRun: false, keepData: false, ...options } },
+    { names: ['shop'], options: { yes: false, dryRun: false, keepData: false, dataOnly: false, ...options } },
     context,
   );
 const callsOf = (route: string) => calls.filter(({ path }) => path === `/v1/projects/${route}`);
@@ -144,6 +152,30 @@ it.each([
 
 it('chooses no older snapshot while that of an update is being saved', async () => {
   await expect(rollBack(contextWith({}, { isSavingUpdate: true }))).rejects.toThrow('still being saved');
+  expect(callsOf('rollbacks')).toEqual([]);
+});
+
+const withoutData: ListedSnapshot = {
+  ...good,
+  name: 'failed',
+  kind: 'update',
+  createdAt: new Date(Date.now() - 3_600_000).toISOString(),
+  update: { services: ['db'], isLate: true, failure: 'the pool was full' },
+};
+
+it('skips the snapshot of an update without data, and says so, unless it keeps the data', async () => {
+  const context = contextWith({}, { later: [withoutData] });
+  const { text } = await rollBack(context, { dryRun: true });
+  expect(text).toMatch(/^skips +failed \(update of db, without data, .* ago\): .*the pool was full$/m);
+  await rollBack(context, { dryRun: true, keepData: true });
+  const options = { yes: false, dryRun: true, keepData: false, dataOnly: false };
+  await rollBackProject({ names: ['shop', '1m'], options }, context);
+  const chosen = ['good', 'failed', 'good'].map((snapshot) => ({ input: { snapshot } }));
+  expect(callsOf('rollback-plans')).toMatchObject(chosen);
+});
+
+it('rolls nothing back if no snapshot has data', async () => {
+  await expect(rollBack(contextWith(withoutData))).rejects.toThrow('--keep-data starts the former software');
   expect(callsOf('rollbacks')).toEqual([]);
 });
 
@@ -278,6 +310,16 @@ it.each([
   ['no older update if it is repeated', 'b', ['update a 3', 'update b 2', 'rollback c 1'], 1],
   ['one that the user has taken after an update', 'b', ['schedule a 3', 'manual b 2', 'schedule b 1'], 2],
   ['the one before a migration that has replaced no container', 'a', ['update a 2', 'schedule a 1'], 0],
+  [
+    'the one before a late snapshot',
+    'b',
+    ['manual a 9', 'schedule a 3', 'update a 2 late', 'schedule b 1'],
+    1,
+  ],
+  ['the one before several late ones', 'd', ['update a 9', 'update b 3 late', 'update c 2 late'], 0],
+  ['no state that the user has given up', 'c', ['update a 9', 'rollback b 8', 'update a 2 late'], 0],
+  ['no late one after a week', 'b', ['manual a 900', 'update a 800 late'], 0],
+  ['none if all are late', 'b', ['update a 2 late'], -1],
   ['the same one again after a rollback', 'a', ['schedule a 3', 'schedule b 2', 'rollback b 1'], 0],
   [
     'never the update that a rollback has undone',
@@ -292,7 +334,7 @@ it.each([
 
 it('undoes an update of any age if it keeps the data', () => {
   const snapshots = snapshotsOf(['update a 2000', 'schedule b 1']);
-  expect(defaultSnapshot({ snapshots, version: 'b' }, 0, true)).toBe(snapshots[0]);
+  expect(lastPoint({ snapshots, version: 'b' }, 0, true)).toBe(snapshots[0]);
 });
 
 it.each([
@@ -300,7 +342,7 @@ it.each([
   ['no update that was undone', ['update a 5', 'rollback b 4', 'update a 3', 'update c 2'], 2],
   ['no update of another day', ['update a 50', 'update b 2'], -1],
   ['the last update beside a later snapshot', ['update a 900', 'update b 800', 'schedule c 2'], 1],
-  ['the snapshot before a late one', ['update a 9', 'schedule b 3', 'update b 2 late'], 1],
+  ['no update whose snapshot was late', ['update a 9 late', 'update b 3', 'update c 2'], 1],
 ])('the plan suggests %s', (_title, history, index) => {
   const snapshots = snapshotsOf(history);
   expect(earlierChoice(snapshots, snapshots.at(-1)!)).toBe(snapshots[index]);

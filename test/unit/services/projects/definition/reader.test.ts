@@ -63,7 +63,11 @@ it('finds all that a project includes, extends and names', async () => {
   const { contents, kept } = await read({ ...files, 'notes.txt': '' });
   expect(kept.toSorted()).toEqual(Object.keys(files).map(absolute).toSorted());
   expect(contents).toMatchObject({ buildContexts: [absolute('proxy')], lacking: [], unsetVariables: [] });
-  expect(contents?.services).toContainEqual({ name: 'web', profiles: ['front'] });
+  expect(contents?.services).toContainEqual({
+    name: 'web',
+    profiles: ['front'],
+    buildContext: absolute('proxy'),
+  });
 });
 
 it('lacks a missing env file only if Compose needs it', async () => {

@@ -265,7 +265,7 @@ describe('an update without a snapshot of its data', () => {
     ['a snapshot by hand', (shop) => shop.takeSnapshot('fine')],
     ['a failover to another host', (shop) => shop.tracking.store.forget('shop')],
     ['the next update', (shop) => shop.replace('shop-web-1', { Env: ['NEW=1'] })],
-    ['a rollback', async (shop) => shop.rollBack((await shop.updates())[0]!.name)],
+    ['a rollback', async (shop) => shop.rollBack((await shop.updates())[0]!.name, true)],
     [
       'a day',
       (shop) => {
