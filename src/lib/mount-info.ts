@@ -2,6 +2,7 @@
  * The mounts of a namespace: reads them, finds the disk that a path is on, and compares that with another
  * namespace.
  */
+import { readFileSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import path from 'node:path';
 import { reusingLast } from './reusing-last.js';
@@ -30,6 +31,11 @@ const parseOwnMounts = reusingLast(parseMountInfo);
 /** Returns the mounts that this process sees, in the order in which they were mounted. */
 export async function readMounts(): Promise<readonly MountEntry[]> {
   return parseOwnMounts(await readFile('/proc/self/mountinfo', 'utf8'));
+}
+
+/** Like `readMounts`, for work that no other work of this process may delay. It waits for no disk. */
+export function readMountsAtOnce(): readonly MountEntry[] {
+  return parseOwnMounts(readFileSync('/proc/self/mountinfo', 'utf8'));
 }
 
 /** Reads the mounts from the text of a file /proc/PID/mountinfo. */

@@ -384,6 +384,10 @@ export function createFakeDataPlane(hosting?: World): FakeDataPlane {
     resizeBalloon: () => Promise.resolve(),
     slowWriters: () => Promise.resolve(() => Promise.resolve()),
     suspendBalloon: () => Promise.resolve(() => undefined),
+    workingDeviceAt(mountpoint) {
+      const device = world.mounts.get(mountpoint);
+      return device === undefined || world.readOnlyDevices.has(device) ? null : device;
+    },
     observe: (mountpoint) => {
       const device = world.mounts.get(mountpoint);
       return Promise.resolve(

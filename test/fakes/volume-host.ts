@@ -10,6 +10,7 @@ import { rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setImmediate } from 'node:timers/promises';
+import type { FileSystems } from '../../src/dataplane/file-systems/file-systems.js';
 import type { Pool } from '../../src/dataplane/pools/pool.js';
 import type { AccessMode } from '../../src/config/values.js';
 import type { Ctx } from '../../src/context.js';
@@ -169,15 +170,17 @@ export interface SharedCluster {
 }
 
 /** Methods that return their result directly and change no data. Even a dead process may call them. */
-const synchronous: { readonly [Name in keyof (Targets & State & Pool & MemoryEngine)]?: true } = {
-  rejectUnsupported: true,
-  matches: true,
-  canRecreate: true,
-  isReleased: true,
-  volumesOf: true,
-  watch: true,
-  close: true,
-};
+const synchronous: { readonly [Name in keyof (Targets & State & Pool & MemoryEngine & FileSystems)]?: true } =
+  {
+    rejectUnsupported: true,
+    matches: true,
+    canRecreate: true,
+    isReleased: true,
+    volumesOf: true,
+    workingDeviceAt: true,
+    watch: true,
+    close: true,
+  };
 
 export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: SharedCluster): VolumeHost {
   const directory = mkdtempSync(join(MEMORY_DIRECTORY, 'host-'));

@@ -13,7 +13,7 @@ import { parseMountOptions } from '../../config/volume-options/mount-options.js'
 import type { VolumeSpec } from '../../config/volume-options/options.js';
 import { isDeviceInUse, sequenceOf } from '../access/access.js';
 import { reportsErrno } from '../command.js';
-import { type MountEntry, readMounts } from '../../lib/mount-info.js';
+import { mountAt, type MountEntry, readMounts, readMountsAtOnce } from '../../lib/mount-info.js';
 import { DATA_DIRECTORY, makeMountpoint, mountPathsOf } from '../mounts/mountpoints.js';
 import type { Mounter as AnyMounter } from '../mounts/mounter.js';
 import { limitUnwritten, makeBalloon, type Measured, measureSpace, resizeBalloon } from './balloon.js';
@@ -115,6 +115,8 @@ export interface FileSystems extends DeviceFormatter, Omit<Ext4Tools, 'check'> {
   ) => Promise<void>;
   /** Returns the state of the mount, or null if nothing is mounted there. */
   readonly observe: (mountpoint: string, isImported?: boolean) => Promise<MountObservation | null>;
+  /** Returns the device of a file system that is mounted and accepts writes; otherwise null. */
+  readonly workingDeviceAt: (mountpoint: string) => string | null;
   readonly measure: (mounts: readonly MeasuredMount[]) => Promise<(Measured | null)[]>;
   /**
    * Sets the size of the balloon, a file that takes free space from the users of a mounted file system
@@ -185,6 +187,10 @@ export function createFileSystems(
           () => false,
         ));
       return { device: entry.source, readOnly, prepared: data !== 'missing' && !isUnfinished };
+    },
+    workingDeviceAt(mountpoint: string): string | null {
+      const entry = mountAt(readMountsAtOnce(), mountpoint);
+      return entry && !isReadOnly(entry) ? entry.source : null;
     },
     measure: (mounts) => measure(mounter, mounts),
     ...balloonRequests(mounter, locks),

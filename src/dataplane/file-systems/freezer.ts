@@ -8,7 +8,8 @@
  *   plugin made the freeze.
  * - Nobody thaws a freeze of another program.
  */
-import { mkdir, open, readdir, readFile, rm, writeFile } from 'node:fs/promises';
+import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
+import { open, readdir, readFile, rm } from 'node:fs/promises';
 import type net from 'node:net';
 import path from 'node:path';
 import { createInterface } from 'node:readline';
@@ -34,7 +35,7 @@ export interface FrozenVolume {
   readonly name: string;
   readonly device: string;
   readonly fs: string;
-  /** `sync` does nothing, so the freeze begins sooner, and lasts longer. */
+  /** `sync` does nothing, and waits for nothing. So the freeze begins sooner, and lasts longer. */
   readonly isUrgent?: boolean;
 }
 
@@ -100,15 +101,20 @@ export function createFreezer(life: Ctx, { mounter, paths }: FreezerOptions): Fr
   return {
     async open(ctx, volume) {
       const marker = path.join(directory, volume.id);
-      await unlessAborted(settle(marker), ctx.signal);
-      await mkdir(directory, { recursive: true, mode: 0o700 });
-      await writeFile(
-        marker + DEVICE_SUFFIX,
-        [volume.device, volume.fs, sequenceOf(volume.device)].join(' '),
-      );
-      await writeFile(marker, volume.isUrgent ? THAWED + URGENT : THAWED);
+      // These files are in memory. Asynchronous calls would let other work come before an urgent freeze.
+      const writeMarker = async () => {
+        if (existsSync(marker)) await thawLeftover(life, mounter, marker);
+        ctx.signal.throwIfAborted();
+        mkdirSync(directory, { recursive: true, mode: 0o700 });
+        writeFileSync(
+          marker + DEVICE_SUFFIX,
+          [volume.device, volume.fs, sequenceOf(volume.device)].join(' '),
+        );
+        writeFileSync(marker, volume.isUrgent ? THAWED + URGENT : THAWED);
+      };
+      await unlessAborted(locks.run(marker, life.signal, writeMarker), ctx.signal);
       const socket = await mounter.connectFreeze(paths.mountpoint(volume.id), marker);
-      return new HeldFreeze(life, volume.name, socket, () => settleOrLog(marker));
+      return new HeldFreeze(life, volume, socket, () => settleOrLog(marker));
     },
     async thawLeftovers() {
       const names = await readdir(directory).catch(() => []);
@@ -140,14 +146,16 @@ async function thawLeftover(ctx: Ctx, mounter: FreezerOptions['mounter'], marker
 class HeldFreeze implements Freeze {
   readonly #life: Ctx;
   readonly #volume: string;
+  readonly #isUrgent: boolean;
   readonly #socket: net.Socket;
   readonly #answers: AsyncIterator<string, undefined>;
   /** Resolves when the connection has closed, and nothing is frozen any more. */
   readonly #settled: Promise<void>;
 
-  constructor(life: Ctx, volume: string, socket: net.Socket, settle: () => Promise<void>) {
+  constructor(life: Ctx, volume: FrozenVolume, socket: net.Socket, settle: () => Promise<void>) {
     this.#life = life;
-    this.#volume = volume;
+    this.#volume = volume.name;
+    this.#isUrgent = volume.isUrgent === true;
     this.#socket = socket;
     this.#answers = createInterface({ input: socket })
       .on('error', () => undefined)
@@ -155,13 +163,15 @@ class HeldFreeze implements Freeze {
     this.#settled = new Promise((resolve) => socket.once('close', resolve)).then(settle);
   }
 
-  sync(ctx: Ctx): Promise<void> {
-    return this.#confirm(ctx);
+  async sync(ctx: Ctx): Promise<void> {
+    if (!this.#isUrgent) await this.#confirm(ctx);
   }
 
-  freeze(ctx: Ctx): Promise<void> {
+  async freeze(ctx: Ctx): Promise<void> {
     this.#socket.write('f');
-    return this.#confirm(ctx);
+    // The answer for which `sync` has not waited.
+    if (this.#isUrgent) await this.#confirm(ctx);
+    await this.#confirm(ctx);
   }
 
   renew(): void {

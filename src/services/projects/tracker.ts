@@ -341,7 +341,8 @@ export class ProjectTracker {
 
   /** For the job, Docker would create a local volume that is missing. */
   async #scan(ctx: Ctx, places: readonly Place[]): Promise<ReadonlyMap<string, Scan>> {
-    const { engine, scan } = this.#deps;
+    const { engine, pauses, scan } = this.#deps;
+    await pauses.awaitAllUrgent();
     const local = (await engine.list(ctx, 'volumes', { driver: ['local'] })).map(({ Name }) => Name);
     const isMissing = ({ kind, source }: Place) => kind === 'local volume' && !local.includes(source);
     return scan(

@@ -52,9 +52,10 @@ export function buildSnapshots(life: Ctx, core: Core): BuiltSnapshots {
   return { service, kind, summaries, privateSnapshots: { take, read } };
 }
 
-function takePrivate(ctx: Ctx, core: Core, request: PrivateRequest): Promise<PrivateSnapshot> {
+async function takePrivate(ctx: Ctx, core: Core, request: PrivateRequest): Promise<PrivateSnapshot> {
   const { isRoutine, operation, ...plan } = request;
   const label = { name: `private-${operation}`, kind: isRoutine ? 'schedule' : 'manual', operation } as const;
+  await core.pauses.awaitAllUrgent();
   return attemptPrivateSnapshot(ctx, core, { ...plan, label });
 }
 

@@ -80,8 +80,11 @@ export interface UrgentRequest {
 export interface UrgentSnapshot extends AsyncDisposable {
   /** Resolves when the writers go on, also after a failure. */
   readonly released: Promise<void>;
-  /** Call it when a container starts, and so may wait for a volume. The time then counts for the limit. */
-  readonly noteWaiting: () => void;
+  /**
+   * Lets the writers go on without a snapshot. Does nothing once they have gone on.
+   * @param why a clause for users
+   */
+  giveUp(why: string): void;
   /**
    * Makes the captures snapshots. After a failure, some of the volumes may have theirs.
    * @throws why there are no captures; `no_space`; `conflict` if an operation keeps one of the volumes

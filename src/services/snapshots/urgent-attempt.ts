@@ -6,8 +6,9 @@
  * INVARIANTS
  * - A capture counts only if its pause has held to its end, and no other host has attached the volume.
  * - No pause ends before all have begun, so the captures are of one point in time.
- * - Containers wait `LIMIT_MS` for it in all, even if it still makes progress. The time between the end of an
- *   old container and the start of the new one does not count: on a busy host, Docker needs seconds for that.
+ * - For a volume that this host has in use, the freeze is requested before the event loop turns. So no other
+ *   work of this process comes first, unless it is resizing that volume's balloon.
+ * - It goes on while it makes progress, until a mount that waits for it would fail.
  */
 import { randomBytes } from 'node:crypto';
 import type { VolumeRecord } from '../../cluster/state/records.js';
@@ -16,6 +17,7 @@ import { InterruptedError } from '../../dataplane/file-systems/freezer.js';
 import { AppError } from '../../errors.js';
 import { formatDuration } from '../../lib/duration.js';
 import { failPoint } from '../../lib/fail-points.js';
+import { setTimeLimit } from '../../lib/overload.js';
 import { sleep, unlessAborted } from '../../lib/sleep.js';
 import { few } from '../../lib/text.js';
 import { requireVolume } from '../../volumes/lookup.js';
@@ -47,17 +49,16 @@ interface Part {
   readonly pausedOn: string;
   isPaused: boolean;
   isPrepared: boolean;
+  doneBytes: number;
   /** As it was during the pause. */
   volume: VolumeRecord;
 }
 
-const LIMIT_MS = 2000;
-/** For the writers, as in a scheduled snapshot of a project. */
-const MAX_HOLD_MS = 5000;
-const WATCH_MS = 50;
+/** Of MOUNT_TIMEOUT. A mount needs the rest for its own work. */
+const WAIT_SHARE = 0.8;
 const RENEW_MS = 500;
 /** How long a commit waits for an operation that has reserved a volume, such as a backup. */
-const RESERVED_MS = 30_000;
+const RESERVED_MS = 5 * 60_000;
 const RESERVED_POLL_MS = 200;
 const CLEAN_UP_MS = 3000;
 
@@ -71,20 +72,26 @@ export class UrgentAttempt implements UrgentSnapshot {
   readonly #id = randomBytes(8).toString('hex');
   readonly #createdAt = new Date().toISOString();
   readonly #parts: Part[] = [];
-  /** A container waits until the writers go on. */
-  #isAwaited = false;
+  /** Aborts when the writers go on. */
+  readonly #urgency = new AbortController();
+  /** For the wait of a mount, and for the time without progress. */
+  readonly #limitMs: number;
+  #cancelStallLimit: () => void = () => undefined;
   #heldMs = 0;
 
   constructor(ctx: Ctx, core: Core, request: UrgentRequest) {
     this.#ctx = { ...ctx, signal: AbortSignal.any([ctx.signal, this.#over.signal]) };
     this.#core = core;
     this.#request = request;
+    this.#limitMs = Math.round(core.mountTimeoutMs * WAIT_SHARE);
     this.released = this.#holdAndCapture();
   }
 
-  readonly noteWaiting = (): void => {
-    this.#isAwaited = true;
-  };
+  giveUp(why: string): void {
+    if (this.#urgency.signal.aborted) return;
+    const names = few(this.#parts.filter(({ isPaused }) => isPaused).map(({ volume }) => volume.name));
+    this.#over.abort(new AppError('conflict', `the plugin gave up the snapshot of ${names}, because ${why}`));
+  }
 
   async commit(): Promise<void> {
     await this.released;
@@ -109,11 +116,15 @@ export class UrgentAttempt implements UrgentSnapshot {
 
   /** Never rejects: a failure becomes the reason of `#over`. */
   async #holdAndCapture(): Promise<void> {
-    const urgency = new AbortController();
+    const urgency = this.#urgency;
     const { signal: ended } = urgency;
+    const onWait = (sinceMs: number) => {
+      this.#limitWait(sinceMs, ended);
+    };
     for (const { name } of this.#request.volumes)
-      this.#core.pauses.announceUrgent({ volume: name, id: this.#id }, { ended, onWait: this.noteWaiting });
-    void this.#giveUpAtLimit(ended);
+      this.#core.pauses.announceUrgent({ volume: name, id: this.#id }, { ended, onWait });
+    this.#noteProgress();
+    void this.#renewPauses(ended);
     const sinceMs = performance.now();
     try {
       await unlessAborted(this.#take(), this.#ctx.signal);
@@ -126,6 +137,7 @@ export class UrgentAttempt implements UrgentSnapshot {
     } finally {
       this.#heldMs = performance.now() - sinceMs;
       urgency.abort();
+      this.#cancelStallLimit();
     }
   }
 
@@ -143,6 +155,7 @@ export class UrgentAttempt implements UrgentSnapshot {
   async #step<Result>(work: Promise<Result>): Promise<Result> {
     const result = await work;
     this.#ctx.signal.throwIfAborted();
+    this.#noteProgress();
     return result;
   }
 
@@ -155,6 +168,7 @@ export class UrgentAttempt implements UrgentSnapshot {
       pausedOn: runningUser(core, volume) ?? core.node,
       isPaused: true,
       isPrepared: false,
+      doneBytes: 0,
       volume,
     };
     this.#parts.push(part);
@@ -180,10 +194,12 @@ export class UrgentAttempt implements UrgentSnapshot {
       records.fetch(this.#ctx, name),
     ]);
     part.isPrepared = true;
-    if (cost.holdMs > LIMIT_MS)
+    // A copy that ends early has delayed the update for nothing, and its estimate is rough.
+    const maxCopyMs = this.#limitMs / 2;
+    if (cost.holdMs > maxCopyMs)
       throw new AppError(
         'conflict',
-        `a snapshot of volume ${name} would delay the update for more than ${formatDuration(LIMIT_MS)}. ${remedyForLongHold(name, cost)}`,
+        `a snapshot of volume ${name} would delay the update for more than ${formatDuration(maxCopyMs)}. ${remedyForLongHold(name, cost)}`,
       );
     part.volume = await requireVolume(this.#ctx, this.#core, key.volume);
     const isUsedElsewhere = (records.usedBy(part.volume) ?? pausedOn) !== pausedOn;
@@ -226,10 +242,28 @@ export class UrgentAttempt implements UrgentSnapshot {
     }
   }
 
+  /** The end of a pause shows whether it has held, so a failed renewal needs no answer here. */
+  async #renewPauses(ended: AbortSignal): Promise<void> {
+    for (;;) {
+      await sleep(RENEW_MS, ended);
+      if (ended.aborted) return;
+      const paused = this.#parts.filter(({ isPaused }) => isPaused);
+      await Promise.allSettled(paused.map((part) => this.#sendPauseAction(part, 'renew')));
+    }
+  }
+
   async #renewCaptures(): Promise<void> {
     const { signal } = this.#ctx;
-    const renew = ({ controller, key }: Part) =>
-      this.#core.link.request(this.#ctx, controller, renewCaptureRoute, key);
+    const renew = async (part: Part) => {
+      const doneBytes = await this.#core.link.request(
+        this.#ctx,
+        part.controller,
+        renewCaptureRoute,
+        part.key,
+      );
+      if (doneBytes > part.doneBytes) this.#noteProgress();
+      part.doneBytes = doneBytes;
+    };
     for (;;) {
       await sleep(RENEW_MS, signal);
       if (signal.aborted) return;
@@ -245,27 +279,23 @@ export class UrgentAttempt implements UrgentSnapshot {
     await this.#core.link.request(ctx, pausedOn, pauseRoute, { ...key, action });
   }
 
-  async #giveUpAtLimit(ended: AbortSignal): Promise<void> {
-    const limitMs = await this.#awaitLimit(ended);
-    if (limitMs === null) return;
-    const names = few(this.#parts.filter(({ isPaused }) => isPaused).map(({ volume }) => volume.name));
-    const text = `the snapshot of ${names} took more than ${formatDuration(limitMs)}, and the update could not wait: check whether the host is overloaded`;
-    this.#over.abort(new AppError('conflict', text));
+  /** Limits the wait of a call of Docker that has begun at this time. */
+  #limitWait(sinceMs: number, ended: AbortSignal): void {
+    void sleep(Math.max(0, sinceMs + this.#limitMs - performance.now()), ended).then(() => {
+      if (ended.aborted) return;
+      const limit = formatDuration(this.#limitMs);
+      this.giveUp(
+        `a container had waited ${limit} for it, and Docker lets a mount wait no longer (MOUNT_TIMEOUT)`,
+      );
+    });
   }
 
-  /** Returns the limit that has passed, or null if the writers go on before. */
-  async #awaitLimit(ended: AbortSignal): Promise<number | null> {
-    // A process that writes to a frozen volume cannot stop.
-    const isAwaited = () => this.#isAwaited || this.#core.stopping.mayAnyBeStopping;
-    const endMs = performance.now() + MAX_HOLD_MS;
-    for (let waitedMs = 0; waitedMs < LIMIT_MS;) {
-      const [sinceMs, wasAwaited] = [performance.now(), isAwaited()];
-      if (sinceMs >= endMs) return MAX_HOLD_MS;
-      await sleep(Math.min(WATCH_MS, LIMIT_MS - waitedMs), ended);
-      if (ended.aborted) return null;
-      if (wasAwaited || isAwaited()) waitedMs += performance.now() - sinceMs;
-    }
-    return LIMIT_MS;
+  #noteProgress(): void {
+    this.#cancelStallLimit();
+    if (this.#urgency.signal.aborted) return;
+    this.#cancelStallLimit = setTimeLimit(() => {
+      this.giveUp(`it had made no progress for ${formatDuration(this.#limitMs)}: check the disk of its pool`);
+    }, this.#limitMs);
   }
 
   /** Cleaning up also runs after a failure, and while the plugin stops. */

@@ -23,6 +23,8 @@ export interface PoolGrowthDeps {
   readonly managed: ManagedPools;
   /** Until this call, shared blocks that were overwritten count twice. An image never loses such a size. */
   readonly recountClaims: (pool: string) => Promise<void>;
+  /** Resolves when no update waits for its snapshot. */
+  readonly awaitUrgentPauses: () => Promise<void>;
 }
 
 /** The pause between two checks: while a pool is being filled, and otherwise. */
@@ -72,13 +74,13 @@ export class PoolGrowth {
 
   /** Returns the pause until the next check. */
   async #check(ctx: Ctx, pool: string): Promise<number> {
-    const { mounts, paths, recountClaims } = this.#deps;
+    const { awaitUrgentPauses, mounts, paths, recountClaims } = this.#deps;
     if (!mounts.isAvailable(pool)) return PAUSE_MS.idle;
     const disk = await diskOf(paths, pool);
     const recentBytes = this.#writes.note(pool, disk.sizeBytes - unwrittenBytes(disk));
     if (nextGrowth(disk, { recentBytes }) > 0) {
-      // Counting takes time, which an image that has fallen behind does not have.
-      if (isReady(disk, 0)) await recountClaims(pool);
+      // Waiting and counting take time, which an image that has fallen behind does not have.
+      if (isReady(disk, 0)) await awaitUrgentPauses().then(() => recountClaims(pool));
       await this.#grow(ctx, pool, { recentBytes });
     }
     return recentBytes > BUSY_BYTES ? PAUSE_MS.busy : PAUSE_MS.idle;

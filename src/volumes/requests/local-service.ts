@@ -124,21 +124,23 @@ export class LocalVolumeService implements VolumeService {
 
   async mount(caller: Ctx, name: string, mountId: string): Promise<string> {
     this.#releases.interrupt(name);
+    const sinceMs = performance.now();
     const mount = () => this.#work.duringMount(name, () => this.#mount(caller, name, mountId));
     const mountpoint = await this.#preparation.during(name, mount);
     // The container starts with this answer, and the snapshot before its update must come first.
-    await this.#deps.pauses.awaitUrgent(name);
+    await this.#deps.pauses.awaitUrgent(name, sinceMs);
     return mountpoint;
   }
 
   async #mount(caller: Ctx, name: string, mountId: string): Promise<string> {
     const ctx = withDeadline(caller, this.#deps.mountTimeoutMs);
     const { counts, paths } = this.#deps;
-    const answerBy = performance.now() + this.#deps.mountTimeoutMs + UNDO_MS;
+    const sinceMs = performance.now();
+    const answerBy = sinceMs + this.#deps.mountTimeoutMs + UNDO_MS;
     const mounting = this.#work.locks.runUrgently(ctx, name, async () => {
       const volume = await this.#waitForVolume(ctx, name);
       this.#rejectIfUnusable(name);
-      await this.#deps.pauses.giveWay(name);
+      await this.#deps.pauses.giveWay(name, sinceMs);
       this.#work.noteMount(name);
       await counts.add(volume.id, mountId);
       counts.expected.delete(volume.id);

@@ -20,8 +20,6 @@ export class StoppingContainers {
   readonly #engine: Engine;
   /** Container ID -> when it got its last stop signal, by the monotonic clock. */
   readonly #signaledAt = new Map<string, number>();
-  /** The same for the signals to reload. */
-  readonly #reloadedAt = new Map<string, number>();
 
   constructor(engine: Engine) {
     this.#engine = engine;
@@ -30,18 +28,9 @@ export class StoppingContainers {
   onEvent(item: StreamItem): void {
     if (item.kind !== 'event' || item.event.type !== 'container') return;
     const { action, actorId, attributes } = item.event;
-    if (action === 'die' || action === 'destroy') {
-      this.#signaledAt.delete(actorId);
-      this.#reloadedAt.delete(actorId);
-    }
-    const times = RELOAD_SIGNALS.has(attributes['signal'] ?? '') ? this.#reloadedAt : this.#signaledAt;
-    if (action === 'kill') times.set(actorId, performance.now());
-  }
-
-  /** True if any container has received any signal lately, and still runs. HAProxy stops with USR1. */
-  get mayAnyBeStopping(): boolean {
-    const times = [...this.#signaledAt.values(), ...this.#reloadedAt.values()];
-    return times.some((atMs) => performance.now() - atMs <= STOP_MS);
+    if (action === 'die' || action === 'destroy') this.#signaledAt.delete(actorId);
+    if (action === 'kill' && !RELOAD_SIGNALS.has(attributes['signal'] ?? ''))
+      this.#signaledAt.set(actorId, performance.now());
   }
 
   /**
@@ -49,8 +38,8 @@ export class StoppingContainers {
    * rejects.
    */
   async anyUses(ctx: Ctx, volume: string): Promise<boolean> {
-    for (const times of [this.#signaledAt, this.#reloadedAt])
-      for (const [id, atMs] of times) if (performance.now() - atMs > STOP_MS) times.delete(id);
+    for (const [id, atMs] of this.#signaledAt)
+      if (performance.now() - atMs > STOP_MS) this.#signaledAt.delete(id);
     const inspect = (id: string) =>
       this.#engine.containerState(withDeadline(ctx, INSPECT_MS), id).catch(() => null);
     const containers = await Promise.all([...this.#signaledAt.keys()].map(inspect));

@@ -16,7 +16,7 @@ import type { HostPaths } from '../../dataplane/host-paths.js';
 import type { Targets } from '../../dataplane/vsm/targets.js';
 import { AppError } from '../../errors.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
-import { sleep } from '../../lib/sleep.js';
+import { sleep, whenAborted } from '../../lib/sleep.js';
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import type { StoppingContainers } from './stopping-containers.js';
 
@@ -39,8 +39,8 @@ export interface PauseKey {
 /** What the owner of an urgent pause gives to those who wait for it. */
 export interface Urgency {
   readonly ended: AbortSignal;
-  /** Is called when a container begins to wait. */
-  readonly onWait: () => void;
+  /** Is called when a call of Docker waits, with the time of its arrival by the monotonic clock. */
+  readonly onWait: (sinceMs: number) => void;
 }
 
 /** A pause, and the capture that goes with it, end if they are not renewed for this long. */
@@ -80,18 +80,21 @@ export class WritePauses {
     return this.#urgent.get(volume)?.id === id;
   }
 
-  /** Resolves when the volume has no urgent pause. Call it without the volume's lock. */
-  async awaitUrgent(volume: string): Promise<void> {
+  /**
+   * Resolves when the volume has no urgent pause. Call it without the volume's lock.
+   * @param sinceMs as in `Urgency.onWait`
+   */
+  async awaitUrgent(volume: string, sinceMs: number): Promise<void> {
     const urgent = this.#urgent.get(volume);
-    urgent?.onWait();
-    if (urgent) await sleep(LEASE_MS, urgent.ended);
+    urgent?.onWait(sinceMs);
+    if (urgent) await whenAborted(urgent.ended);
   }
 
   /**
    * Resolves when no volume has one. Other work calls this, because an update leaves the plugin little time.
    */
   async awaitAllUrgent(): Promise<void> {
-    for (const { ended } of this.#urgent.values()) await sleep(LEASE_MS, ended);
+    for (const { ended } of this.#urgent.values()) await whenAborted(ended);
   }
 
   /**
@@ -137,10 +140,12 @@ export class WritePauses {
   /** Blocks the writers. */
   freeze(ctx: Ctx, key: PauseKey): Promise<void> {
     const pause = this.#find(key);
-    return pause.use(ctx, async (limited, freeze) => {
+    const freezeNow: Action = async (limited, freeze) => {
       pause.onClose(await this.#deps.fileSystems.suspendBalloon(limited, pause.mountpoint));
       await freeze.freeze(limited);
-    });
+    };
+    // No sync has come before an urgent freeze, so it may have much to write.
+    return this.isUrgent(key) ? pause.run(ctx, freezeNow) : pause.use(ctx, freezeNow);
   }
 
   /**
@@ -184,13 +189,18 @@ export class WritePauses {
   /**
    * Resolves when the volume has no pause. Call it with the volume's lock, before anything that mounts,
    * unmounts or writes.
+   * @param sinceMs as in `Urgency.onWait`
    */
-  async giveWay(volume: string): Promise<void> {
-    this.#urgent.get(volume)?.onWait();
+  async giveWay(volume: string, sinceMs = performance.now()): Promise<void> {
+    this.#urgent.get(volume)?.onWait(sinceMs);
     await this.#beginnings.run(volume, new AbortController().signal, () => Promise.resolve());
     const pause = this.#pauses.get(volume);
     if (!pause) return;
-    await sleep(this.isUrgent(pause.key) ? LEASE_MS : GIVE_WAY_MS, pause.closed);
+    const urgent = this.#urgent.get(volume);
+    if (urgent?.id === pause.key.id) {
+      urgent.onWait(sinceMs);
+      await whenAborted(AbortSignal.any([pause.closed, urgent.ended]));
+    } else await sleep(GIVE_WAY_MS, pause.closed);
     await pause.close('a container has started or stopped');
   }
 
@@ -203,6 +213,8 @@ export class WritePauses {
   /** Returns null if nothing on this host can write to the volume. */
   async #openFreeze(ctx: Ctx, { id, name, fs }: VolumeRecord, isUrgent: boolean): Promise<Freeze | null> {
     const { access, fileSystems, freezer, isDeviceInUse, paths, targets } = this.#deps;
+    const working = isUrgent ? fileSystems.workingDeviceAt(paths.mountpoint(id)) : null;
+    if (working !== null) return freezer.open(ctx, { id, name, fs, device: working, isUrgent });
     const [mount, device] = await Promise.all([
       fileSystems.observe(paths.mountpoint(id)),
       access.observe(ctx, id),
@@ -266,7 +278,7 @@ class Pause {
   async sync(ctx: Ctx): Promise<void> {
     this.#isSyncing = true;
     try {
-      await this.#run(ctx, (limited, freeze) => freeze.sync(limited));
+      await this.run(ctx, (limited, freeze) => freeze.sync(limited));
     } finally {
       this.#isSyncing = false;
       this.#lease.refresh();
@@ -278,14 +290,14 @@ class Pause {
     const limit = setTimeout(() => void this.close('its disk did not answer'), LEASE_MS).unref();
     this.#lease.refresh();
     try {
-      await this.#run(ctx, action);
+      await this.run(ctx, action);
     } finally {
       clearTimeout(limit);
     }
   }
 
   /** If the pause closes meanwhile, throws the reason for that. */
-  async #run(ctx: Ctx, action: Action): Promise<void> {
+  async run(ctx: Ctx, action: Action): Promise<void> {
     this.throwIfClosed();
     if (this.#freeze === null) return;
     try {

@@ -8,6 +8,7 @@ import { waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
 import { blockOf } from '../../support/pages.js';
 import { untilUsable } from '../../support/product.js';
+import { inSnapshot } from '../../support/snapshots.js';
 import { replaceOverApi, updatesOf } from '../../support/updates.js';
 
 const composeFile = {
@@ -96,6 +97,33 @@ describe.skipIf(whyNoConda !== null)('a protected project', () => {
     expect(await read()).toBe(former);
   });
 
+  it('waits with an update for a slow snapshot, while the former container writes', async () => {
+    const slow = new Application(host, 'slow');
+    const write =
+      'trap "echo stopped >/data/log; exit" TERM; echo $$V >/data/version; while :; do date >/data/log; sleep 0.1; done';
+    const app = idleService({
+      stop_signal: 'SIGTERM',
+      stop_grace_period: '60s',
+      environment: { V: '${V}' },
+      command: ['sh', '-c', write],
+      volumes: ['data:/data'],
+    });
+    await slow.write({
+      'compose.yaml': { services: { app }, volumes: { data: composeFile.volumes.db } },
+      '.env': 'V=1',
+    });
+    await slow.run('docker compose up -d; docker openebs project protect --yes; echo V=2 >.env');
+    // The pause is the fault: it is longer than the lease of a hold.
+    await slow.run(
+      'docker pause openebs-keeper; (sleep 13; docker unpause openebs-keeper) & docker compose up -d; wait',
+    );
+    const [snapshot] = await updatesOf(host, 'slow');
+    expect(snapshot?.update).toEqual({ services: ['app'], isLate: false });
+    expect(await inSnapshot(host, `slow_data@${snapshot!.name}`, 'cat version')).toBe('1');
+    expect(await slow.inside('app', 'cat /data/version')).toBe('2');
+    await slow.run('docker openebs project unprotect --yes; docker compose down');
+  });
+
   it('is updated although its snapshot hangs, and status says so', async () => {
     await pull();
     await shop.run('docker pause openebs-keeper; docker compose up -d');
@@ -103,7 +131,9 @@ describe.skipIf(whyNoConda !== null)('a protected project', () => {
     expect(await read()).toBe(`${String(version)} milk`);
     expect(await newest()).toMatchObject({ update: { isLate: true, failure: expect.any(String) as string } });
     await host.ok('unpause', 'openebs-keeper');
-    expect(await problems()).toMatch(/the update of app at \S+ has no snapshot of its data: .*more than 2s/);
+    expect(await problems()).toMatch(
+      /the update of app at \S+ has no snapshot of its data: .*no progress for 20s/,
+    );
     await shop.run('docker openebs snapshot create -p shop');
     expect(await problems()).not.toContain('has no snapshot of its data');
   });

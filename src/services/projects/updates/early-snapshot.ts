@@ -26,6 +26,8 @@ interface Moment {
 
 /** Compose gives a container 10 s to stop before it creates the next one. */
 const JOIN_MS = 15_000;
+/** A process that waits for a frozen volume cannot end. Docker fails its stop 12 s after SIGKILL. */
+const KILLED_MS = 10_000;
 
 export class EarlySnapshot implements AsyncDisposable {
   readonly name: string;
@@ -40,6 +42,8 @@ export class EarlySnapshot implements AsyncDisposable {
   /** By the IDs of its containers: the time of their first start. */
   readonly #starts = new Map<string, number | null>();
   readonly #judged = new Set<string>();
+  /** By the IDs of the containers that have got SIGKILL, and have not ended yet. */
+  readonly #kills = new Map<string, NodeJS.Timeout>();
   #joinedAtMs = performance.now();
   #isReleased = false;
   #isClosed = false;
@@ -64,7 +68,11 @@ export class EarlySnapshot implements AsyncDisposable {
         });
     };
     this.#urgent = deps.snapshots.takeUrgent(ctx, { volumes, project, name, onHeld });
-    void this.#urgent.released.then(() => (this.#isReleased = true));
+    void this.#urgent.released.then(() => {
+      this.#isReleased = true;
+      // The updater may have waited until now.
+      this.#joinedAtMs = performance.now();
+    });
   }
 
   /** Resolves when the writers go on. */
@@ -76,7 +84,7 @@ export class EarlySnapshot implements AsyncDisposable {
   get joinableMs(): number {
     const hasStarted = [...this.#starts.values()].some((atMs) => atMs !== null);
     if (this.#isClosed || (this.#isReleased && hasStarted)) return 0;
-    return Math.max(0, this.#joinedAtMs + JOIN_MS - performance.now());
+    return this.#isReleased ? Math.max(0, this.#joinedAtMs + JOIN_MS - performance.now()) : JOIN_MS;
   }
 
   /** Makes later containers take a snapshot of their own. */
@@ -106,8 +114,21 @@ export class EarlySnapshot implements AsyncDisposable {
 
   /** Call it when any container of the project starts. */
   noteStart(id: string, atMs: number): void {
-    this.#urgent.noteWaiting();
     if (this.#starts.get(id) === null) this.#starts.set(id, atMs);
+  }
+
+  /** Call it when any container of the project gets SIGKILL. */
+  noteKill(id: string, name: string): void {
+    if (this.#isReleased || this.#kills.has(id)) return;
+    const giveUp = () => {
+      this.#urgent.giveUp(`container ${name} could not stop, and Docker waits no longer for that`);
+    };
+    this.#kills.set(id, setTimeout(giveUp, KILLED_MS).unref());
+  }
+
+  noteEnd(id: string): void {
+    clearTimeout(this.#kills.get(id));
+    this.#kills.delete(id);
   }
 
   /**

@@ -38,6 +38,7 @@ const IMAGE_LABEL = 'com.docker.compose.image';
 /** How long a request waits for the snapshot of an update that has just begun. */
 const SETTLE_MS = 15_000;
 const MAX_HARMLESS_RUNS = 100;
+const SIGKILL = '9';
 
 /** A container of `compose run`, which no definition has. */
 interface OneOff {
@@ -152,6 +153,9 @@ export class Updates {
     if (action === 'create') this.#onCreate(watched, event);
     if (action === 'start')
       for (const early of watched.earlySnapshots) early.noteStart(actorId, timeMsOf(event));
+    if (action === 'kill' && attributes['signal'] === SIGKILL)
+      for (const early of watched.earlySnapshots) early.noteKill(actorId, attributes['name'] ?? '');
+    if (action === 'die') for (const early of watched.earlySnapshots) early.noteEnd(actorId);
     if (action === 'start') this.#onStart(watched, actorId);
     if (action === 'destroy') watched.own.delete(actorId);
     if (action === 'die') this.#images.checkLater(name);

@@ -262,7 +262,7 @@ export class ProjectHost {
     const captures = hold();
     const urgent: UrgentSnapshot = {
       released: Promise.allSettled([captures]).then(() => undefined),
-      noteWaiting: () => undefined,
+      giveUp: () => undefined,
       commit: async () => {
         for (const [volume, content] of await captures) {
           await this.beforeCommit(volume);

@@ -39,6 +39,7 @@ export type Node = (typeof NODES)[number];
 
 /** The running plugin of one host. */
 export interface SnapshotPlugin extends VolumeProcess {
+  readonly core: Core;
   readonly deps: VolumeDeps;
   readonly snapshots: BuiltSnapshots;
 }
@@ -117,7 +118,7 @@ export class SnapshotCluster {
   async startPlugin(node: Node): Promise<void> {
     const host = this.hosts[node];
     const life = new AbortController();
-    const built = Promise.withResolvers<Pick<SnapshotPlugin, 'deps' | 'snapshots'>>();
+    const built = Promise.withResolvers<Pick<SnapshotPlugin, 'core' | 'deps' | 'snapshots'>>();
     host.extensions = this.extensions();
     host.kinds = (deps, process) => {
       const routes = new Routes();
@@ -143,7 +144,7 @@ export class SnapshotCluster {
         rollbackReplicas: new RollbackReplicas(process.deps, snapshotChanges, events),
       });
       const snapshots = buildSnapshots(ctx, parts);
-      built.resolve({ deps, snapshots });
+      built.resolve({ core: parts, deps, snapshots });
       return this.kindsOf({ ...ctx, signal: life.signal }, parts, snapshots);
     };
     const plugin = { ...(await host.start()), ...(await built.promise) };

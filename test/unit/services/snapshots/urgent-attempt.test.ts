@@ -1,6 +1,5 @@
 /** Urgent snapshots, on two hosts in memory. Host one takes them. */
 import { beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
-import type { DockerEvent } from '../../../../src/docker/docker-event.js';
 import { AppError } from '../../../../src/errors.js';
 import type { FailPoint } from '../../../../src/lib/fail-points.js';
 import type { UrgentSnapshot } from '../../../../src/services/snapshots/snapshot-service.js';
@@ -9,7 +8,6 @@ import { type Node, NODES } from '../../../fakes/services/snapshots/snapshot-clu
 import { UndoCluster } from '../../../fakes/services/snapshots/undo-cluster.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { eventually } from '../../../support/eventually.js';
-import { stub } from '../../../support/stub.js';
 
 let cluster: UndoCluster;
 
@@ -54,9 +52,8 @@ function holdAt(point: FailPoint) {
   return { reached: reached.promise, open };
 }
 
-function report(action: string, attributes = {}): void {
-  const event = stub<DockerEvent>({ type: 'container', action, actorId: 'db-app', attributes });
-  depsOf().stopping.onEvent({ kind: 'event', event });
+function setMountTimeout(mountTimeoutMs: number): void {
+  Object.assign(cluster.plugin('one').core, { mountTimeoutMs });
 }
 
 function expectNothingLeft(): void {
@@ -100,6 +97,36 @@ describe('an urgent snapshot', () => {
       { name: 'update', kind: 'project', project: 'shop' },
     ]);
     expectNothingLeft();
+  });
+
+  it('freezes before any other work of the process has its turn', async () => {
+    const order: string[] = [];
+    const urgent = await cluster.on('one', ({ snapshots }) => {
+      setImmediate(() => order.push('other work'));
+      const volumes = ['db', 'files'].map((name) => ({ name, id: idOf(name) }));
+      const request = { volumes, project: 'shop', name: 'update', onHeld: () => void order.push('held') };
+      return Promise.resolve(snapshots.service.takeUrgent(ctx, request));
+    });
+    await urgent.released;
+    await urgent[Symbol.asyncDispose]();
+    expect(order[0]).toBe('held');
+  });
+
+  it('renews its pauses while a container waits for it, and stays valid after a late giveUp', async () => {
+    const renew = vi.spyOn(depsOf().pauses, 'renew');
+    const point = holdAt('before snapshot capture');
+    const urgent = await take(['db']);
+    await point.reached;
+    const starting = cluster.run('one', 'new', 'db').then(() => cluster.write('db', 'new'));
+    await eventually(() => {
+      expect(renew.mock.calls.length).toBeGreaterThan(5);
+    });
+    point.open();
+    await starting;
+    await urgent.released;
+    urgent.giveUp('it is too late for that');
+    await urgent.commit();
+    expect(savedIn('db')).toEqual(['old db']);
   });
 
   it('freezes a volume on the host that uses it', async () => {
@@ -172,37 +199,50 @@ describe('an urgent snapshot fails, and lets the writers go on,', () => {
   });
 
   it('if its copy would take too long', async () => {
+    setMountTimeout(5000);
     worldOf('one').sharesBlocks = false;
     await expectFailure(await take(), 'would delay the update for more than 2s');
   });
 
-  it('if it takes too long, and then lets a container start', async () => {
+  it('if a mount would fail otherwise', async () => {
+    setMountTimeout(2500);
+    const point = holdAt('before snapshot capture');
+    const urgent = await take(['db']);
+    await point.reached;
+    // The mount has arrived long ago.
+    await depsOf().pauses.awaitUrgent('db', performance.now() - 2000);
+    point.open();
+    await expectFailure(urgent, 'the snapshot of db, because a container had waited 2s');
+  });
+
+  it('if it makes no progress', async () => {
+    setMountTimeout(2500);
+    const point = holdAt('before snapshot capture');
+    const urgent = await take(['db']);
+    await point.reached;
+    await urgent.released;
+    point.open();
+    await expectFailure(urgent, 'it had made no progress for 2s');
+  });
+
+  it('and a container start, whichever limit comes first', async () => {
+    setMountTimeout(2500);
     const point = holdAt('before snapshot capture');
     const urgent = await take(['db']);
     await point.reached;
     await cluster.run('one', 'new', 'db');
-    await urgent.released;
     point.open();
-    await expectFailure(urgent, 'the snapshot of db took more than 2s');
+    await expectFailure(urgent, 'gave up the snapshot of db');
   });
 
-  it('if it takes too long while a container stops, whatever its signal', async () => {
+  it('if its owner gives up', async () => {
     const point = holdAt('before snapshot capture');
     const urgent = await take(['db']);
-    report('kill', { signal: '10' });
+    await point.reached;
+    urgent.giveUp('a container could not stop');
     await urgent.released;
     point.open();
-    await expectFailure(urgent, 'took more than 2s');
-  });
-
-  it('later if no container waits for it any more', async () => {
-    const point = holdAt('before snapshot capture');
-    report('kill', { signal: '15' });
-    const urgent = await take(['db']);
-    report('die');
-    await urgent.released;
-    point.open();
-    await expectFailure(urgent, 'took more than 5s');
+    await expectFailure(urgent, 'because a container could not stop');
   });
 
   it('if the pool has no room at its commit', async () => {
