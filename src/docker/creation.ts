@@ -16,7 +16,7 @@ interface EngineDeps {
 }
 
 /** Returns true if the image `tagged` must keep a tag although the image `wanting` needs it. */
-export type IsTagKept = (tagged: Image, wanting: Image) => boolean;
+export type IsTagKept = (tagged: Image, wanting: Image, reference: string) => boolean;
 
 /** The engine, and which images keep their tags. By default, none does. */
 export interface TaggingDeps extends EngineDeps {
@@ -149,7 +149,7 @@ export function restoreReference(
     if (current && isTagKept) {
       // An image that is gone counts as older than any other.
       const wanting = (await engine.inspect(ctx, 'images', id)) ?? imageShape.parse({});
-      if (isTagKept(current, wanting)) return id;
+      if (isTagKept(current, wanting, reference)) return id;
     }
     await engine.tag(ctx, id, reference);
     return reference;

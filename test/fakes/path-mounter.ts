@@ -20,6 +20,8 @@ export interface PathWorld {
   readonly guards: Set<string>;
   /** Path on the host -> the volume that is mounted there. */
   readonly bound: Map<string, BoundVolume>;
+  /** The mountpoints of other file systems. */
+  otherMounts?: readonly string[];
   /** Process -> where it gets each mount of a volume, also a later one, through a bind with `rslave`. */
   propagated?: ReadonlyMap<number, string>;
 }
@@ -65,6 +67,8 @@ export function createFakePathMounter(
     observe: () =>
       Promise.resolve({
         isBound,
+        mountsBelow: (directory) =>
+          (world.otherMounts ?? []).filter((one) => one.startsWith(`${directory}/`)),
         findRenamed: (volumeId, directory) =>
           pathsOf(volumeId).find((one) => one !== directory && basename(one) === basename(directory)) ?? null,
         isSeenBy(volumeId, pid, ignored) {
@@ -92,6 +96,7 @@ export function noPathMounts(): PathMounts {
     findWaiting: () => Promise.resolve([]),
     unguard: () => Promise.resolve(),
     mount: () => Promise.resolve(),
+    rejectMountsBelow: () => Promise.resolve(),
     mountFor: () => Promise.resolve(),
   });
 }

@@ -43,6 +43,8 @@ export interface PathMounter {
 /** The mounts at one time. A volume counts only with the file system that the plugin has mounted now. */
 export interface MountedPaths {
   isBound(volumeId: string, directory: string): boolean;
+  /** Returns the mountpoints of other file systems below a path. `unbind` would unmount them too. */
+  mountsBelow(directory: string): string[];
   /** Returns where the mount at this path is now, if somebody has renamed a parent; otherwise null. */
   findRenamed(volumeId: string, directory: string): string | null;
   /**
@@ -112,6 +114,12 @@ export class HostPathMounter implements PathMounter {
     const isBound = (volumeId: string, directory: string) => hasVolume(volumeId, mountAt(ofHost, directory));
     return {
       isBound,
+      mountsBelow: (directory) =>
+        ofHost
+          .filter(
+            (one) => one.mountpoint.startsWith(`${directory}/`) && mountAt(ofHost, one.mountpoint) === one,
+          )
+          .map(({ mountpoint }) => mountpoint),
       findRenamed(volumeId, directory) {
         // Nobody can rename the mountpoint itself.
         const alike = ofHost.filter(

@@ -163,6 +163,7 @@ export class Suspension {
     const { engine, pathMounts } = this.#deps;
     const withPath = volumes.filter((volume) => engine.pathMounts.of(volume) !== undefined);
     if (withPath.length === 0) return;
+    for (const volume of withPath) await pathMounts.rejectMountsBelow(volume);
     await this.#stored.commit({ unmounted: [...new Set([...this.record.unmounted, ...withPath])] });
     await forEachConcurrently(withPath, UNMOUNTS_AT_ONCE, (volume) => pathMounts.unmount(ctx, volume));
   }

@@ -11,6 +11,7 @@ import { findRollbackToFinish } from './interrupted-rollback.js';
 import { ownVolumeNames, type ProjectObjects, type SavedVolume } from './model/definition.js';
 import { existingDirectories, type Manifest } from './model/manifest.js';
 import { parseProjectName } from './model/name.js';
+import { findNeighbours, warningsOnNeighbours, warningsOnTags } from './neighbours.js';
 import { findNewestData } from './newest-data.js';
 import { observeProject, withImages } from './observation.js';
 import type { ProjectLocks } from './project-locks.js';
@@ -98,13 +99,19 @@ export class ProjectRollbacks implements RollbackRequests {
     const objects = await observeProject(ctx, deps, project);
     const { rest } = await this.#findWork(ctx, saved, request, objects);
     await checkRollback(ctx, deps, rest, objects);
+    const data = await findDataChanges(ctx, deps, rest, objects);
+    const neighbours = await findNeighbours(ctx, deps, project);
     return {
       ...plan,
       updates: dataOnly ? [] : undoneUpdates((await deps.store.list(project)).manifests, saved),
       services: serviceChanges(objects.containers, rest.containers),
       started: startedBy(rest),
-      warnings: warningsOnSoftware(saved, request, objects.containers),
-      ...(await findDataChanges(ctx, deps, rest, objects)),
+      warnings: [
+        ...warningsOnSoftware(saved, request, objects.containers),
+        ...(dataOnly ? [] : await warningsOnTags(ctx, deps, rest, neighbours)),
+        ...warningsOnNeighbours(neighbours, { target: rest, present: objects, volumes: data.volumes }),
+      ],
+      ...data,
     };
   }
 

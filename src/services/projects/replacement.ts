@@ -30,13 +30,18 @@ export interface RollbackStates {
   readonly kept: Manifest;
 }
 
+export interface ReplacementDeps extends TaggingDeps {
+  /** The names of those that other containers have joined. A stopped one cannot start in a successor. */
+  readonly sharedNetworks: readonly string[];
+}
+
 /**
  * Replaces the stopped containers, and leaves the new ones stopped. Returns the containers that the project
  * has then.
  */
 export async function replaceContainers(
   ctx: Ctx,
-  deps: TaggingDeps,
+  deps: ReplacementDeps,
   rollback: RollbackStates,
 ): Promise<SavedContainer[]> {
   const { engine } = deps;
@@ -131,11 +136,15 @@ export function unchangedContainers(rollback: RollbackStates): ReadonlySet<strin
   return unchanged;
 }
 
-async function restoreNetworks(ctx: Ctx, deps: TaggingDeps, { target, kept }: RollbackStates): Promise<void> {
+async function restoreNetworks(
+  ctx: Ctx,
+  deps: ReplacementDeps,
+  { target, kept }: RollbackStates,
+): Promise<void> {
   const hashOf = ({ spec }: SavedNetwork) => labelsOf(spec)[HASH_LABEL];
   for (const network of kept.networks.filter((one) => isOwnNetwork(kept.project, one))) {
     if (target.networks.some((one) => one.name === network.name && hashOf(one) === hashOf(network))) continue;
-    await removeIfUnused(ctx, deps.engine, network.id);
+    if (!deps.sharedNetworks.includes(network.name)) await removeIfUnused(ctx, deps.engine, network.id);
   }
   await createNetworks(ctx, deps, target.networks);
 }

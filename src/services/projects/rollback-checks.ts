@@ -143,6 +143,7 @@ async function checkVolume(
       `a volume of the driver ${driver} has the name of its volume ${name}. ${remedy}`,
     );
   }
+  await deps.pathMounts.rejectMountsBelow(name);
   const isRenamed = own?.name !== name;
   for (const record of isRenamed ? [own, holder] : [own])
     if (record !== null) await rejectOtherUsers(ctx, deps, checked, { record, isRenamed });

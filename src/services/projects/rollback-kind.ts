@@ -17,6 +17,8 @@ import {
 import type { OperationRecord } from '../../cluster/state/records.js';
 import type { ProjectDeps } from './deps.js';
 import { keepImages } from './kept-images.js';
+import { findNeighbours, otherUsersOfTag } from './neighbours.js';
+import type { IsTagKept } from '../../docker/creation.js';
 import { objectsOf } from '../../operations/suspension/pins.js';
 import { type Manifest, volumesWithSnapshot } from './model/manifest.js';
 import type { Definition, SavedVolume } from './model/definition.js';
@@ -331,8 +333,11 @@ async function restoreContainers(
     ({ name, wasRunning }) => wasRunning && target.containers.some((one) => one.name === name),
   );
   await operation.containers.replace(ctx, returning);
-  const isTagKept = () => operation.parameters.dataOnly === true;
-  const replace = () => replaceContainers(ctx, { ...deps, isTagKept }, rollback);
+  const neighbours = await findNeighbours(ctx, deps, target.project);
+  const isTagKept: IsTagKept = (_tagged, { Id: id }, reference) =>
+    operation.parameters.dataOnly === true || otherUsersOfTag(neighbours, { id, reference }).length > 0;
+  const sharedNetworks = neighbours.flatMap(({ networks }) => networks);
+  const replace = () => replaceContainers(ctx, { engine: deps.engine, isTagKept, sharedNetworks }, rollback);
   // Retries once, because a prune can remove what the first attempt has just created.
   const successors = await replace().catch(replace);
   await operation.containers.replace(ctx, successors, target.networks);

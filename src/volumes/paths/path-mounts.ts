@@ -164,6 +164,21 @@ export class PathMounts {
     return this.#deps.pathMounter.blockerOf(ctx, path);
   }
 
+  /**
+   * Call it before a volume leaves its path for a while. Nothing would mount these file systems again.
+   * @throws `conflict` if the user has mounted any below that path
+   */
+  async rejectMountsBelow(volume: string): Promise<void> {
+    const { pathList, pathMounter } = this.#deps;
+    const mount = pathList.of(volume);
+    const below = mount ? (await pathMounter.observe()).mountsBelow(mount.path) : [];
+    if (below.length === 0) return;
+    throw new AppError(
+      'conflict',
+      `another file system is mounted at ${few(below.map(plain))}, inside of volume ${volume}, and would be unmounted with it: stop the containers, unmount it, repeat the command, and mount it again`,
+    );
+  }
+
   /** Lets nothing write to a path until a volume is mounted there. It must be empty, or missing. */
   guard(ctx: Ctx, path: string): Promise<void> {
     return this.#deps.pathMounter.guard(ctx, path);

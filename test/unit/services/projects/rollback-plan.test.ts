@@ -1,6 +1,7 @@
 /** The plan of a rollback, a rollback that keeps the data, and the check of the started containers. */
 import { setImmediate } from 'node:timers/promises';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import type { ContainerSpec } from '../../../../src/docker/shapes.js';
 import type { BegunRollback } from '../../../../src/services/projects/project-requests.js';
 import {
   type ComposeFile,
@@ -267,6 +268,44 @@ describe('a rollback of the data alone', () => {
     expect(await newestData()).toBe('smaller');
     await takeSnapshot('filled', 2 ** 28);
     expect(await newestData()).toBe('filled');
+  });
+});
+
+describe('the other containers of the host', () => {
+  const warnings = async () => (await plan()).warnings;
+  const createOther = (name: string, spec: ContainerSpec) =>
+    shop.engine.create(ctx, 'containers', name, spec);
+
+  it('keep a tag that they run, and the project gets its former image without it', async () => {
+    const [former, newer] = [shop.engine.tags.get('db:1'), shop.pull('db:1', 'newer')];
+    await createOther('wiki', { Image: 'db:1' });
+    expect(await warnings()).toEqual([
+      expect.stringMatching(/^the tag db:1 stays .* container wiki uses it/),
+    ]);
+    await rollBack('good', false);
+    expect([shop.engine.tags.get('db:1'), shop.engine.containers.get('shop-db')?.imageId]).toEqual([
+      newer,
+      former,
+    ]);
+  });
+
+  it('do not keep a tag while they run the former image themselves', async () => {
+    const former = shop.engine.tags.get('db:1');
+    await createOther('wiki', { Image: 'db:1' });
+    shop.pull('db:1', 'newer');
+    expect(await warnings()).toEqual([]);
+    await rollBack('good', false);
+    expect(shop.engine.tags.get('db:1')).toBe(former);
+  });
+
+  it('are named if they share a volume or the network of a container', async () => {
+    const NetworkMode = `container:${shop.engine.containers.get('shop-db')!.id}`;
+    await createOther('report', { Image: 'web:1', HostConfig: { Binds: ['data:/data'], NetworkMode } });
+    expect(await warnings()).toEqual([
+      'volume data gets its older data for container report too',
+      expect.stringContaining('container report is attached to container shop-db'),
+    ]);
+    expect((await plan(true)).warnings).toHaveLength(1);
   });
 });
 
