@@ -3,7 +3,7 @@ import type { Ctx } from '../context.js';
 import type { DockerClient } from './client.js';
 import { type ComposeSource, composeSourceOf, HOME_LABEL } from './compose-source.js';
 import { composeProjectOf, type InspectImage, labelsOf, PROJECT_LABEL } from './container-labels.js';
-import { isOneOff, serviceOf } from './container-spec.js';
+import { isTransient, serviceOf } from './container-spec.js';
 import {
   inDependencyOrder,
   saveContainer,
@@ -22,7 +22,7 @@ export interface ObservedContainers {
   readonly home: string | undefined;
 }
 
-/** Observes the containers of a project. Those of `compose run` are not part of it. */
+/** Observes the containers of a project. Those of `compose run` and of hooks are not part of it. */
 export async function observeContainers(
   ctx: Ctx,
   engine: DockerClient,
@@ -42,7 +42,7 @@ export async function inspectMembers(ctx: Ctx, engine: DockerClient, project: st
   const members: Container[] = [];
   for (const id of await engine.labeledContainers(ctx, project)) {
     const inspected = await engine.inspect(ctx, 'containers', id);
-    if (inspected === null || isOneOff(inspected.Config)) continue;
+    if (inspected === null || isTransient(inspected.Config)) continue;
     if ((await composeProjectOf(inspected, inspectImage)) === project) members.push(inspected);
   }
   const createdMs = ({ Created }: Container) => Date.parse(Created);

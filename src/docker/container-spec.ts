@@ -20,6 +20,18 @@ export const serviceOf = (spec: Pick<ContainerSpec, 'Labels'>) =>
 export const isOneOff = (spec: Pick<ContainerSpec, 'Labels'>) =>
   spec.Labels?.['com.docker.compose.oneoff'] === 'True';
 
+/**
+ * True for a container in which Compose runs a hook such as `pre_start`. Before version 5.5.1, only its lack
+ * of a hash shows that.
+ */
+export function isHook({ Labels }: Pick<ContainerSpec, 'Labels'>): boolean {
+  const has = (name: string) => Labels?.[`com.docker.compose.${name}`] !== undefined;
+  return has('service') && has('version') && !has('config-hash') && !isOneOff({ Labels });
+}
+
+/** True for a container that Compose runs once, and that is no part of its project. */
+export const isTransient = (spec: Pick<ContainerSpec, 'Labels'>) => isOneOff(spec) || isHook(spec);
+
 function placementOptionsOf(spec: ContainerSpec): (readonly [option: string, value: string])[] {
   const options = placementOptions.map(
     (option) => [option, spec.Labels?.[`openebs.${option}`] ?? ''] as const,

@@ -1,5 +1,7 @@
 /** Selects the version of the Docker engine's API, which is part of each request's path. */
 
+import { asObject, asText, type JsonObject } from '../lib/json.js';
+
 /**
  * The newest version whose answers this code was tested with. Docker 25 and later speak it; Docker 20.10
  * speaks 1.41.
@@ -24,6 +26,29 @@ export interface ApiVersions {
  */
 export function apiPrefix(versions: ApiVersions): string {
   return isVersion(versions.ApiVersion ?? '') ? `/v${closestVersion(KNOWN, versions)}` : '';
+}
+
+/**
+ * Like `apiPrefix`, for a request that sends back what an inspection has shown. An inspection has the engine's
+ * newest fields at any version, but a request with an older one is refused or loses them.
+ */
+export function newestPrefix({ ApiVersion: newest = '' }: ApiVersions): string {
+  return isVersion(newest) ? `/v${newest}` : '';
+}
+
+/** Since this version, each network of a container has its own MAC address. From 1.52 on, only these count. */
+const MAC_IN_ENDPOINT = '1.44';
+
+/** Returns the body of such a request as the engine's newest version takes it. */
+export function inNewestForm(body: JsonObject, { ApiVersion: newest = '' }: ApiVersions): JsonObject {
+  const { MacAddress, ...rest } = body;
+  if (asText(MacAddress) === '' || !isVersion(newest) || isOlder(newest, MAC_IN_ENDPOINT)) return body;
+  const endpoints = asObject(asObject(body['NetworkingConfig'])['EndpointsConfig']);
+  const mode = asText(asObject(body['HostConfig'])['NetworkMode']);
+  const [network = mode === '' || mode === 'default' ? 'bridge' : mode] =
+    mode in endpoints ? [mode] : Object.keys(endpoints);
+  const EndpointsConfig = { ...endpoints, [network]: { ...asObject(endpoints[network]), MacAddress } };
+  return { ...rest, NetworkingConfig: { EndpointsConfig } };
 }
 
 /** Returns the version that is closest to the wanted one among those that the engine speaks. */

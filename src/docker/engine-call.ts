@@ -5,7 +5,7 @@ import { callbackify, inspect, promisify } from 'node:util';
 import Docker from 'dockerode';
 import type { Ctx } from '../context.js';
 import { AppError, type ErrorCode } from '../errors.js';
-import { apiPrefix } from './engine-api.js';
+import { apiPrefix, type ApiVersions, inNewestForm, newestPrefix } from './engine-api.js';
 import { asObject, parseJson } from '../lib/json.js';
 import { timeLimitSignal } from '../lib/overload.js';
 import { unlessAborted } from '../lib/sleep.js';
@@ -77,7 +77,8 @@ function translate(cause: unknown, what: string, caller: AbortSignal): AppError 
 interface Dialed {
   readonly path: string;
   readonly method?: string;
-  readonly options?: object;
+  readonly options?: { readonly _query?: object; readonly _body?: object };
+  readonly isNewest?: boolean | undefined;
   readonly file?: Readable | Buffer | undefined;
   readonly isStream?: boolean;
   readonly statusCodes?: object;
@@ -95,6 +96,8 @@ export interface RequestOptions {
   readonly body?: object;
   /** A tar archive, in place of `body`. */
   readonly file?: Readable | Buffer;
+  /** Uses the engine's newest version of the API (`newestPrefix`). */
+  readonly isNewest?: boolean;
 }
 
 const STATUS_CODES = {
@@ -129,13 +132,17 @@ export async function openStream(
   return (await dialerOf(docker)({ ...dialedOf(path, options), abortSignal, isStream: true })) as Readable;
 }
 
-function dialedOf(path: string, { method = 'GET', query = {}, body = {}, file }: RequestOptions): Dialed {
+function dialedOf(
+  path: string,
+  { method = 'GET', query = {}, body = {}, file, isNewest }: RequestOptions,
+): Dialed {
   return {
     path: Object.keys(query).length === 0 ? path : `${path}?`,
     method,
     // Without these two names, dockerode would also put the body into the URL, with its secrets.
     options: { _query: query, _body: body },
     file,
+    isNewest,
     statusCodes: STATUS_CODES,
   };
 }
@@ -191,6 +198,12 @@ export function isConnectionReset(reason: unknown): boolean {
   return (reason as NodeJS.ErrnoException).code === 'ECONNRESET';
 }
 
+function inVersionOf(call: Dialed, versions: ApiVersions): Dialed {
+  if (call.isNewest !== true) return { ...call, path: apiPrefix(versions) + call.path };
+  const options = { ...call.options, _body: inNewestForm(asObject(call.options?._body), versions) };
+  return { ...call, path: newestPrefix(versions) + call.path, options };
+}
+
 /** Requests that every engine answers without a version. */
 const WITHOUT_VERSION = ['/_ping', '/version'];
 
@@ -218,15 +231,17 @@ export function openEngine(target: string | EngineAgent): Docker {
     const json = parseJson(text);
     return json === undefined ? text : json;
   };
-  let prefix: string | undefined;
+  let versions: ApiVersions | undefined;
   const send = async (call: Dialed): Promise<unknown> => {
     if (WITHOUT_VERSION.includes(call.path)) return exchange(call);
     const signal = call.abortSignal ?? timeLimitSignal(CALL_TIMEOUT_MS);
-    prefix ??= apiPrefix(asObject(await request(docker, '/version', signal)));
+    // An engine that was upgraded still speaks the version that was its newest.
+    if (call.isNewest === true || versions === undefined)
+      versions = asObject(await request(docker, '/version', signal));
     try {
-      return await exchange({ ...call, path: `${prefix}${call.path}` });
+      return await exchange(inVersionOf(call, versions));
     } catch (reason) {
-      if (engineReports(reason, 'wrong_version')) prefix = undefined;
+      if (engineReports(reason, 'wrong_version')) versions = undefined;
       throw reason;
     }
   };

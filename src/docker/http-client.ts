@@ -115,7 +115,10 @@ export class HttpDockerClient extends DockerClient {
     const isContainer = collection === 'containers';
     const options = isContainer ? { query: { name }, body: spec } : { body: { ...spec, Name: name } };
     const create = () =>
-      this.#post(ctx, `create ${nounOf(collection)} ${name}`, `/${collection}/create`, options);
+      this.#post(ctx, `create ${nounOf(collection)} ${name}`, `/${collection}/create`, {
+        ...options,
+        isNewest: collection !== 'volumes',
+      });
     if (!isContainer) return create().then(() => undefined);
     this.#creating.add(name);
     try {
@@ -175,7 +178,10 @@ export class HttpDockerClient extends DockerClient {
     await this.#rejectUnknownName(ctx, 'containers', container);
     const path = `${pathOf('networks', network)}/connect`;
     const body = { Container: container, EndpointConfig: endpoint };
-    await this.#post(ctx, `connect container ${container} to network ${network}`, path, { body });
+    await this.#post(ctx, `connect container ${container} to network ${network}`, path, {
+      body,
+      isNewest: true,
+    });
   }
 
   /** Also works for a stopped container, and if the network is gone. */

@@ -221,6 +221,7 @@ export const parts: readonly Part[] = [
           'cluster-api/clients',
           'cluster-api/one-engine',
           'undo/built',
+          'undo/compose-features',
           'undo/engine',
           'undo/update-race',
           'ceph/registry',

@@ -5,7 +5,7 @@
  */
 import type { Ctx } from '../../context.js';
 import type { DockerClient } from '../../docker/client.js';
-import { isOneOff, networksOf, projectOf } from '../../docker/container-spec.js';
+import { isOneOff, isTransient, networksOf, projectOf } from '../../docker/container-spec.js';
 import type { DockerEvent } from '../../docker/docker-event.js';
 import { saveContainer, type SavedContainer } from '../../docker/saved-container.js';
 import { labelsOf } from '../../docker/container-labels.js';
@@ -61,7 +61,7 @@ export async function isReplaced(ctx: Ctx, engine: DockerClient, missing: SavedC
   return members.some((one) => one.service === service && labelsOf(one.spec)[NUMBER_LABEL] === number);
 }
 
-/** Returns the containers with the label of a project, except those of `compose run`. */
+/** Returns the containers with the label of a project, except those of `compose run` and of hooks. */
 export async function savedMembersOf(
   ctx: Ctx,
   engine: DockerClient,
@@ -72,5 +72,5 @@ export async function savedMembersOf(
     const inspected = await engine.inspect(ctx, 'containers', id);
     if (inspected !== null) members.push(saveContainer(inspected));
   }
-  return members.filter(({ spec }) => !isOneOff(spec));
+  return members.filter(({ spec }) => !isTransient(spec));
 }

@@ -2,7 +2,7 @@
 import type { Ctx } from '../../context.js';
 import { projectFilter } from '../../docker/client.js';
 import { inspectMembers } from '../../docker/compose-objects.js';
-import { isOneOff, networksOf } from '../../docker/container-spec.js';
+import { isTransient, networksOf } from '../../docker/container-spec.js';
 import type { Container, Image, Mount } from '../../docker/shapes.js';
 import { labelsOf, PROJECT_LABEL } from '../../docker/container-labels.js';
 import { AppError } from '../../errors.js';
@@ -153,6 +153,6 @@ export async function withImages(ctx: Ctx, { engine }: Core, onDisk: Deployment)
 /** @throws `in_use` if a container of the project is so new that its update may still be in progress */
 export async function rejectIfJustUpdated(ctx: Ctx, { engine }: Core, project: string): Promise<void> {
   const listed = await engine.list(ctx, 'containers', projectFilter(project));
-  if (listed.some((one) => !isOneOff(one) && Math.abs(Date.now() - one.Created * 1000) < UPDATE_MS))
+  if (listed.some((one) => !isTransient(one) && Math.abs(Date.now() - one.Created * 1000) < UPDATE_MS))
     throw new AppError('in_use', `project ${project} has just been updated`);
 }

@@ -50,6 +50,35 @@ it('the plugin follows an engine that is upgraded and downgraded while it runs',
   );
 });
 
+const MacAddress = '02:42:ac:11:65:43';
+
+it.each([
+  ['1.41', { MacAddress, NetworkingConfig: { EndpointsConfig: { back: { Aliases: ['db'] } } } }],
+  ['1.53', { NetworkingConfig: { EndpointsConfig: { back: { Aliases: ['db'], MacAddress } } } }],
+])(
+  'a saved container goes back at the newest version, %s, with its MAC address',
+  async (newest, expected) => {
+    engine.version = { ...engine.version, ApiVersion: newest, MinAPIVersion: '1.24' };
+    let body = '';
+    engine.handle('POST', '/containers/create', (request, response, url) => {
+      paths.push(url.pathname);
+      request.on('data', (part: Buffer) => (body += part.toString()));
+      request.on('end', () => response.writeHead(201).end('{"Id":"x"}'));
+    });
+    const HostConfig = { NetworkMode: 'back' };
+    const spec = {
+      HostConfig,
+      MacAddress,
+      NetworkingConfig: { EndpointsConfig: { back: { Aliases: ['db'] } } },
+    };
+    await createEngine(engine.socketPath, packedImage).create(ctx, 'containers', 'shop', spec);
+    expect([paths, JSON.parse(body)]).toEqual([
+      [`/v${newest}/containers/create`],
+      { HostConfig, ...expected },
+    ]);
+  },
+);
+
 it('the command selects a version that the engine speaks', async () => {
   engine.version = { ...engine.version, ApiVersion: '1.53', MinAPIVersion: '1.44' };
   await createClient(`unix://${engine.socketPath}`).ask('/containers/json');

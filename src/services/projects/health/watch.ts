@@ -10,7 +10,7 @@ import type { Ctx } from '../../../context.js';
 import { isManuallyStopped } from '../../../docker/boot-hold.js';
 import { projectFilter } from '../../../docker/client.js';
 import { hasOwnComposeLabels, PROJECT_LABEL } from '../../../docker/container-labels.js';
-import { isOneOff } from '../../../docker/container-spec.js';
+import { isTransient } from '../../../docker/container-spec.js';
 import { nameOf } from '../../../docker/containers.js';
 import type { DockerEvent, StreamItem } from '../../../docker/docker-event.js';
 import type { Container } from '../../../docker/shapes.js';
@@ -80,7 +80,7 @@ export class HealthWatch {
     if (item.kind !== 'event' || item.event.type !== 'container') return;
     const { action, attributes } = item.event;
     const project = attributes[PROJECT_LABEL] ?? '';
-    if (!this.#protected.has(project) || isOneOff({ Labels: attributes })) return;
+    if (!this.#protected.has(project) || isTransient({ Labels: attributes })) return;
     if (action === 'start' || action === 'die') this.#noteRun(item.event);
     if (action === 'kill' || action === 'stop') this.#noteSignal(item.event);
     if (['start', 'die', 'stop', 'destroy'].includes(action) || action.startsWith('health_status'))
@@ -148,7 +148,7 @@ export class HealthWatch {
     const { engine, waiting } = this.#deps;
     const verdicts: (readonly [string, Verdict])[] = [];
     for (const listed of await engine.list(ctx, 'containers', projectFilter(project))) {
-      const container = isOneOff(listed) ? null : await engine.inspect(ctx, 'containers', listed.Id);
+      const container = isTransient(listed) ? null : await engine.inspect(ctx, 'containers', listed.Id);
       const inspectImage = (id: string) => engine.inspect(ctx, 'images', id);
       if (container === null || !(await hasOwnComposeLabels(container, inspectImage))) continue;
       const name = nameOf(container);

@@ -41,6 +41,8 @@ export class EarlySnapshot implements AsyncDisposable {
   readonly #directories = Promise.withResolvers<DirectoryCopies | AppError>();
   /** By the IDs of its containers: the time of their first start. */
   readonly #starts = new Map<string, number | null>();
+  /** The IDs of those that run a hook. They can write before the container to which they belong. */
+  readonly #hooks: string[] = [];
   readonly #judged = new Set<string>();
   /** By the IDs of the containers that have got SIGKILL, and have not ended yet. */
   readonly #kills = new Map<string, NodeJS.Timeout>();
@@ -97,6 +99,12 @@ export class EarlySnapshot implements AsyncDisposable {
     this.#joinedAtMs = performance.now();
   }
 
+  joinAsHook(id: string): void {
+    this.join(id);
+    this.noteJudged(id);
+    this.#hooks.push(id);
+  }
+
   has(id: string): boolean {
     return this.#starts.has(id);
   }
@@ -135,7 +143,7 @@ export class EarlySnapshot implements AsyncDisposable {
    * True unless the writers were held before any of these containers began to run. Await `released` first.
    */
   isLateFor(containers: readonly Started[]): boolean {
-    return containers.some((container) => this.#hadBegun(container, this.#held));
+    return this.#hadAnyBegun(containers, this.#held);
   }
 
   /**
@@ -147,7 +155,7 @@ export class EarlySnapshot implements AsyncDisposable {
     await this.#urgent.commit();
     const found = await this.#directories.promise;
     if (found instanceof AppError) throw found;
-    if (!containers.some((container) => this.#hadBegun(container, this.#copied))) return found;
+    if (!this.#hadAnyBegun(containers, this.#copied)) return found;
     // An archive has whole seconds.
     const sinceMs = this.createdAt.getTime() - 1000;
     const copies = [];
@@ -168,6 +176,11 @@ export class EarlySnapshot implements AsyncDisposable {
     const { view } = this.#deps.paths;
     const tasks = new Map([...this.#starts.keys()].map((id) => [id, taskStateOf(view, id)]));
     return { atMs: Date.now(), tasks };
+  }
+
+  #hadAnyBegun(containers: readonly Started[], moment: Moment | null): boolean {
+    const hooks = this.#hooks.map((id) => ({ id, startedAtMs: NaN }));
+    return [...containers, ...hooks].some((container) => this.#hadBegun(container, moment));
   }
 
   /**

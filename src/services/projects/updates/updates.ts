@@ -10,9 +10,9 @@
  *   from the engine's past events.
  */
 import { type Ctx, withDeadline } from '../../../context.js';
-import { projectFilter } from '../../../docker/client.js';
-import { hasOwnComposeLabels, PROJECT_LABEL } from '../../../docker/container-labels.js';
-import { isOneOff, serviceOf } from '../../../docker/container-spec.js';
+import { type DockerClient, projectFilter } from '../../../docker/client.js';
+import { hasOwnComposeLabels, labelsOf, PROJECT_LABEL } from '../../../docker/container-labels.js';
+import { isHook, isOneOff, serviceOf } from '../../../docker/container-spec.js';
 import type { DockerEvent, StreamItem } from '../../../docker/docker-event.js';
 import { HASH_LABEL, saveContainer, type SavedContainer } from '../../../docker/saved-container.js';
 import type { Container } from '../../../docker/shapes.js';
@@ -33,7 +33,10 @@ import { UpdateImages } from './images.js';
 import { UpdateJudge } from './judge.js';
 import { NAME_PREFIX } from './snapshots.js';
 
-/** The ID of the image from which Compose has created a container. Other updaters copy the former one. */
+/**
+ * Names the image from which Compose has created a container: by its ID, or since Compose 5.4 by the digest for
+ * this platform. Other updaters copy the former one.
+ */
 const IMAGE_LABEL = 'com.docker.compose.image';
 /** How long a request waits for the snapshot of an update that has just begun. */
 const SETTLE_MS = 15_000;
@@ -176,6 +179,7 @@ export class Updates {
     const { actorId, attributes: Labels } = event;
     const { definition } = watched.project;
     const isRun = isOneOff({ Labels });
+    if (isHook({ Labels })) watched.earlySnapshots.at(-1)?.joinAsHook(actorId);
     // An image that Compose has built gives the labels of its project and service to any container.
     if (serviceOf({ Labels }) !== '' && !isRun && !(HASH_LABEL in Labels)) return;
     if (engine.hasCreated({ id: actorId, name: Labels['name'] ?? '' })) watched.own.add(actorId);
@@ -186,9 +190,10 @@ export class Updates {
       watched.oneOffs.push({ event, inspected });
     } else {
       watched.unstarted.add(actorId);
-      for (const { image, service } of settledContainers(definition))
-        if (service === serviceOf({ Labels }) && image.id !== (Labels[IMAGE_LABEL] ?? image.id))
-          this.#images.pinReplaced(definition.project, image.id);
+      const label = Labels[IMAGE_LABEL];
+      for (const former of settledContainers(definition))
+        if (former.service === serviceOf({ Labels }) && label !== undefined && !hasImage(former, label))
+          this.#images.pinReplaced(definition.project, former.image.id);
     }
     this.#queue.add(definition.project);
   }
@@ -300,7 +305,9 @@ export class Updates {
     if (stored === null || (inspected && !(await hasOwnComposeLabels(inspected, inspectImage)))) return false;
     return this.#judge.judge(ctx, {
       stored,
-      containers: [inspected ? saveContainer(inspected) : guessOneOff(stored, oneOff.event)],
+      containers: [
+        inspected ? saveContainer(inspected) : await guessOneOff(ctx, engine, stored, oneOff.event),
+      ],
       areOneOffs: true,
       deployment: (await definitions.withPresentFiles(ctx, stored)).deployment,
       earlySnapshots,
@@ -330,14 +337,29 @@ function runOf({ attributes }: DockerEvent): string {
   return [serviceOf({ Labels: attributes }), attributes[IMAGE_LABEL], attributes[HASH_LABEL]].join(' ');
 }
 
+/** @param label a value of `IMAGE_LABEL` */
+function hasImage({ image, spec }: SavedContainer, label: string): boolean {
+  return label === image.id || label === labelsOf(spec)[IMAGE_LABEL];
+}
+
 /** An event has no variables, so these count as unchanged. */
-function guessOneOff({ containers }: Definition, { actorId, attributes }: DockerEvent): SavedContainer {
+async function guessOneOff(
+  ctx: Ctx,
+  engine: DockerClient,
+  { containers }: Definition,
+  { actorId, attributes }: DockerEvent,
+): Promise<SavedContainer> {
   const service = serviceOf({ Labels: attributes });
   const known = containers.find((one) => one.service === service);
-  const image = {
-    reference: attributes['image'] ?? '',
-    id: attributes[IMAGE_LABEL] ?? known?.image.id ?? '',
-  };
+  const [reference = '', label = known?.image.id ?? ''] = [attributes['image'], attributes[IMAGE_LABEL]];
+  const idOf = async (key: string) =>
+    key === '' ? undefined : (await engine.inspect(ctx, 'images', key))?.Id;
+  // A digest for one platform finds no image, but the reference has just been run.
+  const id =
+    containers.find((one) => hasImage(one, label))?.image.id ??
+    (await idOf(label)) ??
+    (await idOf(reference));
+  const image = { reference, id: id ?? label };
   return {
     id: actorId,
     name: '',

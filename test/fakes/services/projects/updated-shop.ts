@@ -48,6 +48,8 @@ export class UpdatedShop extends ProjectHost {
   isSlow = false;
   /** False: an updater returns while the plugin still works. */
   awaitsJudge = true;
+  /** Returns how Compose names an image in the labels of a container. */
+  labelOfImage = (id: string) => id;
   #services: Services = {};
 
   /**
@@ -221,7 +223,7 @@ export class UpdatedShop extends ProjectHost {
         [PROJECT_LABEL]: 'shop',
         [HASH_LABEL]: hashOf([{ ...service, scale: 0 }, shared]),
         [DEPENDS_ON_LABEL]: dependsOn,
-        [`${COMPOSE}.image`]: this.engine.tags.get(image)!,
+        [`${COMPOSE}.image`]: this.labelOfImage(this.engine.tags.get(image)!),
         [`${COMPOSE}.service`]: name,
         [`${COMPOSE}.project.working_dir`]: '/srv/shop',
         [`${COMPOSE}.project.config_files`]: COMPOSE_FILE,

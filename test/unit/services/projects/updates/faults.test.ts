@@ -313,6 +313,15 @@ describe('a one-off that has run while the plugin was down', () => {
     expect(shop.dataOf(manifests[0]!)).toEqual([undefined, undefined]);
   });
 
+  it('is no update if Compose names its image by the digest for one platform', async () => {
+    const shop = await UpdatedShop.open();
+    shop.labelOfImage = (id) => `digest of ${id}`;
+    await shop.composeUp({ recreates: true });
+    shop.reports = false;
+    await shop.restart(() => shop.composeRun('web'));
+    expect(await shop.updates()).toEqual([]);
+  });
+
   it('is no update if it is a job, also one from before the last update', async () => {
     const shop = await UpdatedShop.open();
     await shop.composeRun('web');

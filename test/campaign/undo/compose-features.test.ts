@@ -1,0 +1,72 @@
+/** Features of newer versions of Compose and Docker. The part `new-engine` runs this with Docker 28.5. */
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { isOlder } from '../../../src/docker/engine-api.js';
+import { Application, idleService, startApplicationHost } from '../../support/applications.js';
+import { whyNoConda } from '../../support/conda.js';
+import type { LabHost } from '../../support/lab.js';
+import { updatesOf } from '../../support/updates.js';
+
+const volumes = { data: { driver: 'openebs', driver_opts: { size: '64M' } } };
+const ROLLBACK = 'docker openebs snapshot rollback --yes -p';
+
+let host: LabHost;
+
+describe.skipIf(whyNoConda !== null)('a rollback', () => {
+  beforeAll(async () => {
+    host = await startApplicationHost('features');
+  });
+
+  afterAll(() => host.close());
+
+  it.for([0, 1])('undoes an update whose hook pre_start migrates, and exits with %i', async (code) => {
+    const name = `hook${String(code)}`;
+    const shop = new Application(host, name);
+    const app = idleService({ environment: { V: '${V}' }, volumes: ['data:/data'] });
+    await shop.write({ 'compose.yaml': { services: { app }, volumes }, '.env': 'V=1' });
+    await shop.run('docker compose up -d; docker openebs project protect --yes');
+    await shop.inside('app', 'echo tea >/data/order');
+    // The plugin reads the project while the hook runs.
+    const pre_start = [
+      { command: ['sh', '-c', `echo migrated >/data/order; sleep 5; exit ${String(code)}`] },
+    ];
+    await shop.write({
+      'compose.yaml': { services: { app: { ...app, pre_start } }, volumes },
+      '.env': 'V=2',
+    });
+    expect((await shop.try('docker compose up -d')).code).toBe(code);
+    expect((await updatesOf(host, name)).map(({ update }) => update)).toEqual([
+      { services: ['app'], isLate: false },
+    ]);
+    await shop.run(`${ROLLBACK} ${name}`);
+    expect(await shop.inside('app', 'echo $V $(cat /data/order)')).toBe('1 tea');
+    expect(await shop.run('cat .env')).toBe('V=1');
+    await shop.run('docker compose up -d');
+    expect(await shop.inside('app', 'echo $V $(cat /data/order)')).toBe('1 tea');
+  });
+
+  it('creates a container again with its MAC address, its networks, and a subpath if the engine has that', async () => {
+    const shop = new Application(host, 'same');
+    const hasSubpath = !isOlder(await host.ok('version', '--format', '{{.Server.APIVersion}}'), '1.45');
+    const app = {
+      ...idleService({ environment: { V: '${V}' }, mac_address: '02:42:ac:11:65:43' }),
+      network_mode: undefined,
+      networks: { back: { aliases: ['db'], priority: 10 }, front: {} },
+      volumes: [
+        { type: 'volume', source: 'data', target: '/data', ...(hasSubpath && { volume: { subpath: 'a' } }) },
+      ],
+    };
+    const init = idleService({ volumes: ['data:/data'] });
+    const file = { services: { app, init }, volumes, networks: { back: {}, front: {} } };
+    await shop.write({ 'compose.yaml': file, '.env': 'V=1' });
+    await shop.run(`docker compose up -d init; docker exec same-init-1 mkdir /data/a
+      docker compose up -d; docker openebs project protect --yes`);
+    const format =
+      '{{json .HostConfig.Mounts}} {{json .Config.Labels}} {{.NetworkSettings.Networks.same_back.MacAddress}} {{len .NetworkSettings.Networks}}';
+    const inspect = () => host.ok('inspect', '--format', format, 'same-app-1');
+    const before = await inspect();
+    expect(before).toContain('02:42:ac:11:65:43 2');
+    await shop.run(`echo V=2 >.env; docker compose up -d; ${ROLLBACK} same`);
+    expect(await shop.inside('app', 'echo $V')).toBe('1');
+    expect(await inspect()).toBe(before);
+  });
+});
