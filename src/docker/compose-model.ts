@@ -2,7 +2,7 @@
  * The one parser of Compose files, and their one merge. A container may have written a file, so only modules
  * that run in a worker process (lib/isolated-module.ts) may import this one.
  */
-import { parseDocument } from 'yaml';
+import { type Document, isMap, isNode, parseAllDocuments } from 'yaml';
 import { AppError } from '../errors.js';
 import { asList, asObject, asText, type JsonObject } from '../lib/json.js';
 import { splitPair } from '../lib/text.js';
@@ -25,22 +25,64 @@ export interface ComposeMount {
 
 /** These can be a mapping, or a list of `NAME=value` or `NAME`. */
 const MAPPINGS = ['environment', 'labels', 'networks'];
+/** Nothing deeper than `services.NAME.build.additional_contexts.NAME` names a file. */
+const MAX_TAG_DEPTH = 5;
+
+/** The keys that lead to a value of a model, such as `services`, `web`, `volumes`. */
+export type ModelPath = readonly string[];
+
+/** One of the YAML documents of a file. Compose merges them as it merges files. */
+export interface ComposeDocument extends ComposeModel {
+  /** What its tags `!reset` and `!override` drop from the earlier documents and files. */
+  readonly dropped: readonly ModelPath[];
+  /** The line of its first error. The model may lack anything after that. */
+  readonly errorLine: number | undefined;
+}
 
 /** @throws `invalid_argument` if its aliases or its nesting exceed a limit */
-export function parseComposeFile(text: string): ComposeModel {
+export function parseComposeFile(text: string): ComposeDocument[] {
   // The search for duplicate keys takes quadratic time.
-  const document = parseDocument(text, { merge: true, logLevel: 'error', uniqueKeys: false });
-  if (document.errors.some(({ code }) => code === 'RESOURCE_EXHAUSTION'))
-    throw new AppError('invalid_argument', 'it is nested too deeply');
-  const isExact = document.errors.length + document.warnings.length === 0;
+  const documents = parseAllDocuments(text, { merge: true, logLevel: 'error', uniqueKeys: false });
+  return documents.map((document) => {
+    const { contents, errors, warnings } = document;
+    if (errors.some(({ code }) => code === 'RESOURCE_EXHAUSTION'))
+      throw new AppError('invalid_argument', 'it is nested too deeply');
+    const dropped = applyTags(contents, []);
+    const isExact = errors.length + warnings.length === 0;
+    return { model: modelOf(document), isExact, dropped, errorLine: errors[0]?.linePos?.[0].line };
+  });
+}
+
+/** Removes the values with `!reset`, and returns their paths with those of `!override`. */
+function applyTags(node: unknown, path: ModelPath): ModelPath[] {
+  if (!isMap(node) || path.length >= MAX_TAG_DEPTH) return [];
+  const tagOf = (value: unknown) => (isNode(value) ? (value.tag ?? '') : '');
+  const dropped = node.items.flatMap(({ key, value }) => {
+    const inner = [...path, String(key)];
+    return ['!reset', '!override'].includes(tagOf(value)) ? [inner] : applyTags(value, inner);
+  });
+  node.items = node.items.filter(({ value }) => tagOf(value) !== '!reset');
+  return dropped;
+}
+
+function modelOf(document: Document): JsonObject {
   try {
     // Large files use one anchor for each of many services.
     const model: unknown = document.toJS({ maxAliasCount: 10_000 });
     // An alias can refer to a node that contains it.
-    return { model: asObject(JSON.parse(JSON.stringify(model))), isExact };
+    return asObject(JSON.parse(JSON.stringify(model ?? {})));
   } catch {
     throw new AppError('invalid_argument', 'its aliases are invalid, or expand too far');
   }
+}
+
+/** Returns a model without the value at this path. */
+export function without(model: JsonObject, [first = '', ...rest]: ModelPath): JsonObject {
+  if (!Object.hasOwn(model, first)) return model;
+  const { [first]: value, ...others } = model;
+  if (rest.length === 0) return others;
+  // The short form of a value, such as the list for `environment`, has no keys.
+  return asObject(value) === value ? { ...model, [first]: without(asObject(value), rest) } : model;
 }
 
 /**
@@ -49,7 +91,7 @@ export function parseComposeFile(text: string): ComposeModel {
  * @throws as `parseComposeFile`
  */
 export function mergeComposeFiles(texts: readonly string[]): ComposeModel {
-  const files = texts.map(parseComposeFile);
+  const files = texts.flatMap(parseComposeFile);
   const services = new Map<string, JsonObject>();
   for (const { model, isExact } of files)
     for (const [name, service] of entriesOf(model, 'services')) {

@@ -30,7 +30,12 @@ it('forgets the earlier files of a service after a tag of Compose', () => {
   expect(webOf('{ volumes: [a:/a] }', '{ volumes: !override [b:/b] }')['volumes']).toEqual(['b:/b']);
 });
 
-it.each(['a: !reset []', 'a: [', 'a: 1\n---\nb: 2'])('is not exact with %j', (text) => {
+it('merges the documents of a file as it merges files', () => {
+  const { isExact, model } = mergeComposeFiles(['a: 1\nb: 1\n---\nb: 2']);
+  expect([isExact, model]).toEqual([true, { a: 1, b: 2, services: {} }]);
+});
+
+it.each(['a: !reset []', 'a: ['])('is not exact with %j', (text) => {
   expect(mergeComposeFiles(['a: 1']).isExact).toBe(true);
   expect(mergeComposeFiles(['a: 1', text]).isExact).toBe(false);
 });

@@ -8,9 +8,12 @@ import {
   type ComposeMount,
   entriesOf,
   mergeComposeFiles,
+  type ModelPath,
   parseComposeFile,
   parseMount,
+  without,
 } from '../../../docker/compose-model.js';
+import { splitPair } from '../../../lib/text.js';
 import type { DeclaredMount } from '../model/deployment.js';
 import { KEY_PREFIX } from '../../../docker/compose-override.js';
 import { interpolate, type Variables } from './variables.js';
@@ -24,16 +27,19 @@ export interface FileGroup {
   readonly envFiles: readonly string[];
 }
 
-/** What one Compose file names. All paths are absolute. */
+/** What one document of a Compose file names. All paths are absolute. */
 export interface References {
+  /** The line of its first error. What follows may be missing here. */
+  readonly errorLine: number | undefined;
   readonly included: readonly FileGroup[];
   /** The files of `extends`. */
   readonly extended: readonly string[];
-  /** From `env_file`, `label_file`, `secrets` and `configs`. */
+  /** From `env_file`, `label_file`, `secrets`, `configs` and `security_opt`. */
   readonly otherFiles: readonly string[];
   /** Those among them without which `compose up` fails. */
   readonly requiredFiles: readonly string[];
-  readonly buildContexts: readonly string[];
+  /** From `additional_contexts`. The main context of a build is in its declaration. */
+  readonly moreContexts: readonly string[];
   /** The paths that depend on a variable of the user's shell, as the file has them. */
   readonly unknownPaths: readonly string[];
   /** The variables that have neither a value in an env file nor a default. */
@@ -61,7 +67,8 @@ export interface Declaration {
   /** From `extends`. Without a file, that service is in the same one. */
   readonly base: { readonly file: string | undefined; readonly service: string } | null;
   readonly mounts: readonly Omit<DeclaredMount, 'service'>[];
-  readonly buildContext: string | undefined;
+  /** `isDefault`: it names no context, so that of an earlier file or of its base counts. */
+  readonly build: { readonly context: string | undefined; readonly isDefault: boolean } | null;
 }
 
 /** A build context in a Git repository, on a server, or in an image. */
@@ -71,11 +78,38 @@ const REMOTE = /^([a-z][a-z+-]*:|git@|github\.com\/)/;
 const GRANT_DIRECTORIES = { secrets: '/run/secrets', configs: '/' };
 
 /**
- * Returns what this text names; nothing if it is no YAML.
+ * Returns what the documents of this text name.
+ * @param laterTexts the files that override it, whose tags can drop parts of it
  * @throws `invalid_argument` if its aliases, variables or nesting exceed a limit
  */
-export function referencesOf(text: string, directory: string, variables: Variables): References {
-  const { model } = parseComposeFile(text);
+export function referencesOf(
+  text: string,
+  directory: string,
+  variables: Variables,
+  laterTexts: readonly string[],
+): References[] {
+  const documents = parseComposeFile(text);
+  const ofLaterFiles = laterTexts.flatMap(droppedBy);
+  return documents.map(({ errorLine, model }, index) => {
+    const dropped = [...documents.slice(index + 1).flatMap((later) => later.dropped), ...ofLaterFiles];
+    return { ...referencesOfModel(dropped.reduce(without, model), directory, variables), errorLine };
+  });
+}
+
+function droppedBy(text: string): ModelPath[] {
+  try {
+    return parseComposeFile(text).flatMap(({ dropped }) => dropped);
+  } catch {
+    // The reading of that file reports it.
+    return [];
+  }
+}
+
+function referencesOfModel(
+  model: JsonObject,
+  directory: string,
+  variables: Variables,
+): Omit<References, 'errorLine'> {
   const unknownPaths: string[] = [];
   const resolve = (values: unknown, base = directory): string[] =>
     [values]
@@ -102,7 +136,13 @@ export function referencesOf(text: string, directory: string, variables: Variabl
   const contextOf = (build: unknown) =>
     resolve(typeof build === 'string' ? build : (asObject(build)['context'] ?? '.'));
   const declare = ({ build, extends: base, volumes }: JsonObject): Declaration => ({
-    buildContext: build === undefined ? undefined : contextOf(build)[0],
+    build:
+      build === undefined
+        ? null
+        : {
+            context: contextOf(build)[0],
+            isDefault: typeof build !== 'string' && !('context' in asObject(build)),
+          },
     base:
       base === undefined
         ? null
@@ -118,6 +158,7 @@ export function referencesOf(text: string, directory: string, variables: Variabl
       ...['secrets', 'configs'].flatMap((key) =>
         entriesOf(model, key).flatMap(([, { file }]) => resolve(file)),
       ),
+      ...services.flatMap(([, service]) => resolve(seccompFilesOf(service))),
       // A Dockerfile can be outside of its context.
       ...builds.flatMap((build) =>
         contextOf(build).flatMap((context) =>
@@ -130,7 +171,7 @@ export function referencesOf(text: string, directory: string, variables: Variabl
         ? []
         : resolve([env_file].flat().filter((one) => String(asObject(one)['required']) !== 'false')),
     ),
-    buildContexts: builds.flatMap(contextOf),
+    moreContexts: builds.flatMap((build) => resolve(valuesOf(asObject(build)['additional_contexts']))),
     unknownPaths,
     unsetVariables: [...new Set(unsetVariablesOf(model, variables))],
     services: new Map(services.map(([name, { profiles }]) => [name, asList(profiles).map(asText)])),
@@ -141,6 +182,20 @@ export function referencesOf(text: string, directory: string, variables: Variabl
     ),
     grants: services.flatMap(([name, service]) => grantsOf(name, service)),
   };
+}
+
+/** Reads a mapping, or a list of `NAME=value`. */
+function valuesOf(mapping: unknown): unknown[] {
+  return Array.isArray(mapping)
+    ? mapping.map((entry) => splitPair(asText(entry))[1])
+    : Object.values(asObject(mapping));
+}
+
+function seccompFilesOf({ security_opt }: JsonObject): string[] {
+  const profiles = asList(security_opt).flatMap(
+    (option) => /^seccomp[=:](.*)/.exec(asText(option))?.[1] ?? [],
+  );
+  return profiles.filter((profile) => !['unconfined', 'builtin'].includes(profile));
 }
 
 function grantsOf(name: string, service: JsonObject): Grant[] {

@@ -46,11 +46,6 @@ export interface DefinitionDeps extends Core {
   readonly forwarding: Forwarding;
 }
 
-/** With a project, the files that root has accepted for it on this host are read too. */
-export interface ProjectReadRequest extends ReadRequest {
-  readonly project?: string | undefined;
-}
-
 /** Gets the stored definition and the one that is about to replace it. It must not capture the project. */
 export type BeforeNewContainers = (ctx: Ctx, stored: Definition, next: Definition) => Promise<void>;
 
@@ -66,13 +61,13 @@ export class Definitions {
     this.#deps = deps;
   }
 
-  /** Reads files of this host as they are now, also those that a manager keeps. */
-  async readHere(
-    ctx: Ctx,
-    { project, ...asked }: ProjectReadRequest,
-    earlier: readonly SavedFile[] = [],
-  ): Promise<ReadFiles> {
+  /**
+   * Reads files of this host as they are now, also those that a manager keeps. With a project, it also reads
+   * those that root has accepted for it on this host.
+   */
+  async readHere(ctx: Ctx, asked: ReadRequest, earlier: readonly SavedFile[] = []): Promise<ReadFiles> {
     const deps = this.#deps;
+    const { project } = asked;
     const request = project === undefined ? asked : { ...asked, accepted: await this.#acceptedOf(project) };
     const manager = await findManager(ctx, deps.engine, request.source);
     if (manager === null) return readProjectFiles(ctx, deps, request, earlier);
@@ -382,7 +377,7 @@ export class Definitions {
       home === undefined || home === node ? null : await readOnOtherHost(ctx, this.#deps, home, request);
     return atHome?.files.some(({ path }) => source.files.includes(path))
       ? atHome
-      : this.readHere(ctx, request, files);
+      : this.readHere(ctx, { ...request, project }, files);
   }
 
   async #imagesOf(ctx: Ctx, containers: readonly SavedContainer[]): Promise<Deployment['images']> {

@@ -23,6 +23,7 @@ export interface ReaderDeps {
 
 /** Asks for the files of a project. */
 export interface ReadRequest {
+  readonly project?: string | undefined;
   readonly source: ComposeSource;
   /** The paths that its containers mount read-only. The small ones belong to its files. */
   readonly mounted: readonly string[];
@@ -43,6 +44,7 @@ const MAX_MOUNTED_BYTES = MAX_BYTES / 2;
 const MAX_DEPTH = 8;
 /** `--env-file /dev/null` is the usual way to read none. */
 const NO_FILE = '/dev/null';
+const PROJECT_NAME = 'COMPOSE_PROJECT_NAME';
 
 /**
  * Reads the Compose files of a project, and all that they name. A file that Compose would read if it existed
@@ -76,9 +78,9 @@ class Reading {
   readonly #declarations = new Map<string, References['declarations']>();
   /** By service and target: a later file replaces the mount of an earlier one. */
   readonly #mounts = new Map<string, DeclaredMount>();
-  readonly #buildContexts = new Set<string>();
-  /** By service. */
-  readonly #contexts = new Map<string, string>();
+  /** By service; for an extended file, by file and service. Undefined if the context is no known path. */
+  readonly #contexts = new Map<string, string | undefined>();
+  readonly #moreContexts = new Set<string>();
   readonly #setVariables = new Set<string>();
   readonly #unsetVariables = new Set<string>();
   /** Path -> why it has no copy. */
@@ -120,8 +122,10 @@ class Reading {
     const realDirectory = isFound
       ? await this.#disk.realPathOf(this.#ctx, source.directory)
       : source.directory;
+    const contexts = [...this.#contexts.values(), ...this.#moreContexts];
+    const buildContexts = [...new Set(contexts.filter((context) => context !== undefined))];
     const directories = [...this.#mounts.values()].map((mount) => mount.source);
-    for (const one of [...directories.filter((one) => one.startsWith('/')), ...this.#buildContexts])
+    for (const one of [...directories.filter((one) => one.startsWith('/')), ...buildContexts])
       if (!(await this.#trust.trusts(one))) this.#untrusted.add(one);
     const contents = {
       ...(realDirectory !== source.directory && { realDirectory }),
@@ -136,7 +140,7 @@ class Reading {
         .filter((grant) => this.#copiedSources.has(grant.source))
         .map((grant) => ({ service: grant.service, path: grant.path })),
       mounts: [...this.#mounts.values()],
-      buildContexts: [...this.#buildContexts],
+      buildContexts,
       setVariables: [...this.#setVariables],
       unsetVariables: [...this.#unsetVariables],
       lacking: [
@@ -164,14 +168,21 @@ class Reading {
       if (name !== '.env' && this.#files.get(file)?.copy === null) this.#files.delete(file);
     }
     for (const file of texts.keys()) this.#noteParsed(file);
-    const variables = await this.#withEnvFiles(outer, texts);
+    const variables = withProjectName(await this.#withEnvFiles(outer, texts), this.#request);
     for (const name of variables.keys()) this.#setVariables.add(name);
-    for (const file of files) {
-      await this.#readComposeFile(file, { directory, variables, depth });
+    for (const [index, file] of files.entries()) {
+      const laterTexts = await this.#textsWithTags(files.slice(index + 1));
+      await this.#readComposeFile(file, { directory, variables, depth, laterTexts });
       await this.#withinLimits(file, () => {
         this.#addMounts(file, depth);
       });
     }
+  }
+
+  async #textsWithTags(files: readonly string[]): Promise<string[]> {
+    const texts: string[] = [];
+    for (const file of files) texts.push(textOf(await this.#readFile(file)));
+    return texts.filter((text) => text.includes('!reset') || text.includes('!override'));
   }
 
   /** @param texts by path. A later file overrides an earlier one, and none overrides `outer` */
@@ -223,25 +234,40 @@ class Reading {
       : mounts;
   }
 
-  async #readComposeFile(
-    file: string,
-    { directory, variables, depth, isExtended = false }: Surroundings,
-  ): Promise<void> {
+  async #readComposeFile(file: string, surroundings: Surroundings): Promise<void> {
+    const { depth, isExtended = false } = surroundings;
     if (this.#composeFiles.has(file) || depth > MAX_DEPTH) return;
     this.#composeFiles.add(file);
     if (isExtended) this.#extendedFiles.push(file);
     const text = await this.#readRequired(file);
     this.#noteParsed(file);
-    const named = await this.#withinLimits(file, () => this.#referencesOf(text, directory, variables));
-    if (named === null) return;
+    const documents = (await this.#withinLimits(file, () => this.#referencesOf(text, surroundings))) ?? [];
+    const declarations = new Map<string, Declaration>();
+    this.#declarations.set(file, declarations);
+    for (const named of documents) {
+      for (const [service, declaration] of named.declarations) {
+        declarations.set(service, merged(declarations.get(service), declaration));
+        this.#noteBuild(isExtended ? `${file}:${service}` : service, declaration);
+      }
+      await this.#follow(named, surroundings);
+    }
+    // Compose accepts some files that break the rules of YAML.
+    const { errorLine } = documents.find((one) => one.errorLine !== undefined) ?? {};
+    if (errorLine !== undefined)
+      this.#unparsed.set(file, `it is no valid YAML near line ${String(errorLine)} (check the indentation)`);
+  }
+
+  #noteBuild(key: string, { base, build }: Declaration): void {
+    if (build === null || (build.isDefault && (base !== null || this.#contexts.has(key)))) return;
+    this.#contexts.set(key, build.context);
+  }
+
+  async #follow(named: References, { variables, depth, isExtended = false }: Surroundings): Promise<void> {
     for (const source of named.copiedSources) this.#copiedSources.add(source);
     for (const grant of named.grants) this.#grants.push(grant);
-    this.#declarations.set(file, named.declarations);
-    for (const [name, { buildContext }] of named.declarations)
-      if (buildContext !== undefined) this.#contexts.set(name, buildContext);
     for (const [name, profiles] of named.services)
       if (profiles.length > 0 || !this.#profiles.has(name)) this.#profiles.set(name, profiles);
-    for (const context of named.buildContexts) this.#buildContexts.add(context);
+    for (const context of named.moreContexts) this.#moreContexts.add(context);
     for (const name of named.unsetVariables) this.#unsetVariables.add(name);
     for (const one of named.unknownPaths) this.#lacking.set(one, 'its path needs a variable of a shell');
     for (const group of named.included) await this.#readGroup(group, variables, depth + 1);
@@ -257,22 +283,35 @@ class Reading {
   }
 
   /** @throws `invalid_argument` if the text exceeds a limit */
-  async #referencesOf(text: string, directory: string, variables: Variables): Promise<References> {
+  async #referencesOf(
+    text: string,
+    { directory, laterTexts = [], variables }: Surroundings,
+  ): Promise<References[]> {
     const budget = this.#budget;
     budget.rejectIfOutOfTime();
-    const named = await this.#parser.call(this.#ctx, 'referencesOf', [text, directory, variables], budget);
-    const { buildContexts, extended, included, otherFiles, unknownPaths } = named;
-    budget.addPaths([
-      // Each `include` parses its env files again.
-      ...included.flatMap(({ envFiles, files }) => [...files, ...envFiles]),
-      ...new Set(
-        [...extended, ...otherFiles, ...buildContexts, ...unknownPaths].filter(
-          (one) => !this.#files.has(one),
-        ),
-      ),
-    ]);
-    budget.addEntries([...named.services, ...named.unsetVariables, ...named.copiedSources, ...named.grants]);
-    return named;
+    const documents = await this.#parser.call(
+      this.#ctx,
+      'referencesOf',
+      [text, directory, variables, laterTexts],
+      budget,
+    );
+    for (const named of documents) {
+      const { declarations, extended, included, moreContexts, otherFiles, unknownPaths } = named;
+      const contexts = [...declarations.values()].flatMap(({ build }) => build?.context ?? []);
+      const paths = [...extended, ...otherFiles, ...contexts, ...moreContexts, ...unknownPaths];
+      budget.addPaths([
+        // Each `include` parses its env files again.
+        ...included.flatMap(({ envFiles, files }) => [...files, ...envFiles]),
+        ...new Set(paths.filter((one) => !this.#files.has(one))),
+      ]);
+      budget.addEntries([
+        ...named.services,
+        ...named.unsetVariables,
+        ...named.copiedSources,
+        ...named.grants,
+      ]);
+    }
+    return documents;
   }
 
   #noteParsed(file: string): void {
@@ -350,6 +389,23 @@ interface Surroundings {
   readonly depth: number;
   /** True for a file of `extends`, which can have services that the project does not use. */
   readonly isExtended?: boolean;
+  /** The later files of its group that can drop parts of it. */
+  readonly laterTexts?: readonly string[];
+}
+
+/** Joins what two documents of one file say about a service. */
+function merged(earlier: Declaration | undefined, later: Declaration): Declaration {
+  if (earlier === undefined) return later;
+  return { ...later, base: later.base ?? earlier.base, mounts: [...earlier.mounts, ...later.mounts] };
+}
+
+/** Compose sets this variable itself. By default, it names a project after its directory. */
+function withProjectName(variables: Variables, { project, source }: ReadRequest): Variables {
+  const ofDirectory = path
+    .basename(source.directory)
+    .toLowerCase()
+    .replaceAll(/[^a-z\d_-]|^[_-]+/g, '');
+  return new Map([...variables, [PROJECT_NAME, project ?? variables.get(PROJECT_NAME) ?? ofDirectory]]);
 }
 
 /** The variables that each shell has, as far as the directory of the project shows them. */

@@ -15,8 +15,7 @@ const MAX_REPORTED = 200;
 const MAX_NAME_CHARS = 255;
 
 /**
- * Stands for the value of a variable that is set, and matches each text. Compose may read the quotes of an
- * env file in another way than Node does.
+ * Stands for the value of a variable that is set, and matches each text. The definition keeps only the names.
  */
 const ANY = '\0';
 
@@ -69,7 +68,7 @@ export function filesThatSet(names: readonly string[], files: readonly SavedFile
   return files.filter((file) => setsOne(parseEnvFile(textOf(file)))).map((file) => file.path);
 }
 
-/** A text with `+`, or with more braces than `interpolate` knows, can have any value. */
+/** A text with `+`, or with a brace that is not closed, can have any value. */
 function withoutShell(text: string, set: Variables): string {
   const filled = interpolate(text, set, () => undefined);
   return /\$\{\w+:?\+/.test(text) || filled.includes('${') ? ANY : filled;

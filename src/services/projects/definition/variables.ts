@@ -1,21 +1,19 @@
 /** The variables of Compose files: https://docs.docker.com/reference/compose-file/interpolation/ */
-import { parseEnv } from 'node:util';
 import { AppError } from '../../../errors.js';
 
 export type Variables = ReadonlyMap<string, string>;
 
 /** Linux starts no program with a longer variable. */
 const MAX_VALUE_CHARS = 2 ** 17;
+const MAX_NESTING = 32;
 
-/**
- * An escaped dollar sign, `$NAME`, or `${NAME}` with an operator and a text that may have one more variable.
- */
-const VARIABLE = /\$(?:\$|([A-Za-z_]\w*)|\{([A-Za-z_]\w*)(?:(:?[-+?])((?:[^{}]|\{[^{}]*\})*))?\})/g;
+/** An escaped dollar sign, `$NAME`, `${NAME}`, or `${NAME` with an operator, after which a text follows. */
+const VARIABLE = /\$(?:\$|([A-Za-z_]\w*)|\{([A-Za-z_]\w*)(?:\}|(:?[-+?])))/g;
 
 /**
  * Replaces the variables in a text.
  * @param onUnset gets the name of each variable that has neither a value nor a default
- * @throws `invalid_argument` if the values of its variables are too long together
+ * @throws `invalid_argument` if the values of its variables are too long together, or are nested too deeply
  */
 export function interpolate(
   text: string,
@@ -23,9 +21,7 @@ export function interpolate(
   onUnset: (name: string) => void,
 ): string {
   let insertedChars = 0;
-  return text.replace(VARIABLE, (_match, bare?: string, braced?: string, operator = '', other = '') => {
-    const name = bare ?? braced;
-    if (name === undefined) return '$';
+  const valueOf = (name: string, operator: string, alternative: () => string): string => {
     const value = variables.get(name);
     insertedChars += value?.length ?? 0;
     if (insertedChars > MAX_VALUE_CHARS)
@@ -33,13 +29,39 @@ export function interpolate(
         'invalid_argument',
         'the variables in one of its values expand to more than 128 KiB',
       );
-    const isSet = value !== undefined && (value !== '' || !String(operator).startsWith(':'));
-    const alternative = () => interpolate(String(other), variables, onUnset);
-    if (String(operator).endsWith('+')) return isSet ? alternative() : '';
-    if (String(operator).endsWith('-')) return isSet ? value : alternative();
+    const isSet = value !== undefined && (value !== '' || !operator.startsWith(':'));
+    if (operator.endsWith('+')) return isSet ? alternative() : '';
+    if (operator.endsWith('-')) return isSet ? value : alternative();
     if (value === undefined) onUnset(name);
     return value ?? '';
-  });
+  };
+  const fill = (part: string, depth: number): string => {
+    if (depth > MAX_NESTING) throw new AppError('invalid_argument', 'its variables are nested too deeply');
+    let [filled, done] = ['', 0];
+    for (const { 0: whole, 1: bare, 2: braced, 3: operator = '', index } of part.matchAll(VARIABLE)) {
+      if (index < done) continue;
+      const start = index + whole.length;
+      const end = operator === '' ? start : endOfBraces(part, start);
+      if (end === null) break;
+      const name = bare ?? braced;
+      filled += part.slice(done, index);
+      filled +=
+        name === undefined ? '$' : valueOf(name, operator, () => fill(part.slice(start, end - 1), depth + 1));
+      done = end;
+    }
+    return filled + part.slice(done);
+  };
+  return fill(text, 0);
+}
+
+/** Returns the position after the brace that closes one before `start`; null if there is none. */
+function endOfBraces(text: string, start: number): number | null {
+  for (let [at, open] = [start, 1]; at < text.length; at += 1) {
+    if (text[at] === '{') open += 1;
+    if (text[at] === '}') open -= 1;
+    if (open === 0) return at + 1;
+  }
+  return null;
 }
 
 /** Returns the names of all variables in a text, also of those in a default. */
@@ -47,40 +69,53 @@ export function namesIn(text: string): string[] {
   return Array.from(text.replaceAll('$$', '').matchAll(/\$\{?([A-Za-z_]\w*)/g), ([, name = '']) => name);
 }
 
+/** A name with `=` or `:`, and then a value in single quotes, in double quotes, or up to the end of the line. */
+const ASSIGNMENT =
+  /^[ \t]*(?:export[ \t]+)?([\w.[\]-]+)[ \t]*[=:][ \t]*(?:'((?:[^'\\]|\\[^])*)'|"((?:[^"\\]|\\[^])*)"|(.*))/gm;
+const ESCAPES: Readonly<Record<string, string>> = {
+  n: '\n',
+  r: '\r',
+  t: '\t',
+  '"': '"',
+  '\\': '\\',
+  $: '$$',
+};
+
 /**
- * Reads an env file. Unlike Node, Compose also accepts `NAME: value` and a byte order mark, and does not take
- * the next line for a blank value.
+ * Returns the names of an env file with the texts for `interpolate`, in their order. Node's own parser has
+ * other rules for comments, quotes and names that come twice.
  */
+function assignmentsOf(text: string): [name: string, written: string][] {
+  return Array.from(
+    text.replace(/^\uFEFF/, '').matchAll(ASSIGNMENT),
+    ([, name = '', single, double, bare = '']) => {
+      if (single !== undefined) return [name, single.replaceAll("\\'", "'").replaceAll('$', () => '$$')];
+      if (double !== undefined)
+        return [name, double.replaceAll(/\\(.)/g, (whole, char: string) => ESCAPES[char] ?? whole)];
+      return [name, (bare.split(' #', 1)[0] ?? '').trimEnd()];
+    },
+  );
+}
+
+/** Reads an env file, and leaves the variables in its values as they are. */
 export function parseEnvFile(text: string): Variables {
-  const usual = text
-    .replace(/^\uFEFF/, '')
-    .replaceAll(/^(\w+):[ \t]/gm, '$1=')
-    .replaceAll(/=[ \t]+$/gm, '=');
-  return new Map(Object.entries(parseEnv(usual)).map(([name, value = '']) => [name, value]));
+  return new Map(assignmentsOf(text));
 }
 
 /**
- * Returns the variables that an env file sets. It resolves each one once.
+ * Returns the variables that an env file sets. A value can use those of the lines above it.
  * @param outer these keep their values, as those of the shell do in Compose
  * @param earlier those of the earlier env files, which this one can use and override
  * @throws as `interpolate`
  */
 export function variablesOfEnvFile(text: string, outer: Variables, earlier: Variables): Variables {
-  const written = parseEnvFile(text);
-  const resolved = new Map<string, string>();
-  /** A variable that names itself, also through others, gets its earlier value. */
-  const inProgress = new Set<string>();
-  // A value can name another variable of the file, and `parseEnv` does not keep their order.
-  const get = (name: string): string | undefined => {
-    const known = outer.get(name) ?? resolved.get(name);
-    if (known !== undefined) return known;
-    const value = written.get(name);
-    if (value === undefined || inProgress.has(name)) return earlier.get(name);
-    inProgress.add(name);
-    const filled = interpolate(value, { get }, () => undefined);
-    resolved.set(name, filled);
-    return filled;
-  };
-  for (const name of written.keys()) get(name);
-  return resolved;
+  const own = new Map<string, string>();
+  const get = (name: string) => outer.get(name) ?? own.get(name) ?? earlier.get(name);
+  for (const [name, written] of assignmentsOf(text))
+    if (!outer.has(name))
+      own.set(
+        name,
+        interpolate(written, { get }, () => undefined),
+      );
+  return own;
 }

@@ -44,7 +44,7 @@ it('finds all that a project includes, extends and names', async () => {
         worker: { build: 'https://example.com/worker.git', label_file: labels }
       secrets: { key: { file: ~/keys/shop } }
       configs: { site: { file: '\${SITE:-site.conf}' } }`,
-    '.env': 'STAGE=${KIND}-1\nKIND=prod',
+    '.env': 'KIND=prod\nSTAGE=${KIND}-1',
     'db/compose.yaml': 'services: { db: { env_file: "${NAME}.env" } }',
     'db/.env': 'NAME=postgres',
     'db/postgres.env': '',
@@ -180,6 +180,13 @@ it.each<[string, string, string]>([
   });
   expect(contents?.unparsed?.map(({ path }) => path)).toEqual([absolute(name)]);
   expect(kept).toEqual(expect.arrayContaining([absolute(name), absolute('web.env')]));
+});
+
+it('names a file that is no valid YAML, although Compose accepts it', async () => {
+  const compose = 'services:\n  web:\n    command: [sh, -c,\n    "sleep 9"]\n    env_file: app.env\n';
+  const { contents } = await read({ 'compose.yaml': compose, 'app.env': '' });
+  const reason = expect.stringContaining('near line 4') as string;
+  expect(contents?.unparsed).toEqual([{ path: absolute('compose.yaml'), reason }]);
 });
 
 it('parses no further file once the files of a project have used up their time', async () => {
