@@ -1,7 +1,7 @@
 /** Reads the body of a request to create a container. */
 import { posix } from 'node:path';
 import { PROJECT_LABEL } from './container-labels.js';
-import { asObject, parseJson } from '../lib/json.js';
+import { asList, asObject, parseJson } from '../lib/json.js';
 import { anywhere, parsePlacement, type Placement, placementOptions } from '../lib/placement.js';
 import { type ContainerSpec, containerSpecShape, type Endpoint } from './shapes.js';
 
@@ -53,6 +53,11 @@ export function placementLabelsOf(spec: ContainerSpec): string {
 export function placementOf(spec: ContainerSpec): Placement | null {
   const options = placementOptionsOf(spec);
   return options.length === 0 ? null : (parsePlacement(Object.fromEntries(options), []) ?? anywhere);
+}
+
+export function hasHealthCheck(spec: ContainerSpec): boolean {
+  const [kind = 'NONE'] = asList(asObject(spec['Healthcheck'])['Test']);
+  return kind !== 'NONE';
 }
 
 /** The other containers that the container uses. */

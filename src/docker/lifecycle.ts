@@ -1,19 +1,11 @@
 /** Stops and starts containers as Compose does: in parallel, and in the order of their dependencies. */
 import type { Ctx } from '../context.js';
 import type { DockerClient } from './client.js';
-import type { Container } from './shapes.js';
-import { AppError } from '../errors.js';
 import { failPoint } from '../lib/fail-points.js';
 import { sleep } from '../lib/sleep.js';
 import { dependenciesOf, isRunning, type SavedContainer } from './saved-container.js';
 
 const HEALTH_POLL_MS = 100;
-const SETTLE_POLL_MS = 500;
-/**
- * An application may keep exiting until its database answers. Docker's pauses before this many restarts add
- * up to about 25 s.
- */
-const MAX_RESTARTS = 8;
 
 /**
  * Stops each container after those that depend on it. After an abort it begins no more stops, but waits for
@@ -121,44 +113,4 @@ export async function unhealthyContainers(
     if (state && (state.Restarting || state.Health.Status === 'unhealthy')) names.push(name);
   }
   return names;
-}
-
-/**
- * Waits until containers that have just started are healthy, and none of them has restarted for some time.
- * @throws `conflict` if one exits for good, keeps restarting, or is unhealthy
- */
-export async function untilSettled(
-  ctx: Ctx,
-  engine: DockerClient,
-  containers: readonly SavedContainer[],
-  settleMs: number,
-): Promise<void> {
-  let [lastStarts, quietSince] = ['', performance.now()];
-  while (containers.length > 0) {
-    const states: Container['State'][] = [];
-    for (const { name } of containers)
-      states.push(checkedState(name, await engine.inspect(ctx, 'containers', name)));
-    const starts = states.map(({ StartedAt }) => StartedAt).join();
-    const isRestarting = states.some(({ Restarting }) => Restarting);
-    if (isRestarting || starts !== lastStarts) [lastStarts, quietSince] = [starts, performance.now()];
-    const isStarting = isRestarting || states.some(({ Health }) => Health.Status === 'starting');
-    if (!isStarting && performance.now() - quietSince >= settleMs) return;
-    await sleep(SETTLE_POLL_MS, ctx.signal);
-    ctx.signal.throwIfAborted();
-  }
-}
-
-function checkedState(name: string, inspected: Container | null): Container['State'] {
-  const failure = (what: string) => new AppError('conflict', `container ${name} ${what}`);
-  if (inspected === null) throw failure('was removed');
-  const fault = faultOf(inspected);
-  if (fault !== null) throw failure(fault);
-  return inspected.State;
-}
-
-/** Says why a container that was started has not come up, in words that follow its name. Null if it can. */
-export function faultOf({ RestartCount, State }: Container): string | null {
-  if (!State.Running) return `has exited with code ${String(State.ExitCode)}`;
-  if (RestartCount >= MAX_RESTARTS) return 'keeps restarting';
-  return !State.Restarting && State.Health.Status === 'unhealthy' ? 'is unhealthy' : null;
 }

@@ -15,11 +15,12 @@ import type { OperationRecord } from '../../../cluster/state/records.js';
 import { poolPattern } from '../../../config/values.js';
 import { type Ctx, withDeadline } from '../../../context.js';
 import { startContainers } from '../../../docker/lifecycle.js';
+import { hasHealthCheck } from '../../../docker/container-spec.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';
+import { awaitStartup } from '../../../docker/startup.js';
 import { AppError, hasCode } from '../../../errors.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import { formatSize } from '../../../lib/size.js';
-import { sleep } from '../../../lib/sleep.js';
 import { few, plain } from '../../../lib/text.js';
 import type { OperationKind, RunningOperation } from '../../../operations/operation.js';
 import { mayAbandonLater, type Population } from '../../../operations/populating/populator.js';
@@ -74,8 +75,6 @@ type Checkpoint = z.infer<typeof checkpointShape>;
 type Running = RunningOperation<Parameters, Checkpoint>;
 
 const HEALTH_MS = 15 * 60_000;
-const POLL_MS = 250;
-const MAX_RESTARTS = 10;
 /** Their names must fit into a record. */
 const MAX_SKIPPED = 50;
 const BLOCK_BYTES = 4096;
@@ -278,32 +277,17 @@ export class Rehearsals {
    */
   async #awaitHealth(ctx: Ctx, containers: readonly SavedContainer[]): Promise<string[]> {
     const { engine, settleMs } = this.#deps;
-    for (;;) {
-      const unchecked = new Set<string>();
-      let isSettled = true;
-      for (const { name, service } of containers) {
-        const inspected = await engine.inspect(ctx, 'containers', name);
-        if (inspected === null)
-          throw new AppError('conflict', `the container of service ${service} was removed`);
-        const { ExitCode, Health, Restarting, Running, StartedAt } = inspected.State;
-        const hasFailed = inspected.RestartCount >= MAX_RESTARTS || (!Running && ExitCode !== 0);
-        if (hasFailed)
-          throw new AppError(
-            'conflict',
-            `service ${service} keeps exiting${ExitCode === 0 ? '' : ` with code ${String(ExitCode)}`}`,
-          );
-        if (Running && !Restarting && Health.Status === 'unhealthy')
-          throw new AppError('conflict', `service ${service} is unhealthy`);
-        if (!Running && Health.Status !== '')
-          throw new AppError('conflict', `service ${service} has exited before its health check passed`);
-        if (Health.Status === '') unchecked.add(service);
-        const hasRunLong = !Running || Math.abs(Date.now() - Date.parse(StartedAt)) >= settleMs;
-        isSettled &&= !Restarting && (Health.Status === '' ? hasRunLong : Health.Status === 'healthy');
-      }
-      if (isSettled) return [...unchecked];
-      await sleep(POLL_MS, ctx.signal);
-      ctx.signal.throwIfAborted();
+    const names = containers.map(({ name }) => name);
+    const { ended, failed, unchecked } = await awaitStartup(ctx, engine, names, settleMs);
+    for (const { name, service, spec } of containers) {
+      const hasEndedEarly = ended.includes(name) && hasHealthCheck(spec);
+      const fault = hasEndedEarly
+        ? 'has exited before its health check passed'
+        : failed.find((one) => one.name === name)?.fault;
+      if (fault !== undefined) throw new AppError('conflict', `service ${service} ${fault}`);
     }
+    const withoutCheck = containers.filter(({ name }) => [...ended, ...unchecked].includes(name));
+    return [...new Set(withoutCheck.map(({ service }) => service))];
   }
 
   async #removeContainers(ctx: Ctx, { id }: Running): Promise<void> {

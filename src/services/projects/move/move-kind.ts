@@ -25,7 +25,8 @@ import {
   type RunningOperation,
 } from '../../../operations/operation.js';
 import { releaseImages, releaseSentImages } from '../kept-images.js';
-import { startContainers, untilSettled } from '../../../docker/lifecycle.js';
+import { startContainers } from '../../../docker/lifecycle.js';
+import { awaitStartup } from '../../../docker/startup.js';
 import { type Definition, imagesOf, ownVolumeNames } from '../model/definition.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';
 import { observeContainers } from '../../../docker/compose-objects.js';
@@ -266,7 +267,9 @@ async function start(ctx: Ctx, deps: ProjectDeps, plan: Plan, operation: Running
     const expected = definition.containers.filter(
       ({ name, wasRunning }) => wasRunning && !troubled.includes(name),
     );
-    await untilSettled(ctx, engine, expected, deps.settleMs);
+    const names = expected.map(({ name }) => name);
+    const [failed] = (await awaitStartup(ctx, engine, names, deps.settleMs)).failed;
+    if (failed) throw new AppError('conflict', `container ${failed.name} ${failed.fault}`);
   } catch (reason) {
     naming(deps, plan, 'does not start on')(reason);
   }

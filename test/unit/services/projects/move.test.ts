@@ -8,7 +8,7 @@ import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 
 import { AppError } from '../../../../src/errors.js';
 import type { FailPoint } from '../../../../src/lib/fail-points.js';
 import { asObject, type JsonObject } from '../../../../src/lib/json.js';
-import { untilSettled } from '../../../../src/docker/lifecycle.js';
+import { awaitStartup } from '../../../../src/docker/startup.js';
 import { observeContainers } from '../../../../src/docker/compose-objects.js';
 import type { Manifest } from '../../../../src/services/projects/model/manifest.js';
 import { snapshotsInTheWay } from '../../../../src/services/projects/sending/routes.js';
@@ -780,7 +780,7 @@ it('a container that restarts once, or whose health is not known yet, gets time'
   vi.spyOn(engine, 'inspect').mockImplementation(() =>
     Promise.resolve(containerShape.parse({ State: { Running: true, ...states.shift() } })),
   );
-  await untilSettled(ctx, engine, containers.slice(0, 1), 0);
+  expect((await awaitStartup(ctx, engine, [containers[0]!.name], 0)).failed).toEqual([]);
   expect(states).toEqual([]);
 });
 
