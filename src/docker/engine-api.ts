@@ -29,14 +29,14 @@ export function apiPrefix(versions: ApiVersions): string {
 }
 
 /**
- * Like `apiPrefix`, for a request that sends back what an inspection has shown. An inspection has the engine's
- * newest fields at any version, but a request with an older one is refused or loses them.
+ * Like `apiPrefix`, for a request that sends back what an inspection has shown. An inspection has the
+ * engine's newest fields at any version, but a request with an older one is refused or loses them.
  */
 export function newestPrefix({ ApiVersion: newest = '' }: ApiVersions): string {
   return isVersion(newest) ? `/v${newest}` : '';
 }
 
-/** Since this version, each network of a container has its own MAC address. From 1.52 on, only these count. */
+/** Since this version, a container has a MAC address for each network. From 1.52 on, only these count. */
 const MAC_IN_ENDPOINT = '1.44';
 
 /** Returns the body of such a request as the engine's newest version takes it. */

@@ -12,10 +12,10 @@ import { few } from '../../lib/text.js';
 import { areSameContainers, differingFiles } from './comparison.js';
 import type { ProjectDeps } from './deps.js';
 import type { InterruptedRollback } from './store.js';
+import type { RollbackStates } from './model/manifest.js';
 import type { Deployment } from './model/deployment.js';
 import type { ProjectRollbackRequest } from './project-requests.js';
 import { observeContainers } from '../../docker/compose-objects.js';
-import type { RollbackStates } from './replacement.js';
 
 /** An interrupted rollback, and what has happened since. */
 export interface Interruption extends InterruptedRollback, RollbackStates {

@@ -1,4 +1,4 @@
-/** Finds what a project shares with the other containers of its host, so that a rollback spares or names them. */
+/** Finds what a project shares with other containers, so that a rollback spares or names them. */
 import type { Ctx } from '../../context.js';
 import { isOwnContainer } from '../../docker/container-labels.js';
 import { projectOf, usedContainersOf } from '../../docker/container-spec.js';

@@ -48,7 +48,7 @@ export interface ProjectRequests {
 
 /** Rolls projects back, under the same rules as `ProjectRequests`. */
 export interface RollbackRequests {
-  /** Returns the name of the snapshot from which a rollback of the data alone takes it. Null: none has any. */
+  /** Returns the name of the default snapshot for a rollback of the data alone. Null if none has data. */
   newestData(ctx: Ctx, project: string): Promise<string | null>;
   /**
    * Says what a rollback would do. Changes nothing.

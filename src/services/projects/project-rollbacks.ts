@@ -9,7 +9,7 @@ import { saveDraft } from './draft.js';
 import { findExchanged } from './exchanges.js';
 import { findRollbackToFinish } from './interrupted-rollback.js';
 import { ownVolumeNames, type ProjectObjects, type SavedVolume } from './model/definition.js';
-import { existingDirectories, type Manifest } from './model/manifest.js';
+import { existingDirectories, type Manifest, type RollbackStates } from './model/manifest.js';
 import { parseProjectName } from './model/name.js';
 import { findNeighbours, warningsOnNeighbours, warningsOnTags } from './neighbours.js';
 import { findNewestData } from './newest-data.js';
@@ -21,7 +21,6 @@ import type {
   RollbackPlan,
   RollbackRequests,
 } from './project-requests.js';
-import type { RollbackStates } from './replacement.js';
 import {
   checkRollback,
   prepareRollback,

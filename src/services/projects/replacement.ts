@@ -10,7 +10,7 @@ import { forEachConcurrently } from '../../lib/concurrently.js';
 import { failPoint } from '../../lib/fail-points.js';
 import { setAsideVolumes } from './volume-names.js';
 import { restoreReferences } from './kept-images.js';
-import type { Manifest } from './model/manifest.js';
+import type { Manifest, RollbackStates } from './model/manifest.js';
 import {
   declaresDependencies,
   HASH_LABEL,
@@ -22,13 +22,6 @@ import {
 import { createNetworks, restoreContainer, type TaggingDeps } from '../../docker/creation.js';
 
 const AT_ONCE = 8;
-
-/** The two states of a rollback. */
-export interface RollbackStates {
-  readonly target: Manifest;
-  /** The project as it was when the rollback began. */
-  readonly kept: Manifest;
-}
 
 export interface ReplacementDeps extends TaggingDeps {
   /** The names of those that other containers have joined. A stopped one cannot start in a successor. */

@@ -7,13 +7,17 @@ import { count } from '../../lib/text.js';
 import type { ProjectDeps } from './deps.js';
 import { findPlaces } from './draft.js';
 import type { ProjectObjects } from './model/definition.js';
-import { existingDirectories, type Manifest, type SavedDirectory } from './model/manifest.js';
+import {
+  existingDirectories,
+  type Manifest,
+  type RollbackStates,
+  type SavedDirectory,
+} from './model/manifest.js';
 import {
   copySmallDirectories,
   type DirectoryCopies,
   MAX_DIRECTORY_BYTES,
 } from './places/small-directories.js';
-import type { RollbackStates } from './replacement.js';
 
 /**
  * A rollback replaces only what it can keep. Returns the directories that it would leave as they are, each

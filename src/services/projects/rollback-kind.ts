@@ -20,10 +20,10 @@ import { keepImages } from './kept-images.js';
 import { findNeighbours, otherUsersOfTag } from './neighbours.js';
 import type { IsTagKept } from '../../docker/creation.js';
 import { objectsOf } from '../../operations/suspension/pins.js';
-import { type Manifest, volumesWithSnapshot } from './model/manifest.js';
+import { type Manifest, type RollbackStates, volumesWithSnapshot } from './model/manifest.js';
 import type { Definition, SavedVolume } from './model/definition.js';
 import { completeSnapshot, holdsReplacedData, settleUnfinished } from './removal.js';
-import { replaceContainers, type RollbackStates, unchangedContainers } from './replacement.js';
+import { replaceContainers, unchangedContainers } from './replacement.js';
 import { type RollbackChoice, rollbackCommand } from './rollback-command.js';
 import { keepDirectories, restoreDirectories } from './rollback-directories.js';
 import { haveSnapshots, snapshotVolumes } from './volume-operations.js';
@@ -118,8 +118,8 @@ async function awaitFiles(ctx: Ctx, { operations }: ProjectDeps, id: string): Pr
 
 /**
  * Returns what a rollback takes from a snapshot. With `keepData`, that is a snapshot that has kept no data.
- * The present volumes then count as added ones: they stay as they are, and get a snapshot. With `dataOnly`, it
- * is a snapshot that has the present software.
+ * The present volumes then count as added ones: they stay as they are, and get a snapshot. With `dataOnly`,
+ * it is a snapshot that has the present software.
  */
 export function targetOf(
   saved: Manifest,

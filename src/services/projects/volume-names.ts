@@ -7,10 +7,9 @@ import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
 import type { ProjectDeps } from './deps.js';
-import type { Manifest } from './model/manifest.js';
+import type { Manifest, RollbackStates } from './model/manifest.js';
 import type { SavedVolume } from './model/definition.js';
 import type { SetAsideVolume } from './project-requests.js';
-import type { RollbackStates } from './replacement.js';
 import { findSavedVolume } from './volume-operations.js';
 
 /** Leaves room for the name of a snapshot within the 255 characters of a volume's name. */

@@ -39,7 +39,7 @@ export interface PauseKey {
 /** What the owner of an urgent pause gives to those who wait for it. */
 export interface Urgency {
   readonly ended: AbortSignal;
-  /** Is called when a call of Docker waits, with the time of its arrival by the monotonic clock. */
+  /** Is called when a call of Docker waits, with the time when it began, by the monotonic clock. */
   readonly onWait: (sinceMs: number) => void;
 }
 

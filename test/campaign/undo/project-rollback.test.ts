@@ -103,7 +103,7 @@ describe.skipIf(whyNoConda !== null)('the rollback of a project', () => {
     await shop.run('echo "# edited" >>compose.yaml');
     const before = await containers();
     const printed = await shop.run(`${blockOf('rollback', 'shop --data-only').trim()} --yes`);
-    expect(printed).toMatch(/^skips +emptied /m);
+    expect(printed).toMatch(/^skipped +emptied /m);
     expect(await read()).toBe('1 1 jam light');
     await shop.inside('worker', 'test -s /data/photos');
     expect(await containers()).toBe(before);

@@ -156,7 +156,7 @@ describe.skipIf(whyNoConda !== null)('a protected project', () => {
     await order(point.replaceAll(' ', '-'));
     const refused = await shop.try(`docker openebs snapshot rollback -p shop --yes --at ${found.name}`);
     expect(refused).toMatchObject({ code: 1, stdout: expect.stringContaining('it has no data') as string });
-    expect(await rollBack('--dry-run')).toMatch(new RegExp(`^skips +${found.name} `, 'm'));
+    expect(await rollBack('--dry-run')).toMatch(new RegExp(`^skipped +${found.name} `, 'm'));
     await rollBack('--keep-data');
     expect(await read()).toBe(`${former} ${point.replaceAll(' ', '-')}`);
     version = Number(former);

@@ -188,7 +188,6 @@ export const acceptedPathsJson = object({
   project: string,
   changes: list(object({ path: string, agreed: maybe(string), now: string })),
   refusals: messages,
-  warnings: messages,
 });
 
 export const movedProjectJson = object({

@@ -22,7 +22,7 @@ export function describePlan(plan: RollbackPlan, { earlier, skipped }: Chosen): 
     ['back to', describeTime(snapshot.createdAt)],
     ['snapshot', `${snapshot.name} (${text})`],
     ['warning', keepData || plan.dataOnly ? '' : warning],
-    ['skips', skipped ? describeSkipped(plan, skipped) : ''],
+    ['skipped', skipped ? describeSkipped(plan, skipped) : ''],
     ...listed('undoes', [
       ...(updates.length > 1 ? [`${String(updates.length)} updates:`] : []),
       ...updates.map(describeUpdate),

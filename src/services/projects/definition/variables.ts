@@ -69,7 +69,7 @@ export function namesIn(text: string): string[] {
   return Array.from(text.replaceAll('$$', '').matchAll(/\$\{?([A-Za-z_]\w*)/g), ([, name = '']) => name);
 }
 
-/** A name with `=` or `:`, and then a value in single quotes, in double quotes, or up to the end of the line. */
+/** A name with `=` or `:`, and then a value in single or double quotes, or up to the end of the line. */
 const ASSIGNMENT =
   /^[ \t]*(?:export[ \t]+)?([\w.[\]-]+)[ \t]*[=:][ \t]*(?:'((?:[^'\\]|\\[^])*)'|"((?:[^"\\]|\\[^])*)"|(.*))/gm;
 const ESCAPES: Readonly<Record<string, string>> = {

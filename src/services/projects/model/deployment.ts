@@ -18,7 +18,10 @@ export type DeclaredMount = z.infer<typeof declaredMount>;
 
 const unparsedFile = z.object({ path: z.string(), reason: z.string() });
 
-/** A file with an error, or beyond a limit of the parser. The reason is a clause, such as "it is nested too deeply". */
+/**
+ * A file with an error, or beyond a limit of the parser. The reason is a clause, such as "it is nested too
+ * deeply".
+ */
 export type UnparsedFile = z.infer<typeof unparsedFile>;
 
 /** Why nothing copies one of `untrustedPaths`. */

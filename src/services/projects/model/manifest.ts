@@ -61,6 +61,13 @@ export const manifestShape = definitionShape.extend({
 export type Manifest = z.infer<typeof manifestShape>;
 export const manifestFormat = new Format('project snapshot', manifestShape);
 
+/** The two states of a rollback. */
+export interface RollbackStates {
+  readonly target: Manifest;
+  /** The project as it was when the rollback began. */
+  readonly kept: Manifest;
+}
+
 /** Returns the small directories that a rollback to this snapshot restores. */
 export function existingDirectories({ directories = [] }: Manifest): SavedDirectory[] {
   return directories.filter(({ archive }) => archive !== null);

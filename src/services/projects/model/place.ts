@@ -16,7 +16,7 @@ export const placeShape = z.object({
    * - `project files`: a build context, or a large read-only path in the directory of the project.
    * - `read-only`: a large read-only path elsewhere, such as a media library that something else fills.
    * - `missing file`: the definition should have it, and does not.
-   * - `unparsed file`: it has an error or exceeds a limit of the parser, so the definition may lack what it names.
+   * - `unparsed file`: it has an error or exceeds a limit, so the definition may lack what it names.
    * - `shell variable`: a container has a value that only the user's shell has given Compose.
    * - `no data`: a socket, a device, a file of the system, or memory.
    */

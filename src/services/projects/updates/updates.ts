@@ -34,8 +34,8 @@ import { UpdateJudge } from './judge.js';
 import { NAME_PREFIX } from './snapshots.js';
 
 /**
- * Names the image from which Compose has created a container: by its ID, or since Compose 5.4 by the digest for
- * this platform. Other updaters copy the former one.
+ * Names the image from which Compose has created a container: by its ID, or since Compose 5.4 by the digest
+ * for this platform. Other updaters copy the former one.
  */
 const IMAGE_LABEL = 'com.docker.compose.image';
 /** How long a request waits for the snapshot of an update that has just begun. */

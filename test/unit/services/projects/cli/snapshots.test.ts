@@ -166,7 +166,7 @@ const withoutData: ListedSnapshot = {
 it('skips the snapshot of an update without data, and says so, unless it keeps the data', async () => {
   const context = contextWith({}, { later: [withoutData] });
   const { text } = await rollBack(context, { dryRun: true });
-  expect(text).toMatch(/^skips +failed \(update of db, without data, .* ago\): .*the pool was full$/m);
+  expect(text).toMatch(/^skipped +failed \(update of db, without data, .* ago\): .*the pool was full$/m);
   await rollBack(context, { dryRun: true, keepData: true });
   const options = { yes: false, dryRun: true, keepData: false, dataOnly: false };
   await rollBackProject({ names: ['shop', '1m'], options }, context);
