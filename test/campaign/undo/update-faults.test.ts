@@ -124,6 +124,27 @@ describe.skipIf(whyNoConda !== null)('a protected project', () => {
     await slow.run('docker openebs project unprotect --yes; docker compose down');
   });
 
+  it('gets a snapshot for each of several updates in a row, and the plan counts them', async () => {
+    const quick = new Application(host, 'quick');
+    const command = ['sh', '-c', 'echo $$V >/data/version; exec sleep 100000'];
+    const app = idleService({ environment: { V: '${V}' }, command, volumes: ['data:/data'] });
+    await quick.write({
+      'compose.yaml': { services: { app }, volumes: { data: composeFile.volumes.db } },
+      '.env': 'V=0',
+    });
+    await quick.run(`docker compose up -d; docker openebs project protect --yes
+      for V in 1 2 3 4; do echo V=$V >.env; docker compose up -d; docker compose exec -T app true </dev/null; done`);
+    const updates = await updatesOf(host, 'quick');
+    expect(updates.map(({ update }) => update?.isLate)).toEqual([false, false, false, false]);
+    const printed = await quick.run(
+      `docker openebs snapshot rollback -p quick --yes --at ${updates[1]!.name}`,
+    );
+    expect(printed).toMatch(/^undoes +3 updates:$/m);
+    expect(await quick.inside('app', 'echo $V')).toBe('1');
+    expect(await inSnapshot(host, `quick_data@${updates[3]!.name}`, 'cat version')).toBe('3');
+    await quick.run('docker openebs project unprotect --yes; docker compose down');
+  });
+
   it('is updated although its snapshot hangs, and status says so', async () => {
     await pull();
     await shop.run('docker pause openebs-keeper; docker compose up -d');

@@ -77,6 +77,8 @@ export class Updates {
   readonly #judge: UpdateJudge;
   readonly #images: UpdateImages;
   readonly #queue: WorkQueue;
+  /** The next update removes the containers of this one, so reading them waits for no other work. */
+  readonly #readings: WorkQueue;
   readonly #retention: WorkQueue;
   readonly #watched = new Map<string, Watched>();
 
@@ -88,6 +90,10 @@ export class Updates {
     this.#queue = new WorkQueue(life, {
       what: 'save the snapshot of an update',
       run: (project) => this.#follow(life, project),
+    });
+    this.#readings = new WorkQueue(life, {
+      what: 'read the containers of an update',
+      run: (project) => deps.definitions.capture(life, project).then(() => null),
     });
     this.#retention = new WorkQueue(life, {
       what: 'remove the older snapshots of updates',
@@ -116,7 +122,8 @@ export class Updates {
    */
   async settled(ctx: Ctx, project: string): Promise<boolean> {
     const { signal } = withDeadline(ctx, SETTLE_MS);
-    await unlessAborted(this.#queue.untilIdle(project), signal).catch(() => undefined);
+    const idle = this.#readings.untilIdle(project).then(() => this.#queue.untilIdle(project));
+    await unlessAborted(idle, signal).catch(() => undefined);
     const { earlySnapshots = [] } = this.#watched.get(project) ?? {};
     return !signal.aborted || earlySnapshots.every((early) => early.unjudged().length === 0);
   }
@@ -163,7 +170,9 @@ export class Updates {
     if (action === 'destroy') watched.own.delete(actorId);
     if (action === 'die') this.#images.checkLater(name);
     // Only now does it have its name and its secrets.
-    if (['start', 'destroy'].includes(action) && watched.unstarted.delete(actorId)) this.#queue.add(name);
+    if (!['start', 'destroy'].includes(action) || !watched.unstarted.delete(actorId)) return;
+    if (action === 'start') this.#readings.add(name);
+    this.#queue.add(name);
   }
 
   /** After `restart`, the project runs with its mounted files as they are now. */

@@ -141,6 +141,8 @@ describe('while the plugin is too busy to judge containers', () => {
     await shop.composeRun('web');
     await gate.reached;
     for (const { image } of [db, web]) shop.pull(image, 'new');
+    // The reading at its start comes too early to see the database.
+    vi.spyOn(shop.tracking.definitions, 'capture').mockResolvedValueOnce(null);
     await shop.composeUp({ only: ['db'] });
     const newDb = shop.contents.get('data');
     await shop.composeRun('web');
@@ -345,6 +347,34 @@ it('reports that the snapshot of an update cannot be used, although a scheduled 
   await shop.settled();
   shop.snapshots.get('data')!.shift();
   expect(await problemsOf(shop)).toEqual([expect.stringContaining(`data@${name} was removed`)]);
+});
+
+it('gives each update its snapshot while that of an earlier one is still being saved', async () => {
+  const shop = await UpdatedShop.open();
+  const gate = createGate();
+  shop.beforeCommit = () => gate.pass();
+  shop.awaitsJudge = false;
+  // The tracker is busy with other projects.
+  vi.spyOn(shop.tracking.tracker, 'onEvent').mockReturnValue();
+  const images = [shop.engine.tags.get(web.image)];
+  for (const version of ['second', 'third', 'fourth']) {
+    images.push(shop.pull(web.image, version));
+    await shop.composeUp();
+    await gate.reached;
+    await untilTrue(async () => (await shop.updates()).length === images.length - 1);
+  }
+  gate.open();
+  await shop.judged();
+  const found = (await shop.updates()).map((one) => [
+    one.containers[1]?.image.id,
+    shop.dataOf(one)[1],
+    one.update?.isLate,
+  ]);
+  expect(found).toEqual([
+    [images[0], 'first', false],
+    [images[1], images[1], false],
+    [images[2], images[2], false],
+  ]);
 });
 
 it('completes the snapshot of an update after the engine has failed once', async () => {
