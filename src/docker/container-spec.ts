@@ -22,11 +22,12 @@ export const isOneOff = (spec: Pick<ContainerSpec, 'Labels'>) =>
 
 /**
  * True for a container in which Compose runs a hook such as `pre_start`. Before version 5.5.1, only its lack
- * of a hash shows that.
+ * of a hash and of a directory shows that.
  */
 export function isHook({ Labels }: Pick<ContainerSpec, 'Labels'>): boolean {
   const has = (name: string) => Labels?.[`com.docker.compose.${name}`] !== undefined;
-  return has('service') && has('version') && !has('config-hash') && !isOneOff({ Labels });
+  const isOfService = has('config-hash') || has('project.working_dir');
+  return has('service') && has('version') && !isOfService && !isOneOff({ Labels });
 }
 
 /** True for a container that Compose runs once, and that is no part of its project. */
