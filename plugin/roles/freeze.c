@@ -54,7 +54,7 @@ static char state_of(int marker)
     return pread(marker, &state, 1, 0) == 1 ? state : THAWED;
 }
 
-static int is_urgent(int marker)
+int is_urgent_freeze(int marker)
 {
     char flag;
     return pread(marker, &flag, 1, 1) == 1 && flag == URGENT;
@@ -76,6 +76,13 @@ static char next_command(int connection)
         if (poll(&input, 1, DEADLINE_MS) != 1 || read(connection, &command, 1) != 1)
             return 0;
     return command;
+}
+
+/* The plugin sends the command of an urgent freeze in advance, and may have given up since. */
+static int has_hung_up(int connection)
+{
+    struct pollfd input = {.fd = connection};
+    return poll(&input, 1, 0) == 1 && (input.revents & POLLHUP);
 }
 
 static pid_t start_witness(int connection, int root, int marker)
@@ -137,10 +144,10 @@ int serve_freeze(int connection, int mount, int marker)
     if (root < 0 || lock(marker) < 0)
         return answer(connection, FAILED, strerror(errno));
     /* Writers go on meanwhile, and the freeze finds little left to write. If the disk fails, the freeze reports that. */
-    if (!is_urgent(marker))
+    if (!is_urgent_freeze(marker))
         syncfs(root);
     answer(connection, DONE, "");
-    if (next_command(connection) != 'f')
+    if (next_command(connection) != 'f' || has_hung_up(connection))
         return answer(connection, BROKEN, NOT_RENEWED);
     if (mark(marker, FREEZING) < 0 || ioctl(root, FIFREEZE, 0) < 0) {
         const int reason = errno;

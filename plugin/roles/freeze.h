@@ -5,3 +5,6 @@ int serve_freeze(int connection, int mount, int marker);
 
 /* Ends the freeze of this marker if its process could not. Returns -1 and sets errno if it fails. */
 int thaw_leftover(const char *marker_path, const char *device, const char *type);
+
+/* True if the marker is that of the snapshot before an update. */
+int is_urgent_freeze(int marker);

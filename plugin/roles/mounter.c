@@ -114,6 +114,8 @@ enum { FAILED = 1, LOCKED = 3, CANNOT_OPEN = 4, NO_LOOP_DRIVER = 5 };
 enum { SECTOR_BYTES = 512, TRIES = 100, MAX_FIELDS = 5, REQUEST_BYTES = 16384, HAND_OVER_SECONDS = 10 };
 /* A keeper that somebody has paused must not stop all volumes. */
 enum { KEEPER_SECONDS = 2 };
+/* Longer than the plugin lets an update wait, with the largest MOUNT_TIMEOUT. */
+enum { URGENT_FREEZE_SECONDS = 90 };
 /* The first bytes cover the superblocks of the usual file systems. The plugin needs only some of them. */
 enum { HEAD_BYTES = 128 * 1024, ANSWERED_BYTES = 4096 };
 enum { MIN_STEP_BYTES = 1024 * 1024, GUARD_BYTES = 4096, ABANDONED_BYTES = 1024 };
@@ -511,7 +513,8 @@ static int pass_on_freeze(int connection, const char *directory, const char *ini
         return fail(connection, "open", marker_path);
     snprintf(request, sizeof request, "freeze %s\n", basename(directory));
     const int has_initiator = access(initiator, F_OK) == 0;
-    const int holder = hand_over(directory, has_initiator ? initiator : keeper, request, HAND_OVER_SECONDS);
+    const int seconds = is_urgent_freeze(marker) ? URGENT_FREEZE_SECONDS : HAND_OVER_SECONDS;
+    const int holder = hand_over(directory, has_initiator ? initiator : keeper, request, seconds);
     if (holder < 0 || !send_file(holder, marker) || !send_file(holder, connection))
         return FAILED;
     /* The plugin must see the end of the connection if the other process is killed. */

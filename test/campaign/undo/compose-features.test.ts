@@ -44,7 +44,7 @@ describe.skipIf(whyNoConda !== null)('a rollback', () => {
     expect(await shop.inside('app', 'echo $V $(cat /data/order)')).toBe('1 tea');
   });
 
-  it('creates a container again with its MAC address, its networks, and a subpath if the engine has that', async () => {
+  it('creates a container again with its networks, and with its subpath and MAC address if the engine has these', async () => {
     const shop = new Application(host, 'same');
     const hasSubpath = !isOlder(await host.ok('version', '--format', '{{.Server.APIVersion}}'), '1.45');
     const app = {
@@ -60,11 +60,12 @@ describe.skipIf(whyNoConda !== null)('a rollback', () => {
     await shop.write({ 'compose.yaml': file, '.env': 'V=1' });
     await shop.run(`docker compose up -d init; docker exec same-init-1 mkdir /data/a
       docker compose up -d; docker openebs project protect --yes`);
-    const format =
-      '{{json .HostConfig.Mounts}} {{json .Config.Labels}} {{.NetworkSettings.Networks.same_back.MacAddress}} {{len .NetworkSettings.Networks}}';
+    const mac = hasSubpath ? '{{.NetworkSettings.Networks.same_back.MacAddress}}' : '';
+    const format = `{{json .HostConfig.Mounts}} {{json .Config.Labels}} ${mac} {{len .NetworkSettings.Networks}}`;
     const inspect = () => host.ok('inspect', '--format', format, 'same-app-1');
     const before = await inspect();
-    expect(before).toContain('02:42:ac:11:65:43 2');
+    // An older engine ignores the address in the form in which Compose 5 sends it.
+    if (hasSubpath) expect(before).toMatch(/"Subpath":"a".* 02:42:ac:11:65:43 2$/);
     await shop.run(`echo V=2 >.env; docker compose up -d; ${ROLLBACK} same`);
     expect(await shop.inside('app', 'echo $V')).toBe('1');
     expect(await inspect()).toBe(before);
