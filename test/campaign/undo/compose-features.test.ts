@@ -8,6 +8,8 @@ import { updatesOf } from '../../support/updates.js';
 
 const volumes = { data: { driver: 'openebs', driver_opts: { size: '64M' } } };
 const ROLLBACK = 'docker openebs snapshot rollback --yes -p';
+/** The part `new-engine` sets an older version for the command of this machine. */
+const UP = 'DOCKER_API_VERSION= docker compose up -d';
 
 let host: LabHost;
 
@@ -59,14 +61,14 @@ describe.skipIf(whyNoConda !== null)('a rollback', () => {
     const file = { services: { app, init }, volumes, networks: { back: {}, front: {} } };
     await shop.write({ 'compose.yaml': file, '.env': 'V=1' });
     await shop.run(`docker compose up -d init; docker exec same-init-1 mkdir /data/a
-      docker compose up -d; docker openebs project protect --yes`);
+      ${UP}; docker openebs project protect --yes`);
     const mac = hasSubpath ? '{{.NetworkSettings.Networks.same_back.MacAddress}}' : '';
     const format = `{{json .HostConfig.Mounts}} {{json .Config.Labels}} ${mac} {{len .NetworkSettings.Networks}}`;
     const inspect = () => host.ok('inspect', '--format', format, 'same-app-1');
     const before = await inspect();
     // An older engine ignores the address in the form in which Compose 5 sends it.
     if (hasSubpath) expect(before).toMatch(/"Subpath":"a".* 02:42:ac:11:65:43 2$/);
-    await shop.run(`echo V=2 >.env; docker compose up -d; ${ROLLBACK} same`);
+    await shop.run(`echo V=2 >.env; ${UP}; ${ROLLBACK} same`);
     expect(await shop.inside('app', 'echo $V')).toBe('1');
     expect(await inspect()).toBe(before);
   });
