@@ -64,7 +64,10 @@ export const addRepository: Run<AddOptions, JsonOf<typeof newRepositoryJson>> = 
   let repository = await add(options.create && !isGenerated);
   if (repository === null && isGenerated) {
     // Prints the password first: the plugin may create the repository even if this command is interrupted.
-    if (options.format === undefined) await context.print(`Password: ${password}\n`);
+    const { format = 'table' } = options;
+    if (format === 'table') await context.print(`Password: ${password}\n`);
+    else if (format !== 'json' && !/\.password\b/i.test(format))
+      printLines(context, [`Password: ${password}`]);
     printLines(context, WARNING);
     repository = await add(true);
   }

@@ -155,6 +155,14 @@ it('shows the password with a warning before it creates the repository, and neve
   expect(await backup('repo ls -q')).toEqual([0, 'nas\ns3\nbox\n']);
 });
 
+it.each(['table', 'json', '{{.Name}}', '{{.Password}}'])(
+  'shows the password once with --format %s',
+  async (format) => {
+    await backup(`repo add nas /mnt/nas --format ${format}`);
+    expect(printed.split((await repositories.get(ctx)).password)).toHaveLength(2);
+  },
+);
+
 it('adds an existing repository only with its password, once, and creates none for a mistyped URL', async () => {
   places.set('/mnt/old', { id: 'a'.repeat(64), password: 'right' });
   expect(await backup('repo add old /mnt/old')).toEqual(ends(1, 'give its password with --password-file'));
