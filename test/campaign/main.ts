@@ -85,16 +85,13 @@ const folderOf = (script: string, argument: string) =>
 
 function runStep(
   part: string,
-  { name, projects, files = [], env, engine, previous }: Step,
+  { name, projects, files = [], env, engine }: Step,
 ): Omit<Outcome, 'commit' | 'seconds'> {
   console.log(`\n== ${part}: ${name}`);
   const report = join(FOLDER, `${part}-report.json`);
   // A step that fails before it writes its report must not count the tests of the previous step.
   rmSync(report, { force: true });
-  const folders = {
-    ...(engine !== undefined && { LAB_ENGINE: folderOf('plugin/dev/engine-folder.sh', engine) }),
-    ...(previous !== undefined && { PREVIOUS_PLUGIN: folderOf('plugin/dev/previous-plugin.sh', previous) }),
-  };
+  const folders = engine === undefined ? {} : { LAB_ENGINE: folderOf('plugin/dev/engine-folder.sh', engine) };
   const { status } = spawnSync(
     process.execPath,
     [

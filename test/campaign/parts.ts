@@ -16,8 +16,6 @@ export interface Step {
    * machine.
    */
   readonly engine?: string;
-  /** Commit of the version from which the upgrade test starts, for plugin/dev/previous-plugin.sh. */
-  readonly previous?: string;
 }
 
 export interface Part {
@@ -323,12 +321,11 @@ export const parts: readonly Part[] = [
       'src/volumes/driver/',
       'src/volumes/records/',
       'plugin/dev/down.sh',
-      'plugin/dev/previous-plugin.sh',
       'docs/install.md',
       'docs/recovery.md',
       'docs/verify.md',
     ],
-    steps: [{ ...folder('hosts'), previous: 'ffe21a47' }],
+    steps: [folder('hosts')],
   },
   {
     name: 'install',
@@ -499,6 +496,22 @@ export const parts: readonly Part[] = [
       },
       shortBench('postgres'),
     ],
+  },
+  // From each commit in `releasedCommits` of support/released.ts.
+  {
+    name: 'upgrade',
+    covers: [
+      'src/app/startup/',
+      'src/cluster/state/',
+      'src/dataplane/pools/',
+      'src/operations/',
+      'src/services/',
+      'src/volumes/records/',
+      'plugin/roles/',
+      'plugin/dev/previous-plugin.sh',
+      'docs/install.md',
+    ],
+    steps: [folder('upgrade')],
   },
   // User-Mode Linux is slow and has one processor: beside other tests, its etcd did not answer in time.
   {
