@@ -4,7 +4,7 @@
  *
  *     make image && node --import tsx test/formats/record-life.ts COMMIT
  */
-import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import type { LocalRepository } from '../support/backups.js';
 import { closeAll } from '../support/forming.js';
@@ -16,6 +16,12 @@ const [commit, ...more] = process.argv.slice(2);
 if (commit === undefined || more.length > 0 || !/^[0-9a-f]{8}$/.test(commit)) {
   console.error('usage: record-life.ts COMMIT, with the first 8 digits of the commit');
   process.exit(2);
+}
+
+const folder = join(import.meta.dirname, 'samples', commit);
+if (existsSync(join(folder, 'records.json'))) {
+  console.error(`the life of ${commit} is recorded already, and samples are never replaced`);
+  process.exit(1);
 }
 
 /** Content by its path below the folder of the commit. */
@@ -59,9 +65,6 @@ try {
   await closeAll([one, two]);
 }
 
-const folder = join(import.meta.dirname, 'samples', commit);
-// The folder may have samples of another origin.
-for (const name of ['host', 'host2', 'backups']) rmSync(join(folder, name), { recursive: true, force: true });
 for (const [path, content] of samples) {
   mkdirSync(dirname(join(folder, path)), { recursive: true });
   writeFileSync(join(folder, path), content);
