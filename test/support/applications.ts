@@ -7,7 +7,7 @@ import type { LabHost, LabOptions } from './lab.js';
 import { startProductHost } from './product.js';
 
 /** The directory survives a reboot. */
-const OWN_SRV = 'mkdir -p /var/lib/srv; mount --bind /var/lib/srv /srv';
+export const OWN_SRV = 'mkdir -p /var/lib/srv; mount --bind /var/lib/srv /srv';
 
 export async function startApplicationHost(
   name: string,

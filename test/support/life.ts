@@ -6,6 +6,7 @@
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'vitest';
+import { OWN_SRV } from './applications.js';
 import { type LocalRepository, addLocalRepository } from './backups.js';
 import { openebsOk, tokenIn } from './cli.js';
 import { installCompose } from './compose-project.js';
@@ -35,7 +36,7 @@ export interface Life {
   notifications(): string;
 }
 
-export const SHOP = '/var/lib/apps/shop';
+export const SHOP = '/srv/shop';
 /** The data of `shop` in its container: a directory, a local volume, and a directory that stays one. */
 export const SHOP_PLACES = '/data /db /media';
 /** The running backups wait for this file. */
@@ -46,7 +47,7 @@ export async function startLifeHosts(commit: string): Promise<LifeHosts> {
   const storage = await registryOfCommit(commit);
   const hosts: LabHost[] = [];
   try {
-    for (const name of ['one', 'two']) hosts.push(await startLabHost({ name }));
+    for (const name of ['one', 'two']) hosts.push(await startLabHost({ name, bootScript: OWN_SRV }));
     await Promise.all(
       hosts.map(async (host) => {
         await installFrom(host, storage, `NODE_ID=${host.name} CLUSTER_API=on`);
@@ -146,8 +147,8 @@ async function createVolumes({ one, two }: LifeHosts, contents: Map<string, stri
   await runOn(one, 'clone', changeFiles('/data'));
   await openebsOk(one, 'snapshot rollback clone --at kept --yes');
 
-  await one.shellOk(changeFiles('/var/lib/apps/uploads'));
-  await openebsOk(one, 'volume import moved --from /var/lib/apps/uploads -o backup=none');
+  await one.shellOk(changeFiles('/srv/uploads'));
+  await openebsOk(one, 'volume import moved --from /srv/uploads -o backup=none');
   await change('moved');
   await openebsOk(one, 'volume move moved two');
 
@@ -169,7 +170,7 @@ async function newestBackup(repository: LocalRepository, name: string): Promise<
 }
 
 function writeProject(host: LabHost, name: string, files: Readonly<Record<string, string>>): void {
-  const directory = join(host.lib, 'apps', name);
+  const directory = join(host.lib, 'srv', name);
   mkdirSync(directory, { recursive: true });
   for (const [file, text] of Object.entries(files)) writeFileSync(join(directory, file), text);
 }
@@ -227,7 +228,7 @@ const CLOCK_FILE = `services:
 
 async function startFailoverProject(host: LabHost): Promise<void> {
   writeProject(host, 'clock', { 'compose.yaml': CLOCK_FILE });
-  await typeOk(host, 'cd /var/lib/apps/clock; docker compose up -d');
+  await typeOk(host, 'cd /srv/clock; docker compose up -d');
 }
 
 export async function untilStandby(host: LabHost): Promise<void> {

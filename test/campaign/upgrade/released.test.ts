@@ -153,7 +153,7 @@ describe.skipIf(whyNoConda !== null).each(releasedCommits)('from %s,', (commit) 
   });
 
   step('the cluster keeps its labels, token, schedules, notification and standby', async () => {
-    expect(await openebsOk(one, 'host inspect two')).toContain('zone=b');
+    expect(await openebsOk(one, 'host inspect two')).toContain('"zone": "b"');
     expect(await openebsOk(two, 'cluster token ls --quiet')).toMatch(/^\S+\n$/);
     expect(await openebsOk(two, 'backup default')).toContain('daily:7,weekly:4');
     expect(await openebsOk(two, 'placement default')).toContain('spread');
