@@ -95,6 +95,7 @@ export async function live(hosts: LifeHosts): Promise<Life> {
   const contents = new Map<string, string>();
   const notifications = await addWebhook(one);
   await openebsOk(one, 'host label two zone=b');
+  await typeOk(one, 'docker openebs cluster token ls -q | xargs -r docker openebs cluster token rm');
   const joinToken = tokenIn(await openebsOk(one, 'cluster token create --ttl 7d'));
   await createVolumes(hosts, contents);
   await startFailoverProject(two);

@@ -23,7 +23,7 @@ import {
   untilStandby,
 } from '../../support/life.js';
 import { typeOk } from '../../support/new-user.js';
-import { inside, runOn, startWriter, verifyWritten } from '../../support/product.js';
+import { askAdmin, inside, runOn, startWriter, verifyWritten } from '../../support/product.js';
 import {
   BUILD_MS,
   registryOfCommit,
@@ -82,33 +82,34 @@ describe.skipIf(whyNoConda !== null).each(releasedCommits)('from %s,', (commit) 
     for (const volume of volumes) await verifyWritten(one, volume);
   }
 
-  step('containers keep writing during the upgrade, and version names the new commit', async () => {
+  step('containers keep writing during the upgrade, and the new build reads each record', async () => {
     await upgradeUnderLoad(await registryOfThisBuild());
     for (const host of hosts) {
       const printed = await openebsOk(host, 'version');
       expect(printed).toMatch(/^docker openebs +(\S+ \(commit [0-9a-f]{8}\S*\))\nplugin +\1 on host/);
+      expect(JSON.parse(await askAdmin(host, '/v1/unreadable-records'))).toEqual({ records: [] });
     }
   });
 
-  step(
-    'the backups that were running end, start their containers again, and free their volumes',
-    async () => {
-      await openGate(one);
-      await untilNoOperation(one);
-      await waitFor('the stopped containers run again', async () => {
-        const states = await one.ok('inspect', '--format', '{{.State.Status}}', 'quick', 'slow');
-        return states === 'running\nrunning';
-      });
-      await one.ok('rm', '-f', 'ledger', 'quick', 'slow');
-      for (const volume of ['ledger', 'queue']) {
-        await openebsOk(one, `volume resize ${volume} 200M`);
-        await openebsOk(one, `backup create ${volume} --yes`);
-        await openebsOk(one, `volume rm --now ${volume}`);
-        await openebsOk(one, `backup restore ${volume} --yes`);
-        await expectVolume(volume);
-      }
-    },
-  );
+  step('the running backups succeed, start their containers again, and free their volumes', async () => {
+    await openGate(one);
+    await untilNoOperation(one);
+    const operations = await openebsOk(one, 'operation ls');
+    for (const volume of ['ledger', 'queue'])
+      expect(operations).toMatch(new RegExp(`backup +${volume} +one +succeeded`));
+    await waitFor('the stopped containers run again', async () => {
+      const states = await one.ok('inspect', '--format', '{{.State.Status}}', 'quick', 'slow');
+      return states === 'running\nrunning';
+    });
+    await one.ok('rm', '-f', 'ledger', 'quick', 'slow');
+    for (const volume of ['ledger', 'queue']) {
+      await openebsOk(one, `volume resize ${volume} 200M`);
+      await openebsOk(one, `backup create ${volume} --yes`);
+      await openebsOk(one, `volume rm --now ${volume}`);
+      await openebsOk(one, `backup restore ${volume} --host one --yes`);
+      await expectVolume(volume);
+    }
+  });
 
   step('the volumes have their files, on both hosts', async () => {
     for (const host of hosts)
@@ -162,7 +163,7 @@ describe.skipIf(whyNoConda !== null).each(releasedCommits)('from %s,', (commit) 
     await openebsOk(two, 'notify test');
     await waitFor('the webhook has the test', () => life.notifications().length > received);
     await untilStandby(two);
-    console.log((await openebs(one, 'status')).stdout, (await openebs(one, 'operation ls')).stdout);
+    console.log((await openebs(one, 'status')).stdout);
   });
 
   step('unprotect returns the data of the project to plain Docker', async () => {
