@@ -163,7 +163,7 @@ describe.skipIf(whyNoConda !== null).each(releasedCommits)('from %s,', (commit) 
     await openebsOk(two, 'notify test');
     await waitFor('the webhook has the test', () => life.notifications().length > received);
     await untilStandby(two);
-    console.log((await openebs(one, 'status')).stdout);
+    expect(await openebsOk(one, 'status')).toContain('All is well.');
   });
 
   step('unprotect returns the data of the project to plain Docker', async () => {
