@@ -26,8 +26,9 @@ const WEBHOOK = `
     response.end();
   }).listen(8099, () => console.log('listening'));`;
 
-/** On the host's own disk, which the other hosts do not see. */
-const DIRECTORY = '/var/lib/shop';
+/** Lab hosts share the /srv of this machine. */
+const OWN_SRV = 'mkdir -p /var/lib/srv; mount --bind /var/lib/srv /srv';
+const DIRECTORY = '/srv/shop';
 const ALL_KEYS = { key: 'AA==', range_end: 'AA==' };
 const SLEEP = ['sh', '-c', `trap exit TERM; sleep 9999 & wait; : ${MARKER}`];
 
@@ -139,7 +140,7 @@ describe.skipIf(whyNoConda !== null)(`a marker in a project ${whyNoConda ?? ''}`
     for (const name of ['other', 'home', 'spare']) {
       // A move and a failover need that setting.
       const settings = name === 'other' ? {} : { CLUSTER_API: 'on' };
-      hosts.push(await startProductHost({ name, bootScript: withCli() }, settings));
+      hosts.push(await startProductHost({ name, bootScript: `${withCli()}\n${OWN_SRV}` }, settings));
     }
     [other, home, spare] = hosts as [LabHost, LabHost, LabHost];
     const token = await initCluster(other);
