@@ -5,6 +5,9 @@ import { asList, asObject, parseJson } from '../lib/json.js';
 import { anywhere, parsePlacement, type Placement, placementOptions } from '../lib/placement.js';
 import { type ContainerSpec, containerSpecShape, type Endpoint } from './shapes.js';
 
+/** The grace period of a container without `StopTimeout`. */
+export const DEFAULT_STOP_SECONDS = 10;
+
 export function parseContainerSpec(body: string): ContainerSpec {
   return containerSpecShape.parse(asObject(parseJson(body)));
 }

@@ -7,6 +7,7 @@ import { AppError } from '../errors.js';
 import { asObject, asText, type JsonObject, parseJson } from '../lib/json.js';
 import { type EngineInfo, readInfo } from './about-engine.js';
 import { DockerClient, type EventQuery, type Filters, type VolumeMetadata } from './client.js';
+import { DEFAULT_STOP_SECONDS } from './container-spec.js';
 import { execInContainer, type ShellCommand } from './container-commands.js';
 import { type ChangedPath, readChangedPaths, readFileBytes, readLayerBytes } from './container-layer.js';
 import { type DockerEvent, parseDockerEvent } from './docker-event.js';
@@ -41,7 +42,6 @@ const REMEMBERED_CONTAINERS = 256;
 const PING_TIMEOUT_MS = 1000;
 /** A change of a container can mount or unmount its volumes. This is long enough for one or two. */
 const CHANGE_TIMEOUT_MS = 120_000;
-const DEFAULT_STOP_SECONDS = 10;
 /** How long to wait for a container whose stop timeout is unlimited. */
 const UNLIMITED_STOP_SECONDS = 600;
 /**

@@ -8,6 +8,7 @@ import { constants } from 'node:os';
 import { z } from 'zod';
 import type { DockerEvent } from '../docker/docker-event.js';
 import type { Inspected } from '../docker/objects.js';
+import { signalNumber } from '../docker/signals.js';
 import { asObject, asText } from '../lib/json.js';
 import { Format } from '../lib/formats/format.js';
 import type { RunFile } from './run-files.js';
@@ -68,8 +69,6 @@ function isBeforeStart(timeMs: number, inspected: Inspected): boolean {
 }
 
 const KILL = 9;
-/** The first real-time signal, as numbered by the C library on Linux. */
-const SIGRTMIN = 34;
 const SAVE_AFTER_MS = 100;
 
 /** By container and number of the signal: when it was last sent, in milliseconds since 1970. */
@@ -141,14 +140,4 @@ export class StopSignals {
 /** True if the inspection of a container says that it runs. */
 export function isRunning(inspected: Inspected): boolean {
   return asObject(inspected['State'])['Running'] === true;
-}
-
-/** Reads `15`, `TERM`, `SIGTERM` and `SIGRTMIN+3`; null if the text is not a signal. */
-function signalNumber(text: string): number | null {
-  if (/^\d{1,2}$/.test(text)) return Number(text);
-  const [, name = '', plus = ''] =
-    /^(?:SIG)?([A-Z][A-Z0-9]*)(?:\+(\d{1,2}))?$/.exec(text.toUpperCase()) ?? [];
-  if (name === 'RTMIN') return SIGRTMIN + Number(plus);
-  const known: Readonly<Record<string, number>> = constants.signals;
-  return known[`SIG${name}`] ?? null;
 }

@@ -83,8 +83,9 @@ export interface UrgentSnapshot extends AsyncDisposable {
   /**
    * Lets the writers go on without a snapshot. Does nothing once they have gone on.
    * @param why a clause for users
+   * @param volumes if it holds none of these any more, it goes on
    */
-  giveUp(why: string): void;
+  giveUp(why: string, volumes?: readonly string[]): void;
   /**
    * Makes the captures snapshots. After a failure, some of the volumes may have theirs.
    * @throws why there are no captures; `no_space`; `conflict` if an operation keeps one of the volumes

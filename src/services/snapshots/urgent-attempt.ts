@@ -87,9 +87,10 @@ export class UrgentAttempt implements UrgentSnapshot {
     this.released = this.#holdAndCapture();
   }
 
-  giveUp(why: string): void {
-    if (this.#urgency.signal.aborted) return;
-    const names = few(this.#parts.filter(({ isPaused }) => isPaused).map(({ volume }) => volume.name));
+  giveUp(why: string, volumes?: readonly string[]): void {
+    const held = this.#parts.filter(({ isPaused }) => isPaused).map(({ volume }) => volume.name);
+    if (this.#urgency.signal.aborted || volumes?.some((name) => held.includes(name)) === false) return;
+    const names = few(held);
     this.#over.abort(new AppError('conflict', `the plugin gave up the snapshot of ${names}, because ${why}`));
   }
 

@@ -11,6 +11,7 @@ import type { ProjectDeps } from '../deps.js';
 import type { Definition } from '../model/definition.js';
 import type { Project } from '../model/project.js';
 import { copySmallDirectories, type DirectoryCopies } from '../places/small-directories.js';
+import type { Stop } from './stops.js';
 
 /** A new container, with the time of its last start. Not a number if it has never started. */
 export interface Started {
@@ -44,8 +45,10 @@ export class EarlySnapshot implements AsyncDisposable {
   /** The IDs of those that run a hook. They can write before the container to which they belong. */
   readonly #hooks: string[] = [];
   readonly #judged = new Set<string>();
-  /** By the IDs of the containers that have got SIGKILL, and have not ended yet. */
-  readonly #kills = new Map<string, NodeJS.Timeout>();
+  /** By the IDs of the containers that are stopping: the times at which to give up for them. */
+  readonly #limits = new Map<string, NodeJS.Timeout[]>();
+  /** False if the runtime has its state elsewhere, so that a container without a task may still run. */
+  #seesTasks = false;
   #joinedAtMs = performance.now();
   #isReleased = false;
   #isClosed = false;
@@ -70,6 +73,10 @@ export class EarlySnapshot implements AsyncDisposable {
         });
     };
     this.#urgent = deps.snapshots.takeUrgent(ctx, { volumes, project, name, onHeld });
+    // The freeze comes first.
+    setImmediate(() => {
+      this.#seesTasks = definition.containers.some(({ id }) => this.#hasTask(id));
+    });
     void this.#urgent.released.then(() => {
       this.#isReleased = true;
       // The updater may have waited until now.
@@ -125,18 +132,31 @@ export class EarlySnapshot implements AsyncDisposable {
     if (this.#starts.get(id) === null) this.#starts.set(id, atMs);
   }
 
+  /**
+   * Call it for any container of the project that is stopping. One that saves its data only now would lose it
+   * to SIGKILL, so the hold takes no more than half of the time that it has left.
+   */
+  noteStop({ id, killAtMs, name, volumes }: Stop): void {
+    const leftMs = killAtMs - Date.now();
+    if (leftMs <= 0) return;
+    this.#limit(id, leftMs / 2, () => {
+      // Docker reports the end only after the unmount, which waits for the hold.
+      if (this.#seesTasks && !this.#hasTask(id)) return;
+      const why = `container ${name} needed the rest of its stop_grace_period to save its data`;
+      this.#urgent.giveUp(why, volumes);
+    });
+  }
+
   /** Call it when any container of the project gets SIGKILL. */
   noteKill(id: string, name: string): void {
-    if (this.#isReleased || this.#kills.has(id)) return;
-    const giveUp = () => {
+    this.#limit(id, KILLED_MS, () => {
       this.#urgent.giveUp(`container ${name} could not stop, and Docker waits no longer for that`);
-    };
-    this.#kills.set(id, setTimeout(giveUp, KILLED_MS).unref());
+    });
   }
 
   noteEnd(id: string): void {
-    clearTimeout(this.#kills.get(id));
-    this.#kills.delete(id);
+    for (const timer of this.#limits.get(id) ?? []) clearTimeout(timer);
+    this.#limits.delete(id);
   }
 
   /**
@@ -170,6 +190,15 @@ export class EarlySnapshot implements AsyncDisposable {
 
   async [Symbol.asyncDispose](): Promise<void> {
     await this.#urgent[Symbol.asyncDispose]();
+  }
+
+  #limit(id: string, ms: number, giveUp: () => void): void {
+    if (this.#isReleased) return;
+    this.#limits.set(id, [...(this.#limits.get(id) ?? []), setTimeout(giveUp, ms).unref()]);
+  }
+
+  #hasTask(id: string): boolean {
+    return taskStateOf(this.#deps.paths.view, id) !== 'absent';
   }
 
   #now(): Moment {

@@ -32,6 +32,7 @@ import { EarlySnapshot } from './early-snapshot.js';
 import { UpdateImages } from './images.js';
 import { UpdateJudge } from './judge.js';
 import { NAME_PREFIX } from './snapshots.js';
+import { type Stop, stopOf } from './stops.js';
 
 /**
  * Names the image from which Compose has created a container: by its ID, or since Compose 5.4 by the digest
@@ -69,6 +70,8 @@ interface Watched {
   readonly unstarted: Set<string>;
   /** The IDs of the containers that the plugin has created. An operation can end before they are judged. */
   readonly own: Set<string>;
+  /** By the IDs of its containers that are stopping. A hold can begin after the signal. */
+  readonly stops: Map<string, Stop>;
 }
 
 export class Updates {
@@ -149,6 +152,7 @@ export class Updates {
         harmlessRuns: new Set(),
         unstarted: new Set(),
         own: new Set(),
+        stops: new Map(),
       });
       // An earlier process may have left a pending manifest.
       this.#queue.add(name);
@@ -163,8 +167,8 @@ export class Updates {
     if (action === 'create') this.#onCreate(watched, event);
     if (action === 'start')
       for (const early of watched.earlySnapshots) early.noteStart(actorId, timeMsOf(event));
-    if (action === 'kill' && attributes['signal'] === SIGKILL)
-      for (const early of watched.earlySnapshots) early.noteKill(actorId, attributes['name'] ?? '');
+    if (action === 'kill') this.#onSignal(watched, event);
+    if (action === 'die' || action === 'destroy') watched.stops.delete(actorId);
     if (action === 'die') for (const early of watched.earlySnapshots) early.noteEnd(actorId);
     if (action === 'start') this.#onStart(watched, actorId);
     if (action === 'destroy') watched.own.delete(actorId);
@@ -173,6 +177,16 @@ export class Updates {
     if (!['start', 'destroy'].includes(action) || !watched.unstarted.delete(actorId)) return;
     if (action === 'start') this.#readings.add(name);
     this.#queue.add(name);
+  }
+
+  #onSignal({ earlySnapshots, project, stops }: Watched, event: DockerEvent): void {
+    const { actorId: id, attributes } = event;
+    const { name = '', signal: number = '' } = attributes;
+    if (number === SIGKILL) for (const early of earlySnapshots) early.noteKill(id, name);
+    const stop = stopOf(this.#deps.engine, project.definition, { id, name, number, atMs: timeMsOf(event) });
+    if (stop === null) return;
+    stops.set(id, stop);
+    for (const early of earlySnapshots) early.noteStop(stop);
   }
 
   /** After `restart`, the project runs with its mounted files as they are now. */
@@ -212,6 +226,7 @@ export class Updates {
     if (last && last.joinableMs > 0) return last;
     const name = nameByTime(new Date(), new Set(watched.names), NAME_PREFIX);
     const early = new EarlySnapshot(this.#life, this.#deps, watched.project, name);
+    for (const stop of watched.stops.values()) early.noteStop(stop);
     watched.names = [...watched.names.slice(-10), name];
     watched.earlySnapshots = [...watched.earlySnapshots, early];
     return early;

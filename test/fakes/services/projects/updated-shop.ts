@@ -28,6 +28,7 @@ export interface Service {
   readonly hasAnonymousVolume?: boolean;
   /** Compose copies it into the container just before the first start. */
   readonly secret?: string;
+  readonly stop?: Pick<ContainerSpec, 'StopTimeout'> & { readonly StopSignal?: string };
 }
 export type Services = Readonly<Record<string, Service>>;
 
@@ -219,6 +220,7 @@ export class UpdatedShop extends ProjectHost {
     return {
       Image: image,
       Env: [...environment],
+      ...service.stop,
       Labels: {
         [PROJECT_LABEL]: 'shop',
         [HASH_LABEL]: hashOf([{ ...service, scale: 0 }, shared]),

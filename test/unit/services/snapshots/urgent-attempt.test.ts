@@ -239,7 +239,8 @@ describe('an urgent snapshot fails, and lets the writers go on,', () => {
     const point = holdAt('before snapshot capture');
     const urgent = await take(['db']);
     await point.reached;
-    urgent.giveUp('a container could not stop');
+    urgent.giveUp('a container with another volume could not stop', ['files']);
+    urgent.giveUp('a container could not stop', ['db', 'files']);
     await urgent.released;
     point.open();
     await expectFailure(urgent, 'because a container could not stop');

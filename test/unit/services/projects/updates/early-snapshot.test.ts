@@ -23,7 +23,12 @@ function begin() {
       },
     }),
   });
-  const definition = stub<Project['definition']>({ project: 'shop', volumes: [], deployment: stub({}) });
+  const definition = stub<Project['definition']>({
+    project: 'shop',
+    containers: [],
+    volumes: [],
+    deployment: stub({}),
+  });
   const early = new EarlySnapshot(ctx, deps, stub<Project>({ definition, places: [] }), 'update');
   const hold = () => {
     holding.resolve(undefined);
