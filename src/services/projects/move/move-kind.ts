@@ -268,8 +268,10 @@ async function start(ctx: Ctx, deps: ProjectDeps, plan: Plan, operation: Running
       ({ name, wasRunning }) => wasRunning && !troubled.includes(name),
     );
     const names = expected.map(({ name }) => name);
-    const [failed] = (await awaitStartup(ctx, engine, names, deps.settleMs)).failed;
-    if (failed) throw new AppError('conflict', `container ${failed.name} ${failed.fault}`);
+    const { ended, failed } = await awaitStartup(ctx, engine, names, deps.settleMs);
+    // Each of these ran on the old host, and a service can give up without an error.
+    const [down] = [...failed, ...ended.map((name) => ({ name, fault: 'has exited with code 0' }))];
+    if (down) throw new AppError('conflict', `container ${down.name} ${down.fault}`);
   } catch (reason) {
     naming(deps, plan, 'does not start on')(reason);
   }

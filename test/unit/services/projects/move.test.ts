@@ -518,6 +518,8 @@ describe('a project runs on its old host again', () => {
     'cannot create shop-web': () => (cluster.two.engine.failing = 'create shop-web'),
     'cannot start shop-web': () => (cluster.two.engine.failing = 'start shop-web'),
     'container shop-web has exited with code 3': () => cluster.two.engine.troubles.set('shop-web', EXITED),
+    'container shop-web has exited with code 0': () =>
+      cluster.two.engine.troubles.set('shop-web', { State: { Running: false, ExitCode: 0 } }),
     'container shop-web keeps restarting': () =>
       cluster.two.engine.troubles.set('shop-web', { RestartCount: 8 }),
     'container shop-web is unhealthy': () =>
