@@ -19,7 +19,7 @@ export type NewContainer = z.infer<typeof newContainerShape>;
 export const updateShape = z.object({
   /** Those whose new containers have caused the snapshot. */
   services: z.array(z.string()),
-  /** A new container had begun to run before the writers were held, so it may have written already. */
+  /** A new container may have written before the hold, or before a small directory was copied. */
   isLate: z.boolean(),
   /** Why it has no snapshots of the volumes, but only images, containers and files. It is late then. */
   failure: z.string().optional(),

@@ -2,8 +2,9 @@
  * The data of a project at the moment when a container of it was created. It is captured before anybody knows
  * whether that is an update, because the container can start within a fraction of a second.
  */
+import path from 'node:path';
 import type { Ctx } from '../../../context.js';
-import { readEntries } from '../../../docker/tar.js';
+import { readEntries, type TarItem } from '../../../docker/tar.js';
 import { type TaskState, taskStateOf } from '../../../docker/task-state.js';
 import { AppError } from '../../../errors.js';
 import type { UrgentSnapshot } from '../../snapshots/front.js';
@@ -19,6 +20,12 @@ export interface Started {
   readonly startedAtMs: number;
 }
 
+/** The small directories of an update. */
+export interface CommittedCopies extends DirectoryCopies {
+  /** One has no copy because a new container may have changed it, so the former one may not run on it. */
+  readonly isLate: boolean;
+}
+
 interface Moment {
   readonly atMs: number;
   /** By the IDs of the new containers. */
@@ -29,6 +36,8 @@ interface Moment {
 const JOIN_MS = 15_000;
 /** A process that waits for a frozen volume cannot end. Docker fails its stop 12 s after SIGKILL. */
 const KILLED_MS = 10_000;
+/** A log is always new, and no update migrates it. One named by a number is the journal of a store. */
+const LOG_NAME = /^(?!\d+\.log$).+\.log$/;
 
 export class EarlySnapshot implements AsyncDisposable {
   readonly name: string;
@@ -168,24 +177,28 @@ export class EarlySnapshot implements AsyncDisposable {
 
   /**
    * Turns the captures into snapshots, and returns the copies of the small directories. Nothing can hold the
-   * writers of these, so a copy counts only if it came before the containers, or if nothing in it was new.
+   * writers of these, so a copy counts only if it came before the containers, or if only logs in it were new.
    * @throws what `UrgentSnapshot.commit` throws
    */
-  async commit(containers: readonly Started[]): Promise<DirectoryCopies> {
+  async commit(containers: readonly Started[]): Promise<CommittedCopies> {
     await this.#urgent.commit();
     const found = await this.#directories.promise;
     if (found instanceof AppError) throw found;
-    if (!this.#hadAnyBegun(containers, this.#copied)) return found;
+    // More containers may have joined the update after the first ones were judged.
+    const joined = Array.from(this.#starts.keys(), (id) => ({ id, startedAtMs: NaN }));
+    if (!this.#hadAnyBegun([...containers, ...joined], this.#copied)) return { ...found, isLate: false };
     // An archive has whole seconds.
     const sinceMs = this.createdAt.getTime() - 1000;
+    const isUnchanged = ({ entry }: TarItem) =>
+      entry.mtime.getTime() < sinceMs || (entry.type === 'file' && LOG_NAME.test(path.basename(entry.name)));
     const copies = [];
     const refusals = new Map(found.refusals);
     for (const copy of found.copies) {
       const items = await readEntries(Buffer.from(copy.archive ?? '', 'base64'));
-      if (items.every(({ entry }) => entry.mtime.getTime() < sinceMs)) copies.push(copy);
+      if (items.every(isUnchanged)) copies.push(copy);
       else refusals.set(copy.path, 'a new container may have changed it before it was copied');
     }
-    return { copies, refusals };
+    return { copies, refusals, isLate: copies.length < found.copies.length };
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

@@ -93,7 +93,7 @@ export class UpdateJudge {
         // More containers may have joined the update meanwhile.
         const { update } = (await deps.store.find(project, pending.name)) ?? {};
         if (update === undefined) return;
-        const isLate = hasData && (update.isLate || failure !== undefined);
+        const isLate = completion.isLate || (hasData && (update.isLate || failure !== undefined));
         const complete = { ...pending, ...contents, update: { ...update, isLate, failure } };
         if (!(await deps.store.saveIfStill('pending', { ...complete, state: 'complete' }))) return;
         noteEvent(deps, 'snapshot', complete);

@@ -20,7 +20,7 @@ import { removeParts } from '../removal.js';
 import { findDeletedVolume } from '../usability.js';
 import { knownVolume } from '../volume-operations.js';
 import { formerContainers } from './changes.js';
-import type { EarlySnapshot, Started } from './early-snapshot.js';
+import type { CommittedCopies, EarlySnapshot, Started } from './early-snapshot.js';
 
 export const NAME_PREFIX = 'update-';
 
@@ -109,6 +109,8 @@ export interface Captured {
 export interface Completion {
   readonly contents: Partial<Manifest>;
   readonly failure: string | undefined;
+  /** As in `CommittedCopies`. */
+  readonly isLate: boolean;
 }
 
 /**
@@ -144,14 +146,18 @@ export async function commitCaptures(
     places,
     hasFailed ? NO_DIRECTORIES : directories,
   );
-  return { contents: { ...contents, volumes }, failure: hasFailed ? directories.message : undefined };
+  return {
+    contents: { ...contents, volumes },
+    failure: hasFailed ? directories.message : undefined,
+    isLate: !hasFailed && directories.isLate,
+  };
 }
 
 async function commit(
   deps: ProjectDeps,
   { name, volumes }: Manifest,
   captured: Captured | undefined,
-): Promise<DirectoryCopies> {
+): Promise<CommittedCopies> {
   if (captured?.early.name !== name) throw new AppError('unavailable', MISSED);
   const { containers, early } = captured;
   const added = volumes.find(

@@ -74,12 +74,14 @@ describe('a snapshot is late', () => {
 });
 
 it.for([
-  ['is kept if it has not changed', -HOUR_MS, 1],
-  ['is left out if it is new', 0, 0],
+  ['is kept if it has not changed', -HOUR_MS, 1, 'settings'],
+  ['is left out if it is new, and the snapshot is late', 0, 0, 'settings'],
+  ['is kept if only a log is new', 0, 1, 'app.log'],
+  ['is left out if the journal of a store is new', 0, 0, '000003.log'],
 ] as const)(
   'a small directory that is copied after the start of the update %s',
-  async ([, offsetMs, count]) => {
-    const file = '/srv/shop/settings';
+  async ([, offsetMs, count, name]) => {
+    const file = `/srv/shop/${name}`;
     const shop = await UpdatedShop.open({ db, web: { ...web, volumes: [`${file}:/settings`] } });
     shop.disk.files.set(file, 'text');
     await shop.inspect();
@@ -98,6 +100,7 @@ it.for([
     await shop.judged();
     const [manifest] = await shop.updates();
     expect(manifest?.directories).toHaveLength(count);
+    expect(manifest?.update?.isLate).toBe(count === 0);
     expect(manifest?.notes.filter((note) => note.includes('may have changed it'))).toHaveLength(1 - count);
   },
 );
