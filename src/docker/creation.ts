@@ -7,7 +7,7 @@ import { AppError, hasCode } from '../errors.js';
 import { failPoint } from '../lib/fail-points.js';
 import type { DockerClient } from './client.js';
 import { endpointsOf } from './container-spec.js';
-import type { SavedContainer, SavedImage, SavedNetwork } from './saved-container.js';
+import { type SavedContainer, type SavedImage, type SavedNetwork, specByImageId } from './saved-container.js';
 import { type Image, imageShape } from './shapes.js';
 import { changeShared } from './shared-objects.js';
 
@@ -92,17 +92,16 @@ export function ambiguousNetworkText(name: string): string {
  * Creates the container with the image reference that users and Compose expect. Uses the image ID if another
  * project takes the tag at that moment.
  */
-async function createFromImage(
-  ctx: Ctx,
-  deps: TaggingDeps,
-  { name, spec, image }: SavedContainer,
-): Promise<void> {
+async function createFromImage(ctx: Ctx, deps: TaggingDeps, container: SavedContainer): Promise<void> {
   const { engine } = deps;
-  await engine.create(ctx, 'containers', name, { ...spec, Image: await restoreReference(ctx, deps, image) });
+  const { name, spec, image } = container;
+  const Image = await restoreReference(ctx, deps, image);
+  const byId = specByImageId(container);
+  await engine.create(ctx, 'containers', name, Image === image.id ? byId : { ...spec, Image });
   const created = await engine.inspect(ctx, 'containers', name);
   if (created === null || created.Image === image.id) return;
   await engine.remove(ctx, 'containers', created.Id);
-  await engine.create(ctx, 'containers', name, { ...spec, Image: image.id });
+  await engine.create(ctx, 'containers', name, byId);
 }
 
 /** Creates a saved container unless it exists, and returns its ID. */

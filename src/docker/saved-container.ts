@@ -5,6 +5,7 @@
 import { posix } from 'node:path';
 import { z } from 'zod';
 import type { Ctx } from '../context.js';
+import { asText } from '../lib/json.js';
 import type { DockerClient } from './client.js';
 import { DEPENDS_ON_LABEL, labelsOf, PROJECT_LABEL } from './container-labels.js';
 import { usedContainersOf, serviceOf } from './container-spec.js';
@@ -52,12 +53,33 @@ export type SavedNetwork = z.infer<typeof savedNetworkShape>;
 export const HASH_LABEL = 'com.docker.compose.config-hash';
 
 /**
+ * On a container that had to be created from the ID of its image: that ID, a space, and the reference. No
+ * image can forge it, because none contains its own ID.
+ */
+const REFERENCE_LABEL = 'openebs.image';
+
+/** Returns the request that creates a container from the ID of its image, and keeps the reference. */
+export function specByImageId({ image, spec }: SavedContainer): ContainerSpec {
+  const { id, reference } = image;
+  if (reference === id) return { ...spec, Image: id };
+  return { ...spec, Image: id, Labels: { ...spec.Labels, [REFERENCE_LABEL]: `${id} ${reference}` } };
+}
+
+/** Returns the image of a container, with the reference by which its user knows it. */
+export function imageOf({ Config, Image: id }: Container): SavedImage {
+  const [labeledId, labeled] = asText(Config.Labels?.[REFERENCE_LABEL]).split(' ');
+  const reference = labeledId === id && Config.Image === id ? labeled : Config.Image;
+  return { reference: reference ?? '', id };
+}
+
+/**
  * Saves a container as the engine has inspected it. The labels stay the same, so Compose takes the new
  * container for its own.
  */
 export function saveContainer(inspected: Container): SavedContainer {
   const spec = {
     ...configOf(inspected),
+    ...withoutReferenceLabel(inspected),
     HostConfig: hostConfigOf(inspected),
     NetworkingConfig: { EndpointsConfig: endpointsOf(inspected) },
   };
@@ -65,7 +87,7 @@ export function saveContainer(inspected: Container): SavedContainer {
     id: inspected.Id,
     name: nameOf(inspected),
     service: serviceOf(inspected.Config) || (PROJECT_LABEL in labelsOf(inspected) ? nameOf(inspected) : ''),
-    image: { reference: inspected.Config.Image ?? '', id: inspected.Image },
+    image: imageOf(inspected),
     wasRunning: isRunning(inspected),
     spec,
     copiedFiles: [],
@@ -89,6 +111,12 @@ function configOf(inspected: Container): ContainerSpec {
   if (NetworkMode?.startsWith('container:') === true) return config;
   const isChosen = Hostname !== shortIdOf(inspected) && UTSMode !== 'host';
   return { ...config, Domainname, ExposedPorts, Hostname: isChosen ? Hostname : '' };
+}
+
+/** Takes back what `specByImageId` has changed. */
+function withoutReferenceLabel(inspected: Container): ContainerSpec {
+  const { [REFERENCE_LABEL]: label, ...Labels } = inspected.Config.Labels ?? {};
+  return label === undefined ? {} : { Image: imageOf(inspected).reference, Labels };
 }
 
 /** Names the anonymous volumes, so that the new container gets the same ones. */

@@ -27,6 +27,7 @@ export const INTERNAL_NAMES: readonly string[] = [
   'openebs.discovery',
   'openebs.export',
   'openebs.home',
+  'openebs.image',
   'openebs.import',
   'openebs.import.late',
   'openebs.refuse',

@@ -3,7 +3,7 @@ import type { Ctx } from '../../context.js';
 import { isOwnContainer } from '../../docker/container-labels.js';
 import { projectOf, usedContainersOf } from '../../docker/container-spec.js';
 import { nameOf } from '../../docker/containers.js';
-import type { SavedImage } from '../../docker/saved-container.js';
+import { imageOf, type SavedImage } from '../../docker/saved-container.js';
 import type { ContainerSummary } from '../../docker/shapes.js';
 import { few } from '../../lib/text.js';
 import type { ProjectDeps } from './deps.js';
@@ -49,7 +49,7 @@ async function describeContainer(
   return [
     {
       owner: project === '' ? `container ${nameOf(listed)}` : `project ${project}`,
-      image: { reference: inspected.Config.Image ?? '', id: inspected.Image },
+      image: imageOf(inspected),
       volumes: engine.volumesOf(inspected),
       networks: Object.keys(inspected.NetworkSettings.Networks),
       containers: usedContainersOf(inspected),

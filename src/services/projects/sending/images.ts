@@ -80,32 +80,26 @@ export function withImageIds<Described extends WithImages>(described: Described,
 }
 
 /**
- * Refers to an image by its ID if its tag names a different image on that engine, unless that image is older.
- * Moving the tag would downgrade the other projects there at their next `up`.
+ * Spares each tag that names a different image on that engine, unless that image is older. Moving the tag
+ * would downgrade the other projects there at their next `up`.
  */
-export async function sparingNewerTags<Described extends WithImages>(
+export async function sparingNewerTags(
   ctx: Ctx,
   engine: DockerClient,
-  described: Described,
-): Promise<Described> {
-  const spared = new Set<SavedImage>();
-  for (const image of [...described.containers.map((one) => one.image), ...described.deployment.images]) {
+  described: WithImages,
+): Promise<IsTagKept> {
+  const images = [...described.containers.map((one) => one.image), ...described.deployment.images];
+  const spared: SavedImage[] = [];
+  for (const image of images) {
     const tagged = await engine.inspect(ctx, 'images', image.reference);
     const own = await engine.inspect(ctx, 'images', image.id);
-    if (tagged && own && keepsTag(tagged, own)) spared.add(image);
+    if (tagged && own && keepsTag(tagged, own)) spared.push(image);
   }
-  return withImagesChanged(described, (image) =>
-    spared.has(image) ? { ...image, reference: image.id } : image,
-  );
-}
-
-/**
- * Protects tags that move to newer images after `sparingNewerTags`, when several projects arrive at the same
- * time.
- */
-export function newerThanOwn(described: WithImages): IsTagKept {
   const own = imagesOf(described).map(({ id }) => id);
-  return (tagged, incoming) => !own.includes(tagged.Id) && keepsTag(tagged, incoming);
+  return (tagged, incoming, reference) =>
+    spared.some((one) => one.id === incoming.Id && one.reference === reference) ||
+    // A tag can move to a newer image meanwhile, when several projects arrive at the same time.
+    (!own.includes(tagged.Id) && keepsTag(tagged, incoming));
 }
 
 /** True if an image keeps its tag when another one arrives that had the same tag on its host. */

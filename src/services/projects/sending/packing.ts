@@ -14,7 +14,7 @@ import { networksOf } from '../../../docker/container-spec.js';
 import { createNetworks, removeDuplicates } from '../../../docker/creation.js';
 import { observeNetwork, type SavedNetwork } from '../../../docker/saved-container.js';
 import { failPoint } from '../../../lib/fail-points.js';
-import { newerThanOwn, sparingNewerTags } from './images.js';
+import { sparingNewerTags } from './images.js';
 
 /** Describes a project as it is on this host now. */
 export async function packProject(
@@ -41,11 +41,11 @@ export async function unpackProject(
   sent: Definition,
   networks = ownNetworksOf(sent),
 ): Promise<void> {
-  const definition = await sparingNewerTags(ctx, engine, sent);
+  const isTagKept = await sparingNewerTags(ctx, engine, sent);
   await createNetworks(ctx, { engine }, networks);
   for (const network of sent.networks.filter((one) => !networks.includes(one)))
     await removeDuplicates(ctx, { engine }, network);
-  await createContainers(ctx, { engine, isTagKept: newerThanOwn(definition) }, definition);
+  await createContainers(ctx, { engine, isTagKept }, sent);
 }
 
 function ownNetworksOf({ networks, project }: Definition): SavedNetwork[] {

@@ -1,6 +1,7 @@
 /** Projects that arrive on one host at the same time, and what they share. */
 import { basename, dirname } from 'node:path';
 import { beforeEach, describe, expect, it, vi } from 'vitest';
+import { saveContainer } from '../../../../src/docker/saved-container.js';
 import type { SavedFile } from '../../../../src/dataplane/user-files/shapes.js';
 import { AppError } from '../../../../src/errors.js';
 import type { FailoverDeps } from '../../../../src/services/failover/deps.js';
@@ -186,6 +187,24 @@ it('creates the networks with fixed addresses first, of the projects that arrive
 });
 
 describe('a shared tag', () => {
+  const savedImage = async () => saveContainer((await engine.inspect(ctx, 'containers', 'a'))!).image;
+
+  it('stays the name of an older image that arrives', async () => {
+    await addProxy();
+    engine.tags.set('app:latest', 'new');
+    await unpackProject(ctx, engine, definitionOf('a', 'old'));
+    expect(engine.tags.get('app:latest')).toBe('new');
+    expect(await savedImage()).toEqual({ reference: 'app:latest', id: 'old' });
+  });
+
+  it('is not taken from a label that was written for another image', async () => {
+    await engine.create(ctx, 'containers', 'a', {
+      Image: 'old',
+      Labels: { 'openebs.image': 'new app:latest' },
+    });
+    expect(await savedImage()).toEqual({ reference: 'old', id: 'old' });
+  });
+
   it.each([
     ['old', 'new'],
     ['new', 'old'],
