@@ -3,9 +3,9 @@ import type { Ctx } from '../../context.js';
 import { dataBytesOf } from '../../dataplane/pools/snapshots.js';
 import { allSharpDrops } from '../../lib/sharp-drops.js';
 import type { ProjectDeps } from './deps.js';
+import { ancestorsOf, RECENT_MS } from './history.js';
 import { type Manifest, volumesWithSnapshot } from './model/manifest.js';
 import type { SavedVolume } from './model/definition.js';
-import { RECENT_MS } from './rollback-target.js';
 import { belongsToManifest, knownVolume } from './volume-operations.js';
 
 /** A volume with no more than this share of its former data counts as emptied. */
@@ -21,7 +21,8 @@ export async function findNewestData(
   project: string,
 ): Promise<Manifest | undefined> {
   const { manifests } = await deps.store.list(project);
-  const history = historyOfData(manifests.filter(({ state }) => state === 'complete'));
+  const complete = manifests.filter(({ state }) => state === 'complete');
+  const history = ancestorsOf(complete, 'data').filter(hasData);
   const newest = history.at(-1);
   if (newest === undefined) return undefined;
   const beforeLosses = await Promise.all(
@@ -30,23 +31,8 @@ export async function findNewestData(
   return history.find((one) => beforeLosses.includes(one)) ?? newest;
 }
 
-/**
- * Returns the snapshots from whose data the present data descends, the oldest first. The user has given up
- * those between a rollback of the data and its target.
- */
-function historyOfData(snapshots: readonly Manifest[]): Manifest[] {
-  let history: Manifest[] = [];
-  /** By the name of a snapshot: the history that ends with it. */
-  const histories = new Map<string, Manifest[]>();
-  for (const snapshot of snapshots) {
-    const { kind, name, rollback, update } = snapshot;
-    const hasData = update?.failure === undefined && snapshot.volumes.every((one) => !one.lacksSnapshot);
-    const withSnapshot = hasData ? [...history, snapshot] : history;
-    histories.set(name, withSnapshot);
-    if (kind !== 'rollback' || rollback?.keepData) history = withSnapshot;
-    else history = histories.get(rollback?.snapshot ?? '') ?? history;
-  }
-  return history;
+function hasData({ update, volumes }: Manifest): boolean {
+  return update?.failure === undefined && volumes.every(({ lacksSnapshot }) => !lacksSnapshot);
 }
 
 /** Returns the last snapshot with the data of a volume that is still emptied in the newest one. */

@@ -88,7 +88,8 @@ export interface ProjectView {
 }
 
 /** A project snapshot. It has no secrets. */
-export interface ProjectSnapshotView extends SnapshotSummary, Pick<Manifest, 'sequence' | 'notes'> {
+export interface ProjectSnapshotView
+  extends SnapshotSummary, Pick<Manifest, 'sequence' | 'notes' | 'rollback'> {
   readonly volumes: readonly string[];
   readonly images: readonly string[];
   /** As in `ProjectView`. */

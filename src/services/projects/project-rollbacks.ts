@@ -201,7 +201,7 @@ export class ProjectRollbacks implements RollbackRequests {
   async #saveNewerState(
     ctx: Ctx,
     target: Manifest,
-    { keepData = false, onDisk }: ProjectRollbackRequest,
+    { keepData = false, dataOnly = false, onDisk }: ProjectRollbackRequest,
     finished: SavedVolume[],
   ): Promise<Manifest> {
     const deps = this.#deps;
@@ -219,7 +219,7 @@ export class ProjectRollbacks implements RollbackRequests {
     return saveDraft(ctx, deps, {
       project,
       kind: 'rollback',
-      rollback: { snapshot: target.name, keepData },
+      rollback: { snapshot: target.name, keepData, dataOnly },
       objects,
       deployment,
       incoming,

@@ -218,11 +218,12 @@ export class ProjectService implements ProjectRequests {
 }
 
 function viewOf(manifest: Manifest): ProjectSnapshotView {
-  const { sequence, notes, leftBehind = [], containers, deployment } = manifest;
+  const { sequence, notes, rollback, leftBehind = [], containers, deployment } = manifest;
   const images = containers.length > 0 ? containers.map(({ image }) => image) : imagesOf(manifest);
   return {
     ...summaryOf(manifest),
     sequence,
+    rollback,
     notes,
     leftBehind,
     version: versionOf(containers),

@@ -5,6 +5,7 @@ import { few } from '../../lib/text.js';
 import { areSameContainers, differingFiles } from './comparison.js';
 import type { ProjectDeps } from './deps.js';
 import { findPlaces } from './draft.js';
+import { sinceRollback } from './history.js';
 import { ownVolumeNames, type ProjectObjects, type SavedVolume } from './model/definition.js';
 import { type Deployment, isOutside } from './model/deployment.js';
 import { existingDirectories, type Manifest } from './model/manifest.js';
@@ -104,8 +105,7 @@ export function warningsOnSoftware(
 /** Leaves out the updates from before the last rollback, which may have undone them already. */
 export function undoneUpdates(manifests: readonly Manifest[], target: Manifest): SnapshotSummary[] {
   const complete = manifests.filter(({ state }) => state === 'complete');
-  return complete
-    .slice(complete.findLastIndex(({ kind }) => kind === 'rollback') + 1)
+  return sinceRollback(complete)
     .filter(({ kind, sequence }) => kind === 'update' && sequence >= target.sequence)
     .map(summaryOf);
 }

@@ -1,11 +1,14 @@
 /** Chooses the snapshot for a rollback without `--at`. */
-import type { ProjectSnapshotView, SnapshotSummary } from './project-requests.js';
-
-const DAY_MS = 24 * 3_600_000;
-/** An update on Friday night is noticed on Monday. After a week, a rollback is for another mistake. */
-export const RECENT_MS = 7 * DAY_MS;
-
-type Candidate = Pick<ProjectSnapshotView, 'createdAt' | 'kind' | 'update' | 'version'>;
+import {
+  ancestorsOf,
+  DAY_MS,
+  isMidUpdate,
+  type Point,
+  RECENT_MS,
+  sinceRollback,
+  statesOf,
+  takesBack,
+} from './history.js';
 
 /** The snapshots of a project, the oldest first, and the version of its present containers. */
 interface History<Snapshot> {
@@ -13,46 +16,57 @@ interface History<Snapshot> {
   readonly version: string;
 }
 
-/** True if the software of a snapshot has run on its data. A late one may have migrated data, or has none. */
-export function isState({ update }: Pick<SnapshotSummary, 'update'>): boolean {
-  return update?.isLate !== true;
-}
-
 /** Returns the newest state up to this snapshot that the user has not given up by a rollback. */
-export function stateUpTo<Snapshot extends Pick<SnapshotSummary, 'kind' | 'update'>>(
+export function stateUpTo<Snapshot extends Point>(
   snapshots: readonly Snapshot[],
   last: Snapshot,
 ): Snapshot | undefined {
-  if (isState(last)) return last;
-  return snapshots
-    .slice(0, snapshots.indexOf(last))
-    .findLast((one) => one.kind !== 'rollback' && isState(one));
+  return newestUpTo(snapshots, last, statesOf(snapshots));
 }
 
-/** Returns the snapshot for a rollback of both software and data. */
-export function defaultSnapshot<Snapshot extends Candidate>(
+function newestUpTo<Snapshot>(
+  snapshots: readonly Snapshot[],
+  last: Snapshot,
+  candidates: readonly Snapshot[],
+): Snapshot | undefined {
+  return snapshots.slice(0, snapshots.indexOf(last) + 1).findLast((one) => candidates.includes(one));
+}
+
+/**
+ * Returns the snapshot for a rollback of both software and data.
+ * @param keepData for the software alone
+ */
+export function defaultSnapshot<Snapshot extends Point>(
   history: History<Snapshot>,
   nowMs: number,
+  keepData = false,
 ): Snapshot | undefined {
-  const last = lastPoint(history, nowMs);
-  return last && stateUpTo(history.snapshots, last);
+  const { snapshots } = history;
+  const last = lastPoint(history, nowMs, keepData);
+  const candidates = keepData ? ancestorsOf(snapshots, 'software') : statesOf(snapshots);
+  return last && newestUpTo(snapshots, last, candidates);
 }
 
 /**
  * Returns the last snapshot from before a recent update. Otherwise, or if a user has taken one since, it is
- * the newest one that no rollback has made. A repeated command gets the same one. It may have no data.
+ * the newest one that no rollback has made. A repeated command gets the same one. It may be no state, or one
+ * that the user has given up.
  * @param keepData no data is at stake, so the age of the update does not matter
  */
-export function lastPoint<Snapshot extends Candidate>(
-  { snapshots, version }: History<Snapshot>,
+export function lastPoint<Snapshot extends Point>(
+  history: History<Snapshot>,
   nowMs: number,
   keepData = false,
 ): Snapshot | undefined {
+  // A rollback of the data alone undoes no update.
+  const snapshots = history.snapshots.filter((one) => one.kind !== 'rollback' || takesBack(one, 'software'));
   const earlier = snapshots.slice(0, snapshots.findLastIndex(({ kind }) => kind !== 'rollback') + 1);
   const newest = earlier.at(-1);
   // If rollbacks have followed, the first one has kept the updated project.
-  const updated = snapshots[earlier.length]?.version ?? version;
-  const before = earlier.findLast((one) => one.kind !== 'schedule' || one.version !== updated);
+  const updated = snapshots[earlier.length]?.version ?? history.version;
+  const before = earlier.findLast(
+    (one) => one.kind !== 'schedule' || (one.version !== updated && !isMidUpdate(history.snapshots, one)),
+  );
   // A rollback has dealt with the last update, and the project has run since.
   if (before === undefined || before.kind === 'rollback') return newest;
   // An update can fail after its migration, and before it replaces a container.
@@ -62,15 +76,14 @@ export function lastPoint<Snapshot extends Candidate>(
 }
 
 /** Returns an older snapshot that the user may mean instead of the default one. */
-export function earlierChoice(
-  snapshots: readonly ProjectSnapshotView[],
-  chosen: ProjectSnapshotView,
-): ProjectSnapshotView | undefined {
+export function earlierChoice<Snapshot extends Point>(
+  snapshots: readonly Snapshot[],
+  chosen: Snapshot,
+): Snapshot | undefined {
   const before = snapshots.slice(0, snapshots.indexOf(chosen));
-  const older = before.filter(({ kind }) => kind !== 'rollback').filter(isState);
-  if (chosen.kind !== 'update') return older.findLast(({ kind }) => kind === 'update');
+  const updates = statesOf(snapshots).filter((one) => one.kind === 'update' && before.includes(one));
+  if (chosen.kind !== 'update') return updates.at(-1);
   // The last update may have been an attempt to repair an earlier one, unless a rollback has dealt with that.
   const sinceMs = Date.parse(chosen.createdAt) - DAY_MS;
-  const open = before.slice(before.findLastIndex(({ kind }) => kind === 'rollback') + 1).filter(isState);
-  return open.find(({ createdAt, kind }) => kind === 'update' && Date.parse(createdAt) >= sinceMs);
+  return sinceRollback(before).find((one) => updates.includes(one) && Date.parse(one.createdAt) >= sinceMs);
 }

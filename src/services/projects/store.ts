@@ -44,7 +44,7 @@ export interface StoredManifests<Value = Manifest> {
 /** What a list of all projects needs of each snapshot. A manifest can have megabytes. */
 export interface Outline extends Pick<
   Manifest,
-  'createdAt' | 'kind' | 'name' | 'sequence' | 'state' | 'update'
+  'createdAt' | 'kind' | 'name' | 'rollback' | 'sequence' | 'state' | 'update'
 > {
   /** See `versionOf`. */
   readonly version: string;
@@ -96,10 +96,11 @@ export class ProjectStore {
     return this.#readAll(
       project,
       this.#outlines,
-      ({ containers, createdAt, kind, name, sequence, state, update }) => ({
+      ({ containers, createdAt, kind, name, rollback, sequence, state, update }) => ({
         createdAt,
         kind,
         name,
+        rollback,
         sequence,
         state,
         update,

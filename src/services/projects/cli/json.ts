@@ -52,6 +52,13 @@ const file = object<FileView>({ path: string, realPath: maybe(string), isOutside
 export const projectSnapshotJson = named<ProjectSnapshotView>('project snapshot', {
   ...snapshotSummary.fields,
   sequence: number,
+  rollback: maybe(
+    object<NonNullable<ProjectSnapshotView['rollback']>>({
+      snapshot: string,
+      keepData: boolean,
+      dataOnly: maybe(boolean),
+    }),
+  ),
   version: string,
   volumes: strings,
   images: strings,

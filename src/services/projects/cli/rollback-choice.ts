@@ -2,9 +2,10 @@
 import { exitCodes, Failure } from '../../../cli/command.js';
 import { notFound } from '../../../cli/inspect.js';
 import { findPoint } from '../../../cli/point-in-time.js';
+import { isLate } from '../history.js';
 import type { ProjectSnapshotView, ProjectView } from '../project-requests.js';
 import type { RollbackChoice } from '../rollback-command.js';
-import { earlierChoice, isState, lastPoint, stateUpTo } from '../rollback-target.js';
+import { defaultSnapshot, earlierChoice, lastPoint } from '../rollback-target.js';
 import type { OpenProject } from './open-project.js';
 import { damagedNote } from './snapshots.js';
 
@@ -12,7 +13,7 @@ type Halves = Pick<RollbackChoice, 'dataOnly' | 'keepData'>;
 
 export interface Chosen {
   readonly snapshot: ProjectSnapshotView;
-  /** A newer one that the user may have expected, and that lacks the data. */
+  /** A newer one that the user may have expected, and that is no state or was given up. */
   readonly skipped?: ProjectSnapshotView | undefined;
   /** An older one that the user may mean instead. */
   readonly earlier?: ProjectSnapshotView | undefined;
@@ -45,7 +46,7 @@ function chooseByTime(
   at: string,
   { dataOnly, keepData }: Halves,
 ): ProjectSnapshotView {
-  const fits = (one: ProjectSnapshotView) => (dataOnly ? one.update?.failure === undefined : isState(one));
+  const fits = (one: ProjectSnapshotView) => (dataOnly ? one.update?.failure === undefined : !isLate(one));
   const found = findPoint(keepData ? snapshots : snapshots.filter(fits), at, `snapshot of project ${name}`);
   if (found) return found;
   throw notFound(
@@ -57,13 +58,15 @@ function chooseByTime(
 
 function chooseDefault(view: ProjectView, { keepData }: Halves): Chosen {
   const { name: project, snapshots } = view;
-  const last = lastPoint(view, Date.now(), keepData);
+  const nowMs = Date.now();
+  const last = lastPoint(view, nowMs, keepData);
   if (last === undefined) throw noSnapshotError(project);
-  const snapshot = keepData ? last : stateUpTo(snapshots, last);
+  const snapshot = defaultSnapshot(view, nowMs, keepData);
+  if (snapshot === undefined && (keepData || !isLate(last))) throw undecidedError(project, 'to go back to');
   if (snapshot === undefined)
     throw new Failure(
       exitCodes.failed,
-      `project ${project} has no snapshot with the data from before its last update: --keep-data starts the former software on the present data`,
+      `project ${project} has no snapshot with the data from before its last update: --keep-data starts the former software on the present data, and --at names any other snapshot`,
     );
   return {
     snapshot,
@@ -75,10 +78,14 @@ function chooseDefault(view: ProjectView, { keepData }: Halves): Chosen {
 async function chooseData({ admin, view: { name, snapshots } }: OpenProject): Promise<Chosen> {
   const newest = await admin.get('/v1/projects/:name/newest-data', { name });
   const snapshot = snapshots.find((one) => one.name === newest.snapshot);
-  if (snapshot === undefined)
-    throw new Failure(exitCodes.failed, `project ${name} has no snapshot with data`);
+  if (snapshot === undefined) throw undecidedError(name, 'with data');
   const later = snapshots.slice(snapshots.indexOf(snapshot) + 1);
   return { snapshot, skipped: later.findLast(({ kind }) => kind !== 'rollback') };
+}
+
+function undecidedError(project: string, wanted: string): Failure {
+  const text = `project ${project} has no snapshot ${wanted}, except any that a rollback may have undone: name one of "docker openebs snapshot ls -p ${project}" with --at`;
+  return new Failure(exitCodes.failed, text);
 }
 
 function noSnapshotError(project: string): Failure {

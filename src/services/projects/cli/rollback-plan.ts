@@ -74,7 +74,8 @@ function listed(name: string, values: readonly string[]): Fact[] {
 
 function describeSkipped({ dataOnly }: RollbackPlan, snapshot: SnapshotSummary): string {
   const { text, warning } = meaningOf(snapshot);
-  const reason = dataOnly ? 'its data is missing, emptied or rolled back' : warning;
+  const ofState = warning || 'a rollback has undone it, or a job of an update may have migrated its data';
+  const reason = dataOnly ? 'its data is missing, emptied or rolled back' : ofState;
   return `${snapshot.name} (${text}, ${ageOf(snapshot)}): ${reason}`;
 }
 

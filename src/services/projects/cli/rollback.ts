@@ -17,6 +17,7 @@ import { isWithin } from '../../../lib/paths.js';
 import { few } from '../../../lib/text.js';
 import type { BegunRollback, ProjectSnapshotView, RollbackPlan } from '../project-requests.js';
 import { rollbackCommand } from '../rollback-command.js';
+import { isLate } from '../history.js';
 import { stateUpTo } from '../rollback-target.js';
 import { readDeployment, toComposeProject } from './deployment.js';
 import { missingPaths } from './list.js';
@@ -168,8 +169,8 @@ function notesOnStartup(
     ];
   const where = isHere ? '' : ` on host ${host}`;
   const used = view.snapshots.find(({ name }) => name === snapshot.name);
-  const state = keepData && used ? stateUpTo(view.snapshots, used) : undefined;
-  const withData = state && rollbackCommand({ project, snapshot: state.name });
+  const state = used && isLate(used) ? stateUpTo(view.snapshots, used) : used;
+  const withData = keepData && state && rollbackCommand({ project, snapshot: state.name });
   return [
     ...failed.map(({ fault, name }) => `container ${name} ${fault}. To see why${where}: docker logs ${name}`),
     ...(withData ? [`if it cannot read the newer data, take the data back too: ${withData}`] : []),

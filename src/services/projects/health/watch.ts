@@ -179,7 +179,7 @@ export class HealthWatch {
 
   /** A later rollback or snapshot by hand shows that the user has dealt with an update. */
   async #lastUpdate(project: string): Promise<ProjectFailure['update']> {
-    const { manifests } = await this.#deps.store.list(project);
+    const { manifests } = await this.#deps.store.outlines(project);
     const last = manifests.findLast(({ kind }) => kind !== 'schedule');
     const isRecent = last?.kind === 'update' && Date.now() - Date.parse(last.createdAt) <= AFTER_UPDATE_MS;
     return isRecent ? stateUpTo(manifests, last)?.name : undefined;

@@ -29,8 +29,10 @@ export const manifestShape = definitionShape.extend({
   kind: z.enum(['manual', 'update', 'schedule', 'rollback']),
   /** Only for the kind `update`. */
   update: updateShape.optional(),
-  /** Only for the kind `rollback`: the snapshot to which it went, and whether the data stayed. */
-  rollback: z.object({ snapshot: z.string(), keepData: z.boolean() }).optional(),
+  /** Only for the kind `rollback`: the snapshot to which it went, and which half it left as it was. */
+  rollback: z
+    .object({ snapshot: z.string(), keepData: z.boolean(), dataOnly: z.boolean().optional() })
+    .optional(),
   /** Only for the kind `schedule`: the periods for which it counts, such as `daily`. */
   periods: z.array(z.string()).readonly().optional(),
   /** RFC 3339. */

@@ -260,6 +260,29 @@ describe('a rollback of the data alone', () => {
     expect(await newestData()).toBe('good');
   });
 
+  it.each([undefined, { snapshot: 'deleted', keepData: false }])(
+    'trusts only later snapshots if a rollback has the unknown target %j',
+    async (rollback) => {
+      const { store } = shop.service.deps;
+      await takeSnapshot('abandoned');
+      const { keptAs } = await rollBack('good', false);
+      await store.save({ ...(await store.get('shop', keptAs)), rollback });
+      expect(await newestData()).toBeNull();
+      await takeSnapshot('later');
+      expect(await newestData()).toBe('later');
+    },
+  );
+
+  it('leaves the update for a later rollback to undo', async () => {
+    const { store } = shop.service.deps;
+    const update = { services: ['db'], isLate: false, containers: [], noticedAt: '', files: '' };
+    await store.save({ ...(await store.get('shop', 'good')), kind: 'update', update });
+    await rollBackData('good');
+    expect((await plan()).updates).toMatchObject([{ name: 'good' }]);
+    const { snapshots } = await shop.service.describe(ctx, 'shop');
+    expect(snapshots.at(-1)?.rollback).toEqual({ snapshot: 'good', keepData: false, dataOnly: true });
+  });
+
   it('skips the snapshots of an emptied volume, until it has data again', async () => {
     await takeSnapshot('smaller', 2 ** 29);
     expect(await newestData()).toBe('smaller');
@@ -287,6 +310,22 @@ describe('the other containers of the host', () => {
       newer,
       former,
     ]);
+  });
+
+  it('leave the name of the former image to later snapshots', async () => {
+    const former = shop.engine.tags.get('db:1');
+    shop.pull('db:1', 'newer');
+    await createOther('wiki', { Image: 'db:1' });
+    await rollBack('good', false);
+    await shop.service.snapshot(ctx, { project: 'shop', name: 'later', onDisk: deploymentOf(first) });
+    await shop.settled();
+    const dbOf = async (snapshot: string) =>
+      (await shop.service.deps.store.get('shop', snapshot)).containers.find(({ name }) => name === 'shop-db');
+    const later = await dbOf('later');
+    expect(later?.image).toMatchObject({ reference: 'db:1', id: former });
+    expect([later?.spec.Image, later?.spec.Labels]).toEqual(['db:1', (await dbOf('good'))?.spec.Labels]);
+    const again = await shop.service.rollbacks.plan(ctx, { ...request, snapshot: 'later' });
+    expect(again.warnings).toEqual([expect.stringContaining('the tag db:1 stays')]);
   });
 
   it('do not keep a tag while they run the former image themselves', async () => {

@@ -280,13 +280,19 @@ it('changes a file outside of the project only after a question that shows its r
   expect((await rollBack(contextWith(snapshot, { begun }))).exitCode).toBe(exitCodes.ok);
 });
 
-/** Each line has the kind, the version, and the hours before the time 0. */
+/**
+ * Each line has the kind, the version, and the hours before the time 0. A rollback also has the index of its
+ * target, and its option.
+ */
 function snapshotsOf(history: readonly string[]): ListedSnapshot[] {
-  return history.map((line) => {
-    const [kind, version = '', hours, late] = line.split(' ');
+  return history.map((line, index) => {
+    const [kind, version = '', hours, detail, option] = line.split(' ');
     const createdAt = new Date(-Number(hours) * 3_600_000).toISOString();
-    const update = kind === 'update' ? { services: ['db'], isLate: late !== undefined } : undefined;
-    return { ...good, kind: kind as ListedSnapshot['kind'], version, createdAt, update };
+    const update = kind === 'update' ? { services: ['db'], isLate: detail === 'late' } : undefined;
+    const halves = { keepData: option === '--keep-data', dataOnly: option === '--data-only' };
+    const rollback = kind === 'rollback' && detail ? { snapshot: detail, ...halves } : undefined;
+    const name = String(index);
+    return { ...good, name, kind: kind as ListedSnapshot['kind'], version, createdAt, update, rollback };
   });
 }
 
@@ -304,10 +310,10 @@ it.each([
   [
     'that of an update after an undone one',
     'c',
-    ['update a 4', 'rollback b 3', 'update a 2', 'schedule c 1'],
+    ['update a 4', 'rollback b 3 0', 'update a 2', 'schedule c 1'],
     2,
   ],
-  ['no older update if it is repeated', 'b', ['update a 3', 'update b 2', 'rollback c 1'], 1],
+  ['no older update if it is repeated', 'b', ['update a 3', 'update b 2', 'rollback c 1 1'], 1],
   ['one that the user has taken after an update', 'b', ['schedule a 3', 'manual b 2', 'schedule b 1'], 2],
   ['the one before a migration that has replaced no container', 'a', ['update a 2', 'schedule a 1'], 0],
   [
@@ -317,15 +323,63 @@ it.each([
     1,
   ],
   ['the one before several late ones', 'd', ['update a 9', 'update b 3 late', 'update c 2 late'], 0],
-  ['no state that the user has given up', 'c', ['update a 9', 'rollback b 8', 'update a 2 late'], 0],
+  ['no state that the user has given up', 'c', ['update a 9', 'rollback b 8 0', 'update a 2 late'], 0],
   ['no late one after a week', 'b', ['manual a 900', 'update a 800 late'], 0],
   ['none if all are late', 'b', ['update a 2 late'], -1],
-  ['the same one again after a rollback', 'a', ['schedule a 3', 'schedule b 2', 'rollback b 1'], 0],
+  ['the same one again after a rollback', 'a', ['schedule a 3', 'schedule b 2', 'rollback b 1 0'], 0],
   [
     'never the update that a rollback has undone',
     'a',
-    ['schedule a 4', 'schedule b 3', 'rollback b 2', 'schedule a 1'],
+    ['schedule a 4', 'schedule b 3', 'rollback b 2 0', 'schedule a 1'],
     3,
+  ],
+  ['none with former containers and migrated data', 'b', ['update a 2', 'schedule a 1.5'], 0],
+  ['none between a migration and a late up', 'b', ['update a 5', 'schedule a 4', 'update a 2 late'], 0],
+  [
+    'one of containers that have run on for weeks',
+    'b',
+    ['update a 500', 'schedule a 4', 'update a 2 late'],
+    1,
+  ],
+  ['the newest one weeks after a job', 'a', ['update a 500', 'schedule a 400', 'schedule a 1'], 2],
+  [
+    'one after an undone migration',
+    'b',
+    ['update a 9', 'rollback a 8 0', 'schedule a 4', 'update a 2 late'],
+    2,
+  ],
+  ['no undone release', 'c', ['update a 9', 'schedule b 8', 'rollback b 7 0', 'update a 2 late'], 0],
+  [
+    'no release that --keep-data has undone',
+    'c',
+    ['update a 9', 'schedule b 8', 'rollback b 7 0 --keep-data', 'update a 2 late'],
+    0,
+  ],
+  ['no release that --at has skipped', 'a', ['update a 9', 'update b 8', 'rollback c 7 0'], 0],
+  [
+    'a release to which the user has returned',
+    'c',
+    ['update a 9', 'rollback b 8 0', 'rollback a 7 1', 'update b 2 late'],
+    1,
+  ],
+  ['that of the update again after the way back', 'b', ['update a 9', 'rollback b 8 0', 'rollback a 7 1'], 0],
+  [
+    'none before an unknown target',
+    'c',
+    ['update a 9', 'schedule b 8', 'rollback b 7', 'update a 2 late'],
+    -1,
+  ],
+  [
+    'that of the update after --data-only',
+    'b',
+    ['update a 9', 'schedule b 8', 'rollback b 7 1 --data-only', 'schedule b 1'],
+    0,
+  ],
+  [
+    'no data that --data-only has given up',
+    'b',
+    ['schedule a 10', 'update a 9', 'rollback b 7 0 --data-only', 'schedule b 1'],
+    0,
   ],
 ])('without a name, a rollback takes %s', (_title, version, history, index) => {
   const snapshots = snapshotsOf(history);
@@ -339,7 +393,8 @@ it('undoes an update of any age if it keeps the data', () => {
 
 it.each([
   ['the first update of that day', ['update a 50', 'update b 4', 'update c 3', 'update d 2'], 1],
-  ['no update that was undone', ['update a 5', 'rollback b 4', 'update a 3', 'update c 2'], 2],
+  ['no update that was undone', ['update a 5', 'rollback b 4 0', 'update a 3', 'update c 2'], 2],
+  ['an update before --data-only', ['update a 5', 'rollback b 4 0 --data-only', 'update b 2'], 0],
   ['no update of another day', ['update a 50', 'update b 2'], -1],
   ['the last update beside a later snapshot', ['update a 900', 'update b 800', 'schedule c 2'], 1],
   ['no update whose snapshot was late', ['update a 9 late', 'update b 3', 'update c 2'], 1],
