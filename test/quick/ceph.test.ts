@@ -177,3 +177,26 @@ it('a stored key of client.admin is replaced', async () => {
   expect(records.defaultPool()).toBe('ceph');
   await expectLimited(records.pools()[0]!);
 });
+
+it('the limited user can still use imported images whose data or parent is in another RBD pool', async () => {
+  const rbd = (...args: string[]) => ceph.client.rbd(ctx, ceph.admin, args, { timeoutMs: 120_000 });
+  for (const pool of ['bulk', 'golden']) await askAdmin({ prefix: 'osd pool create', pool, pg_num: 1 });
+  const [spread = '', clone = ''] = ['vspread000', 'vclone0000'].map((id) =>
+    imageSpec(ceph.pool, imageOf(id)),
+  );
+  await rbd('create', '--size=4M', '--data-pool=bulk', spread);
+  await rbd('create', '--size=4M', 'golden/base');
+  await rbd('snap', 'create', 'golden/base@first');
+  await rbd('clone', '--rbd-default-clone-format=2', 'golden/base@first', clone);
+  const { pools, records } = await startPools();
+  await records.write(ctx, [{ schema: 1, ...recordOf(ceph.admin), isDefault: true }]);
+  await pools.replaceAdminKeys(ctx);
+  const limited = records.pools()[0]!;
+  expect(limited.user).not.toBe('admin');
+  for (const image of [spread, clone]) {
+    const write = ['bench', '--io-type=write', '--io-total=4K', '--io-threads=1', image];
+    await ceph.client.rbd(ctx, limited, write);
+    await ceph.client.rbd(ctx, limited, ['export', '--no-progress', image, '-']);
+  }
+  await expect(ceph.client.rbd(ctx, limited, ['create', '--size=4M', 'golden/more'])).rejects.toThrow();
+});
