@@ -15,6 +15,8 @@ const TEXTS = {
   /** Excludes errors about `ps`, which may be missing on the host. */
   no_processes: /container (?:\S+ )?is not running|no such process|(?:task|process) \S+:? not found/i,
   removal_in_progress: /in progress/,
+  /** Such an error can quote the options of a network share. */
+  volume_mount: /failed to mount local volume|error while mounting volume/,
   path_missing: /does not exist/,
   plugin_enabled: /already enabled/,
   /** After a failed start of a plugin, the engine needs some seconds to clean up. */

@@ -5,6 +5,7 @@ import type Docker from 'dockerode';
 import type { Ctx } from '../context.js';
 import { AppError } from '../errors.js';
 import { asObject, asText, type JsonObject, parseJson } from '../lib/json.js';
+import { engineReports } from './error-texts.js';
 import { type EngineInfo, readInfo } from './about-engine.js';
 import { DockerClient, type EventQuery, type Filters, type VolumeMetadata } from './client.js';
 import { DEFAULT_STOP_SECONDS } from './container-spec.js';
@@ -35,7 +36,7 @@ import {
   type Summary,
   versionShape,
 } from './shapes.js';
-import { describeFailedStart } from './start-errors.js';
+import { describeFailedStart, knownPhrasesOf } from './start-errors.js';
 import { writeTar } from './tar.js';
 
 const REMEMBERED_CONTAINERS = 256;
@@ -123,6 +124,11 @@ export class HttpDockerClient extends DockerClient {
     this.#creating.add(name);
     try {
       this.#created.set(asText(asObject(await create())['Id']), true);
+    } catch (reason) {
+      // The engine mounts a volume to fill it from the image. As in `withPublicError`, there is no cause.
+      if (!engineReports(reason, 'volume_mount')) throw reason;
+      const { code, message } = AppError.from(reason);
+      throw new AppError(code, `cannot create container ${name}: ${knownPhrasesOf(message)}`);
     } finally {
       this.#creating.delete(name);
     }

@@ -34,7 +34,7 @@ const KNOWN_PHRASES = [
 const ANY_KNOWN_PHRASE = new RegExp(KNOWN_PHRASES.map(({ source }) => source).join('|'), 'gi');
 
 /** Returns the known phrases of the error, in their order. Empty if it has none. */
-function knownPhrasesOf(error: string): string {
+export function knownPhrasesOf(error: string): string {
   return [...new Set(error.match(ANY_KNOWN_PHRASE))].join(': ');
 }
 

@@ -64,3 +64,15 @@ it.each(['startContainer', 'restartContainer'] as const)(
     expect(thrown).not.toContain('hunter2');
   },
 );
+
+it('the creation of a container does not quote the options of a share either', async () => {
+  const fake = await startFakeEngine();
+  onTestFinished(() => fake.close());
+  fake.handle('POST', '/containers/create', (_request, response) => {
+    response.writeHead(500, { 'Content-Type': 'application/json' }).end(JSON.stringify({ message: SHARE }));
+  });
+  const creating = createEngine(fake.socketPath, packedImage).create(ctx, 'containers', 'web', {});
+  const thrown = inspect(await creating.catch((reason: unknown) => reason), { depth: null });
+  expect(thrown).toMatch(/cannot create container web: .*failed to mount local volume: permission denied/);
+  expect(thrown).not.toContain('hunter2');
+});

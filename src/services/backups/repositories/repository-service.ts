@@ -111,7 +111,7 @@ export class RepositoryService {
     if (fields.url !== undefined) await this.#deps.allowed.allow(url);
     const needsCheck = Object.keys({ ...fields, ...credentials }).some((field) => !LIMITS.includes(field));
     if (needsCheck && (await setup.identify(ctx, { ...record, url })) !== before.id) {
-      const text = `the repository at ${url} is not ${name}: add it under a name of its own`;
+      const text = `the repository at ${publicUrlOf(url)} is not ${name}: add it under a name of its own`;
       throw new AppError('conflict', text);
     }
     const rank = makesDefault ? (await repositories.get(ctx)).rank - 1 : before.rank;
