@@ -116,7 +116,7 @@ const repository = named<RepositoryView>('repository', {
 /** It has a password only if the command has generated one. */
 export const newRepositoryJson = extended(repository, { password: maybe(string) });
 
-export const repositoryRowJson = extended(repository, { default: string });
+export const repositoryRowJson = extended(repository, { default: string, isAllowed: boolean });
 
 export const repairedRepositoryJson = object({
   damaged: list(extended(backup, { isReplaced: boolean })),
