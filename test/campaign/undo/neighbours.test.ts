@@ -41,6 +41,8 @@ describe.skipIf(whyNoConda !== null)('the rollback of a project', () => {
     expect(printed).toContain('the tag common stays with the newer image, because project blog uses it');
     expect(printed).toContain('volume shop_data gets its older data for container report too');
     expect(await shop.inside('app', 'echo $VERSION')).toBe('1');
+    const later = await shop.run('docker openebs snapshot create -p shop later --yes --format json');
+    expect(later).toMatch(/"images":\s*\[\s*"common"\s*\]/);
     await blog.run('docker compose up -d; docker start report');
     expect(await blog.inside('app', 'echo $VERSION')).toBe('2');
   });
