@@ -62,6 +62,7 @@ const decisions: Record<string, Record<string, string>> = {
     '/v1/project-hosts/:name': 'can ask all hosts',
     '/v1/projects/:name': 'a part of "project snapshot"',
     '/v1/projects/:name/cost': 'a part of "project snapshot"',
+    '/v1/projects/:name/newest-data': 'a part of "snapshot rollback"',
   },
   backups: {
     '/v1/backup-default': READ_ONLY,

@@ -170,6 +170,7 @@ function start(
       }),
       poolService: stub({ maintain: () => Promise.resolve(), unmounted: () => [] }),
       ceph: stub({ maintain: () => Promise.resolve() }),
+      cephPools: stub({ replaceAdminKeys: () => Promise.resolve() }),
       findOrphanedItems: () => done('orphanedItems').then(() => orphanedItems),
     }),
     core: stub({
