@@ -3,7 +3,7 @@ import { stopContainers } from '../../docker/lifecycle.js';
 import type { ProjectDeps } from './deps.js';
 import { observeObjects, observeProject } from './observation.js';
 import { cancelChanges, changeOf, isInterrupted } from './project-locks.js';
-import type { ProjectService } from './project-service.js';
+import type { ProjectService } from './snapshots/project-service.js';
 import type { Projects } from './projects.js';
 import { announceNewHost } from './sending/announcement.js';
 import { packComposeFiles } from './sending/compose-files.js';

@@ -13,9 +13,9 @@ import type { ProjectDeps } from './deps.js';
 import type { ProjectObjects } from './model/definition.js';
 import { parseProjectName } from './model/name.js';
 import { PROJECT_GATHERING, PROJECT_MOVE } from './move/plan.js';
-import { settleUnfinished } from './removal.js';
-import { PROJECT_ROLLBACK } from './rollback-kind.js';
-import { PROJECT_SNAPSHOT } from './snapshot-kind.js';
+import { settleUnfinished } from './snapshots/removal.js';
+import { PROJECT_ROLLBACK } from './rollback/rollback-kind.js';
+import { PROJECT_SNAPSHOT } from './snapshots/snapshot-kind.js';
 
 /**
  * Short, because the plugin does not notice an interrupted command, and must not act long after the user has

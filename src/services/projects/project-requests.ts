@@ -12,7 +12,7 @@ import type { Startup } from '../../docker/startup.js';
 import type { Deployment } from './model/deployment.js';
 import type { Manifest } from './model/manifest.js';
 import type { Update } from './model/update.js';
-import type { RollbackChoice } from './rollback-command.js';
+import type { RollbackChoice } from './rollback/command.js';
 
 /**
  * Takes, lists and removes project snapshots. A change waits briefly for an earlier one of the same

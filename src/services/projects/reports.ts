@@ -12,7 +12,7 @@ import { ownerOf, type ProjectRecord, type ProjectRecords, volumesOf } from './h
 import { describePlace, type ProjectFinding, gapOf, isLeftBehind } from './places/place.js';
 import { keptUpdatesOf } from './model/kept-updates.js';
 import type { Place } from './model/place.js';
-import { MAX_SCHEDULED_HOLD_MS } from './limits.js';
+import { MAX_SCHEDULED_HOLD_MS } from './snapshots/limits.js';
 
 /** One project of any host, for `status`. */
 export interface ProjectReport {

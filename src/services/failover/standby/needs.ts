@@ -22,7 +22,7 @@ import type { FailoverDeps } from '../deps.js';
 import type { Observed } from './observation.js';
 import type { StandbyRequest } from './routes.js';
 
-/** The repository of the tags that keep images on a standby. projects/kept-images.ts explains its name. */
+/** The repository of the tags that keep images on a standby. projects/snapshots/kept-images.ts explains its name. */
 export const STANDBY_IMAGES = '0.openebs/standby';
 const CONSTRAINT_LABEL = 'openebs.constraint';
 

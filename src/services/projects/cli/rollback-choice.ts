@@ -2,10 +2,10 @@
 import { exitCodes, Failure } from '../../../cli/command.js';
 import { notFound } from '../../../cli/inspect.js';
 import { findPoint } from '../../../cli/point-in-time.js';
-import { isLate } from '../history.js';
+import { isLate } from '../snapshots/history.js';
 import type { ProjectSnapshotView, ProjectView } from '../project-requests.js';
-import type { RollbackChoice } from '../rollback-command.js';
-import { defaultSnapshot, earlierChoice, lastPoint } from '../rollback-target.js';
+import type { RollbackChoice } from '../rollback/command.js';
+import { defaultSnapshot, earlierChoice, lastPoint } from '../rollback/target.js';
 import type { OpenProject } from './open-project.js';
 import { damagedNote } from './snapshots.js';
 

@@ -2,7 +2,7 @@
 import { few } from '../../../lib/text.js';
 import type { FailedContainer, ProjectFailure } from '../model/failure.js';
 import type { ProjectFinding } from '../places/place.js';
-import { rollbackCommand } from '../rollback-command.js';
+import { rollbackCommand } from '../rollback/command.js';
 
 export function describeFailure(project: string, { containers, update }: ProjectFailure): ProjectFinding[] {
   const [first] = containers;

@@ -17,7 +17,7 @@ import type { Container } from '../../../docker/shapes.js';
 import { RecentMap } from '../../../lib/recent-map.js';
 import { WorkQueue } from '../../../lib/work-queue.js';
 import type { ProjectDeps } from '../deps.js';
-import { stateUpTo } from '../rollback-target.js';
+import { stateUpTo } from '../rollback/target.js';
 import type { ProjectRecords } from '../hosts/records.js';
 import type { FailedContainer, ProjectFailure } from '../model/failure.js';
 import { CRASH_MEMORY_MS, type Crash, judgeContainer, type Verdict } from './faults.js';

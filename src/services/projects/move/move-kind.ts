@@ -24,7 +24,7 @@ import {
   RETRY_ALWAYS,
   type RunningOperation,
 } from '../../../operations/operation.js';
-import { releaseImages, releaseSentImages } from '../kept-images.js';
+import { releaseImages, releaseSentImages } from '../snapshots/kept-images.js';
 import { startContainers } from '../../../docker/lifecycle.js';
 import { awaitStartup } from '../../../docker/startup.js';
 import { type Definition, imagesOf, ownVolumeNames } from '../model/definition.js';

@@ -7,7 +7,7 @@ import { few } from '../../../lib/text.js';
 import type { RunningOperation } from '../../../operations/operation.js';
 import { describeLeftGuards } from '../../../volumes/paths/guards.js';
 import { isUnavailable } from '../../../volumes/records/liveness.js';
-import { releaseSentImages } from '../kept-images.js';
+import { releaseSentImages } from '../snapshots/kept-images.js';
 import { isRunning, type SavedContainer } from '../../../docker/saved-container.js';
 import { observeContainers } from '../../../docker/compose-objects.js';
 import { mountedVolumesOf, removeProject } from '../sending/packing.js';

@@ -28,7 +28,7 @@ import { unparsedFilesOf } from '../model/deployment.js';
 import { hasNoData } from '../places/places.js';
 import type { ProjectState, Protection } from '../model/state.js';
 import type { Place } from '../model/place.js';
-import { MAX_SCHEDULED_HOLD_MS } from '../limits.js';
+import { MAX_SCHEDULED_HOLD_MS } from '../snapshots/limits.js';
 import type { Project } from '../model/project.js';
 import { type Answers, applyAnswers, chooseConversions, volumeNameOf } from './choice.js';
 import { findGitReasons } from './git.js';

@@ -12,8 +12,8 @@ import type { OperationKind, RunningOperation } from '../../../operations/operat
 import { type ImportPlan, importPlanShape, recordedImportPlan, type Imports } from '../../imports/front.js';
 import { awaitMoves, type Moves, rejectIfLost } from '../../moves/front.js';
 import { type Protection, protectionShape } from '../model/state.js';
-import type { ProjectService } from '../project-service.js';
-import { snapshotParameters } from '../snapshot-kind.js';
+import type { ProjectService } from '../snapshots/project-service.js';
+import { snapshotParameters } from '../snapshots/snapshot-kind.js';
 
 const parametersShape = z.object({
   project: z.string(),

@@ -4,7 +4,7 @@ import { AppError } from '../../../errors.js';
 import type { OperationKind } from '../../../operations/operation.js';
 import type { OperationWith } from '../../../operations/operations.js';
 import type { Imports, ExportPlan } from '../../imports/front.js';
-import type { ProjectService } from '../project-service.js';
+import type { ProjectService } from '../snapshots/project-service.js';
 import { commitCostIn, COST_IN_IMAGE } from './commit-cost.js';
 import { ProjectOriginals } from './originals.js';
 import { rejectIfOverridden } from './override-file.js';

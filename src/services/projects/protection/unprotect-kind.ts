@@ -8,8 +8,8 @@ import { type OperationKind, RETRY_ALWAYS, type RunningOperation } from '../../.
 import type { VolumeKey } from '../../../volumes/records/volume-records.js';
 import { type ExportPlan, exportPlanShape, type Imports } from '../../imports/front.js';
 import type { ProjectDeps } from '../deps.js';
-import { releaseImages } from '../kept-images.js';
-import { removeSnapshot } from '../removal.js';
+import { releaseImages } from '../snapshots/kept-images.js';
+import { removeSnapshot } from '../snapshots/removal.js';
 import { setPaths } from '../sending/path-mounts.js';
 
 export const PROJECT_UNPROTECT = 'project unprotect';

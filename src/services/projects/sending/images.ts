@@ -5,7 +5,7 @@ import { builtAt, isSameImage } from '../../../docker/images.js';
 import type { Image } from '../../../docker/shapes.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import type { RunningOperation } from '../../../operations/operation.js';
-import { sentTagOf } from '../kept-images.js';
+import { sentTagOf } from '../snapshots/kept-images.js';
 import type { IsTagKept } from '../../../docker/creation.js';
 import { imagesOf } from '../model/definition.js';
 import type { Manifest } from '../model/manifest.js';

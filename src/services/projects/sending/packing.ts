@@ -3,12 +3,12 @@
 import type { Ctx } from '../../../context.js';
 import type { DockerClient } from '../../../docker/client.js';
 import type { ProjectDeps } from '../deps.js';
-import { withCopiedFiles } from '../draft.js';
+import { withCopiedFiles } from '../snapshots/draft.js';
 import type { Deployment } from '../model/deployment.js';
 import type { Definition } from '../model/definition.js';
 import { observeProject, withImages } from '../observation.js';
 import { disableRestarts, stopContainers } from '../../../docker/lifecycle.js';
-import { createContainers } from '../replacement.js';
+import { createContainers } from '../rollback/replacement.js';
 import { isOwnNetwork, removeIfUnused } from '../../../docker/compose-objects.js';
 import { networksOf } from '../../../docker/container-spec.js';
 import { createNetworks, removeDuplicates } from '../../../docker/creation.js';

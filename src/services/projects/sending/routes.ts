@@ -13,7 +13,7 @@ import type { LinkRoutes, RequestRoute, Route } from '../../../cluster/link/link
 import { isLost } from '../../../volumes/records/liveness.js';
 import { isInCutover } from '../../../volumes/records/moving.js';
 import { requireSharedEngine } from '../../shared-engine.js';
-import { keepImages } from '../kept-images.js';
+import { keepImages } from '../snapshots/kept-images.js';
 import { type Manifest, manifestShape } from '../model/manifest.js';
 import { parseProjectName } from '../model/name.js';
 import { type Needs, needsShape } from '../preflight/needs.js';

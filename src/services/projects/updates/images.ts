@@ -15,7 +15,7 @@ import type { SavedImage } from '../../../docker/saved-container.js';
 import { WorkQueue } from '../../../lib/work-queue.js';
 import { listPins, removePin, startPin } from '../../../operations/suspension/pins.js';
 import type { ProjectDeps } from '../deps.js';
-import { keepImage, keepImages, releaseImages } from '../kept-images.js';
+import { keepImage, keepImages, releaseImages } from '../snapshots/kept-images.js';
 import type { Definition } from '../model/definition.js';
 import { keptUpdatesOf } from '../model/kept-updates.js';
 import { isRunningState, settledContainers } from './changes.js';

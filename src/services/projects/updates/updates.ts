@@ -26,7 +26,7 @@ import type { Project } from '../model/project.js';
 import { repositoryOf } from '../observation.js';
 import type { ProjectLocks } from '../project-locks.js';
 import { keptUpdatesOf } from '../model/kept-updates.js';
-import { removeOldUpdates } from '../retention.js';
+import { removeOldUpdates } from '../snapshots/retention.js';
 import { settledContainers } from './changes.js';
 import { EarlySnapshot } from './early-snapshot.js';
 import { UpdateImages } from './images.js';

@@ -5,7 +5,7 @@ import type { DockerClient, VolumeMetadata } from '../../../../src/docker/client
 import { mountsOf } from '../../../../src/docker/container-spec.js';
 import { type Collection, type Inspection, parseInspection } from '../../../../src/docker/shapes.js';
 import type { Core } from '../../../../src/services/core.js';
-import { ProjectService } from '../../../../src/services/projects/project-service.js';
+import { ProjectService } from '../../../../src/services/projects/snapshots/project-service.js';
 import { Protections } from '../../../../src/services/projects/protection/protections.js';
 import { clusterExtension } from '../../../../src/services/projects/hosts/records.js';
 import type { Scan } from '../../../../src/services/projects/places/scan.js';

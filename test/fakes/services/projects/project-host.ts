@@ -15,7 +15,7 @@ import { FakeDisk } from '../../user-disk.js';
 import { createTracking, type Tracking } from './tracking.js';
 import { clusterExtension } from '../../../../src/services/projects/hosts/records.js';
 import type { Deployment } from '../../../../src/services/projects/model/deployment.js';
-import { ProjectService } from '../../../../src/services/projects/project-service.js';
+import { ProjectService } from '../../../../src/services/projects/snapshots/project-service.js';
 import { HASH_LABEL } from '../../../../src/docker/saved-container.js';
 import type { OperationRecord } from '../../../../src/cluster/state/records.js';
 import type { VolumeDeps } from '../../../../src/volumes/deps.js';

@@ -7,7 +7,7 @@ import { OwnEvents } from '../../../../src/docker/own-events.js';
 import { createLog } from '../../../../src/log.js';
 import type { ProjectDeps } from '../../../../src/services/projects/deps.js';
 import type { Manifest } from '../../../../src/services/projects/model/manifest.js';
-import { removeOldUpdates } from '../../../../src/services/projects/retention.js';
+import { removeOldUpdates } from '../../../../src/services/projects/snapshots/retention.js';
 import { asEngine, MemoryEngine } from '../../../fakes/memory-engine.js';
 import { stub } from '../../../support/stub.js';
 

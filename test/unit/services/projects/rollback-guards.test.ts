@@ -5,13 +5,13 @@ import { AppError } from '../../../../src/errors.js';
 import type { Children, RunningOperation } from '../../../../src/operations/operation.js';
 import type { OperationContainers } from '../../../../src/operations/suspension/operation-containers.js';
 import { observeContainers } from '../../../../src/docker/compose-objects.js';
-import { prepareRollback } from '../../../../src/services/projects/rollback-checks.js';
+import { prepareRollback } from '../../../../src/services/projects/rollback/checks.js';
 import {
   FILES_CHECK,
   projectRollbackKind,
   type RollbackParameters,
   withRestoredFiles,
-} from '../../../../src/services/projects/rollback-kind.js';
+} from '../../../../src/services/projects/rollback/rollback-kind.js';
 import { BareProject, namesOf } from '../../../fakes/services/projects/bare-project.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { stub } from '../../../support/stub.js';

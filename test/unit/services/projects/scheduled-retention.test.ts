@@ -3,8 +3,8 @@ import { beforeEach, describe, expect, it } from 'vitest';
 import { AppError } from '../../../../src/errors.js';
 import { parseSchedule } from '../../../../src/lib/time-schedule.js';
 import type { Manifest } from '../../../../src/services/projects/model/manifest.js';
-import { explainRetention, removeExpired } from '../../../../src/services/projects/retention.js';
-import { UsabilityCheck } from '../../../../src/services/projects/usability.js';
+import { explainRetention, removeExpired } from '../../../../src/services/projects/snapshots/retention.js';
+import { UsabilityCheck } from '../../../../src/services/projects/snapshots/usability.js';
 import { BareProject, namesOf } from '../../../fakes/services/projects/bare-project.js';
 import { ctx } from '../../../fakes/volume-host.js';
 

@@ -9,8 +9,8 @@ import type { Manifest } from '../../../../src/services/projects/model/manifest.
 import type { Protection } from '../../../../src/services/projects/model/state.js';
 import type { ProjectLocks } from '../../../../src/services/projects/project-locks.js';
 import type { BegunSnapshot } from '../../../../src/services/projects/project-requests.js';
-import type { ProjectService } from '../../../../src/services/projects/project-service.js';
-import { ProjectSnapshotSchedules } from '../../../../src/services/projects/snapshot-schedules.js';
+import type { ProjectService } from '../../../../src/services/projects/snapshots/project-service.js';
+import { ProjectSnapshotSchedules } from '../../../../src/services/projects/snapshots/schedules.js';
 import { BareProject, namesOf } from '../../../fakes/services/projects/bare-project.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { stub } from '../../../support/stub.js';

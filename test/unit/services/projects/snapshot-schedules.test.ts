@@ -6,8 +6,8 @@ import type { ProjectDeps } from '../../../../src/services/projects/deps.js';
 import type { ProjectRecord } from '../../../../src/services/projects/hosts/records.js';
 import type { Protection } from '../../../../src/services/projects/model/state.js';
 import { ProjectBusyError, type ProjectLocks } from '../../../../src/services/projects/project-locks.js';
-import type { ProjectService } from '../../../../src/services/projects/project-service.js';
-import { ProjectSnapshotSchedules } from '../../../../src/services/projects/snapshot-schedules.js';
+import type { ProjectService } from '../../../../src/services/projects/snapshots/project-service.js';
+import { ProjectSnapshotSchedules } from '../../../../src/services/projects/snapshots/schedules.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { stub } from '../../../support/stub.js';
 

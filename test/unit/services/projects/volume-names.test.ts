@@ -4,7 +4,10 @@ import { createLog } from '../../../../src/log.js';
 import type { ProjectDeps } from '../../../../src/services/projects/deps.js';
 import type { Manifest } from '../../../../src/services/projects/model/manifest.js';
 import type { SavedVolume } from '../../../../src/services/projects/model/definition.js';
-import { restoreVolumeNames, setAsideVolumes } from '../../../../src/services/projects/volume-names.js';
+import {
+  restoreVolumeNames,
+  setAsideVolumes,
+} from '../../../../src/services/projects/rollback/volume-names.js';
 import type { VolumeRecord } from '../../../../src/cluster/state/records.js';
 import { asEngine, MemoryEngine } from '../../../fakes/memory-engine.js';
 import { noPathMounts } from '../../../fakes/path-mounter.js';

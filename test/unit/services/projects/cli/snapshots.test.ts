@@ -10,7 +10,7 @@ import {
   defaultSnapshot,
   earlierChoice,
   lastPoint,
-} from '../../../../../src/services/projects/rollback-target.js';
+} from '../../../../../src/services/projects/rollback/target.js';
 import type { Startup } from '../../../../../src/docker/startup.js';
 import { listProjectSnapshots } from '../../../../../src/services/projects/cli/snapshots.js';
 import type {

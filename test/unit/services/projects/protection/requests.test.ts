@@ -6,7 +6,7 @@ import type { OperationWith } from '../../../../../src/operations/operations.js'
 import type { Core } from '../../../../../src/services/core.js';
 import { Imports } from '../../../../../src/services/imports/imports.js';
 import type { ProjectDeps } from '../../../../../src/services/projects/deps.js';
-import type { ProjectService } from '../../../../../src/services/projects/project-service.js';
+import type { ProjectService } from '../../../../../src/services/projects/snapshots/project-service.js';
 import { Protections } from '../../../../../src/services/projects/protection/protections.js';
 import type { Place } from '../../../../../src/services/projects/model/place.js';
 import type { Protection } from '../../../../../src/services/projects/model/state.js';

@@ -2,15 +2,15 @@
  * Replaces the containers and networks of a project with those of a snapshot. It observes what is left to do,
  * so it can be repeated.
  */
-import type { Ctx } from '../../context.js';
-import { isOwnNetwork, removeIfUnused } from '../../docker/compose-objects.js';
-import { usedContainersOf, networksOf, volumesOf } from '../../docker/container-spec.js';
-import { labelsOf } from '../../docker/container-labels.js';
-import { forEachConcurrently } from '../../lib/concurrently.js';
-import { failPoint } from '../../lib/fail-points.js';
+import type { Ctx } from '../../../context.js';
+import { isOwnNetwork, removeIfUnused } from '../../../docker/compose-objects.js';
+import { usedContainersOf, networksOf, volumesOf } from '../../../docker/container-spec.js';
+import { labelsOf } from '../../../docker/container-labels.js';
+import { forEachConcurrently } from '../../../lib/concurrently.js';
+import { failPoint } from '../../../lib/fail-points.js';
 import { setAsideVolumes } from './volume-names.js';
-import { restoreReferences } from './kept-images.js';
-import type { Manifest, RollbackStates } from './model/manifest.js';
+import { restoreReferences } from '../snapshots/kept-images.js';
+import type { Manifest, RollbackStates } from '../model/manifest.js';
 import {
   declaresDependencies,
   HASH_LABEL,
@@ -18,8 +18,8 @@ import {
   type SavedNetwork,
   uses,
   withNewIds,
-} from '../../docker/saved-container.js';
-import { createNetworks, restoreContainer, type TaggingDeps } from '../../docker/creation.js';
+} from '../../../docker/saved-container.js';
+import { createNetworks, restoreContainer, type TaggingDeps } from '../../../docker/creation.js';
 
 const AT_ONCE = 8;
 

@@ -2,7 +2,7 @@
  * Says which snapshots of a project are states, and which ones the user has given up. Each function takes the
  * snapshots with the oldest first, and only reads its arguments.
  */
-import type { ProjectSnapshotView } from './project-requests.js';
+import type { ProjectSnapshotView } from '../project-requests.js';
 
 export const DAY_MS = 24 * 3_600_000;
 /** An update on Friday night is noticed on Monday. After a week, a rollback is for another mistake. */

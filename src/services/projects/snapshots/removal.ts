@@ -2,11 +2,11 @@
  * Removes project snapshots, and cleans up after those that were not finished. Each function can be repeated
  * after a crash.
  */
-import type { Ctx } from '../../context.js';
-import { failPoint } from '../../lib/fail-points.js';
-import type { ProjectDeps } from './deps.js';
+import type { Ctx } from '../../../context.js';
+import { failPoint } from '../../../lib/fail-points.js';
+import type { ProjectDeps } from '../deps.js';
 import { releaseImages } from './kept-images.js';
-import { type Manifest, volumesWithSnapshot } from './model/manifest.js';
+import { type Manifest, volumesWithSnapshot } from '../model/manifest.js';
 import { findSnapshot, type FoundSnapshot } from './volume-operations.js';
 import { noteEvent } from './events.js';
 

@@ -1,12 +1,12 @@
 /** Chooses the snapshot for a rollback with `--data-only` and without `--at`. */
-import type { Ctx } from '../../context.js';
-import { dataBytesOf } from '../../dataplane/pools/snapshots.js';
-import { allSharpDrops } from '../../lib/sharp-drops.js';
-import type { ProjectDeps } from './deps.js';
-import { ancestorsOf, RECENT_MS } from './history.js';
-import { type Manifest, volumesWithSnapshot } from './model/manifest.js';
-import type { SavedVolume } from './model/definition.js';
-import { belongsToManifest, knownVolume } from './volume-operations.js';
+import type { Ctx } from '../../../context.js';
+import { dataBytesOf } from '../../../dataplane/pools/snapshots.js';
+import { allSharpDrops } from '../../../lib/sharp-drops.js';
+import type { ProjectDeps } from '../deps.js';
+import { ancestorsOf, RECENT_MS } from '../snapshots/history.js';
+import { type Manifest, volumesWithSnapshot } from '../model/manifest.js';
+import type { SavedVolume } from '../model/definition.js';
+import { belongsToManifest, knownVolume } from '../snapshots/volume-operations.js';
 
 /** A volume with no more than this share of its former data counts as emptied. */
 const EMPTIED_SHARE = 0.1;

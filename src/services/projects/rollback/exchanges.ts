@@ -2,11 +2,11 @@
  * Finds the volumes whose snapshot a rollback has consumed. Without space for a copy, a rollback makes the
  * snapshot the live data, so the project's snapshot cannot be used again.
  */
-import type { Ctx } from '../../context.js';
-import type { ProjectDeps } from './deps.js';
-import type { Manifest } from './model/manifest.js';
-import type { SavedVolume } from './model/definition.js';
-import { findSavedVolume } from './volume-operations.js';
+import type { Ctx } from '../../../context.js';
+import type { ProjectDeps } from '../deps.js';
+import type { Manifest } from '../model/manifest.js';
+import type { SavedVolume } from '../model/definition.js';
+import { findSavedVolume } from '../snapshots/volume-operations.js';
 
 /** Returns the volumes whose last rollback consumed their part of this project snapshot. */
 export async function findExchanged(ctx: Ctx, deps: ProjectDeps, target: Manifest): Promise<SavedVolume[]> {

@@ -4,36 +4,36 @@
  * must not run on the older data.
  */
 import { z } from 'zod';
-import type { Ctx } from '../../context.js';
-import { AppError, hasCode } from '../../errors.js';
-import { sleep } from '../../lib/sleep.js';
-import { SNAPSHOT_NAME } from '../../lib/snapshot-names.js';
+import type { Ctx } from '../../../context.js';
+import { AppError, hasCode } from '../../../errors.js';
+import { sleep } from '../../../lib/sleep.js';
+import { SNAPSHOT_NAME } from '../../../lib/snapshot-names.js';
 import {
   checkpointOf,
   type OperationKind,
   type OperationStep,
   type RunningOperation,
-} from '../../operations/operation.js';
-import type { OperationRecord } from '../../cluster/state/records.js';
-import type { ProjectDeps } from './deps.js';
-import { keepImages } from './kept-images.js';
+} from '../../../operations/operation.js';
+import type { OperationRecord } from '../../../cluster/state/records.js';
+import type { ProjectDeps } from '../deps.js';
+import { keepImages } from '../snapshots/kept-images.js';
 import { findNeighbours, otherUsersOfTag } from './neighbours.js';
-import type { IsTagKept } from '../../docker/creation.js';
-import { objectsOf } from '../../operations/suspension/pins.js';
-import { type Manifest, type RollbackStates, volumesWithSnapshot } from './model/manifest.js';
-import type { Definition, SavedVolume } from './model/definition.js';
-import { completeSnapshot, holdsReplacedData, settleUnfinished } from './removal.js';
+import type { IsTagKept } from '../../../docker/creation.js';
+import { objectsOf } from '../../../operations/suspension/pins.js';
+import { type Manifest, type RollbackStates, volumesWithSnapshot } from '../model/manifest.js';
+import type { Definition, SavedVolume } from '../model/definition.js';
+import { completeSnapshot, holdsReplacedData, settleUnfinished } from '../snapshots/removal.js';
 import { replaceContainers, unchangedContainers } from './replacement.js';
-import { type RollbackChoice, rollbackCommand } from './rollback-command.js';
-import { keepDirectories, restoreDirectories } from './rollback-directories.js';
-import { haveSnapshots, snapshotVolumes } from './volume-operations.js';
+import { type RollbackChoice, rollbackCommand } from './command.js';
+import { keepDirectories, restoreDirectories } from './directories.js';
+import { haveSnapshots, snapshotVolumes } from '../snapshots/volume-operations.js';
 import { restoreVolumeNames, setAsideVolumes } from './volume-names.js';
-import { differingFiles } from './comparison.js';
-import { few } from '../../lib/text.js';
-import { describeExchange, PREPARED } from '../snapshots/front.js';
-import { noteEvent } from './events.js';
+import { differingFiles } from '../comparison.js';
+import { few } from '../../../lib/text.js';
+import { describeExchange, PREPARED } from '../../snapshots/front.js';
+import { noteEvent } from '../snapshots/events.js';
 import { findExchanged } from './exchanges.js';
-import { observeContainers } from '../../docker/compose-objects.js';
+import { observeContainers } from '../../../docker/compose-objects.js';
 
 export const PROJECT_ROLLBACK = 'project rollback';
 

@@ -1,16 +1,16 @@
 /** Finds out whether a rollback can succeed, before it stops a container. */
-import type { Ctx } from '../../context.js';
-import { AppError, hasCode } from '../../errors.js';
-import { describeDataRecovery } from '../../lib/snapshot-names.js';
-import { few } from '../../lib/text.js';
-import type { VolumeRecord } from '../../cluster/state/records.js';
-import { isUnavailable } from '../../volumes/records/liveness.js';
-import type { ProjectDeps } from './deps.js';
-import type { Manifest } from './model/manifest.js';
-import type { SavedVolume } from './model/definition.js';
-import { findDeletedVolume, UsabilityCheck } from './usability.js';
+import type { Ctx } from '../../../context.js';
+import { AppError, hasCode } from '../../../errors.js';
+import { describeDataRecovery } from '../../../lib/snapshot-names.js';
+import { few } from '../../../lib/text.js';
+import type { VolumeRecord } from '../../../cluster/state/records.js';
+import { isUnavailable } from '../../../volumes/records/liveness.js';
+import type { ProjectDeps } from '../deps.js';
+import type { Manifest } from '../model/manifest.js';
+import type { SavedVolume } from '../model/definition.js';
+import { findDeletedVolume, UsabilityCheck } from '../snapshots/usability.js';
 import { nameOutOfTrash } from './volume-names.js';
-import { findSavedVolume, knownVolume } from './volume-operations.js';
+import { findSavedVolume, knownVolume } from '../snapshots/volume-operations.js';
 
 type Now = Pick<Manifest, 'containers'>;
 

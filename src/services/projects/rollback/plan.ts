@@ -1,23 +1,23 @@
 /** Compares a project with a snapshot, to say what a rollback would change. */
-import type { Ctx } from '../../context.js';
-import type { SavedContainer } from '../../docker/saved-container.js';
-import { few } from '../../lib/text.js';
-import { areSameContainers, differingFiles } from './comparison.js';
-import type { ProjectDeps } from './deps.js';
-import { findPlaces } from './draft.js';
-import { sinceRollback } from './history.js';
-import { ownVolumeNames, type ProjectObjects, type SavedVolume } from './model/definition.js';
-import { type Deployment, isOutside } from './model/deployment.js';
-import { existingDirectories, type Manifest } from './model/manifest.js';
-import { describePlace, isLeftBehind } from './places/place.js';
+import type { Ctx } from '../../../context.js';
+import type { SavedContainer } from '../../../docker/saved-container.js';
+import { few } from '../../../lib/text.js';
+import { areSameContainers, differingFiles } from '../comparison.js';
+import type { ProjectDeps } from '../deps.js';
+import { findPlaces } from '../snapshots/draft.js';
+import { sinceRollback } from '../snapshots/history.js';
+import { ownVolumeNames, type ProjectObjects, type SavedVolume } from '../model/definition.js';
+import { type Deployment, isOutside } from '../model/deployment.js';
+import { existingDirectories, type Manifest } from '../model/manifest.js';
+import { describePlace, isLeftBehind } from '../places/place.js';
 import type {
   FileChange,
   ProjectRollbackRequest,
   RollbackPlan,
   ServiceChange,
   SnapshotSummary,
-} from './project-requests.js';
-import { describeRefusals, findUnrestorable } from './rollback-directories.js';
+} from '../project-requests.js';
+import { describeRefusals, findUnrestorable } from './directories.js';
 
 /** What a rollback does to the data. */
 export type DataChanges = Pick<RollbackPlan, 'volumes' | 'directories' | 'unchanged' | 'refusals'>;

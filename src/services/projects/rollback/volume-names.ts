@@ -3,14 +3,14 @@
  * after `compose down -v` and `up`, new volumes have their names. A rollback sets those aside under other
  * names, so they never pass through the trash.
  */
-import type { Ctx } from '../../context.js';
-import { AppError } from '../../errors.js';
-import { failPoint } from '../../lib/fail-points.js';
-import type { ProjectDeps } from './deps.js';
-import type { Manifest, RollbackStates } from './model/manifest.js';
-import type { SavedVolume } from './model/definition.js';
-import type { SetAsideVolume } from './project-requests.js';
-import { findSavedVolume } from './volume-operations.js';
+import type { Ctx } from '../../../context.js';
+import { AppError } from '../../../errors.js';
+import { failPoint } from '../../../lib/fail-points.js';
+import type { ProjectDeps } from '../deps.js';
+import type { Manifest, RollbackStates } from '../model/manifest.js';
+import type { SavedVolume } from '../model/definition.js';
+import type { SetAsideVolume } from '../project-requests.js';
+import { findSavedVolume } from '../snapshots/volume-operations.js';
 
 /** Leaves room for the name of a snapshot within the 255 characters of a volume's name. */
 const MAX_STEM = 190;

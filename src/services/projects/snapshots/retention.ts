@@ -2,8 +2,8 @@
  * Decides which snapshots of updates and of a schedule are deleted because of their number. The
  * user's own snapshots, and those that rollbacks have kept, are never deleted here.
  */
-import type { Ctx } from '../../context.js';
-import { dataBytesOf } from '../../dataplane/pools/snapshots.js';
+import type { Ctx } from '../../../context.js';
+import { dataBytesOf } from '../../../dataplane/pools/snapshots.js';
 import {
   applyRules,
   expiredOf,
@@ -13,14 +13,14 @@ import {
   NEVER_EXPIRES,
   type Retention,
   type Rule,
-} from '../../lib/retention.js';
-import { copiesKeptForDrops } from '../../lib/sharp-drops.js';
-import { parseSchedule, type Schedule } from '../../lib/time-schedule.js';
-import type { ProjectDeps } from './deps.js';
-import { type Manifest, volumesWithSnapshot } from './model/manifest.js';
-import type { SavedVolume } from './model/definition.js';
-import { keptUpdatesOf } from './model/kept-updates.js';
-import type { ProjectState } from './model/state.js';
+} from '../../../lib/retention.js';
+import { copiesKeptForDrops } from '../../../lib/sharp-drops.js';
+import { parseSchedule, type Schedule } from '../../../lib/time-schedule.js';
+import type { ProjectDeps } from '../deps.js';
+import { type Manifest, volumesWithSnapshot } from '../model/manifest.js';
+import type { SavedVolume } from '../model/definition.js';
+import { keptUpdatesOf } from '../model/kept-updates.js';
+import type { ProjectState } from '../model/state.js';
 import { removeSnapshot } from './removal.js';
 import { findDeletedVolume, UsabilityCheck } from './usability.js';
 import { belongsToManifest, knownVolume } from './volume-operations.js';

@@ -1,19 +1,19 @@
 /** Finds what `status` must say about the snapshots and rollbacks of the projects of this host. */
-import type { Ctx } from '../../context.js';
-import type { StreamItem } from '../../docker/docker-event.js';
-import { describeDataRecovery } from '../../lib/snapshot-names.js';
-import { few } from '../../lib/text.js';
-import { versionOf } from './comparison.js';
-import type { ProjectDeps } from './deps.js';
-import { findInterruption, type Interruption } from './interrupted-rollback.js';
-import type { SavedVolume } from './model/definition.js';
-import type { Manifest } from './model/manifest.js';
-import { isProjectName } from './model/name.js';
-import type { ProjectProblem, Usability } from './project-requests.js';
-import { rollbackCommand } from './rollback-command.js';
-import { describeRolledBack } from './rollback-kind.js';
-import { defaultSnapshot } from './rollback-target.js';
-import type { Outline } from './store.js';
+import type { Ctx } from '../../../context.js';
+import type { StreamItem } from '../../../docker/docker-event.js';
+import { describeDataRecovery } from '../../../lib/snapshot-names.js';
+import { few } from '../../../lib/text.js';
+import { versionOf } from '../comparison.js';
+import type { ProjectDeps } from '../deps.js';
+import { findInterruption, type Interruption } from '../rollback/interrupted-rollback.js';
+import type { SavedVolume } from '../model/definition.js';
+import type { Manifest } from '../model/manifest.js';
+import { isProjectName } from '../model/name.js';
+import type { ProjectProblem, Usability } from '../project-requests.js';
+import { rollbackCommand } from '../rollback/command.js';
+import { describeRolledBack } from '../rollback/rollback-kind.js';
+import { defaultSnapshot } from '../rollback/target.js';
+import type { Outline } from '../store.js';
 import { UsabilityCheck } from './usability.js';
 
 /** The problems of one project, and what they depend on. */

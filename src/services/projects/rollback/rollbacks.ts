@@ -1,33 +1,28 @@
 /** Carries out the requests about the rollback of a project: its plan, its start, and its result. */
-import type { Ctx } from '../../context.js';
-import { checkStartup, type Startup } from '../../docker/startup.js';
-import { AppError } from '../../errors.js';
-import type { OperationKind } from '../../operations/operation.js';
-import { rejectChangedPaths } from './agreed-paths.js';
-import type { ProjectDeps } from './deps.js';
-import { saveDraft } from './draft.js';
+import type { Ctx } from '../../../context.js';
+import { checkStartup, type Startup } from '../../../docker/startup.js';
+import { AppError } from '../../../errors.js';
+import type { OperationKind } from '../../../operations/operation.js';
+import { rejectChangedPaths } from '../agreed-paths.js';
+import type { ProjectDeps } from '../deps.js';
+import { saveDraft } from '../snapshots/draft.js';
 import { findExchanged } from './exchanges.js';
 import { findRollbackToFinish } from './interrupted-rollback.js';
-import { ownVolumeNames, type ProjectObjects, type SavedVolume } from './model/definition.js';
-import { existingDirectories, type Manifest, type RollbackStates } from './model/manifest.js';
-import { parseProjectName } from './model/name.js';
+import { ownVolumeNames, type ProjectObjects, type SavedVolume } from '../model/definition.js';
+import { existingDirectories, type Manifest, type RollbackStates } from '../model/manifest.js';
+import { parseProjectName } from '../model/name.js';
 import { findNeighbours, warningsOnNeighbours, warningsOnTags } from './neighbours.js';
 import { findNewestData } from './newest-data.js';
-import { observeProject, withImages } from './observation.js';
-import type { ProjectLocks } from './project-locks.js';
+import { observeProject, withImages } from '../observation.js';
+import type { ProjectLocks } from '../project-locks.js';
 import type {
   BegunRollback,
   ProjectRollbackRequest,
   RollbackPlan,
   RollbackRequests,
-} from './project-requests.js';
-import {
-  checkRollback,
-  prepareRollback,
-  rejectIfWithoutData,
-  requirePresentVolumes,
-} from './rollback-checks.js';
-import type { RollbackChoice } from './rollback-command.js';
+} from '../project-requests.js';
+import { checkRollback, prepareRollback, rejectIfWithoutData, requirePresentVolumes } from './checks.js';
+import type { RollbackChoice } from './command.js';
 import {
   confirmFiles,
   FILES_CHECK,
@@ -45,9 +40,9 @@ import {
   summaryOf,
   undoneUpdates,
   warningsOnSoftware,
-} from './rollback-plan.js';
+} from './plan.js';
 import { rolledBackVolumes, setAsideVolumes } from './volume-names.js';
-import { knownVolume } from './volume-operations.js';
+import { knownVolume } from '../snapshots/volume-operations.js';
 
 /** What a new rollback has to do. */
 interface Work {

@@ -2,14 +2,14 @@
  * Tags the images of project snapshots, so that `docker image prune` leaves them, and gives them their own
  * tags back.
  */
-import type { Ctx } from '../../context.js';
-import type { DockerClient } from '../../docker/client.js';
-import { hasCode } from '../../errors.js';
-import type { ProjectDeps } from './deps.js';
-import { type Definition, imagesOf } from './model/definition.js';
-import type { Manifest } from './model/manifest.js';
-import type { SavedImage } from '../../docker/saved-container.js';
-import { restoreReference, type TaggingDeps } from '../../docker/creation.js';
+import type { Ctx } from '../../../context.js';
+import type { DockerClient } from '../../../docker/client.js';
+import { hasCode } from '../../../errors.js';
+import type { ProjectDeps } from '../deps.js';
+import { type Definition, imagesOf } from '../model/definition.js';
+import type { Manifest } from '../model/manifest.js';
+import type { SavedImage } from '../../../docker/saved-container.js';
+import { restoreReference, type TaggingDeps } from '../../../docker/creation.js';
 
 /**
  * The images of snapshots. Of an image in use, `docker image prune --all` removes each tag but the last in

@@ -1,15 +1,15 @@
 /** Finds what a project shares with other containers, so that a rollback spares or names them. */
-import type { Ctx } from '../../context.js';
-import { isOwnContainer } from '../../docker/container-labels.js';
-import { projectOf, usedContainersOf } from '../../docker/container-spec.js';
-import { nameOf } from '../../docker/containers.js';
-import { imageOf, type SavedImage } from '../../docker/saved-container.js';
-import type { ContainerSummary } from '../../docker/shapes.js';
-import { few } from '../../lib/text.js';
-import type { ProjectDeps } from './deps.js';
-import { type Definition, imagesOf, type ProjectObjects } from './model/definition.js';
-import type { Manifest } from './model/manifest.js';
-import { repositoryOf } from './observation.js';
+import type { Ctx } from '../../../context.js';
+import { isOwnContainer } from '../../../docker/container-labels.js';
+import { projectOf, usedContainersOf } from '../../../docker/container-spec.js';
+import { nameOf } from '../../../docker/containers.js';
+import { imageOf, type SavedImage } from '../../../docker/saved-container.js';
+import type { ContainerSummary } from '../../../docker/shapes.js';
+import { few } from '../../../lib/text.js';
+import type { ProjectDeps } from '../deps.js';
+import { type Definition, imagesOf, type ProjectObjects } from '../model/definition.js';
+import type { Manifest } from '../model/manifest.js';
+import { repositoryOf } from '../observation.js';
 
 /** A container outside of the project, or a service of another project that is down. */
 export interface Neighbour {

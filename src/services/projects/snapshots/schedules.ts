@@ -8,16 +8,16 @@
  * - Nor does one in the middle of an update: a rollback would bring back a mix of both versions.
  * - Only a new snapshot makes an old one expire.
  */
-import type { Ctx } from '../../context.js';
-import { AppError, isTemporary } from '../../errors.js';
-import { duePeriods } from '../../lib/time-schedule.js';
-import type { DueRun, Outcome, Schedule } from '../../operations/schedules.js';
-import type { ProjectDeps } from './deps.js';
-import type { ProjectRecord } from './hosts/records.js';
+import type { Ctx } from '../../../context.js';
+import { AppError, isTemporary } from '../../../errors.js';
+import { duePeriods } from '../../../lib/time-schedule.js';
+import type { DueRun, Outcome, Schedule } from '../../../operations/schedules.js';
+import type { ProjectDeps } from '../deps.js';
+import type { ProjectRecord } from '../hosts/records.js';
 import { MAX_SCHEDULED_HOLD_MS } from './limits.js';
-import { ownVolumeNames } from './model/definition.js';
-import { observeProject, rejectIfJustUpdated } from './observation.js';
-import { isInterrupted, ProjectBusyError } from './project-locks.js';
+import { ownVolumeNames } from '../model/definition.js';
+import { observeProject, rejectIfJustUpdated } from '../observation.js';
+import { isInterrupted, ProjectBusyError } from '../project-locks.js';
 import type { ProjectService } from './project-service.js';
 import { removeExpired, snapshotScheduleOf } from './retention.js';
 

@@ -6,16 +6,16 @@
  * one of two ways, each with a function below: by repeating the rollback, or by a snapshot of the changed
  * project.
  */
-import type { Ctx } from '../../context.js';
-import { AppError } from '../../errors.js';
-import { few } from '../../lib/text.js';
-import { areSameContainers, differingFiles } from './comparison.js';
-import type { ProjectDeps } from './deps.js';
-import type { InterruptedRollback } from './store.js';
-import type { RollbackStates } from './model/manifest.js';
-import type { Deployment } from './model/deployment.js';
-import type { ProjectRollbackRequest } from './project-requests.js';
-import { observeContainers } from '../../docker/compose-objects.js';
+import type { Ctx } from '../../../context.js';
+import { AppError } from '../../../errors.js';
+import { few } from '../../../lib/text.js';
+import { areSameContainers, differingFiles } from '../comparison.js';
+import type { ProjectDeps } from '../deps.js';
+import type { InterruptedRollback } from '../store.js';
+import type { RollbackStates } from '../model/manifest.js';
+import type { Deployment } from '../model/deployment.js';
+import type { ProjectRollbackRequest } from '../project-requests.js';
+import { observeContainers } from '../../../docker/compose-objects.js';
 
 /** An interrupted rollback, and what has happened since. */
 export interface Interruption extends InterruptedRollback, RollbackStates {

@@ -2,19 +2,19 @@
  * Finds out whether all that a project snapshot needs still exists. It changes nothing, and reads the records
  * from the cache.
  */
-import { type Ctx, withDeadline } from '../../context.js';
-import type { Snapshot } from '../../dataplane/pools/snapshots.js';
-import { observeNetwork, type SavedImage, type SavedNetwork } from '../../docker/saved-container.js';
-import { AppError } from '../../errors.js';
-import { unlessAborted } from '../../lib/sleep.js';
-import type { DeletedVolume } from '../../volumes/records/trash-records.js';
-import { isRestorable } from '../../volumes/trash/deleted-volumes.js';
-import type { ProjectDeps } from './deps.js';
-import { imagesOf, type SavedVolume } from './model/definition.js';
-import type { Manifest } from './model/manifest.js';
-import type { Usability } from './project-requests.js';
-import { isOwnNetwork } from '../../docker/compose-objects.js';
-import { nameOutOfTrash } from './volume-names.js';
+import { type Ctx, withDeadline } from '../../../context.js';
+import type { Snapshot } from '../../../dataplane/pools/snapshots.js';
+import { observeNetwork, type SavedImage, type SavedNetwork } from '../../../docker/saved-container.js';
+import { AppError } from '../../../errors.js';
+import { unlessAborted } from '../../../lib/sleep.js';
+import type { DeletedVolume } from '../../../volumes/records/trash-records.js';
+import { isRestorable } from '../../../volumes/trash/deleted-volumes.js';
+import type { ProjectDeps } from '../deps.js';
+import { imagesOf, type SavedVolume } from '../model/definition.js';
+import type { Manifest } from '../model/manifest.js';
+import type { Usability } from '../project-requests.js';
+import { isOwnNetwork } from '../../../docker/compose-objects.js';
+import { nameOutOfTrash } from '../rollback/volume-names.js';
 import { belongsToManifest, knownVolume } from './volume-operations.js';
 
 /** What has become of one volume or network of a snapshot. */

@@ -2,25 +2,25 @@
  * Carries out the commands about the snapshots of Compose projects: checks a request, writes its draft, and
  * begins its operation.
  */
-import type { Ctx } from '../../context.js';
-import type { SnapshotCost } from '../../dataplane/pools/snapshots.js';
-import { boundPathsOf } from '../../docker/container-spec.js';
-import { AppError } from '../../errors.js';
-import { parseSnapshotName } from '../../lib/snapshot-names.js';
-import type { OperationKind } from '../../operations/operation.js';
-import { isUnavailable } from '../../volumes/records/liveness.js';
-import { differingFiles, isProvenBy, versionOf } from './comparison.js';
-import { readOnlyPathsOf } from './places/places.js';
-import type { ProjectDeps } from './deps.js';
+import type { Ctx } from '../../../context.js';
+import type { SnapshotCost } from '../../../dataplane/pools/snapshots.js';
+import { boundPathsOf } from '../../../docker/container-spec.js';
+import { AppError } from '../../../errors.js';
+import { parseSnapshotName } from '../../../lib/snapshot-names.js';
+import type { OperationKind } from '../../../operations/operation.js';
+import { isUnavailable } from '../../../volumes/records/liveness.js';
+import { differingFiles, isProvenBy, versionOf } from '../comparison.js';
+import { readOnlyPathsOf } from '../places/places.js';
+import type { ProjectDeps } from '../deps.js';
 import { saveDraft } from './draft.js';
-import { settleAtSnapshot } from './interrupted-rollback.js';
+import { settleAtSnapshot } from '../rollback/interrupted-rollback.js';
 import { releaseImages } from './kept-images.js';
-import { type Deployment, isOutside } from './model/deployment.js';
-import { type Definition, imagesOf, ownVolumeNames } from './model/definition.js';
-import { isProjectName, parseProjectName } from './model/name.js';
-import { existingDirectories, type Manifest } from './model/manifest.js';
-import { observeContainers } from '../../docker/compose-objects.js';
-import { observeProject, rejectIfJustUpdated, withImages } from './observation.js';
+import { type Deployment, isOutside } from '../model/deployment.js';
+import { type Definition, imagesOf, ownVolumeNames } from '../model/definition.js';
+import { isProjectName, parseProjectName } from '../model/name.js';
+import { existingDirectories, type Manifest } from '../model/manifest.js';
+import { observeContainers } from '../../../docker/compose-objects.js';
+import { observeProject, rejectIfJustUpdated, withImages } from '../observation.js';
 import type {
   BegunSnapshot,
   ListedProject,
@@ -29,15 +29,15 @@ import type {
   ProjectSnapshotRequest,
   ProjectSnapshotView,
   ProjectView,
-} from './project-requests.js';
+} from '../project-requests.js';
 import { CHECK_MS, ProjectProblems } from './problems.js';
-import { ProjectLocks } from './project-locks.js';
-import { ProjectRollbacks } from './project-rollbacks.js';
-import { summaryOf } from './rollback-plan.js';
+import { ProjectLocks } from '../project-locks.js';
+import { ProjectRollbacks } from '../rollback/rollbacks.js';
+import { summaryOf } from '../rollback/plan.js';
 import { removeSnapshot } from './removal.js';
 import { projectSnapshotKind, type ProjectSnapshotParameters } from './snapshot-kind.js';
 import { explainRetention } from './retention.js';
-import { Updates } from './updates/updates.js';
+import { Updates } from '../updates/updates.js';
 import { UsabilityCheck } from './usability.js';
 
 export class ProjectService implements ProjectRequests {

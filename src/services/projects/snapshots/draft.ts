@@ -1,20 +1,20 @@
 /** Writes the manifest of a new project snapshot, before an operation takes the snapshots of its volumes. */
-import type { Ctx } from '../../context.js';
-import { AppError } from '../../errors.js';
-import { nameByTime } from '../../lib/snapshot-names.js';
-import { servicesNotDescribed } from './comparison.js';
-import { copiedPathsIn } from './definition/definitions.js';
-import type { ProjectDeps } from './deps.js';
-import { describePlace, isLeftBehind } from './places/place.js';
-import type { Place } from './model/place.js';
-import { type Deployment, isOutside } from './model/deployment.js';
-import { imagesOf, type ProjectObjects, type SavedVolume } from './model/definition.js';
-import { copySmallDirectories, type DirectoryCopies } from './places/small-directories.js';
-import { type Manifest, type SavedDirectory, volumesWithSnapshot } from './model/manifest.js';
-import { readCopiedFiles } from '../../docker/copied-files.js';
-import type { SavedContainer } from '../../docker/saved-container.js';
-import type { Core } from '../core.js';
-import { savedImageOf } from './observation.js';
+import type { Ctx } from '../../../context.js';
+import { AppError } from '../../../errors.js';
+import { nameByTime } from '../../../lib/snapshot-names.js';
+import { servicesNotDescribed } from '../comparison.js';
+import { copiedPathsIn } from '../definition/definitions.js';
+import type { ProjectDeps } from '../deps.js';
+import { describePlace, isLeftBehind } from '../places/place.js';
+import type { Place } from '../model/place.js';
+import { type Deployment, isOutside } from '../model/deployment.js';
+import { imagesOf, type ProjectObjects, type SavedVolume } from '../model/definition.js';
+import { copySmallDirectories, type DirectoryCopies } from '../places/small-directories.js';
+import { type Manifest, type SavedDirectory, volumesWithSnapshot } from '../model/manifest.js';
+import { readCopiedFiles } from '../../../docker/copied-files.js';
+import type { SavedContainer } from '../../../docker/saved-container.js';
+import type { Core } from '../../core.js';
+import { savedImageOf } from '../observation.js';
 
 /** What a new project snapshot consists of. */
 export interface DraftRequest {

@@ -1,11 +1,11 @@
 /** Lets an operation of a project take and find the snapshots of its volumes. */
-import type { Ctx } from '../../context.js';
-import type { Snapshot } from '../../dataplane/pools/snapshots.js';
-import type { Children } from '../../operations/operation.js';
-import type { VolumeRecord } from '../../cluster/state/records.js';
-import type { ProjectDeps } from './deps.js';
-import type { Manifest } from './model/manifest.js';
-import type { SavedVolume } from './model/definition.js';
+import type { Ctx } from '../../../context.js';
+import type { Snapshot } from '../../../dataplane/pools/snapshots.js';
+import type { Children } from '../../../operations/operation.js';
+import type { VolumeRecord } from '../../../cluster/state/records.js';
+import type { ProjectDeps } from '../deps.js';
+import type { Manifest } from '../model/manifest.js';
+import type { SavedVolume } from '../model/definition.js';
 
 /** Asks for the snapshots of some volumes of a draft. */
 export interface VolumeSnapshot {

@@ -3,11 +3,11 @@
  * volumes does that.
  */
 import { z } from 'zod';
-import type { Ctx } from '../../context.js';
-import type { OperationKind, OperationStep, RunningOperation } from '../../operations/operation.js';
-import type { ProjectDeps } from './deps.js';
+import type { Ctx } from '../../../context.js';
+import type { OperationKind, OperationStep, RunningOperation } from '../../../operations/operation.js';
+import type { ProjectDeps } from '../deps.js';
 import { keepImages } from './kept-images.js';
-import type { Manifest } from './model/manifest.js';
+import type { Manifest } from '../model/manifest.js';
 import { completeSnapshot, settleUnfinished } from './removal.js';
 import { snapshotVolumes } from './volume-operations.js';
 

@@ -1,23 +1,23 @@
 /** The part of a rollback that restores small directories (places/small-directories.ts). */
-import type { Ctx } from '../../context.js';
-import { readEntries, type TarItem } from '../../docker/tar.js';
-import { AppError } from '../../errors.js';
-import { isUnfinished } from '../../lib/files.js';
-import { count } from '../../lib/text.js';
-import type { ProjectDeps } from './deps.js';
-import { findPlaces } from './draft.js';
-import type { ProjectObjects } from './model/definition.js';
+import type { Ctx } from '../../../context.js';
+import { readEntries, type TarItem } from '../../../docker/tar.js';
+import { AppError } from '../../../errors.js';
+import { isUnfinished } from '../../../lib/files.js';
+import { count } from '../../../lib/text.js';
+import type { ProjectDeps } from '../deps.js';
+import { findPlaces } from '../snapshots/draft.js';
+import type { ProjectObjects } from '../model/definition.js';
 import {
   existingDirectories,
   type Manifest,
   type RollbackStates,
   type SavedDirectory,
-} from './model/manifest.js';
+} from '../model/manifest.js';
 import {
   copySmallDirectories,
   type DirectoryCopies,
   MAX_DIRECTORY_BYTES,
-} from './places/small-directories.js';
+} from '../places/small-directories.js';
 
 /**
  * A rollback replaces only what it can keep. Returns the directories that it would leave as they are, each

@@ -8,7 +8,7 @@ import {
   sinceRollback,
   statesOf,
   takesBack,
-} from './history.js';
+} from '../snapshots/history.js';
 
 /** The snapshots of a project, the oldest first, and the version of its present containers. */
 interface History<Snapshot> {
