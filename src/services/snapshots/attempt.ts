@@ -3,67 +3,29 @@
  * resume the writers, and only then commit the captures, or keep them private.
  *
  * INVARIANTS
- * - A capture counts only if its pause has held to its end, and no host has attached the volume meanwhile.
  * - All that can be slow happens before the freeze or after the thaw.
  * - The freeze ends if it lasts much longer than allowed, or if its captures make no progress.
- * - The other hosts keep a pause or a capture only while this one renews it.
  */
 import { randomBytes } from 'node:crypto';
-import { type Ctx, withDeadline } from '../../context.js';
-import { InterruptedError } from '../../dataplane/file-systems/freezer.js';
-import type { Progress, SnapshotCost, SnapshotLabel } from '../../dataplane/pools/snapshots.js';
+import type { Ctx } from '../../context.js';
+import type { Progress } from '../../dataplane/pools/snapshots.js';
 import { AppError } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
 import { sleep, unlessAborted } from '../../lib/sleep.js';
-import type { VolumeRecord } from '../../cluster/state/records.js';
-import { fileSystemBytesOf } from '../../volumes/records/growth.js';
+import { requireVolume } from '../../volumes/lookup.js';
 import type { VolumeKey } from '../../volumes/records/volume-records.js';
-import { keyOf, requireVolume } from '../../volumes/lookup.js';
-import { runningController, runningUser } from './hosts.js';
+import type { Core } from '../core.js';
+import { type SharedLabel, VolumeCapture } from './capture.js';
 import type { PrivateSnapshot } from './private-snapshots.js';
 import { remedyForLongHold } from './schedule-limits.js';
-import {
-  type AttemptKey,
-  beginPauseRoute,
-  captureRoute,
-  commitRoute,
-  discardRoute,
-  keepRoute,
-  measureDataRoute,
-  type PauseAction,
-  pauseRoute,
-  prepareRoute,
-  renewCaptureRoute,
-} from './routes.js';
-import type { Core } from '../core.js';
 
 export interface AttemptPlan {
   readonly volumes: readonly VolumeKey[];
-  readonly label: Omit<SnapshotLabel, 'createdAt' | 'fileSystemBytes' | 'dataBytes'>;
+  readonly label: Omit<SharedLabel, 'createdAt'>;
   readonly maxHoldMs: number | undefined;
   /** Tells users how to allow a longer hold, such as `take it with --yes`. */
   readonly consent: string;
   readonly progress: Progress;
-}
-
-/** One volume of an attempt. */
-interface Part {
-  readonly key: AttemptKey;
-  /** As it was before the pause. */
-  readonly volume: VolumeRecord;
-  readonly controller: string;
-  /** The host that uses the volume, or else its controller, which can attach it without etcd. */
-  readonly pausedOn: string;
-  /**
-   * `begun`: the request to pause has not returned yet. `ending`: the pause may be gone, so a failed renewal
-   * is ignored.
-   */
-  pause: 'begun' | 'held' | 'ending' | 'ended';
-  isMounted: boolean;
-  /** Null until its capture is prepared. */
-  cost: SnapshotCost | null;
-  doneBytes: number;
-  dataBytes?: number | undefined;
 }
 
 /** When the captures were taken, and for how long their writers have waited. */
@@ -73,7 +35,7 @@ interface Taken {
 }
 
 /** Saves the capture of one volume. */
-type Save = (part: Part, taken: Taken) => Promise<unknown>;
+type Save = (part: VolumeCapture, taken: Taken) => Promise<unknown>;
 
 const RENEW_MS = 1000;
 /**
@@ -86,15 +48,13 @@ const OVERRUN = { factor: 3, graceMs: 2000 };
  * completing a draft reports no progress.
  */
 const STALL_MS = 30_000;
-/** How long to try to tell other hosts that the attempt is over. They also find that out by themselves. */
-const CLEAN_UP_MS = 3000;
 
 /**
  * Takes the snapshot. After a failure, some of the volumes may have it.
  * @throws `unavailable` if another attempt may succeed
  */
 export async function attemptSnapshot(ctx: Ctx, core: Core, plan: AttemptPlan): Promise<void> {
-  await (await createAttempt(ctx, core, plan)).commit();
+  await new Attempt(ctx, core, plan).commit();
 }
 
 /** Like `attemptSnapshot`, but keeps the captures as private copies. They end with `ctx.signal`. */
@@ -103,31 +63,7 @@ export async function attemptPrivateSnapshot(
   core: Core,
   plan: AttemptPlan,
 ): Promise<PrivateSnapshot> {
-  return (await createAttempt(ctx, core, plan)).keep();
-}
-
-async function createAttempt(ctx: Ctx, core: Core, plan: AttemptPlan): Promise<Attempt> {
-  const attempt = randomBytes(8).toString('hex');
-  const parts = await Promise.all(plan.volumes.map((volume) => findPart(ctx, core, { volume, attempt })));
-  return new Attempt(ctx, core, plan, parts);
-}
-
-async function findPart(ctx: Ctx, core: Core, key: AttemptKey): Promise<Part> {
-  // Reads the volume before the attachment. So a new attachment is either seen here, or detected later as a
-  // change of the volume's record.
-  const volume = await requireVolume(ctx, core, key.volume);
-  await core.records.fetch(ctx, volume.name);
-  const controller = runningController(core, volume);
-  return {
-    key: { attempt: key.attempt, volume: keyOf(volume) },
-    volume,
-    controller,
-    pausedOn: runningUser(core, volume) ?? controller,
-    pause: 'begun',
-    isMounted: false,
-    cost: null,
-    doneBytes: 0,
-  };
+  return new Attempt(ctx, core, plan).keep();
 }
 
 class Attempt {
@@ -136,25 +72,22 @@ class Attempt {
   readonly #over = new AbortController();
   readonly #core: Core;
   readonly #plan: AttemptPlan;
-  readonly #parts: readonly Part[];
+  #parts: readonly VolumeCapture[] = [];
   #isSaved = false;
 
-  constructor(ctx: Ctx, core: Core, plan: AttemptPlan, parts: readonly Part[]) {
+  constructor(ctx: Ctx, core: Core, plan: AttemptPlan) {
     this.#ctx = { ...ctx, signal: AbortSignal.any([ctx.signal, this.#over.signal]) };
     this.#core = core;
     this.#plan = plan;
-    this.#parts = parts;
   }
 
   async commit(): Promise<void> {
-    await this.#run((part, taken) => this.#commit(part, taken));
+    await this.#run((part, { createdAt, heldMs }) => part.commit({ ...this.#plan.label, createdAt }, heldMs));
     await this.#end();
   }
 
   async keep(): Promise<PrivateSnapshot> {
-    const { createdAt } = await this.#run(({ controller, key }) =>
-      this.#core.link.request(this.#ctx, controller, keepRoute, key),
-    );
+    const { createdAt } = await this.#run((part) => part.keep());
     return {
       takenAt: createdAt,
       copies: this.#parts.map(({ controller, key }) => ({ node: controller, key })),
@@ -165,8 +98,10 @@ class Attempt {
 
   /** After a success, the renewals go on until `#end`. */
   async #run(save: Save): Promise<Taken> {
+    const attempt = randomBytes(8).toString('hex');
+    this.#parts = await Promise.all(this.#plan.volumes.map((volume) => this.#findPart(volume, attempt)));
     for (const part of this.#parts) {
-      void this.#repeat(() => this.#renewPause(part));
+      void this.#repeat(() => part.renewPause());
       void this.#repeat(() => this.#renewCapture(part));
     }
     try {
@@ -179,16 +114,31 @@ class Attempt {
     }
   }
 
+  async #findPart(key: VolumeKey, attempt: string): Promise<VolumeCapture> {
+    const { kind, name } = this.#plan.label;
+    // Reads the volume before the attachment. So a new attachment is either seen here, or detected later as a
+    // change of the volume's record.
+    const volume = await requireVolume(this.#ctx, this.#core, key);
+    await this.#core.records.fetch(this.#ctx, volume.name);
+    const request = { attempt, name, isRoutine: kind === 'schedule', isUrgent: false };
+    return new VolumeCapture(this.#ctx, this.#core, volume, request);
+  }
+
   async #end(): Promise<void> {
     this.#over.abort();
-    await Promise.allSettled(this.#parts.map((part) => this.#cleanUp(part)));
+    await Promise.all(this.#parts.flatMap((part) => [part.cancelPause(), part.discard()]));
   }
 
   async #take(save: Save): Promise<Taken> {
     const parts = this.#parts;
-    const forAll = (some: readonly Part[], work: (part: Part) => Promise<unknown>) =>
+    const forAll = (some: readonly VolumeCapture[], work: (part: VolumeCapture) => Promise<unknown>) =>
       Promise.all(some.map(work));
-    await forAll(parts, (part) => this.#prepare(part));
+    await forAll(parts, async (part) => {
+      // The pause comes first, because its sync makes the cost exact.
+      await part.pause();
+      await part.prepare();
+      await part.measureData();
+    });
     const mounted = parts.filter(({ isMounted }) => isMounted);
     const unmounted = parts.filter(({ isMounted }) => !isMounted);
     this.#rejectLongHold(mounted);
@@ -196,55 +146,37 @@ class Attempt {
     await failPoint('before snapshot freeze');
     const [createdAt, frozenAtMs] = [new Date().toISOString(), performance.now()];
     void this.#repeat(this.#limitHold(mounted));
-    await forAll(mounted, (part) => this.#sendPauseAction(part, 'freeze'));
+    await forAll(mounted, (part) => part.freeze());
     await failPoint('after snapshot freeze');
-    await forAll(mounted, (part) => this.#capture(part));
-    await forAll(mounted, (part) => this.#endPause(part));
+    await forAll(mounted, (part) => part.capture());
+    await forAll(mounted, (part) => part.endPause());
     const heldMs = performance.now() - frozenAtMs;
     await failPoint('after snapshot thaw');
-    await forAll(mounted, (part) => this.#rejectIfAttachedAgain(part));
+    await forAll(mounted, (part) => part.rejectIfAttachedAgain());
 
     // Their data does not change, so no writer has to wait for their copies.
     await forAll(unmounted, async (part) => {
-      await this.#capture(part);
+      await part.capture();
       // A start that waits for the end of the pause attaches the volume at once.
-      await this.#rejectIfAttachedAgain(part);
-      await this.#endPause(part);
+      await part.rejectIfAttachedAgain();
+      await part.endPause();
     });
     await forAll(parts, (part) => save(part, { createdAt, heldMs: part.isMounted ? heldMs : 0 }));
     this.#isSaved = true;
     return { createdAt, heldMs };
   }
 
-  /** The pause comes first, because its sync makes the cost exact. */
-  async #prepare(part: Part): Promise<void> {
-    const { link } = this.#core;
-    const { kind, name } = this.#plan.label;
-    part.isMounted = await link.request(this.#ctx, part.pausedOn, beginPauseRoute, part.key);
-    part.pause = 'held';
-    const preparation = {
-      ...part.key,
-      name,
-      isRoutine: kind === 'schedule',
-      isMounted: part.isMounted,
-      isUrgent: false,
-    };
-    part.cost = await link.request(this.#ctx, part.controller, prepareRoute, preparation);
-    part.dataBytes =
-      (await link.request(this.#ctx, part.pausedOn, measureDataRoute, part.key.volume)) ?? undefined;
-  }
-
-  #rejectLongHold(mounted: readonly Part[]): void {
+  #rejectLongHold(mounted: readonly VolumeCapture[]): void {
     const { maxHoldMs = Infinity } = this.#plan;
     if (sumOf(mounted, ({ cost }) => cost?.holdMs ?? 0) <= maxHoldMs) return;
     const text = `the snapshot would hold the writers of ${namesOf(mounted)} for more than ${String(maxHoldMs / 1000)} s: ${this.#plan.consent}, or stop the containers first`;
     const [slowest] = mounted.toSorted((one, other) => (other.cost?.holdMs ?? 0) - (one.cost?.holdMs ?? 0));
-    const remedy = slowest?.cost ? remedyForLongHold(slowest.volume.name, slowest.cost) : '';
+    const remedy = slowest?.cost ? remedyForLongHold(slowest.name, slowest.cost) : '';
     throw new AppError('conflict', [text, remedy].filter(Boolean).join('. '));
   }
 
   /** Returns a check that rejects if the writers have waited for too long since this call. */
-  #limitHold(mounted: readonly Part[]): () => Promise<void> {
+  #limitHold(mounted: readonly VolumeCapture[]): () => Promise<void> {
     const { maxHoldMs = Infinity } = this.#plan;
     const stallMs = Math.max(STALL_MS, OVERRUN.factor * sumOf(mounted, ({ cost }) => cost?.holdMs ?? 0));
     const sinceMs = performance.now();
@@ -252,7 +184,7 @@ class Attempt {
     const giveUp = (why: string) =>
       Promise.reject(new AppError('conflict', `the snapshot of ${namesOf(mounted)} was given up, ${why}`));
     return async () => {
-      if (!mounted.some(({ pause }) => pause === 'held')) return;
+      if (!mounted.some(({ isHeld }) => isHeld)) return;
       const [doneBytes, atMs] = [sumOf(mounted, (part) => part.doneBytes), performance.now()];
       if (doneBytes > moved.doneBytes) moved = { doneBytes, atMs };
       if (atMs - sinceMs > OVERRUN.factor * maxHoldMs + OVERRUN.graceMs)
@@ -266,43 +198,9 @@ class Attempt {
     };
   }
 
-  async #capture({ controller, key }: Part): Promise<void> {
-    await this.#core.link.request(this.#ctx, controller, captureRoute, key);
-  }
-
-  async #endPause(part: Part): Promise<void> {
-    part.pause = 'ending';
-    await this.#sendPauseAction(part, 'end');
-    part.pause = 'ended';
-  }
-
-  async #rejectIfAttachedAgain({ volume }: Part): Promise<void> {
-    const now = await this.#core.records.fetchRecord(this.#ctx, volume.name);
-    if (now?.id !== volume.id || now.lastUse?.number !== volume.lastUse?.number)
-      throw new InterruptedError(volume.name, 'a container has started');
-  }
-
-  async #commit({ controller, dataBytes, key, volume }: Part, { createdAt, heldMs }: Taken): Promise<void> {
-    const fileSystemBytes = volume.formatted ? fileSystemBytesOf(volume) : 0;
-    const label = { ...this.#plan.label, createdAt, fileSystemBytes, dataBytes };
-    await this.#core.link.request(this.#ctx, controller, commitRoute, { ...key, label, heldMs });
-  }
-
-  async #sendPauseAction({ key, pausedOn }: Part, action: PauseAction, ctx = this.#ctx): Promise<void> {
-    await this.#core.link.request(ctx, pausedOn, pauseRoute, { ...key, action });
-  }
-
-  async #renewPause(part: Part): Promise<void> {
-    const isHeld = () => part.pause === 'held';
-    if (!isHeld()) return;
-    await this.#sendPauseAction(part, 'renew').catch((reason: unknown) => {
-      if (isHeld()) throw reason;
-    });
-  }
-
-  async #renewCapture(part: Part): Promise<void> {
+  async #renewCapture(part: VolumeCapture): Promise<void> {
     if (part.cost === null) return;
-    part.doneBytes = await this.#core.link.request(this.#ctx, part.controller, renewCaptureRoute, part.key);
+    await part.renewCapture();
     const totalBytes = sumOf(this.#parts, ({ cost, doneBytes }) => Math.max(cost?.copyBytes ?? 0, doneBytes));
     const doneBytes = sumOf(this.#parts, (one) => one.doneBytes);
     if (totalBytes > 0 && !this.#isSaved) this.#plan.progress(doneBytes, totalBytes);
@@ -319,21 +217,12 @@ class Attempt {
       });
     }
   }
-
-  /** Also runs after a cancellation, and while the plugin stops. */
-  async #cleanUp(part: Part): Promise<void> {
-    const ctx = withDeadline({ ...this.#ctx, signal: new AbortController().signal }, CLEAN_UP_MS);
-    await Promise.allSettled([
-      part.pause === 'ended' ? null : this.#sendPauseAction(part, 'cancel', ctx),
-      this.#core.link.request(ctx, part.controller, discardRoute, part.key),
-    ]);
-  }
 }
 
-function namesOf(parts: readonly Part[]): string {
-  return parts.map(({ volume }) => volume.name).join(', ');
+function namesOf(parts: readonly VolumeCapture[]): string {
+  return parts.map(({ name }) => name).join(', ');
 }
 
-function sumOf(parts: readonly Part[], read: (part: Part) => number): number {
+function sumOf(parts: readonly VolumeCapture[], read: (part: VolumeCapture) => number): number {
   return parts.reduce((sum, part) => sum + read(part), 0);
 }

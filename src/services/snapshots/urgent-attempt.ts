@@ -4,16 +4,13 @@
  * because a later one would be too late.
  *
  * INVARIANTS
- * - A capture counts only if its pause has held to its end, and no other host has attached the volume.
  * - No pause ends before all have begun, so the captures are of one point in time.
  * - For a volume that this host has in use, the freeze is requested before the event loop turns. So no other
  *   work of this process comes first, unless it is resizing that volume's balloon.
  * - It goes on while it makes progress, until a mount that waits for it would fail.
  */
 import { randomBytes } from 'node:crypto';
-import type { VolumeRecord } from '../../cluster/state/records.js';
-import { type Ctx, withDeadline } from '../../context.js';
-import { InterruptedError } from '../../dataplane/file-systems/freezer.js';
+import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { formatDuration } from '../../lib/duration.js';
 import { failPoint } from '../../lib/fail-points.js';
@@ -21,38 +18,12 @@ import { setTimeLimit } from '../../lib/overload.js';
 import { sleep, unlessAborted } from '../../lib/sleep.js';
 import { few } from '../../lib/text.js';
 import { requireVolume } from '../../volumes/lookup.js';
-import { fileSystemBytesOf } from '../../volumes/records/growth.js';
 import type { VolumeKey } from '../../volumes/records/volume-records.js';
 import { reservedError } from '../../volumes/volume-errors.js';
 import type { Core } from '../core.js';
-import { runningController, runningUser } from './hosts.js';
-import {
-  type AttemptKey,
-  beginPauseRoute,
-  captureRoute,
-  commitRoute,
-  discardRoute,
-  measureDataRoute,
-  type PauseAction,
-  pauseRoute,
-  prepareRoute,
-  renewCaptureRoute,
-} from './routes.js';
+import { VolumeCapture } from './capture.js';
 import { remedyForLongHold } from './schedule-limits.js';
 import type { UrgentRequest, UrgentSnapshot } from './snapshot-service.js';
-
-/** One volume of the snapshot. */
-interface Part {
-  readonly key: AttemptKey;
-  readonly controller: string;
-  /** The host that uses the volume, or else this one, where a container is about to mount it. */
-  readonly pausedOn: string;
-  isPaused: boolean;
-  isPrepared: boolean;
-  doneBytes: number;
-  /** As it was during the pause. */
-  volume: VolumeRecord;
-}
 
 /** Of MOUNT_TIMEOUT. A mount needs the rest for its own work. */
 const WAIT_SHARE = 0.8;
@@ -60,7 +31,6 @@ const RENEW_MS = 500;
 /** How long a commit waits for an operation that has reserved a volume, such as a backup. */
 const RESERVED_MS = 5 * 60_000;
 const RESERVED_POLL_MS = 200;
-const CLEAN_UP_MS = 3000;
 
 export class UrgentAttempt implements UrgentSnapshot {
   readonly released: Promise<void>;
@@ -71,7 +41,7 @@ export class UrgentAttempt implements UrgentSnapshot {
   readonly #request: UrgentRequest;
   readonly #id = randomBytes(8).toString('hex');
   readonly #createdAt = new Date().toISOString();
-  readonly #parts: Part[] = [];
+  readonly #parts: VolumeCapture[] = [];
   /** Aborts when the writers go on. */
   readonly #urgency = new AbortController();
   /** For the wait of a mount, and for the time without progress. */
@@ -88,7 +58,7 @@ export class UrgentAttempt implements UrgentSnapshot {
   }
 
   giveUp(why: string, volumes?: readonly string[]): void {
-    const held = this.#parts.filter(({ isPaused }) => isPaused).map(({ volume }) => volume.name);
+    const held = this.#parts.filter(({ isPaused }) => isPaused).map(({ name }) => name);
     if (this.#urgency.signal.aborted || volumes?.some((name) => held.includes(name)) === false) return;
     const names = few(held);
     this.#over.abort(new AppError('conflict', `the plugin gave up the snapshot of ${names}, because ${why}`));
@@ -108,11 +78,7 @@ export class UrgentAttempt implements UrgentSnapshot {
   async [Symbol.asyncDispose](): Promise<void> {
     this.#over.abort(new AppError('conflict', 'its snapshot was discarded too early'));
     await this.released;
-    const ctx = this.#cleanUpCtx();
-    const prepared = this.#parts.splice(0);
-    await Promise.allSettled(
-      prepared.map(({ controller, key }) => this.#core.link.request(ctx, controller, discardRoute, key)),
-    );
+    await Promise.all(this.#parts.splice(0).map((part) => part.discard()));
   }
 
   /** Never rejects: a failure becomes the reason of `#over`. */
@@ -133,8 +99,7 @@ export class UrgentAttempt implements UrgentSnapshot {
       this.#over.abort(AppError.from(reason));
       // A new container must not wait for the host that has failed to answer.
       urgency.abort();
-      const ctx = this.#cleanUpCtx();
-      await Promise.allSettled(this.#parts.map((part) => this.#sendPauseAction(part, 'cancel', ctx)));
+      await Promise.all(this.#parts.map((part) => part.cancelPause()));
     } finally {
       this.#heldMs = performance.now() - sinceMs;
       urgency.abort();
@@ -161,40 +126,17 @@ export class UrgentAttempt implements UrgentSnapshot {
   }
 
   async #hold(key: VolumeKey): Promise<void> {
-    const core = this.#core;
-    const volume = await requireVolume(this.#ctx, core, key);
-    const part: Part = {
-      key: { attempt: this.#id, volume: key },
-      controller: runningController(core, volume),
-      pausedOn: runningUser(core, volume) ?? core.node,
-      isPaused: true,
-      isPrepared: false,
-      doneBytes: 0,
-      volume,
-    };
+    const volume = await requireVolume(this.#ctx, this.#core, key);
+    const request = { attempt: this.#id, name: this.#request.name, isRoutine: false, isUrgent: true };
+    const part = new VolumeCapture(this.#ctx, this.#core, volume, request);
     this.#parts.push(part);
-    const isMounted = await this.#step(
-      core.link.request(this.#ctx, part.pausedOn, beginPauseRoute, part.key),
-    );
-    if (isMounted) await this.#step(this.#sendPauseAction(part, 'freeze'));
+    await this.#step(part.pause());
+    if (part.isMounted) await this.#step(part.freeze());
   }
 
-  async #capture(part: Part): Promise<void> {
-    const { link, records } = this.#core;
-    const { controller, key, pausedOn } = part;
-    const { name } = key.volume;
-    const preparation = {
-      ...key,
-      name: this.#request.name,
-      isRoutine: false,
-      isMounted: false,
-      isUrgent: true,
-    };
-    const [cost] = await Promise.all([
-      this.#step(link.request(this.#ctx, controller, prepareRoute, preparation)),
-      records.fetch(this.#ctx, name),
-    ]);
-    part.isPrepared = true;
+  async #capture(part: VolumeCapture): Promise<void> {
+    const { name } = part;
+    const [cost] = await Promise.all([this.#step(part.prepare()), part.confirmUser()]);
     // A copy that ends early has delayed the update for nothing, and its estimate is rough.
     const maxCopyMs = this.#limitMs / 2;
     if (cost.holdMs > maxCopyMs)
@@ -202,32 +144,17 @@ export class UrgentAttempt implements UrgentSnapshot {
         'conflict',
         `a snapshot of volume ${name} would delay the update for more than ${formatDuration(maxCopyMs)}. ${remedyForLongHold(name, cost)}`,
       );
-    part.volume = await requireVolume(this.#ctx, this.#core, key.volume);
-    const isUsedElsewhere = (records.usedBy(part.volume) ?? pausedOn) !== pausedOn;
-    await this.#step(link.request(this.#ctx, controller, captureRoute, key));
-    const now = await records.fetchRecord(this.#ctx, name);
-    if (isUsedElsewhere || now?.id !== key.volume.id || now.lastUse?.number !== part.volume.lastUse?.number)
-      throw new InterruptedError(name, 'a container has started on another host');
-    await this.#step(this.#sendPauseAction(part, 'end'));
-    part.isPaused = false;
+    await this.#step(part.capture());
+    await part.rejectIfAttachedAgain();
+    await this.#step(part.endPause());
   }
 
-  async #commit(part: Part): Promise<void> {
-    const { link } = this.#core;
-    const { controller, key, pausedOn, volume } = part;
+  async #commit(part: VolumeCapture): Promise<void> {
     const { name, project } = this.#request;
-    const dataBytes = (await link.request(this.#ctx, pausedOn, measureDataRoute, key.volume)) ?? undefined;
-    await this.#awaitUnreserved(key.volume.name);
-    const label = {
-      name,
-      kind: 'project' as const,
-      project,
-      operation: this.#id,
-      createdAt: this.#createdAt,
-      fileSystemBytes: volume.formatted ? fileSystemBytesOf(volume) : 0,
-      dataBytes,
-    };
-    await link.request(this.#ctx, controller, commitRoute, { ...key, label, heldMs: this.#heldMs });
+    await part.measureData();
+    await this.#awaitUnreserved(part.name);
+    const createdAt = this.#createdAt;
+    await part.commit({ name, kind: 'project', project, operation: this.#id, createdAt }, this.#heldMs);
   }
 
   /** An operation such as a move counts on the snapshots that the volume had when it began. */
@@ -248,36 +175,24 @@ export class UrgentAttempt implements UrgentSnapshot {
     for (;;) {
       await sleep(RENEW_MS, ended);
       if (ended.aborted) return;
-      const paused = this.#parts.filter(({ isPaused }) => isPaused);
-      await Promise.allSettled(paused.map((part) => this.#sendPauseAction(part, 'renew')));
+      await Promise.allSettled(this.#parts.map((part) => part.renewPause()));
     }
   }
 
   async #renewCaptures(): Promise<void> {
     const { signal } = this.#ctx;
-    const renew = async (part: Part) => {
-      const doneBytes = await this.#core.link.request(
-        this.#ctx,
-        part.controller,
-        renewCaptureRoute,
-        part.key,
-      );
-      if (doneBytes > part.doneBytes) this.#noteProgress();
-      part.doneBytes = doneBytes;
+    const renew = async (part: VolumeCapture) => {
+      const { doneBytes } = part;
+      await part.renewCapture();
+      if (part.doneBytes > doneBytes) this.#noteProgress();
     };
     for (;;) {
       await sleep(RENEW_MS, signal);
       if (signal.aborted) return;
-      await Promise.all(this.#parts.filter(({ isPrepared }) => isPrepared).map(renew)).catch(
-        (reason: unknown) => {
-          this.#over.abort(reason);
-        },
-      );
+      await Promise.all(this.#parts.map(renew)).catch((reason: unknown) => {
+        this.#over.abort(reason);
+      });
     }
-  }
-
-  async #sendPauseAction({ key, pausedOn }: Part, action: PauseAction, ctx = this.#ctx): Promise<void> {
-    await this.#core.link.request(ctx, pausedOn, pauseRoute, { ...key, action });
   }
 
   /** Limits the wait of a call of Docker that has begun at this time. */
@@ -297,10 +212,5 @@ export class UrgentAttempt implements UrgentSnapshot {
     this.#cancelStallLimit = setTimeLimit(() => {
       this.giveUp(`it had made no progress for ${formatDuration(this.#limitMs)}: check the disk of its pool`);
     }, this.#limitMs);
-  }
-
-  /** Cleaning up also runs after a failure, and while the plugin stops. */
-  #cleanUpCtx(): Ctx {
-    return withDeadline({ ...this.#ctx, signal: new AbortController().signal }, CLEAN_UP_MS);
   }
 }
