@@ -484,7 +484,6 @@ export const parts: readonly Part[] = [
       'src/volumes/space/',
       'plugin/roles/',
       'docs/undo.md',
-      'docs/rollback.md',
     ],
     steps: [
       folder('undo'),

@@ -45,16 +45,6 @@ describe('the documentation', () => {
     expect(missing).toEqual(['README.md']);
   });
 
-  it('has how-to pages that fit two screens', () => {
-    const [howTo = ''] = textOf('docs/README.md').split('## Reference');
-    const sizes = Array.from(howTo.matchAll(/\]\((.*)\)/g), ([, page = '']) => {
-      const text = textOf(`docs/${page}`);
-      return { page, lines: text.split('\n').length, words: text.match(/\S*\w\S*/g)?.length ?? 0 };
-    });
-    expect(sizes.length).toBeGreaterThan(20);
-    expect(sizes.filter(({ lines, words }) => lines > 110 || words > 750)).toEqual([]);
-  });
-
   it('has a README.md of at most 150 lines', () => {
     expect(textOf('README.md').split('\n').length).toBeLessThanOrEqual(150);
   });

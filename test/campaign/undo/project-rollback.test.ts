@@ -49,7 +49,7 @@ describe.skipIf(whyNoConda !== null)('the rollback of a project', () => {
 
   it('shows its plan, and changes nothing without an answer', async () => {
     const before = await containers();
-    const { code, stdout } = await shop.try(blockOf('rollback', 'shop --dry-run'));
+    const { code, stdout } = await shop.try(blockOf('undo', 'shop --dry-run'));
     expect(code).toBe(2);
     expect(stdout.match(/^sets aside .* shop_data, \/srv\/shop\/config$/gm)).toHaveLength(2);
     expect(JSON.parse(await shop.run(`${ROLLBACK} --dry-run --format json`)) as RollbackPlan).toMatchObject({
@@ -63,7 +63,7 @@ describe.skipIf(whyNoConda !== null)('the rollback of a project', () => {
   });
 
   it('takes back only the containers and files, and returns from there', async () => {
-    const printed = await shop.run(`${blockOf('rollback', 'shop --keep-data').trim()} --yes`);
+    const printed = await shop.run(`${blockOf('undo', 'shop --keep-data').trim()} --yes`);
     expect(await host.ok('inspect', '--format', '{{.State.Health.Status}}', 'shop-db-1')).toBe('healthy');
     expect(await read()).toBe('1 1 cake dark');
     const before = await containers();
@@ -102,7 +102,7 @@ describe.skipIf(whyNoConda !== null)('the rollback of a project', () => {
     await shop.run('docker openebs snapshot create -p shop emptied --yes; docker kill shop-worker-1');
     await shop.run('echo "# edited" >>compose.yaml');
     const before = await containers();
-    const printed = await shop.run(`${blockOf('rollback', 'shop --data-only').trim()} --yes`);
+    const printed = await shop.run(`${blockOf('undo', 'shop --data-only').trim()} --yes`);
     expect(printed).toMatch(/^skipped +emptied /m);
     expect(await read()).toBe('1 1 jam light');
     await shop.inside('worker', 'test -s /data/photos');

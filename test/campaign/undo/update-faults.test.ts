@@ -264,7 +264,7 @@ describe.skipIf(whyNoConda !== null)('a protected project', () => {
   });
 
   it('follows the option updates, and leaves no pin after unprotect', async () => {
-    const [ten = '', none = ''] = blockOf('updates', 'updates=10').split('\n');
+    const [ten = '', none = ''] = blockOf('undo', 'updates=10').split('\n');
     await shop.run(`${none} --yes`);
     const before = await updatesOf(host, 'shop');
     await pull();
