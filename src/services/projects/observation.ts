@@ -8,7 +8,7 @@ import { labelsOf, PROJECT_LABEL } from '../../docker/container-labels.js';
 import { AppError } from '../../errors.js';
 import type { PathMount } from '../../volumes/paths/list.js';
 import type { Core } from '../core.js';
-import { UPDATE_MS } from './updates/changes.js';
+import { UPDATE_MS } from './updates/rule.js';
 import type { Deployment } from './model/deployment.js';
 import type { ProjectObjects, SavedVolume } from './model/definition.js';
 import {

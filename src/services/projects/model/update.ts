@@ -8,7 +8,7 @@ const newContainerShape = z.object({
   service: z.string(),
   /** The ID of its image. */
   image: z.string(),
-  /** A hash of its configuration (updates/changes.ts). */
+  /** A hash of its configuration (updates/rule.ts). */
   configuration: z.string(),
   /** True for a container of `compose run`. */
   isOneOff: z.boolean(),

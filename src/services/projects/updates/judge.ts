@@ -18,7 +18,7 @@ import { repositoryOf } from '../observation.js';
 import type { ProjectLocks } from '../project-locks.js';
 import { keptUpdatesOf } from '../model/kept-updates.js';
 import { PROJECT_SNAPSHOT } from '../snapshots/snapshot-kind.js';
-import { continues, describeContainer, digestOfFiles, isChanged, isRoutine } from './changes.js';
+import { continues, describeContainer, digestOfFiles, isChanged, isRoutine } from './rule.js';
 import type { EarlySnapshot, Started } from './early-snapshot.js';
 import { type Captured, commitCaptures, savePending } from './snapshots.js';
 

@@ -27,7 +27,7 @@ import { repositoryOf } from '../observation.js';
 import type { ProjectLocks } from '../project-locks.js';
 import { keptUpdatesOf } from '../model/kept-updates.js';
 import { removeOldUpdates } from '../snapshots/retention.js';
-import { settledContainers } from './changes.js';
+import { settledContainers } from './rule.js';
 import { EarlySnapshot } from './early-snapshot.js';
 import { UpdateImages } from './images.js';
 import { UpdateJudge } from './judge.js';
