@@ -18,6 +18,7 @@ import { RecentMap } from '../../../lib/recent-map.js';
 import { WorkQueue } from '../../../lib/work-queue.js';
 import type { ProjectDeps } from '../deps.js';
 import { stateUpTo } from '../rollback/target.js';
+import { openUpdate } from '../snapshots/history.js';
 import type { ProjectRecords } from '../hosts/records.js';
 import type { FailedContainer, ProjectFailure } from '../model/failure.js';
 import { CRASH_MEMORY_MS, type Crash, judgeContainer, type Verdict } from './faults.js';
@@ -27,8 +28,6 @@ const DEBOUNCE_MS = 1000;
 const RECHECK_MS = 5000;
 /** After a boot, all containers start at once, and many fail until their database is up. */
 const BOOT_MS = 3 * 60_000;
-/** An update is the likely cause of a failure for this long. */
-const AFTER_UPDATE_MS = 24 * 3_600_000;
 /** An exit this soon after a signal is its effect. */
 const SIGNAL_MS = 10_000;
 const MAX_RECORDED_CONTAINERS = 5;
@@ -177,11 +176,9 @@ export class HealthWatch {
     );
   }
 
-  /** A later rollback or snapshot by hand shows that the user has dealt with an update. */
   async #lastUpdate(project: string): Promise<ProjectFailure['update']> {
     const { manifests } = await this.#deps.store.outlines(project);
-    const last = manifests.findLast(({ kind }) => kind !== 'schedule');
-    const isRecent = last?.kind === 'update' && Date.now() - Date.parse(last.createdAt) <= AFTER_UPDATE_MS;
-    return isRecent ? stateUpTo(manifests, last)?.name : undefined;
+    const update = openUpdate(manifests, Date.now());
+    return update && stateUpTo(manifests, update)?.name;
   }
 }

@@ -47,6 +47,23 @@ export function sinceRollback<Snapshot extends Step>(snapshots: readonly Snapsho
   return snapshots.slice(snapshots.findLastIndex((one) => takesBack(one, 'software')) + 1);
 }
 
+/** Returns the last snapshot that a person has caused: by hand, by an update or by a rollback. */
+export function lastStep<Snapshot extends Step>(snapshots: readonly Snapshot[]): Snapshot | undefined {
+  return snapshots.findLast(({ kind }) => kind !== 'schedule');
+}
+
+/**
+ * Returns the update that a fault of today may come from. A rollback, a snapshot by hand or a day without
+ * either shows that the user has dealt with it.
+ */
+export function openUpdate<Snapshot extends Step & Pick<Point, 'createdAt'>>(
+  snapshots: readonly Snapshot[],
+  nowMs: number,
+): Snapshot | undefined {
+  const last = lastStep(snapshots);
+  return last?.kind === 'update' && nowMs - Date.parse(last.createdAt) <= DAY_MS ? last : undefined;
+}
+
 /** True if the new containers of an update may have written to its data, or if it has none. */
 export function isLate({ update }: Pick<Point, 'update'>): boolean {
   return update?.isLate === true;
@@ -58,7 +75,7 @@ export function isLate({ update }: Pick<Point, 'update'>): boolean {
  */
 export function isMidUpdate(snapshots: readonly Point[], snapshot: Point): boolean {
   if (snapshot.kind !== 'schedule') return false;
-  const last = snapshots.slice(0, snapshots.indexOf(snapshot)).findLast(({ kind }) => kind !== 'schedule');
+  const last = lastStep(snapshots.slice(0, snapshots.indexOf(snapshot)));
   if (last?.kind !== 'update' || last.version !== snapshot.version) return false;
   return Date.parse(snapshot.createdAt) - Date.parse(last.createdAt) <= RECENT_MS;
 }

@@ -14,6 +14,7 @@ import { rollbackCommand } from '../rollback/command.js';
 import { describeRolledBack } from '../rollback/rollback-kind.js';
 import { defaultSnapshot } from '../rollback/target.js';
 import type { Outline } from '../store.js';
+import { openUpdate } from './history.js';
 import { UsabilityCheck } from './usability.js';
 
 /** The problems of one project, and what they depend on. */
@@ -32,7 +33,6 @@ interface Kept extends Found {
   readonly records: readonly unknown[];
 }
 
-const FAILED_UPDATE_MS = 24 * 3_600_000;
 /** How long a request waits for the hosts and pools of the volumes. */
 export const CHECK_MS = 4000;
 /**
@@ -130,7 +130,6 @@ async function problemsOf(
     await read(snapshots.findLast(({ kind }) => kind === 'rollback')),
   ].filter((manifest) => manifest !== null);
   const checked = await Promise.all(reliedOn.map(async (one) => [one, await check.of(one)] as const));
-  const last = snapshots.findLast(({ kind }) => kind !== 'schedule');
   // A failover leaves the snapshots here. Nothing that a user does on the new host would end their problem.
   const isHere = (await store.findState(project).catch(() => true)) !== null;
   const ofFiles = damaged.map((name): ProjectProblem => ({
@@ -143,7 +142,7 @@ async function problemsOf(
   return {
     problems: [
       ...rollbackProblems(interruption),
-      ...updateProblems(last?.kind === 'update' && isHere ? await read(last) : null),
+      ...updateProblems(isHere ? await read(openUpdate(snapshots, Date.now())) : null),
       ...checked.flatMap(([manifest, usability]) => snapshotProblems(manifest, usability)),
       ...ofFiles,
     ],
@@ -152,10 +151,8 @@ async function problemsOf(
   };
 }
 
-/** A rollback, a snapshot by hand or the next update ends it, and so does a day without any of them. */
 function updateProblems(last: Manifest | null): ProjectProblem[] {
-  if (last?.update?.failure === undefined || Date.now() - Date.parse(last.createdAt) > FAILED_UPDATE_MS)
-    return [];
+  if (last?.update?.failure === undefined) return [];
   const { createdAt, project, update } = last;
   const what = `the update of ${few(update.services)} at ${createdAt} has no snapshot of its data: ${last.update.failure}`;
   const todo =

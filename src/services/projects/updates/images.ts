@@ -18,7 +18,7 @@ import type { ProjectDeps } from '../deps.js';
 import { keepImage, keepImages, releaseImages } from '../snapshots/kept-images.js';
 import type { Definition } from '../model/definition.js';
 import { keptUpdatesOf } from '../model/kept-updates.js';
-import { isRunningState, settledContainers } from './rule.js';
+import { isRunningState, settledContainers } from './former-containers.js';
 
 const PREFIX = 'openebs-undo-';
 /** A container that only restarts needs no pin. */

@@ -1,6 +1,6 @@
 /**
- * Judges each new container of a protected project: it is no update, the beginning of one, or a part of the
- * last one. It writes the manifests of updates.
+ * Collects the facts about each new container of a protected project, applies the rule (rule.ts), and writes
+ * the manifests of updates.
  */
 import type { Ctx } from '../../../context.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';
@@ -12,14 +12,22 @@ import { noteEvent } from '../snapshots/events.js';
 import { type Definition, ownVolumeNames } from '../model/definition.js';
 import type { Deployment } from '../model/deployment.js';
 import { existingDirectories, type Manifest } from '../model/manifest.js';
-import type { NewContainer, Update } from '../model/update.js';
 import { PROJECT_GATHERING, PROJECT_MOVE } from '../move/plan.js';
 import { repositoryOf } from '../observation.js';
 import type { ProjectLocks } from '../project-locks.js';
 import { keptUpdatesOf } from '../model/kept-updates.js';
 import { PROJECT_SNAPSHOT } from '../snapshots/snapshot-kind.js';
-import { continues, describeContainer, digestOfFiles, isChanged, isRoutine } from './rule.js';
 import type { EarlySnapshot, Started } from './early-snapshot.js';
+import {
+  beginUpdate,
+  type Change,
+  type Circumstances,
+  describeContainer,
+  digestOfFiles,
+  isChanged,
+  isRoutine,
+  joinLastUpdate,
+} from './rule.js';
 import { type Captured, commitCaptures, savePending } from './snapshots.js';
 
 /** Some new containers of a project. */
@@ -34,10 +42,7 @@ export interface Creation {
   readonly earlySnapshots: readonly EarlySnapshot[];
 }
 
-interface Changed extends Started {
-  readonly reference: string;
-  readonly described: NewContainer;
-}
+type Changed = Change & Started;
 
 /** While any other operation of the project runs, its new containers are the plugin's own work. */
 const KINDS_WITHOUT_NEW_CONTAINERS = [PROJECT_SNAPSHOT, PROJECT_MOVE, PROJECT_GATHERING];
@@ -143,22 +148,17 @@ export class UpdateJudge {
     );
     await early?.released;
     const writers = early ? [...changed, ...unjudgedOf(early)] : changed;
-    const files = digestOfFiles(creation.deployment);
-    const last = manifests.findLast(({ kind }) => kind !== 'schedule');
-    const isLate = early?.isLateFor(writers) ?? true;
-    if (last?.update && last.state !== 'removing') {
-      const isSameSnapshot = last.name === early?.name;
-      if (isSameSnapshot || this.#continues(last.update, changed, files)) {
-        const update = { ...last.update, isLate: last.update.isLate || (isSameSnapshot && isLate) };
-        if (await store.saveIfStill(last.state, { ...last, update: withContainers(update, changed) }))
-          return true;
-      }
-    }
-    const isMigrated = last?.update !== undefined && hasMigratedWith(last.update, changed, stored);
-    const update = withContainers(
-      { services: [], isLate: isLate || isMigrated, containers: [], noticedAt: '', files },
-      changed,
-    );
+    const circumstances: Circumstances = {
+      changes: changed,
+      files: digestOfFiles(creation.deployment),
+      former: stored,
+      manifests,
+      snapshot: early && { name: early.name, isLate: early.isLateFor(writers) },
+      nowMs: Date.now(),
+    };
+    const joined = joinLastUpdate(circumstances);
+    if (joined && (await store.saveIfStill(joined.state, joined))) return true;
+    const update = beginUpdate(circumstances);
     const former = early?.former ?? stored;
     const { name } = await savePending(ctx, this.#deps, { former, update, early, manifests });
     if (early) this.#captured.set(`${project}@${name}`, { early, containers: writers });
@@ -183,8 +183,8 @@ export class UpdateJudge {
       const startedAtMs = Date.parse(inspected?.State.StartedAt ?? '');
       changed.push({
         id,
-        reference: image.reference,
         described,
+        pulledAtMs: this.#pulls.get(repositoryOf(image.reference)) ?? 0,
         startedAtMs: startedAtMs > 0 ? startedAtMs : NaN,
       });
     }
@@ -195,30 +195,4 @@ export class UpdateJudge {
     const running = await this.#projectLocks.running(ctx, project);
     return running !== undefined && !KINDS_WITHOUT_NEW_CONTAINERS.includes(running.kind);
   }
-
-  #continues(update: Update, changed: readonly Changed[], files: string): boolean {
-    const isNewer = ({ reference }: Changed) =>
-      (this.#pulls.get(repositoryOf(reference)) ?? 0) > Date.parse(update.noticedAt);
-    return continues(update, {
-      containers: changed.map(({ described }) => described),
-      files,
-      newerImages: changed.filter(isNewer).map(({ described }) => described.image),
-      nowMs: Date.now(),
-    });
-  }
-}
-
-/** True if a migration has run one of the new images, too long ago to count as the same update. */
-function hasMigratedWith({ containers }: Update, changed: readonly Changed[], stored: Definition): boolean {
-  const isNew = (image: string) => !stored.containers.some((one) => one.image.id === image);
-  return containers.some(
-    ({ image, isOneOff }) =>
-      isOneOff && isNew(image) && changed.some(({ described }) => described.image === image),
-  );
-}
-
-function withContainers(update: Update, changed: readonly Changed[]): Update {
-  const containers = [...update.containers, ...changed.map(({ described }) => described)];
-  const services = [...new Set(containers.map(({ service }) => service))];
-  return { ...update, services, containers, noticedAt: new Date().toISOString() };
 }

@@ -1,8 +1,9 @@
 /**
- * Decides which new containers are an update, and where one ends. These functions only read their arguments.
+ * The rule that docs/undo.md gives under "What an update is": which new containers are an update, and where
+ * one ends. These functions only read their arguments.
  */
 import { hash } from 'node:crypto';
-import { DEPENDS_ON_LABEL, labelsOf } from '../../../docker/container-labels.js';
+import { labelsOf } from '../../../docker/container-labels.js';
 import { mountsOf, usedContainersOf } from '../../../docker/container-spec.js';
 import { HASH_LABEL, type SavedContainer } from '../../../docker/saved-container.js';
 import { isAnonymousVolume } from '../../../lib/anonymous-volumes.js';
@@ -11,15 +12,13 @@ import type { Definition } from '../model/definition.js';
 import type { Deployment } from '../model/deployment.js';
 import type { Manifest } from '../model/manifest.js';
 import type { NewContainer, Update } from '../model/update.js';
+import { lastStep } from '../snapshots/history.js';
+import { settledContainers } from './former-containers.js';
 
 /** Compose can wait this long for a health check between two containers of an update. */
 export const UPDATE_MS = 5 * 60_000;
 /** A migration by `compose run` can take this long before the `up` that belongs to it. */
 const AFTER_ONE_OFF_MS = 60 * 60_000;
-
-const NUMBER_LABEL = 'com.docker.compose.container-number';
-/** Compose gives a container this prefix until it has removed the one that it replaces. */
-const TEMPORARY_PREFIX = /^[0-9a-f]{12}_/;
 
 const digestOf = (value: unknown) => hash('sha256', JSON.stringify(value)).slice(0, 16);
 
@@ -73,37 +72,82 @@ function isSame(one: NewContainer, other: NewContainer): boolean {
   return one.service === service && one.image === image && one.configuration === configuration;
 }
 
-/** What has happened around some changed containers. */
+/** A container that `isChanged`, or a one-off that is not routine. */
+export interface Change {
+  readonly described: NewContainer;
+  /** When an image of its repository was last pulled or built, in ms since 1970. 0 if that is not known. */
+  readonly pulledAtMs: number;
+}
+
+/** Some changes that were noticed together, and what has happened before them. */
 export interface Circumstances {
-  readonly containers: readonly NewContainer[];
+  readonly changes: readonly Change[];
   /** As in `Update`. */
   readonly files: string;
-  /** The IDs of their images that were pulled or built after the last container of the earlier update. */
-  readonly newerImages: readonly string[];
+  readonly former: Definition;
+  /** The oldest is first. */
+  readonly manifests: readonly Manifest[];
+  /** The name of the snapshot that was taken when Docker reported them, and whether it came too late. */
+  readonly snapshot: { readonly name: string; readonly isLate: boolean } | undefined;
   readonly nowMs: number;
 }
 
+/** Returns the manifest of the last update with the changes added, or null if they begin a new update. */
+export function joinLastUpdate(circumstances: Circumstances): Manifest | null {
+  const { manifests, snapshot } = circumstances;
+  const last = lastStep(manifests);
+  if (last?.update === undefined || last.state === 'removing') return null;
+  const isSameSnapshot = last.name === snapshot?.name;
+  if (!isSameSnapshot && !continues(last.update, circumstances)) return null;
+  const isLate = last.update.isLate || (isSameSnapshot && snapshot.isLate);
+  return { ...last, update: withChanges({ ...last.update, isLate }, circumstances) };
+}
+
+/** Returns the update that begins with the changes. */
+export function beginUpdate(circumstances: Circumstances): Update {
+  const { files, snapshot } = circumstances;
+  const isLate = snapshot === undefined || snapshot.isLate || hasMigratedEarlier(circumstances);
+  return withChanges({ services: [], isLate, containers: [], noticedAt: '', files }, circumstances);
+}
+
 /**
- * True if the containers belong to an earlier update, such as `up` after `run migrate`. A second snapshot
- * would have a mix of both versions, and a rollback would choose it.
+ * True if the changes belong to an earlier update, such as `up` after `run migrate`. A second snapshot would
+ * have a mix of both versions, and a rollback would choose it.
  */
-export function continues(update: Update, { containers, files, newerImages, nowMs }: Circumstances): boolean {
-  const pauseMs = nowMs - Date.parse(update.noticedAt);
+function continues(update: Update, { changes, files, nowMs }: Circumstances): boolean {
+  const noticedAtMs = Date.parse(update.noticedAt);
+  const pauseMs = nowMs - noticedAtMs;
   const limitMs = update.containers.at(-1)?.isOneOff === true ? AFTER_ONE_OFF_MS : UPDATE_MS;
-  const replacesOwn = (next: NewContainer) =>
+  const replacesOwn = ({ described: next }: Change) =>
     update.containers.some(
       (one) =>
         one.service === next.service &&
         (one.isOneOff || next.isOneOff ? one.image !== next.image : !isSame(one, next)),
     );
-  const hasNewImage = newerImages.some((id) => !update.containers.some(({ image }) => image === id));
+  const hasNewerImage = ({ described, pulledAtMs }: Change) =>
+    pulledAtMs > noticedAtMs && !update.containers.some(({ image }) => image === described.image);
   return (
     pauseMs >= 0 &&
     pauseMs < limitMs &&
     files === update.files &&
-    !hasNewImage &&
-    !containers.some(replacesOwn)
+    !changes.some(hasNewerImage) &&
+    !changes.some(replacesOwn)
   );
+}
+
+/** True if a migration has run one of the new images, too long ago to count as the same update. */
+function hasMigratedEarlier({ changes, former, manifests }: Circumstances): boolean {
+  const isNew = (image: string) => !former.containers.some((one) => one.image.id === image);
+  return (lastStep(manifests)?.update?.containers ?? []).some(
+    ({ image, isOneOff }) =>
+      isOneOff && isNew(image) && changes.some(({ described }) => described.image === image),
+  );
+}
+
+function withChanges(update: Update, { changes, nowMs }: Circumstances): Update {
+  const containers = [...update.containers, ...changes.map(({ described }) => described)];
+  const services = [...new Set(containers.map(({ service }) => service))];
+  return { ...update, services, containers, noticedAt: new Date(nowMs).toISOString() };
 }
 
 /**
@@ -112,53 +156,4 @@ export function continues(update: Update, { containers, files, newerImages, nowM
 export function digestOfFiles({ files }: Deployment): string {
   const own = files.filter(({ mount }) => mount === undefined);
   return digestOf(own.map(({ copy, path }) => `${path} ${copy?.base64 ?? ''}`).toSorted());
-}
-
-/**
- * Returns the containers of a definition without those that Compose was about to replace when it was read,
- * and with the names that their successors get.
- */
-export function settledContainers({ containers }: Pick<Definition, 'containers'>): SavedContainer[] {
-  const finalName = ({ name, spec }: SavedContainer) =>
-    NUMBER_LABEL in labelsOf(spec) ? name.replace(TEMPORARY_PREFIX, '') : name;
-  const successors = new Set(containers.filter((one) => finalName(one) !== one.name).map(finalName));
-  return containers
-    .filter(({ name }) => !successors.has(name))
-    .map((one) => ({ ...one, name: finalName(one) }));
-}
-
-/**
- * Returns the containers that a rollback of the update creates. The updater may have stopped or removed any
- * of them already, so those that it has touched count as running, unless they are jobs or have a profile.
- * @param states of the containers that exist now, by ID
- */
-export function formerContainers(
-  former: Definition,
-  changed: readonly NewContainer[],
-  states: ReadonlyMap<string, string>,
-): SavedContainer[] {
-  const containers = settledContainers(former);
-  const services = former.deployment.contents?.services ?? [];
-  return containers.map((container) => {
-    const { id, service } = container;
-    const state = states.get(id);
-    const isReplaced = changed.some((one) => one.service === service && !one.isOneOff);
-    const hasProfile = services.some(({ name, profiles }) => name === service && profiles.length > 0);
-    const isTouched = isReplaced || ((state === undefined || container.wasRunning) && !hasProfile);
-    const wasRunning = isRunningState(state) || (isTouched && !isJob(service, containers));
-    return { ...container, wasRunning };
-  });
-}
-
-/** True for the state of a listed container that no prune removes. */
-export function isRunningState(state: string | undefined): boolean {
-  return ['running', 'paused', 'restarting'].includes(state ?? '');
-}
-
-function isJob(service: string, containers: readonly SavedContainer[]): boolean {
-  return containers.some(({ spec }) =>
-    asText(labelsOf(spec)[DEPENDS_ON_LABEL])
-      .split(',')
-      .some((entry) => entry.startsWith(`${service}:service_completed_successfully`)),
-  );
 }

@@ -19,7 +19,7 @@ import type { DirectoryCopies } from '../places/small-directories.js';
 import { removeParts } from '../snapshots/removal.js';
 import { findDeletedVolume } from '../snapshots/usability.js';
 import { knownVolume } from '../snapshots/volume-operations.js';
-import { formerContainers } from './rule.js';
+import { formerContainers } from './former-containers.js';
 import type { CommittedCopies, EarlySnapshot, Started } from './early-snapshot.js';
 
 export const NAME_PREFIX = 'update-';

@@ -26,8 +26,9 @@ import type { Project } from '../model/project.js';
 import { repositoryOf } from '../observation.js';
 import type { ProjectLocks } from '../project-locks.js';
 import { keptUpdatesOf } from '../model/kept-updates.js';
+import { lastStep } from '../snapshots/history.js';
 import { removeOldUpdates } from '../snapshots/retention.js';
-import { settledContainers } from './rule.js';
+import { settledContainers } from './former-containers.js';
 import { EarlySnapshot } from './early-snapshot.js';
 import { UpdateImages } from './images.js';
 import { UpdateJudge } from './judge.js';
@@ -295,7 +296,7 @@ export class Updates {
     if (missedUntilMs === null) return;
     const name = project.definition.project;
     // A job from before the last update has run images that the project no longer has.
-    const last = (await store.list(name)).manifests.findLast(({ kind }) => kind !== 'schedule');
+    const last = lastStep((await store.list(name)).manifests);
     const sinceMs = last ? Date.parse(last.update?.noticedAt ?? last.createdAt) : 1000;
     const untilMs = Math.min(missedUntilMs, Date.now());
     const filters = { ...projectFilter(name), type: ['container'], event: ['create'] };
