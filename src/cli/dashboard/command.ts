@@ -5,7 +5,7 @@
 import { hostname } from 'node:os';
 import { hostPort, isLoopback } from '../../lib/addresses.js';
 import { newSecret } from '../../lib/secrets.js';
-import { exitCodes, Failure, printLines, type Run } from '../command.js';
+import { type CommandContext, exitCodes, Failure, printLines, type Run } from '../command.js';
 import { span } from '../output/table.js';
 import { createApi } from './api.js';
 import type { ListenAddress } from './options.js';
@@ -36,12 +36,12 @@ export const runDashboard: Run<DashboardOptions, null> = async ({ options }, con
       secretFile: secretFile ?? SERVICE_SECRET_FILE,
     };
     checkOptions(settings);
+    await requirePlugin(context);
     const output = await installService(settings);
     return { ...output, notes: [...(output.notes ?? []), ...warningsOn(settings, settings.listen.port)] };
   }
   checkOptions(options);
-  // Without the plugin, or without the right to ask it, the link would lead to an error.
-  await context.admin.get('/v1/health');
+  await requirePlugin(context);
   const secret = secretFile === undefined ? newSecret() : await readSecretFile(secretFile);
   const { url, port, ended } = await serveDashboard({
     api: createApi(context),
@@ -74,6 +74,11 @@ export const runDashboard: Run<DashboardOptions, null> = async ({ options }, con
     notes: [`The dashboard has ended after ${span(idle / 1000)} without a visitor.`],
   };
 };
+
+/** Without the plugin, or without the right to ask it, the link would lead to an error. */
+async function requirePlugin({ admin }: CommandContext): Promise<void> {
+  await admin.get('/v1/health');
+}
 
 /** Only root can listen on a lower port. */
 const FIRST_USER_PORT = 1024;

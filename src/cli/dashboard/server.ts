@@ -49,7 +49,7 @@ interface Answer {
 }
 
 /** All URLs of the page are relative, so that a proxy can serve it below a path. */
-const PAGE = `<!doctype html>
+export const PAGE = `<!doctype html>
 <html lang="en">
 <meta charset="utf-8">
 <meta name="viewport" content="width=device-width, initial-scale=1">
