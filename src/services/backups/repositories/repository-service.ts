@@ -4,7 +4,7 @@ import type { Ctx } from '../../../context.js';
 import { MissingSourceError } from '../../../dataplane/jobs/jobs.js';
 import { AppError } from '../../../errors.js';
 import { failPoint } from '../../../lib/fail-points.js';
-import { few, quote } from '../../../lib/text.js';
+import { few, forShell, quote } from '../../../lib/text.js';
 import type { RecordedChange } from '../../../cluster/state/record-cache.js';
 import { repositoryNamePattern, repositoryRecord } from './repository-record.js';
 import type { Comparison } from '../../../cluster/state/state.js';
@@ -148,6 +148,10 @@ export class RepositoryService {
     } catch (reason) {
       // A missing directory may be a disk that is not mounted, so nothing can be created there.
       if (hasProblem(reason, 'missing') && !(reason.cause instanceof MissingSourceError)) return null;
+      if (hasProblem(reason, 'missing')) {
+        const text = `the directory ${access.url} does not exist: mount its disk, or create it with "sudo mkdir -p ${forShell(access.url)}"`;
+        throw new AppError('not_found', text);
+      }
       if (!hasProblem(reason, 'wrong password')) throw reason;
       const text = `a repository with another password exists at ${publicUrlOf(access.url)}: give its password with --password-file, or use another URL`;
       throw new AppError('conflict', text);

@@ -25,6 +25,7 @@ import { RepositoryError } from '../../../../src/services/backups/restic/restic.
 import type { RepositorySetup } from '../../../../src/services/backups/restic/setup.js';
 import { runProgram } from '../../../../src/cli/run.js';
 import type { Ctx } from '../../../../src/context.js';
+import { MissingSourceError } from '../../../../src/dataplane/jobs/jobs.js';
 import { createUnixServer } from '../../../../src/lib/unix-server.js';
 import type { Link } from '../../../../src/cluster/link/link.js';
 import type { RecordCache } from '../../../../src/cluster/state/record-cache.js';
@@ -58,6 +59,10 @@ const setup: RepositorySetup = {
     const found = places.get(url);
     if (credentials.secret === 'revoked')
       return Promise.reject(new RepositoryError('unreachable', 'rejects its login'));
+    if (url.startsWith('/unmounted'))
+      return Promise.reject(
+        Object.assign(new RepositoryError('missing', 'cannot open'), { cause: new MissingSourceError(url) }),
+      );
     if (found?.password === password) return Promise.resolve(found.id);
     return Promise.reject(new RepositoryError(found ? 'wrong password' : 'missing', 'cannot open'));
   },
@@ -137,6 +142,11 @@ async function backup(words: string, input: string | null = null): Promise<[numb
 
 const ends = (code: number, text: string) => [code, expect.stringContaining(text) as unknown];
 const stored = async () => (await state.range(ctx, backupKeys.repositories)).entries;
+
+it('says how to create a missing directory, and adds nothing', async () => {
+  expect(await backup('repo add nas /unmounted/nas')).toEqual(ends(1, '"sudo mkdir -p /unmounted/nas"'));
+  expect(await stored()).toEqual([]);
+});
 
 it('shows the password with a warning before it creates the repository, and never again', async () => {
   expect(await backup('repo add nas /mnt//nas/')).toEqual(ends(0, 'same directory at /mnt/nas'));
