@@ -8,7 +8,7 @@ import { type ListOptions, listOf } from '../../../cli/output/listing.js';
 import { size } from '../../../cli/output/table.js';
 import { describeTime } from '../../../cli/point-in-time.js';
 import { forShell } from '../../../lib/text.js';
-import type { FileListing } from '../restore/browsing.js';
+import type { FileListing, SavedContent } from '../restore/browsing.js';
 import type { RestoreRequest } from '../restore/restore-requests.js';
 import { prepareDirectory } from './restore/directory.js';
 import { READ_TIMEOUT_MS, readPoints } from './restore/request.js';
@@ -63,7 +63,14 @@ export const listFiles: Run<FilesOptions, readonly JsonOf<typeof fileRowJson>[]>
 };
 
 /** Returns the request that restores what these listings have found. They must be of one backup. */
-export function requestFor([first, ...others]: readonly FileListing[]): RestoreRequest {
+export function requestFor(listings: readonly FileListing[]): RestoreRequest {
+  const [first, ...others] = listings;
+  const definition = listings.find(({ saved }) => saved)?.found?.path;
+  if (definition !== undefined)
+    throw new Failure(
+      exitCodes.usage,
+      `${definition} is in no volume: add --to DIRECTORY, and name no directory together with it`,
+    );
   if (first === undefined || others.some(({ backup }) => backup.id !== first.backup.id))
     throw new Failure(
       exitCodes.usage,
@@ -89,7 +96,7 @@ export async function withFile<Result>(
   listing: FileListing,
   use: (file: FileHandle) => Promise<Result>,
 ): Promise<Result> {
-  const { backup, found } = listing;
+  const { backup, found, saved } = listing;
   const name = listing.entries[0]?.path ?? backup.name;
   if (found?.type !== 'file') throw new Failure(exitCodes.failed, `${name} is no regular file`);
   const { bavail, bsize } = await statfs(path.dirname(STAGING));
@@ -101,20 +108,33 @@ export async function withFile<Result>(
     );
   const staging = await realpath(await mkdtemp(STAGING));
   try {
-    const target = path.join(staging, 'data');
-    await prepareDirectory(target);
-    const request = { ...requestFor([listing]), directory: target };
-    const body = { request, planned: { backup, target, action: 'extract' }, queue: randomUUID() } as const;
-    await followMove(context, (await context.admin.post('/v1/restores', body, READ_TIMEOUT_MS)).operation);
-    const file = path.join(target, path.resolve('/', found.path));
-    // A forged backup can list a file, and restore a device under its name.
-    if ((await realpath(file)) !== file || !(await lstat(file)).isFile())
-      throw new Failure(exitCodes.failed, `${name} is behind a link in its backup, or no regular file`);
+    const file = await (saved ? writeSaved(saved, staging) : extract(context, listing, staging));
     const handle = await open(file, 'r');
     return await use(handle).finally(() => handle.close());
   } finally {
     await rm(staging, { recursive: true, force: true });
   }
+}
+
+async function writeSaved({ base64, mode }: SavedContent, staging: string): Promise<string> {
+  const file = path.join(staging, 'file');
+  await writeFile(file, base64, { encoding: 'base64', mode: (mode & 0o755) | 0o400 });
+  return file;
+}
+
+/** Restores the file of a listing below `staging`, and returns its path. */
+async function extract(context: CommandContext, listing: FileListing, staging: string): Promise<string> {
+  const { backup, entries, found } = listing;
+  const target = path.join(staging, 'data');
+  await prepareDirectory(target);
+  const request = { ...requestFor([listing]), directory: target };
+  const body = { request, planned: { backup, target, action: 'extract' }, queue: randomUUID() } as const;
+  await followMove(context, (await context.admin.post('/v1/restores', body, READ_TIMEOUT_MS)).operation);
+  const file = path.join(target, path.resolve('/', found?.path ?? ''));
+  // A forged backup can list a file, and restore a device under its name.
+  if ((await realpath(file)) === file && (await lstat(file)).isFile()) return file;
+  const name = entries[0]?.path ?? backup.name;
+  throw new Failure(exitCodes.failed, `${name} is behind a link in its backup, or no regular file`);
 }
 
 /**

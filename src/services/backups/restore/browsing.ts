@@ -3,9 +3,10 @@ import { posix } from 'node:path';
 import { z } from 'zod';
 import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
-import { quote } from '../../../lib/text.js';
+import { isWithin } from '../../../lib/paths.js';
+import { forShell, quote } from '../../../lib/text.js';
 import type { BackupDeps } from '../deps.js';
-import type { Backup } from '../format.js';
+import type { Backup, ProjectDescription } from '../format.js';
 import type { BackupEntry, Repository } from '../restic/restic.js';
 import { readProjectDescription } from './descriptions.js';
 import { backupNameIn, findPath, ownPathOf } from './path-search.js';
@@ -30,7 +31,17 @@ export interface FileListing {
   readonly found?: BackupEntry;
   /** The file, or what the directory has. A request can name each of these paths. */
   readonly entries: readonly BackupEntry[];
+  /** Only for a Compose file, or a file that it names: the description of the project has its content. */
+  readonly saved?: SavedContent;
 }
+
+export interface SavedContent {
+  readonly base64: string;
+  readonly mode: number;
+}
+
+/** restic lists this for each byte of a name that is not UTF-8, and does not find that name again. */
+const INVALID_BYTE = '\uFFFD';
 
 /** @throws `not_found` with what there is instead; `invalid_argument`; RepositoryError */
 export async function browse(ctx: Ctx, deps: BackupDeps, request: BrowseRequest): Promise<FileListing> {
@@ -56,15 +67,27 @@ export async function browse(ctx: Ctx, deps: BackupDeps, request: BrowseRequest)
     request.ids.length === 0 || run === origin.run || Date.parse(time) <= Date.parse(origin.time);
   const backupOf = (name: string | undefined) => data.find((one) => one.name === name && isOfThatTime(one));
   const places = (description.places ?? []).filter((place) => backupOf(backupNameIn(place)));
+  // A file in a place comes from that place, to which a restore can also return it.
+  const saved = savedFilesOf(description).filter(
+    ({ entry }) => !places.some((place) => isWithin(entry.path, ownPathOf(place))),
+  );
   if (typed === undefined) {
     const entries = places.map((place) => ({
       path: ownPathOf(place),
       type: place.isFile ? 'file' : 'dir',
       sizeBytes: backupOf(backupNameIn(place))?.sizeBytes ?? 0,
     }));
-    return { repository: repository.name, backup: origin, entries };
+    const files = saved.map(({ entry }) => entry);
+    return { repository: repository.name, backup: origin, entries: [...entries, ...files] };
   }
   const directories = [workingDirectory ?? [], description.configuration.source.directory || '/'].flat();
+  const [named] = directories.flatMap((directory) =>
+    saved.filter(({ entry }) => entry.path === posix.resolve(directory, typed)),
+  );
+  if (named) {
+    const { entry, content } = named;
+    return { repository: repository.name, backup: origin, found: entry, entries: [entry], saved: content };
+  }
   const { path, place } = findPath(places, { typed, directories });
   const backup = backupOf(backupNameIn(place)) ?? origin;
   // The backup of a single file has it under its name.
@@ -73,6 +96,19 @@ export async function browse(ctx: Ctx, deps: BackupDeps, request: BrowseRequest)
     path: posix.resolve('/', posix.basename(place.source), `.${path}`),
   };
   return list(ctx, deps, repository, backup, place.isFile ? file : { root: ownPathOf(place), path });
+}
+
+function savedFilesOf({
+  configuration,
+}: ProjectDescription): { entry: BackupEntry; content: SavedContent }[] {
+  return configuration.files.flatMap(({ copy, path }) => {
+    if (copy === null) return [];
+    const { base64, mode } = copy;
+    return {
+      entry: { path, type: 'file', sizeBytes: Buffer.byteLength(base64, 'base64') },
+      content: { base64, mode },
+    };
+  });
 }
 
 /** `root` is what users call the top of the backup. */
@@ -86,6 +122,7 @@ async function list(
   const all = await restic.listFiles(ctx, repository, backup.id, [path]);
   const top = { path, type: 'dir', sizeBytes: 0 };
   const found = path === '/' ? top : all.find((one) => one.path === path);
+  if (found === undefined && path.includes(INVALID_BYTE)) throw invalidNameError(repository, backup, path);
   if (found === undefined)
     throw new AppError(
       'not_found',
@@ -98,4 +135,15 @@ async function list(
     path: posix.join(root, one.path),
   }));
   return { repository: repository.name, backup, found, entries };
+}
+
+function invalidNameError(repository: Repository, backup: Backup, path: string): AppError {
+  const directory = path.slice(0, path.lastIndexOf('/', path.indexOf(INVALID_BYTE)));
+  const words = [backup.name, '--repo', repository.name, '--at', backup.id.slice(0, 8)];
+  if (directory !== '') words.push('--path', directory);
+  return new AppError(
+    'invalid_argument',
+    `the name ${quote(path, 200)} is not UTF-8, so it can only be restored with the directory above it: ` +
+      `run "docker openebs backup restore ${words.map(forShell).join(' ')} --to /var/tmp/restored"`,
+  );
 }

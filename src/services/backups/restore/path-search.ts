@@ -59,7 +59,7 @@ export function findPath(places: readonly SavedPlace[], { directories, typed }: 
     throw new AppError(
       'not_found',
       `the backup has no ${quote(typed, 200)}: its data is in ${few(places.map(ownPathOf), 10) || 'no place'}. ` +
-        'To get its Compose files, leave out --path and --to, and add --files-in DIRECTORY',
+        '"docker openebs backup browse" also lists its Compose files',
     );
   const rivals = others.filter(({ place }) => place !== found.place);
   if (rivals.length === 0) return { place: found.place, path: found.path };

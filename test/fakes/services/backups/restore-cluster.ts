@@ -137,9 +137,14 @@ export class RestoreCluster extends UndoCluster {
    * Runs `docker openebs backup restore` with these words. With an answer, it has a terminal on which the
    * user types that.
    */
-  async restore(words: string, answer?: string): Promise<Output> {
+  restore(words: string, answer?: string): Promise<Output> {
+    return this.run(`restore ${words}`, answer);
+  }
+
+  /** Like `restore`, for the words after `docker openebs backup`. */
+  async run(words: string, answer?: string): Promise<Output> {
     const input = { isTerminal: answer !== undefined, readLine: () => Promise.resolve(answer ?? null) };
-    const parsed = parseCommandLine(commandTable, ['backup', 'restore', ...words.split(' ')]);
+    const parsed = parseCommandLine(commandTable, ['backup', ...words.split(' ')]);
     if (parsed.kind === 'help') throw new Error(parsed.text);
     const admin = adminClientOf(async ({ path, input }) => {
       if (path.startsWith('/v1/operations')) await this.onFollow();

@@ -1,0 +1,39 @@
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { beforeEach, expect, it, onTestFinished } from 'vitest';
+import { RestoreCluster } from '../../../../fakes/services/backups/restore-cluster.js';
+import { filesIn, PRESENT_SHOP, saveShop, SECRET } from '../../../../fakes/services/backups/saved-shop.js';
+
+let cluster: RestoreCluster;
+let shop: string;
+
+beforeEach(async () => {
+  cluster = await RestoreCluster.start();
+  shop = await saveShop(cluster);
+});
+
+it('lists the Compose files of a project after its data', async () => {
+  const { text } = await cluster.run('browse --project shop');
+  expect(text).toMatch(new RegExp(`^${shop}/data +directory[^]*^${shop}/compose.yaml +file +14 bytes`, 'm'));
+  expect(text).toContain(`${shop}/.env`);
+});
+
+it('copies a Compose file out of a backup, and leaves the project as it is', async () => {
+  const target = mkdtempSync(join(tmpdir(), 'browsing-'));
+  onTestFinished(() => {
+    rmSync(target, { recursive: true });
+  });
+  await cluster.restore(`--project shop --path ${shop}/.env --to ${target}`);
+  expect(readFileSync(join(target, '.env'), 'utf8')).toBe(SECRET);
+  await expect(cluster.restore(`--project shop --path ${shop}/.env --restart`)).rejects.toThrow('add --to');
+  expect(filesIn(shop)).toEqual(PRESENT_SHOP);
+});
+
+it.each([
+  ['caf\uFFFD', /not UTF-8.* backup restore data --repo \S+ --at \w+ --to /],
+  ['old/caf\uFFFD/menu', /not UTF-8.* backup restore data --repo \S+ --at \w+ --path \/old --to /],
+  ['café', /has no .*café/],
+])('says how to get %s, which restic does not find', async (path, advice) => {
+  await expect(cluster.run(`browse --project shop --path ${shop}/data/${path}`)).rejects.toThrow(advice);
+});
