@@ -106,6 +106,12 @@ export interface Action {
   readonly cost?: string;
 }
 
+/** The answer to the request of an `Action`. */
+export interface BegunAction {
+  /** That of its operation. Missing if the work is done. */
+  readonly id?: string | undefined;
+}
+
 /** A request that the page repeats. */
 export interface Polling {
   readonly everyMs: number;

@@ -13,10 +13,10 @@ import { addManyVolumes } from '../../support/many-volumes.js';
 import { blockOf } from '../../support/pages.js';
 import { createVolume, runOn } from '../../support/product.js';
 import { startSampleCluster } from '../../support/sample-cluster.js';
+import { shows, WAIT_MS } from './reading.js';
 
 const DESKTOP = { width: 1280, height: 800 };
 const PHONE = { width: 360, height: 740 };
-const WAIT_MS = 90_000;
 
 const hosts: LabHost[] = [];
 let web1: LabHost;
@@ -89,16 +89,11 @@ async function goBack(entry: Locator, directory = '/'): Promise<void> {
   });
 }
 
-/** Waits for a text without a reload, so the page must update by itself. */
-async function shows(part: Locator, wanted: RegExp | string): Promise<void> {
-  const read = async () => (await part.allInnerTexts()).join(' ').replaceAll(/\s+/g, ' ');
-  await expect.poll(read, { timeout: WAIT_MS, interval: 300 }).toMatch(wanted);
-}
-
 async function confirm(action: string, caption = action): Promise<void> {
   await button(caption).click();
   await button(action, page.getByRole('dialog')).click();
-  await page.getByRole('dialog').waitFor({ state: 'detached' });
+  await shows(page.getByRole('dialog').getByRole('status'), /^(In progress|Done)/);
+  await button('Close').click();
 }
 
 async function tabTo(text: string): Promise<void> {
@@ -196,7 +191,8 @@ test('a full volume is a problem of its application, with the button that fixes 
   await button('Resize posts').click();
   await page.getByLabel('New size').fill('256M');
   await page.keyboard.press('Enter');
-  await page.getByRole('dialog').waitFor({ state: 'detached' });
+  await shows(page.getByRole('dialog').getByRole('status'), /^Done/);
+  await button('Close').click();
   await region('Problems').getByRole('link', { name: 'posts' }).click();
   await shows(region('Last operation'), 'resize of posts succeeded');
   // A lab host cannot grow a mounted ext4.
@@ -245,6 +241,8 @@ test('the keyboard is enough to resize a volume, and a wrong size is explained',
   await page.keyboard.press('Control+A');
   await page.keyboard.type('200M\n');
   await shows(page.locator('.facts'), 'of 200 MiB');
+  await shows(page.locator(':focus'), /^Close$/);
+  await page.keyboard.press('Enter');
   await shows(page.locator(':focus'), /^Resize$/);
 });
 
@@ -322,24 +320,32 @@ test('the service of docs/dashboard.md works behind Caddy, also below a path, an
     text.replace('/etc/openebs-dashboard', secretFile).replace('https:', 'http:');
   // A lab host runs no systemd, so the test checks the unit, and starts its command.
   const install = `${inLab(blockOf('dashboard', '--service')).replace('sudo ', '').trim()} --secret-file ${secretFile}`;
-  const unit = await web1.shellOk(
-    `mkdir /run/bin; ln -s /bin/echo /run/bin/systemctl; export PATH=/run/bin:$PATH; unshare -m sh -e`,
-    {
-      input: `mount -t tmpfs none /etc/systemd/system; ${install} >&2
-        systemd-analyze verify /etc/systemd/system/*; cat /etc/systemd/system/*`,
-    },
+  const systemctl = '#!/bin/sh\n[ $1 != restart ] || cp /etc/systemd/system/$2 /run/restarted';
+  await web1.shellOk('mkdir /run/bin; cat >/run/bin/systemctl; chmod +x /run/bin/systemctl', {
+    input: systemctl,
+  });
+  const installWith = (options: string) =>
+    web1.shell('PATH=/run/bin:$PATH unshare -m sh -e', {
+      input: `mount -t tmpfs none /etc/systemd/system; ${install} ${options}
+        systemd-analyze verify /etc/systemd/system/*`,
+    });
+  const installing = installWith('');
+  const [, command = ''] = await waitFor(
+    'the command restarts the service',
+    async () => /^ExecStart=(.*)/m.exec((await web1.shell('cat /run/restarted')).stdout) ?? false,
   );
-  const command = /^ExecStart=(.*)/m.exec(unit)![1]!;
   const startService = async (line: string) => {
     const started = web1.spawn('sh', ['-c', `exec ${line}`]);
     await waitFor('the service listens', () => started.output().includes('enter the secret'));
     return started;
   };
   const service = await startService(command);
+  expect(await installing).toMatchObject({ code: 0 });
   // A second start, as after a reboot.
   const second = await startService(
     command.replace(':876', ':877').replace('openebs.example.com', 'example.com/openebs'),
   );
+  expect((await installWith('--listen 877')).stderr).toMatch(/cannot listen .* nothing was changed/);
   // A lab host gets no certificate.
   const belowPath = 'http://example.com {\nhandle_path /openebs/* {\nreverse_proxy 127.0.0.1:877\n}\n}\n';
   const config = join(web1.dir, 'Caddyfile');
@@ -426,7 +432,10 @@ test('an unavailable volume has one error, no working button, and a restore comm
   await point('Backup').locator('summary').click();
   expect(await page.getByRole('alert').count()).toBe(1);
   for (const name of ['Snapshot', 'Back up', 'Resize']) expect(await button(name).isDisabled()).toBe(true);
-  await shows(page.locator('.title'), 'Disabled: volume posts is unavailable');
+  await shows(
+    page.locator('.title'),
+    'Snapshot, Back up, Resize: disabled, because volume posts is unavailable',
+  );
   await shoot('lost-volume');
   await goBack(point('Backup'));
   expect(await runOn(web1, 'posts-restored', 'ls -A /data')).toBe('.content');

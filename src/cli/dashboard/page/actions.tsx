@@ -1,9 +1,11 @@
 /** The buttons. None destroys data, and each first says in a dialog what it will do. */
 import type { ComponentChildren, VNode } from 'preact';
-import { useLayoutEffect, useRef, useState } from 'preact/hooks';
-import type { Action, Cost, Overview, RunButton, Subject } from '../messages.js';
+import { useState } from 'preact/hooks';
+import type { Action, BegunAction, Cost, Overview, Query, RunButton, Subject } from '../messages.js';
+import { OperationState } from './activity.js';
 import { call, pathOf, usePolled } from './client.js';
-import { type OverviewProps, Problem } from './parts.js';
+import { Dialog, DialogButton } from './dialogs.js';
+import { type OverviewProps, Problem, WithCommands } from './parts.js';
 import { RunButtons } from './runs.js';
 
 /** Returns why an action cannot work now, or undefined if it can. */
@@ -19,7 +21,7 @@ function blockerTo(
   return found?.blocker ?? found?.disabled[request];
 }
 
-/** Shows all buttons of a volume or a project, and why some are disabled. */
+/** Shows all buttons of a volume or a project, and below them why some are disabled. */
 export function Buttons({
   subject,
   overview,
@@ -27,16 +29,22 @@ export function Buttons({
 }: OverviewProps & { subject: Subject; runs?: readonly RunButton[] }): VNode {
   const actions = overview.layout.actions.filter(({ kind }) => kind === subject.kind);
   const reasons = new Set(actions.flatMap((action) => blockerTo(action, subject, overview) ?? []));
+  const labelsFor = (reason: string) =>
+    actions.filter((action) => blockerTo(action, subject, overview) === reason).map(({ label }) => label);
   return (
-    <div class="buttons">
+    <>
+      <div class="buttons">
+        <RunButtons buttons={runs} />
+        {actions.map((action) => (
+          <ActionButton key={action.request} action={action} subject={subject} overview={overview} />
+        ))}
+      </div>
       {Array.from(reasons, (reason) => (
-        <small>Disabled: {reason}</small>
+        <small class="reason">
+          <strong>{labelsFor(reason).join(', ')}:</strong> disabled, because <WithCommands text={reason} />
+        </small>
       ))}
-      <RunButtons buttons={runs} />
-      {actions.map((action) => (
-        <ActionButton key={action.request} action={action} subject={subject} overview={overview} />
-      ))}
-    </div>
+    </>
   );
 }
 
@@ -51,21 +59,21 @@ export function ActionButton({ action, subject, overview, isNamed }: ActionButto
   const { cost, label, request, text } = action;
   const { host = '', kind, name } = subject;
   const query = kind === 'volume' ? { volume: name } : { project: name, host };
-  return (
-    <DialogButton
-      label={label}
-      name={name}
-      caption={isNamed ? `${label} ${name}` : label}
-      blocker={blockerTo(action, subject, overview)}
-      request={request}
-      query={query}
-    >
+  const show = (now: Overview) => (
+    <RequestDialog label={label} name={name} request={request} query={query} overview={now}>
       {text !== undefined && <p>{text}</p>}
       {cost !== undefined && <CostQuestion path={pathOf(cost, query)} />}
       {request === 'resize' && (
-        <SizeQuestion size={overview.volumes.find((one) => one.name === name)?.status.size} />
+        <SizeQuestion size={now.volumes.find((one) => one.name === name)?.status.size} />
       )}
-    </DialogButton>
+    </RequestDialog>
+  );
+  return (
+    <DialogButton
+      label={isNamed ? `${label} ${name}` : label}
+      blocker={blockerTo(action, subject, overview)}
+      show={show}
+    />
   );
 }
 
@@ -85,13 +93,14 @@ function SizeQuestion({ size }: { size: string | undefined }): VNode {
 
 /** Shows the button of a volume in the trash. */
 export function RestoreButton({ id, name }: { id: string; name: string }): VNode {
-  return (
-    <DialogButton label="Restore" name={name} request="restore" query={{ id }}>
+  const show = (overview: Overview) => (
+    <RequestDialog label="Restore" name={name} request="restore" query={{ id }} overview={overview}>
       <label>
         Name <input name="name" defaultValue={name} autocomplete="off" required />
       </label>
-    </DialogButton>
+    </RequestDialog>
   );
+  return <DialogButton label="Restore" show={show} />;
 }
 
 function CostQuestion({ path }: { path: string }): VNode {
@@ -109,73 +118,51 @@ function CostQuestion({ path }: { path: string }): VNode {
   );
 }
 
-interface DialogProps {
+interface RequestDialogProps extends OverviewProps {
   readonly label: string;
   /** Of the volume or the project. */
   readonly name: string;
-  /** The text of the button that opens the dialog. Default: the label. */
-  readonly caption?: string;
-  /** Why that button is disabled. */
-  readonly blocker?: string | undefined;
   readonly request: string;
-  readonly query: Readonly<Record<string, string>>;
+  readonly query: Query;
   /** The content of the dialog. Its inputs become parameters of the request. */
   readonly children: ComponentChildren;
 }
 
-function DialogButton(props: DialogProps): VNode {
-  const [isOpen, setOpen] = useState(false);
-  const toggle = () => {
-    setOpen(!isOpen);
-  };
-  return (
-    <>
-      <button onClick={toggle} disabled={props.blocker !== undefined} title={props.blocker}>
-        {props.caption ?? props.label}
-      </button>
-      {isOpen && <Dialog {...props} onClose={toggle} />}
-    </>
-  );
+interface RequestState {
+  readonly isBusy?: boolean;
+  readonly error?: string;
+  readonly begun?: BegunAction;
 }
 
-function Dialog({
-  label,
-  name,
-  request,
-  query,
-  children,
-  onClose,
-}: DialogProps & { onClose: () => void }): VNode {
-  const dialog = useRef<HTMLDialogElement>(null);
-  const [{ isBusy, error }, setState] = useState({ isBusy: false, error: '' });
-  useLayoutEffect(() => dialog.current?.showModal(), []);
-  const close = () => dialog.current?.close();
-  const submit = (event: Event & { currentTarget: HTMLFormElement }) => {
-    event.preventDefault();
-    setState({ isBusy: true, error: '' });
-    // No form has a file.
-    const inputs = Object.fromEntries(new FormData(event.currentTarget)) as Record<string, string>;
-    call('POST', pathOf(request, { ...query, ...inputs })).then(close, (reason: unknown) => {
-      setState({ isBusy: false, error: (reason as Error).message });
-    });
+/** Sends a request, and then follows its operation. */
+function RequestDialog({ label, name, request, query, overview, children }: RequestDialogProps): VNode {
+  const [{ begun, error, isBusy = false }, setState] = useState<RequestState>({});
+  const submit = (inputs: Query) => {
+    setState({ isBusy: true });
+    call<BegunAction>('POST', pathOf(request, { ...query, ...inputs })).then(
+      (answer) => {
+        setState({ begun: answer });
+      },
+      (reason: unknown) => {
+        setState({ error: (reason as Error).message });
+      },
+    );
   };
   return (
-    <dialog ref={dialog} aria-label={`${label} ${name}`} onClose={onClose}>
-      <form onSubmit={submit}>
-        <h2>
-          {label} {name}
-        </h2>
-        {children}
-        <Problem text={error} />
-        <div class="buttons">
+    <Dialog
+      title={`${label} ${name}`}
+      isCancelable={!begun && !isBusy}
+      onSubmit={submit}
+      outcome={begun ? <OperationState id={begun.id} overview={overview} /> : <Problem text={error} />}
+      buttons={
+        !begun && (
           <button class="primary" disabled={isBusy}>
             {label}
           </button>
-          <button type="button" onClick={close}>
-            {isBusy ? 'Close' : 'Cancel'}
-          </button>
-        </div>
-      </form>
-    </dialog>
+        )
+      }
+    >
+      {!begun && children}
+    </Dialog>
   );
 }

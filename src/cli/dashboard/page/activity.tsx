@@ -1,7 +1,7 @@
 /** The operations and events of all hosts. */
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
-import type { EventRows, OperationRow, Tone } from '../messages.js';
+import type { BegunAction, EventRows, OperationRow, Overview, Tone } from '../messages.js';
 import { pathOf, usePolled } from './client.js';
 import { Age, Badge, Command, type OverviewProps, Problem, Section } from './parts.js';
 import { type Column, Table } from './table.js';
@@ -12,6 +12,12 @@ const TONES: Record<OperationRow['state'], Tone> = {
   succeeded: 'good',
   failed: 'bad',
   canceled: 'warn',
+};
+const SENTENCES: Record<OperationRow['state'], string> = {
+  running: 'In progress. It continues if you close this.',
+  succeeded: 'Done.',
+  failed: 'It has failed.',
+  canceled: 'It was canceled.',
 };
 
 const operationColumns: readonly Column<OperationRow>[] = [
@@ -45,7 +51,7 @@ function Progress({ details, id, progress, state }: OperationRow): VNode {
  * Shows operations, the newest first. A child that has succeeded only repeats its parent. Null: they are
  * unknown.
  */
-export function Operations({ operations }: { operations: readonly OperationRow[] | null }): VNode {
+function Operations({ operations }: { operations: readonly OperationRow[] | null }): VNode {
   const empty = operations ? 'No operation has run recently.' : 'Unknown while etcd does not answer.';
   return (
     <Table
@@ -62,17 +68,42 @@ export function Operations({ operations }: { operations: readonly OperationRow[]
   );
 }
 
-/** Shows the operations of a volume or a project that run, or else its last one. */
-export function LastOperation({ overview, subject }: OverviewProps & { subject: string }): VNode | null {
-  const own = (overview.operations ?? []).filter(
-    (one) => one.subject === subject && one.parent === undefined,
+/** Shows the operations that run: all, or those of a volume or a project. */
+export function InProgress({ overview, subject }: OverviewProps & { subject?: string }): VNode | null {
+  const all = subject === undefined ? (overview.operations ?? []) : operationsOf(overview, subject);
+  const running = all.filter(({ state }) => state === 'running');
+  if (running.length === 0) return null;
+  return (
+    <Section title="In progress">
+      <Operations operations={running} />
+    </Section>
   );
-  const shown = own.filter((one) => one.state === 'running' || one === own.at(-1));
-  if (shown.length === 0) return null;
+}
+
+/** Shows the operation of a volume or a project that has ended last. */
+export function LastOperation({ overview, subject }: OverviewProps & { subject: string }): VNode | null {
+  const last = operationsOf(overview, subject).findLast(({ state }) => state !== 'running');
+  if (!last) return null;
   return (
     <Section title="Last operation">
-      <Operations operations={shown} />
+      <Operations operations={[last]} />
     </Section>
+  );
+}
+
+function operationsOf({ operations }: Overview, subject: string): OperationRow[] {
+  return (operations ?? []).filter((one) => one.subject === subject && one.parent === undefined);
+}
+
+/** Follows the operation that a button has begun. Without an ID, the request has done all the work. */
+export function OperationState({ id, overview }: OverviewProps & BegunAction): VNode {
+  const operation = overview.operations?.find((one) => one.id === id);
+  const state = id === undefined ? 'succeeded' : (operation?.state ?? 'running');
+  return (
+    <div class={`notice ${TONES[state]}`} role="status">
+      <p>{SENTENCES[state]}</p>
+      {operation && <Progress {...operation} />}
+    </div>
   );
 }
 

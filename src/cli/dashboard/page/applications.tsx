@@ -3,9 +3,19 @@ import type { VNode } from 'preact';
 import { count, few } from '../../../lib/text.js';
 import type { ApplicationRow, Subject, Tone } from '../messages.js';
 import { Buttons } from './actions.js';
-import { LastOperation } from './activity.js';
-import { Badge, CellText, Commands, Facts, Link, type OverviewProps, Section } from './parts.js';
-import { isSame, Problems, problemsFor, WithCommands } from './problems.js';
+import { InProgress, LastOperation } from './activity.js';
+import {
+  Badge,
+  CellText,
+  Commands,
+  Facts,
+  Few,
+  Link,
+  type OverviewProps,
+  Section,
+  WithCommands,
+} from './parts.js';
+import { isSame, Problems, problemsFor } from './problems.js';
 import { type Column, Table } from './table.js';
 import { Timeline } from './timeline.js';
 import { VolumeTable } from './volumes.js';
@@ -20,6 +30,10 @@ const TONES = new Map<ApplicationRow['state'], Tone | 'absent'>([
 ]);
 
 const rankOf = ({ state }: ApplicationRow) => [...TONES.keys()].indexOf(state);
+
+function worstFirst(applications: readonly ApplicationRow[]): ApplicationRow[] {
+  return applications.toSorted((one, other) => rankOf(one) - rankOf(other));
+}
 
 function State({ state }: ApplicationRow): VNode {
   return <Badge tone={TONES.get(state) ?? 'warn'}>{state}</Badge>;
@@ -58,7 +72,7 @@ export function ApplicationTable({ applications, overview }: TableProps): VNode 
   return (
     <Table
       things="applications"
-      rows={applications?.toSorted((one, other) => rankOf(one) - rankOf(other)) ?? []}
+      rows={worstFirst(applications ?? [])}
       columns={[...firstColumns, ...(overview.hosts.length > 1 ? [hostColumn] : []), ...columns]}
       keyOf={({ host, kind, name }) => `${host} ${kind} ${name}`}
       empty={
@@ -67,6 +81,26 @@ export function ApplicationTable({ applications, overview }: TableProps): VNode 
           : 'Unknown while etcd does not answer.'
       }
     />
+  );
+}
+
+/** As many as a page of the table has. */
+const MOST_LINES = 50;
+
+/** Shows one line for each application. Only a narrow screen has it, where the table is long and far down. */
+export function ApplicationLines({ overview: { applications, hosts } }: OverviewProps): VNode | null {
+  if (!applications || applications.length === 0) return null;
+  const lines = worstFirst(applications).map((one) => (
+    <p key={`${one.host} ${one.kind} ${one.name}`}>
+      <Link {...one} />
+      {hosts.length > 1 && <small>{one.host}</small>}
+      <State {...one} />
+    </p>
+  ));
+  return (
+    <section class="card lines" aria-label="State of the applications">
+      <Few items={lines} most={MOST_LINES} />
+    </section>
   );
 }
 
@@ -113,6 +147,7 @@ export function ApplicationDetails({ subject, overview }: OverviewProps & { subj
           </p>
         ))}
       <Facts facts={Object.fromEntries(facts)} />
+      <InProgress overview={overview} subject={name} />
       <Timeline
         key={host}
         overview={overview}

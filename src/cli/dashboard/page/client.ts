@@ -1,6 +1,6 @@
 /** Calls the server of the dashboard (../api.ts). */
 import { useEffect, useState } from 'preact/hooks';
-import type { OperationRow, Polling } from '../messages.js';
+import type { Listing, OperationRow, Polling } from '../messages.js';
 
 const SECRET = '#secret=';
 /** A proxy can serve the dashboards of several clusters, each below its own path. */
@@ -9,6 +9,10 @@ const NO_SERVER =
   'The dashboard does not answer. If its command has ended, start "docker openebs dashboard" again.';
 /** Longer than the server waits for the plugin. */
 const TIMEOUT_MS = 130_000;
+/** The page repeats a failed request after this time, however rarely it needs a new answer. */
+const RETRY_MS = 3000;
+/** The same for an answer that lacks something. That request has also asked all sources that work. */
+const COMPLETE_MS = 8000;
 
 /** The secret of a link, until the server has judged it. Anybody can send a link with a wrong one. */
 let linked: string | null = null;
@@ -25,8 +29,9 @@ export function keepSecret(): void {
   history.replaceState(null, '', '#/');
 }
 
-export function storeSecret(secret: string): void {
-  localStorage.setItem(STORED, secret);
+/** Takes a secret, or the whole link that the command has printed. */
+export function storeSecret(text: string): void {
+  localStorage.setItem(STORED, text.split(SECRET).at(-1) ?? '');
 }
 
 /** The server has rejected the secret. */
@@ -82,8 +87,14 @@ export interface Polled<Answer> {
  * Repeats a request while the page is visible.
  * @param path null: sends none
  * @param version any change of it repeats the request at once
+ * @param isPartial tells whether an answer lacks something because of an error
  */
-export function usePolled<Answer>(path: string | null, everyMs: number, version = ''): Polled<Answer> {
+export function usePolled<Answer>(
+  path: string | null,
+  everyMs: number,
+  version = '',
+  isPartial: (answer: Answer) => boolean = () => false,
+): Polled<Answer> {
   const [polled, setPolled] = useState<Polled<Answer>>({});
   const isVisible = useFromEvent('visibilitychange', () => !document.hidden);
   useEffect(() => {
@@ -99,7 +110,8 @@ export function usePolled<Answer>(path: string | null, everyMs: number, version 
       );
       if (!isWanted) return;
       setPolled((before) => ({ ...before, ...news }));
-      timer = window.setTimeout(() => void poll(), everyMs);
+      const limitMs = news.value === undefined ? RETRY_MS : isPartial(news.value) ? COMPLETE_MS : everyMs;
+      timer = window.setTimeout(() => void poll(), Math.min(everyMs, limitMs));
     };
     void poll();
     return () => {
@@ -110,12 +122,16 @@ export function usePolled<Answer>(path: string | null, everyMs: number, version 
   return path === null ? {} : polled;
 }
 
-/** Returns a `version` for `usePolled` that changes when one of these operations ends. */
-export function versionOf({ changedBy }: Polling, operations: readonly OperationRow[]): string {
+/** Repeats the request of a source, and does so at once when one of these operations ends. */
+export function useSource<Answer extends Pick<Listing, 'problems'>>(
+  path: string | null,
+  { changedBy, everyMs }: Polling,
+  operations: readonly OperationRow[],
+): Polled<Answer> {
   const ended = operations.filter(
     ({ kind, state }) => state !== 'running' && (changedBy?.includes(kind) ?? true),
   );
-  return ended.at(-1)?.id ?? '';
+  return usePolled<Answer>(path, everyMs, ended.at(-1)?.id, ({ problems }) => problems.length > 0);
 }
 
 /** Returns the result of `read`, and calls it again after each such event of the window. */

@@ -1,16 +1,15 @@
 /** The first screen: the problems, the applications, and which data would be lost with each host. */
 import type { VNode } from 'preact';
 import { count } from '../../output/table.js';
-import { Operations } from './activity.js';
-import { ApplicationTable } from './applications.js';
+import { InProgress } from './activity.js';
+import { ApplicationLines, ApplicationTable } from './applications.js';
 import { Hosts } from './hosts.js';
 import { type OverviewProps, Section } from './parts.js';
 import { Problems, problemsFor } from './problems.js';
 
 export function FirstScreen({ overview, isOutdated }: OverviewProps & { isOutdated: boolean }): VNode {
-  const { applications, operations, unprotected, verdict } = overview;
+  const { applications, unprotected, verdict } = overview;
   const hasProblems = problemsFor({ overview }).length > 0;
-  const running = (operations ?? []).filter(({ state }) => state === 'running');
   const isUncertain = isOutdated || (!hasProblems && overview.hosts.some(({ isWell }) => !isWell));
   return (
     <>
@@ -19,6 +18,7 @@ export function FirstScreen({ overview, isOutdated }: OverviewProps & { isOutdat
         <Totals overview={overview} />
         {unprotected !== '' && <p class="toned warn">{unprotected}</p>}
       </div>
+      <ApplicationLines overview={overview} />
       {hasProblems && (
         <section aria-label="Problems">
           <Problems overview={overview} />
@@ -27,11 +27,7 @@ export function FirstScreen({ overview, isOutdated }: OverviewProps & { isOutdat
       <Section title="Applications">
         <ApplicationTable overview={overview} applications={applications} />
       </Section>
-      {running.length > 0 && (
-        <Section title="In progress">
-          <Operations operations={running} />
-        </Section>
-      )}
+      <InProgress overview={overview} />
       <Section title="Hosts">
         <Hosts overview={overview} />
       </Section>

@@ -5,9 +5,10 @@ import type { Overview } from '../messages.js';
 import { Activity } from './activity.js';
 import { ApplicationDetails } from './applications.js';
 import { keepSecret, pathOf, storeSecret, useFromEvent, useIsOld, usePolled } from './client.js';
+import { DialogHost } from './dialogs.js';
 import { FirstScreen } from './first-screen.js';
 import { HostDetails } from './hosts.js';
-import { Now, type OverviewProps } from './parts.js';
+import { Now, type OverviewProps, WithCommands } from './parts.js';
 import { ServiceTables } from './service-page.js';
 import { Services } from './services.js';
 import { VolumeDetails } from './volume-details.js';
@@ -56,15 +57,20 @@ function App(): VNode {
       <Header tab={address.tab} overview={overview} />
       <main ref={main} tabIndex={-1}>
         {trouble !== undefined && (
-          <p class="notice bad" role="alert">
-            {trouble} {overview && 'What you see below is outdated.'}
-          </p>
+          <div class="notice bad" role="alert">
+            <p>
+              <WithCommands text={trouble} />
+            </p>
+            {overview && <p>What you see below is outdated.</p>}
+          </div>
         )}
         {overview ? (
           <Now.Provider value={overview.nowMs}>
-            <div key={hash} class={trouble === undefined ? '' : 'outdated'}>
-              <View {...address} overview={overview} isOutdated={trouble !== undefined} />
-            </div>
+            <DialogHost key={hash} overview={overview}>
+              <div class={trouble === undefined ? '' : 'outdated'}>
+                <View {...address} overview={overview} isOutdated={trouble !== undefined} />
+              </div>
+            </DialogHost>
           </Now.Provider>
         ) : (
           trouble === undefined && <p class="muted">Loading…</p>
@@ -89,7 +95,7 @@ function SignIn({ error }: { error: string | undefined }): VNode {
           type="password"
           name="secret"
           aria-label="Secret"
-          placeholder="Secret"
+          placeholder="Secret, or the whole link"
           autocomplete="current-password"
           required
         />

@@ -28,9 +28,22 @@ export function Section({ title, children }: { title: string; children: Componen
 export function Problem({ text = '' }: { text: string | undefined }): VNode | null {
   return text === '' ? null : (
     <p class="notice bad" role="alert">
-      {text}
+      <WithCommands text={text} />
     </p>
   );
+}
+
+/** Sets the quoted commands of a text as code. Each gets `sudo`, because most need it. */
+export function WithCommands({ text }: { text: string }): VNode {
+  const parts = text.split(/"(?:sudo )?(docker [^"]+)"/);
+  return (
+    <>{parts.map((part, index) => (index % 2 === 0 ? part : <code>{unbroken(`sudo ${part}`)}</code>))}</>
+  );
+}
+
+/** Lets a command wrap between its words. A browser would also break it at each hyphen. */
+function unbroken(command: string): ComponentChildren {
+  return command.split(/(\S*-\S*)/).map((part, index) => (index % 2 === 0 ? part : <span>{part}</span>));
 }
 
 /** Shows how long ago a time was. */
@@ -128,7 +141,7 @@ export function Few({ items, most = 6 }: { items: readonly VNode[]; most?: numbe
     <>
       {isOpen ? items : items.slice(0, most)}
       {items.length > most && (
-        <button class="link" aria-expanded={isOpen} onClick={toggle}>
+        <button type="button" class="link" aria-expanded={isOpen} onClick={toggle}>
           {isOpen ? 'show fewer' : `and ${String(items.length - most)} more`}
         </button>
       )}
@@ -169,11 +182,8 @@ export function Command({ lines }: { lines: readonly (readonly string[])[] }): V
   };
   return (
     <span class="command">
-      <code ref={code}>
-        {/* A line must not break at the hyphens of an option. */}
-        {text.split(/(?<= )(--[\w-]+)/).map((part, index) => (index % 2 === 0 ? part : <span>{part}</span>))}
-      </code>
-      <button class="link" onClick={() => void copy()} onBlur={reset}>
+      <code ref={code}>{unbroken(text)}</code>
+      <button type="button" class="link" onClick={() => void copy()} onBlur={reset}>
         {label}
       </button>
     </span>

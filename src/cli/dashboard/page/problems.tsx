@@ -2,7 +2,7 @@
 import type { VNode } from 'preact';
 import type { ProblemCard, Subject } from '../messages.js';
 import { ActionButton } from './actions.js';
-import { Few, Link, type OverviewProps } from './parts.js';
+import { Few, Link, type OverviewProps, WithCommands } from './parts.js';
 
 interface ProblemsProps extends OverviewProps {
   /** Default: `wrong`. */
@@ -22,7 +22,6 @@ export function isSame(one: Subject, other: Subject): boolean {
 }
 
 export function Problems(props: ProblemsProps): VNode {
-  // The key keeps an open dialog with its problem when another one ends.
   const items = problemsFor(props).map((problem) => (
     <Card key={problem.object + problem.todo} problem={problem} {...props} />
   ));
@@ -81,10 +80,4 @@ function Card({ about, overview, problem }: ProblemsProps & { problem: ProblemCa
       )}
     </article>
   );
-}
-
-/** Shows the quoted commands of a text as code. */
-export function WithCommands({ text }: { text: string }): VNode {
-  const parts = text.split(/"((?:sudo )?docker [^"]+)"/);
-  return <>{parts.map((part, index) => (index % 2 === 0 ? part : <code>{part}</code>))}</>;
 }

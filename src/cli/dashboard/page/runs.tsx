@@ -1,44 +1,30 @@
 /** The buttons that run a command. Each shows its plan, and changes nothing before the user has agreed. */
 import type { VNode } from 'preact';
-import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks';
+import { useEffect, useState } from 'preact/hooks';
 import type { RunButton, RunState } from '../messages.js';
 import { call, pathOf, usePolled } from './client.js';
+import { Dialog, DialogButton } from './dialogs.js';
 import { Problem } from './parts.js';
 
 const POLL_MS = 500;
 
 export function RunButtons({ buttons }: { buttons: readonly RunButton[] }): VNode {
-  // It stays open although its button goes, as "Protect" does when it has worked.
-  const [open, setOpen] = useState<RunButton | null>(null);
-  const close = () => {
-    setOpen(null);
-  };
   return (
     <>
       {buttons.map((button) => (
-        <button
-          key={button.label}
-          onClick={() => {
-            setOpen(button);
-          }}
-        >
-          {button.label}
-        </button>
+        <DialogButton key={button.label} label={button.label} show={() => <RunDialog {...button} />} />
       ))}
-      {open && <RunDialog button={open} onClose={close} />}
     </>
   );
 }
 
-function RunDialog({ button: { label, query }, onClose }: { button: RunButton; onClose: () => void }): VNode {
-  const dialog = useRef<HTMLDialogElement>(null);
+function RunDialog({ label, query }: RunButton): VNode {
   const [id, setId] = useState<string | null>(null);
   const [failure, setFailure] = useState('');
   const [answered, setAnswered] = useState<string | null>(null);
   const fail = (reason: unknown) => {
     setFailure((reason as Error).message);
   };
-  useLayoutEffect(() => dialog.current?.showModal(), []);
   useEffect(() => {
     call<{ id: string }>('POST', pathOf('runs', query)).then((begun) => {
       setId(begun.id);
@@ -47,39 +33,42 @@ function RunDialog({ button: { label, query }, onClose }: { button: RunButton; o
   const { error, value: run } = usePolled<RunState>(id === null ? null : pathOf('run', { id }), POLL_MS);
   const question = run?.question === answered ? null : (run?.question ?? null);
   const answer = (isYes: boolean) => {
+    if (question === null) return;
     setAnswered(question);
-    call('POST', pathOf('answer', { id: id ?? '', yes: String(isYes) })).catch(fail);
+    setFailure('');
+    call('POST', pathOf('answer', { id: id ?? '', yes: String(isYes) })).catch((reason: unknown) => {
+      // If the answer was lost, the command still waits for it.
+      setAnswered(null);
+      fail(reason);
+    });
   };
-  const closed = () => {
-    if (question !== null) answer(false);
-    onClose();
-  };
-  const title = `${label}: ${query['project'] ?? ''}`;
-  return (
-    <dialog ref={dialog} class="wide" aria-label={title} onClose={closed}>
-      <h2>{title}</h2>
-      {run && run.text !== '' && <pre>{run.text}</pre>}
+  const outcome = (
+    <>
       {question === null && !run?.result && failure === '' && <p class="muted">Working…</p>}
       {run?.result && (
         <pre class={`notice ${run.result.isSuccess ? 'good' : 'bad'}`} role="status">
           {run.result.text}
         </pre>
       )}
-      <Problem text={failure || error} />
+      <Problem text={error ?? failure} />
       {question !== null && <strong>{question}</strong>}
-      <div class="buttons">
-        <button onClick={() => dialog.current?.close()}>{question === null ? 'Close' : 'Cancel'}</button>
-        {question !== null && (
-          <button
-            class="primary"
-            onClick={() => {
-              answer(true);
-            }}
-          >
-            {label}
-          </button>
-        )}
-      </div>
-    </dialog>
+    </>
+  );
+  return (
+    <Dialog
+      title={`${label}: ${query['project'] ?? ''}`}
+      isWide
+      isCancelable={question !== null}
+      outcome={outcome}
+      buttons={question !== null && <button class="primary">{label}</button>}
+      onSubmit={() => {
+        answer(true);
+      }}
+      onClose={() => {
+        answer(false);
+      }}
+    >
+      {run && run.text !== '' && <pre>{run.text}</pre>}
+    </Dialog>
   );
 }

@@ -1,7 +1,7 @@
 /** A view whose tables come from a service. */
 import type { VNode } from 'preact';
 import { AGE, type Listing, type ServicePage, type TableSource } from '../messages.js';
-import { pathOf, usePolled, versionOf } from './client.js';
+import { pathOf, useSource } from './client.js';
 import { CellText, type OverviewProps, Problem, Section } from './parts.js';
 import { type Column, Table } from './table.js';
 
@@ -17,12 +17,8 @@ export function ServiceTables({ page, overview }: OverviewProps & { page: Servic
 }
 
 function ServiceTable({ source, overview }: OverviewProps & { source: TableSource }): VNode {
-  const { empty, everyMs, request, title } = source;
-  const { value, error } = usePolled<Listing>(
-    pathOf(request),
-    everyMs,
-    versionOf(source, overview.operations ?? []),
-  );
+  const { empty, request, title } = source;
+  const { value, error } = useSource<Listing>(pathOf(request), source, overview.operations ?? []);
   const titles = new Set(value?.rows.flatMap((row) => Object.keys(row)));
   return (
     <Section title={title}>

@@ -4,6 +4,7 @@
  */
 import type { ComponentChildren, VNode } from 'preact';
 import { useState } from 'preact/hooks';
+import { WithCommands } from './parts.js';
 
 export interface Column<Row> {
   readonly title: string;
@@ -40,7 +41,12 @@ export function Table<Row>({ things, rows, columns, keyOf, empty }: TableProps<R
   const [search, setSearch] = useState('');
   const [order, setOrder] = useState<Order | null>(null);
   const [wantedPage, setPage] = useState(0);
-  if (rows.length === 0) return <p class="card muted">{empty}</p>;
+  if (rows.length === 0)
+    return (
+      <p class="card muted">
+        <WithCommands text={empty} />
+      </p>
+    );
   const found = sorted(matching(rows, columns, search), columns, order);
   const page = Math.max(0, Math.min(wantedPage, Math.ceil(found.length / PAGE_ROWS) - 1));
   const onInput = ({ currentTarget }: { currentTarget: HTMLInputElement }) => {

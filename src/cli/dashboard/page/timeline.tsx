@@ -1,10 +1,9 @@
 /** The states to which a volume or an application can return, the newest first. */
 import type { VNode } from 'preact';
 import type { History, HistorySource, PointInTime, Subject, SubjectState } from '../messages.js';
-import { pathOf, type Polled, usePolled, versionOf } from './client.js';
+import { pathOf, type Polled, useSource } from './client.js';
 import { FilesButton } from './files.js';
-import { Age, Command, Few, type OverviewProps, Section } from './parts.js';
-import { WithCommands } from './problems.js';
+import { Age, Command, Few, type OverviewProps, Section, WithCommands } from './parts.js';
 import { RunButtons } from './runs.js';
 
 interface TimelineProps extends OverviewProps, Pick<SubjectState, 'blocker'> {
@@ -25,7 +24,7 @@ export function Timeline({ blocker, overview, project, volumes }: TimelineProps)
   // Hooks in a loop are safe here: the sources do not change while the dashboard runs.
   const histories = overview.layout.histories.map((source) => {
     const path = source.needsData && blocker !== null ? null : pathOf(source.things, query);
-    return { source, polled: usePolled<History>(path, source.everyMs, versionOf(source, operations)) };
+    return { source, polled: useSource<History>(path, source, operations) };
   });
   if (histories.length === 0) return null;
   const points = histories

@@ -3,7 +3,7 @@ import type { ComponentChildren, VNode } from 'preact';
 import { few } from '../../../lib/text.js';
 import { type ShownCommand, type ShownTime, type Subject, VOLUME, type VolumeRow } from '../messages.js';
 import { Buttons } from './actions.js';
-import { LastOperation } from './activity.js';
+import { InProgress, LastOperation } from './activity.js';
 import { LiveIo } from './live-io.js';
 import { Age, Commands, Facts, Links, type OverviewProps, Problem, Section } from './parts.js';
 import { Timeline } from './timeline.js';
@@ -41,6 +41,7 @@ export function VolumeDetails({ name, overview }: OverviewProps & { name: string
       ))}
       {[clone, populating, resize].map((text) => text !== undefined && <p class="notice busy">{text}</p>)}
       <Facts facts={factsOf(volume, overview.layout.times)} />
+      <InProgress overview={overview} subject={name} />
       <LastOperation overview={overview} subject={name} />
       {blocker === null && (
         <Section title="Reads and writes">

@@ -95,7 +95,7 @@ export function VolumeTable({
 }: OverviewProps & { volumes?: readonly VolumeRow[] }): VNode {
   const { layout } = overview;
   const columns = [...volumeColumns, ...layout.times.filter(({ isColumn }) => isColumn).map(timeColumn)];
-  const empty = 'There are no volumes yet. Create one: docker volume create -d openebs -o size=20G db';
+  const empty = 'There are no volumes yet. Create one with "docker volume create -d openebs -o size=20G db"';
   return <Table things="volumes" rows={volumes} columns={columns} keyOf={({ name }) => name} empty={empty} />;
 }
 

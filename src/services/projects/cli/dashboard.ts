@@ -53,7 +53,7 @@ export const dashboard: DashboardPart = {
       async 'POST /api/project-snapshot'(query) {
         const request = { project: query['project'] ?? '', maxHoldMs: maxHoldMsOf(query['yes']) };
         const { operation } = await (await hostOf(query)).post('/v1/projects/snapshots', request, SLOW_MS);
-        return { operation };
+        return { id: operation };
       },
     };
   },

@@ -36,7 +36,7 @@ export async function confirmSnapshotCost(
 /** Says how much a snapshot copies, and how long writers wait. */
 export function describeCost(subject: string, { isInstant, copyBytes, holdMs }: SnapshotCost): string {
   const work = isInstant
-    ? `The snapshot of ${subject} copies no data.`
+    ? `The snapshot of ${subject} is instant: it shares the blocks of the data.`
     : `The snapshot of ${subject} is a copy of ${size(copyBytes)}.`;
   if (holdMs === 0) return `${work} No container has to wait.`;
   const time = holdMs < 1000 ? 'less than 1 s' : `about ${span(Math.ceil(holdMs / 1000))}`;

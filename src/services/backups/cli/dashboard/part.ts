@@ -28,7 +28,10 @@ const EVERY_MS = 5000;
 
 const ABOUT_BACKUP =
   'The backup is made from a snapshot. It stops or dumps only containers whose labels ask for that.';
-const NO_REPOSITORY = 'there is no repository. Add one with "docker openebs backup repo add NAME URL"';
+const ADD_REPOSITORY =
+  'Add a directory on another disk or a NAS, for example with "docker openebs backup repo add nas /mnt/nas/backups". ' +
+  'For S3, SFTP or a REST server, see "docker openebs backup repo add --help"';
+const NO_REPOSITORY = `there is no repository. ${ADD_REPOSITORY}`;
 
 const losses: Record<Exclude<FallbackKind, 'none'>, Omit<Fallback, 'time'>> = {
   unreliable: {
@@ -74,7 +77,7 @@ export const dashboard: DashboardPart = {
             title: 'Repositories',
             request: 'repositories',
             everyMs: EVERY_MS,
-            empty: 'There is no repository yet. Add one: sudo docker openebs backup repo add NAME URL',
+            empty: `There is no repository yet. ${ADD_REPOSITORY}`,
           },
           {
             title: 'Schedules',
