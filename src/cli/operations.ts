@@ -40,16 +40,14 @@ export const cancelOperations: Run<unknown, JsonOf<typeof canceledOperationsJson
 
 /**
  * Prints the steps of an operation, and returns it when it has succeeded.
- * @param lastSteps steps in which the caller's part is done: the function then returns earlier
  * @throws Failure if it has ended in another way, or not in time
  */
 export function followOperation(
   context: CommandContext,
   id: string,
   timeoutMs: number,
-  ...lastSteps: string[]
 ): Promise<OperationMessage> {
-  return follow(context, id, { timeoutMs, lastSteps });
+  return follow(context, id, { timeoutMs });
 }
 
 /**
@@ -69,14 +67,13 @@ export function followMove(context: CommandContext, id: string): Promise<Operati
 
 interface Following {
   readonly timeoutMs: number;
-  readonly lastSteps?: readonly string[];
   readonly onSeen?: (operation: OperationMessage) => void;
 }
 
 async function follow(
   context: CommandContext,
   id: string,
-  { timeoutMs, lastSteps = [], onSeen }: Following,
+  { timeoutMs, onSeen }: Following,
 ): Promise<OperationMessage> {
   const printBytes = progressPrinter(context);
   const operation = await waitFor(context, {
@@ -88,7 +85,7 @@ async function follow(
       if (seen) onSeen?.(seen);
       return seen;
     },
-    missing: (seen) => (seen?.state === 'running' && !lastSteps.includes(seen.step) ? stepOf(seen) : null),
+    missing: (seen) => (seen?.state === 'running' ? stepOf(seen) : null),
     reason: (seen) => (seen === undefined || seen.error === '' ? null : seen.error),
   });
   if (operation === undefined) {
@@ -96,7 +93,7 @@ async function follow(
     throw new Failure(exitCodes.failed, text);
   }
   const { state, error, kind, remarks, subject } = operation;
-  if (state === 'succeeded' || lastSteps.includes(operation.step)) return operation;
+  if (state === 'succeeded') return operation;
   const reason = error || `the ${kind} of ${subject} was canceled`;
   // The remarks say where the data and the containers are now.
   throw new Failure(

@@ -16,7 +16,7 @@ interface Migration {
 
 /** By the name of the format, the oldest first. */
 const migrations: Readonly<Record<string, readonly Migration[]>> = {
-  operation: [fromFirstBuild(withRemarks)],
+  operation: [fromFirstBuild(withRemarks), fromFirstBuild(withoutFilesCheck)],
   failover: [fromFirstBuild(renamed('namesakes', 'nameConflicts'))],
   'project list': [fromFirstBuild(inEach('projects', withConvertedPlaces))],
   'project backups': [fromFirstBuild(inEach('projects', inEach('drops', withDefault({ isLarge: true }))))],
@@ -87,6 +87,12 @@ function inEach(field: string, change: Change): Change {
 /** An operation had at most one remark. */
 function withRemarks({ remark, ...rest }: JsonObject): JsonObject {
   return { remarks: asText(remark) === '' ? [] : [remark], ...rest };
+}
+
+/** The command wrote the files of a project's rollback, and a last step checked that. */
+function withoutFilesCheck(operation: JsonObject): JsonObject {
+  const isInCheck = operation['kind'] === 'project rollback' && operation['step'] === 'checking the files';
+  return isInCheck ? { ...operation, step: 'starting the containers' } : operation;
 }
 
 /** A move did not note where its paths lead. It now goes on only with those that have no link. */

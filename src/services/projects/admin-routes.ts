@@ -2,13 +2,13 @@
 import { z } from 'zod';
 import { get, post } from '../../admin/route.js';
 import type { Ctx } from '../../context.js';
-import { savedFileShape } from '../../dataplane/user-files/shapes.js';
 import { routeNameShape } from './hosts/forwarding.js';
 import { acceptPaths, inspectProject, listDirectories, locateProject } from './inspection.js';
 import type { ProjectDeps } from './deps.js';
 import { deploymentShape } from './model/deployment.js';
 import { pathChangeShape } from './model/state.js';
 import type { ProjectMoveRequests, ProjectRequests } from './project-requests.js';
+import { filesToRestoreShape, restoreHere } from './rollback/files.js';
 import { type Retirement, retirementShape } from './move/retirement.js';
 
 declare module '../../admin/contract.js' {
@@ -84,10 +84,10 @@ export function projectRoutes(
       }),
       handle: (request) => deps.definitions.readHere(ctx, request),
     }),
-    post('/v1/projects/write-file', {
+    post('/v1/projects/restore-files', {
       hasFiles: true,
-      input: z.strictObject({ file: savedFileShape }),
-      handle: ({ file }) => deps.userDisk.write(ctx, file),
+      input: filesToRestoreShape,
+      handle: (request) => restoreHere(ctx, deps.userDisk, request),
     }),
     get('/v1/projects', {
       isReadOnly: true,
@@ -132,7 +132,7 @@ export function projectRoutes(
     }),
     post('/v1/projects/rollbacks', {
       hasFiles: true,
-      input: rollback.extend({ onlyFinishes: z.boolean().optional() }),
+      input: rollback.extend({ home: z.string().optional(), agreedPaths: paths.optional() }),
       handle: (request) => projects.rollbacks.begin(ctx, request),
     }),
     post('/v1/projects/startup', {
@@ -149,10 +149,6 @@ export function projectRoutes(
         onDisk: deploymentShape.optional(),
       }),
       handle: (request) => projectMoves.begin(ctx, request),
-    }),
-    post('/v1/projects/restored-files', {
-      input: z.strictObject({ project, operation: z.string() }),
-      handle: (request) => projects.rollbacks.confirmFiles(ctx, request.project, request.operation),
     }),
     post('/v1/projects/remove', {
       input: z.strictObject({ project, snapshot: z.string() }),

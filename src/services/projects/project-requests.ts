@@ -13,6 +13,7 @@ import type { Deployment } from './model/deployment.js';
 import type { Manifest } from './model/manifest.js';
 import type { Update } from './model/update.js';
 import type { RollbackChoice } from './rollback/command.js';
+import type { FileConsent } from './rollback/files.js';
 
 /**
  * Takes, lists and removes project snapshots. A change waits briefly for an earlier one of the same
@@ -20,9 +21,7 @@ import type { RollbackChoice } from './rollback/command.js';
  */
 export interface ProjectRequests {
   readonly rollbacks: RollbackRequests;
-  /**
-   * The interrupted rollbacks, and the snapshots that users rely on but that are unusable, or soon will be.
-   */
+  /** The snapshots that users rely on but that are unusable, or soon will be. */
   readonly problems: { all(ctx: Ctx): Promise<ProjectProblem[]> };
   /** Lists the projects that have containers or snapshots. */
   names(ctx: Ctx): Promise<string[]>;
@@ -56,12 +55,10 @@ export interface RollbackRequests {
    */
   plan(ctx: Ctx, request: ProjectRollbackRequest): Promise<RollbackPlan>;
   /**
-   * Begins a rollback. Returns the same rollback if it is running, or has only its files left to restore.
+   * Begins a rollback. Returns the same rollback if it is running.
    * @throws as `plan`
    */
   begin(ctx: Ctx, request: ProjectRollbackRequest): Promise<BegunRollback>;
-  /** Tells a rollback that the command has restored the files. */
-  confirmFiles(ctx: Ctx, project: string, operation: string): Promise<void>;
   /** Says whether these containers, which a rollback has started, have come up. It does not wait. */
   checkStartup(ctx: Ctx, containers: readonly string[]): Promise<Startup>;
 }
@@ -134,7 +131,7 @@ export interface ListedSnapshot extends ProjectSnapshotView, Usability {
 /** Something about a project that its user must know. */
 export interface ProjectProblem {
   readonly project: string;
-  readonly kind: 'rollback' | 'update' | 'snapshot';
+  readonly kind: 'update' | 'snapshot';
   readonly what: string;
   /** May be empty. */
   readonly todo: string;
@@ -158,11 +155,9 @@ export interface BegunSnapshot {
   readonly snapshot: ProjectSnapshotView;
 }
 
-export interface ProjectRollbackRequest extends RollbackChoice {
+export interface ProjectRollbackRequest extends RollbackChoice, FileConsent {
   /** The files as they are now, with all those of the snapshot. */
   readonly onDisk: Deployment;
-  /** The user has agreed only to finish an earlier rollback. Without one, the request fails. */
-  readonly onlyFinishes?: boolean | undefined;
 }
 
 /** What a rollback would do. It has no secrets. */
@@ -171,8 +166,8 @@ export interface RollbackPlan {
   readonly snapshot: SnapshotSummary;
   readonly keepData: boolean;
   readonly dataOnly: boolean;
-  /** The same rollback has begun before. The request would only finish it. */
-  readonly isBegun: boolean;
+  /** The same rollback, if an earlier command has begun it. */
+  readonly running: BegunRollback | null;
   /** The snapshots of the updates that it undoes, the oldest first. */
   readonly updates: readonly SnapshotSummary[];
   /** Those whose containers get another image or configuration. */
@@ -215,11 +210,9 @@ export interface SetAsideVolume {
   readonly newName: string;
 }
 
-/** A rollback whose operation runs, or lacks only its files. */
+/** A rollback whose operation runs. It has no secrets. */
 export interface BegunRollback {
   readonly operation: string;
-  /** True if the operation has ended: an earlier command has rolled back the data and the containers. */
-  readonly lacksOnlyFiles: boolean;
   /** What the plugin has done before it began the operation. */
   readonly preparations: readonly string[];
   /** The volumes that get the data of the snapshot. */
@@ -239,12 +232,8 @@ export interface BegunRollback {
    * it.
    */
   readonly firstKeptAs?: string | undefined;
-  /** The step of the operation that waits for the files. */
-  readonly handover: string;
-  /** The step that begins when the containers run again. */
-  readonly lastStep: string;
-  /** The command writes them in that step. They can contain secrets. */
-  readonly files: readonly SavedFile[];
+  /** The paths of the files that it writes or deletes. */
+  readonly changedFiles: readonly string[];
   /** The containers that it starts. */
   readonly started: readonly string[];
   /** The services of these files that had no container at the time of the snapshot. */

@@ -89,7 +89,7 @@ function* retirementFindings({ nodes, operations }: Documents): Generator<Findin
  * succeeded or was canceled.
  */
 function* projectFindings(
-  { health, operations }: Documents,
+  { operations }: Documents,
   problems: readonly ProjectProblem[],
 ): Generator<Finding> {
   for (const { kind, project, what, todo } of problems)
@@ -97,10 +97,9 @@ function* projectFindings(
       { application: project, isLocal: true },
       (kind === 'snapshot' ? note : wrong)(`project ${project}`, what, todo),
     );
-  const interrupted = problems.filter(({ kind }) => kind === 'rollback').map(({ project }) => project);
   const all = (operations?.operations ?? []).filter(({ kind }) => KINDS.includes(kind));
   const newest = new Map(all.map((operation) => [`${operation.node} ${operation.subject}`, operation]));
-  for (const { kind, subject, node, host, state, error, remarks, endedAt } of newest.values()) {
+  for (const { kind, subject, host, state, error, remarks, endedAt } of newest.values()) {
     const [object, what] = [`project ${subject}`, `a ${kind} on host ${host}`];
     const details = [error, ...remarks].filter((part) => part !== '');
     if (state === 'running')
@@ -109,8 +108,6 @@ function* projectFindings(
         [`${what} is in progress`, ...details].join(': '),
         'to see how far it is: docker openebs operation ls',
       );
-    const isReported = node === health.node && interrupted.includes(subject);
-    if (state === 'failed' && !isReported)
-      yield note(object, [`${what} failed at ${endedAt ?? ''}`, ...details].join(': '));
+    if (state === 'failed') yield note(object, [`${what} failed at ${endedAt ?? ''}`, ...details].join(': '));
   }
 }

@@ -1,9 +1,8 @@
 /** Keeps the definitions, states and manifests of this host, in files that only root can read. */
 import { mkdir, readdir, readFile, rm, stat } from 'node:fs/promises';
-import { z } from 'zod';
 import { AppError } from '../../errors.js';
 import { childOf, removeUnfinished, unlessMissing } from '../../lib/files.js';
-import { Format } from '../../lib/formats/format.js';
+import type { Format } from '../../lib/formats/format.js';
 import { readJsonFile, subjectOf, writeJsonFile } from '../../lib/formats/json-file.js';
 import { KeyedMutex } from '../../lib/keyed-mutex.js';
 import { RecentMap } from '../../lib/recent-map.js';
@@ -20,18 +19,6 @@ const DEFINITION = 'definition.json';
 const STATE = 'state.json';
 const ORIGINALS = 'originals.json';
 const MOVE = 'move.json';
-const INTERRUPTED = 'interrupted-rollback.json';
-
-const interruptedShape = z.object({
-  operation: z.string(),
-  snapshot: z.string(),
-  keptAs: z.string(),
-  firstKeptAs: z.string().optional(),
-  keepData: z.boolean().optional(),
-});
-/** A rollback that has ended without its command, which restores the files. */
-export type InterruptedRollback = z.infer<typeof interruptedShape>;
-export const interruptedFormat = new Format('interrupted rollback', interruptedShape);
 
 /** The snapshots of one project. */
 export interface StoredManifests<Value = Manifest> {
@@ -260,21 +247,6 @@ export class ProjectStore {
   /** Deletes that plan if it exists. */
   deleteMove(project: string): Promise<void> {
     return rm(this.#pathOf(project, MOVE), { force: true });
-  }
-
-  /** Returns null if the last rollback was not interrupted. */
-  async findInterruptedRollback(project: string): Promise<InterruptedRollback | null> {
-    return interruptedFormat.decodeOrNull(await this.#text(project, INTERRUPTED));
-  }
-
-  /** Notes an interrupted rollback. */
-  saveInterruptedRollback(project: string, rollback: InterruptedRollback): Promise<void> {
-    return this.#write(project, INTERRUPTED, interruptedFormat, rollback);
-  }
-
-  /** Deletes that note if it exists. */
-  deleteInterruptedRollback(project: string): Promise<void> {
-    return rm(this.#pathOf(project, INTERRUPTED), { force: true });
   }
 
   #directoryOf(project: string): string {

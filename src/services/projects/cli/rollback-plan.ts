@@ -12,7 +12,7 @@ import { meaningOf } from './snapshot-meaning.js';
 const MOST_PLACES = 20;
 
 export function describePlan(plan: RollbackPlan, { earlier, skipped }: Chosen): string {
-  const { files, isBegun, keepData, project, services, snapshot, started, updates } = plan;
+  const { files, keepData, project, running, services, snapshot, started, updates } = plan;
   const { text, warning } = meaningOf(snapshot);
   const stopping = services.filter(({ stops }) => stops).map(({ service }) => service);
   const stopped =
@@ -30,16 +30,15 @@ export function describePlan(plan: RollbackPlan, { earlier, skipped }: Chosen): 
     ...listed('services', services.map(describeService)),
     ['stopped', started.length === 0 ? 'no container runs afterwards, because none ran then' : stopped],
     ...listed('files', files.map(describeFile)),
-    ...(isBegun
-      ? [['begun', 'an earlier command has begun this rollback: this one only finishes it'] as const]
+    ...(running
+      ? [['begun', 'an earlier command has begun this rollback: this one only waits for it'] as const]
       : factsOnData(plan)),
     ['earlier', earlier && `--at ${earlier.name} (${meaningOf(earlier).text}, ${ageOf(earlier)})`],
   ]);
 }
 
 export function questionOf(plan: RollbackPlan): string {
-  const { isBegun, project, snapshot } = plan;
-  if (isBegun) return `Finish the rollback of ${project}?`;
+  const { project, snapshot } = plan;
   if (plan.dataOnly)
     return `Give ${project} its data of ${timeSince(snapshot.createdAt)} ago, and set the present data aside?`;
   if (setAsideBy(plan).length === 0) return `Roll ${project} back, and keep its present data?`;

@@ -13,7 +13,6 @@ import { followOperation } from '../../../cli/operations.js';
 import { waitFor } from '../../../cli/wait.js';
 import type { Startup } from '../../../docker/startup.js';
 import { shownNameOf } from '../../../lib/anonymous-volumes.js';
-import { isWithin } from '../../../lib/paths.js';
 import { few } from '../../../lib/text.js';
 import type { BegunRollback, ProjectSnapshotView, RollbackPlan } from '../project-requests.js';
 import { rollbackCommand } from '../rollback/command.js';
@@ -22,7 +21,6 @@ import { stateUpTo } from '../rollback/target.js';
 import { readDeployment, toComposeProject } from './deployment.js';
 import { missingPaths } from './list.js';
 import { type OpenProject, openProject } from './open-project.js';
-import { type RestoredFiles, restoreFiles, restoreFilesOn } from './project-files.js';
 import { chooseSnapshot } from './rollback-choice.js';
 import { describePlan, questionOf } from './rollback-plan.js';
 import { CHANGE_TIMEOUT_MS, OPERATION_TIMEOUT_MS } from './snapshots.js';
@@ -35,10 +33,7 @@ export interface RollbackOptions extends YesOption {
   readonly dataOnly: boolean;
 }
 
-/**
- * Takes the name of the project, and a point in time. The plugin finishes the data and the containers without
- * this command, but not the files.
- */
+/** Takes the name of the project, and a point in time. The plugin finishes the rollback without this command. */
 export const rollBackProject: Run<RollbackOptions, JsonOf<typeof projectRollbackJson>> = async (
   call,
   context,
@@ -58,13 +53,18 @@ export const rollBackProject: Run<RollbackOptions, JsonOf<typeof projectRollback
   const request = await readRequest();
   const plan = await open.admin.post('/v1/projects/rollback-plans', request, CHANGE_TIMEOUT_MS);
   const text = describePlan(plan, chosen);
-  if (dryRun) return { document: plan, text };
+  if (dryRun) return { document: { ...plan, isBegun: plan.running !== null }, text };
   printLines(context, text);
+  if (plan.running) return follow(context, open, { snapshot, plan, begun: plan.running });
   await requireConsent(context, { yes }, { question: questionOf(plan), outcome: 'nothing was rolled back' });
   // The snapshot of the newer state must have what the user has edited during the question.
-  const agreed = { ...(yes ? request : await readRequest()), onlyFinishes: plan.isBegun };
+  const agreed = {
+    ...(yes ? request : await readRequest()),
+    home: open.view.home,
+    agreedPaths: plan.files.filter(({ isOutside }) => isOutside).map(({ realPath }) => realPath),
+  };
   const begun = await open.admin.post('/v1/projects/rollbacks', agreed, CHANGE_TIMEOUT_MS);
-  return carryOut(context, open, { snapshot, plan, begun });
+  return follow(context, open, { snapshot, plan, begun });
 };
 
 function rejectMissingPaths(project: string, snapshot: ProjectSnapshotView): void {
@@ -82,36 +82,27 @@ interface Rollback {
   readonly begun: BegunRollback;
 }
 
-async function carryOut(
+async function follow(
   context: CommandContext,
   open: OpenProject,
-  rollback: Rollback,
+  { begun, plan, snapshot }: Rollback,
 ): Promise<Output<JsonOf<typeof projectRollbackJson>>> {
-  const { begun, plan, snapshot } = rollback;
   const { dataOnly, keepData, project } = plan;
-  const { keptAs, firstKeptAs, volumes, unchangedVolumes, skippedVolumes, setAside } = begun;
+  const { keptAs, firstKeptAs, volumes, unchangedVolumes, skippedVolumes, setAside, changedFiles } = begun;
   for (const done of begun.preparations) printProgress(context, done);
-  if (!begun.lacksOnlyFiles)
-    printProgress(
-      context,
-      `rolling ${project}${open.isHere ? '' : ` on host ${open.host}`} back to ${snapshot.name}; if this command is interrupted, repeat it`,
-    );
-  const {
-    changed,
-    problems,
-    remarks = [],
-  } = await (dataOnly
-    ? finishWithoutFiles(context, begun)
-    : finishRollback(context, open, begun, forbiddenFiles(rollback)));
-  // Without its files, the project is not yet the one of the snapshot.
-  const startup = await awaitStartup(context, open, problems.length > 0 ? [] : begun.started);
+  printProgress(
+    context,
+    `rolling ${project}${open.isHere ? '' : ` on host ${open.host}`} back to ${snapshot.name}; the plugin finishes that even if this command is interrupted`,
+  );
+  const { remarks } = await followOperation(context, begun.operation, OPERATION_TIMEOUT_MS);
+  const startup = await awaitStartup(context, open, begun.started);
   const isUp = startup.failed.length === 0;
   const done = {
-    volumes: begun.lacksOnlyFiles ? [] : volumes,
+    volumes,
     unchangedVolumes,
     skippedVolumes,
     setAside,
-    changedFiles: changed,
+    changedFiles,
     failedContainers: startup.failed,
   };
   return {
@@ -120,27 +111,16 @@ async function carryOut(
     sentence: `rolled ${dataOnly ? 'the data of ' : ''}project ${project} back to snapshot ${snapshot.name}${isUp ? '' : ', but it has not come up'}`,
     notes: [
       ...notesOnVolumes(begun),
-      ...changed.map((file) => `rolled back ${file}`),
+      ...changedFiles.map((file) => `rolled back ${file}`),
       ...snapshot.notes,
-      ...notesOnContainers(begun, snapshot, changed),
+      ...notesOnServices(begun),
       ...remarks,
       ...plan.warnings,
       ...notesOnStartup(open, plan, startup),
       ...waysBack(plan, begun),
-      ...problems,
     ],
-    exitCode: isUp && problems.length === 0 ? exitCodes.ok : exitCodes.failed,
+    exitCode: isUp ? exitCodes.ok : exitCodes.failed,
   };
-}
-
-/**
- * Other projects and the host itself can use a file outside of the project's directory. Returns the real
- * paths of those that the plan has not shown.
- */
-function forbiddenFiles({ plan, snapshot }: Rollback): string[] {
-  return snapshot.files
-    .filter(({ isOutside, realPath }) => isOutside && !plan.files.some((one) => one.realPath === realPath))
-    .map(({ realPath }) => realPath);
 }
 
 /** The retries of the health checks, and the number of restarts, limit the wait. */
@@ -177,47 +157,14 @@ function notesOnStartup(
   ];
 }
 
-interface Finished extends RestoredFiles {
-  readonly remarks?: readonly string[];
-}
-
-async function finishWithoutFiles(context: CommandContext, { operation }: BegunRollback): Promise<Finished> {
-  const { remarks } = await followOperation(context, operation, OPERATION_TIMEOUT_MS);
-  return { changed: [], problems: [], remarks };
-}
-
-/** Restores the files when the operation waits for them, and follows it to its end. */
-async function finishRollback(
-  context: CommandContext,
-  { admin, home, isHomeHere, view: { name: project } }: OpenProject,
-  begun: BegunRollback,
-  forbidden: readonly string[],
-): Promise<Finished> {
-  const { operation, handover, lastStep, lacksOnlyFiles } = begun;
-  const follow = (...steps: string[]) => followOperation(context, operation, OPERATION_TIMEOUT_MS, ...steps);
-  // A slow or repeated command can miss the handover.
-  if (!lacksOnlyFiles) await follow(handover, lastStep);
-  const files = { files: begun.files, forbidden };
-  const restored = await (isHomeHere ? restoreFiles(files) : restoreFilesOn(home, files));
-  const isComplete = restored.problems.length === 0;
-  if (isComplete) await admin.post('/v1/projects/restored-files', { project, operation });
-  if (lacksOnlyFiles) return restored;
-  // If a file was not restored, the last step fails. The command then stops waiting before it, to report what
-  // was done.
-  const { remarks } = await (isComplete ? follow() : follow(lastStep));
-  return { ...restored, remarks };
-}
-
 function notesOnVolumes(begun: BegunRollback): string[] {
-  const { keptAs, lacksOnlyFiles, volumes, unchangedVolumes, skippedVolumes, setAside } = begun;
-  const earlier =
-    'the interrupted rollback had finished all but the files, so the data and the containers stay as they are now. To roll them back again, repeat the command';
+  const { keptAs, volumes, unchangedVolumes, skippedVolumes, setAside } = begun;
   return [
     ...setAside.map(
       ({ name, newName }) =>
         `the newer volume ${name} was another one than that of the snapshot: it is now ${newName}, and stays until you remove it`,
     ),
-    ...(lacksOnlyFiles ? [earlier] : volumes.map((volume) => `rolled back volume ${shownNameOf(volume)}`)),
+    ...volumes.map((volume) => `rolled back volume ${shownNameOf(volume)}`),
     ...setAside
       .filter(({ name }) => volumes.includes(name))
       .map(({ name }) => `the last data of the former volume ${name} is kept as snapshot ${name}@${keptAs}`),
@@ -230,20 +177,9 @@ function notesOnVolumes(begun: BegunRollback): string[] {
   ];
 }
 
-function notesOnContainers(
-  { lacksOnlyFiles, missingServices }: BegunRollback,
-  { boundPaths }: ProjectSnapshotView,
-  changed: readonly string[],
-): string[] {
-  const notes: string[] = [];
-  if (missingServices.length > 0)
-    notes.push(
-      `the snapshot has no containers of ${few(missingServices)}: "docker compose up -d" creates them`,
-    );
-  const mounted = changed.filter((file) => boundPaths.some((path) => isWithin(file, path)));
-  if (lacksOnlyFiles && mounted.length > 0)
-    notes.push(`containers still have the newer ${few(mounted)}: run "docker compose restart"`);
-  return notes;
+function notesOnServices({ missingServices }: BegunRollback): string[] {
+  if (missingServices.length === 0) return [];
+  return [`the snapshot has no containers of ${few(missingServices)}: "docker compose up -d" creates them`];
 }
 
 function waysBack(

@@ -46,7 +46,7 @@ export class Forwarding {
   /** Calls a shared route on any host, and returns its answer. */
   async call(ctx: Ctx, node: string, route: RouteName, input: unknown): Promise<unknown> {
     if (node === this.#core.node) return this.#run(route, input);
-    // The answer can name files, which the command on this host then writes.
+    // The answer can name files, which a rollback on this host then writes.
     requireSharedEngine(this.#core);
     const body = Readable.from([Buffer.from(JSON.stringify(input))]);
     return parseJson(

@@ -6,15 +6,12 @@
 import { z } from 'zod';
 import type { Ctx } from '../../../context.js';
 import { AppError, hasCode } from '../../../errors.js';
-import { sleep } from '../../../lib/sleep.js';
 import { SNAPSHOT_NAME } from '../../../lib/snapshot-names.js';
 import {
-  checkpointOf,
   type OperationKind,
   type OperationStep,
   type RunningOperation,
 } from '../../../operations/operation.js';
-import type { OperationRecord } from '../../../cluster/state/records.js';
 import type { ProjectDeps } from '../deps.js';
 import { keepImages } from '../snapshots/kept-images.js';
 import { findNeighbours, otherUsersOfTag } from './neighbours.js';
@@ -28,7 +25,7 @@ import { type RollbackChoice, rollbackCommand } from './command.js';
 import { keepDirectories, restoreDirectories } from './directories.js';
 import { haveSnapshots, snapshotVolumes } from '../snapshots/volume-operations.js';
 import { restoreVolumeNames, setAsideVolumes } from './volume-names.js';
-import { differingFiles } from '../comparison.js';
+import { restoreFiles } from './files.js';
 import { few } from '../../../lib/text.js';
 import { describeExchange, PREPARED } from '../../snapshots/front.js';
 import { noteEvent } from '../snapshots/events.js';
@@ -49,13 +46,16 @@ export const rollbackParameters = z.object({
    * data.
    */
   firstKeptAs: z.string().regex(SNAPSHOT_NAME).optional(),
+  /** See `FileConsent`. */
+  home: z.string().optional(),
+  agreedPaths: z.array(z.string()).readonly().optional(),
 });
 /** The two snapshots of a rollback. */
 export type RollbackParameters = z.infer<typeof rollbackParameters>;
 
 const checkpointShape = z.object({
-  /** The command sets this, not a step. */
-  hasRestoredFiles: z.boolean().default(false),
+  /** Names the files that it could not restore, with the causes. */
+  unrestoredFiles: z.string().default(''),
 });
 type Checkpoint = z.infer<typeof checkpointShape>;
 type Running = RunningOperation<RollbackParameters, Checkpoint>;
@@ -63,58 +63,7 @@ type Running = RunningOperation<RollbackParameters, Checkpoint>;
 /** The name of the child that rolls the volumes back. */
 const VOLUMES = 'rollback';
 
-/**
- * The step in which the command restores the files. That comes before the start, because containers can mount
- * them.
- */
-export const FILES_HANDOVER = 'restoring the files';
-/** The last step. It fails the rollback if the command has not restored files that differ. */
-export const FILES_CHECK = 'checking the files';
 const SWITCH = 'rolling back the volumes';
-const FILES_MS = 10_000;
-const FILES_POLL_MS = 25;
-
-/**
- * Records that the command has restored the files. A running rollback learns that from its checkpoint. One
- * that has ended without them has left a note (interrupted-rollback.ts), and its record may have expired.
- */
-export async function confirmFiles(
-  ctx: Ctx,
-  { store, operations }: ProjectDeps,
-  project: string,
-  id: string,
-): Promise<void> {
-  const rollback = await operations.find(ctx, id);
-  if (rollback?.kind === PROJECT_ROLLBACK) {
-    const { state, step } = await operations.change(ctx, id, withRestoredFiles);
-    const mayHaveMissedIt = state === 'running' && step === FILES_CHECK;
-    if (mayHaveMissedIt) {
-      await operations.awaitEnd(ctx, id);
-      await operations.change(ctx, id, withRestoredFiles);
-    }
-  }
-  await store.deleteInterruptedRollback(project);
-}
-
-/** A rollback that has failed only for lack of the files now counts as succeeded. */
-export function withRestoredFiles(rollback: OperationRecord): OperationRecord {
-  const restored = { ...rollback, checkpoint: { hasRestoredFiles: true } satisfies Checkpoint };
-  const lackedOnlyFiles = rollback.state === 'failed' && rollback.step === FILES_CHECK;
-  return lackedOnlyFiles ? { ...restored, state: 'succeeded', error: '' } : restored;
-}
-
-function hasRestoredFiles(rollback: OperationRecord): boolean {
-  return checkpointOf({ checkpoint: checkpointShape }, rollback).hasRestoredFiles;
-}
-
-/** Goes on without the files if the command was killed. */
-async function awaitFiles(ctx: Ctx, { operations }: ProjectDeps, id: string): Promise<void> {
-  const end = performance.now() + FILES_MS;
-  while (!hasRestoredFiles(await operations.get(ctx, id)) && performance.now() < end) {
-    await sleep(FILES_POLL_MS, ctx.signal);
-    ctx.signal.throwIfAborted();
-  }
-}
 
 /**
  * Returns what a rollback takes from a snapshot. With `keepData`, that is a snapshot that has kept no data.
@@ -166,10 +115,11 @@ export function projectRollbackKind(deps: ProjectDeps): OperationKind<RollbackPa
     ].filter((remark) => remark !== '');
     if (remarks.length > 0) await operation.remark(ctx, ...remarks);
   });
-  const files = step(FILES_HANDOVER, async (ctx, { target }, operation) => {
-    if (operation.parameters.dataOnly) return;
-    await deps.store.deleteInterruptedRollback(target.project);
-    await awaitFiles(ctx, deps, operation.id);
+  // Before the start, because containers can mount the files.
+  const files = step('restoring the files', async (ctx, rollback, operation) => {
+    const unrestoredFiles = few(await restoreFiles(ctx, deps, rollback, operation.parameters));
+    if (unrestoredFiles !== operation.checkpoint().unrestoredFiles)
+      await operation.saveCheckpoint(ctx, { unrestoredFiles });
   });
   return {
     name: PROJECT_ROLLBACK,
@@ -190,8 +140,8 @@ export function projectRollbackKind(deps: ProjectDeps): OperationKind<RollbackPa
         await deps.definitions.capture(ctx, target.project);
         if (problems.length > 0) askToRepeat(new AppError('conflict', problems.join('. Also, ')));
         noteEvent(deps, 'rollback', target, { keptAs: kept.name });
+        rejectUnrestoredFiles(operation);
       }),
-      step(FILES_CHECK, (ctx, rollback, operation) => checkFiles(ctx, deps, rollback, operation)),
     ],
     undo: (ctx, operation) => undo(ctx, deps, operation),
   };
@@ -355,30 +305,16 @@ async function rejectNewContainers(ctx: Ctx, deps: ProjectDeps, kept: Manifest):
   );
 }
 
-/** If the command was killed, records that in a file on this host, because the operation's record expires. */
-async function checkFiles(
-  ctx: Ctx,
-  deps: ProjectDeps,
-  { kept, target }: RollbackStates,
-  operation: Running,
-): Promise<void> {
-  const { project } = target;
-  if (operation.parameters.dataOnly || hasRestoredFiles(await deps.operations.get(ctx, operation.id))) return;
-  await deps.store.saveInterruptedRollback(project, { ...operation.parameters, operation: operation.id });
-  const files = differingFiles(target.deployment.files, kept.deployment.files);
-  if (files.length > 0) throw new AppError('conflict', describeUnrestoredFiles(operation.parameters, files));
-}
-
-/** Says what an interrupted rollback has left undone, and how to finish it. */
-export function describeUnrestoredFiles(rollback: RollbackChoice, files: readonly string[]): string {
-  return (
-    `${describeRolledBack(rollback)}, but not ${few(files)}, so "docker compose up" would repeat the update: ` +
-    `run "${rollbackCommand(rollback)}" to restore the files`
+/** The application runs again, so the advice must not take its data back a second time. */
+function rejectUnrestoredFiles(operation: Running): void {
+  const { unrestoredFiles } = operation.checkpoint();
+  if (unrestoredFiles === '') return;
+  const { keepData, project, snapshot } = operation.parameters;
+  throw new AppError(
+    'conflict',
+    `${keepData ? '' : 'the data and '}the containers are rolled back, but not ${unrestoredFiles}. ` +
+      `So "docker compose up" would repeat the update: remove the cause, and run "${rollbackCommand({ project, snapshot, keepData: true })}"`,
   );
-}
-
-export function describeRolledBack({ keepData }: RollbackChoice): string {
-  return `${keepData ? '' : 'the data and '}the containers are rolled back`;
 }
 
 function askToRepeat(reason: unknown): never {

@@ -7,7 +7,7 @@ import { rejectChangedPaths } from '../agreed-paths.js';
 import type { ProjectDeps } from '../deps.js';
 import { saveDraft } from '../snapshots/draft.js';
 import { findExchanged } from './exchanges.js';
-import { findRollbackToFinish } from './interrupted-rollback.js';
+import { changedFiles } from './files.js';
 import { ownVolumeNames, type ProjectObjects, type SavedVolume } from '../model/definition.js';
 import { existingDirectories, type Manifest, type RollbackStates } from '../model/manifest.js';
 import { parseProjectName } from '../model/name.js';
@@ -24,9 +24,6 @@ import type {
 import { checkRollback, prepareRollback, rejectIfWithoutData, requirePresentVolumes } from './checks.js';
 import type { RollbackChoice } from './command.js';
 import {
-  confirmFiles,
-  FILES_CHECK,
-  FILES_HANDOVER,
   projectRollbackKind,
   type RollbackParameters,
   rollbackParameters,
@@ -75,13 +72,12 @@ export class ProjectRollbacks implements RollbackRequests {
     const saved = await this.#savedOf(request);
     const running = await this.#findRunning(ctx, request);
     if (!running) await this.#checkPaths(ctx, project);
-    const isBegun = (running ?? (await findRollbackToFinish(ctx, deps, request))) !== null;
     const plan: RollbackPlan = {
       project,
       snapshot: summaryOf(saved),
       keepData,
       dataOnly,
-      isBegun,
+      running,
       updates: [],
       services: [],
       started: startedBy(saved),
@@ -89,7 +85,7 @@ export class ProjectRollbacks implements RollbackRequests {
       warnings: [],
       ...NO_DATA_CHANGES,
     };
-    if (isBegun) return plan;
+    if (running) return plan;
     const objects = await observeProject(ctx, deps, project);
     const { rest } = await this.#findWork(ctx, saved, request, objects);
     await checkRollback(ctx, deps, rest, objects);
@@ -111,35 +107,29 @@ export class ProjectRollbacks implements RollbackRequests {
 
   async begin(ctx: Ctx, request: ProjectRollbackRequest): Promise<BegunRollback> {
     const deps = this.#deps;
-    const { project, snapshot, keepData, dataOnly } = request;
+    const { project, snapshot, keepData, dataOnly, home, agreedPaths } = request;
     const running = await this.#findRunning(ctx, request);
     if (running) return running;
     return this.#locks.run(ctx, project, async () => {
       const saved = await this.#savedOf(request);
       await this.#checkPaths(ctx, project);
-      const interruption = await findRollbackToFinish(ctx, deps, request);
-      if (interruption) {
-        const { operation, firstKeptAs, kept } = interruption;
-        const target = targetOf(saved, interruption, kept);
-        return { ...begunRollback(operation, { target, kept }, firstKeptAs), lacksOnlyFiles: true };
-      }
-      if (request.onlyFinishes)
-        throw new AppError(
-          'conflict',
-          `the earlier rollback of project ${project} has ended meanwhile: "docker openebs operation ls" shows how`,
-        );
       const now = await observeProject(ctx, deps, project);
       const { target, rest, finished, firstKeptAs } = await this.#findWork(ctx, saved, request, now);
       const preparations = await prepareRollback(ctx, deps, rest, now);
       const kept = await this.#saveNewerState(ctx, target, request, finished);
-      const parameters = { project, snapshot, keepData, dataOnly, keptAs: kept.name, firstKeptAs };
+      const parameters = {
+        project,
+        snapshot,
+        keepData,
+        dataOnly,
+        keptAs: kept.name,
+        firstKeptAs,
+        home,
+        agreedPaths,
+      };
       const operation = await this.#locks.begin(ctx, this.kind, parameters);
       return { ...begunRollback(operation, { target, kept }, firstKeptAs), preparations };
     });
-  }
-
-  confirmFiles(ctx: Ctx, project: string, operation: string): Promise<void> {
-    return confirmFiles(ctx, this.#deps, parseProjectName(project), operation);
   }
 
   checkStartup(ctx: Ctx, containers: readonly string[]): Promise<Startup> {
@@ -229,8 +219,7 @@ export class ProjectRollbacks implements RollbackRequests {
   async #keptByFailed(ctx: Ctx, { project, name: target }: Manifest): Promise<string | undefined> {
     const newest = await this.#locks.newest(ctx, project);
     const { data: failed } = rollbackParameters.safeParse(newest?.parameters);
-    if (failed === undefined || newest?.state === 'succeeded' || newest?.step === FILES_CHECK)
-      return undefined;
+    if (failed === undefined || newest?.state === 'succeeded') return undefined;
     const kept = await this.#deps.store.find(project, failed.firstKeptAs ?? failed.keptAs);
     return kept?.name === target ? undefined : kept?.name;
   }
@@ -256,7 +245,6 @@ function begunRollback(
     .map(({ name }) => name);
   return {
     operation,
-    lacksOnlyFiles: false,
     preparations: [],
     volumes: volumes.filter((name) => !unchangedVolumes.includes(name)),
     unchangedVolumes,
@@ -264,9 +252,7 @@ function begunRollback(
     setAside: setAsideVolumes(rollback),
     keptAs: kept.name,
     firstKeptAs,
-    handover: FILES_HANDOVER,
-    lastStep: FILES_CHECK,
-    files: deployment.files,
+    changedFiles: changedFiles(rollback).map(({ path }) => path),
     started: startedBy(target),
     missingServices: missing.map(({ name }) => name),
   };

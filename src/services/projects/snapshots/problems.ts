@@ -1,17 +1,14 @@
-/** Finds what `status` must say about the snapshots and rollbacks of the projects of this host. */
+/** Finds what `status` must say about the snapshots of the projects of this host. */
 import type { Ctx } from '../../../context.js';
 import type { StreamItem } from '../../../docker/docker-event.js';
 import { describeDataRecovery } from '../../../lib/snapshot-names.js';
 import { few } from '../../../lib/text.js';
 import { versionOf } from '../comparison.js';
 import type { ProjectDeps } from '../deps.js';
-import { findInterruption, type Interruption } from '../rollback/interrupted-rollback.js';
 import type { SavedVolume } from '../model/definition.js';
 import type { Manifest } from '../model/manifest.js';
 import { isProjectName } from '../model/name.js';
 import type { ProjectProblem, Usability } from '../project-requests.js';
-import { rollbackCommand } from '../rollback/command.js';
-import { describeRolledBack } from '../rollback/rollback-kind.js';
 import { defaultSnapshot } from '../rollback/target.js';
 import type { Outline } from '../store.js';
 import { openUpdate } from './history.js';
@@ -22,7 +19,7 @@ interface Found {
   readonly problems: readonly ProjectProblem[];
   /** The volumes of the snapshots that were checked. */
   readonly volumes: readonly SavedVolume[];
-  /** They depend on more, such as a host that did not answer, or on the project's containers. */
+  /** They depend on more, such as a host that did not answer. */
   readonly isVolatile: boolean;
 }
 
@@ -64,7 +61,7 @@ export class ProjectProblems {
   /** Returns those of all projects of this host. */
   async all(ctx: Ctx): Promise<ProjectProblem[]> {
     const check = new UsabilityCheck(ctx, this.#deps, CHECK_MS);
-    const reads = (await this.#projects()).map((one) => this.#of(ctx, check, one, MAX_AGE_MS.request));
+    const reads = (await this.#projects()).map((one) => this.#of(check, one, MAX_AGE_MS.request));
     return (await Promise.all(reads)).flat();
   }
 
@@ -72,7 +69,7 @@ export class ProjectProblems {
   async renew(ctx: Ctx): Promise<void> {
     for (const project of await this.#projects())
       if (this.#kept.get(project)?.isVolatile !== true)
-        await this.#of(ctx, new UsabilityCheck(ctx, this.#deps, CHECK_MS), project, MAX_AGE_MS.regular);
+        await this.#of(new UsabilityCheck(ctx, this.#deps, CHECK_MS), project, MAX_AGE_MS.regular);
   }
 
   async #projects(): Promise<string[]> {
@@ -81,7 +78,7 @@ export class ProjectProblems {
     return projects;
   }
 
-  async #of(ctx: Ctx, check: UsabilityCheck, project: string, maxAgeMs: number) {
+  async #of(check: UsabilityCheck, project: string, maxAgeMs: number) {
     const stamp = `${await this.#deps.store.stampOf(project)} ${String(this.#changes)}`;
     const kept = this.#kept.get(project);
     const isFresh =
@@ -91,7 +88,7 @@ export class ProjectProblems {
       Math.abs(Date.now() - kept.atMs) < maxAgeMs;
     const recordsOf = this.#readRecords();
     if (isFresh && recordsOf(kept).every((one, index) => one === kept.records[index])) return kept.problems;
-    const found = await problemsOf(ctx, this.#deps, check, project);
+    const found = await problemsOf(this.#deps, check, project);
     this.#kept.set(project, { ...found, atMs: Date.now(), stamp, records: recordsOf(found) });
     return found.problems;
   }
@@ -114,12 +111,7 @@ export class ProjectProblems {
 }
 
 /** Checks two snapshots: the default target of a rollback, and the one that undoes the last rollback. */
-async function problemsOf(
-  ctx: Ctx,
-  deps: ProjectDeps,
-  check: UsabilityCheck,
-  project: string,
-): Promise<Found> {
+async function problemsOf(deps: ProjectDeps, check: UsabilityCheck, project: string): Promise<Found> {
   const { store } = deps;
   const { manifests, damaged } = await store.outlines(project);
   const snapshots = manifests.filter(({ state }) => state === 'complete');
@@ -138,16 +130,14 @@ async function problemsOf(
     what: `snapshot ${name} cannot be used: its file in /var/lib/openebs/projects/${project} is damaged`,
     todo: `to list the other snapshots: docker openebs snapshot ls -p ${project}`,
   }));
-  const interruption = await findInterruption(ctx, deps, project);
   return {
     problems: [
-      ...rollbackProblems(interruption),
       ...updateProblems(isHere ? await read(openUpdate(snapshots, Date.now())) : null),
       ...checked.flatMap(([manifest, usability]) => snapshotProblems(manifest, usability)),
       ...ofFiles,
     ],
     volumes: reliedOn.flatMap(({ volumes }) => volumes),
-    isVolatile: interruption !== null || checked.some(([, { usable }]) => usable !== 'yes'),
+    isVolatile: checked.some(([, { usable }]) => usable !== 'yes'),
   };
 }
 
@@ -177,19 +167,4 @@ function snapshotProblems(manifest: Manifest, usability: Usability): ProjectProb
   const removal = `If you no longer need its data, delete it: docker openebs snapshot rm -p ${project} ${name}`;
   const todo = usable === 'no' ? [describeDataRecovery(intactParts), removal].filter(Boolean).join('. ') : '';
   return [{ project, kind: 'snapshot', what, todo }];
-}
-
-function rollbackProblems(interruption: Interruption | null): ProjectProblem[] {
-  if (interruption === null || interruption.unrestoredFiles.length === 0) return [];
-  const { keepData, lacksOnlyFiles, project, snapshot, unrestoredFiles } = interruption;
-  const what = `its rollback to ${snapshot} was interrupted, and has not restored ${few(unrestoredFiles)}`;
-  const rollback = rollbackCommand(interruption);
-  if (lacksOnlyFiles) {
-    const risk = `Only ${describeRolledBack(interruption)}, so "docker compose up" would repeat the update`;
-    return [{ project, kind: 'rollback', what: `${what}. ${risk}`, todo: `restore the files: ${rollback}` }];
-  }
-  const todo =
-    `to roll back again${keepData ? '' : ', also the data'}: ${rollback}. ` +
-    `To keep the project as it is now: docker openebs snapshot create -p ${project}`;
-  return [{ project, kind: 'rollback', what: `${what}. Its containers have changed since`, todo }];
 }

@@ -13,7 +13,6 @@ import { differingFiles, isProvenBy, versionOf } from '../comparison.js';
 import { readOnlyPathsOf } from '../places/places.js';
 import type { ProjectDeps } from '../deps.js';
 import { saveDraft } from './draft.js';
-import { settleAtSnapshot } from '../rollback/interrupted-rollback.js';
 import { releaseImages } from './kept-images.js';
 import { type Deployment, isOutside } from '../model/deployment.js';
 import { type Definition, imagesOf, ownVolumeNames } from '../model/definition.js';
@@ -146,7 +145,6 @@ export class ProjectService implements ProjectRequests {
       if (periods) await rejectIfJustUpdated(ctx, deps, project);
       const kind = periods ? 'schedule' : 'manual';
       const draft = await saveDraft(ctx, deps, { project, kind, name, periods, objects, deployment });
-      if (kind === 'manual') await settleAtSnapshot(ctx, deps, project);
       const parameters = { project, snapshot: draft.name, maxHoldMs };
       const operation = await this.#locks.begin(ctx, this.#snapshotKind, parameters, parent);
       return { operation, snapshot: viewOf(draft) };

@@ -191,18 +191,16 @@ export class UpdatedShop extends ProjectHost {
     await this.settled();
   }
 
-  /** Also restores the Compose file, as the command does. Returns the error of the operation. */
+  /** Returns the error of the operation. */
   async rollBack(snapshot: string, keepData = false): Promise<string | undefined> {
     const { definitions, store } = this.tracking;
     const { deployment } = await definitions.withPresentFiles(ctx, (await store.findDefinition('shop'))!);
-    const begun = await this.service.rollbacks.begin(ctx, {
+    await this.service.rollbacks.begin(ctx, {
       project: 'shop',
       snapshot,
       keepData,
       onDisk: deployment,
     });
-    for (const file of begun.files) await this.disk.write(ctx, file);
-    await this.service.rollbacks.confirmFiles(ctx, 'shop', begun.operation);
     const ended = await this.settled();
     await this.inspect();
     return ended?.error;

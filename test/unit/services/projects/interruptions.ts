@@ -69,11 +69,7 @@ export const rows: Row[] = [
       one.contents.set('data', 'db:2');
       const rollBack = async () => {
         const request = { project: 'shop', snapshot: 'good', onDisk: deploymentOf(second) };
-        await one.service.rollbacks.confirmFiles(
-          ctx,
-          'shop',
-          (await one.service.rollbacks.begin(ctx, request)).operation,
-        );
+        await one.service.rollbacks.begin(ctx, request);
       };
       return {
         ...sceneOf(cluster, rollBack),

@@ -288,12 +288,11 @@ describe('a move', () => {
     const { two } = cluster;
     two.engine.prune();
     const onDisk = deploymentOf(file);
-    const { operation } = await two.service.rollbacks.begin(ctx, {
+    await two.service.rollbacks.begin(ctx, {
       project: 'shop',
       snapshot: 'good',
       onDisk,
     });
-    await two.service.rollbacks.confirmFiles(ctx, 'shop', operation);
     expect(await two.settled()).toMatchObject({ kind: 'project rollback', state: 'succeeded' });
     expect(two.contents.get('data')).toBe('rows');
     await expectOnlyOn('two');

@@ -127,7 +127,6 @@ it('a rollback mounts the former volume at the path, if a newer one has taken it
   await startWithVolume('new rows');
 
   const { operation } = await one.service.rollbacks.begin(ctx, { ...request, snapshot: 'good' });
-  await one.service.rollbacks.confirmFiles(ctx, 'shop', operation);
   expect(await one.process.operations.awaitEnd(ctx, operation)).toMatchObject({ error: '' });
   expect([idOf('data'), one.host.plane.world.bound.get(PATH)?.volumeId]).toEqual([former, former]);
   expectOnlyOn('one');

@@ -60,7 +60,6 @@ const beginWithoutFiles = (snapshot: string, file = second) =>
   shop.service.rollbacks.begin(ctx, { project: 'shop', snapshot, onDisk: deploymentOf(file) });
 async function beginRollback(snapshot: string, file = second): Promise<BegunRollback> {
   const begun = await beginWithoutFiles(snapshot, file);
-  await shop.service.rollbacks.confirmFiles(ctx, 'shop', begun.operation);
   return begun;
 }
 /** Lets each wait of an operation for the command run out. */

@@ -1,16 +1,13 @@
 /** What keeps the rollback of a project with two volumes to snapshot 1 from harming data. */
 import { beforeEach, describe, expect, it, vi } from 'vitest';
-import type { OperationRecord } from '../../../../src/cluster/state/records.js';
 import { AppError } from '../../../../src/errors.js';
 import type { Children, RunningOperation } from '../../../../src/operations/operation.js';
 import type { OperationContainers } from '../../../../src/operations/suspension/operation-containers.js';
 import { observeContainers } from '../../../../src/docker/compose-objects.js';
 import { prepareRollback } from '../../../../src/services/projects/rollback/checks.js';
 import {
-  FILES_CHECK,
   projectRollbackKind,
   type RollbackParameters,
-  withRestoredFiles,
 } from '../../../../src/services/projects/rollback/rollback-kind.js';
 import { BareProject, namesOf } from '../../../fakes/services/projects/bare-project.js';
 import { ctx } from '../../../fakes/volume-host.js';
@@ -83,7 +80,7 @@ describe('the operation, which keeps the newer state as snapshot 2,', () => {
     });
   });
 
-  const operation = stub<RunningOperation<RollbackParameters, { hasRestoredFiles: boolean }>>({
+  const operation = stub<RunningOperation<RollbackParameters, { unrestoredFiles: string }>>({
     parameters: { project: 'shop', snapshot: '1', keptAs: '2' },
     remark: () => Promise.resolve(),
     children: stub<Children>({
@@ -192,11 +189,4 @@ describe('the operation, which keeps the newer state as snapshot 2,', () => {
     problems = ['container app does not run'];
     await expect(run('starting the containers')).rejects.toMatchObject({ code: 'conflict' });
   });
-});
-
-it.each([
-  [FILES_CHECK, 'succeeded'],
-  ['restoring the containers', 'failed'],
-])('restored files make a rollback that has failed in "%s" count as %s', (step, state) => {
-  expect(withRestoredFiles(stub<OperationRecord>({ state: 'failed', step }))).toMatchObject({ state });
 });

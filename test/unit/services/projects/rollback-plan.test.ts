@@ -23,7 +23,6 @@ const problems = async () => (await shop.service.problems.all(ctx)).map(({ todo 
 
 async function rollBack(snapshot: string, keepData: boolean): Promise<BegunRollback> {
   const begun = await shop.service.rollbacks.begin(ctx, { ...request, snapshot, keepData });
-  await shop.service.rollbacks.confirmFiles(ctx, 'shop', begun.operation);
   await shop.settled();
   return begun;
 }
@@ -168,7 +167,6 @@ describe('a rollback that keeps the data', () => {
     const copying = Promise.withResolvers<undefined>();
     shop.whileCopying = () => copying.promise;
     const { operation } = await shop.service.rollbacks.begin(ctx, request);
-    await shop.service.rollbacks.confirmFiles(ctx, 'shop', operation);
     expect([(await plan()).isBegun, (await plan(true)).isBegun]).toEqual([true, false]);
     copying.resolve(undefined);
     await shop.settled();

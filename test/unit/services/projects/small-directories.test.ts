@@ -57,7 +57,6 @@ async function rollBack(
     keepData,
     onDisk,
   });
-  await shop.service.rollbacks.confirmFiles(ctx, 'shop', operation);
   await shop.settled();
   return { ...(await shop.service.deps.operations.get(ctx, operation)), keptAs };
 }

@@ -62,14 +62,13 @@ it('names a host whose retirement has ended, until it has left', async () => {
   ]);
 });
 
-it('reports an interrupted rollback once, as a problem, and an unusable snapshot as a note', async () => {
+it('reports an update without a snapshot as a problem, and an unusable snapshot as a note', async () => {
   const problems = [
-    { project: 'shop', kind: 'rollback', what: 'its rollback was interrupted', todo: '' },
+    { project: 'shop', kind: 'update', what: 'its update has no snapshot', todo: '' },
     { project: 'wiki', kind: 'snapshot', what: 'its snapshot cannot be used', todo: '' },
   ] as const;
-  const operations = [rollback('shop', 'failed', 'the files are not restored')];
-  expect(await findings(operations, problems)).toEqual([
-    'wrong project shop: its rollback was interrupted',
+  expect(await findings([], problems)).toEqual([
+    'wrong project shop: its update has no snapshot',
     'note project wiki: its snapshot cannot be used',
   ]);
 });

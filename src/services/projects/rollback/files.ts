@@ -1,0 +1,118 @@
+/** The part of a rollback that restores the Compose files, the env files and the mounted settings. */
+import path from 'node:path';
+import { z } from 'zod';
+import type { Ctx } from '../../../context.js';
+import type { UserDisk } from '../../../dataplane/user-files/disk.js';
+import { changedLinkError } from '../../../dataplane/user-files/saved-files.js';
+import { type SavedFile, savedFileShape } from '../../../dataplane/user-files/shapes.js';
+import { AppError, hasCode } from '../../../errors.js';
+import { differingFiles } from '../comparison.js';
+import type { ProjectDeps } from '../deps.js';
+import { isOutside } from '../model/deployment.js';
+import type { RollbackStates } from '../model/manifest.js';
+
+/** No snapshot has a larger file. */
+const MAX_BYTES = 2 * 2 ** 20;
+
+/** Where a rollback may write files. */
+export interface FileConsent {
+  /** The ID of the node that has the files. Without it, that of the project. */
+  readonly home?: string | undefined;
+  /** The real paths that the plan has shown. Outside of the project's directory, no other file changes. */
+  readonly agreedPaths?: readonly string[] | undefined;
+}
+
+/** What the host of a project asks of the host that has its files. */
+export const filesToRestoreShape = z.strictObject({ files: z.array(savedFileShape) });
+export type FilesToRestore = z.infer<typeof filesToRestoreShape>;
+
+const restoredFilesShape = z.object({
+  /** One line for each file that is not restored. */
+  problems: z.array(z.string()),
+});
+export type RestoredFiles = z.infer<typeof restoredFilesShape>;
+
+/** Returns the files of the snapshot that the project had changed when the rollback began. */
+export function changedFiles({ kept, target }: RollbackStates): SavedFile[] {
+  const { files } = target.deployment;
+  const differing = differingFiles(files, kept.deployment.files);
+  return files.filter((file) => differing.includes(file.path));
+}
+
+/**
+ * Restores the changed files, on any host. It can be repeated. A failure does not end it, because the
+ * application is down meanwhile.
+ * @returns one line for each file that is not restored
+ */
+export async function restoreFiles(
+  ctx: Ctx,
+  deps: ProjectDeps,
+  rollback: RollbackStates,
+  { agreedPaths = [], home = deps.node }: FileConsent,
+): Promise<string[]> {
+  const changed = changedFiles(rollback);
+  // Other projects and the host itself can use a file outside of the project's directory.
+  const files = changed.filter(
+    (file) => !isOutside(file, rollback.target.deployment) || agreedPaths.includes(file.realPath),
+  );
+  const refusals = changed
+    .filter((file) => !files.includes(file))
+    .map(({ realPath }) => `${realPath} (it is outside of the project, and the plan has not shown it)`);
+  if (files.length === 0) return refusals;
+  try {
+    return [...refusals, ...(await restoreOn(ctx, deps, home, { files })).problems];
+  } catch (reason) {
+    ctx.signal.throwIfAborted();
+    return [...refusals, ...files.map((file) => describeFailure(file, reason))];
+  }
+}
+
+async function restoreOn(
+  ctx: Ctx,
+  { forwarding, node, userDisk }: ProjectDeps,
+  home: string,
+  request: FilesToRestore,
+): Promise<RestoredFiles> {
+  if (home === node) return restoreHere(ctx, userDisk, request);
+  const route = { method: 'POST', path: '/v1/projects/restore-files' } as const;
+  return restoredFilesShape.parse(await forwarding.call(ctx, home, route, request));
+}
+
+/** Gives each file of this host its former content, owner and mode, and deletes those that did not exist. */
+export async function restoreHere(
+  ctx: Ctx,
+  disk: UserDisk,
+  { files }: FilesToRestore,
+): Promise<RestoredFiles> {
+  const problems: string[] = [];
+  for (const file of files)
+    try {
+      await restoreFile(ctx, disk, file);
+    } catch (reason) {
+      ctx.signal.throwIfAborted();
+      problems.push(describeFailure(file, reason));
+    }
+  return { problems };
+}
+
+async function restoreFile(ctx: Ctx, disk: UserDisk, file: SavedFile): Promise<void> {
+  const now = await disk.readFile(ctx, file.path, MAX_BYTES).catch((reason: unknown) => {
+    if (hasCode(reason, 'conflict')) return null;
+    throw reason;
+  });
+  if (now !== null && now.copy?.base64 === file.copy?.base64) return;
+  await rejectChangedLink(disk, file);
+  await disk.write(ctx, file);
+}
+
+/** Compose would not read the file that the rollback writes. A new link in place of no file is just deleted. */
+async function rejectChangedLink(disk: UserDisk, file: SavedFile): Promise<void> {
+  const partOf = (whole: string) => (file.copy === null ? path.dirname(whole) : whole);
+  const now = await disk.targetOf(partOf(file.path));
+  if (now === null) throw new AppError('unavailable', 'its disk does not answer');
+  if (now !== partOf(file.realPath)) throw changedLinkError(file.realPath);
+}
+
+function describeFailure(file: SavedFile, reason: unknown): string {
+  return `${file.path} (${AppError.from(reason).message.trim()})`;
+}
