@@ -1,11 +1,12 @@
 /** The small files of a host in memory. */
 import { basename } from 'node:path';
 import type { JobMount } from '../../src/dataplane/jobs/jobs.js';
-import { type SavedFile, textOf } from '../../src/dataplane/user-files/shapes.js';
+import type { SavedFile } from '../../src/dataplane/user-files/shapes.js';
 import { AppError } from '../../src/errors.js';
-import type { PackedPath, Tree, UserDisk } from '../../src/dataplane/user-files/disk.js';
+import type { FoundTree, PackedPath, UserDisk } from '../../src/dataplane/user-files/disk.js';
 import type { PathKind } from '../../src/docker/host-files.js';
-import type { TreeChanges, TreeVersions } from '../../src/dataplane/user-files/trees.js';
+import type { IfPresent, Placement } from '../../src/dataplane/user-files/place.js';
+import type { Tree } from '../../src/dataplane/user-files/trees.js';
 import { writeTar } from '../../src/docker/tar.js';
 
 export class FakeDisk implements UserDisk {
@@ -41,16 +42,23 @@ export class FakeDisk implements UserDisk {
   }
 
   /** Knows only single files. Tests of directories use a real disk. */
-  readTree(_ctx: unknown, file: string, _maxBytes: number): Promise<Tree> {
+  readTree(_ctx: unknown, file: string, _maxBytes: number): Promise<FoundTree> {
     const [text, realPath] = [this.files.get(file), this.#resolve(file)];
-    if (text === undefined || text === LARGE) return Promise.resolve({ realPath, items: text ? null : [] });
+    if (text === undefined) return Promise.resolve({ realPath, items: [] });
+    if (text === LARGE) return Promise.resolve({ realPath, items: null });
     const rights = { mode: 0o640, uid: 5, gid: 6 };
     const entry = { ...rights, name: basename(realPath), type: 'file', mtime: new Date(0), linkname: null };
     return Promise.resolve({ realPath, items: [{ entry, content: Buffer.from(text) }] });
   }
 
-  replaceTree(_ctx: unknown, realPath: string, _versions: TreeVersions): Promise<TreeChanges> {
-    return Promise.reject(new Error(`use a real disk to replace ${realPath}`));
+  /** Replaces or deletes a single file. Tests of directories and of the rules use a real disk. */
+  place(_ctx: unknown, { items, realPath }: Tree, _ifPresent: IfPresent): Promise<Placement> {
+    const [item] = items;
+    if (item && item.entry.type !== 'file') return Promise.reject(new Error(`use a real disk for ${realPath}`));
+    const file = [...this.files.keys()].find((one) => this.#resolve(one) === realPath) ?? realPath;
+    if (item) this.files.set(file, item.content.toString());
+    else this.files.delete(file);
+    return Promise.resolve({ outcome: 'placed', written: items.length, deleted: 1 - items.length });
   }
 
   realPathOf(_ctx: unknown, file: string): Promise<string> {
@@ -59,12 +67,6 @@ export class FakeDisk implements UserDisk {
 
   targetOf(file: string): Promise<string> {
     return Promise.resolve(this.#resolve(file));
-  }
-
-  write(_ctx: unknown, file: SavedFile): Promise<void> {
-    if (file.copy === null) this.files.delete(file.path);
-    else this.files.set(file.path, textOf(file));
-    return Promise.resolve();
   }
 
   writablePaths(): Promise<string[]> {

@@ -93,7 +93,9 @@ export function filesOf(commit: string, pattern: string): Map<string, Buffer> {
 }
 
 export function readSamples(): Sample[] {
-  return commits.flatMap((commit) => [...ofLife(commit), ...ofTests(commit)]);
+  // No code reads that note any more. CHANGELOG.md has the upgrade step.
+  const isRead = ({ format }: Sample) => format !== 'interrupted rollback';
+  return commits.flatMap((commit) => [...ofLife(commit), ...ofTests(commit)]).filter(isRead);
 }
 
 /** Says of what it is a sample, such as `volume, schema 1` or `operation resize, schema 1`. */

@@ -9,9 +9,10 @@ import { AppError, hasCode } from '../../errors.js';
 import { followLinks } from '../../lib/host-root.js';
 import { onDisk } from '../../lib/on-disk.js';
 import { openPath, pathIn, type PathRules, realPathOf, UntrustedLinkError } from './open-path.js';
-import { readSavedFile, realNameOf, writeSavedFile } from './saved-files.js';
+import { type IfPresent, place, type Placement } from './place.js';
+import { readSavedFile, realNameOf } from './saved-files.js';
 import type { SavedFile } from './shapes.js';
-import { itemOf, readTree, replaceTree, type TreeChanges, type TreeVersions, writeTree } from './trees.js';
+import { itemOf, readTree, type Tree } from './trees.js';
 
 /**
  * Each call throws UntrustedLinkError if a link that a container can have made leads out of its mount,
@@ -29,9 +30,9 @@ export interface UserDisk {
    * Returns a file, or a directory with all that is below it. This follows no link at all that a container
    * can have made, and refuses a mountpoint.
    */
-  readTree(ctx: Ctx, file: string, maxBytes: number): Promise<Tree>;
-  /** Writes and deletes the entries in which two readings of this real path differ. */
-  replaceTree(ctx: Ctx, realPath: string, versions: TreeVersions): Promise<TreeChanges>;
+  readTree(ctx: Ctx, file: string, maxBytes: number): Promise<FoundTree>;
+  /** The only way to write: see place.ts. */
+  place(ctx: Ctx, tree: Tree, ifPresent: IfPresent): Promise<Placement>;
   /** Returns a path without symbolic links, also if its last parts do not exist. */
   realPathOf(ctx: Ctx, file: string): Promise<string>;
   /**
@@ -39,8 +40,6 @@ export interface UserDisk {
    * nothing, so use the result only to compare it.
    */
   targetOf(file: string): Promise<string | null>;
-  /** Replaces the file at its real path atomically and durably, or deletes it if it has no copy. */
-  write(ctx: Ctx, file: SavedFile): Promise<void>;
   /** Returns the real paths of the directories in which containers can make links. */
   writablePaths(ctx: Ctx): Promise<string[]>;
   /**
@@ -51,11 +50,8 @@ export interface UserDisk {
   withMount<T>(ctx: Ctx, mount: JobMount, use: (mount: JobMount) => Promise<T>): Promise<T>;
 }
 
-export interface Tree {
-  readonly realPath: string;
-  /** Names begin with the last one of the real path. Empty if it is missing; null if it is too large. */
-  readonly items: readonly TarItem[] | null;
-}
+/** It has no items if it is too large. */
+export type FoundTree = Tree | { readonly realPath: string; readonly items: null };
 
 export interface PackedPath {
   readonly archive: Buffer | null;
@@ -70,7 +66,7 @@ export interface UserArchives {
   packWithPath(ctx: Ctx, path: string): Promise<PackedPath>;
   /** Like `pack`, for a directory without its content. */
   packEmpty(ctx: Ctx, directory: string): Promise<Buffer>;
-  /** Writes what another host has packed at this path, durably. */
+  /** Places what another host has packed at this path, over what is there. */
   unpack(ctx: Ctx, path: string, archive: Buffer): Promise<void>;
 }
 
@@ -141,7 +137,7 @@ export class HostDisk implements UserDisk, UserArchives {
     }
   }
 
-  readTree(ctx: Ctx, file: string, maxBytes: number): Promise<Tree> {
+  readTree(ctx: Ctx, file: string, maxBytes: number): Promise<FoundTree> {
     return this.access(ctx, 'read', file, async (rules) => {
       await using opened = await openPath(file, { ...rules, followsInside: false });
       const { found, realPath } = opened;
@@ -153,8 +149,8 @@ export class HostDisk implements UserDisk, UserArchives {
     });
   }
 
-  replaceTree(ctx: Ctx, realPath: string, versions: TreeVersions): Promise<TreeChanges> {
-    return this.access(ctx, 'write', realPath, ({ root }) => replaceTree(realPath, versions, root));
+  place(ctx: Ctx, tree: Tree, ifPresent: IfPresent): Promise<Placement> {
+    return this.access(ctx, 'write', tree.realPath, ({ root }) => place(tree, ifPresent, root));
   }
 
   realPathOf(ctx: Ctx, file: string): Promise<string> {
@@ -168,10 +164,6 @@ export class HostDisk implements UserDisk, UserArchives {
     // Linux follows longer chains, so such a path must equal no real one.
     const follow = async () => (await followLinks(root, file)) ?? 'a chain of too many links';
     return onDisk(share, follow).catch(() => null);
-  }
-
-  write(ctx: Ctx, file: SavedFile): Promise<void> {
-    return this.access(ctx, 'write', file.realPath, ({ root }) => writeSavedFile(file, root));
   }
 
   async writablePaths(ctx: Ctx): Promise<string[]> {
@@ -224,7 +216,8 @@ export class HostDisk implements UserDisk, UserArchives {
 
   unpack(ctx: Ctx, file: string, archive: Buffer): Promise<void> {
     return this.access(ctx, 'write', file, async (rules) => {
-      await writeTree(await realNameOf(file, rules), await readEntries(archive), rules.root);
+      const tree = { realPath: await realNameOf(file, rules), items: await readEntries(archive) };
+      await place(tree, 'overwrite', rules.root);
     });
   }
 

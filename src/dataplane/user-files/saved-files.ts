@@ -1,9 +1,9 @@
-/** Reads and writes single files of a project through descriptors. The command uses this module too. */
+/** Reads single files of a project, and opens their directories, through descriptors. The command uses this module too. */
 import { type BigIntStats, constants } from 'node:fs';
-import { type FileHandle, lstat, mkdir, open, rmdir, unlink } from 'node:fs/promises';
+import { type FileHandle, mkdir, open } from 'node:fs/promises';
 import path from 'node:path';
 import { AppError } from '../../errors.js';
-import { type FileRights, syncPath, unlessMissing, writeFileAtomic } from '../../lib/files.js';
+import { type FileRights, syncPath } from '../../lib/files.js';
 import { plain } from '../../lib/text.js';
 import { O_PATH } from '../../lib/untrusted-files.js';
 import { openEntry, type OpenFile, openPath, pathIn, type PathRules, realPathOf } from './open-path.js';
@@ -54,27 +54,6 @@ export async function readContent({ handle, stats }: OpenFile): Promise<Buffer> 
 }
 
 /**
- * Replaces the file at the real path atomically and durably, or deletes it if it has no copy. It writes
- * through no link, neither a symbolic nor a hard one.
- * @throws as `openDirectory`
- */
-export async function writeSavedFile({ copy, realPath }: SavedFile, root = '/'): Promise<void> {
-  await using directory = await openDirectory(path.dirname(realPath), copy?.directory, root);
-  const target = pathIn(directory, path.basename(realPath));
-  if (copy === null) {
-    await unlessMissing(unlink(target));
-    await syncPath(pathIn(directory));
-  } else await replaceFile(target, Buffer.from(copy.base64, 'base64'), copy);
-}
-
-/** @param target a path in an open directory */
-export async function replaceFile(target: string, content: Buffer, rights: FileRights): Promise<void> {
-  // Docker creates an empty directory where a container mounts a file that is missing.
-  if ((await unlessMissing(lstat(target)))?.isDirectory()) await rmdir(target);
-  await writeFileAtomic(target, content, rights);
-}
-
-/**
  * Opens a directory whose path has no links, for `pathIn`. Creates it if it is missing, with these rights or
  * with the owner of its parent.
  * @param root the root directory of the host, as a path in this process
@@ -103,6 +82,10 @@ export function changedLinkError(realPath: string): AppError {
 }
 
 /** Drops setuid and the like. */
+export function limited({ mode, uid, gid }: FileRights): FileRights {
+  return { mode: mode & 0o777, uid, gid };
+}
+
 function rightsOf({ mode, uid, gid }: BigIntStats): FileRights {
-  return { mode: Number(mode) & 0o777, uid: Number(uid), gid: Number(gid) };
+  return limited({ mode: Number(mode), uid: Number(uid), gid: Number(gid) });
 }

@@ -247,7 +247,7 @@ it('finishes a rollback after the plugin or the command was killed, or the engin
 
   await update();
   const command = host.spawn(`${cliFolder}/docker-openebs`, ['project', 'rollback', 'shop', '--yes']);
-  await waitFor('the rollback has begun', () => command.output().includes('repeat it'));
+  await waitFor('the rollback has begun', () => command.output().includes('is interrupted'));
   await command.stop();
   await rollBack();
   expect(await inspectAll()).toEqual(before);
@@ -321,27 +321,22 @@ it('sets a new volume aside, and each way back that it prints returns to the new
   await shop.run('docker volume rm $(docker volume ls -q | grep ^shop_data-)');
 }, 900_000);
 
-it('reports an interrupted rollback, and a snapshot that cannot be used', async () => {
+it('finishes a rollback without its command, and reports a snapshot that cannot be used', async () => {
   await openSmallShop('reported');
   await shop.run('docker openebs snapshot create -p shop good --yes');
   shop.write('.env', 'WORD=new\n');
   await shop.run('docker-compose up -d');
   arm(host, { action: 'wait', point: 'before project rollback: stopping the containers' });
   const command = host.spawn(`${cliFolder}/docker-openebs`, ['project', 'rollback', 'shop', '--yes']);
-  await waitFor('the rollback has begun', () => command.output().includes('repeat it'));
+  await waitFor('the rollback has begun', () => command.output().includes('is interrupted'));
   await command.stop();
   disarm(host);
   await waitFor('the rollback has ended', async () => {
-    expect(await shop.run('docker openebs operation ls')).toMatch(/project rollback .* failed .*\.env/);
+    expect(await shop.run('docker openebs operation ls')).toMatch(/project rollback .* succeeded/);
     return true;
   });
-  await inService('db', 'echo since > /data/word');
-  const status = await shop.try('docker openebs status');
-  expect(status.stdout).toContain('was interrupted');
-  const remedy = advised(status.stdout, 'docker openebs snapshot rollback -p shop --at good');
-  expect(await shop.run(remedy)).not.toContain('rolled back volume');
   expect(shop.read('.env')).toBe('WORD=old\n');
-  expect(await inService('db', 'cat /data/word')).toBe('since');
+  await inService('db', 'echo since > /data/word');
   expect((await shop.try('docker openebs status')).stdout).not.toContain('project shop');
 
   expect((await shop.try('docker openebs snapshot rm shop_data@good')).stdout).toContain(

@@ -17,7 +17,6 @@ const FIRST = '87e67408';
 /** Fields that were written, although even the code of that time did not read them. */
 const NEVER_READ: Record<string, RegExp> = {
   node: /^\.pools\.\w+\.(freeFiles|claimedBytes)$/,
-  'interrupted rollback': /^\.project$/,
 };
 /** Fields of the first build that no code needs any more. */
 const OBSOLETE = /\.(writtenTarget|namesFiles)$|^\.next$/;

@@ -80,7 +80,7 @@ export const projectSnapshotRowJson = extended(projectSnapshotJson, {
 
 const image = named<SavedImage>('image', { reference: string, id: string, digest: maybe(string) });
 
-const rollbackPlan = object<RollbackPlan>({
+const rollbackPlan = object<Omit<RollbackPlan, 'running'> & { readonly isBegun: boolean }>({
   project: string,
   snapshot: snapshotSummary,
   keepData: boolean,

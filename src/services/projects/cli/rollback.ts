@@ -53,9 +53,10 @@ export const rollBackProject: Run<RollbackOptions, JsonOf<typeof projectRollback
   const request = await readRequest();
   const plan = await open.admin.post('/v1/projects/rollback-plans', request, CHANGE_TIMEOUT_MS);
   const text = describePlan(plan, chosen);
-  if (dryRun) return { document: { ...plan, isBegun: plan.running !== null }, text };
+  const { running, ...shown } = plan;
+  if (dryRun) return { document: { ...shown, isBegun: running !== null }, text };
   printLines(context, text);
-  if (plan.running) return follow(context, open, { snapshot, plan, begun: plan.running });
+  if (running) return follow(context, open, { snapshot, plan, begun: running });
   await requireConsent(context, { yes }, { question: questionOf(plan), outcome: 'nothing was rolled back' });
   // The snapshot of the newer state must have what the user has edited during the question.
   const agreed = {

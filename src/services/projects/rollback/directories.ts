@@ -2,7 +2,6 @@
 import type { Ctx } from '../../../context.js';
 import { readEntries, type TarItem } from '../../../docker/tar.js';
 import { AppError } from '../../../errors.js';
-import { isUnfinished } from '../../../lib/files.js';
 import { count } from '../../../lib/text.js';
 import type { ProjectDeps } from '../deps.js';
 import { findPlaces } from '../snapshots/draft.js';
@@ -16,7 +15,6 @@ import {
 import {
   copySmallDirectories,
   type DirectoryCopies,
-  MAX_DIRECTORY_BYTES,
 } from '../places/small-directories.js';
 
 /**
@@ -84,16 +82,10 @@ export async function restoreDirectories(
       remarks.push(`not rolled back: ${path}, because its newer files cannot be kept`);
       continue;
     }
-    const wanted = await itemsOf(directory);
-    // An interrupted attempt can leave files of both states.
-    const present = await userDisk.readTree(ctx, realPath, 3 * MAX_DIRECTORY_BYTES);
-    const { items } = present;
-    const saved = [...wanted, ...(await itemsOf(newer))];
-    if (present.realPath !== realPath || !items?.every((item) => isSaved(item, saved))) {
+    const tree = { realPath, items: await itemsOf(directory) };
+    const { deleted, outcome, written } = await userDisk.place(ctx, tree, { saved: await itemsOf(newer) });
+    if (outcome === 'kept')
       remarks.push(`not rolled back: ${path}, because it has changed while the containers were stopped`);
-      continue;
-    }
-    const { deleted, written } = await userDisk.replaceTree(ctx, realPath, { present: items, wanted });
     const deletions = deleted > 0 ? `, and deleted ${count(deleted, 'newer file')} in it` : '';
     if (deleted + written > 0) remarks.push(`rolled back ${path}${deletions}`);
   }
@@ -109,10 +101,4 @@ function findSame(
 
 async function itemsOf({ archive }: SavedDirectory): Promise<TarItem[]> {
   return archive === null ? [] : readEntries(Buffer.from(archive, 'base64'));
-}
-
-/** False for a file with content that neither snapshot has. */
-function isSaved({ content, entry }: TarItem, saved: readonly TarItem[]): boolean {
-  if (entry.type !== 'file' || isUnfinished(entry.name)) return true;
-  return saved.some((one) => one.entry.name === entry.name && one.content.equals(content));
 }

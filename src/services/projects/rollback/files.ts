@@ -5,6 +5,7 @@ import type { Ctx } from '../../../context.js';
 import type { UserDisk } from '../../../dataplane/user-files/disk.js';
 import { changedLinkError } from '../../../dataplane/user-files/saved-files.js';
 import { type SavedFile, savedFileShape } from '../../../dataplane/user-files/shapes.js';
+import { treeOfFile } from '../../../dataplane/user-files/trees.js';
 import { AppError, hasCode } from '../../../errors.js';
 import { differingFiles } from '../comparison.js';
 import type { ProjectDeps } from '../deps.js';
@@ -23,12 +24,18 @@ export interface FileConsent {
 }
 
 /** What the host of a project asks of the host that has its files. */
-export const filesToRestoreShape = z.strictObject({ files: z.array(savedFileShape) });
+export const filesToRestoreShape = z.strictObject({
+  files: z.array(savedFileShape),
+  /** The versions that the snapshot of the newer state has. */
+  newer: z.array(savedFileShape),
+});
 export type FilesToRestore = z.infer<typeof filesToRestoreShape>;
 
 const restoredFilesShape = z.object({
   /** One line for each file that is not restored. */
   problems: z.array(z.string()),
+  /** The paths at which it has found a version that no snapshot has. */
+  setAside: z.array(z.string()),
 });
 export type RestoredFiles = z.infer<typeof restoredFilesShape>;
 
@@ -40,31 +47,29 @@ export function changedFiles({ kept, target }: RollbackStates): SavedFile[] {
 }
 
 /**
- * Restores the changed files, on any host. It can be repeated. A failure does not end it, because the
- * application is down meanwhile.
- * @returns one line for each file that is not restored
+ * Restores the files, on any host. It can be repeated. A failure does not end it, because the application is
+ * down meanwhile.
  */
 export async function restoreFiles(
   ctx: Ctx,
   deps: ProjectDeps,
   rollback: RollbackStates,
   { agreedPaths = [], home = deps.node }: FileConsent,
-): Promise<string[]> {
-  const changed = changedFiles(rollback);
+): Promise<RestoredFiles> {
+  const { deployment } = rollback.target;
   // Other projects and the host itself can use a file outside of the project's directory.
-  const files = changed.filter(
-    (file) => !isOutside(file, rollback.target.deployment) || agreedPaths.includes(file.realPath),
-  );
+  const isAllowed = (file: SavedFile) => !isOutside(file, deployment) || agreedPaths.includes(file.realPath);
+  const changed = changedFiles(rollback);
   const refusals = changed
-    .filter((file) => !files.includes(file))
+    .filter((file) => !isAllowed(file))
     .map(({ realPath }) => `${realPath} (it is outside of the project, and the plan has not shown it)`);
-  if (files.length === 0) return refusals;
-  try {
-    return [...refusals, ...(await restoreOn(ctx, deps, home, { files })).problems];
-  } catch (reason) {
+  // Not only the changed ones: a volume or a directory can have brought another version of a file.
+  const request = { files: deployment.files.filter(isAllowed), newer: rollback.kept.deployment.files };
+  const { problems, setAside } = await restoreOn(ctx, deps, home, request).catch((reason: unknown) => {
     ctx.signal.throwIfAborted();
-    return [...refusals, ...files.map((file) => describeFailure(file, reason))];
-  }
+    return { problems: changed.filter(isAllowed).map((file) => describeFailure(file, reason)), setAside: [] };
+  });
+  return { problems: [...refusals, ...problems], setAside };
 }
 
 async function restoreOn(
@@ -82,27 +87,31 @@ async function restoreOn(
 export async function restoreHere(
   ctx: Ctx,
   disk: UserDisk,
-  { files }: FilesToRestore,
+  { files, newer }: FilesToRestore,
 ): Promise<RestoredFiles> {
-  const problems: string[] = [];
+  const restored: RestoredFiles = { problems: [], setAside: [] };
   for (const file of files)
     try {
-      await restoreFile(ctx, disk, file);
+      if (await hasContent(ctx, disk, file)) continue;
+      await rejectChangedLink(disk, file);
+      const tree = treeOfFile(file);
+      const saved = newer.filter((one) => one.path === file.path).flatMap((one) => treeOfFile(one).items);
+      if ((await disk.place(ctx, tree, { saved })).outcome !== 'kept') continue;
+      await disk.place(ctx, tree, 'set aside');
+      restored.setAside.push(file.realPath);
     } catch (reason) {
       ctx.signal.throwIfAborted();
-      problems.push(describeFailure(file, reason));
+      restored.problems.push(describeFailure(file, reason));
     }
-  return { problems };
+  return restored;
 }
 
-async function restoreFile(ctx: Ctx, disk: UserDisk, file: SavedFile): Promise<void> {
+async function hasContent(ctx: Ctx, disk: UserDisk, file: SavedFile): Promise<boolean> {
   const now = await disk.readFile(ctx, file.path, MAX_BYTES).catch((reason: unknown) => {
     if (hasCode(reason, 'conflict')) return null;
     throw reason;
   });
-  if (now !== null && now.copy?.base64 === file.copy?.base64) return;
-  await rejectChangedLink(disk, file);
-  await disk.write(ctx, file);
+  return now !== null && now.copy?.base64 === file.copy?.base64;
 }
 
 /** Compose would not read the file that the rollback writes. A new link in place of no file is just deleted. */

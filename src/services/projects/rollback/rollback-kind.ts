@@ -117,7 +117,13 @@ export function projectRollbackKind(deps: ProjectDeps): OperationKind<RollbackPa
   });
   // Before the start, because containers can mount the files.
   const files = step('restoring the files', async (ctx, rollback, operation) => {
-    const unrestoredFiles = few(await restoreFiles(ctx, deps, rollback, operation.parameters));
+    const { problems, setAside } = await restoreFiles(ctx, deps, rollback, operation.parameters);
+    if (setAside.length > 0)
+      await operation.remark(
+        ctx,
+        `no snapshot has the last version of ${few(setAside)}, so it is kept beside it as NAME.before-restore-TIME`,
+      );
+    const unrestoredFiles = few(problems);
     if (unrestoredFiles !== operation.checkpoint().unrestoredFiles)
       await operation.saveCheckpoint(ctx, { unrestoredFiles });
   });

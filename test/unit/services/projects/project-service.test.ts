@@ -7,7 +7,6 @@ import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 
 import { AppError } from '../../../../src/errors.js';
 import type { FailPoint } from '../../../../src/lib/fail-points.js';
 import { asObject } from '../../../../src/lib/json.js';
-import type { BegunRollback } from '../../../../src/services/projects/project-requests.js';
 import { keys } from '../../../../src/cluster/state/keys.js';
 import { records } from '../../../../src/cluster/state/records.js';
 import {
@@ -36,6 +35,8 @@ const second: ComposeFile = {
   cache: { image: 'db:2', binds: ['cache:/data'], networks: ['shop_back'] },
 };
 
+const COMPOSE_FILE = '/srv/shop/compose.yaml';
+
 let shop: ProjectHost;
 
 async function openShop(cluster?: SharedCluster): Promise<void> {
@@ -56,18 +57,8 @@ afterEach(async () => {
 
 const beginSnapshot = (name?: string, file = first) =>
   shop.service.snapshot(ctx, { project: 'shop', name, onDisk: deploymentOf(file) });
-const beginWithoutFiles = (snapshot: string, file = second) =>
+const beginRollback = (snapshot: string, file = second) =>
   shop.service.rollbacks.begin(ctx, { project: 'shop', snapshot, onDisk: deploymentOf(file) });
-async function beginRollback(snapshot: string, file = second): Promise<BegunRollback> {
-  const begun = await beginWithoutFiles(snapshot, file);
-  return begun;
-}
-/** Lets each wait of an operation for the command run out. */
-function skipWaits(): void {
-  const now = performance.now.bind(performance);
-  let skippedMs = 0;
-  vi.spyOn(performance, 'now').mockImplementation(() => now() + (skippedMs += 31_000));
-}
 
 async function succeeded<Begun>(begin: Promise<Begun>): Promise<Begun> {
   const begun = await begin;
@@ -749,50 +740,51 @@ describe('a snapshot that cannot be used', () => {
   });
 });
 
-describe('a rollback whose command was killed', () => {
-  let begun: BegunRollback;
+describe('the files of a rollback', () => {
+  const SHARED = '/etc/shared.env';
+  const withShared = (file: ComposeFile, text: string) => {
+    const deployment = deploymentOf(file);
+    const copy = { ...deployment.files[0]!.copy!, base64: btoa(text) };
+    return { ...deployment, files: [...deployment.files, { path: SHARED, realPath: SHARED, copy }] };
+  };
+  const request = { project: 'shop', snapshot: 'good', onDisk: withShared(second, 'new') };
+  const contents = () => [COMPOSE_FILE, SHARED].map((file) => shop.disk.files.get(file));
+
   beforeEach(async () => {
-    await succeeded(beginSnapshot('good'));
+    await succeeded(shop.service.snapshot(ctx, { project: 'shop', name: 'good', onDisk: withShared(first, 'old') }));
     await update();
-    skipWaits();
-    begun = await beginWithoutFiles('good');
-    await shop.settled();
-    shop.contents.set('data', 'written since');
-  });
-  const remedy = 'docker openebs snapshot rollback -p shop --at good';
-
-  it('has failed and is a problem until the next command has restored the files, and only these', async () => {
-    expect((await shop.settled())?.state).toBe('failed');
-    expect((await shop.settled())?.error).toContain(remedy);
-    expect(await problems()).toEqual([expect.stringContaining(`restore the files: ${remedy}`)]);
-    expect(await succeeded(beginRollback('good'))).toEqual({ ...begun, lacksOnlyFiles: true });
-    expect(shop.contents.get('data')).toBe('written since');
-    expect(await problems()).toEqual([]);
-    await succeeded(beginRollback('good'));
-    expect(shop.contents.get('data')).toBe('old rows');
+    shop.disk.files.set(COMPOSE_FILE, JSON.stringify(second)).set(SHARED, 'new');
   });
 
-  it('stays a problem after its operation is forgotten, and after a snapshot', async () => {
-    await shop.host.memory.transact(ctx, {
-      if: [],
-      then: [{ delete: keys.operationResult(begun.operation) }],
+  it('are written without the command, before a container starts', async () => {
+    const atStart = new Set<string | undefined>();
+    const start = shop.engine.startContainer.bind(shop.engine);
+    vi.spyOn(shop.engine, 'startContainer').mockImplementation((caller, id) => {
+      if (shop.contents.get('data') === 'old rows') atStart.add(shop.disk.files.get(SHARED));
+      return start(caller, id);
     });
-    await succeeded(beginSnapshot('later', second));
-    expect(await problems()).toHaveLength(1);
-    expect(await beginRollback('good')).toMatchObject({ lacksOnlyFiles: true });
-    expect(shop.contents.get('data')).toBe('written since');
-    expect(await problems()).toEqual([]);
+    const begun = await succeeded(shop.service.rollbacks.begin(ctx, { ...request, agreedPaths: [SHARED] }));
+    expect([...contents(), ...atStart]).toEqual([JSON.stringify(first), 'old', 'old']);
+    expect(begun.changedFiles).toEqual([COMPOSE_FILE, SHARED]);
   });
 
-  it('overwrites no file that was edited since', async () => {
-    await expect(beginRollback('good', { db })).rejects.toThrow('/srv/shop/compose.yaml was edited');
+  it('stay outside of the project without consent, and the advice then keeps the data', async () => {
+    await shop.service.rollbacks.begin(ctx, request);
+    expect((await shop.settled())?.error).toMatch(/but not \/etc\/shared.env .* --at good --keep-data"/);
+    expect(contents()).toEqual([JSON.stringify(first), 'new']);
+    shop.contents.set('data', 'written since');
+    await succeeded(shop.service.rollbacks.begin(ctx, { ...request, keepData: true, agreedPaths: [SHARED] }));
+    expect([shop.disk.files.get(SHARED), shop.contents.get('data')]).toEqual(['old', 'written since']);
   });
 
-  it('says that a repetition takes the data too once Compose has replaced the containers', async () => {
-    await shop.up(second);
-    expect(await problems()).toEqual([expect.stringContaining(`also the data: ${remedy}`)]);
-    await succeeded(beginSnapshot('later', second));
-    expect(await problems()).toEqual([]);
+  it('go to the host that has them, and the project runs although that does not answer', async () => {
+    const call = vi.fn().mockRejectedValue(new AppError('unavailable', 'host b is away'));
+    Object.assign(shop.service.deps, { forwarding: { call } });
+    await shop.service.rollbacks.begin(ctx, { ...request, home: 'b', agreedPaths: [SHARED] });
+    expect((await shop.settled())?.error).toContain(`${COMPOSE_FILE} (host b is away)`);
+    expect(call.mock.calls).toMatchObject([[{}, 'b', {}, { files: withShared(first, 'old').files }]]);
+    expect(contents()).toEqual([JSON.stringify(second), 'new']);
+    expect(shop.engine.containers.get('shop-db')).toMatchObject({ isRunning: true, spec: { Image: 'db:1' } });
   });
 });
 
@@ -912,8 +904,6 @@ describe('a plugin that is killed', () => {
   });
 
   it('in a rollback finishes it, and loses neither state', async () => {
-    // A plugin that is killed early does not answer the command, which then restores no files.
-    skipWaits();
     const states: unknown[] = [];
     const prepare = async () => {
       states[0] = stateOf();
@@ -926,6 +916,7 @@ describe('a plugin that is killed', () => {
         expect(stateOf()).toEqual(states[1]);
         await succeeded(beginRollback('good'));
       }
+      expect(shop.disk.files.get(COMPOSE_FILE)).toBe(JSON.stringify(first));
       expect(stateOf()).toEqual(states[0]);
       const names = await snapshotNames();
       expect(names).toHaveLength(2);

@@ -3,10 +3,12 @@ import * as fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
-import type { SavedFile } from '../../../../../src/dataplane/user-files/shapes.js';
-import { restoreFiles } from '../../../../../src/services/projects/cli/project-files.js';
-import { localRules } from '../../../../../src/dataplane/user-files/open-path.js';
-import { readSavedFile } from '../../../../../src/dataplane/user-files/saved-files.js';
+import type { SavedFile } from '../../../../src/dataplane/user-files/shapes.js';
+import { restoreHere } from '../../../../src/services/projects/rollback/files.js';
+import { localRules } from '../../../../src/dataplane/user-files/open-path.js';
+import { readSavedFile } from '../../../../src/dataplane/user-files/saved-files.js';
+import { realDisk } from '../../../fakes/real-disk.js';
+import { ctx } from '../../../fakes/volume-host.js';
 
 let directory: string;
 const at = (name: string) => join(directory, name);
@@ -16,8 +18,9 @@ const write = (name: string, text = '') => {
 
 const readFiles = (paths: readonly string[]) =>
   Promise.all(paths.map(async (file) => (await readSavedFile(file, 2 ** 21, localRules()))!));
-const restore = (files: readonly SavedFile[], forbidden: readonly string[] = []) =>
-  restoreFiles({ files, forbidden });
+const restore = async (files: SavedFile[], newer?: SavedFile[]) =>
+  restoreHere(ctx, realDisk(), { files, newer: newer ?? (await readFiles(files.map(({ path }) => path))) });
+const ALL_WELL = { problems: [], setAside: [] };
 
 beforeEach(() => {
   directory = fs.realpathSync(fs.mkdtempSync(join(tmpdir(), 'project-')));
@@ -34,10 +37,7 @@ it('restores content, mode and deleted directories, and deletes what did not exi
   fs.rmSync(at('conf'), { recursive: true });
   for (const name of ['edited', 'added']) write(name, 'new');
   fs.chmodSync(at('edited'), 0o666);
-  expect(await restore(saved)).toEqual({
-    changed: ['edited', 'conf/deleted', 'added'].map(at),
-    problems: [],
-  });
+  expect(await restore(saved)).toEqual(ALL_WELL);
   expect(await readFiles(saved.map(({ path }) => path))).toEqual(saved);
 });
 
@@ -48,8 +48,7 @@ it('writes through a link that is still the same, and never through another one'
   write('real', 'new');
   fs.rmSync(at('plain'));
   fs.symlinkSync('victim', at('plain'));
-  const { changed, problems } = await restore(saved);
-  expect(changed).toEqual([at('link')]);
+  const { problems } = await restore(saved);
   expect(problems).toEqual([expect.stringContaining('a symbolic link has changed')]);
   expect(['real', 'victim'].map((name) => fs.readFileSync(at(name), 'utf8'))).toEqual(['real', 'victim']);
   expect(fs.readlinkSync(at('link'))).toBe('real');
@@ -63,9 +62,10 @@ it('deletes a link that the update has added, but nothing behind a link', async 
   fs.symlinkSync('etc', at('conf'));
   fs.symlinkSync('etc/passwd', at('.env'));
   expect(await restore(saved)).toEqual({
-    changed: [at('.env')],
+    setAside: [],
     problems: [expect.stringContaining('a symbolic link has changed')],
   });
+  expect(fs.readdirSync(directory).toSorted()).toEqual(['conf', 'etc']);
   expect(fs.readdirSync(at('etc'))).toEqual(['passwd']);
 });
 
@@ -86,27 +86,33 @@ it('replaces the empty directory that Docker creates for a mounted file that is 
   const saved = await readFiles([at('.env')]);
   fs.rmSync(at('.env'));
   fs.mkdirSync(at('.env'));
-  expect(await restore(saved)).toEqual({ changed: [at('.env')], problems: [] });
+  expect(await restore(saved)).toEqual(ALL_WELL);
+  expect(fs.readFileSync(at('.env'), 'utf8')).toBe('old');
 });
 
 it('leaves pipes and directories alone', async () => {
   execFileSync('mkfifo', [at('pipe')]);
   fs.mkdirSync(at('.env'));
-  expect(await restore(await readFiles([at('pipe'), at('.env')]))).toEqual({
-    changed: [],
-    problems: [],
-  });
+  expect(await restore(await readFiles([at('pipe'), at('.env')]))).toEqual(ALL_WELL);
+  expect(fs.readdirSync(directory).toSorted()).toEqual(['.env', 'pipe']);
 });
 
-it('changes no file to which the user has not agreed, and does not mind one that is right', async () => {
-  const names = ['agreed', 'forbidden', 'same'];
-  for (const name of names) write(name, 'old');
-  const saved = await readFiles(names.map(at));
-  for (const name of ['agreed', 'forbidden']) write(name, 'new');
-  const { changed, problems } = await restore(saved, [at('forbidden'), at('same')]);
-  expect(changed).toEqual([at('agreed')]);
-  expect(problems).toHaveLength(1);
-  expect(fs.readFileSync(at('forbidden'), 'utf8')).toBe('new');
+it('sets a version aside that no snapshot has, and has nothing to do when it is repeated', async () => {
+  const paths = ['added', 'edited', 'kept'].map(at);
+  for (const name of ['edited', 'kept']) write(name, 'old');
+  const saved = await readFiles(paths);
+  for (const name of ['edited', 'kept']) write(name, 'new');
+  const newer = await readFiles(paths);
+  for (const name of ['added', 'edited']) write(name, `latest ${name}`);
+  expect(await restore(saved, newer)).toEqual({ problems: [], setAside: paths.slice(0, 2) });
+  expect(await restore(saved, newer)).toEqual(ALL_WELL);
+  const found = fs.readdirSync(directory).toSorted();
+  expect(found.map((name) => [name.replace(/-[\d-]+$/, ''), fs.readFileSync(at(name), 'utf8')])).toEqual([
+    ['added.before-restore', 'latest added'],
+    ['edited', 'old'],
+    ['edited.before-restore', 'latest edited'],
+    ['kept', 'old'],
+  ]);
 });
 
 it('replaces a hard link, and leaves its other name as it is', async () => {

@@ -27,14 +27,6 @@ async function rollBack(snapshot: string, keepData: boolean): Promise<BegunRollb
   return begun;
 }
 
-async function rollBackWithoutCommand(): Promise<void> {
-  const now = performance.now.bind(performance);
-  let skippedMs = 0;
-  vi.spyOn(performance, 'now').mockImplementation(() => now() + (skippedMs += 31_000));
-  await shop.service.rollbacks.begin(ctx, { ...request, keepData: true });
-  await shop.settled();
-}
-
 beforeEach(async () => {
   shop = new ProjectHost();
   await shop.start();
@@ -56,7 +48,7 @@ describe('the plan', () => {
   it('names the images, the files and the data, and no secret', async () => {
     const found = await plan();
     expect(found).toMatchObject({
-      isBegun: false,
+      running: null,
       services: [
         { service: 'db', now: { reference: 'db:2' }, after: { reference: 'db:1' } },
         { service: 'cache', now: { reference: 'db:2' }, after: null },
@@ -108,11 +100,6 @@ describe('the plan', () => {
     shop.snapshots.delete('data');
     await expect(plan()).rejects.toThrow('data@good was removed');
   });
-});
-
-it('begins no rollback if the user has agreed only to finish one', async () => {
-  const finishing = shop.service.rollbacks.begin(ctx, { ...request, onlyFinishes: true });
-  await expect(finishing).rejects.toMatchObject({ code: 'conflict' });
 });
 
 it('creates containers at the same time, unless they share a volume', async () => {
@@ -167,23 +154,9 @@ describe('a rollback that keeps the data', () => {
     const copying = Promise.withResolvers<undefined>();
     shop.whileCopying = () => copying.promise;
     const { operation } = await shop.service.rollbacks.begin(ctx, request);
-    expect([(await plan()).isBegun, (await plan(true)).isBegun]).toEqual([true, false]);
+    expect([(await plan()).running?.operation, (await plan(true)).running]).toEqual([operation, null]);
     copying.resolve(undefined);
     await shop.settled();
-  });
-
-  it('gives advice that keeps the data if its command was killed', async () => {
-    await rollBackWithoutCommand();
-    expect((await shop.settled())?.error).toContain('--at good --keep-data"');
-    expect(await problems()).toEqual([expect.stringMatching(/--at good --keep-data$/)]);
-    expect(await rollBack('good', true)).toMatchObject({ lacksOnlyFiles: true });
-    expect([await problems(), ...stateOf()]).toEqual([[], 'db:1', 'new rows']);
-  });
-
-  it('does not stand in for one that takes the data if its command was killed', async () => {
-    await rollBackWithoutCommand();
-    await rollBack('good', false);
-    expect(stateOf()).toEqual(['db:1', 'old rows']);
   });
 });
 

@@ -74,7 +74,9 @@ beforeEach(async () => {
   });
   shop = new ProjectHost();
   shop.disk.readTree = (_ctx, path, maxBytes) => disk.readTree(ctx, path, maxBytes);
-  shop.disk.replaceTree = (_ctx, path, versions) => disk.replaceTree(ctx, path, versions);
+  const placeInMemory = shop.disk.place.bind(shop.disk);
+  shop.disk.place = (_ctx, tree, ifPresent) =>
+    tree.realPath === onDisk.source.files[0] ? placeInMemory(ctx, tree, ifPresent) : disk.place(ctx, tree, ifPresent);
   await shop.start();
   shop.pull('db:1', '');
   await shop.createVolume('data', 'old rows');
@@ -231,9 +233,9 @@ it('changes nothing if the directory outgrows the limit before the containers st
 it('overwrites no file that somebody has edited after the stop', async () => {
   await snapshot('good');
   write(SETTINGS, 'new');
-  vi.spyOn(shop.disk, 'replaceTree').mockImplementationOnce((_ctx, path, versions) => {
+  vi.spyOn(shop.disk, 'place').mockImplementationOnce((_ctx, tree, ifPresent) => {
     write(SETTINGS, 'edited');
-    return disk.replaceTree(ctx, path, versions);
+    return disk.place(ctx, tree, ifPresent);
   });
   expect((await rollBack('good')).remarks).toEqual([expect.stringContaining(`not rolled back: ${SETTINGS}`)]);
   expect(contentOf(SETTINGS)).toBe('edited');
@@ -244,7 +246,7 @@ it('finishes a directory that an attempt has left half restored', async () => {
   await snapshot('good');
   write(`${CONFIG}/app.conf`, 'new');
   write(`${CONFIG}/sub/key`, 'new');
-  vi.spyOn(shop.disk, 'replaceTree').mockImplementationOnce(() => {
+  vi.spyOn(shop.disk, 'place').mockImplementationOnce(() => {
     write(`${CONFIG}/app.conf`, 'old');
     write(`${CONFIG}/sub/key.0123abcd.tmp`, 'ow');
     return Promise.reject(new AppError('unavailable', 'the disk does not answer'));

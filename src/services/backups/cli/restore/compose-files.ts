@@ -23,9 +23,10 @@ import {
   UntrustedLinkError,
 } from '../../../../dataplane/user-files/open-path.js';
 import { mountPathOf } from '../../../projects/cli/front.js';
-import { limited, withRestoredVolumes } from '../../restore/project/files.js';
+import { limited } from '../../../../dataplane/user-files/saved-files.js';
+import { withRestoredVolumes } from '../../restore/project/files.js';
 import type { AgreedFile } from '../../restore/project/request.js';
-import { isEmptyDirectory } from '../../restore/project/staging.js';
+import { isEmptyDirectory } from '../../../../dataplane/user-files/set-aside.js';
 
 /** What the user has said about the files of projects. */
 export interface FileChoices {

@@ -1,29 +1,23 @@
-/**
- * Writes the small files of a project to the paths that root has agreed to, through no link. It replaces a
- * file only when its successor is on the disk, and keeps the former one.
- */
-import { rename, rmdir } from 'node:fs/promises';
+/** Writes the small files of a project to the paths that root has agreed to, and keeps the former ones. */
 import path from 'node:path';
 import type { Ctx } from '../../../../context.js';
 import type { HostDisk } from '../../../../dataplane/user-files/disk.js';
-import { localRules, pathIn, type PathRules } from '../../../../dataplane/user-files/open-path.js';
-import { openDirectory, readSavedFile } from '../../../../dataplane/user-files/saved-files.js';
+import { localRules } from '../../../../dataplane/user-files/open-path.js';
+import type { Placement } from '../../../../dataplane/user-files/place.js';
+import { readSavedFile } from '../../../../dataplane/user-files/saved-files.js';
+import { treeOfFile } from '../../../../dataplane/user-files/trees.js';
 import { AppError } from '../../../../errors.js';
-import { failPoint } from '../../../../lib/fail-points.js';
-import { type FileRights, syncPath, writeFileAtomic } from '../../../../lib/files.js';
 import { few } from '../../../../lib/text.js';
 import { defaultOverrideOf, hasDefaultName } from '../../../../docker/compose-names.js';
 import { overrideText } from '../../../../docker/compose-override.js';
 import type { RestoredProject } from '../restore-requests.js';
 import type { AgreedFile } from './request.js';
-import { hasEntry, isEmptyDirectory, setAside } from './staging.js';
 
 type Copy = NonNullable<RestoredProject['files'][number]['copy']>;
-type Action = 'none' | 'wrote' | 'replaced' | 'kept';
 
 /**
  * Can be repeated. Returns what the user should know.
- * @throws `conflict`, after it has removed the directories that it has created for the file that has failed
+ * @throws `conflict`
  */
 export async function writeProjectFiles(
   ctx: Ctx,
@@ -32,15 +26,16 @@ export async function writeProjectFiles(
   files: readonly AgreedFile[],
 ): Promise<string[]> {
   const saved = withRestoredVolumes(project).files;
-  const targets: Record<Action, string[]> = { none: [], wrote: [], replaced: [], kept: [] };
-  for (const file of files) {
-    const { index, target } = file;
+  const targets: Record<Placement['outcome'], string[]> = { placed: [], 'set aside': [], kept: [] };
+  for (const { ifDifferent, index, target } of files) {
     const copy = saved[index]?.copy;
     if (!copy) throw new AppError('conflict', `the backup has no file for ${target}: repeat the command`);
-    const action = await disk.access(ctx, 'write', target, ({ root }) => writeOrCleanUp(root, file, copy));
-    targets[action].push(target);
+    if (await hasContent(ctx, disk, target, copy)) continue;
+    const ifPresent = ifDifferent === 'replace' ? 'set aside' : ifDifferent;
+    const { outcome } = await disk.place(ctx, treeOfFile({ realPath: target, copy }), ifPresent);
+    targets[outcome].push(target);
   }
-  const { kept, replaced, wrote } = targets;
+  const { kept, placed: wrote, 'set aside': replaced } = targets;
   const notes: string[] = [];
   if (wrote.length > 0) notes.push(`wrote ${few(wrote)}`);
   if (replaced.length > 0)
@@ -49,51 +44,12 @@ export async function writeProjectFiles(
   return notes;
 }
 
-async function writeOrCleanUp(root: string, file: AgreedFile, copy: Copy): Promise<Action> {
-  const missing = await missingParents(root, file.target);
-  try {
-    return await write(root, file, copy);
-  } catch (cause) {
-    for (const directory of missing) await removeIfEmpty(root, directory).catch(() => undefined);
-    throw new AppError('conflict', `cannot write ${file.target}: ${AppError.from(cause).message}`, { cause });
-  }
-}
-
-async function write(root: string, { ifDifferent, target }: AgreedFile, copy: Copy): Promise<Action> {
-  const content = Buffer.from(copy.base64, 'base64');
-  const present = await readSavedFile(target, content.length, followingLinks(root));
-  if (present?.copy?.base64 === content.toString('base64')) return 'none';
-
-  await using directory = await openDirectory(path.dirname(target), limited(copy.directory), root);
-  const file = pathIn(directory, path.basename(target));
-  // Docker creates an empty directory where a container mounts a file that is missing.
-  const isTaken = (await hasEntry(file)) && !(await isEmptyDirectory(file));
-  if (isTaken && ifDifferent === 'keep') return 'kept';
-  if (isTaken && ifDifferent === 'fail') throw new AppError('conflict', 'somebody has created it meanwhile');
-
-  const successor = `${file}.openebs-restore`;
-  await writeFileAtomic(successor, content, limited(copy));
-  const kept = await setAside(directory, path.basename(target), new Date());
-  await failPoint('before file swap');
-  await rename(successor, file);
-  await syncPath(pathIn(directory));
-  return kept === null ? 'wrote' : 'replaced';
-}
-
-/** Returns the directories above a path that do not exist, the deepest first. */
-async function missingParents(root: string, file: string): Promise<string[]> {
-  const parent = path.dirname(file);
-  return (await hasEntry(path.join(root, parent))) ? [] : [parent, ...(await missingParents(root, parent))];
-}
-
-async function removeIfEmpty(root: string, directory: string): Promise<void> {
-  await using parent = await openDirectory(path.dirname(directory), undefined, root);
-  await rmdir(pathIn(parent, path.basename(directory)));
-}
-
-/** Only for comparisons: nothing is written where these rules lead. */
-function followingLinks(root: string): PathRules {
-  return { ...localRules(), root };
+/** Follows any link, because nothing is written where it leads. */
+function hasContent(ctx: Ctx, disk: HostDisk, target: string, { base64 }: Copy): Promise<boolean> {
+  return disk.access(ctx, 'write', target, async ({ root }) => {
+    const present = await readSavedFile(target, base64.length, { ...localRules(), root });
+    return present?.copy?.base64 === base64;
+  });
 }
 
 /** Adds a Compose file that gives the services their restored anonymous volumes. */
@@ -115,9 +71,4 @@ export function withRestoredVolumes(project: RestoredProject): RestoredProject {
       { path: file, realPath: file, copy: { ...first, base64 } },
     ],
   };
-}
-
-/** Drops setuid and the like. */
-export function limited({ mode, uid, gid }: FileRights): FileRights {
-  return { mode: mode & 0o777, uid, gid };
 }

@@ -9,7 +9,8 @@
  */
 import path from 'node:path';
 import type { Ctx } from '../../../../context.js';
-import { openDirectory } from '../../../../dataplane/user-files/saved-files.js';
+import { limited, openDirectory } from '../../../../dataplane/user-files/saved-files.js';
+import { hasEntry, isEmptyDirectory, setAside } from '../../../../dataplane/user-files/set-aside.js';
 import { AppError } from '../../../../errors.js';
 import { failPoint } from '../../../../lib/fail-points.js';
 import { few } from '../../../../lib/text.js';
@@ -17,10 +18,9 @@ import { isUnavailable } from '../../../../volumes/records/liveness.js';
 import type { BackupDeps } from '../../deps.js';
 import type { ListedPath } from '../restore-requests.js';
 import { rejectIfUsed } from './directories.js';
-import { limited } from './files.js';
 import { rejectIfUnmounted } from './mountpoints.js';
 import type { AgreedPath, Outcome, ProjectRestore } from './request.js';
-import { hasEntry, isDisk, isEmptyDirectory, keptIn, setAside } from './staging.js';
+import { isDisk, keptIn } from './staging.js';
 
 /** What keeps a volume from a path of this host. */
 export interface PathCheck {

@@ -14,10 +14,10 @@ import type { Ctx } from '../../../../context.js';
 import type { HostDisk } from '../../../../dataplane/user-files/disk.js';
 import { pathIn } from '../../../../dataplane/user-files/open-path.js';
 import { openDirectory } from '../../../../dataplane/user-files/saved-files.js';
+import { hasEntry, isEmptyDirectory, keptNameOf, setAside } from '../../../../dataplane/user-files/set-aside.js';
 import { AppError } from '../../../../errors.js';
 import { failPoint } from '../../../../lib/fail-points.js';
 import { syncPath, unlessMissing } from '../../../../lib/files.js';
-import { nameByTime } from '../../../../lib/snapshot-names.js';
 import type { Backup } from '../../format.js';
 
 export interface StagingRequest {
@@ -195,16 +195,6 @@ async function onlyFileIn(data: FileHandle, { id }: Backup): Promise<string> {
   );
 }
 
-/** Returns the new name of what was there; null if that was nothing, or an empty directory. */
-export async function setAside(parent: FileHandle, name: string, time: Date): Promise<string | null> {
-  const target = pathIn(parent, name);
-  if (await isEmptyDirectory(target)) await rmdir(target);
-  if (!(await hasEntry(target))) return null;
-  const kept = keptNameOf(name, time, await readdir(pathIn(parent)));
-  await rename(target, pathIn(parent, kept));
-  return kept;
-}
-
 /** Returns the paths of what an operation has set aside for its target. */
 export async function keptIn(
   parent: FileHandle,
@@ -213,10 +203,6 @@ export async function keptIn(
   const prefix = keptNameOf(path.basename(target), new Date(agreedAt));
   const names = (await readdir(pathIn(parent))).filter((name) => name.startsWith(prefix));
   return names.map((name) => path.join(path.dirname(target), name));
-}
-
-function keptNameOf(name: string, time: Date, taken: readonly string[] = []): string {
-  return nameByTime(time, new Set(taken), `${name}.before-restore-`);
 }
 
 /** Moves through no link on either side. */
@@ -304,13 +290,4 @@ export async function hasFiles(target: string): Promise<boolean> {
 export async function isDisk(target: string): Promise<boolean> {
   const found = await unlessMissing(lstat(target));
   return found !== null && found.dev !== (await stat(path.dirname(target))).dev;
-}
-
-export async function isEmptyDirectory(file: string): Promise<boolean> {
-  return (await unlessMissing(lstat(file)))?.isDirectory() === true && (await readdir(file)).length === 0;
-}
-
-/** True also for a link that leads nowhere. */
-export async function hasEntry(file: string): Promise<boolean> {
-  return (await unlessMissing(lstat(file))) !== null;
 }

@@ -1,7 +1,4 @@
 /** What `snapshot rollback` and `snapshot ls` of a project print. */
-import { existsSync, mkdtempSync, realpathSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { beforeEach, expect, it, onTestFinished, vi } from 'vitest';
 import { adminClientOf } from '../../../../../src/admin/client.js';
 import { type CommandContext, exitCodes } from '../../../../../src/cli/command.js';
@@ -41,16 +38,13 @@ const good: ListedSnapshot = {
 };
 const rollback: BegunRollback = {
   operation: 'op',
-  lacksOnlyFiles: false,
   preparations: [],
   volumes: ['data'],
   unchangedVolumes: ['logs'],
   skippedVolumes: ['files'],
   setAside: [{ name: 'data', newName: 'data-kept' }],
   keptAs: 'kept',
-  handover: 'restoring',
-  lastStep: 'checking',
-  files: [],
+  changedFiles: [],
   started: ['shop-db'],
   missingServices: [],
 };
@@ -60,7 +54,7 @@ const plan: RollbackPlan = {
   keepData: false,
   dataOnly: false,
   warnings: [],
-  isBegun: false,
+  running: null,
   updates: [],
   services: [],
   started: ['shop-db'],
@@ -91,7 +85,6 @@ beforeEach(() => {
   [printed, calls] = ['', []];
 });
 
-/** A plugin whose rollback has failed for lack of its files, until the command confirms them. */
 function contextWith(
   snapshot: Partial<ListedSnapshot>,
   { begun, isSavingUpdate, later = [], planned, startups = [], typed }: Plugin = {},
@@ -106,7 +99,7 @@ function contextWith(
     damaged: [],
     isSavingUpdate,
   };
-  const operation = { id: 'op', state: 'failed', step: 'checking', error: 'no files', progress: null };
+  const operation = { id: 'op', state: 'succeeded', step: '', error: '', remarks: [], progress: null };
   const answers: Record<string, unknown> = {
     '/v1/projects': { names: [project.name] },
     '/v1/project-snapshots': { project },
@@ -121,7 +114,6 @@ function contextWith(
   const admin = adminClientOf(({ path, input }) => {
     calls.push({ path, input });
     if (path === '/v1/projects/startup') return Promise.resolve(startups.shift() ?? UP);
-    if (path === '/v1/projects/restored-files') operation.state = 'succeeded';
     return Promise.resolve(answers[path]);
   });
   return stub<CommandContext>({
@@ -180,7 +172,7 @@ it('rolls nothing back if no snapshot has data', async () => {
 });
 
 it('only returns the plan with --dry-run', async () => {
-  expect((await rollBack(contextWith({}), { dryRun: true, yes: true })).document).toEqual(plan);
+  expect((await rollBack(contextWith({}), { dryRun: true, yes: true })).document).toEqual({ ...plan, running: undefined, isBegun: false });
   expect(callsOf('rollbacks')).toEqual([]);
 });
 
@@ -255,29 +247,14 @@ it('needs a deleted small directory only if it keeps the data', async () => {
   await expect(rollBack(context, { keepData: true, yes: true })).rejects.toThrow('no longer exists');
 });
 
-it('changes a file outside of the project only after a question that shows its real path', async () => {
-  const directory = realpathSync(mkdtempSync(join(tmpdir(), 'shared-')));
-  onTestFinished(() => {
-    rmSync(directory, { recursive: true });
-  });
-  const [path, realPath] = [join(directory, 'link/shared.env'), join(directory, 'shared.env')];
-  symlinkSync('.', join(directory, 'link'));
-  writeFileSync(realPath, 'newer');
-  const snapshot = { files: [{ path, realPath, isOutside: true }] };
-  const begun = { files: [{ path, realPath, copy: null }] };
-  const asking = contextWith(snapshot, {
-    begun,
-    planned: { files: [{ path, realPath, isOutside: true, action: 'delete' }] },
-  });
-
+it('agrees to a file outside of the project only after a question that shows its real path', async () => {
+  const [path, realPath] = ['/srv/shop/link/shared.env', '/etc/shared.env'];
+  const asking = contextWith({}, { planned: { files: [{ path, realPath, isOutside: true, action: 'delete' }] } });
   await expect(rollBack(asking, {})).rejects.toMatchObject({ exitCode: exitCodes.usage });
   expect(printed).toContain(`deletes ${realPath}, OUTSIDE`);
-  // The file has changed only after the plugin compared it.
-  expect((await rollBack(contextWith(snapshot, { begun }))).exitCode).toBe(exitCodes.failed);
-  expect(existsSync(realPath)).toBe(true);
-  expect((await rollBack(asking)).exitCode).toBe(exitCodes.ok);
-  expect(existsSync(realPath)).toBe(false);
-  expect((await rollBack(contextWith(snapshot, { begun }))).exitCode).toBe(exitCodes.ok);
+  await rollBack(asking);
+  await rollBack(contextWith({ files: [{ path, realPath, isOutside: true }] }));
+  expect(callsOf('rollbacks')).toMatchObject([{ input: { agreedPaths: [realPath] } }, { input: { agreedPaths: [] } }]);
 });
 
 /**
@@ -416,13 +393,10 @@ it('says which volumes a rollback has set aside, rolled back and skipped', async
   ]);
 });
 
-it('does not claim to have rolled back volumes if it has restored only the files', async () => {
-  const { notes, document } = await rollBack(
-    contextWith({}, { begun: { lacksOnlyFiles: true }, planned: { isBegun: true } }),
-  );
-  expect(notes?.join()).not.toContain('rolled back volume');
-  expect(document).toMatchObject({ volumes: [] });
-  expect(callsOf('rollbacks')).toMatchObject([{ input: { onlyFinishes: true } }]);
+it('only waits for a rollback that an earlier command has begun, without a question', async () => {
+  const { document } = await rollBack(contextWith({}, { planned: { running: rollback } }), {});
+  expect(document).toMatchObject({ keptAs: 'kept' });
+  expect(callsOf('rollbacks')).toEqual([]);
 });
 
 it('marks a snapshot that cannot be used, and names the way to its data', async () => {

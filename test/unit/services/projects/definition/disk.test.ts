@@ -8,6 +8,7 @@ import { beforeEach, describe, expect, it, onTestFinished } from 'vitest';
 import type { Job, JobMount } from '../../../../../src/dataplane/jobs/jobs.js';
 import { textOf } from '../../../../../src/dataplane/user-files/shapes.js';
 import { readFilesAndLinks, writeTar } from '../../../../../src/docker/tar.js';
+import { treeOfFile } from '../../../../../src/dataplane/user-files/trees.js';
 import { HostDisk } from '../../../../../src/dataplane/user-files/disk.js';
 import { readProjectFiles } from '../../../../../src/services/projects/definition/reader.js';
 import { isOutside } from '../../../../../src/services/projects/model/deployment.js';
@@ -147,11 +148,11 @@ describe('a file', () => {
     const saved = (await read(`${CONFIG}/sub/key`))!;
     link(`${CONFIG}/sub`, at(dirname(SECRET)));
     for (const file of [saved, { ...saved, copy: null }])
-      await expect(disk.write(ctx, file)).rejects.toMatchObject({ code: 'conflict' });
+      await expect(disk.place(ctx, treeOfFile(file), { saved: [] })).rejects.toMatchObject({ code: 'conflict' });
     fs.rmSync(at(`${CONFIG}/sub`));
     fs.mkdirSync(at(`${CONFIG}/sub`));
     link(`${CONFIG}/sub/key`, at(SECRET));
-    await disk.write(ctx, saved);
+    await disk.place(ctx, treeOfFile(saved), { saved: [] });
     expect([contentOf(SECRET), contentOf(`${CONFIG}/sub/key`)]).toEqual(['secret', 'own']);
   });
 
