@@ -54,7 +54,8 @@ export class FakeDisk implements UserDisk {
   /** Replaces or deletes a single file. Tests of directories and of the rules use a real disk. */
   place(_ctx: unknown, { items, realPath }: Tree, _ifPresent: IfPresent): Promise<Placement> {
     const [item] = items;
-    if (item && item.entry.type !== 'file') return Promise.reject(new Error(`use a real disk for ${realPath}`));
+    if (item && item.entry.type !== 'file')
+      return Promise.reject(new Error(`use a real disk for ${realPath}`));
     const file = [...this.files.keys()].find((one) => this.#resolve(one) === realPath) ?? realPath;
     if (item) this.files.set(file, item.content.toString());
     else this.files.delete(file);

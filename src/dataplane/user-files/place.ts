@@ -10,7 +10,13 @@ import path from 'node:path';
 import type { TarEntry, TarItem } from '../../docker/tar.js';
 import { AppError } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
-import { isUnfinished, removeUnlessDirectory, syncPath, unlessMissing, writeFileAtomic } from '../../lib/files.js';
+import {
+  isUnfinished,
+  removeUnlessDirectory,
+  syncPath,
+  unlessMissing,
+  writeFileAtomic,
+} from '../../lib/files.js';
 import { isWithin } from '../../lib/paths.js';
 import { quote } from '../../lib/text.js';
 import { openEntry, pathIn } from './open-path.js';
@@ -53,7 +59,7 @@ const MAX_PRESENT_BYTES = 4 * 2 ** 20;
 /**
  * Can be repeated. After a failure, it removes the empty directories that it has created above the tree.
  * @param root the root directory of the host, as a path in this process
- * @throws `invalid_argument` for an entry that belongs elsewhere; `conflict`; the errors of Node.js
+ * @throws `invalid_argument` for an entry that belongs elsewhere; `conflict`
  */
 export async function place(tree: Tree, ifPresent: IfPresent, root: string): Promise<Placement> {
   const { items, realPath } = tree;
@@ -64,7 +70,8 @@ export async function place(tree: Tree, ifPresent: IfPresent, root: string): Pro
     return await placeByRule(tree, ifPresent, root);
   } catch (reason) {
     for (const directory of missing) await deleteEntry(directory, 'directory', root).catch(() => undefined);
-    throw reason;
+    const { code, message } = AppError.from(reason, 'conflict');
+    throw new AppError(code, `cannot write ${realPath}: ${message}`, { cause: reason });
   }
 }
 
@@ -84,7 +91,8 @@ async function placeByRule(tree: Tree, ifPresent: IfPresent, root: string): Prom
   const isFree = !(await hasEntry(target)) || (await isEmptyDirectory(target));
   if (isFree || ifPresent === 'overwrite') return await write(tree, root);
   if (ifPresent === 'keep') return KEPT;
-  if (ifPresent === 'fail') throw new AppError('conflict', `cannot write ${tree.realPath}: somebody has created it meanwhile`);
+  if (ifPresent === 'fail')
+    throw new AppError('conflict', 'somebody has created it meanwhile');
 
   const placement = await write(withSuffix(tree, SUCCESSOR), root);
   await setAside(parent, name, new Date());
@@ -102,12 +110,17 @@ function withSuffix({ items, realPath }: Tree, suffix: string): Tree {
   };
 }
 
-async function replace(present: readonly TarItem[], { items, realPath }: Tree, root: string): Promise<Placement> {
+async function replace(
+  present: readonly TarItem[],
+  { items, realPath }: Tree,
+  root: string,
+): Promise<Placement> {
   const wantedTypes = new Map(items.map(({ entry }) => [entry.name, entry.type]));
   const stays = ({ name, type }: TarEntry) =>
     wantedTypes.has(name) || (type === 'special' && wantedTypes.get(path.dirname(name)) === 'directory');
   const added = present.filter(({ entry }) => !stays(entry));
-  for (const { entry } of added.toReversed()) await deleteEntry(destinationOf(realPath, entry), entry.type, root);
+  for (const { entry } of added.toReversed())
+    await deleteEntry(destinationOf(realPath, entry), entry.type, root);
   const byName = new Map(present.map((item) => [item.entry.name, item]));
   const differing = items.filter((item) => !isSameItem(item, byName.get(item.entry.name)));
   return { ...(await write({ realPath, items: differing.map(withoutSetuid) }, root)), deleted: added.length };

@@ -12,10 +12,7 @@ import {
   type RollbackStates,
   type SavedDirectory,
 } from '../model/manifest.js';
-import {
-  copySmallDirectories,
-  type DirectoryCopies,
-} from '../places/small-directories.js';
+import { copySmallDirectories, type DirectoryCopies } from '../places/small-directories.js';
 
 /**
  * A rollback replaces only what it can keep. Returns the directories that it would leave as they are, each

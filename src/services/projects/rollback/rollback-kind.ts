@@ -118,11 +118,11 @@ export function projectRollbackKind(deps: ProjectDeps): OperationKind<RollbackPa
   // Before the start, because containers can mount the files.
   const files = step('restoring the files', async (ctx, rollback, operation) => {
     const { problems, setAside } = await restoreFiles(ctx, deps, rollback, operation.parameters);
-    if (setAside.length > 0)
-      await operation.remark(
-        ctx,
-        `no snapshot has the last version of ${few(setAside)}, so it is kept beside it as NAME.before-restore-TIME`,
-      );
+    if (setAside.length > 0) {
+      const { remarks } = await deps.operations.get(ctx, operation.id);
+      const remark = `no snapshot has the last version of ${few(setAside)}, so it is kept as NAME.before-restore-TIME`;
+      await operation.remark(ctx, ...remarks, remark);
+    }
     const unrestoredFiles = few(problems);
     if (unrestoredFiles !== operation.checkpoint().unrestoredFiles)
       await operation.saveCheckpoint(ctx, { unrestoredFiles });

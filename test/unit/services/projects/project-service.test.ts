@@ -108,8 +108,8 @@ const snapshotNames = async () =>
 const namesInVolume = (volume: string) =>
   (shop.snapshots.get(volume) ?? []).map(({ snapshot }) => snapshot.name);
 const keptTags = () => shop.engine.tagsOf(ctx, '0.openebs/kept');
-const expectFiles = ({ files }: BegunRollback, file: ComposeFile) => {
-  expect(files).toEqual(deploymentOf(file).files);
+const expectFiles = (file: ComposeFile) => {
+  expect(shop.disk.files.get(COMPOSE_FILE)).toBe(JSON.stringify(file));
 };
 const fillPool = () => {
   shop.beforeVolumeWork = () => Promise.reject(new AppError('no_space', 'pool default is full'));
@@ -143,13 +143,14 @@ describe('a rollback', () => {
     const after = stateOf();
     const begun = await succeeded(beginRollback('good'));
     expect(stateOf()).toEqual(before);
-    expectFiles(begun, first);
+    expectFiles(first);
     expect(await shop.up(first)).toEqual([]);
 
     shop.engine.tags.delete('db:2');
     shop.engine.prune();
     shop.contents.set('cache', 'changed since');
-    expectFiles(await succeeded(beginRollback(begun.keptAs, first)), second);
+    await succeeded(beginRollback(begun.keptAs, first));
+    expectFiles(second);
     expect(stateOf()).toEqual(after);
     expect(shop.contents.get('cache')).toBe('cached');
   });
@@ -751,7 +752,9 @@ describe('the files of a rollback', () => {
   const contents = () => [COMPOSE_FILE, SHARED].map((file) => shop.disk.files.get(file));
 
   beforeEach(async () => {
-    await succeeded(shop.service.snapshot(ctx, { project: 'shop', name: 'good', onDisk: withShared(first, 'old') }));
+    await succeeded(
+      shop.service.snapshot(ctx, { project: 'shop', name: 'good', onDisk: withShared(first, 'old') }),
+    );
     await update();
     shop.disk.files.set(COMPOSE_FILE, JSON.stringify(second)).set(SHARED, 'new');
   });
@@ -916,7 +919,7 @@ describe('a plugin that is killed', () => {
         expect(stateOf()).toEqual(states[1]);
         await succeeded(beginRollback('good'));
       }
-      expect(shop.disk.files.get(COMPOSE_FILE)).toBe(JSON.stringify(first));
+      expectFiles(first);
       expect(stateOf()).toEqual(states[0]);
       const names = await snapshotNames();
       expect(names).toHaveLength(2);

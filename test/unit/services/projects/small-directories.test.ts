@@ -76,7 +76,9 @@ beforeEach(async () => {
   shop.disk.readTree = (_ctx, path, maxBytes) => disk.readTree(ctx, path, maxBytes);
   const placeInMemory = shop.disk.place.bind(shop.disk);
   shop.disk.place = (_ctx, tree, ifPresent) =>
-    tree.realPath === onDisk.source.files[0] ? placeInMemory(ctx, tree, ifPresent) : disk.place(ctx, tree, ifPresent);
+    tree.realPath === onDisk.source.files[0]
+      ? placeInMemory(ctx, tree, ifPresent)
+      : disk.place(ctx, tree, ifPresent);
   await shop.start();
   shop.pull('db:1', '');
   await shop.createVolume('data', 'old rows');

@@ -14,7 +14,12 @@ import type { Ctx } from '../../../../context.js';
 import type { HostDisk } from '../../../../dataplane/user-files/disk.js';
 import { pathIn } from '../../../../dataplane/user-files/open-path.js';
 import { openDirectory } from '../../../../dataplane/user-files/saved-files.js';
-import { hasEntry, isEmptyDirectory, keptNameOf, setAside } from '../../../../dataplane/user-files/set-aside.js';
+import {
+  hasEntry,
+  isEmptyDirectory,
+  keptNameOf,
+  setAside,
+} from '../../../../dataplane/user-files/set-aside.js';
 import { AppError } from '../../../../errors.js';
 import { failPoint } from '../../../../lib/fail-points.js';
 import { syncPath, unlessMissing } from '../../../../lib/files.js';

@@ -172,7 +172,11 @@ it('rolls nothing back if no snapshot has data', async () => {
 });
 
 it('only returns the plan with --dry-run', async () => {
-  expect((await rollBack(contextWith({}), { dryRun: true, yes: true })).document).toEqual({ ...plan, running: undefined, isBegun: false });
+  expect((await rollBack(contextWith({}), { dryRun: true, yes: true })).document).toEqual({
+    ...plan,
+    running: undefined,
+    isBegun: false,
+  });
   expect(callsOf('rollbacks')).toEqual([]);
 });
 
@@ -249,12 +253,18 @@ it('needs a deleted small directory only if it keeps the data', async () => {
 
 it('agrees to a file outside of the project only after a question that shows its real path', async () => {
   const [path, realPath] = ['/srv/shop/link/shared.env', '/etc/shared.env'];
-  const asking = contextWith({}, { planned: { files: [{ path, realPath, isOutside: true, action: 'delete' }] } });
+  const asking = contextWith(
+    {},
+    { planned: { files: [{ path, realPath, isOutside: true, action: 'delete' }] } },
+  );
   await expect(rollBack(asking, {})).rejects.toMatchObject({ exitCode: exitCodes.usage });
   expect(printed).toContain(`deletes ${realPath}, OUTSIDE`);
   await rollBack(asking);
   await rollBack(contextWith({ files: [{ path, realPath, isOutside: true }] }));
-  expect(callsOf('rollbacks')).toMatchObject([{ input: { agreedPaths: [realPath] } }, { input: { agreedPaths: [] } }]);
+  expect(callsOf('rollbacks')).toMatchObject([
+    { input: { agreedPaths: [realPath] } },
+    { input: { agreedPaths: [] } },
+  ]);
 });
 
 /**

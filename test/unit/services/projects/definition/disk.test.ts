@@ -148,7 +148,9 @@ describe('a file', () => {
     const saved = (await read(`${CONFIG}/sub/key`))!;
     link(`${CONFIG}/sub`, at(dirname(SECRET)));
     for (const file of [saved, { ...saved, copy: null }])
-      await expect(disk.place(ctx, treeOfFile(file), { saved: [] })).rejects.toMatchObject({ code: 'conflict' });
+      await expect(disk.place(ctx, treeOfFile(file), { saved: [] })).rejects.toMatchObject({
+        code: 'conflict',
+      });
     fs.rmSync(at(`${CONFIG}/sub`));
     fs.mkdirSync(at(`${CONFIG}/sub`));
     link(`${CONFIG}/sub/key`, at(SECRET));
