@@ -1,8 +1,8 @@
 /**
- * Writes the small files of users as root, for a rollback, a restore, a move and a failover. Nothing else does.
+ * Writes the small files of users as root, for a rollback, a restore, a move and a failover.
  *
  * INVARIANTS
- * - It writes through no link, neither a symbolic nor a hard one, and only at or beside the real path of a tree.
+ * - It writes through no symbolic or hard link, and only at or beside the real path of a tree.
  * - A file is replaced only when its successor is on the disk, and all changes are durable.
  */
 import { chmod, chown, lchown, lstat, lutimes, rename, rmdir, symlink, unlink } from 'node:fs/promises';
@@ -91,8 +91,7 @@ async function placeByRule(tree: Tree, ifPresent: IfPresent, root: string): Prom
   const isFree = !(await hasEntry(target)) || (await isEmptyDirectory(target));
   if (isFree || ifPresent === 'overwrite') return await write(tree, root);
   if (ifPresent === 'keep') return KEPT;
-  if (ifPresent === 'fail')
-    throw new AppError('conflict', 'somebody has created it meanwhile');
+  if (ifPresent === 'fail') throw new AppError('conflict', 'somebody has created it meanwhile');
 
   const placement = await write(withSuffix(tree, SUCCESSOR), root);
   await setAside(parent, name, new Date());

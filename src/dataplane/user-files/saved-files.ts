@@ -1,4 +1,4 @@
-/** Reads single files of a project, and opens their directories, through descriptors. The command uses this module too. */
+/** Reads single files, and opens directories, through descriptors. The command uses this module too. */
 import { type BigIntStats, constants } from 'node:fs';
 import { type FileHandle, mkdir, open } from 'node:fs/promises';
 import path from 'node:path';

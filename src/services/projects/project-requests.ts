@@ -13,7 +13,6 @@ import type { Deployment } from './model/deployment.js';
 import type { Manifest } from './model/manifest.js';
 import type { Update } from './model/update.js';
 import type { RollbackChoice } from './rollback/command.js';
-import type { FileConsent } from './rollback/files.js';
 
 /**
  * Takes, lists and removes project snapshots. A change waits briefly for an earlier one of the same
@@ -153,6 +152,14 @@ export interface ProjectSnapshotRequest {
 export interface BegunSnapshot {
   readonly operation: string;
   readonly snapshot: ProjectSnapshotView;
+}
+
+/** Where a rollback may write files. */
+export interface FileConsent {
+  /** The ID of the node that has the files. Without it, that of the project. */
+  readonly home?: string | undefined;
+  /** The real paths that the plan has shown. Outside of the project's directory, no other file changes. */
+  readonly agreedPaths?: readonly string[] | undefined;
 }
 
 export interface ProjectRollbackRequest extends RollbackChoice, FileConsent {

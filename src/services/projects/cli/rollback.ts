@@ -33,7 +33,7 @@ export interface RollbackOptions extends YesOption {
   readonly dataOnly: boolean;
 }
 
-/** Takes the name of the project, and a point in time. The plugin finishes the rollback without this command. */
+/** Takes the name of the project, and a point in time. The plugin finishes it without this command. */
 export const rollBackProject: Run<RollbackOptions, JsonOf<typeof projectRollbackJson>> = async (
   call,
   context,

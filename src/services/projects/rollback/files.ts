@@ -11,17 +11,10 @@ import { differingFiles } from '../comparison.js';
 import type { ProjectDeps } from '../deps.js';
 import { isOutside } from '../model/deployment.js';
 import type { RollbackStates } from '../model/manifest.js';
+import type { FileConsent } from '../project-requests.js';
 
 /** No snapshot has a larger file. */
 const MAX_BYTES = 2 * 2 ** 20;
-
-/** Where a rollback may write files. */
-export interface FileConsent {
-  /** The ID of the node that has the files. Without it, that of the project. */
-  readonly home?: string | undefined;
-  /** The real paths that the plan has shown. Outside of the project's directory, no other file changes. */
-  readonly agreedPaths?: readonly string[] | undefined;
-}
 
 /** What the host of a project asks of the host that has its files. */
 export const filesToRestoreShape = z.strictObject({
@@ -114,7 +107,7 @@ async function hasContent(ctx: Ctx, disk: UserDisk, file: SavedFile): Promise<bo
   return now !== null && now.copy?.base64 === file.copy?.base64;
 }
 
-/** Compose would not read the file that the rollback writes. A new link in place of no file is just deleted. */
+/** Compose would not read the restored file. A new link in place of no file is just deleted. */
 async function rejectChangedLink(disk: UserDisk, file: SavedFile): Promise<void> {
   const partOf = (whole: string) => (file.copy === null ? path.dirname(whole) : whole);
   const now = await disk.targetOf(partOf(file.path));
