@@ -25,10 +25,13 @@ export const addNotification: Run<AddOptions, JsonOf<typeof newNotificationJson>
   // The parser has checked that the argument is one of the kinds.
   const kind = name as NotificationKind;
   const url = await readLine('--url-file', options.urlFile, context, `URL for ${kind}`);
-  await context.admin.post('/v1/notifications', { kind, url, isForFailuresOnly: !options.successes });
+  const request = { kind, url, isForFailuresOnly: !options.successes };
+  const { isChanged } = await context.admin.post('/v1/notifications', request);
+  const document = { kind, isChanged };
+  if (!isChanged) return { document, text: `${kind} has this URL already: nothing was changed\n` };
   const period = 'the cluster pings it every minute: give the check a period of 5 minutes';
   return {
-    document: { kind },
+    document,
     text: `${kind} has accepted a test, and is called from now on\n`,
     notes: kind === 'healthchecks' ? [period] : [],
   };

@@ -12,13 +12,20 @@ export interface Ping {
   readonly body: string;
 }
 
+export interface Answer {
+  readonly status: number;
+  readonly body: string;
+  readonly headers?: Readonly<Record<string, string>>;
+}
+
 /** A running server. */
 export interface PingServer {
   /** Without a path. */
   readonly url: string;
   readonly calls: Ping[];
-  /** The next answers. After them, it answers `OK`. */
-  readonly answers: { readonly status: number; readonly body: string }[];
+  /** The next answers. After them, `answerTo` decides. */
+  readonly answers: Answer[];
+  answerTo: (call: Ping) => Answer;
 }
 
 /** Starts a server, until the end of the test. */
@@ -27,14 +34,17 @@ export async function startPingServer(address = '127.0.0.1'): Promise<PingServer
   const answers: PingServer['answers'] = [];
   const server = createServer((request, response) => {
     void text(request).then((body) => {
-      calls.push({ path: request.url ?? '', headers: request.headers, body });
-      const answer = answers.shift() ?? { status: 200, body: 'OK' };
-      response.writeHead(answer.status).end(answer.body);
+      const call = { path: request.url ?? '', headers: request.headers, body };
+      calls.push(call);
+      const answer = answers.shift() ?? running.answerTo(call);
+      response.writeHead(answer.status, answer.headers).end(answer.body);
     });
   });
   await once(server.listen(0, address), 'listening');
   onTestFinished(() => {
     server.close();
   });
-  return { url: `http://${address}:${String((server.address() as AddressInfo).port)}`, calls, answers };
+  const url = `http://${address}:${String((server.address() as AddressInfo).port)}`;
+  const running: PingServer = { url, calls, answers, answerTo: () => ({ status: 200, body: 'OK' }) };
+  return running;
 }

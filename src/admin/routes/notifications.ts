@@ -19,7 +19,7 @@ export function notificationRoutes(ctx: Ctx, notifications: Notifications) {
         url: z.string().max(2000),
         isForFailuresOnly: z.boolean(),
       }),
-      handle: (request) => notifications.set(ctx, request),
+      handle: async (request) => ({ isChanged: await notifications.set(ctx, request) }),
     }),
     post('/v1/notifications/tests', { input: named, handle: ({ kind }) => notifications.test(ctx, kind) }),
     remove('/v1/notifications/:kind', {

@@ -5,17 +5,17 @@
  * - One host sends for the cluster: the first one that is alive. The record of each URL says which problems
  *   it knows, so the next host continues where a dead one has stopped.
  * - A notification is sent before it is recorded. So a crash can repeat one, but never loses one.
+ * - A URL gets its problems first. Events and successes follow in a check that has no problem for it.
  * - While no host can use etcd, the first one that runs reports that, with the URLs in its cache.
  */
 import { z } from 'zod';
 import type { Link, RequestRoute } from '../../cluster/link/link.js';
-import type { Notice } from '../../cluster/notifications/notification-call.js';
+import { maxCallsTo, type Notice } from '../../cluster/notifications/notification-call.js';
 import { isReceiver, type Notifications, type Receiver } from '../../cluster/notifications/notifications.js';
 import { keys } from '../../cluster/state/keys.js';
 import type { RecordCache } from '../../cluster/state/record-cache.js';
 import { records } from '../../cluster/state/records.js';
 import { type Ctx, withDeadline } from '../../context.js';
-import type { AppError } from '../../errors.js';
 import { runRecurring } from '../../lib/recurring.js';
 import { type Announcement, changesOf, type Observation, observationShape, Source } from './alerts.js';
 import { joinLines, plain } from '../../lib/text.js';
@@ -37,8 +37,6 @@ const CHECKS_PER_MINUTE = 4;
 /** An election in etcd, or a restart of its only member, is over before this many checks. */
 const OUTAGE_CHECKS = 4;
 const ETCD_MS = 5000;
-/** The others follow with the next check. ntfy limits bursts. */
-const MAX_NOTICES = 10;
 
 const problemsRoute: RequestRoute<undefined, Observation> = {
   name: 'problems',
@@ -87,12 +85,13 @@ export class Notifier {
     const { cache, canSend, node } = this.#deps;
     const cached = records.notification.decodeAll(cache.list(keys.notifications)).filter(isReceiver);
     const receivers = cached.length === 0 ? [] : await this.#readReceivers();
+    const hadOutage = this.#checksWithoutEtcd >= OUTAGE_CHECKS || this.#unrecorded.size > 0;
     this.#checksWithoutEtcd = receivers === null ? this.#checksWithoutEtcd + 1 : 0;
     const sender = this.#nodes().find(canSend) ?? node;
     if (receivers === null || receivers.length === 0 || sender !== node) this.#sources.clear();
     if (sender !== node) this.#unsaved.clear();
     if (receivers === null) await this.#reportOutage(cached);
-    else if (this.#unrecorded.size > 0) await this.#recordOutage(receivers);
+    else if (hadOutage) await this.#recordOutage(receivers);
     else if (receivers.length > 0 && sender === node) await this.#reportChanges(receivers);
   }
 
@@ -134,11 +133,12 @@ export class Notifier {
   async #report(receiver: Receiver, isNewMinute: boolean): Promise<void> {
     const { notifications } = this.#deps;
     const { kind, secretUrl } = receiver;
+    if (notifications.isPaused(receiver)) return;
     const announced = this.#unsaved.get(secretUrl) ?? receiver.announced ?? [];
     // A check of healthchecks that stays down for a note could not report the death of this host.
     const { begun, ended, replaced } = changesOf(announced, this.#sources, kind === 'healthchecks');
     const known = new Map(announced.map((one) => [one.id, one]));
-    const deliver = (notice: Notice) => notifications.deliver(this.#ctx, receiver, notice, []);
+    const deliver = (notice: Notice) => notifications.deliver(this.#ctx, receiver, notice);
     for (const { id } of replaced) known.delete(id);
     const changes = [
       ...begun.map(({ id, isOutage, node, subject, text, title }) => ({
@@ -158,29 +158,32 @@ export class Notifier {
         apply: () => known.delete(id),
       })),
     ];
-    let error: AppError | null = null;
     if (kind === 'healthchecks') {
       // It has one state, and tells its user when that changes, or when the pings stop.
       for (const { apply } of changes) apply();
       const isKnown = this.#sources.get('')?.isKnown === true;
-      if (!isKnown || (changes.length === 0 && !isNewMinute && this.#checks > 1)) return;
-      error = await deliver(stateOf([...known.values()]));
+      const isDue = changes.length > 0 || isNewMinute || this.#checks <= 1 || receiver.failure !== undefined;
+      if (!isKnown) return;
+      if (!isDue) return notifications.sendBacklog(this.#ctx, receiver);
+      await deliver(stateOf([...known.values()]));
     } else {
-      if (changes.length === 0 && !this.#unsaved.has(secretUrl)) return;
-      for (const { apply, notice } of changes.slice(0, MAX_NOTICES)) {
-        error = await deliver(notice);
-        if (error !== null) break;
+      if (changes.length === 0 && !this.#unsaved.has(secretUrl))
+        return notifications.sendBacklog(this.#ctx, receiver);
+      for (const { apply, notice } of changes.slice(0, maxCallsTo(kind))) {
+        if ((await deliver(notice)) !== null) break;
         apply();
       }
     }
     this.#unsaved.set(secretUrl, [...known.values()]);
-    await notifications.record(this.#ctx, receiver, error, () => [...known.values()]);
+    await notifications.record(this.#ctx, receiver, (now) => ({ ...now, announced: [...known.values()] }));
     this.#unsaved.delete(secretUrl);
   }
 
   async #reportOutage(receivers: readonly Receiver[]): Promise<void> {
     const { link, node: self, notifications, observe } = this.#deps;
-    const uninformed = receivers.filter(({ kind }) => !this.#unrecorded.has(kind));
+    const uninformed = receivers.filter(
+      (one) => !this.#unrecorded.has(one.kind) && !notifications.isPaused(one),
+    );
     if (this.#checksWithoutEtcd < OUTAGE_CHECKS || uninformed.length === 0) return;
     const sendsInstead = async (node: string) => {
       const hasEtcd = await link.request(this.#ctx, node, hasEtcdRoute, undefined).catch(() => null);
@@ -203,11 +206,11 @@ export class Notifier {
   async #recordOutage(receivers: readonly Receiver[]): Promise<void> {
     for (const receiver of receivers) {
       const outage = this.#unrecorded.get(receiver.kind);
-      if (outage === undefined) continue;
-      await this.#deps.notifications.record(this.#ctx, receiver, null, (announced = []) => [
-        ...announced.filter(({ id }) => id !== outage.id),
-        outage,
-      ]);
+      await this.#deps.notifications.record(this.#ctx, receiver, (now) =>
+        outage
+          ? { ...now, announced: [...(now.announced ?? []).filter(({ id }) => id !== outage.id), outage] }
+          : now,
+      );
     }
     this.#unrecorded.clear();
   }

@@ -16,7 +16,7 @@ import { volumeCommands } from './volumes.js';
 const GROUPS = {
   cluster: 'Connect hosts, and maintain their cluster',
   host: 'List, drain and remove hosts',
-  notify: 'Send problems to ntfy, healthchecks.io or a webhook',
+  notify: 'Send problems to ntfy, Discord, Slack, healthchecks.io or a webhook',
   operation: 'List and cancel long work',
   placement: 'Choose the host of new volumes',
   pool: 'Manage the disks that store volumes',

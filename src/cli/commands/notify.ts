@@ -14,13 +14,14 @@ export const notifyCommands: readonly Command[] = [
     name: 'notify add',
     summary: 'Call a URL when a problem begins or ends, and after a failover',
     details:
-      'Takes the URL of a topic at ntfy, the ping URL of a check at healthchecks.io, or a webhook, which gets JSON. It replaces\n' +
-      'the former URL of that service, and sends a test first. The URL is a secret, so the command asks for it.',
+      'Takes the URL of a topic at ntfy, the ping URL of a check at healthchecks.io, or of a webhook of Discord or Slack. Any\n' +
+      'other webhook gets JSON. A new URL gets a test first, and replaces the former one of that service. The URL is a secret,\n' +
+      'so the command asks for it.',
     examples: ['notify add ntfy', 'notify add webhook --url-file url.txt'],
     arguments: [{ type: service }],
     options: {
       urlFile: withDefault(text('FILE'), 'File with the URL; - is standard input', '-'),
-      successes: flag('Also report each backup and verification that has succeeded'),
+      successes: flag('Also report the backups and verifications that have succeeded, once an hour at most'),
     },
     json: newNotificationJson,
     load: async () => (await import('../notify.js')).addNotification,

@@ -60,13 +60,15 @@ export const operationRowJson = extended(operationJson, { operation: string });
 
 export const canceledOperationsJson = object({ canceled: strings });
 
-export const newNotificationJson = object({ kind: string });
+export const newNotificationJson = object({ kind: string, isChanged: boolean });
 
 const notification = object<NotificationView>({
   kind: string,
   server: maybe(string),
   isForFailuresOnly: boolean,
-  failure: maybe(object({ at: string, reason: message })),
+  failure: maybe(
+    object<NonNullable<NotificationView['failure']>>({ at: string, reason: message, retryAt: maybe(string) }),
+  ),
 });
 
 export const notificationRowJson = extended(notification, { service: string, problem: message });

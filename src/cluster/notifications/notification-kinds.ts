@@ -1,6 +1,6 @@
 /**
  * The services that the plugin can call to report to its users. They differ in how they learn of a failure.
  */
-export const notificationKinds = ['healthchecks', 'ntfy', 'webhook'] as const;
+export const notificationKinds = ['discord', 'healthchecks', 'ntfy', 'slack', 'webhook'] as const;
 
 export type NotificationKind = (typeof notificationKinds)[number];

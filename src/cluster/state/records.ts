@@ -331,7 +331,30 @@ export const records = {
     secretUrl: z.url().optional(),
     isForFailuresOnly: z.boolean(),
     /** Missing once a call has succeeded again. */
-    failure: z.object({ at: z.string(), reason: z.string() }).optional(),
+    failure: z
+      .object({
+        at: z.string(),
+        reason: z.string(),
+        /** How many calls in a row have failed. */
+        count: z.number().optional(),
+        /** Until then, no host calls the URL by itself. */
+        retryAt: z.string().optional(),
+      })
+      .optional(),
+    /** The events that it has not accepted yet, the oldest first. */
+    queue: z
+      .array(
+        z.object({
+          id: z.string(),
+          outcome: z.enum(['event', 'warning']),
+          text: z.string(),
+          fields: z.record(z.string(), z.string()).optional(),
+        }),
+      )
+      .optional(),
+    /** The successes since its last summary. `texts` has only the newest ones. */
+    successes: z.object({ count: z.number(), texts: z.array(z.string()) }).optional(),
+    summarizedAt: z.string().optional(),
     /** The problems whose beginning it has been told. `node` is empty unless only that host can find one. */
     announced: z
       .array(

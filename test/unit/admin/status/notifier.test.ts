@@ -1,7 +1,7 @@
 /** Three notifiers on one shared state, and a real HTTP server. The tests run each check themselves. */
 import { beforeEach, expect, it, onTestFinished } from 'vitest';
 import { observationOf } from '../../../../src/admin/status/alerts.js';
-import { Notifier, type NotifierDeps } from '../../../../src/admin/status/notifier.js';
+import { CHECK_MS, Notifier, type NotifierDeps } from '../../../../src/admin/status/notifier.js';
 import type { Problem } from '../../../../src/admin/status/problems.js';
 import type { NotificationKind } from '../../../../src/cluster/notifications/notification-kinds.js';
 import { Notifications } from '../../../../src/cluster/notifications/notifications.js';
@@ -9,6 +9,7 @@ import { keys } from '../../../../src/cluster/state/keys.js';
 import type { Entry, State } from '../../../../src/cluster/state/state.js';
 import { AppError } from '../../../../src/errors.js';
 import { type Finding, wrong } from '../../../../src/lib/finding.js';
+import { discordChannel, rateLimit, slackChannel } from '../../../fakes/chat-webhooks.js';
 import { createMemoryState } from '../../../fakes/memory-state.js';
 import { type PingServer, startPingServer } from '../../../fakes/ping-server.js';
 import { ctx } from '../../../fakes/volume-host.js';
@@ -30,6 +31,10 @@ class Cluster {
   readonly problems = new Map<string, Problem[]>();
   isComplete = true;
   isFull = false;
+  nowMs = Date.now();
+  readonly now = () => this.nowMs;
+  /** As the services of any host have them. */
+  readonly notifications = new Notifications(this.state, this.now);
   readonly #handlers = new Map<string, () => Promise<unknown>>();
   #cached: readonly Entry[] = [];
   readonly #notifiers = new Map([...this.running].map((node) => [node, this.#start(node)]));
@@ -37,6 +42,7 @@ class Cluster {
   /** Each round is 15 s. */
   async pass(rounds: number): Promise<void> {
     for (let round = 0; round < rounds; round += 1) {
+      this.nowMs += CHECK_MS;
       this.#cached = (await this.state.range(ctx, keys.notifications)).entries;
       for (const node of this.running)
         await this.#notifiers
@@ -67,7 +73,7 @@ class Cluster {
       this.isFull ? Promise.reject(new AppError('no_space', 'etcd is full')) : state.transact(...args);
     return new Notifier(ctx, {
       node,
-      notifications: new Notifications(stub({ get: state.get.bind(state), range, transact }), []),
+      notifications: new Notifications(stub({ get: state.get.bind(state), range, transact }), this.now),
       cache: stub({ list: () => [...this.#cached] }),
       link: stub<NotifierDeps['link']>(link as object),
       canSend: (other) => this.running.has(other) && !this.withoutEtcd.has(other),
@@ -83,11 +89,7 @@ let cluster: Cluster;
 let server: PingServer;
 
 async function add(kind: NotificationKind): Promise<void> {
-  await new Notifications(cluster.state).set(ctx, {
-    kind,
-    url: `${server.url}/secret`,
-    isForFailuresOnly: true,
-  });
+  await cluster.notifications.set(ctx, { kind, url: `${server.url}/secret`, isForFailuresOnly: false });
   server.calls.length = 0;
 }
 
@@ -214,6 +216,104 @@ it('repeats a notification until its server takes it', async () => {
   const sent = (await sentIn(9)).map((body) => JSON.parse(body) as unknown);
   expect(sent).toHaveLength(3);
   expect(sent[2]).toMatchObject({ event: 'problem', subject: 'volume db' });
+});
+
+it.each([503, 429, 403])(
+  'slows down while the server answers %i, to one call in five minutes',
+  async (status) => {
+    await add('ntfy');
+    cluster.problems.set('', [problem('volume db', 'full')]);
+    server.answerTo = () => ({ status, body: '' });
+    expect(await sentIn(25)).toHaveLength(6);
+    expect(await sentIn(60)).toHaveLength(3);
+    server.answerTo = () => ({ status: 200, body: '' });
+    expect(await sentIn(20)).toEqual(['volume db: full']);
+    expect((await cluster.notifications.list(ctx))[0]?.failure).toBeUndefined();
+  },
+);
+
+it.each(['is full', 'is lost'])('also slows down while etcd %s', async (fault) => {
+  await add('ntfy');
+  await sentIn(1);
+  cluster.isFull = fault === 'is full';
+  if (!cluster.isFull) for (const node of cluster.running) cluster.withoutEtcd.add(node);
+  cluster.problems.set('', [problem('etcd', fault)]);
+  server.answerTo = () => ({ status: 503, body: '' });
+  expect(await sentIn(30)).toHaveLength(6);
+});
+
+it('ends the pause when a test has succeeded on another host', async () => {
+  await add('ntfy');
+  cluster.problems.set('', [problem('volume db', 'full')]);
+  server.answers.push({ status: 429, body: '', headers: { 'retry-after': '3600' } });
+  expect(await sentIn(20)).toHaveLength(1);
+  await cluster.notifications.test(ctx, 'ntfy');
+  expect((await sentIn(1)).at(-1)).toBe('volume db: full');
+});
+
+it('keeps events in their order until the server takes them, after the problems', async () => {
+  await add('ntfy');
+  server.answers.push({ status: 429, body: '', headers: { 'retry-after': '300' } });
+  for (const text of ['to b', 'to c']) await cluster.notifications.send(ctx, { outcome: 'event', text });
+  cluster.problems.set('', [problem('host a', 'is unavailable')]);
+  cluster.running.delete('a');
+  expect(await sentIn(19)).toEqual(['to b']);
+  expect(await sentIn(9)).toEqual(['host a: is unavailable', 'to b', 'to c']);
+});
+
+it.each([
+  ['discord', discordChannel],
+  ['slack', slackChannel],
+] as const)('gets each of many problems to %s once', async (kind, open) => {
+  const channel = open(cluster.now);
+  server.answerTo = channel.answerTo;
+  await add(kind);
+  const objects = Array.from('abcdefghijkl', (letter) => `volume ${letter}`);
+  cluster.problems.set(
+    '',
+    objects.map((object) => problem(object, 'full')),
+  );
+  await cluster.pass(16);
+  expect(channel.messages.slice(1).map((text) => /volume \w/.exec(text)?.[0])).toEqual(objects);
+  if (kind === 'discord') expect(server.calls).toHaveLength(objects.length);
+});
+
+it('sums up the successes of an hour, so that an outage fits into the limit of the server', async () => {
+  // The 250 messages a day of ntfy.sh, for three hours.
+  const limit = rateLimit(cluster.now, 31, 3 * 3600);
+  server.answerTo = () => limit() ?? { status: 200, body: '' };
+  await add('ntfy');
+  for (let hour = 0; hour < 3; hour += 1) {
+    for (let volume = 0; volume < 25; volume += 1) {
+      await cluster.notifications.send(ctx, { outcome: 'success', text: `backed up ${String(volume)}` });
+      await cluster.pass(1);
+    }
+    cluster.nowMs += 3_600_000 - 25 * CHECK_MS;
+  }
+  cluster.nowMs -= 2 * CHECK_MS;
+  cluster.problems.set('', [problem('host c', 'is unavailable', { down: ['shop'] })]);
+  await cluster.pass(4);
+  expect(server.calls.map(({ headers }) => headers['priority'])).toEqual([
+    'low',
+    'low',
+    'low',
+    'urgent',
+    'low',
+  ]);
+  expect(server.calls[1]?.body).toMatch(/^backed up 6\n.*backed up 0\n5 earlier ones have succeeded too.$/s);
+});
+
+it('pings healthchecks only once in a check, and with its state first', async () => {
+  await add('healthchecks');
+  cluster.problems.set('', [problem('volume db', 'full')]);
+  for (const outcome of ['success', 'event', 'event', 'success'] as const)
+    await cluster.notifications.send(ctx, { outcome, text: outcome });
+  server.calls.length = 0;
+  await cluster.pass(4);
+  expect(server.calls.map(({ body, path }) => `${path} ${body}`)).toEqual([
+    '/secret/fail volume db: full',
+    '/secret/log success\nsuccess',
+  ]);
 });
 
 it('reports the loss of etcd from one host, and its end after that', async () => {

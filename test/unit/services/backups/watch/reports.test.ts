@@ -177,9 +177,11 @@ it('announces successes, and leaves failures to the notifier', async () => {
   await cluster.backUp('db');
   await cluster.backUp('wiki');
   await cluster.verify();
-  expect(server.calls.slice(1).map(({ path, body }) => `${path} ${body}`)).toEqual([
-    '/id/log The backup of db has succeeded.',
-    '/id/log The backup of wiki has succeeded.',
-    '/id/log The verification of the backup of db has succeeded.',
+  for (const one of await cluster.notifications.receivers(ctx))
+    await cluster.notifications.sendBacklog(ctx, one);
+  expect(server.calls.slice(1).flatMap(({ body }) => body.split('\n'))).toEqual([
+    'The backup of db has succeeded.',
+    'The backup of wiki has succeeded.',
+    'The verification of the backup of db has succeeded.',
   ]);
 });
