@@ -1,6 +1,7 @@
 /**
- * What a URL still has to get besides problems: events that it has not accepted, and successes. Services limit
- * their messages, ntfy.sh to 250 a day, so all successes of an hour share one. The code here only computes.
+ * What a URL still has to get besides problems: events that it has not accepted, and successes. Services
+ * limit their messages, the public ntfy to 250 a day, so all successes of an hour share one. The code here
+ * only computes.
  */
 import { randomUUID } from 'node:crypto';
 import type { NotificationRecord } from '../state/records.js';

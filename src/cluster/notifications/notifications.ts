@@ -57,7 +57,8 @@ export class Notifications {
   }
 
   /**
-   * Replaces the notification of that kind. A new URL gets a test first. Returns false if nothing has changed.
+   * Replaces the notification of that kind. A new URL gets a test first. Returns false if nothing has
+   * changed.
    * @throws `invalid_argument`; `unavailable` or `conflict` if the test fails: then nothing changes
    */
   async set(ctx: Ctx, { kind, url: text, isForFailuresOnly }: NotificationRequest): Promise<boolean> {
@@ -117,7 +118,8 @@ export class Notifications {
 
   /**
    * Tells all URLs of an event at once, if they accept it. Otherwise, and for a success, it goes to their
-   * backlog. admin/status/notifier.ts sends that, and the problems. Rejects only if shared state is unavailable.
+   * backlog. admin/status/notifier.ts sends that, and the problems. Rejects only if shared state is
+   * unavailable.
    */
   async send(ctx: Ctx, happening: Happening): Promise<void> {
     const notice = { ...happening, text: plain(happening.text) };

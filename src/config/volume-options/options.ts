@@ -262,8 +262,11 @@ function rejection(name: string, text: string, allowed: string): AppError {
 }
 
 /** Leaves the value out: the option may be meant for another driver, and have its password. */
-function unknownOption(name: string, described: readonly Description[]): AppError {
-  const names = described.map((option) => option.name);
+function unknownOption(
+  name: string,
+  described: readonly Pick<Description, 'name' | 'otherNames'>[],
+): AppError {
+  const names = [...new Set(described.map((option) => option.name))];
   const same = described.find(({ otherNames }) => otherNames?.includes(name.toLowerCase()));
   const near = same?.name ?? nearest(name, names);
   const hint = near === undefined ? '' : `; did you mean ${near}?`;
@@ -271,6 +274,22 @@ function unknownOption(name: string, described: readonly Description[]): AppErro
     'invalid_argument',
     `there is no option ${quote(name)}${hint}; allowed: ${names.join(', ')}. "-o help" explains them`,
   );
+}
+
+/**
+ * @param ofCommand the names of further options that the user's command takes
+ * @throws AppError `invalid_argument` with the most similar name
+ */
+export function rejectUnknownOptions(
+  names: readonly string[],
+  ofServices: ServiceOptions,
+  ofCommand: readonly string[] = [],
+): void {
+  const ofVolumes = [...entriesOf(ofServices).map(([, option]) => option), ...otherOptions];
+  const described = [...ofCommand.map((name) => ({ name })), ...ofVolumes];
+  // `node` is Swarm's word for the option `host`.
+  const unknown = names.find((name) => name !== 'node' && !described.some((known) => known.name === name));
+  if (unknown !== undefined) throw unknownOption(unknown, described);
 }
 
 function parseValue<T>(option: VolumeOption<T>, text: string, fs: FileSystem): T {
@@ -317,13 +336,9 @@ export function parseOptions(
   ofServices: ServiceOptions = {},
 ): VolumeSpec {
   const entries = entriesOf(ofServices);
-  const described = [...entries.map(([, option]) => option), ...otherOptions];
   const given = new Map(Object.entries(options));
   if (given.has('help')) throw new AppError('invalid_argument', describeOptions(defaults, ofServices));
-  // `node` is Swarm's word for the option `host`.
-  const isKnown = (name: string) => name === 'node' || described.some((known) => known.name === name);
-  const unknown = [...given.keys()].find((name) => !isKnown(name));
-  if (unknown !== undefined) throw unknownOption(unknown, described);
+  rejectUnknownOptions([...given.keys()], ofServices);
   const fs = parseValue(volumeOptions.fs, given.get('fs') ?? defaults.fs, defaults.fs);
   // A default that suits ext4 must not refuse an xfs, which `project protect` chooses by itself.
   const fitting = { ...defaults, sizeBytes: Math.max(defaults.sizeBytes, sizeLimits.minBytes[fs]) };
@@ -435,6 +450,17 @@ export function describeDifference(
     return Array.isArray(value) || text === '' ? quote(text, 200) : text;
   });
   return `${option.name} is ${is ?? ''}, requested ${requested ?? ''}`;
+}
+
+/** Like `describeDifference`, but only for the options with these names. */
+export function describeDifferenceIn(
+  names: readonly string[],
+  existing: VolumeOptions,
+  wanted: VolumeOptions,
+  ofServices: ServiceOptions,
+): string | undefined {
+  const others = entriesOf(ofServices).flatMap(([field, { name }]) => (names.includes(name) ? [] : field));
+  return describeDifference(existing, wanted, others, ofServices);
 }
 
 /** The options that `docker volume inspect` shows, by field. Leaves out empty texts. */

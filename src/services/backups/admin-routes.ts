@@ -73,9 +73,16 @@ export function repositoryRoutes(deps: RepositoryRouteDeps) {
       handle: async () => ({ repositories: await service.list(ctx) }),
     }),
     post('/v1/repositories', {
-      input: z.strictObject({ ...repositoryAccessShape.shape, name: repositoryName, creates: z.boolean() }),
+      input: z.strictObject({
+        ...repositoryAccessShape.shape,
+        name: repositoryName,
+        creates: z.boolean(),
+        isPasswordNew: z.boolean().optional(),
+      }),
       // Null if there is no repository at the URL, and the request has not asked to create one.
-      handle: async ({ creates, ...access }) => ({ repository: await service.add(ctx, access, creates) }),
+      handle: async ({ creates, isPasswordNew, ...access }) => ({
+        repository: await service.add(ctx, access, { creates, isPasswordNew }),
+      }),
     }),
     post('/v1/repositories/update', {
       input: z.strictObject({

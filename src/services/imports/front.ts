@@ -2,6 +2,13 @@
 export { type ExportPlan, exportPlanShape } from './export.js';
 export type { Imports } from './imports.js';
 export { type KeptOriginal, keptOriginalShape } from './kept-originals.js';
-export { type ImportPlan, importPlanShape, recordedImportPlan, localSource, type Source } from './plan.js';
+export {
+  type ImportPlan,
+  importPlanShape,
+  recordedImportPlan,
+  rejectUnfitOptions,
+  localSource,
+  type Source,
+} from './plan.js';
 export { plugin as importsPlugin } from './plugin.js';
 export { withoutSizeLimit } from './volume-size.js';

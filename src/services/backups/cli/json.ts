@@ -114,7 +114,7 @@ const repository = named<RepositoryView>('repository', {
 });
 
 /** It has a password only if the command has generated one. */
-export const newRepositoryJson = extended(repository, { password: maybe(string) });
+export const newRepositoryJson = extended(repository, { password: maybe(string), isChanged: boolean });
 
 export const repositoryRowJson = extended(repository, { default: string, isAllowed: boolean });
 

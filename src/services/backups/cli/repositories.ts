@@ -42,7 +42,10 @@ interface RemoveOptions {
 }
 
 /** The fields of a request that come from `AccessOptions`. */
-type Access = Omit<InputOf<'POST', '/v1/repositories'>, 'name' | 'url' | 'password' | 'creates'> & {
+type Access = Omit<
+  InputOf<'POST', '/v1/repositories'>,
+  'name' | 'url' | 'password' | 'creates' | 'isPasswordNew'
+> & {
   readonly password: string | undefined;
 };
 
@@ -58,7 +61,7 @@ export const addRepository: Run<AddOptions, JsonOf<typeof newRepositoryJson>> = 
   const isGenerated = access.password === undefined;
   const password = access.password ?? newSecret();
   const add = async (creates: boolean) => {
-    const body = { ...access, name, url, password, creates };
+    const body = { ...access, name, url, password, creates, isPasswordNew: isGenerated };
     return (await context.admin.post('/v1/repositories', body, CHANGE_MS)).repository;
   };
   let repository = await add(options.create && !isGenerated);
@@ -74,6 +77,14 @@ export const addRepository: Run<AddOptions, JsonOf<typeof newRepositoryJson>> = 
   if (repository === null) {
     const text = `there is no repository at ${url}: check the URL, or create one with this password with --create`;
     throw new Failure(exitCodes.failed, text);
+  }
+  if (!repository.isNew) {
+    const outcome = repository.isChanged ? 'this host may now use it too' : 'nothing was changed';
+    return {
+      document: { ...repository, password: undefined },
+      text: `${name}\n`,
+      notes: [`repository ${name} is added already: ${outcome}`],
+    };
   }
   const document = { ...repository, password: isGenerated ? password : undefined };
   const isAlone = (await getIfAnswered(context.admin, '/v1/nodes'))?.nodes.length === 1;

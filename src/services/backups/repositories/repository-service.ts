@@ -40,6 +40,19 @@ export interface ListedRepository extends RepositoryView {
   readonly isAllowed: boolean;
 }
 
+export interface AddChoices {
+  readonly creates: boolean;
+  /** The command has generated the password, so a repository that is added already has another one. */
+  readonly isPasswordNew?: boolean | undefined;
+}
+
+export interface AddedRepository extends RepositoryView {
+  /** False if the cluster had it already. */
+  readonly isNew: boolean;
+  /** Also true if only this host had not allowed its URL. */
+  readonly isChanged: boolean;
+}
+
 /** What `update` changes. The fields that are missing stay as they are. */
 export type RepositoryChanges = {
   readonly [Field in Exclude<keyof RepositoryAccess, 'name'>]?: RepositoryAccess[Field] | undefined;
@@ -67,13 +80,24 @@ export class RepositoryService {
 
   /**
    * Records the repository at a URL. Returns null if none is there, unless `creates` is set.
-   * @throws `conflict` if the name is taken, or if the password does not open the repository; RepositoryError
+   * @throws `conflict` if the name has other settings, or if the password does not open the repository;
+   * RepositoryError
    */
-  async add(ctx: Ctx, given: RepositoryAccess, creates: boolean): Promise<RepositoryView | null> {
-    const { node, repositories, setup } = this.#deps;
+  async add(
+    ctx: Ctx,
+    given: RepositoryAccess,
+    { creates, isPasswordNew }: AddChoices,
+  ): Promise<AddedRepository | null> {
+    const { allowed, node, repositories, setup } = this.#deps;
     const checked = checkAccess(given);
-    rejectTakenName(await repositories.list(ctx), checked.name);
-    await this.#deps.allowed.allow(checked.url);
+    rejectInvalidName(checked.name);
+    const all = await repositories.list(ctx);
+    const existing = all.find(({ name }) => name === checked.name);
+    if (existing)
+      rejectOtherSettings(existing, { ...checked, password: isPasswordNew ? undefined : checked.password });
+    const wasAllowed = await allowed.isAllowed(checked.url);
+    await allowed.allow(checked.url);
+    if (existing) return { ...viewOf(existing, existing === all[0]), isNew: false, isChanged: !wasAllowed };
     const access = { ...checked, hostKeys: checked.hostKeys ?? (await setup.scanHostKeys(ctx, checked)) };
     let id = await this.#find(ctx, access);
     if (id === null) {
@@ -92,7 +116,7 @@ export class RepositoryService {
     const rank = Math.max(0, ...others.map((one) => one.rank)) + 1;
     const record: Repository = { schema: 1, ...access, id, rank, node, createdAt: new Date().toISOString() };
     await this.#write(ctx, 'create', record, unchanged(backupKeys.repository(record.name), null));
-    return viewOf(record, others.length === 0);
+    return { ...viewOf(record, others.length === 0), isNew: true, isChanged: true };
   }
 
   /**
@@ -184,14 +208,26 @@ export class RepositoryService {
   }
 }
 
-function rejectTakenName(all: readonly Repository[], name: string): void {
+function rejectInvalidName(name: string): void {
   if (!repositoryNamePattern.test(name)) {
     const allowed = 'use up to 63 lower case letters, digits, "_", "." and "-"';
     throw new AppError('invalid_argument', `invalid name of a repository ${quote(name)}: ${allowed}`);
   }
-  if (!all.some((one) => one.name === name)) return;
+}
+
+/** A setting that the user leaves out may have any value. */
+function rejectOtherSettings(existing: Repository, { credentials, ...fields }: RepositoryChanges): void {
+  const { name } = existing;
+  const present: Readonly<Record<string, unknown>> = {
+    uploadLimit: 0,
+    downloadLimit: 0,
+    ...existing,
+    ...existing.credentials,
+  };
+  const given = Object.entries<unknown>({ ...fields, ...credentials });
+  if (given.every(([field, value]) => value === undefined || value === present[field])) return;
   const remedy = `use another name, or change it with "docker openebs backup repo update ${name}"`;
-  throw new AppError('conflict', `repository ${name} already exists: ${remedy}`);
+  throw new AppError('conflict', `repository ${name} already exists with other settings: ${remedy}`);
 }
 
 /** Without the repository, the backups of its volumes would fail, or silently go to the next repository. */

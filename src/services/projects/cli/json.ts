@@ -131,8 +131,8 @@ const place = named<Place>('place', {
   reason: maybe(message),
 });
 
-const protection = named<Protection>('protection', {
-  since: string,
+const protection = named<ShownProtection>('protection', {
+  since: maybe(string),
   options: map(string),
   kept: strings,
   excluded: strings,
@@ -170,8 +170,15 @@ const originals = list(
 
 export const inspectedProjectJson = extended(project, { originals });
 
+type ShownProtection = Omit<Protection, 'since'> & { readonly since: string | null };
+
+type ShownPlan = Omit<ProtectionPlan, 'protection'> & {
+  readonly running: string;
+  readonly protection: ShownProtection;
+};
+
 /** While an operation protects the project, the plan has only `running`, which is its ID. */
-const protectionPlan = object<ProtectionPlan & { readonly running: string }>({
+const protectionPlan = object<ShownPlan>({
   running: string,
   isNew: boolean,
   places: list(object({ place, volume: maybe(string), reason: maybe(message), bytes: maybe(number) })),
@@ -185,7 +192,11 @@ const protectionPlan = object<ProtectionPlan & { readonly running: string }>({
   restarted: strings,
 });
 
-export const protectedProjectJson = byOption('dryRun', partial(protectionPlan), project);
+export const protectedProjectJson = byOption(
+  'dryRun',
+  partial(protectionPlan),
+  extended(project, { isChanged: boolean }),
+);
 
 export const unprotectedProjectJson = object({ project: string, volumes: strings, originals });
 

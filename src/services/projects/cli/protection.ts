@@ -41,8 +41,6 @@ export const protectProject: Run<ProtectOptions, JsonOf<typeof protectedProjectJ
   { names: [project = ''], options },
   context,
 ) => {
-  const open = await openProject(context, project);
-  const { admin } = open;
   const { keep, convert, exclude, pool } = options;
   const request: InputOf<'POST', '/v1/projects/protection-plans'> = {
     project,
@@ -52,19 +50,23 @@ export const protectProject: Run<ProtectOptions, JsonOf<typeof protectedProjectJ
     options: parseOptArguments(options.opt),
     pool,
   };
+  const open = await openProject(context, project);
+  const { admin } = open;
   const plan = await admin.post('/v1/projects/protection-plans', request, CHANGE_TIMEOUT_MS);
   if ('running' in plan) {
     if (options.dryRun) return { document: plan, text: `operation ${plan.running} protects the project\n` };
     const { remarks } = await followMove(context, plan.running);
-    return report(open, [
+    return report(open, true, [
       ...remarks,
       'an earlier command had begun this: if this one has other options, repeat it',
     ]);
   }
   const text = describePlan(open, plan);
-  if (options.dryRun) return { document: plan, text };
+  // A project that is not protected yet has no such time.
+  const protection = { ...plan.protection, since: plan.protection.since || null };
+  if (options.dryRun) return { document: { ...plan, protection }, text };
   const nothingNew = [`project ${project} is protected already, and has nothing new`];
-  if (!plan.isNew) return report(open, nothingNew);
+  if (!plan.isNew) return report(open, false, nothingNew);
   printLines(context, text);
   await requireConsent(context, options, { question: `Protect ${project}?`, outcome: UNCHANGED });
   const agreed = plan.places.filter(({ volume }) => volume !== null).map(({ place }) => place.key);
@@ -75,7 +77,10 @@ export const protectProject: Run<ProtectOptions, JsonOf<typeof protectedProjectJ
   );
   const notes = operation === null ? nothingNew : (await followMove(context, operation)).remarks;
   const asksPerson = context.isOnScreen === true && context.input.isTerminal && !options.yes;
-  return report(open, [...notes, ...(asksPerson ? await offerTheRest(context, plan) : [])]);
+  return report(open, operation !== null, [
+    ...notes,
+    ...(asksPerson ? await offerTheRest(context, plan) : []),
+  ]);
 };
 
 /** Returns why an offer has failed. The project is protected all the same. */
@@ -92,11 +97,12 @@ async function offerTheRest(context: CommandContext, { protection }: ProtectionP
 
 async function report(
   { admin, view }: OpenProject,
+  isChanged: boolean,
   notes: readonly string[],
 ): Promise<Output<JsonOf<typeof protectedProjectJson>>> {
   const inspection = await admin.post('/v1/projects/inspections', { project: view.name }, CHANGE_TIMEOUT_MS);
   return {
-    document: inspection,
+    document: { ...inspection, isChanged },
     text: describeProject(inspection),
     notes: [...notes, ...notesOnProject(inspection)],
     exitCode: inspection.gaps.length > 0 ? exitCodes.failed : exitCodes.ok,

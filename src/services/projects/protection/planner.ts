@@ -1,17 +1,13 @@
 /** Works out what `project protect` has to do. It changes nothing. */
 import { dirname } from 'node:path';
 import type { VolumeRecord } from '../../../cluster/state/records.js';
-import { poolPattern } from '../../../config/values.js';
 import type { Ctx } from '../../../context.js';
 import { isOwnContainer } from '../../../docker/container-labels.js';
 import { nameOf } from '../../../docker/containers.js';
 import { withDependantsOf } from '../../../docker/saved-container.js';
 import { AppError } from '../../../errors.js';
 import { isWithin } from '../../../lib/paths.js';
-import { quote } from '../../../lib/text.js';
-import { normalizeSchedule, scheduleSyntax } from '../../../lib/time-schedule.js';
 import type { PathMount } from '../../../volumes/paths/list.js';
-import { INSTANT_POOL } from '../../../volumes/pools/instant-pool.js';
 import {
   type Imports,
   type ImportPlan,
@@ -32,16 +28,13 @@ import { MAX_SCHEDULED_HOLD_MS } from '../snapshots/limits.js';
 import type { Project } from '../model/project.js';
 import { type Answers, applyAnswers, chooseConversions, volumeNameOf } from './choice.js';
 import { findGitReasons } from './git.js';
+import { checkOptions, type GivenOptions, rejectUnusedOptions } from './options.js';
 import { choosePool, defaultPoolOf, type PoolChoice } from './pool-choice.js';
 import type { ProtectParameters } from './protect-kind.js';
 
 /** Asks for the protection of a project. */
-export interface ProtectRequest extends Answers {
+export interface ProtectRequest extends Answers, GivenOptions {
   readonly project: string;
-  /** The texts of `-o`: schedules of the project, and options of its new volumes. */
-  readonly options: Readonly<Record<string, string>>;
-  /** The pool of all its volumes, also of those that it has already. */
-  readonly pool?: string | undefined;
 }
 
 /** What `protect` would do. */
@@ -107,11 +100,10 @@ export class ProtectionPlanner {
    */
   async plan(ctx: Ctx, request: ProtectRequest, poolFailure?: string): Promise<Planned> {
     const { project } = request;
+    const { ofPool, ofProject, ofVolumes } = await checkOptions(this.#deps, request);
     const inspected = await this.#inspect(ctx, project);
     const { definition, scans, state } = inspected;
     const savedProtection = state.protection ?? NO_PROTECTION;
-    const { ofProject, ofVolumes } = this.#splitOptions(request);
-    const ofPool = await this.#optionsOfPool(request);
 
     // Which places become volumes, and which volumes move.
     const { choices, excluded, kept, places } = await this.#choose(ctx, inspected, request);
@@ -125,6 +117,7 @@ export class ProtectionPlanner {
       newBytes: converted.length > 0 ? newBytes : null,
       isProtected: state.protection !== undefined,
     };
+    if (newVolumes.length === 0) rejectUnusedOptions(this.#deps, ofVolumes, data.volumes);
     const choice: PoolChoice =
       poolFailure === undefined
         ? await choosePool(this.#deps, request, data)
@@ -295,43 +288,10 @@ export class ProtectionPlanner {
     return { ...state, name: project, node: this.#deps.node, hasContainers: true, places: [...places] };
   }
 
-  /** @throws `invalid_argument`; `not_found` or `unavailable` if the pool cannot be used */
-  async #optionsOfPool({ options, pool }: ProtectRequest): Promise<Record<string, string>> {
-    const { pools } = this.#deps;
-    if (pool === undefined) return {};
-    if (!poolPattern.test(pool) || (options['pool'] ?? pool) !== pool)
-      throw new AppError(
-        'invalid_argument',
-        `invalid pool ${quote(pool)}: name one of "docker openebs pool ls", and only once`,
-      );
-    // `choosePool` checks that one, because it may be missing.
-    if (pool !== INSTANT_POOL) await pools.of(pool).disk();
-    if (pools.of(pool).hasHost) return {};
-    return Object.fromEntries(
-      this.#deps.reports.extensions.flatMap((one) => Object.entries(one.optionsInSharedPool ?? {})),
-    );
-  }
-
   #volumesOf(places: readonly Place[]): VolumeRecord[] {
     return places
       .filter(({ isLeftOut, kind }) => kind === 'volume' && !isLeftOut)
       .flatMap(({ source }) => this.#deps.records.readableVolume(source) ?? []);
-  }
-
-  /** @throws `invalid_argument` */
-  #splitOptions({ options }: ProtectRequest): Record<'ofProject' | 'ofVolumes', Record<string, string>> {
-    const readers = new Map([
-      ['snapshots', readSnapshotSchedule],
-      ['updates', readKeptUpdates],
-      ...this.#deps.reports.extensions.flatMap((extension) => Object.entries(extension.options ?? {})),
-    ]);
-    const [ofProject, ofVolumes]: [Record<string, string>, Record<string, string>] = [{}, {}];
-    for (const [name, text] of Object.entries(options)) {
-      const read = readers.get(name);
-      if (read) ofProject[name] = read(text);
-      else ofVolumes[name] = text;
-    }
-    return { ofProject, ofVolumes };
   }
 
   /** A pool that copies each snapshot gets few, and none if writers would wait for long. */
@@ -410,18 +370,4 @@ function containersWith({ containers }: Definition, places: readonly Place[]): s
 /** Returns for each service where Compose has copied secrets and configs into its containers. */
 export function copiedPathsOf({ containers, deployment }: Definition): ImportPlan['copiedPaths'] {
   return Object.fromEntries(containers.map(({ service }) => [service, copiedPathsIn(deployment, service)]));
-}
-
-function readSnapshotSchedule(text: string): string {
-  const schedule = normalizeSchedule(text);
-  if (schedule !== null) return schedule || 'none';
-  throw new AppError('invalid_argument', `invalid option snapshots ${quote(text)}: use ${scheduleSyntax}`);
-}
-
-function readKeptUpdates(text: string): string {
-  if (/^(none|[1-9]\d?)$/.test(text)) return text;
-  throw new AppError(
-    'invalid_argument',
-    `invalid option updates ${quote(text)}: use a number from 1 to 99, or none`,
-  );
 }

@@ -6,6 +6,7 @@ import type { OperationWith } from '../../../operations/operations.js';
 import type { Imports, ExportPlan } from '../../imports/front.js';
 import type { ProjectService } from '../snapshots/project-service.js';
 import { commitCostIn, COST_IN_IMAGE } from './commit-cost.js';
+import { checkOptions } from './options.js';
 import { ProjectOriginals } from './originals.js';
 import { rejectIfOverridden } from './override-file.js';
 import {
@@ -56,7 +57,10 @@ export class Protections {
    */
   async plan(ctx: Ctx, request: ProtectRequest): Promise<ProtectionPlan | { readonly running: string }> {
     const running = await this.#findRunning(ctx, this.#protectKind, request.project);
-    if (running) return { running: running.id };
+    if (running) {
+      await checkOptions(this.#projects.deps, request);
+      return { running: running.id };
+    }
     const { shown } = await this.#planner.plan(ctx, request);
     return { ...shown, facts: [...shown.facts, ...(await this.#warningsOf(ctx, request, shown))] };
   }

@@ -193,6 +193,7 @@ export class ImportHost extends UndoCluster {
       node,
       records,
       defaults: parts.defaults,
+      extensions: parts.extensions,
       operations: parts.operations,
       pools: parts.pools,
       trash: parts.trash,

@@ -194,6 +194,30 @@ it('adds an existing repository only with its password, once, and creates none f
   expect([...places.values()].map(({ password }) => password)).toEqual(['right', 'mine']);
 });
 
+it('changes nothing if an add is repeated, and says so; other settings are refused', async () => {
+  const s3 = 'repo add s3 s3:https://host/bucket --user id --secret-file - --format json';
+  expect(await backup('repo add nas /mnt/nas --format json')).toEqual(ends(0, '"isChanged": true'));
+  await backup(s3, 'first');
+  const before = await stored();
+  expect(await backup('repo add nas /mnt/nas/ --format json')).toEqual(ends(0, '"isChanged": false'));
+  expect(printed).not.toMatch(/password/i);
+  expect(await backup(s3, 'first')).toEqual(ends(0, '"isChanged": false'));
+  const { password } = await repositories.get(ctx);
+  expect(await backup('repo add nas /mnt/nas --password-file - --create', password)).toEqual(
+    ends(0, 'nothing was changed'),
+  );
+  for (const words of [
+    s3,
+    'repo add nas /mnt/nas --password-file -',
+    'repo add nas /mnt/nas --limit-upload 1M',
+  ])
+    expect(await backup(words, 'other')).toEqual(ends(1, 'already exists with other settings'));
+  // As on another host of the cluster.
+  rmSync(path.join(folder, 'allowed'));
+  expect(await backup('repo add nas /mnt/nas')).toEqual(ends(0, 'this host may now use it too'));
+  expect(await stored()).toEqual(before);
+});
+
 it.each([
   ['Big /mnt/a', 'invalid name'],
   ['a backups', 'invalid URL'],

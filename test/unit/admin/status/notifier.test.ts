@@ -279,7 +279,7 @@ it.each([
 });
 
 it('sums up the successes of an hour, so that an outage fits into the limit of the server', async () => {
-  // The 250 messages a day of ntfy.sh, for three hours.
+  // The 250 messages a day of the public ntfy, for three hours.
   const limit = rateLimit(cluster.now, 31, 3 * 3600);
   server.answerTo = () => limit() ?? { status: 200, body: '' };
   await add('ntfy');

@@ -259,6 +259,36 @@ it('remembers what the user keeps and leaves out, and rejects bad input without 
   expect(await dataOf(host)).toEqual({ ...plain, '/index': converted['/index'] });
 });
 
+it.each([
+  [{ backups: 'hourly:24' }, 'there is no option "backups"'],
+  [{ update: '3' }, 'did you mean updates?'],
+  [{ updates: '0' }, 'invalid option updates'],
+  [{ fs: 'zfs' }, 'option fs: "zfs" is not allowed'],
+  [{ size: '1' }, 'did you mean 1G?'],
+  [{ autogrow: '1e9' }, 'option autogrow'],
+  [{ uid: '1' }, 'leave the option uid out'],
+])('rejects the options %j of a protected project before it scans that', async (options, text) => {
+  const host = await startWiki();
+  await protect(host);
+  const inspect = vi.spyOn(host.tracking.tracker, 'inspect');
+  await expect(planOf(host, { options })).rejects.toThrow(text);
+  expect(inspect).not.toHaveBeenCalled();
+});
+
+it('rejects an option of volumes that would have no effect, but not a repeated command', async () => {
+  const host = await startWiki();
+  const options = { size: '400M', fs: 'ext4' };
+  await protect(host, { options, keep: ['./data'] });
+  expect(await protect(host, { options })).toBeNull();
+  await expect(protect(host, { options: { size: '500M', updates: '3' } })).rejects.toThrow(
+    /applies only to new volumes.*volume wiki_cache: size is 400 MiB, requested 500 MiB.*volume resize/s,
+  );
+  expect((await planOf(host)).protection.options).not.toHaveProperty('updates');
+  const converting = { options: { size: '500M' }, convert: ['./data'] };
+  expect(await protect(host, converting)).toMatchObject({ state: 'succeeded' });
+  expect(await protect(host, converting)).toBeNull();
+});
+
 it('converts nothing that the user has not seen in the plan', async () => {
   const host = await startWiki();
   const request = { project: 'wiki', keep: [], convert: [], exclude: [], options: {} };
