@@ -1,7 +1,16 @@
+/** The one type for all that `status`, the dashboard and notifications report. */
+import type { Code, CommandCode } from './finding-codes.js';
+import { type Advice, adviceOf, type AdvicePart } from './remedy.js';
+
 /**
  * What a finding is about. From this, `status` tells which applications it affects, and what has caused it.
  */
 export interface Scope {
+  /**
+   * Tells it from the other findings with its code, and stays the same while it lasts. The default is
+   * `object`. Give one if an object can have several such findings, or if its name is not unique.
+   */
+  readonly key?: string;
   /** The name of the host that it is about. */
   readonly host?: string;
   readonly volumes?: readonly string[];
@@ -19,8 +28,13 @@ export interface Scope {
   readonly isLocal?: boolean;
 }
 
-/** A problem or a note, with its remedy. */
-export interface Finding extends Scope {
+/**
+ * A problem or a note, with its remedies. Its identity is `code` and `key`, and for a local one also the host
+ * that has found it. The texts are for people: nothing compares, hashes or searches them.
+ */
+export interface Finding extends Scope, Advice {
+  readonly code: Code;
+  readonly key: string;
   /** `wrong` means that something does not work, or is at risk. A `note` only informs. */
   readonly level: 'wrong' | 'note';
   /** What the finding is about, for example `etcd`, `host b` or `volume db`. */
@@ -29,23 +43,35 @@ export interface Finding extends Scope {
   readonly what: string;
   /** The consequence, and what the plugin does about it. May be empty. */
   readonly meanwhile: string;
-  /** What the user should do. May be empty for a note. */
-  readonly todo: string;
 }
 
+/** Only a code that is listed with a command can have remedies, so a test follows each of them. */
+type Todo<Given extends Code> = [Given] extends [CommandCode] ? AdvicePart : string;
+
 /** Returns a finding about something that does not work, or is at risk. */
-export function wrong(object: string, what: string, todo: string, meanwhile = ''): Finding {
-  return { level: 'wrong', object, what, meanwhile, todo };
+export function wrong<Given extends Code>(
+  code: Given,
+  object: string,
+  what: string,
+  todo: Todo<Given>,
+  meanwhile = '',
+): Finding {
+  return { code, key: object, level: 'wrong', object, what, meanwhile, ...adviceOf(todo) };
+}
+
+/** Returns a finding that only informs. */
+export function note<Given extends Code>(
+  code: Given,
+  object: string,
+  what: string,
+  todo?: Todo<Given>,
+): Finding {
+  return { code, key: object, level: 'note', object, what, meanwhile: '', ...adviceOf(todo ?? '') };
 }
 
 /** Returns the finding with what it is about. */
 export function about(scope: Scope, finding: Finding): Finding {
   return { ...finding, ...scope };
-}
-
-/** Returns a finding that only informs. */
-export function note(object: string, what: string, todo = ''): Finding {
-  return { level: 'note', object, what, meanwhile: '', todo };
 }
 
 /** The command that shows the log of the plugin, if the engine logs to the journal. */

@@ -5,6 +5,7 @@ import type { CliExtension } from '../cli/extension.js';
 import type { Setting } from '../config/config.js';
 import type { Ctx } from '../context.js';
 import type { StreamItem } from '../docker/docker-event.js';
+import type { CodeList } from '../lib/finding-codes.js';
 import type { OperationKind } from '../operations/operation.js';
 import type { Schedule } from '../operations/schedules.js';
 import type { MetricGroup } from '../registrator/metric-group.js';
@@ -22,6 +23,8 @@ export interface Service {
   readonly boot?: () => Promise<{ readonly boot: BootTask }>;
   /** The build adds them to config.json. An invalid value makes `docker plugin enable` fail. */
   readonly settings?: () => Promise<{ readonly settings: readonly Setting<unknown>[] }>;
+  /** The codes of its findings. The docs are generated from them. */
+  readonly codes?: () => Promise<{ readonly codes: CodeList }>;
   readonly plugin: () => Promise<{ readonly plugin: ServicePlugin }>;
   /** The only part that is bundled into the command. */
   readonly cli?: () => Promise<{ readonly cli: CliExtension }>;

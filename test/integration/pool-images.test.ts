@@ -77,7 +77,9 @@ async function startPlugin(): Promise<{ mounts: PoolMounts; pools: ManagedPools 
 /** Returns what `status` and `doctor` get. */
 function problemsOf(mounts: PoolMounts): Promise<string[]> {
   const link = stub<PoolServiceDeps['link']>({ serveRequest: () => undefined });
-  return new PoolService(ctx, stub<PoolServiceDeps>({ paths, mounts, link })).problems();
+  return new PoolService(ctx, stub<PoolServiceDeps>({ paths, mounts, link }))
+    .findings()
+    .then((all) => all.map(({ what }) => what));
 }
 
 const COPY = 'cp --sparse=always $IMAGES/fast.xfs $DISK/fast.xfs';

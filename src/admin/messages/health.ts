@@ -6,7 +6,7 @@ import type { CacheStart } from '../../cluster/state/record-cache.js';
 import type { Repair } from '../../volumes/upkeep/repair-log.js';
 import type { OrphanedItem } from '../../volumes/upkeep/orphaned-items.js';
 import type { RegistryMessage } from './registry.js';
-import type { PathProblem } from '../../volumes/paths/path-mounts.js';
+import type { Finding } from '../../lib/finding.js';
 
 /** GET /v1/health. Answered from memory. */
 export interface HealthMessage extends HealthReport {
@@ -39,7 +39,7 @@ export interface HealthReport {
   /** Containers of this host that wait for a volume, are held back, or have a dead device. */
   readonly containers?: readonly ContainerProblem[];
   /** The paths of this host that lack their volumes, or whose containers do. */
-  readonly paths?: readonly PathProblem[];
+  readonly paths?: readonly Finding[];
   readonly orphanedItems?: readonly OrphanedItem[];
   /** No container of a volume can start until `state` is `ready`. */
   readonly image?: {

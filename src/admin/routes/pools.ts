@@ -31,7 +31,7 @@ export function poolRoutes(ctx: Ctx, volumes: Volumes, events: OwnEvents, publis
     get('/v1/pools', { isReadOnly: true, handle: async () => ({ pools: await pools.list(ctx) }) }),
     get('/v1/pools/problems', {
       isReadOnly: true,
-      handle: async () => ({ problems: await pools.problems() }),
+      handle: async () => ({ findings: await pools.findings() }),
     }),
     post('/v1/pools', {
       input: z.strictObject({ name, size: text, device: text, directory: text }),

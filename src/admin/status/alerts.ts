@@ -32,6 +32,8 @@ export const observationShape = z.object({
   present: z.array(z.string()),
   /** Those of `present` that are notes. */
   notes: z.array(z.string()).optional(),
+  /** The subjects of the problems and their consequences. */
+  subjects: z.array(z.string()).optional(),
   /** False if a request has failed, so that problems may be missing. */
   isComplete: z.boolean(),
 });
@@ -56,7 +58,7 @@ export function observationOf(problems: readonly Problem[], host: string, isComp
       ];
       return {
         id: idOf(problem, host),
-        subject: subjectOf(problem).slice(0, MAX_TITLE_LENGTH),
+        subject: subjectOf(problem),
         title: plain(cause).slice(0, MAX_TITLE_LENGTH),
         text: joinLines(lines.filter(Boolean)).slice(0, MAX_TEXT_LENGTH),
         isOutage: down.length > 0,
@@ -65,25 +67,51 @@ export function observationOf(problems: readonly Problem[], host: string, isComp
   const findings = problems.flatMap((problem) => [problem, ...problem.consequences]);
   const idsOf = (some: readonly Finding[]) => some.map((finding) => idOf(finding, host));
   const notes = problems.filter(({ isRestart, level }) => level === 'note' && !isRestart);
-  return { alerts, present: idsOf(findings), notes: idsOf(notes), isComplete };
+  const subjects = findings.filter(({ level }) => level === 'wrong').map(subjectOf);
+  return { alerts, present: idsOf(findings), notes: idsOf(notes), subjects, isComplete };
 }
 
 function subjectOf({ application, host, object, volumes = [] }: Finding): string {
   const isAboutVolumes = host === undefined && volumes.length > 0;
-  return application ?? (isAboutVolumes ? volumes.map((name) => `volume ${name}`).join(', ') : object);
+  const subject =
+    application ?? (isAboutVolumes ? volumes.map((name) => `volume ${name}`).join(', ') : object);
+  return subject.slice(0, MAX_TITLE_LENGTH);
+}
+
+/** Recognizes a problem in the next check. A key can be longer than an ID may be, so this takes its hash. */
+function idOf({ code, isLocal, key }: Finding, host: string): string {
+  const hash = createHash('sha256').update(`${isLocal ? host : ''}\n${key}`);
+  return `${code}:${hash.digest('hex').slice(0, 16)}`;
+}
+
+function currentIdOf({ currentId, id }: Announcement): string {
+  return currentId ?? id;
+}
+
+/** Earlier versions have hashed the text of a problem. Hosts that still run one report such IDs. */
+function hasCode(id: string): boolean {
+  return id.includes(':');
 }
 
 /**
- * Recognizes a problem in the next check, although its text has other times and sizes then. It takes the
- * first clause, without numbers and their units, but with counts such as "2 of 3". A wrong guess costs one
- * notification more or less.
+ * Ties each announcement of an earlier version to a problem of its subject. So an upgrade sends no message,
+ * and the end of the problem has the ID that the receiver knows.
  */
-function idOf(finding: Finding, host: string): string {
-  // oxlint-disable-next-line openebs/no-message-matching -- only compares a text with its own earlier form
-  const [clause = ''] = finding.what.replace(/^on host \S+: /, '').split(/[:;,] | \(/);
-  const kind = clause.replaceAll(/(?<![\w/-]|\d of )(?!\d+ of \d)\d\S*(?: (?:\w{1,3}|%|days?)\b)?/g, '');
-  const parts = [finding.isLocal ? host : '', finding.application ?? finding.object, kind];
-  return createHash('sha256').update(parts.join('\n')).digest('hex').slice(0, 16);
+export function withCurrentIds(
+  announced: readonly Announcement[],
+  sources: ReadonlyMap<string, Source>,
+): Announcement[] {
+  const taken = new Set(announced.map(currentIdOf));
+  return announced.map((one) => {
+    if (hasCode(currentIdOf(one))) return one;
+    const candidates = (sources.get(one.node)?.lasting() ?? []).filter(
+      ({ id, subject }) => hasCode(id) && subject === one.subject && !taken.has(id),
+    );
+    const alert = candidates.find(({ isOutage }) => isOutage === one.isOutage) ?? candidates[0];
+    if (alert === undefined) return one;
+    taken.add(alert.id);
+    return { ...one, currentId: alert.id, title: alert.title };
+  });
 }
 
 /** The last two observations of the cluster, or of what only one host can find. */
@@ -107,9 +135,15 @@ export class Source {
   }
 
   /** @param endsAsNote a problem that has become a note counts as ended */
-  hasEnded(id: string, endsAsNote = false): boolean {
-    const isOver = ({ alerts, notes = [], present }: Observation) =>
-      !present.includes(id) || (endsAsNote && notes.includes(id) && !alerts.some((one) => one.id === id));
+  hasEnded(announcement: Announcement, endsAsNote = false): boolean {
+    const id = currentIdOf(announcement);
+    const isOver = ({ alerts, notes = [], present, subjects = [] }: Observation) => {
+      // Its problem may be there with a new ID, but not as a lasting alert that `withCurrentIds` could take.
+      if (!hasCode(id) && subjects.includes(announcement.subject)) return false;
+      return (
+        !present.includes(id) || (endsAsNote && notes.includes(id) && !alerts.some((one) => one.id === id))
+      );
+    };
     return this.isKnown && this.#last.every((one) => one.isComplete && isOver(one));
   }
 }
@@ -135,9 +169,9 @@ export function changesOf(
   const lasting = [...sources].flatMap(([node, source]) => source.lasting().map((one) => ({ ...one, node })));
   const distinct = lasting.filter((one) => lasting.find(({ id }) => id === one.id) === one);
   const begun = distinct.filter(
-    ({ id, isOutage }) => !announced.some((one) => one.id === id && (one.isOutage || !isOutage)),
+    ({ id, isOutage }) => !announced.some((one) => currentIdOf(one) === id && (one.isOutage || !isOutage)),
   );
-  const over = announced.filter(({ id, node }) => sources.get(node)?.hasEnded(id, endsAsNote) ?? true);
+  const over = announced.filter((one) => sources.get(one.node)?.hasEnded(one, endsAsNote) ?? true);
   const replaced = over.filter(({ subject }) =>
     begun.some((one) => one.subject.split(', ').some((part) => subject.split(', ').includes(part))),
   );

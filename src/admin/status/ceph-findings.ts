@@ -34,23 +34,32 @@ export function* cephFindings({ ceph, nodes }: Documents): Generator<Finding> {
       continue;
     }
     const troubled = pool.hosts.filter(({ state }) => state !== 'ok');
-    for (const [problem, { remedy, state }] of new Map(troubled.map((one) => [one.problem, one]))) {
-      const hosts = troubled.filter((one) => one.problem === problem).map(({ host }) => host);
+    for (const { hosts, problem, remedy, state } of byCause(troubled)) {
       const where = state === 'full' ? '' : ` on ${few(hosts)}`;
       const [todo, meanwhile] = ADVICE[state] ?? ['fix the cause that is named above', ''];
       const finding = wrong(
+        state === 'full' ? 'ceph-full' : 'ceph-unavailable',
         `Ceph pool ${pool.name}`,
         `is ${state}${where}: ${problem}`,
         remedy ?? todo,
         meanwhile,
       );
+      const key = `${finding.key}${where}`;
       yield about(
-        { pool: pool.name, isOutage: hosts.length === pool.hosts.length, causedBy: hosts },
+        { key, pool: pool.name, isOutage: hosts.length === pool.hosts.length, causedBy: hosts },
         finding,
       );
     }
     if (!troubled.some(({ state }) => state === 'full')) yield* spaceFindings(pool);
   }
+}
+
+/** Merges the reports of the hosts that have the same error. */
+function byCause(reports: CephPoolView['hosts']) {
+  return Array.from(new Map(reports.map((one) => [one.problem, one])).values(), (report) => ({
+    ...report,
+    hosts: reports.filter(({ problem }) => problem === report.problem).map(({ host }) => host),
+  }));
 }
 
 /** A host stops answering some seconds before its heartbeat ends. */
@@ -68,9 +77,9 @@ function hasJustLostHost({ hosts }: CephPoolView, nodes: readonly NodeMessage[])
 function* findingsOfSingleHosts({ hosts, name }: CephPoolView, isRecovering: boolean): Generator<Finding> {
   const isOwnFault = !isRecovering && hosts.some(({ state }) => state === 'ok');
   const troubled = hosts.filter(({ state }) => state === 'unusable' || (isOwnFault && state !== 'ok'));
-  for (const [problem, { state }] of new Map(troubled.map((one) => [one.problem, one]))) {
-    const names = troubled.filter((one) => one.problem === problem).map(({ host }) => host);
+  for (const { hosts: names, problem, state } of byCause(troubled)) {
     const finding = wrong(
+      'ceph-unavailable',
       `pool ${name}`,
       `is ${state} on ${few(names)}: ${problem}`,
       state === 'unusable'
@@ -78,7 +87,7 @@ function* findingsOfSingleHosts({ hosts, name }: CephPoolView, isRecovering: boo
         : 'if a host has just returned, wait a minute. Otherwise check the network from there to the hosts of the pool',
       ADVICE[state]?.[1],
     );
-    yield about({ pool: name, causedBy: names }, finding);
+    yield about({ key: `pool ${name} on ${few(names)}`, pool: name, causedBy: names }, finding);
   }
 }
 
@@ -100,6 +109,7 @@ function* spaceFindings(pool: CephPoolView): Generator<Finding> {
   const { sizeBytes, freeBytes } = cephSpaceOf(pool);
   if (sizeBytes - freeBytes <= NEARLY_FULL * sizeBytes) return;
   const finding = wrong(
+    'ceph-full',
     `Ceph pool ${pool.name}`,
     `is nearly full: ${size(freeBytes)} of ${size(sizeBytes)} are free`,
     `${MORE_SPACE}, or delete snapshots and the volumes in the trash`,

@@ -4,6 +4,7 @@
 import type { ContainerProblem } from '../../cluster/state/node-records.js';
 import { namesOfNodes } from '../host-names.js';
 import { about, type Documents, type Finding, note, wrong } from './finding.js';
+import { advice, command, onHost, type Remedy } from '../../lib/remedy.js';
 
 /**
  * Reports the containers of all hosts. This host answers from memory, also without etcd; the others through
@@ -33,17 +34,15 @@ export function* waitingContainerFindings(documents: Documents): Generator<Findi
         const { application, causedBy } = hostsWithData(problem, id);
         // A dead device needs a restart, also after the host is back.
         yield about(
-          { application, isOutage: true, causedBy: problem.kind === 'waiting' ? causedBy : [] },
+          {
+            key: `${finding.key} on host ${nameOf(id)}`,
+            application,
+            isOutage: true,
+            causedBy: problem.kind === 'waiting' ? causedBy : [],
+          },
           finding,
         );
       }
-}
-
-/** Reports the directories of this host that lack their volumes. */
-export function pathFindings({ paths = [] }: Documents['health']): Finding[] {
-  return paths.map(({ isOutage, project, todo, what }) =>
-    about({ application: project, isOutage }, wrong(`project ${project}`, what, todo)),
-  );
 }
 
 /**
@@ -54,20 +53,28 @@ function* findingOf({ name, kind, cause }: ContainerProblem, host: string | null
   const object = `container ${name}`;
   const where = host === null ? '' : `on host ${host}: `;
   const run = host === null ? 'run' : `run on host ${host}`;
-  const cancel = `${run}: docker update --restart no ${name}`;
+  const there = (remedy: Remedy) => advice`${run}: ${host === null ? remedy : onHost(host, remedy)}`;
+  const cancel = there(command`docker update --restart no ${name}`);
   if (kind === 'waiting')
     yield wrong(
+      'container-waiting',
       object,
       `${where}waits for ${cause}`,
-      `to keep it stopped, ${cancel}`,
+      advice`to keep it stopped, ${cancel}`,
       'the plugin starts it as soon as it can, even after "docker stop"',
     );
   if (kind === 'held back')
     yield note(
+      'container-held-back',
       object,
       `${where}its last start failed, and the plugin does not start it: ${cause}`,
-      `if you need it, start it yourself. Otherwise remove it, or ${cancel}`,
+      advice`if you need it, start it yourself. Otherwise remove it, or ${cancel}`,
     );
   if (kind === 'dead device')
-    yield wrong(object, `${where}gets I/O errors: ${cause}`, `${run}: docker restart ${name}`);
+    yield wrong(
+      'container-io-errors',
+      object,
+      `${where}gets I/O errors: ${cause}`,
+      there(command`docker restart ${name}`),
+    );
 }

@@ -11,7 +11,14 @@ import { LOG_COMMAND } from '../../lib/finding.js';
 import { adviseOnSilentHost } from '../../volumes/silent-hosts.js';
 import { about, type Documents, type Finding, local, note, wrong } from './finding.js';
 import { diskProblemOf } from './host-findings.js';
-import { isOnlyVoter, ownMemberFailure, remedyWithMajority } from './member-failure.js';
+import {
+  isOnlyVoter,
+  ownMemberFailure,
+  RECOVER,
+  remedyWithMajority,
+  RESTORE_STATE,
+} from './member-failure.js';
+import { advice, command } from '../../lib/remedy.js';
 
 /** The facts that several findings about the members need. */
 interface Analysis {
@@ -51,17 +58,28 @@ export function* formationFindings(documents: Documents): Generator<Finding> {
   if (formation === undefined) return;
   const how = 'find the reason: docker logs openebs-etcd';
   for (const alarm of formation.alarms)
-    yield alarms.get(alarm) ?? wrong('etcd', `it reports the alarm ${alarm}`, how);
+    yield about(
+      { key: alarm },
+      alarms.get(alarm) ?? wrong('etcd-alarm', 'etcd', `it reports the alarm ${alarm}`, how),
+    );
   const failure = ownMemberFailure(documents.cluster);
   // While etcd works, the other hosts report this failure too.
-  if (failure) yield failure;
+  if (failure)
+    yield about({ key: `host ${namesOfNodes(documents.nodes.nodes)(documents.cluster.node)}` }, failure);
   // Without the only member, everything else fails too.
   if (!failure || !isOnlyVoter(documents.cluster)) yield* local(ownMemberFindings(formation, documents));
   yield* lossFindings(formation, documents);
   if (formation.role === 'alone') return;
   for (const { node, peerUrl } of formation.members)
     if (node === null)
-      yield note('etcd', `its member at ${peerUrl} belongs to no host of the cluster: the plugin removes it`);
+      yield about(
+        { key: peerUrl },
+        note(
+          'etcd-changing',
+          'etcd',
+          `its member at ${peerUrl} belongs to no host of the cluster: the plugin removes it`,
+        ),
+      );
   const analysis = analyze(formation, documents);
   yield* memberFindings(analysis);
   yield* voterCount(analysis);
@@ -81,26 +99,31 @@ export function majorityLost(documents: Documents, why: string): Finding | undef
   const meanwhile =
     'attached volumes keep working, but no volume can be created, removed or attached. The plugin does not change the ' +
     'members, because it cannot distinguish a lost host from a disconnected one';
-  const todo =
-    'etcd continues automatically when most voters answer. Only if these hosts are permanently lost, run ' +
-    '"docker openebs cluster recover" on one host that still has the data';
+  const todo = advice`etcd continues automatically when most voters answer. Only if these hosts are permanently lost, run "${RECOVER}" on one host that still has the data`;
   if (voters.length === 0) {
     const start =
       'start the hosts that run etcd again (on those that run, "docker openebs status" shows why a member fails), and open TCP ' +
       '23790 to 23792 between all hosts';
-    return wrong('etcd', `most of its hosts are down or unreachable: ${why}`, `${start}: ${todo}`, meanwhile);
+    return wrong(
+      'etcd-majority-lost',
+      'etcd',
+      `most of its hosts are down or unreachable: ${why}`,
+      advice`${start}: ${todo}`,
+      meanwhile,
+    );
   }
   // If most voters answer, only this host cannot use etcd.
   if (alive >= majorityOf(voters.length)) return undefined;
   const hosts = few(lost.map(nameOf));
   const what = `the majority is lost: ${String(alive)} of ${count(voters.length, 'voter')} available; down: ${hosts}; error on this host: ${why}`;
-  return wrong('etcd', what, `start ${hosts} again: ${todo}`, meanwhile);
+  return wrong('etcd-majority-lost', 'etcd', what, advice`start ${hosts} again: ${todo}`, meanwhile);
 }
 
 const alarms: ReadonlyMap<string, Finding> = new Map([
   [
     'NOSPACE',
     wrong(
+      'etcd-alarm',
       'etcd',
       'its storage quota is used up (NOSPACE): it rejects writes, so volumes cannot be created or mounted, and nothing is registered',
       `wait some minutes. If the alarm stays, the plugin's log on one of the hosts shows which data you can delete: ${LOG_COMMAND}`,
@@ -110,10 +133,10 @@ const alarms: ReadonlyMap<string, Finding> = new Map([
   [
     'CORRUPT',
     wrong(
+      'etcd-data-lost',
       'etcd',
       'its members have different data (CORRUPT): it rejects writes, so volumes cannot be created or mounted',
-      'restore a state backup on a host that runs etcd: docker openebs cluster state-backup restore FILE ' +
-        '("docker openebs cluster state-backup ls" lists them). To find the faulty member, run "docker logs openebs-etcd" on each host',
+      advice`restore a state backup on a host that runs etcd: ${RESTORE_STATE}. To find the faulty member, run "docker logs openebs-etcd" on each host`,
       'the plugin does not change the members',
     ),
   ],
@@ -132,6 +155,7 @@ function* ownMemberFindings(
   // Several tasks can fail with the same error, which the user needs to read only once.
   if (problem !== null && problem !== etcd.problem && !Object.values(health.problems).includes(problem))
     yield wrong(
+      'task-failed',
       'etcd member',
       problem,
       'fix the cause that is named above',
@@ -139,6 +163,7 @@ function* ownMemberFindings(
     );
   if (memberRestart?.failed === true)
     yield wrong(
+      'etcd-restart',
       'etcd member',
       memberRestart.why,
       'find the reason: docker logs openebs-etcd. Do not go back to the previous plugin version: its etcd may reject the data',
@@ -146,6 +171,7 @@ function* ownMemberFindings(
     );
   if (memberRestart?.failed === false)
     yield note(
+      'etcd-restart',
       'etcd member',
       `needs a restart for a new plugin version or certificate authority, but has to wait: ${memberRestart.why}`,
       'nothing: the plugin checks again every few seconds. If the reason cannot be fixed, run "docker rm -f openebs-etcd": ' +
@@ -161,16 +187,17 @@ function* lossFindings(
   if (authorityDays < AUTHORITY_DAYS.note) {
     const what = `the certificate authority of the cluster expires in ${count(authorityDays, 'day')}: after that, the hosts no longer trust each other`;
     const finding = authorityDays < AUTHORITY_DAYS.problem ? wrong : note;
-    yield finding('certificates', what, 'rotate it: docker openebs cluster ca --rotate');
+    const rotate = command`docker openebs cluster ca --rotate`;
+    yield finding('ca-expiring', 'certificates', what, advice`rotate it: ${rotate}`);
   }
   if (role === 'lost' && failure === null)
     yield wrong(
+      'etcd-data-lost',
       'this host',
       'its etcd member has lost its data',
       etcd.usable
         ? 'nothing: the plugin copies the data from the other members'
-        : 'bring back the disk of /var/lib/openebs, or start the hosts of the other voters. If neither is possible, restore a ' +
-            'state backup: docker openebs cluster state-backup restore',
+        : advice`bring back the disk of /var/lib/openebs, or start the hosts of the other voters. If neither is possible, restore a state backup: ${RESTORE_STATE}`,
       doing ?? 'the plugin does not start the member without its data',
     );
 }
@@ -189,15 +216,26 @@ function* memberFindings(analysis: Analysis): Generator<Finding> {
     const host = `host ${nameOf(member)}`;
     const { failure } = member;
     const finding = failure
-      ? wrong(host, failure.cause, remedyWithMajority(failure, host), impactOf(analysis, member))
-      : wrong(host, what, remedyFor(analysis, member), impactOf(analysis, member));
-    if (member.role === 'learner' && doing !== '') yield note(host, what + doing);
-    else if (mayBeRestarting(documents, member)) yield note(host, `${what}: it is probably restarting`);
+      ? wrong(
+          'etcd-member-down',
+          host,
+          failure.cause,
+          remedyWithMajority(failure, host),
+          impactOf(analysis, member),
+        )
+      : wrong('etcd-member-down', host, what, remedyFor(analysis, member), impactOf(analysis, member));
+    if (member.role === 'learner' && doing !== '') yield note('etcd-member-down', host, what + doing);
+    else if (mayBeRestarting(documents, member))
+      yield note('etcd-member-down', host, `${what}: it is probably restarting`);
     else yield about({ causedBy: [nameOf(member)] }, finding);
   }
   for (const member of formation.members)
     if (member.coming === 'not started')
-      yield note(`host ${nameOf(member)}`, `its etcd member (${member.role}) has not started yet${doing}`);
+      yield note(
+        'etcd-changing',
+        `host ${nameOf(member)}`,
+        `its etcd member (${member.role}) has not started yet${doing}`,
+      );
 }
 
 /** An upgrade, or a new certificate authority, restarts a member within this time. */
@@ -219,7 +257,10 @@ function remedyFor({ documents, hasSpare, nameOf }: Analysis, member: MemberRepo
   if (hasSpare)
     return `${restart}. If the host is permanently lost, do nothing: a spare host replaces its member`;
   const remedy = `${restart}. Or let another host join to replace it`;
-  return isAlive ? remedy : `${remedy}. ${adviseOnSilentHost(nameOf(member), member.unreachableSeconds)}`;
+  // The finding about the host has the command as its remedy.
+  return isAlive
+    ? remedy
+    : `${remedy}. ${adviseOnSilentHost(nameOf(member), member.unreachableSeconds).todo}`;
 }
 
 function impactOf({ formation, voters, down, doing, hasSpare }: Analysis, { failure }: MemberReport): string {
@@ -268,12 +309,17 @@ function* voterCount({ formation, voters, down, doing, documents }: Analysis): G
       : `it tolerates the failure of ${count(tolerated, 'voter')}`;
   const invite = 'let more hosts join: "docker openebs cluster token create" prints the command';
   const isTooMany = have > formation.voters;
-  if (doing !== null) yield note('etcd', `${numbers}; in progress: ${doing}`);
+  if (doing !== null) yield note('etcd-voters', 'etcd', `${numbers}; in progress: ${doing}`);
   else if (have < votersFor(formation.voters, documents.nodes.nodes))
-    yield note('etcd', `${numbers}; another host gets a member soon`);
+    yield note('etcd-voters', 'etcd', `${numbers}; another host gets a member soon`);
   // An even number is a risk: 4 voters tolerate only one failure, like 3, but have one more voter that can
   // fail.
   else if (have % 2 === 0)
-    yield wrong('etcd', `${numbers}; ${risk}`, isTooMany ? 'nothing: the plugin removes one voter' : invite);
-  else yield note('etcd', `${numbers}; ${risk}`, isTooMany ? '' : invite);
+    yield wrong(
+      'etcd-voters',
+      'etcd',
+      `${numbers}; ${risk}`,
+      isTooMany ? 'nothing: the plugin removes one voter' : invite,
+    );
+  else yield note('etcd-voters', 'etcd', `${numbers}; ${risk}`, isTooMany ? '' : invite);
 }

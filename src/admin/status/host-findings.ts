@@ -6,6 +6,7 @@ import { namesOfNodes } from '../host-names.js';
 import { span } from '../../lib/duration.js';
 import { LOG_COMMAND } from '../../lib/finding.js';
 import { about, type Documents, type Finding, note, wrong } from './finding.js';
+import { type Advice, advice, command, joinAdvice, onHost } from '../../lib/remedy.js';
 
 /** Reports the hosts whose own disk fails. For this host, that also works without etcd. */
 export function* diskFindings(documents: Documents): Generator<Finding> {
@@ -15,6 +16,7 @@ export function* diskFindings(documents: Documents): Generator<Finding> {
     const problem = diskProblemOf(documents, id);
     if (problem === undefined) continue;
     const finding = wrong(
+      'host-disk-failed',
       `host ${nameOf(id)}`,
       problem,
       'run "dmesg" on that host. Repair or replace the disk, then reboot the host. If its file system is frozen, thaw it (fsfreeze -u). If it is only overloaded, this ends by itself',
@@ -49,40 +51,46 @@ export function* nodeFindings({ nodes: { nodes }, volumes: { volumes } }: Docume
         node.self ? { isLocal: true } : { ...failure, isOutage: true, volumes: stored },
         unavailableNode(node, nameOf(id), volumes),
       );
-    if (node.isStopped === true) yield about(failure, stoppedPlugin(node, host, volumes));
+    if (node.isStopped === true) yield about(failure, stoppedPlugin(node, nameOf(id), volumes));
     else if (state === 'alive') yield* poolFindings(node, host, volumes);
     if (duplicate !== undefined)
       yield wrong(
+        'host-duplicate',
         host,
         `host ${duplicate} has the same node ID ${id}, so it can use no volumes`,
         'on that host, run "docker openebs status" and follow it',
       );
     if (error !== '' && state !== 'unknown')
       yield wrong(
+        'record-unreadable',
         host,
         error,
         'if that host has a newer plugin, upgrade the plugin on this host. Otherwise restart the plugin on that host: it then writes its record again',
       );
     if (drained)
       yield note(
+        'host-drained',
         host,
         'is drained: it gets no new volumes, and other hosts run etcd',
-        `to use it again: docker openebs host drain --undo ${nameOf(id)}`,
+        advice`to use it again: ${command`docker openebs host drain --undo ${nameOf(id)}`}`,
       );
   }
   const versions = [...new Set(nodes.map(({ pluginVersion }) => pluginVersion).filter(Boolean))];
   const different = count(versions.length, 'different version');
-  if (versions.length > 1) yield note('hosts', `they run ${different} of the plugin: ${few(versions)}`);
+  if (versions.length > 1)
+    yield note('versions-differ', 'hosts', `they run ${different} of the plugin: ${few(versions)}`);
 }
 
 function stoppedPlugin({ id }: NodeMessage, host: string, volumes: readonly VolumeMessage[]): Finding {
   const names = volumes
     .filter(({ status }) => status.node === id || status.attachedTo === id)
     .map(({ name }) => name);
+  const enable = onHost(host, command`docker plugin enable openebs`);
   return wrong(
-    host,
+    'plugin-stopped',
+    `host ${host}`,
     'its plugin is stopped',
-    'if an upgrade is in progress there, wait for it. Otherwise start Docker on that host, and enable the plugin (docker plugin enable openebs), or install it again if it was removed',
+    advice`if an upgrade is in progress there, wait for it. Otherwise start Docker on that host, and enable the plugin (${enable}), or install it again if it was removed`,
     names.length === 0
       ? ''
       : `running containers keep their volumes, but no other container can mount ${few(names)}`,
@@ -99,8 +107,9 @@ function* poolFindings(
     volumes.filter(({ status }) => status.node === id && status.pool === pool).map(({ name }) => name);
   for (const pool of self ? [] : unmountedPools)
     yield about(
-      { volumes: namesIn(pool), isOutage: true },
+      { key: `pool ${pool} on ${host}`, volumes: namesIn(pool), isOutage: true },
       wrong(
+        'pool-unusable',
         host,
         `pool ${pool} is not mounted, or has lost its image`,
         'run "docker openebs pool ls", which shows the cause',
@@ -111,9 +120,13 @@ function* poolFindings(
     const names = namesIn(pool);
     const what = `pool ${pool} is full`;
     const todo = 'free some space on the disk of the pool';
+    const key = `pool ${pool} on ${host}`;
     yield names.length > 0
-      ? about({ volumes: names }, wrong(host, what, todo, `writes to ${few(names)} may fail`))
-      : note(host, `${what}, so it has no space for new volumes`, todo);
+      ? about(
+          { key, volumes: names },
+          wrong('pool-full', host, what, todo, `writes to ${few(names)} may fail`),
+        )
+      : about({ key }, note('pool-full', host, `${what}, so it has no space for new volumes`, todo));
   }
 }
 
@@ -125,6 +138,7 @@ function unavailableNode(
   const since = unavailableSeconds === null ? '' : ` for at least ${span(unavailableSeconds)}`;
   if (self)
     return wrong(
+      'heartbeat-missing',
       'this host',
       `has written no heartbeat to etcd${since}`,
       `find the reason in the plugin's log: ${LOG_COMMAND}`,
@@ -141,18 +155,21 @@ function unavailableNode(
       ? `other hosts can mount ${names(held)} when that host has been unavailable for FAILOVER_AFTER (a setting, default 45 s)`
       : '';
   return wrong(
+    'host-unavailable',
     `host ${name}`,
     `is unavailable: no heartbeat${since}${data}`,
-    'start that host again: Docker must run there, and the plugin must be enabled. "docker openebs doctor" on that host shows problems. ' +
-      adviseOnSilentHost(name, unavailableSeconds) +
-      (stored.length > 0 && mayBeLost ? `. ${adviseOnLostData(name)}` : ''),
+    joinAdvice([
+      'start that host again: Docker must run there, and the plugin must be enabled. "docker openebs doctor" on that host shows problems',
+      adviseOnSilentHost(name, unavailableSeconds),
+      stored.length > 0 && mayBeLost ? adviseOnLostData(name) : '',
+    ]),
     takeover,
   );
 }
 
-function adviseOnLostData(host: string): string {
-  const commands = `"docker openebs host rm --force ${host}", "docker openebs backup restore --project NAME" and "docker compose up -d"`;
-  return `To give up its volumes, and go on with the last backups, run ${commands}`;
+function adviseOnLostData(host: string): Advice {
+  const remove = command`docker openebs host rm --force ${host}`;
+  return advice`To give up its volumes, and go on with the last backups, run "${remove}", "docker openebs backup restore --project NAME" and "docker compose up -d"`;
 }
 
 /** Reports hosts that were removed, or have left with --force, and still store volumes. */
@@ -166,10 +183,12 @@ export function* removedHostFindings({
   for (const id of new Set(volumes.map(({ status }) => status.node ?? ''))) {
     if (known.has(id)) continue;
     const stored = volumes.filter(({ status }) => status.node === id).map(({ name }) => name);
+    const restore = command`docker openebs backup restore VOLUME`;
     const finding = wrong(
+      'host-removed',
       `host ${namesOfNodes(nodes.nodes, volumes)(id)}`,
       `is not in the cluster any more, but stores ${count(stored.length, 'volume')}: ${few(stored)}`,
-      'to keep the data, let that host join again. To go on with the last backup: docker openebs backup restore VOLUME, or --project NAME. To give the data up, remove the containers of these volumes, then run "docker volume rm" for each',
+      advice`to keep the data, let that host join again. To go on with the last backup: ${restore}, or --project NAME. To give the data up, remove the containers of these volumes, then run "docker volume rm" for each`,
     );
     yield about({ volumes: stored, isOutage: true }, finding);
   }

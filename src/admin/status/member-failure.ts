@@ -2,9 +2,11 @@
 import type { ClusterMessage } from '../messages.js';
 import type { MemberFailure } from '../../cluster/members/member-failure.js';
 import { type Finding, wrong } from './finding.js';
+import { type Advice, advice, command, commandLineOf } from '../../lib/remedy.js';
 
-const RESTORE =
-  'restore the newest state backup: docker openebs cluster state-backup restore FILE ("docker openebs cluster state-backup ls" lists them)';
+export const RECOVER = command`docker openebs cluster recover`;
+export const RESTORE_STATE = advice`${command`docker openebs cluster state-backup restore FILE`} ("docker openebs cluster state-backup ls" lists them)`;
+const RESTORE = advice`restore the newest state backup: ${RESTORE_STATE}`;
 const STOPPED = 'attached volumes keep working, but no volume can be created, removed or attached';
 
 /** Reports why the member of this host cannot run. Returns null if it runs, or if there is none. */
@@ -12,18 +14,20 @@ export function ownMemberFailure(cluster: ClusterMessage): Finding | null {
   const { etcd, formation } = cluster;
   const failure = formation?.failure ?? null;
   if (failure === null) return null;
-  const found = (todo: string, meanwhile: string) => wrong('this host', failure.cause, todo, meanwhile);
-  if (etcd.usable) return found(remedyWithMajority(failure, 'this host'), 'the other etcd members continue');
+  const down = (todo: string, meanwhile: string) =>
+    wrong('etcd-member-down', 'this host', failure.cause, todo, meanwhile);
+  const lost = (todo: Advice, meanwhile: string) =>
+    wrong('etcd-data-lost', 'this host', failure.cause, todo, meanwhile);
+  if (etcd.usable) return down(remedyWithMajority(failure, 'this host'), 'the other etcd members continue');
   if (!failure.isDamaged)
-    return found(fixHost('this host'), `${STOPPED}. The plugin restarts etcd every few seconds`);
+    return down(fixHost('this host'), `${STOPPED}. The plugin restarts etcd every few seconds`);
   if (isOnlyVoter(cluster))
-    return found(
+    return lost(
       RESTORE,
       `${STOPPED}. No other member has the records, so the plugin leaves the data as it is`,
     );
-  return found(
-    'start the other hosts that run etcd: the plugin then replaces this member. If a majority cannot return, run ' +
-      `"docker openebs cluster recover" on a host whose member works. If there is none, ${RESTORE}`,
+  return lost(
+    advice`start the other hosts that run etcd: the plugin then replaces this member. If a majority cannot return, run "${commandLineOf(RECOVER)}" on a host whose member works. If there is none, ${RESTORE}`,
     `${STOPPED}. The plugin replaces a member only while most members answer`,
   );
 }

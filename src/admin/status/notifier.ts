@@ -17,7 +17,14 @@ import type { RecordCache } from '../../cluster/state/record-cache.js';
 import { records } from '../../cluster/state/records.js';
 import { type Ctx, withDeadline } from '../../context.js';
 import { runRecurring } from '../../lib/recurring.js';
-import { type Announcement, changesOf, type Observation, observationShape, Source } from './alerts.js';
+import {
+  type Announcement,
+  changesOf,
+  type Observation,
+  observationShape,
+  Source,
+  withCurrentIds,
+} from './alerts.js';
 import { joinLines, plain } from '../../lib/text.js';
 
 export interface NotifierDeps {
@@ -134,7 +141,9 @@ export class Notifier {
     const { notifications } = this.#deps;
     const { kind, secretUrl } = receiver;
     if (notifications.isPaused(receiver)) return;
-    const announced = this.#unsaved.get(secretUrl) ?? receiver.announced ?? [];
+ const stored = this.#unsaved.get(secretUrl) ?? receiver.announced ?? [];
+    const announced = withCurrentIds(stored, this.#sources);
+    const hasNewIds = announced.some((one, index) => one !== stored[index]);
     // A check of healthchecks that stays down for a note could not report the death of this host.
     const { begun, ended, replaced } = changesOf(announced, this.#sources, kind === 'healthchecks');
     const known = new Map(announced.map((one) => [one.id, one]));
@@ -167,7 +176,7 @@ export class Notifier {
       if (!isDue) return notifications.sendBacklog(this.#ctx, receiver);
       await deliver(stateOf([...known.values()]));
     } else {
-      if (changes.length === 0 && !this.#unsaved.has(secretUrl))
+      if (changes.length === 0 && !hasNewIds && !this.#unsaved.has(secretUrl))
         return notifications.sendBacklog(this.#ctx, receiver);
       for (const { apply, notice } of changes.slice(0, maxCallsTo(kind))) {
         if ((await deliver(notice)) !== null) break;

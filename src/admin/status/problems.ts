@@ -124,5 +124,5 @@ function isRestarting({ nodes: { nodes }, workloads }: Documents, { host, isHost
 function asRestart(problem: Problem): Problem {
   const minutes = String(MAY_BE_LOST_SECONDS / 60);
   const todo = `nothing if it is restarting. It was stopped on purpose, so this is a problem only after ${minutes} minutes`;
-  return { ...problem, level: 'note', isRestart: true, atRisk: [], todo };
+  return { ...problem, level: 'note', isRestart: true, atRisk: [], todo, remedies: [] };
 }

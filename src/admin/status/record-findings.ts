@@ -4,6 +4,7 @@ import type { UnreadableRecord } from '../../cluster/state/unreadable-records.js
 import type { UnreadableRecordMessage } from '../routes/records.js';
 import { about, type Documents, type Finding, wrong } from './finding.js';
 import { few } from '../../lib/text.js';
+import { advice, command } from '../../lib/remedy.js';
 
 const UPGRADE = 'upgrade the plugin on this host';
 const CAUSES: Readonly<Record<UnreadableRecord['cause'], string>> = {
@@ -25,14 +26,15 @@ export function* unreadableRecordFindings({ unreadable }: Documents): Generator<
 
 function aboutOperation(record: UnreadableRecordMessage): Finding {
   const id = record.key.slice(keys.unfinishedOperations.length);
-  const cancel = `docker openebs operation cancel ${id}`;
+  const cancel = command`docker openebs operation cancel ${id}`;
   const reserved = record.volumes.length > 0 ? `, and it has reserved ${few(record.volumes)}` : '';
   return about(
     { volumes: record.volumes },
     wrong(
+      'operation-unreadable',
       `operation ${id}`,
       `its record ${CAUSES[record.cause]}${reserved}`,
-      record.cause === 'newer' ? `${UPGRADE}, or end the operation: ${cancel}` : cancel,
+      record.cause === 'newer' ? advice`${UPGRADE}, or end the operation: ${cancel}` : cancel,
       'its volumes get no snapshots or backups, and cannot be changed or removed',
     ),
   );
@@ -40,6 +42,7 @@ function aboutOperation(record: UnreadableRecordMessage): Finding {
 
 function aboutRecord(record: UnreadableRecord): Finding {
   return wrong(
+    'record-unreadable',
     `record ${record.key}`,
     `this ${record.kind} record ${CAUSES[record.cause]}`,
     record.cause === 'newer' ? UPGRADE : 'repair it: docker openebs explain a-record-is-damaged',

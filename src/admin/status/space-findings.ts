@@ -10,6 +10,7 @@ import { few } from '../../lib/text.js';
 import { namesOfNodes } from '../host-names.js';
 import type { NodeMessage, VolumeMessage } from '../messages.js';
 import { about, type Documents, type Finding, wrong } from './finding.js';
+import { advice, command } from '../../lib/remedy.js';
 
 const PROBLEM_FREE_SHARE = 0.1;
 /** A note begins with this much more free space than the problem. */
@@ -42,25 +43,29 @@ function limitOf(sizeBytes: number): number {
 function nearlyFull({ name, status }: VolumeMessage): Finding[] {
   const { autogrowBytes = 0, sizeBytes = 0, usedBytes = 0 } = status;
   if (autogrowBytes > sizeBytes) return [];
+  const grow = command`docker openebs volume update ${name} -o autogrow=disk`;
   return graded(
     Math.max(0, sizeBytes - usedBytes),
     limitOf(sizeBytes),
     wrong(
+      'volume-nearly-full',
       `volume ${name}`,
       `is nearly full: ${size(usedBytes)} of ${size(sizeBytes)} are used`,
-      `delete files, or let it grow as far as its disk allows: docker openebs volume update ${name} -o autogrow=disk`,
+      advice`delete files, or let it grow as far as its disk allows: ${grow}`,
     ),
   );
 }
 
 function nearlyOutOfFiles({ name, status: { files = 0, freeFiles = 0 } }: VolumeMessage): Finding[] {
+  const resize = command`docker openebs volume resize ${name} SIZE`;
   return graded(
     freeFiles,
     PROBLEM_FREE_SHARE * (files + freeFiles),
     wrong(
+      'volume-out-of-files',
       `volume ${name}`,
       `has nearly as many files as it can store: ${String(files)} of ${String(files + freeFiles)}`,
-      `delete files, or make it larger: docker openebs volume resize ${name} SIZE`,
+      advice`delete files, or make it larger: ${resize}`,
     ),
   );
 }
@@ -80,6 +85,7 @@ function* diskFindings(
     const stored = volumes.filter(({ status }) => status.node === id && names.includes(status.pool ?? ''));
     const freeBytes = Math.max(0, first.freeBytes - reserveOf(first));
     const finding = wrong(
+      'pool-full',
       `host ${host}`,
       `the disk of ${names.length === 1 ? 'pool' : 'the pools'} ${few(names)} is nearly full: volumes can write ${size(freeBytes)} more`,
       'free some space there, or make the disk larger. "docker openebs snapshot ls" and "docker system df" show what may go',
@@ -88,7 +94,10 @@ function* diskFindings(
       yield* graded(
         freeBytes,
         limitOf(first.sizeBytes),
-        about({ volumes: stored.map(({ name }) => name) }, finding),
+        about(
+          { key: `disk of pool ${first.name} on host ${host}`, volumes: stored.map(({ name }) => name) },
+          finding,
+        ),
       );
   }
 }

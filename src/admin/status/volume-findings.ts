@@ -35,8 +35,10 @@ export function* volumeFindings(documents: Documents): Generator<Finding> {
       isOutage: state === 'lost',
       causedBy: node === '' ? [] : [nameOf(node)],
     };
-    if (error !== '') yield about(scope, wrong(`volume ${name}`, `${state}${where}: ${error}`, details));
-    else if (['creating', 'removing'].includes(state)) yield note(`volume ${name}`, state + where);
+    if (error !== '')
+      yield about(scope, wrong('volume-failed', `volume ${name}`, `${state}${where}: ${error}`, details));
+    else if (['creating', 'removing'].includes(state))
+      yield note('volume-changing', `volume ${name}`, state + where);
   }
   yield* problemsOfOtherHosts(nodes, nameOf);
   yield* exposedPasswordFindings(documents);
@@ -46,6 +48,7 @@ function* exposedPasswordFindings({ volumes: { volumes } }: Documents): Generato
   for (const { name, status } of volumes)
     if (status.admittedFrom !== undefined)
       yield note(
+        'volume-password-exposed',
         `volume ${name}`,
         'hosts that were removed from the cluster may know its iSCSI password',
         'restart its containers when you can: this changes the password',
@@ -57,7 +60,7 @@ function* problemsOfOtherHosts(nodes: readonly NodeMessage[], nameOf: NameOf): G
   for (const { id, self, state, problems = {} } of nodes) {
     const problem = problems[''];
     if (!self && state === 'alive' && problem !== undefined)
-      yield wrong(`host ${nameOf(id)}`, problem, 'do this on that host');
+      yield wrong('host-problem', `host ${nameOf(id)}`, problem, 'do this on that host');
   }
 }
 
@@ -71,6 +74,7 @@ export function* remoteUseFindings({ nodes, volumes }: Documents): Generator<Fin
   );
   if (remote.length > 0)
     yield note(
+      'volumes-remote',
       'distance',
       `${count(remote.length, 'volume is', 'volumes are')} used over the network: ${few(remote)}`,
       'to get the full speed of the disk, run the containers on the host with the data',
@@ -92,10 +96,12 @@ export function* earlyDeletionFindings({ earlyDeletions }: Documents): Generator
     const group = recent.filter((one) => one.host === host && one.why === why);
     if (group[0] !== newest) continue;
     const volumes = few(group.map(({ name, allocatedBytes }) => `${name} (${size(allocatedBytes)})`));
-    yield note(
+    const finding = note(
+      'trash-purged-early',
       'trash',
       `host ${host} purged ${count(group.length, 'removed volume')} early, last at ${purgedAt}: ${volumes}. Cause: ${why}`,
       'to keep removed volumes for their whole time, free some space there',
     );
+    yield about({ key: `host ${host} at ${purgedAt}` }, finding);
   }
 }

@@ -262,13 +262,10 @@ export interface ApplicationRow extends Subject, SubjectState, ApplicationFacts 
   readonly volumes: readonly string[];
   /** By the title in `Layout.safeguards`. */
   readonly safeguards: Readonly<Record<string, Cell>>;
-  readonly gaps: readonly Gap[];
+  readonly gaps: readonly Finding[];
   readonly runs: readonly RunButton[];
   readonly commands: readonly ShownCommand[];
 }
-
-/** Data of an application that its protection misses. */
-export type Gap = Pick<Finding, 'todo' | 'what'>;
 
 export interface OperationRow extends OperationMessage {
   readonly details: string;

@@ -8,7 +8,6 @@ import { parseSchedule } from '../../lib/time-schedule.js';
 import type {
   ApplicationRow,
   Cell,
-  Gap,
   Layout,
   Query,
   RunButton,
@@ -16,6 +15,7 @@ import type {
   VolumeNotes,
 } from './messages.js';
 import type { ApplicationFacts } from '../application-facts.js';
+import type { Finding } from '../../lib/finding.js';
 
 /**
  * The handlers, by method and path: `GET /api/overview`. Each returns a JSON value or a Buffer, or rejects
@@ -63,7 +63,7 @@ export interface ApplicationNotes {
   readonly facts?: ApplicationFacts;
   /** By the title in `Layout.safeguards`. */
   readonly safeguards?: Readonly<Record<string, Cell>>;
-  readonly gaps?: readonly Gap[];
+  readonly gaps?: readonly Finding[];
   readonly runs?: readonly RunButton[];
   readonly commands?: readonly ShownCommand[];
   /** See `SubjectState`. */

@@ -2,6 +2,7 @@
 import { leadOf, type Problem } from '../../admin/status/problems.js';
 import { isAbout } from '../applications.js';
 import type { Action, ApplicationRow, ProblemCard, Subject } from './messages.js';
+import type { Remedy } from '../../lib/remedy.js';
 
 /** A lost host can have a thousand volumes. Its own view lists them. */
 const MAX_VOLUMES = 4;
@@ -25,8 +26,7 @@ export function cardOf(
   const hosts: Subject[] = host === undefined ? [] : [{ kind: 'host', name: host }];
   const own = [...affected.filter(({ name }) => name === application), ...volumes];
   const remedies = actions
-    // oxlint-disable-next-line openebs/no-message-matching -- a button only repeats a command that the advice quotes
-    .filter(({ command }) => `${what} ${todo}`.includes(`docker openebs ${command} `))
+    .filter(({ command }) => problem.remedies.some((remedy) => isCallOf(command, remedy)))
     .flatMap(({ kind, request }) =>
       own.filter((subject) => subject.kind === kind).map((subject) => ({ request, subject })),
     );
@@ -41,4 +41,9 @@ export function cardOf(
     subjects: [...affected, ...hosts, ...volumes],
     remedies,
   };
+}
+
+/** @param name a command of `docker openebs`, such as `backup create` */
+function isCallOf(name: string, { command }: Remedy): boolean {
+  return ['docker', 'openebs', ...name.split(' ')].every((word, index) => command[index] === word);
 }

@@ -85,9 +85,7 @@ export async function checkMember(admin: Pick<AdminClient, 'get'>): Promise<Chec
 export async function checkPools(admin: Pick<AdminClient, 'get'>): Promise<Check[]> {
   const answer = await admin.get('/v1/pools/problems').catch(() => null);
   const means = 'volumes are unavailable, or a reboot can lose their data';
-  return (answer?.problems ?? []).map((problem) =>
-    fail('pools', problem, means, 'fix the cause that is named above'),
-  );
+  return (answer?.findings ?? []).map(({ todo, what }) => fail('pools', what, means, todo));
 }
 
 /**

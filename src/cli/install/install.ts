@@ -72,8 +72,8 @@ async function warnWithoutCommand(context: CommandContext): Promise<void> {
  */
 export async function describeInstalled(context: CommandContext, version: string): Promise<string> {
   const answer = await context.admin.get('/v1/pools/problems').catch(() => null);
-  const problems = answer?.problems ?? [];
-  for (const problem of problems) context.printError(`warning: ${problem}\n`);
+  const problems = answer?.findings ?? [];
+  for (const { what } of problems) context.printError(`warning: ${what}\n`);
   const running = `the plugin openebs ${version} is running`;
   return problems.length > 0
     ? `${running}, but its pools have problems: see above\n`

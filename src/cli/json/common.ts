@@ -1,9 +1,11 @@
 /** The JSON that commands of several groups print. */
 import type { OperationMessage } from '../../admin/messages.js';
 import type { Finding } from '../../lib/finding.js';
+import type { Remedy } from '../../lib/remedy.js';
 import {
   boolean,
   enumOf,
+  list,
   maybe,
   message,
   messages,
@@ -42,12 +44,17 @@ export const operationJson = named<OperationMessage>('operation', {
   endedAt: maybe(string),
 });
 
+const remedyJson = named<Remedy>('remedy', { command: strings, blanks: maybe(strings), host: maybe(string) });
+
 export const findingJson = named<Finding>('finding', {
+  code: string,
+  key: string,
   level: enumOf('wrong', 'note'),
   object: message,
   what: message,
   meanwhile: message,
   todo: message,
+  remedies: list(remedyJson),
   host: maybe(string),
   volumes: maybe(strings),
   pool: maybe(string),
@@ -57,6 +64,3 @@ export const findingJson = named<Finding>('finding', {
   causedBy: maybe(strings),
   isLocal: maybe(boolean),
 });
-
-/** What is wrong, and what to do about it. */
-export const adviceJson = object({ what: message, todo: message });

@@ -8,7 +8,7 @@ import type { CephPoolView } from '../../volumes/pools/ceph-pools.js';
 import type { OrphanedItem } from '../../volumes/upkeep/orphaned-items.js';
 import type { ApplicationRow } from '../dashboard/messages.js';
 import { poolSpacesJson, stateBackupJson } from './cluster.js';
-import { adviceJson, findingJson } from './common.js';
+import { findingJson } from './common.js';
 import {
   boolean,
   enumOf,
@@ -34,7 +34,7 @@ export const applicationJson = named<ApplicationRow>('application', {
   stopped: strings,
   volumes: strings,
   blocker: maybe(message),
-  gaps: list(adviceJson),
+  gaps: list(findingJson),
   isProtected: maybe(boolean),
   undoesUpdates: maybe(boolean),
   placesWithoutUndo: maybe(strings),

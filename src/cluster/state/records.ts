@@ -364,6 +364,8 @@ export const records = {
           subject: z.string(),
           title: z.string(),
           isOutage: z.boolean(),
+          /** The ID that its problem has now, if `id` is from before findings had codes. */
+          currentId: z.string().optional(),
         }),
       )
       .optional(),

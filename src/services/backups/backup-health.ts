@@ -20,7 +20,7 @@ import {
   summaryOf,
 } from './volume-fields.js';
 
-/** Something that is wrong with the backups of a volume. */
+/** An item of the documented field `backupProblems` of a volume. findings.ts adds the code and the advice. */
 export interface BackupProblem {
   readonly kind:
     | 'damaged'
@@ -39,6 +39,8 @@ export interface BackupProblem {
   readonly project?: string;
   /** For `lost`: the repository that had the backup. */
   readonly repository?: string;
+  /** For `schedule lost`: the options of the volume that bring it back, such as `backup=daily:7`. */
+  readonly options?: readonly string[];
 }
 
 /** What is known about the backups of a volume now. */
@@ -148,7 +150,7 @@ function problemsOf(
 ): BackupProblem[] {
   if (volume.status !== 'ready') return [];
   const { drops, failure, formerSchedules, verifyFailure } = summaryOf(volume);
-  const lost = lostSchedulesOf(formerSchedules, backupFields.of(volume), defaults).join(' ');
+  const lost = lostSchedulesOf(formerSchedules, backupFields.of(volume), defaults);
   const texts: readonly (readonly [BackupProblem['kind'], string | undefined])[] = [
     ['damaged', describeDamage(volume)],
     [
@@ -158,7 +160,7 @@ function problemsOf(
     ['failed', failure && `its backup failed ${describe(failure)}`],
     ['lost', describeLoss(summaryOf(volume), plan)],
     ['overdue', describeLateBackup(volume, plan, nowMs)],
-    ['schedule lost', lost === '' ? undefined : `the restore has not brought back ${lost}`],
+    ['schedule lost', lost.length === 0 ? undefined : `the restore has not brought back ${lost.join(' ')}`],
     [drops?.some(isLargeLoss) ? 'shrunk' : 'shrunk a little', describeDrops(drops ?? [])],
     ['verification overdue', describeLateVerification(volume, plan, nowMs)],
     ['retention failed', describeFailedRetention(volume, plan)],
@@ -166,6 +168,7 @@ function problemsOf(
   const project = failure?.project;
   return texts.flatMap(([kind, text]): BackupProblem[] => {
     if (text === undefined) return [];
+    if (kind === 'schedule lost') return [{ kind, text, options: lost }];
     if (kind === 'lost') return [{ kind, text, repository: summaryOf(volume).lost?.repository ?? '' }];
     return [kind === 'failed' && project !== undefined ? { kind, text, project } : { kind, text }];
   });

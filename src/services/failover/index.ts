@@ -4,6 +4,7 @@ export const service: Service = {
   name: 'failover',
   boot: () => import('./boot.js'),
   settings: () => import('./settings.js'),
+  codes: () => import('./finding-codes.js'),
   plugin: () => import('./plugin.js'),
   cli: () => import('./cli/index.js'),
 };

@@ -2,6 +2,7 @@ import type { Service } from '../service.js';
 
 export const service: Service = {
   name: 'networks',
+  codes: () => import('./finding-codes.js'),
   plugin: () => import('./plugin.js'),
   cli: () => import('./cli/index.js'),
 };

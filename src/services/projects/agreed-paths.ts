@@ -13,11 +13,13 @@ import { AppError } from '../../errors.js';
 import { isWithin } from '../../lib/paths.js';
 import { few, plain } from '../../lib/text.js';
 import type { Definition } from './model/definition.js';
-import { mountPathOf, type ProjectFinding } from './places/place.js';
+import { mountPathOf } from './places/place.js';
 import { hasNoData } from './places/places.js';
 import type { PathChange } from './model/state.js';
 import type { Place } from './model/place.js';
 import type { Project } from './model/project.js';
+import { type Finding, wrong } from '../../lib/finding.js';
+import { advice, command } from '../../lib/remedy.js';
 
 /** A path as the project names it -> that path without symbolic links. */
 export type RealPaths = Readonly<Record<string, string>>;
@@ -161,15 +163,18 @@ export function rejectChangedPaths(project: Project, opened: RealPaths = {}): vo
 }
 
 /** Says what has changed, and how to accept it. */
-export function describeChanges(project: string, changes: readonly PathChange[]): ProjectFinding {
+export function describeChanges(project: string, changes: readonly PathChange[]): Finding {
   const texts = changes.map(({ agreed, now, path: named }) => {
     if (agreed === null) return `its files now name ${named}`;
     return agreed === named
       ? `${named} now leads to ${now}`
       : `${named} now leads to ${now} instead of ${agreed}`;
   });
-  return {
-    what: few(texts.map((text) => plain(text))),
-    todo: `if you have changed that, run "docker openebs project accept ${project}". Otherwise undo the change`,
-  };
+  const accept = command`docker openebs project accept ${project}`;
+  return wrong(
+    'project-paths-changed',
+    `project ${project}`,
+    few(texts.map((text) => plain(text))),
+    advice`if you have changed that, run "${accept}". Otherwise undo the change`,
+  );
 }

@@ -3,7 +3,7 @@ import type { Ctx } from '../../context.js';
 import type { AdminRoute } from '../../admin/route.js';
 import type { Parent } from '../../cluster/state/operation-record.js';
 import type { ProjectRecord } from './hosts/records.js';
-import type { ProjectFinding } from './places/place.js';
+import type { Finding } from '../../lib/finding.js';
 
 /** What a later service, such as backups, adds to projects. */
 export interface ProjectExtension {
@@ -59,9 +59,9 @@ export interface ExtensionReport {
   readonly isPromised: boolean;
   /** Lines for `project inspect`. */
   readonly facts: readonly (readonly [name: string, value: string])[];
-  readonly gaps: readonly ProjectFinding[];
+  readonly gaps: readonly Finding[];
   /** Its other problems, such as a run that has failed. */
-  readonly problems: readonly ProjectFinding[];
+  readonly problems: readonly Finding[];
 }
 
 /** Returns the ID of the operation that does the work, or null if there is none to do. */

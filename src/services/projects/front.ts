@@ -25,7 +25,7 @@ export type { ComposeFiles } from './sending/compose-files.js';
 export { isLinkInBackup, rejectChangedPaths } from './agreed-paths.js';
 export { notesOnDefinition } from './inspection.js';
 export { inDirectory } from './model/state.js';
-export { describePlace, gapOf, isBackedUpInPlace, mountPathOf, type ProjectFinding } from './places/place.js';
+export { aboutPlace, describePlace, gapOf, isBackedUpInPlace, mountPathOf } from './places/place.js';
 export { hasNoData } from './places/places.js';
 export { jobMountOf } from './places/scan.js';
 export { isForProject } from './project-locks.js';

@@ -9,13 +9,14 @@ import { findManager } from './definition/managers.js';
 import type { Definition } from './model/definition.js';
 import { isProjectName, parseProjectName } from './model/name.js';
 import { observeContainers } from '../../docker/compose-objects.js';
-import { type ProjectFinding, gapOf, isBackedUpInPlace } from './places/place.js';
+import { gapOf, isBackedUpInPlace } from './places/place.js';
 import { jobMountOf } from './places/scan.js';
 import type { PathChange, Protection } from './model/state.js';
 import type { Place } from './model/place.js';
 import type { ProjectDeps } from './deps.js';
 import type { InspectOptions } from './tracker.js';
 import type { Project } from './model/project.js';
+import type { Finding } from '../../lib/finding.js';
 
 /** A project with all its places. It has no secrets. */
 export interface ProjectInspection {
@@ -29,8 +30,9 @@ export interface ProjectInspection {
   readonly facts: readonly (readonly [name: string, value: string])[];
   readonly places: readonly Place[];
   /** Also those of a project for which nothing was promised. */
-  readonly gaps: readonly ProjectFinding[];
-  readonly problems: readonly ProjectFinding[];
+  readonly gaps: readonly Finding[];
+  /** `isNote` repeats the level, for the scripts that read it. */
+  readonly problems: readonly (Finding & { readonly isNote?: boolean })[];
   readonly notes: readonly string[];
 }
 
@@ -64,6 +66,7 @@ export async function inspectProject(
   const { containers } = await observeContainers(ctx, deps.engine, project);
   const record = { ...state, name: project, node, hasContainers: containers.length > 0, places: [...places] };
   const { gaps, isPromised, problems } = reports.reportOn(record);
+  const ofPaths = deps.pathMounts.problems().filter(({ application }) => application === project);
   return {
     name: project,
     host: records.nodeName(node),
@@ -73,7 +76,7 @@ export async function inspectProject(
     facts: reports.extensions.flatMap((extension) => extension.reportOn?.(record).facts ?? []),
     places,
     gaps: isPromised ? gaps : places.flatMap((place) => gapOf(project, place) ?? []),
-    problems: [...deps.pathMounts.problems().filter((one) => one.project === project), ...problems],
+    problems: [...ofPaths, ...problems].map((one) => (one.level === 'note' ? { ...one, isNote: true } : one)),
     notes: notesOnDefinition(definition),
   };
 }

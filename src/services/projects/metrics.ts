@@ -26,7 +26,7 @@ export const projectMetrics: MetricGroup<WithReports> = {
           protected: same.some(({ isProtected }) => isProtected),
           down: same.some(({ problems }) => problems.some(({ isOutage }) => isOutage)),
           gaps: same.flatMap(({ gaps }) => gaps).length,
-          problems: same.flatMap(({ problems }) => problems.filter(({ isNote }) => !isNote)).length,
+          problems: same.flatMap(({ problems }) => problems.filter(({ level }) => level === 'wrong')).length,
         },
       ]),
     );

@@ -13,6 +13,7 @@ import type { Deployment } from './model/deployment.js';
 import type { Manifest } from './model/manifest.js';
 import type { Update } from './model/update.js';
 import type { RollbackChoice } from './rollback/command.js';
+import type { Finding } from '../../lib/finding.js';
 
 /**
  * Takes, lists and removes project snapshots. A change waits briefly for an earlier one of the same
@@ -21,7 +22,7 @@ import type { RollbackChoice } from './rollback/command.js';
 export interface ProjectRequests {
   readonly rollbacks: RollbackRequests;
   /** The snapshots that users rely on but that are unusable, or soon will be. */
-  readonly problems: { all(ctx: Ctx): Promise<ProjectProblem[]> };
+  readonly problems: { all(ctx: Ctx): Promise<Finding[]> };
   /** Lists the projects that have containers or snapshots. */
   names(ctx: Ctx): Promise<string[]>;
   /**
@@ -125,15 +126,6 @@ export interface ListedProject extends ProjectView {
 export interface ListedSnapshot extends ProjectSnapshotView, Usability {
   /** Empty: it has expired. */
   readonly whyKept: readonly string[];
-}
-
-/** Something about a project that its user must know. */
-export interface ProjectProblem {
-  readonly project: string;
-  readonly kind: 'update' | 'snapshot';
-  readonly what: string;
-  /** May be empty. */
-  readonly todo: string;
 }
 
 export interface ProjectSnapshotRequest {

@@ -9,10 +9,12 @@ import { describeChanges } from './agreed-paths.js';
 import type { ProjectExtension } from './extension.js';
 import { describeFailure } from './health/finding.js';
 import { ownerOf, type ProjectRecord, type ProjectRecords, volumesOf } from './hosts/records.js';
-import { describePlace, type ProjectFinding, gapOf, isLeftBehind } from './places/place.js';
+import { aboutPlace, describePlace, gapOf, isLeftBehind } from './places/place.js';
 import { keptUpdatesOf } from './model/kept-updates.js';
 import type { Place } from './model/place.js';
 import { MAX_SCHEDULED_HOLD_MS } from './snapshots/limits.js';
+import { about, type Finding, wrong } from '../../lib/finding.js';
+import { advice, command, onHost } from '../../lib/remedy.js';
 
 /** One project of any host, for `status`. */
 export interface ProjectReport {
@@ -32,8 +34,8 @@ export interface ProjectReport {
   /** The keys of the places whose data a rollback does not restore. */
   readonly placesWithoutUndo: readonly string[];
   readonly isPromised: boolean;
-  readonly gaps: readonly ProjectFinding[];
-  readonly problems: readonly ProjectFinding[];
+  readonly gaps: readonly Finding[];
+  readonly problems: readonly Finding[];
 }
 
 const KINDS_WITHOUT_UNDO = ['directory', 'local volume', 'foreign volume'];
@@ -82,6 +84,7 @@ export class ProjectReports {
         .filter(({ isLeftOut, isSmall, kind }) => !isLeftOut && !isSmall && KINDS_WITHOUT_UNDO.includes(kind))
         .map(({ key }) => key),
     };
+    const located = (finding: Finding) => locate(name, known.host, finding);
     const owner = this.ownerOf(record);
     if (owner) {
       const realHost = this.#records.nodeName(owner.node);
@@ -90,7 +93,7 @@ export class ProjectReports {
         realHost,
         isPromised: false,
         gaps: [],
-        problems: this.#problemsOfCopy(record, owner),
+        problems: this.#problemsOfCopy(record, owner).map(located),
       };
     }
     const reports = this.extensions.flatMap((extension) => extension.reportOn?.(record) ?? []);
@@ -103,52 +106,62 @@ export class ProjectReports {
     return {
       ...known,
       isPromised,
-      gaps: isPromised ? [...formerPlacesInUse(record), ...gaps] : [],
+      gaps: isPromised ? [...formerPlacesInUse(record), ...gaps].map(located) : [],
       problems: [
         ...(protection && record.failure ? describeFailure(name, record.failure) : []),
         ...(isPromised ? changedPathsOf(record) : []),
         ...skippedSnapshot(record),
         ...this.#longHold(record),
         ...reports.flatMap(({ problems }) => problems),
-      ],
+      ].map(located),
     };
   }
 
   /** The report of a skip has the same remedy. */
-  #longHold(record: ProjectRecord): ProjectFinding[] {
+  #longHold(record: ProjectRecord): Finding[] {
     const schedule = parseSchedule(record.protection?.options['snapshots'] ?? '');
     if (!schedule?.size || record.snapshotSkip !== undefined) return [];
     const volumes = volumesOf(record).flatMap((name) => this.#records.readableVolume(name) ?? []);
     const hold = findLongHold(volumes, MAX_SCHEDULED_HOLD_MS);
-    return hold ? [{ what: `each scheduled snapshot ${hold.what}`, todo: hold.todo }] : [];
+    const object = `project ${record.name}`;
+    return hold ? [{ ...hold, key: object, object }] : [];
   }
 
   /** A volume keeps the label of the project that has created it, also after that one was renamed. */
-  #borrowedGaps({ name, places }: ProjectRecord): ProjectFinding[] {
+  #borrowedGaps({ name, places }: ProjectRecord): Finding[] {
     const isKept = ({ source }: Place) =>
       this.known().some((other) => other.protection !== undefined && volumesOf(other).includes(source)) ||
       this.extensions.some((extension) => extension.keepsVolume?.(source) === true);
     return places
       .filter((place) => place.kind === 'borrowed volume' && isLeftBehind(place) && !isKept(place))
-      .map(({ key, source }) => ({
-        what: `it writes to volume ${source}, which another project has created, so its snapshots and backups do not have that`,
-        todo: `protect that project, or run "docker openebs volume update ${source} -o backup=daily:7". To leave it out: docker openebs project protect ${name} --exclude ${key}`,
-      }));
+      .map(({ key, source }) => {
+        const schedule = command`docker openebs volume update ${source} -o backup=daily:7`;
+        const exclude = command`docker openebs project protect ${name} --exclude ${key}`;
+        const finding = wrong(
+          'gap-borrowed-volume',
+          `project ${name}`,
+          `it writes to volume ${source}, which another project has created, so its snapshots and backups do not have that`,
+          advice`protect that project, or run "${schedule}". To leave it out: ${exclude}`,
+        );
+        return aboutPlace({ key }, finding);
+      });
   }
 
-  #problemsOfCopy(
-    { hasContainers, name, node, protection }: ProjectRecord,
-    owner: ProjectRecord,
-  ): ProjectFinding[] {
+  #problemsOfCopy({ hasContainers, name, node, protection }: ProjectRecord, owner: ProjectRecord): Finding[] {
     const [here, there] = [this.#records.nodeName(node), this.#records.nodeName(owner.node)];
-    const stray = {
-      what: `host ${here} has a stray copy: the project and its volumes are on host ${there}`,
-      todo: `on host ${here}: docker compose -p ${name} down`,
-    };
-    const unprotected = {
-      what: `it was protected on host ${here}, and is not on host ${there}, where it runs now`,
-      todo: `on host ${there}: docker openebs project protect ${name}`,
-    };
+    const stray = wrong(
+      'project-stray-copy',
+      `project ${name}`,
+      `host ${here} has a stray copy: the project and its volumes are on host ${there}`,
+      advice`on host ${here}: ${command`docker compose -p ${name} down`}`,
+    );
+    const protect = onHost(there, command`docker openebs project protect ${name}`);
+    const unprotected = wrong(
+      'project-protection-lost',
+      `project ${name}`,
+      `it was protected on host ${here}, and is not on host ${there}, where it runs now`,
+      advice`on host ${there}: ${protect}`,
+    );
     // After a failover, the old host removes its containers by itself.
     const isEvicted = this.extensions.some(({ failover }) => failover?.isEvictedFrom(name, node));
     return [
@@ -158,31 +171,50 @@ export class ProjectReports {
   }
 }
 
+/** Two hosts can each have a project of one name, so the key and the remedies need the host. */
+function locate(project: string, host: string, finding: Finding): Finding {
+  const remedies = finding.remedies.map((remedy) => onHost(host, remedy));
+  return about(
+    { key: `${finding.key} on host ${host}`, application: project, host },
+    { ...finding, remedies },
+  );
+}
+
 /** After `down --volumes`, Compose creates a local volume again. After any `down`, a new anonymous one. */
-function formerPlacesInUse({ name, places, protection }: ProjectRecord): ProjectFinding[] {
+function formerPlacesInUse({ name, places, protection }: ProjectRecord): Finding[] {
+  const protect = command`docker openebs project protect ${name}`;
   return places
     .filter(({ isLeftOut, kind }) => !isLeftOut && ['directory', 'local volume'].includes(kind))
     .filter(({ key }) => protection?.converted.includes(key) && !protection.kept.includes(key))
-    .map((place) => ({
-      what: `${describePlace(place)} is no openebs volume any more, so new snapshots lack it`,
-      todo: `run "docker openebs project protect ${name}". If you miss its data, first run "docker openebs snapshot rollback -p ${name}"`,
-    }));
+    .map((place) =>
+      aboutPlace(
+        place,
+        wrong(
+          'gap-replaced-volume',
+          `project ${name}`,
+          `${describePlace(place)} is no openebs volume any more, so new snapshots lack it`,
+          advice`run "${protect}". If you miss its data, first run "docker openebs snapshot rollback -p ${name}"`,
+        ),
+      ),
+    );
 }
 
-function changedPathsOf({ changedPaths, name }: ProjectRecord): ProjectFinding[] {
+function changedPathsOf({ changedPaths, name }: ProjectRecord): Finding[] {
   if (changedPaths === undefined) return [];
-  const { todo, what } = describeChanges(name, changedPaths);
-  return [
-    { what: `its rollbacks, its moves and the backups of its files have stopped, because ${what}`, todo },
-  ];
+  const finding = describeChanges(name, changedPaths);
+  const what = `its rollbacks, its moves and the backups of its files have stopped, because ${finding.what}`;
+  return [{ ...finding, what }];
 }
 
-function skippedSnapshot({ name, protection, snapshotSkip }: ProjectRecord): ProjectFinding[] {
+function skippedSnapshot({ name, protection, snapshotSkip }: ProjectRecord): Finding[] {
   if (protection === undefined || snapshotSkip === undefined) return [];
+  const end = command`docker openebs project protect ${name} -o snapshots=none`;
   return [
-    {
-      what: `its scheduled snapshot was skipped at ${snapshotSkip.at}: ${snapshotSkip.reason}`,
-      todo: `remove the cause, or end the schedule: docker openebs project protect ${name} -o snapshots=none`,
-    },
+    wrong(
+      'snapshot-skipped',
+      `project ${name}`,
+      `its scheduled snapshot was skipped at ${snapshotSkip.at}: ${snapshotSkip.reason}`,
+      advice`remove the cause, or end the schedule: ${end}`,
+    ),
   ];
 }

@@ -5,18 +5,17 @@
  */
 import {
   about,
+  local,
   type Documents,
   type Finding,
   note,
   type ServiceStatus,
   type StatusPart,
   type StatusSources,
-  wrong,
 } from '../../admin/status/finding.js';
 import { getIfAnswered } from '../../admin/client.js';
-import type { ProjectFinding } from './places/place.js';
-import type { ProjectProblem } from './project-requests.js';
 import type { ProjectReport } from './reports.js';
+import { advice, command, onHost } from '../../lib/remedy.js';
 
 const KINDS = ['project snapshot', 'project rollback', 'project move'];
 
@@ -38,9 +37,7 @@ async function read({ admin, documents, readSlow }: StatusSources): Promise<Stat
   const broken = (reported?.projects ?? []).flatMap((report) => {
     const { host, name } = report;
     const object = host === reported?.host ? `project ${name}` : `project ${name} on host ${host}`;
-    return findingsOf(report, known).map(({ isNote = false, isOutage = false, todo, what }) =>
-      about({ application: name, isOutage, causedBy: [host] }, (isNote ? note : wrong)(object, what, todo)),
-    );
+    return findingsOf(report, known).map((finding) => ({ ...finding, object, causedBy: [host] }));
   });
   return {
     findings: [...broken, ...projectFindings(known, answer?.problems ?? []), ...retirementFindings(known)],
@@ -51,7 +48,7 @@ async function read({ admin, documents, readSlow }: StatusSources): Promise<Stat
  * During a move, both hosts have the containers, and the new host gets the Compose files last. The advice for
  * a stray copy would remove the containers with which the old host takes the project back.
  */
-function findingsOf(report: ProjectReport, { nodes, operations }: Documents): readonly ProjectFinding[] {
+function findingsOf(report: ProjectReport, { nodes, operations }: Documents): readonly Finding[] {
   const { gaps, host, name, problems, realHost } = report;
   // The move of a lost host counts as running until that host is back.
   const isAlive = (node: string) =>
@@ -71,12 +68,14 @@ function* retirementFindings({ nodes, operations }: Documents): Generator<Findin
     if (!nodes.nodes.some(({ id }) => id === node)) continue;
     if (state === 'succeeded')
       yield note(
+        'retirement-unfinished',
         `host ${host}`,
         `was emptied at ${endedAt ?? ''}, but is still in the cluster`,
-        `on host ${host}: sudo docker openebs cluster leave`,
+        advice`on host ${host}: sudo ${onHost(host, command`docker openebs cluster leave`)}`,
       );
     if (state === 'failed')
       yield note(
+        'retirement-unfinished',
         `host ${host}`,
         `its retirement failed at ${endedAt ?? ''}: ${error}`,
         `remove the cause, and repeat "docker openebs cluster leave --to" on host ${host}`,
@@ -90,24 +89,30 @@ function* retirementFindings({ nodes, operations }: Documents): Generator<Findin
  */
 function* projectFindings(
   { operations }: Documents,
-  problems: readonly ProjectProblem[],
+  problems: readonly Finding[],
 ): Generator<Finding> {
-  for (const { kind, project, what, todo } of problems)
-    yield about(
-      { application: project, isLocal: true },
-      (kind === 'snapshot' ? note : wrong)(`project ${project}`, what, todo),
-    );
+  yield* local(problems);
   const all = (operations?.operations ?? []).filter(({ kind }) => KINDS.includes(kind));
   const newest = new Map(all.map((operation) => [`${operation.node} ${operation.subject}`, operation]));
   for (const { kind, subject, host, state, error, remarks, endedAt } of newest.values()) {
     const [object, what] = [`project ${subject}`, `a ${kind} on host ${host}`];
+    const key = `${object} on host ${host}`;
     const details = [error, ...remarks].filter((part) => part !== '');
     if (state === 'running')
-      yield note(
-        object,
-        [`${what} is in progress`, ...details].join(': '),
-        'to see how far it is: docker openebs operation ls',
+      yield about(
+        { key },
+        note(
+          'project-operation',
+          object,
+          [`${what} is in progress`, ...details].join(': '),
+          'to see how far it is: docker openebs operation ls',
+        ),
       );
-    if (state === 'failed') yield note(object, [`${what} failed at ${endedAt ?? ''}`, ...details].join(': '));
+    
+    if (state === 'failed' )
+      yield about(
+        { key },
+        note('project-operation', object, [`${what} failed at ${endedAt ?? ''}`, ...details].join(': ')),
+      );
   }
 }

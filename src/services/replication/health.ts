@@ -24,6 +24,7 @@ import {
   type PoolObservation,
   type ObservedMember,
 } from './observation.js';
+import { advice, adviceOf, type AdvicePart, command, joinAdvice } from '../../lib/remedy.js';
 
 /** A full pool stops all its writers, so the warning must come early. */
 export const NEARLY_FULL = 0.75;
@@ -73,7 +74,7 @@ export interface ClusterFacts {
 /** What is wrong with one host. */
 interface Fault {
   readonly what: string;
-  readonly todo: string;
+  readonly todo: AdvicePart;
 }
 
 export function viewOf(observation: PoolObservation, facts: ClusterFacts): PoolView {
@@ -138,16 +139,20 @@ function* findingsOf(observation: PoolObservation, facts: ClusterFacts): Generat
   const object = `pool ${record.name}`;
   const faults = members.flatMap((member) => faultOf(observation, member) ?? []);
   yield* ceph === null ? [outageOf(observation, faults)] : findingsOnCopies(observation, ceph, faults);
+  const repair = command`docker openebs pool repair ${record.name}`;
+  const remove = command`docker openebs pool rm ${record.name}`;
   if (!facts.isRegistered)
     yield wrong(
+      'replicated-needs-repair',
       object,
       'takes no volumes, because its creation or its removal was interrupted',
-      `finish it with "docker openebs pool repair ${record.name}", or delete it with "docker openebs pool rm ${record.name}"`,
+      advice`finish it with "${repair}", or delete it with "${remove}"`,
     );
   for (const { host, report } of members)
     if (report !== null && report.freeBytes < MIN_FREE_BYTES)
-      yield wrong(
-        object,
+      yield hostFault(
+        record.name,
+        `disk of host ${host}`,
         `the disk of /var/lib/openebs on host ${host} has only ${roundSize(report.freeBytes).text} free`,
         'free some space there, for example with "docker image prune --all"',
         'when that disk is full, the monitor of this host stops. The pool stops with the second one',
@@ -165,6 +170,7 @@ function outageOf({ members, record }: PoolObservation, faults: readonly Fault[]
     return about(
       { isOutage: true, causedBy: silent.map(({ host }) => host) },
       wrong(
+        'replicated-down',
         `pool ${record.name}`,
         `is down: ${joined(faults).what}`,
         `wait: the others go on without it after some seconds. If this lasts, check ${portsOf(record)} between them`,
@@ -177,7 +183,10 @@ function outageOf({ members, record }: PoolObservation, faults: readonly Fault[]
   };
   const { todo, what } = joined(faults.length > 0 ? faults : [unexplained]);
   const meanwhile = 'reads and writes of its volumes wait, and go on when most of its hosts are back';
-  return about({ isOutage: true }, wrong(`pool ${record.name}`, `is down: ${what}`, todo, meanwhile));
+  return about(
+    { isOutage: true },
+    wrong('replicated-down', `pool ${record.name}`, `is down: ${what}`, todo, meanwhile),
+  );
 }
 
 function* findingsOnCopies(
@@ -191,7 +200,7 @@ function* findingsOnCopies(
   const healing = describeHealing(ceph);
   const tooFew = {
     what: `it has only ${hostsOf(members)}`,
-    todo: `docker openebs pool add ${record.name} HOST`,
+    todo: command`docker openebs pool add ${record.name} HOST`,
   };
   const inProgress = {
     what: healing ?? 'its hosts are comparing their data',
@@ -201,6 +210,7 @@ function* findingsOnCopies(
   const { todo, what } = joined(causes.length > 0 ? causes : [inProgress]);
   const causedBy = members.filter((member) => faultOf(observation, member)).map(({ host }) => host);
   const finding = wrong(
+    'replicated-degraded',
     `pool ${record.name}`,
     `has ${describeCopies(ceph)}: ${what}`,
     todo,
@@ -226,37 +236,37 @@ function consequenceOf(ceph: CephState): string {
 }
 
 function joined(faults: readonly Fault[]): Fault {
+  const distinct = new Map(faults.map(({ todo }) => [adviceOf(todo).todo, todo]));
   return {
     what: faults.map(({ what }) => what).join('; '),
-    todo: [...new Set(faults.map(({ todo }) => todo))].join('. Also: '),
+    todo: joinAdvice([...distinct.values()], '. Also: '),
   };
 }
 
 function faultOf(observation: PoolObservation, member: ObservedMember): Fault | null {
   const { ceph, record } = observation;
   const { copy, host, node, report } = member;
-  const [repair, add] = [
-    `docker openebs pool repair ${record.name}`,
-    `docker openebs pool add ${record.name}`,
-  ];
+  const repair = command`docker openebs pool repair ${record.name}`;
+  const addAgain = command`docker openebs pool add ${record.name} ${host}`;
+  const addOther = `docker openebs pool add ${record.name} HOST`;
   const works = isServing(ceph, member) && isInQuorum(ceph, member);
   if (node === null)
     return isServing(ceph, member)
       ? {
           what: `host ${host} is not in the cluster, but has one of them`,
-          todo: `let it join again, or run "${add} HOST" and "${repair}"`,
+          todo: advice`let it join again, or run "${addOther}" and "${repair}"`,
         }
       : { what: `host ${host} was removed from the cluster`, todo: repair };
   if (report === null) {
     const todo = ceph
-      ? `bring it back. If it is lost for good: "docker openebs host rm ${host}", and "${add} HOST" for another one`
-      : `bring its hosts back. If they are lost for good: "docker openebs host rm --force HOST" for each, and "${repair}"`;
+      ? `bring it back. If it is lost for good: "docker openebs host rm ${host}", and "${addOther}" for another one`
+      : advice`bring its hosts back. If they are lost for good: "docker openebs host rm --force HOST" for each, and "${repair}"`;
     return works ? null : { what: `host ${host} does not answer`, todo };
   }
   if (copy === null)
     return {
       what: `host ${host} has lost its files in /var/lib/openebs/replicated`,
-      todo: `mount their disk again. If they are lost: ${ceph ? `${add} ${host}` : repair}`,
+      todo: advice`mount their disk again. If they are lost: ${ceph ? addAgain : repair}`,
     };
   const address = newAddressOf(member);
   if (address !== null) return { what: `host ${host} has the new address ${address}`, todo: repair };
@@ -264,12 +274,12 @@ function faultOf(observation: PoolObservation, member: ObservedMember): Fault | 
   if (osd?.problem !== null || mgr === undefined)
     return {
       what: `the copy on host ${host} does not work: ${osd?.problem?.message ?? 'its setup has not finished'}`,
-      todo: `fix that. If its disk is lost, make a new copy: ${add} ${host}`,
+      todo: advice`fix that. If its disk is lost, make a new copy: ${addAgain}`,
     };
   if (mon?.problem !== null)
     return {
       what: `the monitor of host ${host} does not work: ${mon?.problem.message ?? 'it has none'}`,
-      todo: `fix that, or replace the monitor: ${repair}`,
+      todo: advice`fix that, or replace the monitor: ${repair}`,
     };
   if (mgr.problem !== null)
     return { what: `the manager of host ${host} does not work: ${mgr.problem.message}`, todo: 'fix that' };
@@ -283,58 +293,80 @@ function faultOf(observation: PoolObservation, member: ObservedMember): Fault | 
 function* findingsOnSpace(name: string, ceph: CephState, promisedBytes: number): Generator<Finding> {
   const { sizeBytes, usedShare } = spaceOf(ceph);
   const object = `pool ${name}`;
-  const resize = `docker openebs pool resize ${name} SIZE`;
+  const resize = command`docker openebs pool resize ${name} SIZE`;
   const size = roundSize(sizeBytes).text;
   if (ceph.isFull)
     yield about(
       { isOutage: true },
-      wrong(object, 'is full', resize, 'all writes to its volumes wait, and go on when it is larger'),
+      wrong(
+        'replicated-full',
+        object,
+        'is full',
+        resize,
+        'all writes to its volumes wait, and go on when it is larger',
+      ),
     );
   else if (hasGroupThatIs(ceph, 'backfill_toofull', 'recovery_toofull'))
-    yield wrong(object, 'has no room to heal', resize);
+    yield wrong('replicated-full', object, 'has no room to heal', resize);
   else if (usedShare >= NEARLY_FULL)
     yield wrong(
+      'replicated-full',
       object,
       `is nearly full: ${String(Math.floor(100 * usedShare))} % of ${size} are used`,
-      `${resize}, or delete snapshots and the volumes in the trash`,
+      advice`${resize}, or delete snapshots and the volumes in the trash`,
       'when it is full, all writes to its volumes wait',
     );
   else if (sizeBytes > 0 && promisedBytes > sizeBytes)
     yield note(
+      'replicated-full',
       object,
       `holds ${size}, but its volumes may grow to ${roundSize(promisedBytes).text}. It warns when three quarters are used`,
     );
 }
 
 function* findingsOfCeph(name: string, { checks }: CephState): Generator<Finding> {
-  const object = `pool ${name}`;
   const has = (...codes: string[]) => codes.some((code) => code in checks);
   if (has('OBJECT_UNFOUND'))
-    yield wrong(
-      object,
+    yield hostFault(
+      name,
+      'missing writes',
       'has recent writes that only a missing host has',
       'bring that host back',
       'reads of these blocks wait',
     );
   if (has('PG_DAMAGED', 'OSD_SCRUB_ERRORS'))
-    yield wrong(
-      object,
-      'has damaged blocks in one of its copies',
-      `docker openebs pool repair ${name}`,
-      'reads use an intact copy',
+    yield about(
+      { key: `blocks of pool ${name}` },
+      wrong(
+        'replicated-needs-repair',
+        `pool ${name}`,
+        'has damaged blocks in one of its copies',
+        command`docker openebs pool repair ${name}`,
+        'reads use an intact copy',
+      ),
     );
   if (has('OSD_TOO_MANY_REPAIRS', 'BLUESTORE_SPURIOUS_READ_ERRORS'))
-    yield wrong(
-      object,
+    yield hostFault(
+      name,
+      'disks',
       'has a disk that keeps returning wrong data',
       'look for errors in "dmesg" on its hosts, and replace that disk',
     );
   if (has('MON_CLOCK_SKEW'))
-    yield wrong(
-      object,
+    yield hostFault(
+      name,
+      'clocks',
       'has hosts whose clocks differ by more than a second',
       'turn on NTP on all hosts: timedatectl set-ntp true',
     );
+}
+
+/** @param part tells this fault from the others of the pool */
+function hostFault(pool: string, part: string, what: string, todo: string, meanwhile = ''): Finding {
+  return about(
+    { key: `${part} of pool ${pool}` },
+    wrong('replicated-host-fault', `pool ${pool}`, what, todo, meanwhile),
+  );
 }
 
 /** A write waits for all three copies, so one slow host slows each volume. */
@@ -347,6 +379,7 @@ function* findingsOnSpeed({ members, record }: PoolObservation, ceph: CephState)
   if (slowest && next && slowest.writeMs >= Math.max(SLOW.writeMs, SLOW.factor * next.writeMs))
     // The measurement covers only seconds, so it is no alarm.
     yield note(
+      'replicated-host-fault',
       object,
       `is slowed down by host ${slowest.host}: a write takes ${String(slowest.writeMs)} ms there, and at most ${String(next.writeMs)} ms on the others`,
       `if this lasts, check the load of ${slowest.host}, and its disk ("dmesg")`,
@@ -355,8 +388,9 @@ function* findingsOnSpeed({ members, record }: PoolObservation, ceph: CephState)
   if (summary === undefined) return;
   const ids = Array.from(summary.matchAll(/\bosd\.(\d+)/g), ([, id]) => Number(id));
   const waiting = members.filter((member) => ids.includes(osdOf(ceph, member)?.id ?? -1));
-  yield wrong(
-    object,
+  yield hostFault(
+    record.name,
+    'requests',
     `has requests that wait for more than 30 s${waiting.length > 0 ? `: on ${hostsOf(waiting)}` : ''}`,
     'check the load of its hosts, their disks ("dmesg") and the network between them',
   );
@@ -370,7 +404,12 @@ function* findingsOnVersions({ members, record }: PoolObservation): Generator<Fi
     );
     if (older === undefined) continue;
     const what = `runs Ceph ${older.version.number}, and the plugin has ${offered?.number ?? ''}`;
-    yield note(`pool ${record.name}`, what, `docker openebs pool upgrade ${record.name}`);
+    yield note(
+      'replicated-old-version',
+      `pool ${record.name}`,
+      what,
+      command`docker openebs pool upgrade ${record.name}`,
+    );
     return;
   }
 }

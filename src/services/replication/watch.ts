@@ -8,6 +8,7 @@ import { NEARLY_FULL, type PoolView, viewOf } from './health.js';
 import type { MemberFile } from './member/member-file.js';
 import { COPIES, COPIES_FOR_WRITE, isOfNode, type PoolRecord } from './record.js';
 import type { PoolObservation } from './observation.js';
+import { advice, command } from '../../lib/remedy.js';
 
 /** The answer of `GET /v1/replicated-pool`. */
 export interface ReplicationMessage {
@@ -125,15 +126,24 @@ export class PoolWatch {
 /** @param observation of the cluster's pool */
 function findingsOnCopy(own: MemberFile, node: string, observation: PoolObservation | null): Finding[] {
   const { name } = own.pool;
-  const remove = `docker openebs pool rm --old-copy ${name}`;
+  const remove = command`docker openebs pool rm --old-copy ${name}`;
+  const repair = command`docker openebs pool repair ${name}`;
   if (!isOfNode(own, node))
-    return [wrong(`pool ${name}`, 'this host has the copy of the host from which it was cloned', remove)];
+    return [
+      wrong(
+        'replicated-old-copy',
+        `pool ${name}`,
+        'this host has the copy of the host from which it was cloned',
+        remove,
+      ),
+    ];
   if (observation === null)
     return [
       wrong(
+        'replicated-old-copy',
         `pool ${name}`,
         'this host has a copy of it, but its cluster has no record of it',
-        `if the records were lost, let all hosts of the pool join one cluster, and run "docker openebs pool repair ${name}". If the pool no longer needs this host: ${remove}`,
+        advice`if the records were lost, let all hosts of the pool join one cluster, and run "${repair}". If the pool no longer needs this host: ${remove}`,
       ),
     ];
   const { ceph, record } = observation;
@@ -141,6 +151,13 @@ function findingsOnCopy(own: MemberFile, node: string, observation: PoolObservat
   const isOld =
     record.fsid !== own.pool.fsid || (ceph !== null && !isJoining && osdOf(ceph, own)?.uuid !== own.osdUuid);
   return isOld
-    ? [wrong(`pool ${name}`, 'this host has an old copy, which no pool of its cluster uses', remove)]
+    ? [
+        wrong(
+          'replicated-old-copy',
+          `pool ${name}`,
+          'this host has an old copy, which no pool of its cluster uses',
+          remove,
+        ),
+      ]
     : [];
 }

@@ -4,10 +4,5 @@ export { plugin as snapshotsPlugin } from './plugin.js';
 export type { PlacedCopy, PrivateSnapshot, PrivateSnapshots } from './private-snapshots.js';
 export { describeExchange, PREPARED, type Rollbacks } from './rollbacks.js';
 export { type AttemptKey, attemptKey } from './routes.js';
-export {
-  checkScheduleOfMove,
-  checkScheduleOfNewVolume,
-  findLongHold,
-  type LongHold,
-} from './schedule-limits.js';
+export { checkScheduleOfMove, checkScheduleOfNewVolume, findLongHold } from './schedule-limits.js';
 export type { SnapshotService, UrgentSnapshot } from './snapshot-service.js';

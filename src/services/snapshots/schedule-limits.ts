@@ -17,6 +17,8 @@ import { runningController, runningUser } from './hosts.js';
 import { checkRoutineSpaceRoute, estimateRoute, flushRoute } from './routes.js';
 import type { ExtensionHost } from '../../volumes/extensions.js';
 import { snapshotFields } from './volume-fields.js';
+import { about, type Finding, wrong } from '../../lib/finding.js';
+import { advice, command, commandLineOf, type Remedy } from '../../lib/remedy.js';
 
 /** How long a scheduled snapshot may hold the writers of its volume. */
 export const MAX_HOLD_MS = 1000;
@@ -35,15 +37,15 @@ export function remedyForLongHold(volume: string, { isFragmented, isInstant }: S
   if (isFragmented !== true)
     return isInstant
       ? ''
-      : `The pool of ${volume} copies snapshots. To make them instant, run "${moveCommand(volume)}"`;
+      : `The pool of ${volume} copies snapshots. To make them instant, run "${commandLineOf(moveCommand(volume))}"`;
   return (
     `The data of ${volume} is fragmented. The plugin rewrites it in the background, if its pool has room for that: ` +
     'remove snapshots, or make the pool larger'
   );
 }
 
-function moveCommand(volume: string): string {
-  return `docker openebs volume move ${volume} --pool instant --restart`;
+function moveCommand(volume: string): Remedy {
+  return command`docker openebs volume move ${volume} --pool instant --restart`;
 }
 
 /** Returns about how long the copy for a snapshot holds the writers (hold-watch.ts); 0 if that is short. */
@@ -52,17 +54,15 @@ export function copyHoldMsOf(volume: VolumeRecord): number {
   return copyHold?.pool === replicaOf(volume).pool ? copyHold.ms : 0;
 }
 
-/** A warning about a schedule that nears its limit, or is beyond it. */
-export interface LongHold {
-  /** The names of the volumes that are copied, the slowest first. */
-  readonly volumes: readonly string[];
-  /** Completes a message that starts with "each scheduled backup". */
-  readonly what: string;
-  readonly todo: string;
-}
-
-/** Returns the warning if one snapshot of all these volumes nears the limit. It reads only their records. */
-export function findLongHold(all: readonly VolumeRecord[], maxHoldMs: number): LongHold | undefined {
+/**
+ * Returns the warning if one snapshot of all these volumes nears the limit. It reads only their records.
+ * @param run what the schedule makes
+ */
+export function findLongHold(
+  all: readonly VolumeRecord[],
+  maxHoldMs: number,
+  run: 'snapshot' | 'backup' = 'snapshot',
+): Finding | undefined {
   const copied = all.filter((volume) => copyHoldMsOf(volume) > 0);
   const holdMs = copied.reduce((sum, volume) => sum + copyHoldMsOf(volume), 0);
   const volumes = copied
@@ -73,11 +73,13 @@ export function findLongHold(all: readonly VolumeRecord[], maxHoldMs: number): L
   const seconds = (ms: number) =>
     `${String(ms < 10_000 ? Math.round(ms / 100) / 10 : Math.round(ms / 1000))} s`;
   const limit = `${holdMs > maxHoldMs ? 'which is beyond' : 'and will fail beyond'} the limit of ${seconds(maxHoldMs)}`;
-  return {
-    volumes,
-    what: `needs to hold writers for about ${seconds(holdMs)}, ${limit}: it copies ${few(volumes)}`,
-    todo: `make its snapshots instant: ${moveCommand(slowest)}`,
-  };
+  const finding = wrong(
+    'snapshot-slow',
+    `${volumes.length === 1 ? 'volume' : 'volumes'} ${few(volumes.toSorted())}`,
+    `each scheduled ${run} needs to hold writers for about ${seconds(holdMs)}, ${limit}: it copies ${few(volumes)}`,
+    advice`make its snapshots instant: ${moveCommand(slowest)}`,
+  );
+  return about({ volumes }, finding);
 }
 
 /**

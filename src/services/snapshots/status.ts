@@ -12,6 +12,7 @@ import {
   type StatusSources,
   wrong,
 } from '../../admin/status/finding.js';
+import { advice, command } from '../../lib/remedy.js';
 
 export const status: ServiceStatus = { read };
 
@@ -33,40 +34,41 @@ export function snapshotFindings(volumes: readonly VolumeMessage[]): Finding[] {
 }
 
 function* skippedSnapshotFindings(volumes: readonly VolumeMessage[]): Generator<Finding> {
-  for (const { name, status } of volumes)
-    if (status.skippedSnapshot !== undefined)
-      yield about(
-        { volumes: [name] },
-        wrong(
-          `volume ${name}`,
-          `its schedule skipped a snapshot ${status.skippedSnapshot}`,
-          `remove the cause, or end the schedule: docker openebs volume update ${name} -o snapshots=none`,
-          'its earlier snapshots stay, and the plugin retries at least once an hour',
-        ),
-      );
+  for (const { name, status } of volumes) {
+    if (status.skippedSnapshot === undefined) continue;
+    const end = command`docker openebs volume update ${name} -o snapshots=none`;
+    yield about(
+      { volumes: [name] },
+      wrong(
+        'snapshot-skipped',
+        `volume ${name}`,
+        `its schedule skipped a snapshot ${status.skippedSnapshot}`,
+        advice`remove the cause, or end the schedule: ${end}`,
+        'its earlier snapshots stay, and the plugin retries at least once an hour',
+      ),
+    );
+  }
 }
 
 /** The report of a skip has the same remedy. */
 function* longHoldFindings(volumes: readonly VolumeMessage[]): Generator<Finding> {
-  for (const { name, status } of volumes) {
-    const { longSnapshotHold: hold, skippedSnapshot } = status;
-    if (hold && skippedSnapshot === undefined)
-      yield about(
-        { volumes: [name] },
-        wrong(`volume ${name}`, `each scheduled snapshot ${hold.what}`, hold.todo),
-      );
-  }
+  for (const { status } of volumes)
+    if (status.longSnapshotHold && status.skippedSnapshot === undefined) yield status.longSnapshotHold;
 }
 
 function* snapshotDropFindings(volumes: readonly VolumeMessage[]): Generator<Finding> {
   for (const { name, status } of volumes)
-    for (const { snapshot, fromBytes, toBytes } of status.snapshotDrops ?? [])
-      yield note(
+    for (const { snapshot, fromBytes, toBytes } of status.snapshotDrops ?? []) {
+      const key = `${name}@${snapshot}`;
+      const remove = command`docker openebs snapshot rm ${key}`;
+      const finding = note(
+        'snapshot-kept',
         `volume ${name}`,
         `its files have shrunk from ${size(fromBytes)} to ${size(toBytes)}, so snapshot ${snapshot} does not expire`,
-        `to look at the former files: docker volume create -d openebs -o from=${name}@${snapshot} ${name}-before. ` +
-          `Only if nothing is missing: docker openebs snapshot rm ${name}@${snapshot}`,
+        advice`to look at the former files: docker volume create -d openebs -o from=${key} ${name}-before. Only if nothing is missing: ${remove}`,
       );
+      yield about({ key }, finding);
+    }
 }
 
 function countSnapshots(volumes: readonly VolumeMessage[]): number {

@@ -14,7 +14,7 @@ export const volumeExtension: VolumeExtension<SnapshotFields> = {
     const { snapshots, snapshotSchedule, snapshotSkip: skip } = snapshotFields.of(volume);
     const hold = snapshotSchedule === '' ? undefined : findLongHold([volume], MAX_HOLD_MS);
     return {
-      ...(hold && { longSnapshotHold: { what: hold.what, todo: hold.todo } }),
+      ...(hold && { longSnapshotHold: hold }),
       ...(skip && { skippedSnapshot: `at ${skip.at}: ${skip.reason}` }),
       ...(snapshots && {
         snapshots: snapshots.count,

@@ -1,3 +1,4 @@
+import type { Finding } from '../../lib/finding.js';
 import type { SnapshotSummary } from './volume-fields.js';
 
 declare module '../../volumes/requests/volume-service.js' {
@@ -8,7 +9,7 @@ declare module '../../volumes/requests/volume-service.js' {
     /** When and why its schedule has taken no snapshot; missing: it has taken the last one that was due. */
     readonly skippedSnapshot?: string;
     /** Missing unless its scheduled snapshots hold writers for nearly as long as they may, or longer. */
-    readonly longSnapshotHold?: { readonly what: string; readonly todo: string };
+    readonly longSnapshotHold?: Finding;
     /** Number of its snapshots. This and the next two are missing if it has none. */
     readonly snapshots?: number;
     /** Name of the snapshot that was taken last. */

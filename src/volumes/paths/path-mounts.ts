@@ -27,17 +27,8 @@ import { PATH_MOUNT_ID } from '../using/mount-counts.js';
 import { bindSourcesOf, isAboveMount, PathContainers, type StaleContainer } from './containers.js';
 import type { PathMount } from './list.js';
 import { revoke } from './revocation.js';
-
-/** What is wrong with a path, for `status`. */
-export interface PathProblem {
-  readonly project: string;
-  readonly volume: string;
-  /** Completes a message that starts with "project shop: ". */
-  readonly what: string;
-  readonly todo: string;
-  /** The containers that bind it cannot work. */
-  readonly isOutage: boolean;
-}
+import { notMounted, notRestarted, renamed } from './findings.js';
+import type { Finding } from '../../lib/finding.js';
 
 /** The keys of the queue besides the names of volumes, none of which has a space. */
 const [ALL_PATHS, ALL_CONTAINERS] = ['all paths', 'all containers'];
@@ -123,12 +114,12 @@ export class PathMounts {
   }
 
   /** Answers from memory. */
-  problems(): PathProblem[] {
+  problems(): Finding[] {
     const ofPaths = this.#deps.pathList.all().flatMap((mount) => {
       const failure = this.#failures.get(mount.volume);
       return [...(failure === undefined ? [] : [notMounted(mount, failure)]), ...renamed(mount)];
     });
-    return [...ofPaths, ...this.#stale.map(notRestarted)];
+    return [...ofPaths, ...this.#stale.map(({ mount, name }) => notRestarted(mount, name))];
   }
 
   /** Returns the names of the running containers that mount a parent of one of these directories. */
@@ -463,37 +454,4 @@ export class PathMounts {
 
 function overlap(one: PathMount, other: Pick<PathMount, 'path'>): boolean {
   return isWithin(one.path, other.path) || isWithin(other.path, one.path);
-}
-
-function notMounted({ path, project, volume }: PathMount, failure: string): PathProblem {
-  return {
-    project,
-    volume,
-    what: `${plain(path)} is empty and cannot be written, because volume ${volume} is not mounted there: ${failure}`,
-    todo: `remove the cause: the plugin then mounts it, and starts its containers. After you have restored the volume, run "docker openebs project protect ${project}"`,
-    isOutage: true,
-  };
-}
-
-function renamed({ path, project, renamedFrom, volume }: PathMount): PathProblem[] {
-  if (renamedFrom === undefined) return [];
-  return [
-    {
-      project,
-      volume,
-      what: `its directory ${plain(renamedFrom)} is now ${plain(path)}, so its containers would start without their data`,
-      todo: 'rename it back. Or start the project in its new directory, and run "docker openebs project protect" there',
-      isOutage: false,
-    },
-  ];
-}
-
-function notRestarted({ mount: { path, project, volume }, name }: StaleContainer): PathProblem {
-  return {
-    project,
-    volume,
-    what: `container ${name} does not see the files of ${plain(path)}, because it has started before volume ${volume} was mounted there`,
-    todo: `docker restart ${name}`,
-    isOutage: false,
-  };
 }

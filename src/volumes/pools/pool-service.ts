@@ -26,6 +26,7 @@ import type { CephPools, CephPoolView } from './ceph-pools.js';
 import { firstSizeOf } from './growth-plan.js';
 import type { PoolGrowth } from './pool-growth.js';
 import { rejectIfUsed } from './pool-usage.js';
+import { about, type Finding, wrong } from '../../lib/finding.js';
 
 export interface PoolServiceDeps {
   readonly node: string;
@@ -290,15 +291,19 @@ export class PoolService {
    * Says which pools of this host cannot be mounted, have lost their image, or are in memory. Each text has
    * its remedy.
    */
-  async problems(): Promise<string[]> {
+  async findings(): Promise<Finding[]> {
     const { mounts, paths } = this.#deps;
+    const unusable = (key: string, what: string) =>
+      about({ key }, wrong('pool-unusable', 'pools', what, 'fix the cause that is named above'));
     const ofSources = mounts.sources().map(async ({ pool }) => {
-      const error = await mounts.findMovedImage(pool).catch((reason: unknown) => AppError.from(reason));
-      return (error ?? mounts.failureOf(pool))?.message ?? [];
+      const moved = await mounts.findMovedImage(pool).catch((reason: unknown) => AppError.from(reason));
+      const error = moved ?? mounts.failureOf(pool);
+      return error ? unusable(`pool ${pool}`, error.message) : [];
     });
+    const inMemory = await findMemoryProblems(paths, await this.#names());
     return [
       ...(await Promise.all(ofSources)).flat(),
-      ...(await findMemoryProblems(paths, await this.#names())),
+      ...(inMemory.length > 0 ? [unusable('memory', inMemory.join('. Also, '))] : []),
     ];
   }
 

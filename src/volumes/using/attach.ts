@@ -245,7 +245,7 @@ function unavailableHostProblem(
     return `its data is on host ${where}, which was removed from the cluster: bring that host back, or remove the volume to give up its data`;
   return (
     `its data is on host ${where}, which has been unavailable for ${seconds(unavailableMs)}: bring that host back. ` +
-    adviseOnSilentHost(where, unavailableMs / 1000)
+    adviseOnSilentHost(where, unavailableMs / 1000).todo
   );
 }
 

@@ -3,10 +3,10 @@ import { AppError } from '../../../errors.js';
 import { few, quote } from '../../../lib/text.js';
 import { formatSchedule, periods, scheduleSyntax } from '../../../lib/time-schedule.js';
 import {
+  aboutPlace,
   type ExtensionReport,
   isBackedUpInPlace,
   type ProjectExtension,
-  type ProjectFinding,
   type ProjectRecord,
 } from '../../projects/front.js';
 import { describeLast, describeLoss, isOverdue } from '../backup-health.js';
@@ -22,6 +22,8 @@ import {
   wantedScheduleOf,
 } from './plan.js';
 import { knownSummary, type ProjectBackupSummary, type ProjectSummaries } from './summaries.js';
+import { about, type Finding, note, wrong } from '../../../lib/finding.js';
+import { advice, command, joinAdvice } from '../../../lib/remedy.js';
 
 export interface ExtensionDeps {
   readonly records: PlanRecords;
@@ -98,27 +100,36 @@ function reportOn({ records, summaries }: ExtensionDeps, project: ProjectRecord)
   };
 }
 
-function missingRepository(records: PlanRecords, { name, protection }: ProjectRecord): ProjectFinding[] {
+function missingRepository(records: PlanRecords, { name, protection }: ProjectRecord): Finding[] {
   if (protection === undefined || knownRepositoryNames(records).length > 0) return [];
   if (wantedScheduleOf(records, protection).size === 0) return [];
+  const add = command`docker openebs backup repo add NAME URL`;
+  const decline = command`docker openebs project protect ${name} -o backup=none`;
   return [
-    {
-      what: 'it has no backup: there is no repository, so its data and its snapshots are lost with their disk',
-      todo: `docker openebs backup repo add NAME URL. If it needs none, or has another backup: docker openebs project protect ${name} -o backup=none`,
-    },
+    wrong(
+      'backup-no-repository',
+      `project ${name}`,
+      'it has no backup: there is no repository, so its data and its snapshots are lost with their disk',
+      advice`${add}. If it needs none, or has another backup: ${decline}`,
+    ),
   ];
 }
 
 /** `backup=none` is the user's answer, so it is no gap. */
-function volumesWithoutSchedule(records: PlanRecords, { name, places }: ProjectRecord): ProjectFinding[] {
-  return places.flatMap(({ isLeftOut, kind, source }) => {
+function volumesWithoutSchedule(records: PlanRecords, { name, places }: ProjectRecord): Finding[] {
+  return places.flatMap(({ isLeftOut, key, kind, source }) => {
     const volume = kind === 'volume' && !isLeftOut ? records.readableVolume(source) : null;
     if (volume === null || backupFields.of(volume).backupSchedule === 'none') return [];
     if (backupPlanOf(volume, knownDefault(records)).schedule.size > 0) return [];
-    return {
-      what: `its other volumes have a backup schedule, but volume ${source} has none`,
-      todo: `docker openebs project protect ${name}. To leave it out: docker openebs volume update ${source} -o backup=none`,
-    };
+    const protect = command`docker openebs project protect ${name}`;
+    const decline = command`docker openebs volume update ${source} -o backup=none`;
+    const finding = wrong(
+      'backup-schedule-missing',
+      `project ${name}`,
+      `its other volumes have a backup schedule, but volume ${source} has none`,
+      advice`${protect}. To leave it out: ${decline}`,
+    );
+    return aboutPlace({ key }, finding);
   });
 }
 
@@ -127,15 +138,17 @@ function backupProblems(
   project: ProjectRecord,
   plan: BackupPlan,
   summary: ProjectBackupSummary,
-): ProjectFinding[] {
+): Finding[] {
   const { name, places, protection } = project;
   const { drops = [], failure, last } = summary;
-  const create = `docker openebs backup create --project ${name}`;
-  const shrunk = drops.map(({ isLarge, text }) => ({
-    what: text,
-    isNote: !isLarge,
-    todo: `check that its disk is mounted. If nothing is missing: docker openebs backup release --project ${name}`,
-  }));
+  const object = `project ${name}`;
+  const create = command`docker openebs backup create --project ${name}`;
+  const release = command`docker openebs backup release --project ${name}`;
+  const shrunk = drops.map((drop) => {
+    const todo = advice`check that its disk is mounted. If nothing is missing: ${release}`;
+    const finding = (drop.isLarge ? wrong : note)('backup-kept', object, drop.text, todo);
+    return about({ key: `backup ${String(drop.sequence)} of ${drop.name} of ${object}` }, finding);
+  });
   const volumes = volumeRecordsOf(records, places);
   const isReportedByVolume = volumes.some((volume) => {
     const own = summaryOf(volume);
@@ -143,30 +156,20 @@ function backupProblems(
   });
   const hasOwnData = protection !== undefined || places.some(isBackedUpInPlace);
   if (isReportedByVolume || !hasOwnData) return shrunk;
-  if (failure)
-    return [
-      {
-        what: `its backup failed at ${failure.at}: ${failure.reason}`,
-        todo: `remove the cause, then: ${create}`,
-      },
-      ...shrunk,
-    ];
+  if (failure) {
+    const what = `its backup failed at ${failure.at}: ${failure.reason}`;
+    return [wrong('backup-failed', object, what, advice`remove the cause, then: ${create}`), ...shrunk];
+  }
   const loss = describeLoss(summary, plan);
-  if (loss !== undefined)
-    return [
-      {
-        what: loss,
-        todo: `check that the disk of the repository is mounted, and who can delete there. Then: ${create}`,
-      },
-      ...shrunk,
-    ];
+  if (loss !== undefined) {
+    const todo = advice`check that the disk of the repository is mounted, and who can delete there. Then: ${create}`;
+    return [wrong('backup-lost', object, loss, todo), ...shrunk];
+  }
   const period = periods.find((one) => plan.schedule.has(one));
   if (period === undefined || !isOverdue(period, last?.at, startOf(records, plan), Date.now())) return shrunk;
   const what = `its ${period} backup is overdue: ${describeLast(last?.at, Date.now())}`;
-  return [
-    { what, todo: `check its host, and "docker openebs operation ls". To see why it fails: ${create}` },
-    ...shrunk,
-  ];
+  const todo = advice`check its host, and "docker openebs operation ls". To see why it fails: ${create}`;
+  return [wrong('backup-overdue', object, what, todo), ...shrunk];
 }
 
 /** The schedule of a protected project begins with the first repository. */
@@ -182,22 +185,24 @@ function rehearsalProblems(
   project: ProjectRecord,
   plan: BackupPlan,
   summary: ProjectBackupSummary,
-): ProjectFinding[] {
+): Finding[] {
   const { name } = project;
   const { last, rehearsal, rehearsalFailure: failure } = summary;
   const isDefault = project.protection !== undefined && rehearsesByDefault(project);
-  const verify = `docker openebs backup verify --project ${name}`;
-  if (failure)
-    return [
-      {
-        what: `its rehearsal failed at ${failure.at}: ${failure.reason}`,
-        todo: `remove the cause, then: ${verify}. To end its rehearsals: docker openebs project protect ${name} -o backup-verify=none`,
-        // Some projects can never run in a rehearsal, and nobody has asked for one.
-        isNote:
-          project.protection?.options['backup-verify'] === 'none' ||
-          (isDefault && (failure.lacksRoom === true || rehearsal === undefined)),
-      },
-    ];
+  const object = `project ${name}`;
+  const verify = command`docker openebs backup verify --project ${name}`;
+  if (failure) {
+    const end = command`docker openebs project protect ${name} -o backup-verify=none`;
+    const hasEnded = project.protection?.options['backup-verify'] === 'none';
+    // Some projects can never run in a rehearsal, and nobody has asked for one.
+    const isNote = hasEnded || (isDefault && (failure.lacksRoom === true || rehearsal === undefined));
+    const what = `its rehearsal failed at ${failure.at}: ${failure.reason}`;
+    const todo = joinAdvice([
+      advice`remove the cause, then: ${verify}`,
+      hasEnded ? '' : advice`To end its rehearsals: ${end}`,
+    ]);
+    return [(isNote ? note : wrong)('verification-failed', object, what, todo)];
+  }
   const { verification: period, verificationSince } = plan;
   if (
     period === null ||
@@ -206,10 +211,6 @@ function rehearsalProblems(
     !isOverdue(period, rehearsal?.at, verificationSince, Date.now())
   )
     return [];
-  return [
-    {
-      what: `its ${period} rehearsal is overdue: ${describeLast(rehearsal?.at, Date.now())}`,
-      todo: `to see why it fails: ${verify}`,
-    },
-  ];
+  const what = `its ${period} rehearsal is overdue: ${describeLast(rehearsal?.at, Date.now())}`;
+  return [wrong('verification-overdue', object, what, advice`to see why it fails: ${verify}`)];
 }

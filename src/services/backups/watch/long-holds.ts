@@ -5,14 +5,15 @@
 import type { VolumeRecord } from '../../../cluster/state/records.js';
 import { type Ctx, withDeadline } from '../../../context.js';
 import { isControlledBy } from '../../../volumes/records/volume.js';
-import { findLongHold, type LongHold } from '../../snapshots/front.js';
+import { findLongHold } from '../../snapshots/front.js';
 import type { BackupDeps } from '../deps.js';
 import { volumePlanOf } from '../making/due.js';
 import { findLabeledAmong } from '../making/labeled-containers.js';
+import type { Finding } from '../../../lib/finding.js';
 
 const ENGINE_MS = 5000;
 
-export async function findLongHolds(ctx: Ctx, deps: BackupDeps): Promise<LongHold[]> {
+export async function findLongHolds(ctx: Ctx, deps: BackupDeps): Promise<Finding[]> {
   const { maxHoldMs, node, projects, records } = deps;
   const scheduled = records
     .volumes()
@@ -26,14 +27,19 @@ export async function findLongHolds(ctx: Ctx, deps: BackupDeps): Promise<LongHol
           .map(({ source }) => [source, project] as const),
       ),
   );
-  const holds: LongHold[] = [];
+  const holds: Finding[] = [];
   // One snapshot takes all volumes of a project.
   for (const volumes of Map.groupBy(scheduled, ({ name }) => projectOf.get(name) ?? name).values()) {
     if (findLongHold(volumes, maxHoldMs) === undefined) continue;
     const held: VolumeRecord[] = [];
     for (const volume of volumes) if (!(await isStoppedForBackup(ctx, deps, volume))) held.push(volume);
-    const hold = findLongHold(held, maxHoldMs);
-    if (hold) holds.push(hold);
+    const hold = findLongHold(held, maxHoldMs, 'backup');
+    if (hold)
+      holds.push({
+        ...hold,
+        code: 'backup-slow',
+        todo: `${hold.todo}. Or raise the setting BACKUP_MAX_HOLD`,
+      });
   }
   return holds;
 }

@@ -3,7 +3,7 @@ import type { Run } from '../../../cli/command.js';
 import { facts, table } from '../../../cli/output/table.js';
 import { few } from '../../../lib/text.js';
 import type { ProjectInspection } from '../inspection.js';
-import { describePlace, type ProjectFinding, gapOf } from '../places/place.js';
+import { describePlace, gapOf } from '../places/place.js';
 import type { Place } from '../model/place.js';
 import { openProject } from './open-project.js';
 import { describeOriginals, findOriginals, notesOnOriginals } from './originals.js';
@@ -12,6 +12,7 @@ import type { Protection } from '../model/state.js';
 import { CHANGE_TIMEOUT_MS } from './snapshots.js';
 import type { inspectedProjectJson } from './json.js';
 import type { JsonOf } from '../../../cli/json/shape.js';
+import type { Finding } from '../../../lib/finding.js';
 
 export const inspectProject: Run<unknown, JsonOf<typeof inspectedProjectJson>> = async (
   { names: [project = ''] },
@@ -56,10 +57,10 @@ export function describeProject(inspection: ProjectInspection): string {
 export function notesOnProject({ gaps, name, notes, problems, protection }: ProjectInspection): string[] {
   const linesOf =
     (label: string) =>
-    ({ todo, what }: ProjectFinding) => [`${label}: ${what}`, `  to do: ${todo}`];
+    ({ todo, what }: Finding) => [`${label}: ${what}`, `  to do: ${todo}`];
   return [
     ...gaps.flatMap(linesOf('gap')),
-    ...problems.flatMap((one) => linesOf(one.isNote ? 'note' : 'problem')(one)),
+    ...problems.flatMap((one) => linesOf(one.level === 'note' ? 'note' : 'problem')(one)),
     ...notes.map((note) => `note: ${note}`),
     ...(protection === null
       ? [

@@ -21,7 +21,6 @@ import type { SavedImage } from '../../../docker/saved-container.js';
 import type { ProjectInspection } from '../inspection.js';
 import type { Place } from '../model/place.js';
 import type { Protection } from '../model/state.js';
-import type { ProjectFinding } from '../places/place.js';
 import type {
   FileView,
   ProjectSnapshotView,
@@ -31,6 +30,8 @@ import type {
 } from '../project-requests.js';
 import type { OriginalView } from '../protection/originals.js';
 import type { ProtectionPlan } from '../protection/planner.js';
+import type { Finding } from '../../../lib/finding.js';
+import { findingJson } from '../../../cli/json/common.js';
 
 export const projectRowJson = extended(applicationJson, { project: string });
 
@@ -140,9 +141,7 @@ const protection = named<ShownProtection>('protection', {
   directory: maybe(string),
 });
 
-const findings = list(
-  object<ProjectFinding>({ what: message, todo: message, isOutage: maybe(boolean), isNote: maybe(boolean) }),
-);
+const findings = list(extended<Finding, { isNote?: boolean }>(findingJson, { isNote: maybe(boolean) }));
 
 const project = named<ProjectInspection>('project', {
   name: string,

@@ -1,23 +1,26 @@
 /** Says what has failed in a project, and what to do. */
 import { few } from '../../../lib/text.js';
 import type { FailedContainer, ProjectFailure } from '../model/failure.js';
-import type { ProjectFinding } from '../places/place.js';
-import { rollbackCommand } from '../rollback/command.js';
 
-export function describeFailure(project: string, { containers, update }: ProjectFailure): ProjectFinding[] {
+import { rollbackRemedy } from '../rollback/command.js';
+import { about, type Finding, wrong } from '../../../lib/finding.js';
+import { advice, command, joinAdvice } from '../../../lib/remedy.js';
+
+export function describeFailure(project: string, { containers, update }: ProjectFailure): Finding[] {
   const [first] = containers;
   if (first === undefined) return [];
   const { fault, name } = first;
   const isStopped = fault === 'exited' || fault === 'cannot start';
-  const advice = [
+  const start = command`docker start ${name}`;
+  const giveUp = command`docker ${isStopped ? 'rm' : 'stop'} ${name}`;
+  const todo = joinAdvice([
     `to see why, run "docker ${fault === 'cannot start' ? 'start' : 'logs'} ${name}"`,
-    update && `To undo its last update, run "${rollbackCommand({ project, snapshot: update })}"`,
-    fault === 'exited' && !update && `To start it again, run "docker start ${name}"`,
-    `If you do not need the container, run "docker ${isStopped ? 'rm' : 'stop'} ${name}"`,
-  ];
-  // A notification knows a problem by its first clause, so that must not change with the containers.
+    update ? advice`To undo its last update, run "${rollbackRemedy({ project, snapshot: update })}"` : '',
+    fault === 'exited' && !update ? advice`To start it again, run "${start}"` : '',
+    advice`If you do not need the container, run "${giveUp}"`,
+  ]);
   const what = `it does not work: ${few(containers.map(describeContainer))}`;
-  return [{ what, todo: advice.filter(Boolean).join('. '), isOutage: true }];
+  return [about({ isOutage: true }, wrong('project-down', `project ${project}`, what, todo))];
 }
 
 function describeContainer({ exitCode, fault, name }: FailedContainer): string {

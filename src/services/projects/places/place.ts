@@ -2,7 +2,8 @@
  * The places where a project keeps data, and what protects each. The command uses this module too, so it
  * imports nothing of the plugin.
  */
-import { forShell } from '../../../lib/text.js';
+import { about, type Finding, wrong } from '../../../lib/finding.js';
+import { advice, command } from '../../../lib/remedy.js';
 import type { Place } from '../model/place.js';
 
 /** True if a backup reads the place as it is, without a snapshot. */
@@ -34,49 +35,54 @@ export function describePlace({ key, kind, source }: Place): string {
   return key === source ? `volume ${source}` : `the anonymous volume of ${key}`;
 }
 
-/** A gap, or another problem of a project. */
-export interface ProjectFinding {
-  /** Completes a message that starts with "project shop: ". */
-  readonly what: string;
-  readonly todo: string;
-  /** The project does not work. Otherwise it is only at risk. */
-  readonly isOutage?: boolean;
-  /** It only informs. */
-  readonly isNote?: boolean;
+/** Returns a finding about one place of a project. */
+export function aboutPlace({ key }: Pick<Place, 'key'>, finding: Finding): Finding {
+  return about({ key: `${key} of ${finding.key}` }, finding);
 }
 
 /** Returns what keeps a backup from bringing this place back; null if nothing does. */
-export function gapOf(project: string, place: Place): ProjectFinding | null {
-  const { database, isLeftOut, key, kind, reason = '', stopsForBackup } = place;
-  const protect = `docker openebs project protect ${project}`;
-  const accept = `To leave it out: ${protect} --exclude ${forShell(key)}`;
+export function gapOf(project: string, place: Place): Finding | null {
+  const gap = place.isLeftOut ? null : describeGap(project, place);
+  return gap && aboutPlace(place, gap);
+}
+
+function describeGap(project: string, place: Place): Finding | null {
+  const { database, key, kind, reason = '', stopsForBackup } = place;
+  const object = `project ${project}`;
+  const protect = (...options: string[]) => command`docker openebs project protect ${project} ${options}`;
+  const accept = advice`To leave it out: ${protect('--exclude', key)}`;
   const name = describePlace(place);
-  if (isLeftOut) return null;
+  const missing = `no backup has ${name}, because ${reason}`;
   if (kind === 'foreign volume')
-    return { what: `no backup has ${name}, because ${reason}`, todo: `back it up in another way. ${accept}` };
+    return wrong('gap-not-backed-up', object, missing, advice`back it up in another way. ${accept}`);
   if (kind === 'missing file')
-    return {
-      what: `no backup has ${name}, because ${reason}`,
-      todo: `put it on the host of the project. ${accept}`,
-    };
+    return wrong('gap-not-backed-up', object, missing, advice`put it on the host of the project. ${accept}`);
   if (kind === 'untrusted path')
-    return {
-      what: `no backup has ${name}, because ${reason}`,
-      todo: `if you have named it yourself, accept it: ${protect} --keep ${forShell(key)}. ${accept}`,
-    };
+    return wrong(
+      'gap-untrusted-path',
+      object,
+      missing,
+      advice`if you have named it yourself, accept it: ${protect('--keep', key)}. ${accept}`,
+    );
   if (kind === 'unparsed file')
-    return {
-      what: `the plugin does not parse ${name}, because ${reason}, so backups may lack the files that it names`,
-      todo: `check the file, which a container may have written: correct or delete it, and run "docker openebs project inspect ${project}"`,
-    };
+    return wrong(
+      'gap-unparsed-file',
+      object,
+      `the plugin does not parse ${name}, because ${reason}, so backups may lack the files that it names`,
+      `check the file, which a container may have written: correct or delete it, and run "docker openebs project inspect ${project}"`,
+    );
   if (kind === 'shell variable')
-    return {
-      what: `only a shell has set ${name}, so "docker compose up" would not get it after a restore`,
-      todo: `add it to the env file of the project, usually .env. ${accept}`,
-    };
+    return wrong(
+      'gap-not-backed-up',
+      object,
+      `only a shell has set ${name}, so "docker compose up" would not get it after a restore`,
+      advice`add it to the env file of the project, usually .env. ${accept}`,
+    );
   if (database === undefined || stopsForBackup || !isBackedUpInPlace(place)) return null;
-  return {
-    what: `backups read the database in ${name} while it runs, so its copy may be unusable`,
-    todo: `turn it into a volume, or let backups stop it: ${protect}`,
-  };
+  return wrong(
+    'gap-running-database',
+    object,
+    `backups read the database in ${name} while it runs, so its copy may be unusable`,
+    advice`turn it into a volume, or let backups stop it: ${protect()}`,
+  );
 }

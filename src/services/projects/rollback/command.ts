@@ -1,3 +1,5 @@
+import { command, commandLineOf, type Remedy } from '../../../lib/remedy.js';
+
 /** A rollback as users type it. */
 export interface RollbackChoice {
   readonly project: string;
@@ -8,8 +10,13 @@ export interface RollbackChoice {
   readonly dataOnly?: boolean | undefined;
 }
 
-/** Returns the command for advice. Without its option, a repeated rollback would take the other half too. */
-export function rollbackCommand({ project, snapshot, keepData, dataOnly }: RollbackChoice): string {
-  const options = `${keepData ? ' --keep-data' : ''}${dataOnly ? ' --data-only' : ''}`;
-  return `docker openebs snapshot rollback -p ${project} --at ${snapshot}${options}`;
+/** Without its option, a repeated rollback would take the other half too. */
+export function rollbackRemedy({ project, snapshot, keepData, dataOnly }: RollbackChoice): Remedy {
+  const options = [...(keepData ? ['--keep-data'] : []), ...(dataOnly ? ['--data-only'] : [])];
+  return command`docker openebs snapshot rollback -p ${project} --at ${snapshot} ${options}`;
+}
+
+/** Returns the command for a message. */
+export function rollbackCommand(choice: RollbackChoice): string {
+  return commandLineOf(rollbackRemedy(choice));
 }

@@ -8,15 +8,17 @@ import type { ProjectDeps } from '../deps.js';
 import type { SavedVolume } from '../model/definition.js';
 import type { Manifest } from '../model/manifest.js';
 import { isProjectName } from '../model/name.js';
-import type { ProjectProblem, Usability } from '../project-requests.js';
+import type { Usability } from '../project-requests.js';
 import { defaultSnapshot } from '../rollback/target.js';
 import type { Outline } from '../store.js';
 import { openUpdate } from './history.js';
 import { UsabilityCheck } from './usability.js';
+import { about, type Finding, note, wrong } from '../../../lib/finding.js';
+import { advice, type AdvicePart, command, joinAdvice } from '../../../lib/remedy.js';
 
 /** The problems of one project, and what they depend on. */
 interface Found {
-  readonly problems: readonly ProjectProblem[];
+  readonly problems: readonly Finding[];
   /** The volumes of the snapshots that were checked. */
   readonly volumes: readonly SavedVolume[];
   /** They depend on more, such as a host that did not answer. */
@@ -59,7 +61,7 @@ export class ProjectProblems {
   }
 
   /** Returns those of all projects of this host. */
-  async all(ctx: Ctx): Promise<ProjectProblem[]> {
+  async all(ctx: Ctx): Promise<Finding[]> {
     const check = new UsabilityCheck(ctx, this.#deps, CHECK_MS);
     const reads = (await this.#projects()).map((one) => this.#of(check, one, MAX_AGE_MS.request));
     return (await Promise.all(reads)).flat();
@@ -124,34 +126,40 @@ async function problemsOf(deps: ProjectDeps, check: UsabilityCheck, project: str
   const checked = await Promise.all(reliedOn.map(async (one) => [one, await check.of(one)] as const));
   // A failover leaves the snapshots here. Nothing that a user does on the new host would end their problem.
   const isHere = (await store.findState(project).catch(() => true)) !== null;
-  const ofFiles = damaged.map((name): ProjectProblem => ({
-    project,
-    kind: 'snapshot',
-    what: `snapshot ${name} cannot be used: its file in /var/lib/openebs/projects/${project} is damaged`,
-    todo: `to list the other snapshots: docker openebs snapshot ls -p ${project}`,
-  }));
+  const ofFiles = damaged.map((name) =>
+    aboutSnapshot(
+      project,
+      name,
+      `snapshot ${name} cannot be used: its file in /var/lib/openebs/projects/${project} is damaged`,
+      `to list the other snapshots: docker openebs snapshot ls -p ${project}`,
+    ),
+  );
+  
   return {
     problems: [
       ...updateProblems(isHere ? await read(openUpdate(snapshots, Date.now())) : null),
       ...checked.flatMap(([manifest, usability]) => snapshotProblems(manifest, usability)),
       ...ofFiles,
-    ],
+    ].map((finding) => about({ application: project }, finding)),
     volumes: reliedOn.flatMap(({ volumes }) => volumes),
     isVolatile: checked.some(([, { usable }]) => usable !== 'yes'),
   };
 }
 
-function updateProblems(last: Manifest | null): ProjectProblem[] {
+function updateProblems(last: Manifest | null): Finding[] {
   if (last?.update?.failure === undefined) return [];
   const { createdAt, project, update } = last;
   const what = `the update of ${few(update.services)} at ${createdAt} has no snapshot of its data: ${last.update.failure}`;
-  const todo =
-    `if the project works, accept it as it is: docker openebs snapshot create -p ${project}. ` +
-    `Otherwise, see how far you can go back: docker openebs snapshot ls -p ${project}`;
-  return [{ project, kind: 'update', what, todo }];
+  const accept = command`docker openebs snapshot create -p ${project}`;
+  const todo = advice`if the project works, accept it as it is: ${accept}. Otherwise, see how far you can go back: docker openebs snapshot ls -p ${project}`;
+  return [wrong('update-without-snapshot', `project ${project}`, what, todo)];
 }
 
-function snapshotProblems(manifest: Manifest, usability: Usability): ProjectProblem[] {
+function aboutSnapshot(project: string, name: string, what: string, todo: AdvicePart): Finding {
+  return about({ key: `${project}@${name}` }, note('snapshot-unusable', `project ${project}`, what, todo));
+}
+
+function snapshotProblems(manifest: Manifest, usability: Usability): Finding[] {
   const { kind, name, project } = manifest;
   const { intactParts, blockers, usable, warnings } = usability;
   // Other findings report a host or a pool that does not answer.
@@ -164,7 +172,8 @@ function snapshotProblems(manifest: Manifest, usability: Usability): ProjectProb
     usable === 'no'
       ? `${which} cannot be used: ${[...blockers, ...warnings].join('; ')}`
       : `${which} is at risk: ${warnings.join('; ')}`;
-  const removal = `If you no longer need its data, delete it: docker openebs snapshot rm -p ${project} ${name}`;
-  const todo = usable === 'no' ? [describeDataRecovery(intactParts), removal].filter(Boolean).join('. ') : '';
-  return [{ project, kind: 'snapshot', what, todo }];
+  const remove = command`docker openebs snapshot rm -p ${project} ${name}`;
+  const removal = advice`If you no longer need its data, delete it: ${remove}`;
+  const todo = usable === 'no' ? joinAdvice([describeDataRecovery(intactParts), removal]) : '';
+  return [aboutSnapshot(project, name, what, todo)];
 }

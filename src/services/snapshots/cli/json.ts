@@ -1,5 +1,5 @@
 /** The JSON of the commands for the snapshots of volumes. */
-import { adviceJson, operationJson } from '../../../cli/json/common.js';
+import { findingJson, operationJson } from '../../../cli/json/common.js';
 import {
   boolean,
   byOption,
@@ -25,7 +25,7 @@ export const volumeStatusJson: Fields<VolumeStatus> = {
   lastSnapshot: maybe(string),
   lastSnapshotAt: maybe(string),
   skippedSnapshot: maybe(message),
-  longSnapshotHold: maybe(adviceJson),
+  longSnapshotHold: maybe(findingJson),
   snapshotDrops: maybe(list(object({ snapshot: string, fromBytes: number, toBytes: number }))),
 };
 

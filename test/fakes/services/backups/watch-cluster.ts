@@ -24,7 +24,7 @@ import {
   type VerificationRequest,
   Verifications,
 } from '../../../../src/services/backups/watch/verification.js';
-import { backupFindings } from '../../../../src/services/backups/status.js';
+import { backupFindings } from '../../../../src/services/backups/findings.js';
 import type { Ctx } from '../../../../src/context.js';
 import type { OperationKind } from '../../../../src/operations/operation.js';
 import type { BuiltSnapshots } from '../../../../src/services/snapshots/build.js';

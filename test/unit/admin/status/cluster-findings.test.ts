@@ -356,7 +356,9 @@ const verboseTextOf = (status: Status) => textOf(status, problemsOf(status), Dat
 describe('the text of the status', () => {
   it('gets no line from the text of an image, nor does a notification', () => {
     const outputsFor = (path: string) => {
-      const problems = problemsOf(well, [about({ application: path }, wrong(path, path, path, path))]);
+      const problems = problemsOf(well, [
+        about({ application: path }, wrong('task-failed', path, path, path, path)),
+      ]);
       const [alert] = observationOf(problems, 'a', true).alerts;
       return [textOf(well, problems), alert!.text, alert!.title];
     };
@@ -427,7 +429,7 @@ describe('the problems', () => {
   const applications = [application('shop', 'ID-A', 'db'), application('wiki', 'ID-B', 'web')];
   const standbyLost = about(
     { application: 'shop', causedBy: ['b'] },
-    wrong('project shop', 'has no standby', 'wait'),
+    wrong('task-failed', 'project shop', 'has no standby', 'wait'),
   );
   const statusWith = (b: Partial<NodeMessage>, stoppedSecondsAgo?: number): Status => ({
     ...withNodes(node('ID-A', 'a'), node('ID-B', 'b', b)),
@@ -468,9 +470,9 @@ describe('the problems', () => {
 
   it('put an outage before a risk, and that before the rest', () => {
     const findings = [
-      wrong('other', 'fails', ''),
-      about({ volumes: ['db'] }, wrong('risk', 'fails', '')),
-      about({ volumes: ['web'], isOutage: true }, wrong('outage', 'fails', '')),
+      wrong('task-failed', 'other', 'fails', ''),
+      about({ volumes: ['db'] }, wrong('task-failed', 'risk', 'fails', '')),
+      about({ volumes: ['web'], isOutage: true }, wrong('task-failed', 'outage', 'fails', '')),
     ];
     const problems = problemsOf({ ...statusWith({}), parts: [{ findings }] });
     expect(problems.map((one) => `${one.object}: ${leadOf(one)}`)).toEqual([

@@ -16,7 +16,7 @@ import { ctx } from '../../../fakes/volume-host.js';
 import { stub } from '../../../support/stub.js';
 
 const problem = (object: string, what: string, more: Partial<Problem> = {}): Problem => ({
-  ...wrong(object, what, 'fix it'),
+  ...wrong('task-failed', object, what, 'fix it'),
   down: [],
   atRisk: [],
   consequences: [] as Finding[],

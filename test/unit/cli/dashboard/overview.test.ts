@@ -10,6 +10,7 @@ import type { ListedContainer } from '../../../../src/docker/containers.js';
 import { keepRecent } from '../../../../src/lib/shared-calls.js';
 import { fullText } from '../../../../src/volumes/space/volume-use.js';
 import { aliveNode } from '../../../support/messages.js';
+import { command } from '../../../../src/lib/remedy.js';
 
 interface Cluster {
   /** By node: `a` is web1, and `b` is web2. */
@@ -114,10 +115,13 @@ it('offers the button whose command a problem names', async () => {
   ] as const;
   const service = serviceWith(
     { layout: { actions } },
-    about({ volumes: ['db'] }, wrong('volume db', 'is not saved', 'docker openebs save db')),
+    about(
+      { volumes: ['db'] },
+      wrong('backup-failed', 'volume db', 'is not saved', command`docker openebs save db`),
+    ),
     about(
       { application: 'shop' },
-      wrong('project shop', 'is not saved', 'docker openebs save --project shop'),
+      wrong('backup-failed', 'project shop', 'is not saved', command`docker openebs save --project shop`),
     ),
   );
   const error = fullText('space', { name: 'db', pool: 'default', sizeBytes: 1024 }, 1);
@@ -148,7 +152,7 @@ it('joins what the services say, and reuses their slow answers', async () => {
                 : [],
           }),
       },
-      note(title, 'works'),
+      note('repaired', title, 'works'),
     );
   const asked: string[] = [];
   const read = readerOf({ containers: { a: running } }, [serviceOf('One'), serviceOf('Two')], asked);

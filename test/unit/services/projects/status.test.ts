@@ -4,13 +4,13 @@ import type { NodeMessage, OperationMessage } from '../../../../src/admin/messag
 import { adminClientOf } from '../../../../src/admin/client.js';
 import type { Documents } from '../../../../src/admin/status/finding.js';
 import { status } from '../../../../src/services/projects/status.js';
-import type { ProjectProblem } from '../../../../src/services/projects/project-requests.js';
+import { type Finding, note, wrong } from '../../../../src/lib/finding.js';
 import type { ProjectReport } from '../../../../src/services/projects/reports.js';
 import { stub } from '../../../support/stub.js';
 
 async function findings(
   operations: OperationMessage[],
-  problems: readonly ProjectProblem[] = [],
+  problems: readonly Finding[] = [],
   projects: readonly ProjectReport[] = [],
 ): Promise<string[]> {
   const health = stub<Documents['health']>({ node: 'a' });
@@ -64,8 +64,8 @@ it('names a host whose retirement has ended, until it has left', async () => {
 
 it('reports an update without a snapshot as a problem, and an unusable snapshot as a note', async () => {
   const problems = [
-    { project: 'shop', kind: 'update', what: 'its update has no snapshot', todo: '' },
-    { project: 'wiki', kind: 'snapshot', what: 'its snapshot cannot be used', todo: '' },
+wrong('update-without-snapshot', 'project shop', 'its update has no snapshot', ''),
+note('snapshot-unusable', 'project wiki', 'its snapshot cannot be used'),
   ] as const;
   expect(await findings([], problems)).toEqual([
     'wrong project shop: its update has no snapshot',
@@ -79,11 +79,11 @@ it('takes the two copies of a project for no problem while it moves', async () =
       name,
       host,
       realHost: undefined,
-      problems: [{ what: problem, todo: '' }],
+      problems: [wrong('project-down', `project ${name}`, problem, '')],
       gaps: [],
       ...more,
     });
-  const gaps = [{ what: 'no backup has its file', todo: '' }];
+  const gaps = [wrong('gap-not-backed-up', 'project', 'no backup has its file', '')];
   const projects = [
     reportOn('shop', 'web1', 'it is a stray copy', { realHost: 'web2' }),
     reportOn('shop', 'web2', 'it does not work', { gaps }),

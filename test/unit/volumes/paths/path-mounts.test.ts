@@ -87,7 +87,7 @@ describe('the mount', () => {
   it('hides no files, and is reported until they are gone', async () => {
     host.plane.world.directories.set(PATH, 'new');
     await afterChecks(problems, [expect.stringContaining(`${PATH} has files`)]);
-    expect(plugin.pathMounts.problems()).toMatchObject([{ project: 'shop', isOutage: true }]);
+    expect(plugin.pathMounts.problems()).toMatchObject([{ application: 'shop', isOutage: true }]);
     host.plane.world.directories.set(PATH, '');
     await afterChecks(() => [boundPaths(), problems()], [[PATH], []]);
   });

@@ -155,8 +155,8 @@ describe('without the option backup-verify', () => {
       stub({}),
     );
     expect(schedules.dueRun('shop') !== null).toBe(isDue);
-    expect(createProjectExtension(deps).reportOn!(project).problems.map(({ isNote }) => isNote)).toEqual(
-      areNotes,
-    );
+    expect(
+      createProjectExtension(deps).reportOn!(project).problems.map(({ level }) => level === 'note'),
+    ).toEqual(areNotes);
   });
 });

@@ -12,7 +12,7 @@ import {
 } from '../../../../../src/services/backups/format.js';
 import { NoRoomError, RepositoryError } from '../../../../../src/services/backups/restic/restic.js';
 import { Notifications } from '../../../../../src/cluster/notifications/notifications.js';
-import { backupFindings } from '../../../../../src/services/backups/status.js';
+import { backupFindings } from '../../../../../src/services/backups/findings.js';
 import { UntrustedLinkError } from '../../../../../src/dataplane/user-files/open-path.js';
 import { reserveOf } from '../../../../../src/dataplane/pools/pool-space.js';
 import type { FailPoint } from '../../../../../src/lib/fail-points.js';

@@ -3,7 +3,8 @@
  * without the data.
  */
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { backupFindings, backupsLine } from '../../../../../src/services/backups/status.js';
+import { backupFindings } from '../../../../../src/services/backups/findings.js';
+import { backupsLine } from '../../../../../src/services/backups/status.js';
 import type { EventStreamStats } from '../../../../../src/docker/event-stream.js';
 import { createMetrics } from '../../../../../src/registrator/metrics.js';
 import { backupHealthOfAll } from '../../../../../src/services/backups/backup-health.js';

@@ -1,0 +1,28 @@
+import type { CodeList } from '../../lib/finding-codes.js';
+
+declare module '../../lib/finding-codes.js' {
+  interface CodeLists {
+    readonly failover: typeof codes;
+  }
+}
+
+export const codes = {
+  'failover-unready': {
+    means: 'a project could not fail over',
+    command: 'project protect PROJECT -o failover=false',
+  },
+  'failover-not-automatic': {
+    means: 'its host is down, and it does not fail over',
+    command: 'project failover PROJECT',
+  },
+  'failover-at-risk': {
+    means: 'its standby has other files or networks',
+    noCommand: 'make both hosts equal',
+  },
+  'failover-running': { means: 'a project is failing over', noCommand: 'wait: the plugin retries' },
+  'failover-failed': {
+    means: 'it does not start after a failover',
+    noCommand: 'fix the cause that it names',
+  },
+  'standby-preparing': { informs: 'a standby is being prepared' },
+} as const satisfies CodeList;

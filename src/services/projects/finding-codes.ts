@@ -1,0 +1,51 @@
+import type { CodeList } from '../../lib/finding-codes.js';
+
+declare module '../../lib/finding-codes.js' {
+  interface CodeLists {
+    readonly projects: typeof codes;
+  }
+}
+
+export const codes = {
+  'project-down': {
+    means: 'a protected project does not work',
+    command: 'snapshot rollback -p PROJECT --at NAME',
+  },
+  'project-paths-changed': { means: 'a path leads to another place now', command: 'project accept PROJECT' },
+  'project-stray-copy': {
+    means: 'a second host has its containers',
+    command: 'docker compose -p PROJECT down',
+  },
+  'project-protection-lost': {
+    means: 'it is not protected on its new host',
+    command: 'project protect PROJECT',
+  },
+  'update-without-snapshot': {
+    means: 'an update has no snapshot of its data',
+    command: 'snapshot create -p PROJECT',
+  },
+  'snapshot-unusable': {
+    means: 'a rollback could not use a snapshot',
+    command: 'snapshot rm -p PROJECT NAME',
+  },
+  'gap-replaced-volume': {
+    means: 'data is no longer in an openebs volume',
+    command: 'project protect PROJECT',
+  },
+  'gap-running-database': { means: 'backups read a running database', command: 'project protect PROJECT' },
+  'gap-borrowed-volume': {
+    means: "it writes to another project's volume",
+    command: 'volume update NAME -o backup=daily:7',
+  },
+  'gap-untrusted-path': {
+    means: 'root has not accepted a path',
+    command: 'project protect PROJECT --keep PATH',
+  },
+  'gap-not-backed-up': {
+    means: 'no backup has a volume, file or variable',
+    command: 'project protect PROJECT --exclude NAME',
+  },
+  'gap-unparsed-file': { means: 'a Compose file cannot be parsed', noCommand: 'correct or delete the file' },
+  'retirement-unfinished': { means: 'a host has not finished leaving', command: 'cluster leave' },
+  'project-operation': { informs: 'an operation of a project runs, or has failed' },
+} as const satisfies CodeList;
