@@ -51,7 +51,8 @@ export const coreCodes = {
   'path-renamed': { means: 'a project directory was renamed', noCommand: 'rename it back' },
 
   'volume-failed': { means: 'a volume has an error', noCommand: 'fix the cause that it names' },
-  'volume-nearly-full': { means: 'a volume is nearly full', command: 'volume update NAME -o autogrow=disk' },
+  'volume-full': { means: 'a volume is full', command: 'volume resize NAME SIZE' },
+'volume-nearly-full': { means: 'a volume is nearly full', command: 'volume update NAME -o autogrow=disk' },
   'volume-out-of-files': { means: 'a volume is running out of inodes', command: 'volume resize NAME SIZE' },
   'orphaned-item': { means: 'data belongs to no volume', noCommand: 'copy what you need, then delete it' },
   'pool-unusable': { means: 'a pool is not mounted, or in memory', noCommand: 'connect or mount its disk' },

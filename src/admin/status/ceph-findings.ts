@@ -115,5 +115,5 @@ function* spaceFindings(pool: CephPoolView): Generator<Finding> {
     `${MORE_SPACE}, or delete snapshots and the volumes in the trash`,
     'when it is full, all writes to its volumes wait, and you cannot delete the snapshots of mounted volumes',
   );
-  yield about({ pool: pool.name }, finding);
+  yield about({ key: `free space of ${finding.key}`, pool: pool.name }, finding);
 }

@@ -5,6 +5,7 @@ import { count, few } from '../../lib/text.js';
 import { namesOfNodes } from '../host-names.js';
 import { size } from '../../lib/size.js';
 import { about, type Documents, type Finding, note, wrong } from './finding.js';
+import { advice, command } from '../../lib/remedy.js';
 
 /**
  * True if the finding about an unavailable or removed host, or its full pool, already explains the problem of
@@ -35,10 +36,13 @@ export function* volumeFindings(documents: Documents): Generator<Finding> {
       isOutage: state === 'lost',
       causedBy: node === '' ? [] : [nameOf(node)],
     };
-    if (error !== '')
-      yield about(scope, wrong('volume-failed', `volume ${name}`, `${state}${where}: ${error}`, details));
+    const [object, what] = [`volume ${name}`, `${state}${where}: ${error}`];
+    const resize = command`docker openebs volume resize ${name} SIZE`;
+    if (error !== '' && state === 'full')
+      yield about(scope, wrong('volume-full', object, what, advice`delete files, or run "${resize}"; ${details}`));
+    else if (error !== '') yield about(scope, wrong('volume-failed', object, what, details));
     else if (['creating', 'removing'].includes(state))
-      yield note('volume-changing', `volume ${name}`, state + where);
+      yield note('volume-changing', object, state + where);
   }
   yield* problemsOfOtherHosts(nodes, nameOf);
   yield* exposedPasswordFindings(documents);

@@ -216,7 +216,8 @@ function* findingsOnCopies(
     todo,
     consequenceOf(ceph),
   );
-  yield about({ causedBy }, finding);
+  // The loss of a further copy is a new problem.
+ yield about({ key: `${finding.key} with ${String(copies ?? 'unknown')} copies`, causedBy }, finding);
 }
 
 function consequenceOf(ceph: CephState): string {
@@ -297,9 +298,7 @@ function* findingsOnSpace(name: string, ceph: CephState, promisedBytes: number):
   const size = roundSize(sizeBytes).text;
   if (ceph.isFull)
     yield about(
-      { isOutage: true },
-      wrong(
-        'replicated-full',
+      { key: `writes of ${object}`, isOutage: true }, wrong('replicated-full',
         object,
         'is full',
         resize,
@@ -307,7 +306,7 @@ function* findingsOnSpace(name: string, ceph: CephState, promisedBytes: number):
       ),
     );
   else if (hasGroupThatIs(ceph, 'backfill_toofull', 'recovery_toofull'))
-    yield wrong('replicated-full', object, 'has no room to heal', resize);
+    yield about({ key: `healing of ${object}` }, wrong('replicated-full', object, 'has no room to heal', resize));
   else if (usedShare >= NEARLY_FULL)
     yield wrong(
       'replicated-full',

@@ -1,5 +1,5 @@
 /** Three notifiers on one shared state, and a real HTTP server. The tests run each check themselves. */
-import { beforeEach, expect, it, onTestFinished } from 'vitest';
+import { beforeEach, describe, expect, it, onTestFinished } from 'vitest';
 import { observationOf } from '../../../../src/admin/status/alerts.js';
 import { CHECK_MS, Notifier, type NotifierDeps } from '../../../../src/admin/status/notifier.js';
 import type { Problem } from '../../../../src/admin/status/problems.js';
@@ -173,7 +173,7 @@ it('does not say that a problem has ended when it has become another one', async
   await add('ntfy');
   cluster.problems.set('', [problem('pool safe', 'is nearly full: 80 %')]);
   await sentIn(2);
-  cluster.problems.set('', [problem('pool safe', 'is full')]);
+  cluster.problems.set('', [problem('pool safe', 'is full', { code: 'pool-full' })]);
   expect(await sentIn(4)).toEqual(['pool safe: is full']);
 });
 
@@ -185,10 +185,52 @@ it('tells again when a problem takes an application down, or costs another copy'
     ['has 1 of 3 copies', []],
     ['has 1 of 3 copies', ['shop']],
   ] as const) {
-    cluster.problems.set('', [problem('pool safe', what, { down })]);
+    cluster.problems.set('', [problem('pool safe', what, { down, key: what })]);
     sent.push(...(await sentIn(3)));
   }
   expect(sent).toEqual(['pool safe: has 2 of 3 copies', 'pool safe: has 1 of 3 copies', 'shop is down']);
+});
+
+describe('after an upgrade from a version without codes', () => {
+  const former = (id: string, subject: string, title: string) => ({ id, node: '', subject, title, isOutage: false });
+  const [full, late] = [problem('volume db', 'full'), problem('volume db', 'late', { code: 'backup-overdue' })];
+
+  /** Returns `EVENT ID` for each message of these rounds. */
+  async function eventsIn(rounds: number): Promise<string[]> {
+    await cluster.pass(rounds);
+    const bodies = server.calls.splice(0).map(({ body }) => JSON.parse(body) as { event: string; id: string });
+    return bodies.map(({ event, id }) => `${event} ${id}`);
+  }
+
+  beforeEach(async () => {
+    await add('webhook');
+    const notifications = new Notifications(cluster.state);
+    const [receiver] = await notifications.receivers(ctx);
+    await notifications.record(ctx, receiver!, (now) => ({ ...now, announced: [
+      former('0123456789abcdef', 'volume db', 'volume db: full'),
+      former('fedcba9876543210', 'volume web', 'volume web: full')] }));
+  });
+
+  it('repeats no problem, and ends each with the ID that the receiver knows', async () => {
+    cluster.problems.set('', [full]);
+    expect(await eventsIn(9)).toEqual(['resolved fedcba9876543210']);
+    cluster.running.delete('a');
+    cluster.problems.set('', [late, full]);
+    expect(await eventsIn(9)).toEqual([expect.stringMatching(/^problem backup-overdue:/)]);
+    cluster.problems.set('', [late]);
+    expect(await eventsIn(9)).toEqual(['resolved 0123456789abcdef']);
+  });
+
+  it('reports a second problem of the same subject', async () => {
+    cluster.problems.set('', [full, late, problem('volume web', 'full')]);
+    expect(await eventsIn(9)).toEqual([expect.stringMatching(/^problem backup-overdue:/)]);
+  });
+
+  it('ends no problem that is the consequence of another one', async () => {
+    const host = problem('host b', 'is unavailable', { consequences: [full, problem('volume web', 'full')] });
+    cluster.problems.set('', [host]);
+    expect(await eventsIn(9)).toEqual([expect.stringMatching(/^problem task-failed:/)]);
+  });
 });
 
 it('does not end the problem of several volumes while one still has it', async () => {

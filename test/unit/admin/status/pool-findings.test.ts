@@ -4,6 +4,7 @@ import type { NodeMessage } from '../../../../src/admin/messages.js';
 import { findingsOf } from '../../../../src/admin/status/cluster-findings.js';
 import type { Documents } from '../../../../src/admin/status/finding.js';
 import { aliveNode } from '../../../support/messages.js';
+import { wrong } from '../../../../src/lib/finding.js';
 
 function findings(more: Partial<Documents>): string[] {
   const etcd = { own: true, endpoints: [], usable: true, problem: null, answerMs: 3 };
@@ -45,7 +46,7 @@ it('names the volumes that were purged before their time, for a week', () => {
 });
 
 it('names each problem of the pools of this host at once, and only once', () => {
-  const pools = { problems: ['pool a is in memory', 'pool b has lost its image'] };
+  const pools = { findings: ['pool a is in memory', 'pool b has lost its image'].map((what) => wrong('pool-unusable', 'pools', what, 'fix it')) };
   const health = {
     version: '0.1.0',
     node: 'a',

@@ -46,7 +46,7 @@ async function warningsOn(volumes: Record<string, Volume>): Promise<string[]> {
     }),
   });
   return (await findLongHolds(ctx, deps)).map(({ what }) =>
-    what.replace('needs to hold writers for about ', ''),
+    what.replace('each scheduled backup needs to hold writers for about ', ''),
   );
 }
 
