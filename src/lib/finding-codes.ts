@@ -52,7 +52,7 @@ export const coreCodes = {
 
   'volume-failed': { means: 'a volume has an error', noCommand: 'fix the cause that it names' },
   'volume-full': { means: 'a volume is full', command: 'volume resize NAME SIZE' },
-'volume-nearly-full': { means: 'a volume is nearly full', command: 'volume update NAME -o autogrow=disk' },
+  'volume-nearly-full': { means: 'a volume is nearly full', command: 'volume update NAME -o autogrow=disk' },
   'volume-out-of-files': { means: 'a volume is running out of inodes', command: 'volume resize NAME SIZE' },
   'orphaned-item': { means: 'data belongs to no volume', noCommand: 'copy what you need, then delete it' },
   'pool-unusable': { means: 'a pool is not mounted, or in memory', noCommand: 'connect or mount its disk' },

@@ -141,7 +141,7 @@ export class Notifier {
     const { notifications } = this.#deps;
     const { kind, secretUrl } = receiver;
     if (notifications.isPaused(receiver)) return;
- const stored = this.#unsaved.get(secretUrl) ?? receiver.announced ?? [];
+    const stored = this.#unsaved.get(secretUrl) ?? receiver.announced ?? [];
     const announced = withCurrentIds(stored, this.#sources);
     const hasNewIds = announced.some((one, index) => one !== stored[index]);
     // A check of healthchecks that stays down for a note could not report the death of this host.

@@ -39,10 +39,12 @@ export function* volumeFindings(documents: Documents): Generator<Finding> {
     const [object, what] = [`volume ${name}`, `${state}${where}: ${error}`];
     const resize = command`docker openebs volume resize ${name} SIZE`;
     if (error !== '' && state === 'full')
-      yield about(scope, wrong('volume-full', object, what, advice`delete files, or run "${resize}"; ${details}`));
+      yield about(
+        scope,
+        wrong('volume-full', object, what, advice`delete files, or run "${resize}"; ${details}`),
+      );
     else if (error !== '') yield about(scope, wrong('volume-failed', object, what, details));
-    else if (['creating', 'removing'].includes(state))
-      yield note('volume-changing', object, state + where);
+    else if (['creating', 'removing'].includes(state)) yield note('volume-changing', object, state + where);
   }
   yield* problemsOfOtherHosts(nodes, nameOf);
   yield* exposedPasswordFindings(documents);

@@ -87,10 +87,7 @@ function* retirementFindings({ nodes, operations }: Documents): Generator<Findin
  * Reports the problems of this host's projects, and the last operation of each project, unless it has
  * succeeded or was canceled.
  */
-function* projectFindings(
-  { operations }: Documents,
-  problems: readonly Finding[],
-): Generator<Finding> {
+function* projectFindings({ operations }: Documents, problems: readonly Finding[]): Generator<Finding> {
   yield* local(problems);
   const all = (operations?.operations ?? []).filter(({ kind }) => KINDS.includes(kind));
   const newest = new Map(all.map((operation) => [`${operation.node} ${operation.subject}`, operation]));
@@ -108,8 +105,8 @@ function* projectFindings(
           'to see how far it is: docker openebs operation ls',
         ),
       );
-    
-    if (state === 'failed' )
+
+    if (state === 'failed')
       yield about(
         { key },
         note('project-operation', object, [`${what} failed at ${endedAt ?? ''}`, ...details].join(': ')),

@@ -217,7 +217,7 @@ function* findingsOnCopies(
     consequenceOf(ceph),
   );
   // The loss of a further copy is a new problem.
- yield about({ key: `${finding.key} with ${String(copies ?? 'unknown')} copies`, causedBy }, finding);
+  yield about({ key: `${finding.key} with ${String(copies ?? 'unknown')} copies`, causedBy }, finding);
 }
 
 function consequenceOf(ceph: CephState): string {
@@ -298,7 +298,9 @@ function* findingsOnSpace(name: string, ceph: CephState, promisedBytes: number):
   const size = roundSize(sizeBytes).text;
   if (ceph.isFull)
     yield about(
-      { key: `writes of ${object}`, isOutage: true }, wrong('replicated-full',
+      { key: `writes of ${object}`, isOutage: true },
+      wrong(
+        'replicated-full',
         object,
         'is full',
         resize,
@@ -306,7 +308,10 @@ function* findingsOnSpace(name: string, ceph: CephState, promisedBytes: number):
       ),
     );
   else if (hasGroupThatIs(ceph, 'backfill_toofull', 'recovery_toofull'))
-    yield about({ key: `healing of ${object}` }, wrong('replicated-full', object, 'has no room to heal', resize));
+    yield about(
+      { key: `healing of ${object}` },
+      wrong('replicated-full', object, 'has no room to heal', resize),
+    );
   else if (usedShare >= NEARLY_FULL)
     yield wrong(
       'replicated-full',

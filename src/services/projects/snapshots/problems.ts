@@ -134,7 +134,7 @@ async function problemsOf(deps: ProjectDeps, check: UsabilityCheck, project: str
       `to list the other snapshots: docker openebs snapshot ls -p ${project}`,
     ),
   );
-  
+
   return {
     problems: [
       ...updateProblems(isHere ? await read(openUpdate(snapshots, Date.now())) : null),

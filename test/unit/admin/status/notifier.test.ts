@@ -192,13 +192,24 @@ it('tells again when a problem takes an application down, or costs another copy'
 });
 
 describe('after an upgrade from a version without codes', () => {
-  const former = (id: string, subject: string, title: string) => ({ id, node: '', subject, title, isOutage: false });
-  const [full, late] = [problem('volume db', 'full'), problem('volume db', 'late', { code: 'backup-overdue' })];
+  const former = (id: string, subject: string, title: string) => ({
+    id,
+    node: '',
+    subject,
+    title,
+    isOutage: false,
+  });
+  const [full, late] = [
+    problem('volume db', 'full'),
+    problem('volume db', 'late', { code: 'backup-overdue' }),
+  ];
 
   /** Returns `EVENT ID` for each message of these rounds. */
   async function eventsIn(rounds: number): Promise<string[]> {
     await cluster.pass(rounds);
-    const bodies = server.calls.splice(0).map(({ body }) => JSON.parse(body) as { event: string; id: string });
+    const bodies = server.calls
+      .splice(0)
+      .map(({ body }) => JSON.parse(body) as { event: string; id: string });
     return bodies.map(({ event, id }) => `${event} ${id}`);
   }
 
@@ -206,9 +217,13 @@ describe('after an upgrade from a version without codes', () => {
     await add('webhook');
     const notifications = new Notifications(cluster.state);
     const [receiver] = await notifications.receivers(ctx);
-    await notifications.record(ctx, receiver!, (now) => ({ ...now, announced: [
-      former('0123456789abcdef', 'volume db', 'volume db: full'),
-      former('fedcba9876543210', 'volume web', 'volume web: full')] }));
+    await notifications.record(ctx, receiver!, (now) => ({
+      ...now,
+      announced: [
+        former('0123456789abcdef', 'volume db', 'volume db: full'),
+        former('fedcba9876543210', 'volume web', 'volume web: full'),
+      ],
+    }));
   });
 
   it('repeats no problem, and ends each with the ID that the receiver knows', async () => {

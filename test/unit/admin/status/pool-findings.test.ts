@@ -46,7 +46,11 @@ it('names the volumes that were purged before their time, for a week', () => {
 });
 
 it('names each problem of the pools of this host at once, and only once', () => {
-  const pools = { findings: ['pool a is in memory', 'pool b has lost its image'].map((what) => wrong('pool-unusable', 'pools', what, 'fix it')) };
+  const pools = {
+    findings: ['pool a is in memory', 'pool b has lost its image'].map((what) =>
+      wrong('pool-unusable', 'pools', what, 'fix it'),
+    ),
+  };
   const health = {
     version: '0.1.0',
     node: 'a',

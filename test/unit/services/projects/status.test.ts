@@ -64,8 +64,8 @@ it('names a host whose retirement has ended, until it has left', async () => {
 
 it('reports an update without a snapshot as a problem, and an unusable snapshot as a note', async () => {
   const problems = [
-wrong('update-without-snapshot', 'project shop', 'its update has no snapshot', ''),
-note('snapshot-unusable', 'project wiki', 'its snapshot cannot be used'),
+    wrong('update-without-snapshot', 'project shop', 'its update has no snapshot', ''),
+    note('snapshot-unusable', 'project wiki', 'its snapshot cannot be used'),
   ] as const;
   expect(await findings([], problems)).toEqual([
     'wrong project shop: its update has no snapshot',
