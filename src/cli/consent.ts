@@ -1,4 +1,7 @@
-import { type CommandContext, exitCodes, Failure } from './command.js';
+import { joinLines } from '../lib/text.js';
+import { type CommandContext, exitCodes, Failure, type Output, printLines } from './command.js';
+import type { planJson } from './json/common.js';
+import type { JsonOf } from './json/shape.js';
 
 /** What a command asks before it goes on. */
 export interface Question {
@@ -29,4 +32,37 @@ export async function requireConsent(
 
 export interface YesOption {
   readonly yes: boolean;
+}
+
+/** The options of each command that stops or replaces something. */
+export interface PlanOptions extends YesOption {
+  readonly dryRun: boolean;
+}
+
+export const DRY_RUN = 'dry run: nothing was changed';
+
+export type PlanOutput = Output<JsonOf<typeof planJson>>;
+
+/** Returns the result of `--dry-run`. */
+export function outputOfPlan(plan: readonly string[]): PlanOutput {
+  return { document: { plan }, text: `${joinLines(plan)}\n`, notes: [DRY_RUN] };
+}
+
+/**
+ * For a command whose own words agree to its stop, such as `project move` or `--restart`: a person sees the
+ * plan and is asked, and a script goes on. Returns the output of a dry run, or null if the command may act.
+ * @param question null if this call stops nothing
+ * @throws Failure if the user declines; what `makePlan` throws
+ */
+export async function reviewPlan(
+  context: Pick<CommandContext, 'input' | 'printError'>,
+  options: PlanOptions,
+  question: string | null,
+  makePlan: () => Promise<readonly string[]> | readonly string[],
+): Promise<PlanOutput | null> {
+  if (options.dryRun) return outputOfPlan(await makePlan());
+  if (question === null || options.yes || !context.input.isTerminal) return null;
+  printLines(context, await makePlan());
+  await requireConsent(context, options, { question, outcome: 'nothing was changed' });
+  return null;
 }

@@ -4,7 +4,8 @@ import { splitLines, withoutRepeats } from '../lib/text.js';
 import { type CommandContext, exitCodes, Failure, printProgress, type Run } from './command.js';
 import { forEachName } from './inspect.js';
 import { type ListOptions, listOf } from './output/listing.js';
-import { size } from './output/table.js';
+import { size, span } from './output/table.js';
+import { timeSince } from './point-in-time.js';
 import { waitFor } from './wait.js';
 import type { canceledOperationsJson, operationRowJson } from './json/maintenance.js';
 import type { JsonOf } from './json/shape.js';
@@ -14,18 +15,25 @@ export const listOperations: Run<ListOptions, readonly JsonOf<typeof operationRo
   { admin },
 ) => {
   const { operations } = await admin.get('/v1/operations');
-  const heads = ['OPERATION', 'KIND', 'SUBJECT', 'HOST', 'STATE', 'DETAILS'];
+  const heads = ['OPERATION', 'KIND', 'SUBJECT', 'HOST', 'STATE', 'STARTED', 'DURATION', 'DETAILS'];
   const rowOf = (one: OperationMessage) => [
     one.id,
     one.kind,
     one.subject,
     one.host,
     one.state,
+    `${timeSince(one.createdAt)} ago`,
+    durationOf(one),
     detailsOf(one),
   ];
   const items = operations.map((one) => ({ ...one, operation: one.id }));
   return listOf({ items, heads, rowOf }, options);
 };
+
+function durationOf({ createdAt, endedAt }: OperationMessage): string {
+  const endMs = endedAt === null ? Date.now() : Date.parse(endedAt);
+  return span(Math.max(0, endMs - Date.parse(createdAt)) / 1000);
+}
 
 /** Says that the plugin does the work, which Ctrl-C therefore does not end. */
 export function explainInterrupt(context: CommandContext, work: string, id: string): void {

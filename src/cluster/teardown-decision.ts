@@ -19,6 +19,8 @@ export interface TeardownOptions {
   readonly confirm?: string | undefined;
   /** Continue although hosts are unavailable; they keep their data. */
   readonly force: boolean;
+  /** Only checks. */
+  readonly isPreview?: boolean | undefined;
 }
 
 /** The progress of a teardown. */
@@ -64,7 +66,7 @@ async function decide(
   ctx: Ctx,
   state: State,
   cluster: string,
-  { purge, force }: TeardownOptions,
+  { purge, force, isPreview = false }: TeardownOptions,
 ): Promise<TeardownRecord> {
   const { alive, away } = await findHosts(ctx, state);
   if (away.length > 0 && !force)
@@ -78,6 +80,7 @@ async function decide(
   await rejectIfInUse(ctx, state, counts);
   const key = keys.teardown;
   const decided = { schema: 1, id: randomUUID(), cluster, purge, nodes: alive, decided: true } as const;
+  if (isPreview) return decided;
   const value = records.teardown.encode({ ...decided, decided: false });
   const lease = await state.lease(ctx, REQUEST_TTL_MS);
   try {

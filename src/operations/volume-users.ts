@@ -74,11 +74,13 @@ export class VolumeUsers {
   }
 
   /**
-   * Checks early that `takeVolumes` could succeed. Stops nothing.
+   * Checks early that `takeVolumes` could succeed. Stops nothing, and returns the names of the containers that it would stop.
    * @throws `in_use` with the names of the containers
    */
-  async check(ctx: Ctx, volumes: readonly VolumeRecord[], restart: boolean): Promise<void> {
-    for (const users of await this.#find(ctx, volumes)) this.#rejectUnlessStoppable(users, restart);
+  async check(ctx: Ctx, volumes: readonly VolumeRecord[], restart: boolean): Promise<string[]> {
+    const found = await this.#find(ctx, volumes);
+    for (const users of found) this.#rejectUnlessStoppable(users, restart);
+    return found.flatMap(({ containers }) => containers.map(({ name }) => name));
   }
 
   /**

@@ -11,6 +11,8 @@ const NO_OWN_ETCD =
 const voters = z.literal(voterCounts, 'must be 1, 3 or 5');
 /** The ID of the cluster. */
 const confirm = z.string();
+/** The request only checks what would refuse it. */
+const isPreview = z.boolean().optional();
 const force = z.boolean().default(false);
 
 /** @param requests null if the plugin does not run its own etcd: each route then fails with the reason */
@@ -34,16 +36,16 @@ export function clusterRoutes(requests: ClusterRequests | null) {
       handle: (input) => cluster().join(input),
     }),
     post('/v1/cluster/leave', {
-      input: z.strictObject({ force }),
+      input: z.strictObject({ force, isPreview }),
       handle: (input) => cluster().leave(input),
     }),
     post('/v1/cluster/recover', {
-      input: z.strictObject({ backup: z.string().optional(), confirm }),
+      input: z.strictObject({ backup: z.string().optional(), confirm, isPreview }),
       handle: (input) => cluster().recover(input),
     }),
     // The caller repeats this request to get the progress.
     post('/v1/cluster/down', {
-      input: z.strictObject({ purge: z.boolean().default(false), confirm: confirm.optional(), force }),
+      input: z.strictObject({ purge: z.boolean().default(false), confirm: confirm.optional(), force, isPreview }),
       handle: (input) => cluster().teardown(input),
     }),
     post('/v1/cluster/voters', {

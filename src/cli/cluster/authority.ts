@@ -1,12 +1,13 @@
 /** `cluster ca`: shows or rotates the certificate authority that all hosts of the cluster trust. */
 import type { AuthorityView } from '../../cluster/requests/authority.js';
 import { few } from '../../lib/text.js';
-import type { Call, CommandContext, Run } from '../command.js';
+import { type Call, type CommandContext, exitCodes, Failure, type Run } from '../command.js';
+import { outputOfPlan } from '../consent.js';
 import { facts, table } from '../output/table.js';
 import { waitFor } from '../wait.js';
 import type { TimeoutOption } from './change.js';
 import { confirmClusterId, type ConfirmOption } from './confirm.js';
-import type { authorityJson } from '../json/cluster.js';
+import type { rotatedAuthorityJson } from '../json/cluster.js';
 import type { JsonOf } from '../json/shape.js';
 
 interface AuthorityOptions extends ConfirmOption, TimeoutOption {
@@ -21,7 +22,14 @@ const steps: Readonly<Record<Rotation['step'], string>> = {
   forget: 'step 3 of 3, all hosts stop trusting the old authority',
 };
 
-export const showAuthority: Run<AuthorityOptions, JsonOf<typeof authorityJson>> = async (call, context) => {
+  const ROTATION =
+    'This rotates the certificate authority: all hosts of the cluster get new certificates, and the etcd members restart one ' +
+    'by one. Existing join tokens become invalid. Until the rotation is complete, anyone who has the private key of the old authority still has access ' +
+    'and can read the new key: keep removed hosts switched off, and close ports 23790 to 23792 to machines outside the cluster.';
+
+export const showAuthority: Run<AuthorityOptions, JsonOf<typeof rotatedAuthorityJson>> = async (call, context) => {
+  if (call.options.dryRun && !call.options.rotate) throw new Failure(exitCodes.usage, '--dry-run needs --rotate');
+  if (call.options.dryRun) return outputOfPlan([ROTATION]);
   const authority = call.options.rotate
     ? await rotate(call, context)
     : await context.admin.get('/v1/cluster/ca');
@@ -30,11 +38,7 @@ export const showAuthority: Run<AuthorityOptions, JsonOf<typeof authorityJson>> 
 
 async function rotate(call: Call<AuthorityOptions>, context: CommandContext): Promise<AuthorityView> {
   const { id } = await context.admin.get('/v1/cluster');
-  const what =
-    'This rotates the certificate authority: all hosts of the cluster get new certificates, and the etcd members restart one ' +
-    'by one. Existing join tokens become invalid. Until the rotation is complete, anyone who has the private key of the old authority still has access ' +
-    'and can read the new key: keep removed hosts switched off, and close ports 23790 to 23792 to machines outside the cluster.';
-  const confirm = await confirmClusterId(call, context, what, id);
+  const confirm = await confirmClusterId(call, context, ROTATION, id);
   const started = await context.admin.post('/v1/cluster/ca', { confirm });
   const wanted = started.rotation?.fingerprint ?? started.fingerprint;
   return waitFor(context, {

@@ -1,13 +1,14 @@
 /** Asks for the cluster ID before a change that cannot be undone. */
 import { quote } from '../../lib/text.js';
 import { type Call, type CommandContext, exitCodes, Failure } from '../command.js';
+import type { PlanOptions } from '../consent.js';
 
-export interface ConfirmOption {
+export interface ConfirmOption extends PlanOptions {
   readonly confirm: string | undefined;
 }
 
 /**
- * Asks the user to type the cluster ID, or takes it from `--confirm`.
+ * Asks the user to type the cluster ID, or takes it from `--confirm`. `--yes` and `--dry-run` take the known one.
  * @param what sentences that describe the consequences
  * @param id null if this program does not know it: the plugin then checks the typed ID
  * @throws Failure `usage` if the ID is wrong, or if there is no terminal and no `--confirm`
@@ -18,7 +19,8 @@ export async function confirmClusterId(
   what: string,
   id: string | null,
 ): Promise<string> {
-  const given = call.options.confirm ?? (await ask(context, what, id));
+  const { confirm, dryRun, yes } = call.options;
+  const given = confirm ?? (yes || dryRun ? id : null) ?? (await ask(context, what, id));
   if (id !== null && given !== id)
     throw new Failure(exitCodes.usage, `${quote(given)} is not the cluster ID ${id}: nothing was changed`);
   return given;

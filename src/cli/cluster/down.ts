@@ -8,6 +8,7 @@ import type { ClusterMessage } from '../../admin/messages.js';
 import type { Teardown } from '../../cluster/teardown-decision.js';
 import { few } from '../../lib/text.js';
 import { type CommandContext, exitCodes, Failure, type Run } from '../command.js';
+import { outputOfPlan, reviewPlan } from '../consent.js';
 import { findPlugin } from '../engine-client.js';
 import { askNodes } from '../nodes.js';
 import { namesOfNodes } from '../../admin/host-names.js';
@@ -22,18 +23,24 @@ interface DownOptions extends ConfirmOption, TimeoutOption {
   readonly force: boolean;
 }
 
+const IS_DOWN = 'the plugin on this host is already disabled: there is nothing to take down';
+const PURGE = 'This removes all volumes, their data and all records from all hosts of the cluster.';
+
 export const takeClusterDown: Run<DownOptions, JsonOf<typeof clusterDownJson>> = async (call, context) => {
   const { purge, force, timeout: timeoutMs } = call.options;
   const known = await clusterUnlessDown(context, purge);
-  if (known === null)
-    return {
-      document: { cluster: null, down: true, purged: false },
-      text: 'the plugin on this host is already disabled: there is nothing to take down\n',
-    };
-  const what = 'This removes all volumes, their data and all records from all hosts of the cluster.';
-  // Only `--purge` needs a confirmation, because it deletes data.
-  const confirm = purge ? await confirmClusterId(call, context, what, known.id) : call.options.confirm;
+  if (known === null && call.options.dryRun) return outputOfPlan([IS_DOWN]);
+  if (known === null) return { document: { cluster: null, down: true, purged: false }, text: `${IS_DOWN}\n` };
+  // Only `--purge` needs the ID, because it deletes data.
+  const withoutYes = { ...call, options: { ...call.options, yes: false } };
+  const confirm = purge ? await confirmClusterId(withoutYes, context, PURGE, known.id) : call.options.confirm;
   const request = { purge, force, confirm };
+  const question = confirm === undefined ? 'Take the cluster down?' : null;
+  const dryRun = await reviewPlan(context, call.options, question, async () => {
+    await context.admin.post('/v1/cluster/down', { ...request, isPreview: true });
+    return ['Each host stops its volumes and etcd, and disables its plugin.', purge ? PURGE : 'All data is kept.'];
+  });
+  if (dryRun) return dryRun;
   const nameOf = namesOfNodes((await askNodes(context)).nodes);
   const { cluster } = await waitUntilDown(context, request, { timeoutMs, nameOf });
   const data = purge

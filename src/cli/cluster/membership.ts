@@ -4,12 +4,12 @@ import type { ClusterMessage } from '../../admin/messages.js';
 import { votersFor } from '../../admin/status/etcd-findings.js';
 import { few } from '../../lib/text.js';
 import { type Call, type CommandContext, exitCodes, Failure, printLines, type Run } from '../command.js';
-import { requireConsent } from '../consent.js';
+import { outputOfPlan, type PlanOptions, type PlanOutput, requireConsent, reviewPlan } from '../consent.js';
 import { turnClusterApiOn } from '../install/settings.js';
 import { untilStarted } from '../install/usable.js';
 import { count } from '../output/table.js';
 import { changeCluster, showMembership, type TimeoutOption } from './change.js';
-import type { membershipJson } from '../json/cluster.js';
+import type { changedMembershipJson, membershipJson } from '../json/cluster.js';
 import type { JsonOf } from '../json/shape.js';
 
 interface JoinOptions extends TimeoutOption {
@@ -18,10 +18,11 @@ interface JoinOptions extends TimeoutOption {
   readonly clusterApi: boolean;
 }
 
-export interface LeaveOptions extends TimeoutOption {
-  readonly yes: boolean;
+export interface LeaveOptions extends TimeoutOption, PlanOptions {
   readonly force: boolean;
 }
+
+const LEAVING = 'this host leaves the cluster, and continues on its own';
 
 export const joinCluster: Run<JoinOptions, JsonOf<typeof membershipJson>> = async (call, context) => {
   const body: InputOf<'POST', '/v1/cluster/join'> = {
@@ -56,10 +57,16 @@ async function tokenOf({ names: [given = ''] }: Call, context: CommandContext): 
   return line;
 }
 
-export const leaveCluster: Run<LeaveOptions, JsonOf<typeof membershipJson>> = async (call, context) => {
+export const leaveCluster: Run<LeaveOptions, JsonOf<typeof changedMembershipJson>> = async (call, context) => {
   const before = await context.admin.get('/v1/cluster');
   const body: InputOf<'POST', '/v1/cluster/leave'> = { force: call.options.force };
-  if (call.options.force) await reportLosses(context, before);
+  const losses = call.options.force ? await describeLosses(context, before) : [];
+  if (call.options.dryRun) {
+    await context.admin.post('/v1/cluster/leave', { ...body, isPreview: true });
+    return previewLeaving(context, losses);
+  }
+  printLines(context, losses);
+  if (call.options.force) await reviewPlan(context, call.options, 'Leave?', () => [LEAVING]);
   else await askToLeave(context, call.options);
   const cluster = await changeCluster(call, context, {
     request: (timeoutMs) => context.admin.post('/v1/cluster/leave', body, timeoutMs),
@@ -88,6 +95,11 @@ export async function askToLeave(
   await requireConsent(context, options, { question: 'Leave?', outcome: 'this host has not left' });
 }
 
+/** Returns the output of `--dry-run`. `plan` is as for `askToLeave`. */
+export async function previewLeaving(context: CommandContext, plan: readonly string[]): Promise<PlanOutput> {
+  return outputOfPlan([...plan, LEAVING, ...(await warnOfSingleVoter(context))]);
+}
+
 /** Returns nothing on a drained host, because its drain has given that warning. */
 async function warnOfSingleVoter({ admin }: CommandContext): Promise<string[]> {
   const { formation, node } = await admin.get('/v1/cluster');
@@ -100,9 +112,8 @@ async function warnOfSingleVoter({ admin }: CommandContext): Promise<string[]> {
   ];
 }
 
-async function reportLosses(context: CommandContext, { node }: ClusterMessage): Promise<void> {
+async function describeLosses(context: CommandContext, { node }: ClusterMessage): Promise<string[]> {
   const { volumes } = await context.admin.get('/v1/volumes');
   const here = volumes.filter(({ status }) => status.node === node).map(({ name }) => name);
-  if (here.length > 0)
-    context.printError(`the cluster loses ${count(here.length, 'volume')}: ${few(here)}\n`);
+  return here.length > 0 ? [`the cluster loses ${count(here.length, 'volume')}: ${few(here)}`] : [];
 }

@@ -3,24 +3,25 @@ import path from 'node:path';
 import type { InputOf } from '../../admin/contract.js';
 import { quote } from '../../lib/text.js';
 import { type Call, type CommandContext, type Output, type Run } from '../command.js';
+import { outputOfPlan } from '../consent.js';
 import { changeCluster, showMembership, type TimeoutOption } from './change.js';
 import { confirmClusterId, type ConfirmOption } from './confirm.js';
-import type { membershipJson } from '../json/cluster.js';
+import type { changedMembershipJson } from '../json/cluster.js';
 import type { JsonOf } from '../json/shape.js';
 
 type RecoverOptions = ConfirmOption & TimeoutOption;
 
 /** Runs `cluster recover`, which uses the data of the member on this host. */
-export const recoverCluster: Run<RecoverOptions, JsonOf<typeof membershipJson>> = async (call, context) => {
+export const recoverCluster: Run<RecoverOptions, JsonOf<typeof changedMembershipJson>> = async (call, context) => {
   const { id } = await context.admin.get('/v1/cluster');
   const what =
     "This starts a new etcd with the data of this host's member. Records that only the other members have " +
     'are lost. Continue only if most voting members are permanently lost.';
-  return recover(call, context, { confirm: await confirmClusterId(call, context, what, id) });
+  return recover(call, context, what, { confirm: await confirmClusterId(call, context, what, id) });
 };
 
 /** Runs `cluster state-backup restore`, which uses a state backup. */
-export const restoreStateBackup: Run<RecoverOptions, JsonOf<typeof membershipJson>> = async (
+export const restoreStateBackup: Run<RecoverOptions, JsonOf<typeof changedMembershipJson>> = async (
   call,
   context,
 ) => {
@@ -36,14 +37,19 @@ export const restoreStateBackup: Run<RecoverOptions, JsonOf<typeof membershipJso
     `This starts a new etcd with the state backup ${quote(file, 200)}. All records that are newer than the backup are lost. The data of ` +
     'volumes that are not in the backup stays on the hosts. If the cluster has a Ceph pool, never restore it beside the running cluster: ' +
     'both would use the same images.';
-  return recover(call, context, { backup: file, confirm: await confirmClusterId(call, context, what, id) });
+  return recover(call, context, what, { backup: file, confirm: await confirmClusterId(call, context, what, id) });
 };
 
 async function recover(
   call: Call<RecoverOptions>,
   context: CommandContext,
+  what: string,
   body: InputOf<'POST', '/v1/cluster/recover'>,
-): Promise<Output<JsonOf<typeof membershipJson>>> {
+): Promise<Output<JsonOf<typeof changedMembershipJson>>> {
+  if (call.options.dryRun) {
+    await context.admin.post('/v1/cluster/recover', { ...body, isPreview: true });
+    return outputOfPlan([what]);
+  }
   const cluster = await changeCluster(call, context, {
     request: (timeoutMs) => context.admin.post('/v1/cluster/recover', body, timeoutMs),
     // Only this ID shows that the recovery is complete: the cluster looks the same before and after.

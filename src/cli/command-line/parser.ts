@@ -167,10 +167,7 @@ class Subcommand extends commander.Command {
 
   #readCall(command: Command): Call {
     const { name, arguments: wanted = [], options = {} } = command;
-    if (this.#startsWithProject) {
-      if (this.args.length === 0) throw this.#usage(`${command.projectAlias ?? name} needs PROJECT`);
-      this.setOptionValue('project', this.args.shift());
-    }
+    if (this.#startsWithProject && this.args.length > 0) this.setOptionValue('project', this.args.shift());
     const needed = wanted.filter(({ isOptional }) => isOptional !== true);
     if (this.args.length < needed.length)
       throw this.#usage(`${name} needs ${needed.map(({ type }) => type.placeholder).join(' ')}`);

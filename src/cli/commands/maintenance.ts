@@ -1,11 +1,11 @@
 /** Declares the commands that maintain the cluster as a whole. */
 import { type Command, flag, withOptions, withoutOptions } from '../command-line/declaration.js';
 import { text } from '../command-line/values.js';
-import { confirm, listOptions, timeout, voterCount } from './shared.js';
+import { confirm, listOptions, planOptions, timeout, voterCount } from './shared.js';
 import {
-  authorityJson,
+  changedMembershipJson,
   clusterDownJson,
-  membershipJson,
+  rotatedAuthorityJson,
   stateBackupJson,
   stateBackupRowJson,
   votersJson,
@@ -40,11 +40,12 @@ export const maintenanceCommands: readonly Command[] = [
       '--rotate asks you to type the cluster ID.',
     options: {
       rotate: flag('Rotate the certificate authority and show the progress'),
+      ...planOptions,
       confirm,
       timeout: timeout('10m'),
     },
     isReadOnly: ({ options }) => !options.rotate,
-    json: authorityJson,
+    json: rotatedAuthorityJson,
     load: async () => (await import('../cluster/authority.js')).showAuthority,
   }),
   withoutOptions({
@@ -71,8 +72,8 @@ export const maintenanceCommands: readonly Command[] = [
     examples: ['cluster state-backup restore ./copy.openebs-state.gz'],
     details: `FILE is a path on this host. Data in volumes does not change. ${ASKS_FOR_ID}`,
     arguments: [{ type: stateBackupFile }],
-    options: { confirm, timeout: timeout('2m') },
-    json: membershipJson,
+    options: { ...planOptions, confirm, timeout: timeout('2m') },
+    json: changedMembershipJson,
     load: async () => (await import('../cluster/recovery.js')).restoreStateBackup,
   }),
   withOptions({
@@ -80,8 +81,8 @@ export const maintenanceCommands: readonly Command[] = [
     summary: 'Restart etcd with the data of this host after most voting members are permanently lost',
     examples: ['cluster recover'],
     details: `Run the command on one host only: one that was running when the others failed, because it has the newest data.\nThe other hosts then use its etcd.\n${ASKS_FOR_ID}`,
-    options: { confirm, timeout: timeout('2m') },
-    json: membershipJson,
+    options: { ...planOptions, confirm, timeout: timeout('2m') },
+    json: changedMembershipJson,
     load: async () => (await import('../cluster/recovery.js')).recoverCluster,
   }),
   withOptions({
@@ -91,13 +92,14 @@ export const maintenanceCommands: readonly Command[] = [
     details:
       'Every host stops its volumes, then etcd, and disables its plugin. The command fails, and lists the reasons, if containers\n' +
       'use volumes or if hosts are unavailable. To start the cluster again, run "docker plugin enable openebs" on each host.\n' +
-      'With --purge the command also removes all volumes and data, and asks you to type the cluster ID.',
+      'With --purge the command also removes all volumes and data, and needs the cluster ID: --yes is not enough.',
     options: {
       purge: flag('Also remove all volumes, their data and all records'),
       force: flag(
         'Continue even if hosts are unavailable; these hosts keep the data on their own disks',
         'f',
       ),
+      ...planOptions,
       confirm,
       timeout: timeout('5m'),
     },

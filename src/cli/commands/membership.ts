@@ -1,8 +1,8 @@
 /** Declares the commands with which hosts form, join and leave a cluster. */
 import { type Command, flag, optional, required, withOptions } from '../command-line/declaration.js';
 import { always, duration, text, wholeNumber } from '../command-line/values.js';
-import { ignoreMissing, listOptions, timeout, voterCount } from './shared.js';
-import { membershipJson, newClusterJson, newTokenJson, tokenRowJson } from '../json/cluster.js';
+import { ignoreMissing, listOptions, planOptions, timeout, voterCount } from './shared.js';
+import { changedMembershipJson, membershipJson, newClusterJson, newTokenJson, tokenRowJson } from '../json/cluster.js';
 import { lines } from '../json/shape.js';
 import { removedJson } from '../json/common.js';
 
@@ -103,10 +103,10 @@ export const membershipCommands: readonly Command[] = [
       'cluster does not answer. With --force the cluster loses the volumes that this host stores.',
     options: {
       force: flag('Leave even if the cluster loses volumes or does not answer', 'f'),
-      yes: flag('Do not ask', 'y'),
+      ...planOptions,
       timeout: timeout('2m'),
     },
-    json: membershipJson,
+    json: changedMembershipJson,
     load: async () => (await import('../cluster/membership.js')).leaveCluster,
   }),
 ];

@@ -1,5 +1,6 @@
 /** Options and types of values that several groups of commands use. */
 import { namesOfHosts } from '../../lib/host-names.js';
+import type { PlanOptions } from '../consent.js';
 import type { ListOptions } from '../output/listing.js';
 import {
   flag,
@@ -39,6 +40,12 @@ export function listOptions(ids: string): OptionsFor<ListOptions> {
   };
 }
 
+/** The options of each command that stops or replaces something. */
+export const planOptions: OptionsFor<PlanOptions> = {
+  dryRun: flag('Only show the plan'),
+  yes: flag('Do not ask', 'y'),
+};
+
 /** The option `--force` of a command `rm` that has nothing else to force. */
 export const ignoreMissing = flag('Do not fail if it does not exist', 'f');
 
@@ -51,7 +58,7 @@ export const pretty = flag('Print the information in a human friendly format ins
 /** The option `--confirm` of commands that ask for the cluster ID. */
 export const confirm = optional(
   text('CLUSTER'),
-  'Confirm with the cluster ID, so that the command does not ask for it (for scripts)',
+  'Do not ask if this is the ID of the cluster, and otherwise fail',
 );
 
 /** Declares the option `--timeout`, in milliseconds, with a default such as `2m`. */

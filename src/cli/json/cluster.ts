@@ -1,4 +1,5 @@
 /** The JSON of the commands for the cluster and its hosts. */
+import { orPlan } from './common.js';
 import type { NodeMessage } from '../../admin/messages.js';
 import type { AuthorityView } from '../../cluster/requests/authority.js';
 import type { TokenView } from '../../cluster/requests/tokens.js';
@@ -73,6 +74,8 @@ export const membershipJson = object({
   role: maybe(string),
 });
 
+export const changedMembershipJson = orPlan(membershipJson);
+
 export interface NewCluster {
   readonly cluster: string | null;
   readonly advertise: string;
@@ -90,7 +93,7 @@ export const newClusterJson = object<NewCluster>({
 
 export const votersJson = object({ voters: number });
 
-export const clusterDownJson = object({ cluster: maybe(string), down: boolean, purged: boolean });
+export const clusterDownJson = orPlan(object({ cluster: maybe(string), down: boolean, purged: boolean }));
 
 const token = named<TokenView>('token', {
   id: string,
@@ -116,6 +119,8 @@ export const authorityJson = object<AuthorityView>({
     }),
   ),
 });
+
+export const rotatedAuthorityJson = orPlan(authorityJson);
 
 export const stateBackupJson = named<StateBackupFile>('state backup', {
   file: string,

@@ -4,6 +4,7 @@ import type { Finding } from '../../lib/finding.js';
 import type { Remedy } from '../../lib/remedy.js';
 import {
   boolean,
+  byOption,
   enumOf,
   list,
   maybe,
@@ -12,6 +13,7 @@ import {
   named,
   number,
   object,
+  type Shape,
   string,
   strings,
 } from './shape.js';
@@ -20,6 +22,14 @@ export const onlyNameJson = object({ name: string });
 
 /** The result of a command `rm`. */
 export const removedJson = object({ removed: strings });
+
+/** What a command would do. */
+export const planJson = named('plan', { plan: messages });
+
+/** For a command that prints `planJson` with `--dry-run`. */
+export function orPlan<Result>(result: Shape<Result>) {
+  return byOption('dryRun', planJson, result);
+}
 
 export const operationJson = named<OperationMessage>('operation', {
   id: string,

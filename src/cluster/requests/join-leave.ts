@@ -25,6 +25,12 @@ export interface JoinOptions {
   readonly discovery?: string | undefined;
 }
 
+export interface LeaveOptions {
+  readonly force: boolean;
+  /** Only checks. */
+  readonly isPreview?: boolean | undefined;
+}
+
 const LEAVE_MS = 60_000;
 /** Time for creates and mounts in progress. Docker's default limit for such a call is 30 s. */
 const PAUSE_MS = 30_000;
@@ -103,10 +109,17 @@ function rejectIfUnableToJoin({ own }: RequestDeps, names: readonly string[]): v
 export async function leave(
   ctx: Ctx,
   deps: RequestDeps,
-  options: { force: boolean },
+  options: LeaveOptions,
 ): Promise<ClusterChange> {
   if (deps.own.membership().advertise === null)
     throw new AppError('conflict', 'this host is not in a cluster with others: there is nothing to leave');
+  if (options.isPreview === true) {
+    if (!options.force) {
+ await rejectIfNeeded(ctx, deps);
+ await readPeersUnlessLast(ctx, deps);
+}
+    return { cluster: deps.clusterId(), advertise: deps.own.membership().advertise };
+  }
   const paused = deps.pause(withDeadline(ctx, PAUSE_MS), 'this host leaves its cluster');
   const tolerated = paused.catch((err: unknown) => {
     if (!options.force) throw err;
@@ -140,16 +153,18 @@ async function rejectIfServiceNeedsHost(ctx: Ctx, { extensions, node, state }: R
   }
 }
 
-async function leaveNow(ctx: Ctx, deps: RequestDeps, { force }: { force: boolean }): Promise<ClusterChange> {
+async function rejectIfNeeded(ctx: Ctx, deps: RequestDeps): Promise<void> {
+  await rejectIfNodeInUse(ctx, deps.state, { node: deps.node, isLost: false });
+  await rejectDuringOperations(ctx, deps);
+  await rejectIfServiceNeedsHost(ctx, deps);
+}
+
+async function leaveNow(ctx: Ctx, deps: RequestDeps, { force }: LeaveOptions): Promise<ClusterChange> {
   const { extensions, formation, node, own, paths, restart, state } = deps;
   const tasks = extensions.flatMap(({ beforeLeave }) => beforeLeave ?? []);
   let hasLeftEtcd = false;
   try {
-    if (!force) {
-      await rejectIfNodeInUse(ctx, state, { node, isLost: false });
-      await rejectDuringOperations(ctx, deps);
-      await rejectIfServiceNeedsHost(ctx, deps);
-    }
+    if (!force) await rejectIfNeeded(ctx, deps);
     await removeMember(ctx, deps);
     hasLeftEtcd = true;
     await formation?.stop();
@@ -173,14 +188,20 @@ async function leaveNow(ctx: Ctx, deps: RequestDeps, { force }: { force: boolean
   return { cluster: null, advertise: null };
 }
 
-/** Waits until the manager has removed the etcd member of this host, and replaced it if necessary. */
-async function removeMember(ctx: Ctx, { formation, own, state }: RequestDeps): Promise<void> {
+async function readPeersUnlessLast(ctx: Ctx, { state }: RequestDeps): Promise<PeerRecord[]> {
   const { entries } = await state.range(withDeadline(ctx, ETCD_MS), keys.peers);
   if (entries.length <= 1)
     throw new AppError(
       'conflict',
       'this is the last host of the cluster: if it leaves, all records of the cluster are lost. To leave anyway, use --force',
     );
+  return records.peer.decodeAll(entries);
+}
+
+/** Waits until the manager has removed the etcd member of this host, and replaced it if necessary. */
+async function removeMember(ctx: Ctx, deps: RequestDeps): Promise<void> {
+  const { formation, own } = deps;
+  const peers = await readPeersUnlessLast(ctx, deps);
   own.isLeaving = true;
   const limited = withDeadline(ctx, LEAVE_MS);
   while (formation !== null && formation.local.memberId !== null) {
@@ -189,7 +210,7 @@ async function removeMember(ctx: Ctx, { formation, own, state }: RequestDeps): P
       throw new AppError(
         'unavailable',
         `this host cannot leave yet, because the cluster did not remove the host's etcd member within ${String(LEAVE_MS / 1000)} s: ` +
-          explainWait(view, records.peer.decodeAll(entries)),
+          explainWait(view, peers),
       );
     }
     await sleep(POLL_MS, limited.signal);

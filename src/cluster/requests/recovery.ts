@@ -14,13 +14,15 @@ export interface RecoveryOptions {
   /** Path of a state backup on this host. Without it, the data of this host's etcd member is used. */
   readonly backup?: string | undefined;
   readonly confirm: string;
+  /** Only checks. */
+  readonly isPreview?: boolean | undefined;
 }
 
 /** Checks that a recovery is confirmed and safe, records it, and restarts the plugin. */
 export async function decideRecovery(
   ctx: Ctx,
   deps: RequestDeps,
-  { backup, confirm }: RecoveryOptions,
+  { backup, confirm, isPreview = false }: RecoveryOptions,
 ): Promise<ClusterChange> {
   const { own, paths, clusterId, restart } = deps;
   const cluster = backup === undefined ? clusterId() : (await readStateBackup(paths, backup)).head.cluster;
@@ -36,6 +38,7 @@ export async function decideRecovery(
     );
   await rejectWhileUnsafe(ctx, deps, backup);
   rejectFormerAddress(deps);
+  if (isPreview) return { cluster, advertise: own.membership().advertise };
   const change = `${new Date().toISOString().replace(/[:.]/g, '-')}-rescue${STATE_BACKUP_SUFFIX}`;
   await decideTransition(paths, { kind: 'recover', cluster, backup: backup ?? null, rescue: change });
   restart('the etcd of this cluster is replaced by a new one');

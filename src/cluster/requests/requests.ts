@@ -14,13 +14,13 @@ import { rotateAuthority, viewAuthority, type AuthorityView } from './authority.
 import { decideTeardown, type TeardownOptions, type Teardown } from '../teardown-decision.js';
 import { type RequestDeps, type ClusterChange, ETCD_MS } from './deps.js';
 import { type RecoveryOptions, decideRecovery } from './recovery.js';
-import { type JoinOptions, join, leave } from './join-leave.js';
+import { type JoinOptions, join, leave, type LeaveOptions } from './join-leave.js';
 
 /** The requests about the cluster. They work only if the plugin runs its own etcd. */
 export interface ClusterRequests {
   init(options: InitOptions): Promise<ClusterChange>;
   join(options: JoinOptions): Promise<ClusterChange>;
-  leave(options: { force: boolean }): Promise<ClusterChange>;
+  leave(options: LeaveOptions): Promise<ClusterChange>;
   recover(options: RecoveryOptions): Promise<ClusterChange>;
   teardown(options: TeardownOptions): Promise<Teardown>;
   makeStateBackup(): Promise<void>;
@@ -45,7 +45,7 @@ export function createClusterRequests(ctx: Ctx, deps: RequestDeps): ClusterReque
   return {
     init: (options: InitOptions) => init(limited(), deps, options),
     join: (options: JoinOptions) => join(limited(), deps, options),
-    leave: (options: { force: boolean }) => leave(limited(), deps, options),
+    leave: (options: LeaveOptions) => leave(limited(), deps, options),
     recover: (options: RecoveryOptions) => decideRecovery(limited(), deps, options),
     teardown: (options: TeardownOptions) => decideTeardown(ctx, state, options),
     async makeStateBackup() {

@@ -10,15 +10,21 @@ declare module '../../admin/contract.js' {
   }
 }
 
+const volumeImport = z.strictObject({
+  volume: z.string(),
+  from: z.string().optional(),
+  options: z.record(z.string(), z.string()),
+  recreate: z.boolean(),
+});
+
 export function importRoutes(ctx: Ctx, imports: Imports) {
   return [
+    post('/v1/imports/volume-plans', {
+      input: volumeImport,
+      handle: (request) => imports.previewVolume(ctx, request),
+    }),
     post('/v1/imports/volumes', {
-      input: z.strictObject({
-        volume: z.string(),
-        from: z.string().optional(),
-        options: z.record(z.string(), z.string()),
-        recreate: z.boolean(),
-      }),
+      input: volumeImport,
       handle: (request) => imports.importVolume(ctx, request),
     }),
   ];

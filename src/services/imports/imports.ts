@@ -34,6 +34,11 @@ export interface BegunImport {
   readonly originals: readonly string[];
 }
 
+export interface ImportPreview extends Pick<BegunImport, 'originals'> {
+  /** The names of those that it creates again. */
+  readonly containers: readonly string[];
+}
+
 /** Begins imports. A request for an import that is running returns that one. */
 export class Imports {
   /** For the runner. */
@@ -60,30 +65,42 @@ export class Imports {
    * @throws `invalid_argument`; `not_found`; `conflict` if the plugin has a volume with the name; `in_use`
    */
   async importVolume(ctx: Ctx, request: VolumeImportRequest): Promise<BegunImport> {
-    const { volume: name, from, options, recreate } = request;
     const running = await this.#findRunning(ctx, request);
     if (running !== undefined) return begunOf(running, running.parameters);
+    const plan = await this.#planOf(ctx, request);
+    await this.check(ctx, plan);
+    return begunOf(await this.begin(ctx, request.volume, plan), plan);
+  }
+
+  /**
+   * Says what `importVolume` would do. Changes nothing.
+   * @throws what that throws
+   */
+  async previewVolume(ctx: Ctx, request: VolumeImportRequest): Promise<ImportPreview> {
+    const plan = await this.#planOf(ctx, request);
+    return { originals: originalsOf(plan), containers: await this.check(ctx, plan) };
+  }
+
+  async #planOf(ctx: Ctx, { volume: name, from, options, recreate }: VolumeImportRequest): Promise<ImportPlan> {
     const all = await this.#core.engine.list(ctx, 'volumes');
     const source =
       from === undefined
         ? localSource(this.#findLocal(parseVolumeName(name), all), all)
         : directorySource(name, from, all);
-    const plan = { sources: [source], options, recreate, copiedPaths: {} };
-    await this.check(ctx, plan);
-    return begunOf(await this.begin(ctx, name, plan), plan);
+    return { sources: [source], options, recreate, copiedPaths: {} };
   }
 
   /**
-   * Finds most reasons for which an import would fail. Changes nothing.
+   * Finds most reasons for which an import would fail, and returns the containers that it stops. Changes nothing.
    * @throws what `importVolume` throws
    */
-  async check(ctx: Ctx, plan: ImportPlan): Promise<void> {
+  async check(ctx: Ctx, plan: ImportPlan): Promise<string[]> {
     rejectUnfitOptions(plan.options);
     for (const source of plan.sources) {
       await this.#rejectNameConflict(ctx, source);
       await this.#core.populator.check(ctx, source.name, plan.options);
     }
-    await findUsers(ctx, this.#core.engine, plan);
+    return (await findUsers(ctx, this.#core.engine, plan)).map(({ name }) => name);
   }
 
   /** Begins an import that has passed `check`. */
@@ -147,5 +164,9 @@ export class Imports {
 }
 
 function begunOf({ id }: OperationRecord, plan: ImportPlan): BegunImport {
-  return { operation: id, originals: plan.sources.flatMap(({ keptAs }) => keptAs ?? []) };
+  return { operation: id, originals: originalsOf(plan) };
+}
+
+function originalsOf({ sources }: ImportPlan): string[] {
+  return sources.flatMap(({ keptAs }) => keptAs ?? []);
 }

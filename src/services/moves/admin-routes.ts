@@ -3,7 +3,7 @@ import { z } from 'zod';
 import { post } from '../../admin/route.js';
 import type { Ctx } from '../../context.js';
 import type { Drains } from './drain.js';
-import type { Moves } from './moves.js';
+import type { StartedMoves } from './build.js';
 
 declare module '../../admin/contract.js' {
   interface RouteGroups {
@@ -11,15 +11,21 @@ declare module '../../admin/contract.js' {
   }
 }
 
-export function moveRoutes(ctx: Ctx, moves: Moves, drains: Drains) {
+const move = z.strictObject({
+  volume: z.string(),
+  node: z.string().optional(),
+  pool: z.string().optional(),
+  restart: z.boolean(),
+});
+
+export function moveRoutes(ctx: Ctx, moves: StartedMoves, drains: Drains) {
   return [
+    post('/v1/move-plans', {
+      input: move,
+      handle: async (request) => ({ plan: await moves.plan(ctx, request) }),
+    }),
     post('/v1/moves', {
-      input: z.strictObject({
-        volume: z.string(),
-        node: z.string().optional(),
-        pool: z.string().optional(),
-        restart: z.boolean(),
-      }),
+      input: move,
       // There is no operation if the volume is in that location already.
       handle: async (request) => ({ id: (await moves.begin(ctx, request))?.id ?? null }),
     }),

@@ -35,13 +35,60 @@ interface Endpoints {
   readonly to: ReplicaLocation;
 }
 
+/** A move that has passed all checks. */
+interface CheckedMove extends Endpoints {
+  readonly requested: RequestedLocation;
+  /** The names of the containers that it stops. */
+  readonly stopped: readonly string[];
+}
+
+/** What a move would do. */
+export interface MovePlan {
+  /** The name of the new host; null for a pool of all hosts. */
+  readonly host: string | null;
+  readonly pool: string;
+  readonly stopped: readonly string[];
+}
+
 export async function beginMove(
   ctx: Ctx,
   core: Core,
   kind: OperationKind<MoveParameters>,
   request: MoveRequest,
 ): Promise<OperationRecord | null> {
-  const { operations, records, users } = core;
+  const { volume: name, restart, parent } = request;
+  const checked = await checkMove(ctx, core, request);
+  if (checked === null) return null;
+  if ('running' in checked) return checked.running;
+  const { from } = checked;
+  const to = await withInstantPool(ctx, core, checked.to, checked.requested);
+  const parameters = { from, to, restart };
+  return core.operations.begin(ctx, kind, {
+    subject: name,
+    volumes: [name],
+    node: from.node,
+    parameters,
+    parent,
+  });
+}
+
+/**
+ * Begins nothing. Returns null if the volume is there already, or is on its way.
+ * @throws as `Moves.begin`
+ */
+export async function planMove(ctx: Ctx, core: Core, request: MoveRequest): Promise<MovePlan | null> {
+  const checked = await checkMove(ctx, core, request);
+  if (checked === null || 'running' in checked) return null;
+  const { node, pool } = checked.to;
+  return { host: core.pools.of(pool).hasHost ? core.records.nodeName(node) : null, pool, stopped: checked.stopped };
+}
+
+/** Returns null if the volume is there already. */
+async function checkMove(
+  ctx: Ctx,
+  core: Core,
+  request: MoveRequest,
+): Promise<CheckedMove | { readonly running: OperationRecord } | null> {
   const { volume: name, restart, parent } = request;
   const requested = {
     node: request.node === undefined ? undefined : findNode(core, request.node),
@@ -49,22 +96,13 @@ export async function beginMove(
   };
   rejectHostOfSharedPool(core, requested);
   const running = await findRunning(ctx, core, request, requested);
-  if (running !== undefined) return running;
-  const volume = await records.fetch(ctx, name);
+  if (running !== undefined) return { running };
+  const volume = await core.records.fetch(ctx, name);
   if (volume === null) throw new AppError('not_found', `volume ${name} does not exist`);
   const endpoints = await chooseEndpoints(ctx, core, volume, requested);
   if (endpoints === null) return null;
-  if (parent?.step === undefined) await users.check(ctx, [volume], restart);
-  const { from } = endpoints;
-  const to = await withInstantPool(ctx, core, endpoints.to, requested);
-  const parameters = { from, to, restart };
-  return operations.begin(ctx, kind, {
-    subject: name,
-    volumes: [name],
-    node: from.node,
-    parameters,
-    parent,
-  });
+  const stopped = parent?.step === undefined ? await core.users.check(ctx, [volume], restart) : [];
+  return { ...endpoints, requested, stopped };
 }
 
 /** Returns null if the volume is there already. */

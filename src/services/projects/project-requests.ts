@@ -266,6 +266,8 @@ export interface ProjectMoveRequest {
 export interface BegunMove {
   /** Null for a preview, and if the project is on that host already. */
   readonly operation: string | null;
+  /** It is on that host already. */
+  readonly isThere?: boolean | undefined;
   /** What is copied, and what will be different there. */
   readonly notes: readonly string[];
 }

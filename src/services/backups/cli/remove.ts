@@ -1,23 +1,23 @@
 /** The command `backup rm`. */
 import { exitCodes, Failure, NotFound, printLines, type Run } from '../../../cli/command.js';
-import { requireConsent, type YesOption } from '../../../cli/consent.js';
+import { outputOfPlan, type PlanOptions, requireConsent } from '../../../cli/consent.js';
 import { count, lines, size, table } from '../../../cli/output/table.js';
 import { describeTime } from '../../../cli/point-in-time.js';
 import { quote } from '../../../lib/text.js';
 import type { BackupMessage } from '../admin-routes.js';
 import { runKeyOf } from '../runs.js';
 import { READ_TIMEOUT_MS } from './restore/request.js';
-import type { removedJson } from '../../../cli/json/common.js';
+import type { planJson, removedJson } from '../../../cli/json/common.js';
 import type { JsonOf } from '../../../cli/json/shape.js';
 
-interface RemoveOptions extends YesOption {
+interface RemoveOptions extends PlanOptions {
   readonly force: boolean;
   readonly repo: string | undefined;
 }
 
 const SHORT_ID_LENGTH = 8;
 
-export const removeBackups: Run<RemoveOptions, JsonOf<typeof removedJson>> = async (
+export const removeBackups: Run<RemoveOptions, JsonOf<typeof removedJson | typeof planJson>> = async (
   { names, options },
   context,
 ) => {
@@ -30,7 +30,7 @@ export const removeBackups: Run<RemoveOptions, JsonOf<typeof removedJson>> = asy
   if (problems.length > 0)
     throw new Failure(exitCodes.failed, [...problems, 'To read only one repository, add --repo']);
   const ids = names.filter((id) => !options.force || backups.some((one) => one.id.startsWith(id)));
-  if (ids.length === 0) return { document: { removed: [] }, text: '' };
+  if (ids.length === 0) return { document: { removed: [], plan: [] }, text: '' };
   const named = ids.map((id) => findBackup(backups, id));
   // If two backups claim a run, one is forged, and removing it must not take the real volumes along.
   const hasRival = (backup: BackupMessage) =>
@@ -55,11 +55,14 @@ export const removeBackups: Run<RemoveOptions, JsonOf<typeof removedJson>> = asy
       !removed.includes(one) &&
       removed.some((part) => part.type !== 'project' && runKeyOf(part) === runKeyOf(one)),
   );
-  printLines(context, table(['ID', 'BACKUP OF', 'TIME', 'SIZE', ''], rows));
-  for (const { id, name } of torn)
-    printLines(context, [
+  const plan = [
+    ...table(['ID', 'BACKUP OF', 'TIME', 'SIZE', ''], rows).trimEnd().split('\n'),
+    ...torn.map(({ id, name }) =>
       `backup ${id.slice(0, SHORT_ID_LENGTH)} of project ${name} loses this part: its restore then takes another backup of it`,
-    ]);
+    ),
+  ];
+  if (options.dryRun) return outputOfPlan(plan);
+  printLines(context, plan);
   const question = `Delete ${count(removed.length, 'backup')} for good?`;
   await requireConsent(context, options, { question, outcome: 'nothing was deleted' });
   for (const repository of new Set(removed.map((one) => one.repository))) {

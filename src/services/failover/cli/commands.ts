@@ -1,5 +1,6 @@
-import { type Command, flag, withOptions } from '../../../cli/command-line/declaration.js';
-import { projectName } from '../../projects/cli/front.js';
+import { type Command, withOptions } from '../../../cli/command-line/declaration.js';
+import { planOptions } from '../../../cli/commands/shared.js';
+import { inCurrentProject, projectName } from '../../projects/cli/front.js';
 import { failoverJson } from './json.js';
 
 export const projectFailover: Command = withOptions({
@@ -9,8 +10,8 @@ export const projectFailover: Command = withOptions({
   details:
     'A failover needs this command only if the host was lost during an update, if the project was stopped or not ready, or\n' +
     'to end the wait after a clean shutdown. It says how old the version is, and asks.',
-  arguments: [{ type: projectName }],
-  options: { yes: flag('Do not ask', 'y') },
+  arguments: [{ type: projectName, isOptional: true }],
+  options: planOptions,
   json: failoverJson,
-  load: async () => (await import('./failover.js')).failOverProject,
+  load: async () => inCurrentProject((await import('./failover.js')).failOverProject),
 });

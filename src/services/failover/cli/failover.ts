@@ -1,16 +1,17 @@
 /** The command `project failover`. */
 import { printLines, type Run } from '../../../cli/command.js';
-import { requireConsent } from '../../../cli/consent.js';
+import { outputOfPlan, type PlanOptions, requireConsent } from '../../../cli/consent.js';
 import { span } from '../../../lib/duration.js';
 import type { FailoverPlan } from '../takeover/request.js';
 import type { failoverJson } from './json.js';
 import type { JsonOf } from '../../../cli/json/shape.js';
 
-export const failOverProject: Run<{ readonly yes: boolean }, JsonOf<typeof failoverJson>> = async (
+export const failOverProject: Run<PlanOptions, JsonOf<typeof failoverJson>> = async (
   { names: [name = ''], options },
   context,
 ) => {
   const plan = await context.admin.post('/v1/failovers/plans', { name });
+  if (options.dryRun) return { ...outputOfPlan(describePlan(name, plan)), document: { name, ...plan } };
   printLines(context, describePlan(name, plan));
   await requireConsent(context, options, { question: 'Start it?', outcome: 'nothing was changed' });
   await context.admin.post('/v1/failovers', { name });

@@ -6,6 +6,7 @@ import {
   withOptions,
 } from '../../../cli/command-line/declaration.js';
 import { text } from '../../../cli/command-line/values.js';
+import { planOptions } from '../../../cli/commands/shared.js';
 import { importedVolumeJson } from './json.js';
 
 const opt = repeated(text('KEY=VALUE'), 'Set an option of each new volume, such as size=50G', 'o');
@@ -24,6 +25,7 @@ export const volumeImport: Command = withOptions({
     rbdImage: optional(text('IMAGE'), 'Take over this image of a Ceph pool'),
     opt,
     recreate: flag('Stop the containers that have the volume, and create them again'),
+    ...planOptions,
   },
   json: importedVolumeJson,
   load: async () => (await import('./imports.js')).importVolume,

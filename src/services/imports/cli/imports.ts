@@ -1,9 +1,10 @@
 /** The command `volume import`. An import continues if its command is interrupted. */
 import { realpath, stat } from 'node:fs/promises';
 import type { InputOf } from '../../../admin/contract.js';
-import { plain } from '../../../lib/text.js';
-import type { BegunImport } from '../imports.js';
+import { few, plain } from '../../../lib/text.js';
+import type { BegunImport, ImportPreview } from '../imports.js';
 import { type CommandContext, exitCodes, Failure, type Output, type Run } from '../../../cli/command.js';
+import { outputOfPlan, type PlanOptions, reviewPlan } from '../../../cli/consent.js';
 import { followOperation } from '../../../cli/operations.js';
 import { parseOptArguments } from '../../../cli/volume-options.js';
 import type { importedVolumeJson } from './json.js';
@@ -13,7 +14,7 @@ const BEGIN_TIMEOUT_MS = 5 * 60_000;
 /** A copy of a large volume takes hours. */
 const COPY_TIMEOUT_MS = 24 * 3_600_000;
 
-interface VolumeImportOptions {
+interface VolumeImportOptions extends PlanOptions {
   readonly opt: readonly string[];
   readonly recreate: boolean;
   readonly from: string | undefined;
@@ -31,15 +32,31 @@ export const importVolume: Run<VolumeImportOptions, JsonOf<typeof importedVolume
     options: parseOptArguments(options.opt),
     recreate: options.recreate,
   };
+  const dryRun = await reviewPlan(context, options, options.recreate ? `Import ${volume}?` : null, async () =>
+    describePlan(request, await context.admin.post('/v1/imports/volume-plans', request, BEGIN_TIMEOUT_MS)),
+  );
+  if (dryRun) return dryRun;
   const begun = await context.admin.post('/v1/imports/volumes', request, BEGIN_TIMEOUT_MS);
   return { document: { volume, ...begun }, text: `${volume}\n`, notes: await follow(context, begun) };
 };
+
+function describePlan(
+  { from, volume }: InputOf<'POST', '/v1/imports/volumes'>,
+  { containers, originals }: ImportPreview,
+): string[] {
+  const users = 'these containers are created again, and lose their logs and the files outside of their volumes';
+  return [
+    `the files of ${from ?? `the local volume ${volume}`} are copied into the new openebs volume ${volume}`,
+    ...originals.map((name) => `the original stays as ${name}`),
+    ...(containers.length > 0 ? [`${users}: ${few(containers, 50)}`] : []),
+  ];
+}
 
 async function importImage(
   { admin }: CommandContext,
   volume: string,
   image: string,
-  { from, opt, recreate }: VolumeImportOptions,
+  { dryRun, from, opt, recreate }: VolumeImportOptions,
 ): Promise<Output<JsonOf<typeof importedVolumeJson>>> {
   if (from !== undefined || recreate)
     throw new Failure(
@@ -47,6 +64,8 @@ async function importImage(
       '--rbd-image makes a new volume of an image: leave --from and --recreate out',
     );
   const request: InputOf<'POST', '/v1/imports/images'> = { volume, image, options: parseOptArguments(opt) };
+  if (dryRun)
+    return outputOfPlan([`image ${image} gets a new name as volume ${volume}, and its files move into its directory "data"`]);
   const { remarks } = await admin.post('/v1/imports/images', request, BEGIN_TIMEOUT_MS);
   return { document: { volume }, text: `${volume}\n`, notes: remarks };
 }

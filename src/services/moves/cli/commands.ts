@@ -1,7 +1,7 @@
 import { type Command, flag, optional, withOptions } from '../../../cli/command-line/declaration.js';
 import { text } from '../../../cli/command-line/values.js';
 import { undoDrain } from '../../../cli/commands/hosts.js';
-import { hostName, volumeName } from '../../../cli/commands/shared.js';
+import { hostName, planOptions, volumeName } from '../../../cli/commands/shared.js';
 import { drainJson, moveJson } from './json.js';
 
 export const volumeMove: Command = withOptions({
@@ -20,6 +20,7 @@ export const volumeMove: Command = withOptions({
       'The new pool, if it has another name. Creates the pool "instant" if needed',
     ),
     restart: flag('Stop the containers that use the volume, and start them again afterwards'),
+    ...planOptions,
   },
   json: moveJson,
   load: async () => (await import('./move.js')).moveVolume,
@@ -38,6 +39,7 @@ export const nodeDrain: Command = withOptions({
     move: flag('Move its volumes to the hosts that the scheduler chooses'),
     restart: flag('Also move volumes that are in use: their containers stop briefly, and start again'),
     undo: undoDrain,
+    ...planOptions,
   },
   json: drainJson,
   load: async () => (await import('./drain.js')).drainWithMoves,

@@ -1,4 +1,5 @@
 /** The JSON of the commands `network ...`. */
+import { orPlan } from '../../../cli/json/common.js';
 import { boolean, extended, messages, named, partial, string, strings } from '../../../cli/json/shape.js';
 import type { NetworkView } from '../requests.js';
 
@@ -13,6 +14,6 @@ const network = named<NetworkView>('network', {
 });
 
 /** It has only its name if no host has the network. */
-export const newNetworkJson = partial(network);
+export const newNetworkJson = orPlan(partial(network));
 
 export const networkRowJson = extended(network, { network: string });

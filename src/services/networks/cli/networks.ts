@@ -1,6 +1,6 @@
 /** The commands `network ...`. */
 import { exitCodes, printLines, type Run } from '../../../cli/command.js';
-import { requireConsent } from '../../../cli/consent.js';
+import { outputOfPlan, type PlanOptions, requireConsent } from '../../../cli/consent.js';
 import { type ForceOption, removeEach } from '../../../cli/inspect.js';
 import { type ListOptions, listOf } from '../../../cli/output/listing.js';
 import { few } from '../../../lib/text.js';
@@ -12,10 +12,9 @@ import type { removedJson } from '../../../cli/json/common.js';
 /** The engine waits 20 s for each step that a Swarm does not answer. */
 const REQUEST_MS = 10 * 60_000;
 
-interface CreateOptions {
+interface CreateOptions extends PlanOptions {
   readonly internal: boolean;
   readonly encrypted: boolean;
-  readonly yes: boolean;
 }
 
 export const createNetwork: Run<CreateOptions, JsonOf<typeof newNetworkJson>> = async (
@@ -24,6 +23,7 @@ export const createNetwork: Run<CreateOptions, JsonOf<typeof newNetworkJson>> = 
 ) => {
   const request = { name, isInternal: options.internal, isEncrypted: options.encrypted };
   const plan = await context.admin.post('/v1/networks/plans', request, REQUEST_MS);
+  if (options.dryRun) return outputOfPlan([`Network ${name} connects ${few(plan.hosts, 9)}.`, ...describePlan(name, plan)]);
   if (plan.swarm === 'new' || plan.conversions.length > 0) {
     printLines(context, describePlan(name, plan));
     await requireConsent(context, options, { question: 'Continue?', outcome: 'nothing was changed' });

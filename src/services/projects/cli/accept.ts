@@ -1,6 +1,6 @@
 /** The command with which root agrees to the changed paths of a project. */
 import { exitCodes, Failure, printLines, type Run } from '../../../cli/command.js';
-import { requireConsent } from '../../../cli/consent.js';
+import { outputOfPlan, type PlanOptions, requireConsent } from '../../../cli/consent.js';
 import { count, plain } from '../../../lib/text.js';
 import type { PathChange } from '../model/state.js';
 import { openProject } from './open-project.js';
@@ -9,7 +9,7 @@ import type { acceptedPathsJson } from './json.js';
 import type { JsonOf } from '../../../cli/json/shape.js';
 
 /** Runs `project accept`. The plugin accepts only what the command has shown. */
-export const acceptPaths: Run<{ readonly yes: boolean }, JsonOf<typeof acceptedPathsJson>> = async (
+export const acceptPaths: Run<PlanOptions, JsonOf<typeof acceptedPathsJson>> = async (
   { names: [project = ''], options },
   context,
 ) => {
@@ -22,7 +22,9 @@ export const acceptPaths: Run<{ readonly yes: boolean }, JsonOf<typeof acceptedP
   if (changes.length === 0)
     return { ...output, notes: [`no path of project ${project} has changed`, ...warnings] };
 
-  printLines(context, [...changes.flatMap(linesOf), ...warnings]);
+  const plan = [...changes.flatMap(linesOf), ...warnings];
+  if (options.dryRun) return { ...outputOfPlan(plan), document: output.document };
+  printLines(context, plan);
   await requireConsent(context, options, {
     question: `Let backups read and rollbacks write ${count(changes.length, 'new path')}?`,
     outcome: 'nothing was accepted',

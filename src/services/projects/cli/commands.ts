@@ -9,8 +9,9 @@ import {
 } from '../../../cli/command-line/declaration.js';
 import type { Run } from '../../../cli/command.js';
 import { text } from '../../../cli/command-line/values.js';
-import { hostName, listOptions } from '../../../cli/commands/shared.js';
+import { hostName, listOptions, planOptions } from '../../../cli/commands/shared.js';
 import { snapshotCommands, volume } from '../../snapshots/cli/front.js';
+import type { ProjectChoice } from './current-project.js';
 import {
   acceptedPathsJson,
   inspectedProjectJson,
@@ -24,6 +25,7 @@ import {
   unprotectedProjectJson,
 } from './json.js';
 import { byOption, lines } from '../../../cli/json/shape.js';
+import { changedMembershipJson } from '../../../cli/json/cluster.js';
 import { removedJson } from '../../../cli/json/common.js';
 
 export const projectName = text('PROJECT', async (admin) => (await admin.get('/v1/projects')).names);
@@ -39,11 +41,17 @@ const projectOrHost = text('PROJECT', async (admin) => {
 const WITHOUT_PROJECT = 'In the directory of a project or below it, you can leave out PROJECT.';
 const optionalName = { type: text('NAME'), isOptional: true };
 
-async function inCurrentProject<Options, Json>(
+export async function inCurrentProject<Options, Json>(
   run: Run<Options, Json>,
   nameCount?: number,
 ): Promise<Run<Options, Json>> {
   return (await import('./current-project.js')).withCurrentProject(run, nameCount);
+}
+
+export async function orCurrentProject<Options extends ProjectChoice, Json>(
+  run: Run<Options, Json>,
+): Promise<Run<Options, Json>> {
+  return (await import('./current-project.js')).withCurrentProjectOption(run);
 }
 
 /** Adds `--project` to the commands for the snapshots of volumes. */
@@ -62,7 +70,7 @@ export const snapshotCommandsWithProjects: readonly Command[] = [
     arguments: [optionalVolume, optionalName],
     options: { project },
     json: (ofVolume) => byOption('project', projectSnapshotJson, ofVolume),
-    wrap: async (run) => (await import('./either.js')).createForEither(run),
+    wrap: async (run) => orCurrentProject((await import('./either.js')).createForEither(run)),
   }),
   extend(snapshotCommands, 'snapshot ls', {
     summary: 'List the snapshots of a project, or of volumes',
@@ -94,7 +102,7 @@ export const snapshotCommandsWithProjects: readonly Command[] = [
       dataOnly: flag('Take back only the data of a project, by default the newest'),
     },
     json: (ofVolume) => byOption('project', projectRollbackJson, ofVolume),
-    wrap: async (run) => (await import('./either.js')).rollBackEither(run),
+    wrap: async (run) => orCurrentProject((await import('./either.js')).rollBackEither(run)),
   }),
   extend(snapshotCommands, 'snapshot rm', {
     details: 'With --project, give only their names. It also deletes the images that only they have kept.',
@@ -114,6 +122,7 @@ export function leaveWithMoves(commands: readonly Command[]): Command {
       'on both. Its other volumes go to the hosts that the scheduler chooses. If a move fails, repeat the command.',
     examples: ['cluster leave --to web3', 'cluster leave'],
     options: { to: optional(hostName, 'First move its projects to this host, and its other volumes away') },
+    json: () => changedMembershipJson,
     wrap: async (run) => (await import('./leave.js')).afterMovingAway(run),
   });
 }
@@ -140,7 +149,7 @@ export const projectCommands: readonly Command[] = [
       'This command shows each change, and asks. Accept only what you have changed yourself.\n' +
       WITHOUT_PROJECT,
     arguments: [optionalProject],
-    options: { yes: flag('Do not ask', 'y') },
+    options: planOptions,
     json: acceptedPathsJson,
     load: async () => inCurrentProject((await import('./accept.js')).acceptPaths),
   }),
@@ -155,7 +164,7 @@ export const projectCommands: readonly Command[] = [
       'Both hosts need CLUSTER_API=on.\n' +
       WITHOUT_PROJECT,
     arguments: [{ type: projectOrHost, isOptional: true }, { type: hostName }],
-    options: { force: flag('Move it although local volumes or files stay behind', 'f') },
+    options: { force: flag('Move it although local volumes or files stay behind', 'f'), ...planOptions },
     json: movedProjectJson,
     load: async () => inCurrentProject((await import('./move.js')).moveProject, 2),
   }),
@@ -203,8 +212,7 @@ export const projectProtect: Command = withOptions({
       'Set snapshots=daily:3, backup=daily:7, updates=5 (how many to keep), or an option of new volumes',
       'o',
     ),
-    dryRun: flag('Only show the plan'),
-    yes: flag('Do not ask', 'y'),
+    ...planOptions,
   },
   json: protectedProjectJson,
   load: async () => inCurrentProject((await import('./protection.js')).protectProject),
@@ -216,7 +224,7 @@ export const projectUnprotect: Command = withOptions({
   examples: ['project unprotect shop'],
   details: 'Copies the present data back, and ends the schedules. Its backups stay.\n' + WITHOUT_PROJECT,
   arguments: [optionalProject],
-  options: { yes: flag('Do not ask', 'y') },
+  options: planOptions,
   json: unprotectedProjectJson,
   load: async () => inCurrentProject((await import('./protection.js')).unprotectProject),
 });
@@ -230,7 +238,7 @@ export const projectPrune: Command = withOptions({
     'Run it on the host on which the project was protected: originals stay there when it moves.\n' +
     WITHOUT_PROJECT,
   arguments: [optionalProject],
-  options: { yes: flag('Do not ask', 'y') },
+  options: planOptions,
   json: prunedProjectJson,
   load: async () => inCurrentProject((await import('./originals.js')).pruneProject),
 });

@@ -2,8 +2,9 @@
 import { existsSync } from 'node:fs';
 import path from 'node:path';
 import { type CommandContext, exitCodes, Failure, type Run } from '../../../cli/command.js';
+import { attempt } from '../../../lib/attempt.js';
 import { DEFAULT_FILES } from '../../../docker/compose-names.js';
-import { plain } from '../../../lib/text.js';
+import { plain, splitLines } from '../../../lib/text.js';
 import type { ProjectDirectory } from '../inspection.js';
 import { SEARCH_TIMEOUT_MS } from './open-project.js';
 
@@ -17,9 +18,37 @@ export function withCurrentProject<Options, Json>(
 ): Run<Options, Json> {
   return async (call, context) => {
     if (call.names.length >= nameCount) return run(call, context);
-    const project = await findProjectIn(context, process.cwd());
+    const project = await findProjectIn(context, workingDirectory());
     return run({ ...call, names: [project, ...call.names] }, context);
   };
+}
+
+/** The options that say what a command acts on, if it names no volume. */
+export interface ProjectChoice {
+  readonly project: string | undefined;
+  readonly all?: boolean;
+}
+
+/** Gives a command the project of the working directory as `--project`, if the user has named nothing. */
+export function withCurrentProjectOption<Options extends ProjectChoice, Json>(
+  run: Run<Options, Json>,
+): Run<Options, Json> {
+  return async (call, context) => {
+    const { names, options } = call;
+    if (names.length > 0 || options.project !== undefined || options.all === true) return run(call, context);
+    const project = await findProjectIn(context, workingDirectory()).catch((cause: unknown) => {
+      if (!(cause instanceof Failure) || cause.exitCode !== exitCodes.usage) throw cause;
+      const choices = `name a volume, or a project with --project${options.all === false ? ', or give --all' : ''}`;
+      throw new Failure(exitCodes.usage, [choices, ...splitLines(cause.message)]);
+    });
+    return run({ names, options: { ...options, project } }, context);
+  };
+}
+
+function workingDirectory(): string {
+  const directory = attempt(() => process.cwd());
+  if (directory) return directory;
+  throw new Failure(exitCodes.usage, 'the directory of your shell no longer exists: name the project');
 }
 
 /**

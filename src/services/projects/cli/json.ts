@@ -16,6 +16,7 @@ import {
   string,
   strings,
 } from '../../../cli/json/shape.js';
+import { orPlan } from '../../../cli/json/common.js';
 import { applicationJson } from '../../../cli/json/status.js';
 import type { SavedImage } from '../../../docker/saved-container.js';
 import type { ProjectInspection } from '../inspection.js';
@@ -197,9 +198,9 @@ export const protectedProjectJson = byOption(
   extended(project, { isChanged: boolean }),
 );
 
-export const unprotectedProjectJson = object({ project: string, volumes: strings, originals });
+export const unprotectedProjectJson = orPlan(object({ project: string, volumes: strings, originals }));
 
-export const prunedProjectJson = object({ project: string, deleted: originals, failures: messages });
+export const prunedProjectJson = byOption('dryRun', object({ project: string, originals }), object({ project: string, deleted: originals, failures: messages }));
 
 export const acceptedPathsJson = object({
   project: string,
@@ -207,9 +208,9 @@ export const acceptedPathsJson = object({
   refusals: messages,
 });
 
-export const movedProjectJson = object({
+export const movedProjectJson = orPlan(object({
   project: string,
   host: string,
   operation: maybe(string),
   notes: messages,
-});
+}));

@@ -1,5 +1,5 @@
 /** `cluster leave --to HOST`: retires this host with one command. */
-import { askToLeave, type LeaveOptions } from '../../../cli/cluster/membership.js';
+import { askToLeave, type LeaveOptions, previewLeaving } from '../../../cli/cluster/membership.js';
 import {
   type CommandContext,
   exitCodes,
@@ -8,6 +8,8 @@ import {
   printLines,
   printProgress,
 } from '../../../cli/command.js';
+import type { planJson } from '../../../cli/json/common.js';
+import type { JsonOf } from '../../../cli/json/shape.js';
 import { type FoundNode, resolveNode } from '../../../cli/node-settings.js';
 import { followMove, explainInterrupt } from '../../../cli/operations.js';
 import { few, splitLines } from '../../../lib/text.js';
@@ -34,7 +36,7 @@ interface Belongings {
  * The plugin empties the host (move/retirement.ts), also if this command is killed. A repetition follows
  * that.
  */
-export function afterMovingAway(leave: Run): Run<RetiringOptions> {
+export function afterMovingAway(leave: Run): Run<RetiringOptions, JsonOf<typeof planJson>> {
   return async (call, context) => {
     const { force, to } = call.options;
     if (to === undefined) return leave(call, context);
@@ -49,6 +51,8 @@ export function afterMovingAway(leave: Run): Run<RetiringOptions> {
     const other = await resolveNode(context, to);
     if (other.node.id === node) throw new Failure(exitCodes.usage, `${to} is this host: name another one`);
 
+    if (call.options.dryRun) return previewLeaving(context, (await planRetirement(context, node, other)).plan);
+
     const running = await context.admin.get('/v1/retirement', { to: other.node.id });
     const id = running.id ?? (await askAndBegin(context, call.options, node, other));
     explainInterrupt(context, 'moves', id);
@@ -60,21 +64,31 @@ export function afterMovingAway(leave: Run): Run<RetiringOptions> {
   };
 }
 
-/** Checks all projects before the first one moves. Returns the ID of the operation. */
+/** Returns the ID of the operation. */
 async function askAndBegin(
   context: CommandContext,
   options: LeaveOptions,
   node: string,
   to: FoundNode,
 ): Promise<string> {
+  const { plan, projects } = await planRetirement(context, node, to);
+  await askToLeave(context, options, plan);
+  return (await context.admin.post('/v1/retirement', { to: to.node.id, projects })).id;
+}
+
+/** Checks all projects before the first one moves. */
+async function planRetirement(
+  context: CommandContext,
+  node: string,
+  to: FoundNode,
+): Promise<Record<'plan' | 'projects', string[]>> {
   const belongings = await findBelongings(context, node);
   const projects = namesOf(belongings.projects);
   const plan = describePlan(belongings, to.shown);
   for (const service of context.services)
     plan.push(...((await service.notesOnLeaving?.(context.admin, node)) ?? []));
   plan.push(...(await previewMoves(context, projects, to)));
-  await askToLeave(context, options, plan);
-  return (await context.admin.post('/v1/retirement', { to: to.node.id, projects })).id;
+  return { plan, projects };
 }
 
 /** @throws Failure if this host has a stray copy, or a container that uses a volume and cannot move */

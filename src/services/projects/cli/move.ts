@@ -1,6 +1,7 @@
 /** The command that moves a Compose project to another host. */
 import type { InputOf } from '../../../admin/contract.js';
 import { type CommandContext, Failure, printLines, type Run } from '../../../cli/command.js';
+import { type PlanOptions, reviewPlan } from '../../../cli/consent.js';
 import { askNodes, findNode } from '../../../cli/nodes.js';
 import { namesOfNodes } from '../../../admin/host-names.js';
 import { followMove } from '../../../cli/operations.js';
@@ -11,7 +12,7 @@ import { CHANGE_TIMEOUT_MS } from './snapshots.js';
 import type { movedProjectJson } from './json.js';
 import type { JsonOf } from '../../../cli/json/shape.js';
 
-export interface ProjectMoveOptions {
+export interface ProjectMoveOptions extends PlanOptions {
   readonly force: boolean;
 }
 
@@ -40,7 +41,12 @@ export const moveProject: Run<ProjectMoveOptions, JsonOf<typeof movedProjectJson
   const node = findNode(nodes, name);
   if (node instanceof Failure) throw node;
   const host = namesOfNodes(nodes)(node.id);
-  const { operation, notes } = await requestMove(context, { project, node: node.id, force: options.force });
+  const request = { project, node: node.id, force: options.force };
+  const dryRun = await reviewPlan(context, options, `Move ${project}?`, async () =>
+    describePlan(project, host, await requestMove(context, { ...request, isPreview: true })),
+  );
+  if (dryRun) return dryRun;
+  const { operation, notes } = await requestMove(context, request);
   const output = { document: { project, host, operation, notes }, text: `${project}\n` };
   if (operation === null) return { ...output, notes };
   const start = `moving ${project} to host ${host}; Ctrl-C does not end that, but "docker openebs operation cancel ${operation}" does`;
@@ -51,3 +57,9 @@ export const moveProject: Run<ProjectMoveOptions, JsonOf<typeof movedProjectJson
     notes: [`from now on, run Compose for ${project} on host ${host}, or with "docker --context openebs"`],
   };
 };
+
+function describePlan(project: string, host: string, { isThere, notes, operation }: BegunMove): readonly string[] {
+  if (isThere === true) return notes;
+  if (operation !== null) return [`operation ${operation} moves project ${project} to host ${host} already`];
+  return [`project ${project} moves to host ${host}, and stops while the last changes are copied`, ...notes];
+}

@@ -1,7 +1,7 @@
 /** The command `project prune`, and what other commands say about originals. */
 import type { AdminClient } from '../../../admin/client.js';
 import { exitCodes, printLines, type Run } from '../../../cli/command.js';
-import { requireConsent, type YesOption } from '../../../cli/consent.js';
+import { DRY_RUN, type PlanOptions, requireConsent } from '../../../cli/consent.js';
 import { count, size, table } from '../../../cli/output/table.js';
 import { few, plain } from '../../../lib/text.js';
 import type { OriginalView } from '../protection/originals.js';
@@ -11,7 +11,7 @@ import type { prunedProjectJson } from './json.js';
 import type { JsonOf } from '../../../cli/json/shape.js';
 
 /** It asks only this host, because originals stay behind when their project moves. */
-export const pruneProject: Run<YesOption, JsonOf<typeof prunedProjectJson>> = async (
+export const pruneProject: Run<PlanOptions, JsonOf<typeof prunedProjectJson>> = async (
   { names: [project = ''], options },
   context,
 ) => {
@@ -19,10 +19,12 @@ export const pruneProject: Run<YesOption, JsonOf<typeof prunedProjectJson>> = as
   const originals = await listOn(admin, project);
   if (originals.length === 0)
     return {
-      document: { project, deleted: [], failures: [] },
+      document: { project, originals, deleted: [], failures: [] },
       text: '',
       notes: [`this host has no originals of project ${project}`],
     };
+  if (options.dryRun)
+    return { document: { project, originals }, text: describeOriginals(originals), notes: [...warningsOn(originals), DRY_RUN] };
 
   printLines(context, describeOriginals(originals));
   printLines(context, warningsOn(originals));

@@ -8,7 +8,7 @@ import {
   printLines,
   type Run,
 } from '../../../cli/command.js';
-import { requireConsent, type YesOption } from '../../../cli/consent.js';
+import { outputOfPlan, type PlanOptions, requireConsent } from '../../../cli/consent.js';
 import { offerNotification } from '../../../cli/notify.js';
 import { followMove, followOperation } from '../../../cli/operations.js';
 import { facts, size, table } from '../../../cli/output/table.js';
@@ -26,13 +26,12 @@ import { describePlace, gapOf, isBackedUpInPlace } from '../places/place.js';
 import type { protectedProjectJson, unprotectedProjectJson } from './json.js';
 import type { JsonOf } from '../../../cli/json/shape.js';
 
-interface ProtectOptions extends YesOption {
+interface ProtectOptions extends PlanOptions {
   readonly pool: string | undefined;
   readonly keep: readonly string[];
   readonly convert: readonly string[];
   readonly exclude: readonly string[];
   readonly opt: readonly string[];
-  readonly dryRun: boolean;
 }
 
 const UNCHANGED = 'nothing was changed';
@@ -180,13 +179,14 @@ const STAYING: Readonly<Record<string, string>> = {
   'read-only': 'is only read, and is not backed up',
 };
 
-export const unprotectProject: Run<YesOption, JsonOf<typeof unprotectedProjectJson>> = async (
+export const unprotectProject: Run<PlanOptions, JsonOf<typeof unprotectedProjectJson>> = async (
   { names: [project = ''], options },
   context,
 ) => {
   const open = await openProject(context, project);
   const { admin } = open;
   const plan = await admin.post('/v1/projects/export-plans', { project }, CHANGE_TIMEOUT_MS);
+  if (options.dryRun) return outputOfPlan(describeExport(plan).trimEnd().split('\n'));
   printLines(context, describeExport(plan));
   await requireConsent(context, options, {
     question: `End the protection of ${project}?`,

@@ -36,7 +36,7 @@ const beginRoute: RequestRoute<ProjectMoveRequest, BegunMove> = {
     force: z.boolean(),
     isPreview: z.boolean().optional(),
   }),
-  output: z.object({ operation: z.string().nullable(), notes: z.array(z.string()) }),
+  output: z.object({ operation: z.string().nullable(), isThere: z.boolean().optional(), notes: z.array(z.string()) }),
 };
 
 export class ProjectMoves implements ProjectMoveRequests {
@@ -116,6 +116,7 @@ export class ProjectMoves implements ProjectMoveRequests {
         if (!unfinished && (await this.#hasMoved(ctx, request)))
           return {
             operation: null,
+            isThere: true,
             notes: [`project ${project} is on host ${deps.records.nodeName(node)} already`],
           };
         const plan = unfinished ?? (await this.#plan(ctx, request));

@@ -12,19 +12,18 @@ import { port, text, wholeNumber } from '../../../cli/command-line/values.js';
 import { hostCommands } from '../../../cli/commands/hosts.js';
 import { membershipCommands } from '../../../cli/commands/membership.js';
 import { poolCommands as ofCore } from '../../../cli/commands/pools.js';
-import { hostName } from '../../../cli/commands/shared.js';
+import { hostName, planOptions } from '../../../cli/commands/shared.js';
 import { nodeDrain } from '../../moves/cli/front.js';
 import { leaveWithMoves } from '../../projects/cli/front.js';
-import { repairJson, replicatedPoolJson } from './json.js';
+import { changedPoolJson, repairJson, replicatedPoolJson } from './json.js';
 import { byOption, foreign } from '../../../cli/json/shape.js';
+import { changedMembershipJson } from '../../../cli/json/cluster.js';
 import { removedJson } from '../../../cli/json/common.js';
 
 const poolName = text('NAME', async (admin) => {
   const { name } = await admin.get('/v1/replicated-pool/name');
   return name === null ? [] : [name];
 });
-
-const yes = flag('Do not ask', 'y');
 
 export const poolCommands: readonly Command[] = [
   withOptions({
@@ -42,9 +41,9 @@ export const poolCommands: readonly Command[] = [
         "Give up the host's present copy although it shows no fault, or only one other is complete",
         'f',
       ),
-      yes,
+      ...planOptions,
     },
-    json: replicatedPoolJson,
+    json: changedPoolJson,
     load: async () => (await import('./pools.js')).addHost,
   }),
   withOptions({
@@ -55,11 +54,11 @@ export const poolCommands: readonly Command[] = [
       'Shows what it has found, and repairs it: new addresses, removed hosts, broken monitors, damaged blocks, and records\n' +
       'that the cluster has lost. It asks before it continues with the last of three hosts.',
     arguments: [{ type: poolName }],
-    options: { dryRun: flag('Only show what it would do'), yes },
+    options: planOptions,
     json: repairJson,
     load: async () => (await import('./pools.js')).repairPool,
   }),
-  withoutOptions({
+  withOptions({
     name: 'pool upgrade',
     summary: 'Upgrade the Ceph of the replicated pool',
     examples: ['pool upgrade safe'],
@@ -67,7 +66,8 @@ export const poolCommands: readonly Command[] = [
       'Upgrade the plugin on all hosts first: that leaves the pool on its version of Ceph. This command restarts one host after\n' +
       'the other, while writers go on. There is no way back, so make backups first.',
     arguments: [{ type: poolName }],
-    json: replicatedPoolJson,
+    options: planOptions,
+    json: changedPoolJson,
     load: async () => (await import('./pools.js')).upgradePool,
   }),
 ];
@@ -118,7 +118,7 @@ export const replacements: readonly Command[] = [
       'For the replicated pool, it deletes the copies on all hosts. With --force, it also deletes the data that they still have.',
     options: {
       oldCopy: flag("Only delete this host's copy of a replicated pool that no longer uses it"),
-      yes,
+      yes: planOptions.yes,
     },
     json: () => removedJson,
     wrap: async (run) => (await import('./pools.js')).orRemoveReplicated(run),
@@ -131,6 +131,7 @@ export const replacements: readonly Command[] = [
   leaveWithMoves([
     extend(membershipCommands, 'cluster leave', {
       details: 'A host of the replicated pool moves its copy to the others, which needs three of them.',
+      json: () => changedMembershipJson,
       wrap: async (run) => (await import('./hosts.js')).afterLeavingPool(run),
     }),
   ]),

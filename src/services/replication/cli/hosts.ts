@@ -1,8 +1,11 @@
 /** What the commands for hosts do for a host that has a copy of the replicated pool. */
 import type { AdminClient } from '../../../admin/client.js';
-import { askToLeave, type LeaveOptions } from '../../../cli/cluster/membership.js';
+import { askToLeave, type LeaveOptions, previewLeaving } from '../../../cli/cluster/membership.js';
 import { type CommandContext, exitCodes, Failure, type Output, type Run } from '../../../cli/command.js';
 import { type DrainOptions, resolveNode } from '../../../cli/node-settings.js';
+import type { PlanOptions } from '../../../cli/consent.js';
+import type { planJson } from '../../../cli/json/common.js';
+import type { JsonOf } from '../../../cli/json/shape.js';
 import { followMove } from '../../../cli/operations.js';
 import { waitFor } from '../../../cli/wait.js';
 import type { MemberView, PoolView } from '../health.js';
@@ -46,10 +49,10 @@ function withNotes(output: Output<never>, ...notes: string[]): Output<never> {
   return { ...output, notes: [...(output.notes ?? []), ...notes] };
 }
 
-export function withRebootAdvice(drain: Run): Run<DrainOptions> {
+export function withRebootAdvice(drain: Run): Run<DrainOptions & PlanOptions> {
   return async (call, context) => {
     const output = await drain(call, context);
-    if (call.options.undo) return output;
+    if (call.options.undo || call.options.dryRun) return output;
     const found = await settledMembership(context, (await resolveNode(context, call.names[0] ?? '')).node.id);
     if (found === null) return output;
     const { member, pool } = found;
@@ -76,10 +79,11 @@ export async function notesOnLeaving(admin: AdminClient, node: string): Promise<
   );
 }
 
-export function afterLeavingPool(leave: Run): Run<LeaveOptions> {
+export function afterLeavingPool(leave: Run): Run<LeaveOptions, JsonOf<typeof planJson>> {
   return async (call, context) => {
     const { admin } = context;
-    const found = await membershipOf(context, (await admin.get('/v1/cluster')).node);
+    const { node } = await admin.get('/v1/cluster');
+    const found = await membershipOf(context, node);
     if (found === null) return leave(call, context);
     const { name } = found.pool;
     if (call.options.force)
@@ -87,6 +91,7 @@ export function afterLeavingPool(leave: Run): Run<LeaveOptions> {
         await leave(call, context),
         `this host still serves its copy of pool ${name}. On another host, "docker openebs status" says how to replace it`,
       );
+    if (call.options.dryRun) return previewLeaving(context, await notesOnLeaving(admin, node));
     // Otherwise the plugin refuses.
     if (hasThreeOthers(found)) await askToLeave(context, call.options);
     await followMove(context, (await admin.post('/v1/replicated-pool/leave', { name }, REQUEST_MS)).id);

@@ -1,5 +1,5 @@
 /** The JSON of the commands for the replicated pool. */
-import { findingJson } from '../../../cli/json/common.js';
+import { findingJson, orPlan } from '../../../cli/json/common.js';
 import {
   boolean,
   byOption,
@@ -28,6 +28,8 @@ export const replicatedPoolJson = partial(
     findings: list(findingJson),
   }),
 );
+
+export const changedPoolJson = orPlan(replicatedPoolJson);
 
 const repairPlan = object({ actions: messages, warning: maybe(message), blocker: maybe(message) });
 

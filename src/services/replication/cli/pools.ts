@@ -8,13 +8,15 @@ import {
   printLines,
   type Run,
 } from '../../../cli/command.js';
-import { requireConsent } from '../../../cli/consent.js';
+import { outputOfPlan, type PlanOptions, requireConsent, reviewPlan } from '../../../cli/consent.js';
+import { notFound } from '../../../cli/inspect.js';
+import type { MemberView } from '../health.js';
 import { resolveNode } from '../../../cli/node-settings.js';
 import { askNodes, findNode } from '../../../cli/nodes.js';
 import { explainInterrupt, followMove } from '../../../cli/operations.js';
 import { parseJson } from '../../../lib/json.js';
 import { lines } from '../../../cli/output/table.js';
-import type { repairJson, replicatedPoolJson } from './json.js';
+import type { changedPoolJson, repairJson, replicatedPoolJson } from './json.js';
 import type { JsonOf } from '../../../cli/json/shape.js';
 import type { removedJson } from '../../../cli/json/common.js';
 
@@ -178,12 +180,11 @@ export function orRemoveReplicated(other: Run): Run<RemoveOptions, JsonOf<typeof
   };
 }
 
-interface AddOptions extends MediumOptions {
+interface AddOptions extends MediumOptions, PlanOptions {
   readonly force: boolean;
-  readonly yes: boolean;
 }
 
-export const addHost: Run<AddOptions, JsonOf<typeof replicatedPoolJson>> = async (
+export const addHost: Run<AddOptions, JsonOf<typeof changedPoolJson>> = async (
   { names: [name = '', host = ''], options },
   context,
 ) => {
@@ -191,11 +192,14 @@ export const addHost: Run<AddOptions, JsonOf<typeof replicatedPoolJson>> = async
   const { node, shown } = await resolveNode(context, host);
   const { pool } = await context.admin.get('/v1/replicated-pool', {}, REQUEST_MS);
   const member = pool?.name === name ? pool.members.find((one) => one.node === node.id) : undefined;
-  if (member?.isServing) return report(context, name, [`host ${shown} has a copy already`]);
+  const plan = describeAddition(name, shown, member);
+  if (options.dryRun) {
+    await requireReplicated(context, name);
+    return outputOfPlan([plan]);
+  }
+  if (member?.isServing) return report(context, name, [plan]);
   if (member) {
-    context.printError(
-      `Host ${shown} has a copy of pool ${name} that does not work. It is deleted, and made again from the others.\n`,
-    );
+    printLines(context, [plan]);
     await requireConsent(context, options, { question: 'Replace it?', outcome: 'nothing was changed' });
   }
   const request = { name, node: node.id, size, device, force };
@@ -207,16 +211,33 @@ export const addHost: Run<AddOptions, JsonOf<typeof replicatedPoolJson>> = async
   ]);
 };
 
-export const upgradePool: Run<unknown, JsonOf<typeof replicatedPoolJson>> = async (
-  { names: [name = ''] },
+function describeAddition(name: string, host: string, member: MemberView | undefined): string {
+  if (member === undefined) return `host ${host} gets a copy of pool ${name}`;
+  return member.isServing
+    ? `host ${host} has a copy already`
+    : `Host ${host} has a copy of pool ${name} that does not work. It is deleted, and made again from the others.`;
+}
+
+async function requireReplicated(context: CommandContext, name: string): Promise<void> {
+  const existing = await replicatedPoolName(context);
+  if (existing !== name) throw notFound('replicated pool', name, existing === null ? [] : [existing]);
+}
+
+export const upgradePool: Run<PlanOptions, JsonOf<typeof changedPoolJson>> = async (
+  { names: [name = ''], options },
   context,
 ) => {
+  const dryRun = await reviewPlan(context, options, `Upgrade ${name}?`, async () => {
+    await requireReplicated(context, name);
+    return [`the hosts of pool ${name} restart their Ceph one after the other, in the version of their plugin. There is no way back`];
+  });
+  if (dryRun) return dryRun;
   const { id } = await context.admin.post('/v1/replicated-pool/upgrade', { name }, REQUEST_MS);
   return report(context, name, (await followMove(context, id)).remarks);
 };
 
 export const repairPool: Run<
-  { readonly dryRun: boolean; readonly yes: boolean },
+  PlanOptions,
   JsonOf<typeof repairJson>
 > = async (call, context) => {
   const [name = ''] = call.names;

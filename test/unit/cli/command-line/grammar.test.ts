@@ -69,7 +69,7 @@ describe('the names of commands', () => {
       names: ['good'],
       options: { project: 'shop', yes: true },
     });
-    expect(() => callOf('project snapshot')).toThrow('project snapshot needs PROJECT');
+    expect(callOf('project snapshot').options).toMatchObject({ project: undefined });
   });
 });
 

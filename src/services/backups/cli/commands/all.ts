@@ -6,15 +6,15 @@ import {
   withOptions,
 } from '../../../../cli/command-line/declaration.js';
 import { text } from '../../../../cli/command-line/values.js';
-import { projectName, withProjectHint } from '../../../projects/cli/front.js';
+import { orCurrentProject, projectName, withProjectHint } from '../../../projects/cli/front.js';
 import { backupRunCommands } from './runs.js';
 import { backupWatchCommands } from './watch.js';
 import { repositoryCommands, repositoryName } from './repositories.js';
 import { restoreCommand } from './restore.js';
-import { ABOUT_POINT, listOptions, point, volumeName } from '../../../../cli/commands/shared.js';
+import { ABOUT_POINT, listOptions, planOptions, point, volumeName } from '../../../../cli/commands/shared.js';
 import { backupRowJson, fileRowJson } from '../json.js';
 import { lines } from '../../../../cli/json/shape.js';
-import { removedJson } from '../../../../cli/json/common.js';
+import { orPlan, removedJson } from '../../../../cli/json/common.js';
 
 export const backupCommands: readonly Command[] = [
   ...backupRunCommands,
@@ -60,7 +60,7 @@ export const backupCommands: readonly Command[] = [
       ...listOptions('paths'),
     },
     json: lines(fileRowJson),
-    load: async () => withProjectHint((await import('../files.js')).listFiles),
+    load: async () => orCurrentProject(withProjectHint((await import('../files.js')).listFiles)),
   }),
   withOptions({
     name: 'backup rm',
@@ -72,9 +72,9 @@ export const backupCommands: readonly Command[] = [
     options: {
       repo: optional(repositoryName, 'Look only in this repository'),
       force: flag('Ignore IDs that no backup has', 'f'),
-      yes: flag('Do not ask', 'y'),
+      ...planOptions,
     },
-    json: removedJson,
+    json: orPlan(removedJson),
     load: async () => (await import('../remove.js')).removeBackups,
   }),
   ...backupWatchCommands,

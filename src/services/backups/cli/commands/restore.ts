@@ -7,7 +7,7 @@ import {
 } from '../../../../cli/command-line/declaration.js';
 import { oneOf, text } from '../../../../cli/command-line/values.js';
 import { repositoryName } from './repositories.js';
-import { projectName, withProjectHint } from '../../../projects/cli/front.js';
+import { orCurrentProject, projectName, withProjectHint } from '../../../projects/cli/front.js';
 import { ABOUT_POINT, hostName, point, volumeName } from '../../../../cli/commands/shared.js';
 import { restorationJson } from '../json.js';
 
@@ -50,5 +50,5 @@ export const restoreCommand: Command = withOptions({
     dryRun: flag('Only show what would be restored'),
   },
   json: restorationJson,
-  load: async () => withProjectHint((await import('../restore/restore.js')).restoreBackups),
+  load: async () => orCurrentProject(withProjectHint((await import('../restore/restore.js')).restoreBackups)),
 });

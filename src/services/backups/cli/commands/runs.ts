@@ -6,7 +6,7 @@ import {
   withoutOptions,
 } from '../../../../cli/command-line/declaration.js';
 import { text } from '../../../../cli/command-line/values.js';
-import { projectName, withProjectHint } from '../../../projects/cli/front.js';
+import { orCurrentProject, projectName, withProjectHint } from '../../../projects/cli/front.js';
 import { repositoryName } from './repositories.js';
 import { volumeName } from '../../../../cli/commands/shared.js';
 import { defaultOptionsJson, newBackupsJson, releasedBackupsJson } from '../json.js';
@@ -31,7 +31,7 @@ export const backupRunCommands: readonly Command[] = [
       yes: flag('Do not ask, however long writers will wait for the snapshot', 'y'),
     },
     json: newBackupsJson,
-    load: async () => withProjectHint((await import('../create.js')).createBackup),
+    load: async () => orCurrentProject(withProjectHint((await import('../create.js')).createBackup)),
   }),
   withOptions({
     name: 'backup release',
@@ -46,7 +46,7 @@ export const backupRunCommands: readonly Command[] = [
       always: flag('Also after later drops, until you run the command without this option'),
     },
     json: releasedBackupsJson,
-    load: async () => (await import('../create.js')).releaseBackups,
+    load: async () => orCurrentProject((await import('../create.js')).releaseBackups),
   }),
   withoutOptions({
     name: 'backup default',
