@@ -21,6 +21,7 @@ sub scan {
         print {$handle} $lines;
         close $handle or die "cannot write $list: $!\n";
         $files++;
+        push @restic, '--tag=sparse-list';
     }
     local $| = 1;
     print qq({"message_type":"scan","files":$files}\n);

@@ -39,13 +39,11 @@ export interface PlanOptions extends YesOption {
   readonly dryRun: boolean;
 }
 
-export const DRY_RUN = 'dry run: nothing was changed';
-
 export type PlanOutput = Output<JsonOf<typeof planJson>>;
 
 /** Returns the result of `--dry-run`. */
 export function outputOfPlan(plan: readonly string[]): PlanOutput {
-  return { document: { plan }, text: `${joinLines(plan)}\n`, notes: [DRY_RUN] };
+  return { document: { plan }, text: `${joinLines(plan)}\n` };
 }
 
 /**

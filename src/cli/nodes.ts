@@ -77,9 +77,15 @@ function row(node: NodeMessage, name: string): readonly string[] {
   return [self ? `${name} *` : name, stateOf(node), address, engineVersion, pluginVersion, freeSpaceOf(node)];
 }
 
+/** Counts each disk once, however many pools are on it or grow into it. */
 function freeSpaceOf({ pools }: NodeMessage): string {
-  const free = Object.values(pools).reduce((sum, { freeBytes }) => sum + freeBytes, 0);
-  return Object.keys(pools).length === 0 ? '' : size(free);
+  const byDisk = new Map<string, number>();
+  const add = (disk: string, bytes: number) => byDisk.set(disk, Math.max(bytes, byDisk.get(disk) ?? 0));
+  for (const [name, { disk = name, freeBytes, growth }] of Object.entries(pools)) {
+    add(disk, freeBytes - (growth?.bytes ?? 0));
+    if (growth) add(growth.disk, growth.bytes);
+  }
+  return byDisk.size === 0 ? '' : size([...byDisk.values()].reduce((sum, bytes) => sum + bytes, 0));
 }
 
 function details(node: NodeMessage): string {

@@ -4,7 +4,7 @@ import type { AdminClient } from '../admin/client.js';
 import { exitCodes, Failure, type Run } from './command.js';
 import { type ForceOption, removeEach } from './inspect.js';
 import { count, size, span } from './output/table.js';
-import { findPoint, TIME_FORMS } from './point-in-time.js';
+import { findPoint, TIME_FORMS, timeSince } from './point-in-time.js';
 import type { removedJson } from './json/common.js';
 import type { JsonOf } from './json/shape.js';
 import type { DeletedVolumeRow, restoredVolumeJson } from './json/volumes.js';
@@ -69,8 +69,7 @@ export function withDeletedColumns(volume: DeletedVolumeView): DeletedVolumeRow 
 
 export function deletedRow(volume: DeletedVolumeView): readonly string[] {
   const { name, id, sizeBytes, allocatedBytes, host, deletedAt, expiresAt } = volume;
-  const between = (fromMs: number, toMs: number) => span(Math.max(0, toMs - fromMs) / 1000);
-  const age = between(Date.parse(deletedAt), Date.now());
-  const left = between(Date.now(), Date.parse(expiresAt));
+  const age = timeSince(deletedAt);
+  const left = span(Math.max(0, Date.parse(expiresAt) - Date.now()) / 1000, Math.ceil);
   return [name, id, size(sizeBytes), size(allocatedBytes), host, `${age} ago`, `up to ${left}`];
 }

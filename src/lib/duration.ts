@@ -23,8 +23,8 @@ const spans: readonly (readonly [seconds: number, unit: string])[] = [
   [60, 'min'],
 ];
 
-/** Formats a duration, rounded down to one unit: `45 s`, `12 min`, `3 h`, `2 d`. */
-export function span(seconds: number): string {
+/** Formats a duration, by default rounded down, in one unit: `45 s`, `12 min`, `3 h`, `2 d`. */
+export function span(seconds: number, round = Math.floor): string {
   const [factor, unit] = spans.find(([least]) => seconds >= 2 * least) ?? [1, 's'];
-  return `${String(Math.floor(seconds / factor))} ${unit}`;
+  return `${String(round(seconds / factor))} ${unit}`;
 }

@@ -74,7 +74,8 @@ export class VolumeUsers {
   }
 
   /**
-   * Checks early that `takeVolumes` could succeed. Stops nothing, and returns the names of the containers that it would stop.
+   * Checks early that `takeVolumes` could succeed. Stops nothing, and returns the names of the containers
+   * that it would stop.
    * @throws `in_use` with the names of the containers
    */
   async check(ctx: Ctx, volumes: readonly VolumeRecord[], restart: boolean): Promise<string[]> {

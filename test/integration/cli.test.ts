@@ -272,6 +272,16 @@ describe('docker openebs node', () => {
     expect((await run('node', 'ls', '-q')).out).toBe('ID-A\nID-B\n');
   });
 
+  it('ls counts a disk once that has two pools and the image of a third', async () => {
+    const pool = (freeGib: number, disk: string) => ({ sizeBytes: 2 ** 40, freeBytes: freeGib * 2 ** 30, disk });
+    const instant = { ...pool(12, 'loop0'), growth: { bytes: 9 * 2 ** 30, disk: 'sda' } };
+    const pools = { default: pool(10, 'sda'), second: pool(10, 'sda'), instant, fast: pool(100, 'sdb') };
+    await restartWith({
+      nodes: () => Promise.resolve({ nodes: [{ ...node('ID-A', 'a', 'alive'), pools }], problem: null }),
+    });
+    expect((await run('host', 'ls', '--format', '{{.Free}}')).out).toBe('113 GiB\n');
+  });
+
   it('ls says why the state of the nodes is unknown', async () => {
     await restartWith({
       nodes: () =>

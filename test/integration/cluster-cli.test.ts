@@ -470,9 +470,12 @@ describe('docker openebs operation', () => {
     progress: null,
     error: 'pool default is full',
     remarks: [],
+    createdAt: new Date(Date.now() - 185 * 60_000).toISOString(),
+    endedAt: new Date(Date.now() - 179.5 * 60_000).toISOString(),
   };
   const running = {
     ...ended,
+    endedAt: null,
     id: 'b2',
     state: 'running',
     error: '',
@@ -482,9 +485,9 @@ describe('docker openebs operation', () => {
   it('ls shows what each operation does, or why it has failed', async () => {
     plugin.routes = { 'GET /v1/operations': answer({ operations: [ended, running] }) };
     expect((await run('operation', 'ls')).out).toBe(
-      'OPERATION   KIND     SUBJECT   HOST   STATE     DETAILS\n' +
-        'a1          resize   db        web1   failed    pool default is full\n' +
-        'b2          resize   db        web1   running   growing: 1 GiB of 4 GiB\n',
+      'OPERATION   KIND     SUBJECT   HOST   STATE     STARTED   DURATION   DETAILS\n' +
+        'a1          resize   db        web1   failed    3 h ago   5 min      pool default is full\n' +
+        'b2          resize   db        web1   running   3 h ago   3 h        growing: 1 GiB of 4 GiB\n',
     );
   });
 

@@ -45,7 +45,12 @@ export function clusterRoutes(requests: ClusterRequests | null) {
     }),
     // The caller repeats this request to get the progress.
     post('/v1/cluster/down', {
-      input: z.strictObject({ purge: z.boolean().default(false), confirm: confirm.optional(), force, isPreview }),
+      input: z.strictObject({
+        purge: z.boolean().default(false),
+        confirm: confirm.optional(),
+        force,
+        isPreview,
+      }),
       handle: (input) => cluster().teardown(input),
     }),
     post('/v1/cluster/voters', {

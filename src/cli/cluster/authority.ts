@@ -22,13 +22,17 @@ const steps: Readonly<Record<Rotation['step'], string>> = {
   forget: 'step 3 of 3, all hosts stop trusting the old authority',
 };
 
-  const ROTATION =
-    'This rotates the certificate authority: all hosts of the cluster get new certificates, and the etcd members restart one ' +
-    'by one. Existing join tokens become invalid. Until the rotation is complete, anyone who has the private key of the old authority still has access ' +
-    'and can read the new key: keep removed hosts switched off, and close ports 23790 to 23792 to machines outside the cluster.';
+const ROTATION =
+  'This rotates the certificate authority: all hosts of the cluster get new certificates, and the etcd members restart one ' +
+  'by one. Existing join tokens become invalid. Until the rotation is complete, anyone who has the private key of the old authority still has access ' +
+  'and can read the new key: keep removed hosts switched off, and close ports 23790 to 23792 to machines outside the cluster.';
 
-export const showAuthority: Run<AuthorityOptions, JsonOf<typeof rotatedAuthorityJson>> = async (call, context) => {
-  if (call.options.dryRun && !call.options.rotate) throw new Failure(exitCodes.usage, '--dry-run needs --rotate');
+export const showAuthority: Run<AuthorityOptions, JsonOf<typeof rotatedAuthorityJson>> = async (
+  call,
+  context,
+) => {
+  if (call.options.dryRun && !call.options.rotate)
+    throw new Failure(exitCodes.usage, '--dry-run needs --rotate');
   if (call.options.dryRun) return outputOfPlan([ROTATION]);
   const authority = call.options.rotate
     ? await rotate(call, context)

@@ -8,7 +8,8 @@ export interface ConfirmOption extends PlanOptions {
 }
 
 /**
- * Asks the user to type the cluster ID, or takes it from `--confirm`. `--yes` and `--dry-run` take the known one.
+ * Asks the user to type the cluster ID, or takes it from `--confirm`. `--yes` and `--dry-run` take the known
+ * one.
  * @param what sentences that describe the consequences
  * @param id null if this program does not know it: the plugin then checks the typed ID
  * @throws Failure `usage` if the ID is wrong, or if there is no terminal and no `--confirm`

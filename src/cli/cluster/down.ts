@@ -38,7 +38,10 @@ export const takeClusterDown: Run<DownOptions, JsonOf<typeof clusterDownJson>> =
   const question = confirm === undefined ? 'Take the cluster down?' : null;
   const dryRun = await reviewPlan(context, call.options, question, async () => {
     await context.admin.post('/v1/cluster/down', { ...request, isPreview: true });
-    return ['Each host stops its volumes and etcd, and disables its plugin.', purge ? PURGE : 'All data is kept.'];
+    return [
+      'Each host stops its volumes and etcd, and disables its plugin.',
+      purge ? PURGE : 'All data is kept.',
+    ];
   });
   if (dryRun) return dryRun;
   const nameOf = namesOfNodes((await askNodes(context)).nodes);

@@ -57,7 +57,10 @@ async function tokenOf({ names: [given = ''] }: Call, context: CommandContext): 
   return line;
 }
 
-export const leaveCluster: Run<LeaveOptions, JsonOf<typeof changedMembershipJson>> = async (call, context) => {
+export const leaveCluster: Run<LeaveOptions, JsonOf<typeof changedMembershipJson>> = async (
+  call,
+  context,
+) => {
   const before = await context.admin.get('/v1/cluster');
   const body: InputOf<'POST', '/v1/cluster/leave'> = { force: call.options.force };
   const losses = call.options.force ? await describeLosses(context, before) : [];

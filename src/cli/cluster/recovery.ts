@@ -12,7 +12,10 @@ import type { JsonOf } from '../json/shape.js';
 type RecoverOptions = ConfirmOption & TimeoutOption;
 
 /** Runs `cluster recover`, which uses the data of the member on this host. */
-export const recoverCluster: Run<RecoverOptions, JsonOf<typeof changedMembershipJson>> = async (call, context) => {
+export const recoverCluster: Run<RecoverOptions, JsonOf<typeof changedMembershipJson>> = async (
+  call,
+  context,
+) => {
   const { id } = await context.admin.get('/v1/cluster');
   const what =
     "This starts a new etcd with the data of this host's member. Records that only the other members have " +
@@ -37,7 +40,10 @@ export const restoreStateBackup: Run<RecoverOptions, JsonOf<typeof changedMember
     `This starts a new etcd with the state backup ${quote(file, 200)}. All records that are newer than the backup are lost. The data of ` +
     'volumes that are not in the backup stays on the hosts. If the cluster has a Ceph pool, never restore it beside the running cluster: ' +
     'both would use the same images.';
-  return recover(call, context, what, { backup: file, confirm: await confirmClusterId(call, context, what, id) });
+  return recover(call, context, what, {
+    backup: file,
+    confirm: await confirmClusterId(call, context, what, id),
+  });
 };
 
 async function recover(

@@ -2,7 +2,13 @@
 import { type Command, flag, optional, required, withOptions } from '../command-line/declaration.js';
 import { always, duration, text, wholeNumber } from '../command-line/values.js';
 import { ignoreMissing, listOptions, planOptions, timeout, voterCount } from './shared.js';
-import { changedMembershipJson, membershipJson, newClusterJson, newTokenJson, tokenRowJson } from '../json/cluster.js';
+import {
+  changedMembershipJson,
+  membershipJson,
+  newClusterJson,
+  newTokenJson,
+  tokenRowJson,
+} from '../json/cluster.js';
 import { lines } from '../json/shape.js';
 import { removedJson } from '../json/common.js';
 

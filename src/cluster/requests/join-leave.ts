@@ -106,18 +106,14 @@ function rejectIfUnableToJoin({ own }: RequestDeps, names: readonly string[]): v
 }
 
 /** Takes this host out of its cluster, and restarts the plugin on its own. */
-export async function leave(
-  ctx: Ctx,
-  deps: RequestDeps,
-  options: LeaveOptions,
-): Promise<ClusterChange> {
+export async function leave(ctx: Ctx, deps: RequestDeps, options: LeaveOptions): Promise<ClusterChange> {
   if (deps.own.membership().advertise === null)
     throw new AppError('conflict', 'this host is not in a cluster with others: there is nothing to leave');
   if (options.isPreview === true) {
     if (!options.force) {
- await rejectIfNeeded(ctx, deps);
- await readPeersUnlessLast(ctx, deps);
-}
+      await rejectIfNeeded(ctx, deps);
+      await readPeersUnlessLast(ctx, deps);
+    }
     return { cluster: deps.clusterId(), advertise: deps.own.membership().advertise };
   }
   const paused = deps.pause(withDeadline(ctx, PAUSE_MS), 'this host leaves its cluster');

@@ -9,7 +9,13 @@ export const bytes = z.number().nonnegative();
 /** The pools of a host, by name. Pools with the same `disk` share their free space. */
 export const hostPoolsShape = z.record(
   z.string(),
-  z.object({ sizeBytes: bytes, freeBytes: bytes, disk: z.string().optional() }),
+  z.object({
+    sizeBytes: bytes,
+    freeBytes: bytes,
+    disk: z.string().optional(),
+    /** The part of `freeBytes` that a growing image would take from another disk. */
+    growth: z.object({ bytes, disk: z.string() }).optional(),
+  }),
 );
 
 /** How full a volume was when a host measured it, with the epoch of that host's attachment. */

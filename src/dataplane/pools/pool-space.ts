@@ -21,6 +21,8 @@ export const UNKNOWN_BYTES = 2 ** 50;
 export interface ReportedPool extends PoolSpace {
   /** Pools of one host that share their free space have the same value. */
   readonly disk?: string | undefined;
+  /** The part of `freeBytes` that a growing image would take from another disk. */
+  readonly growth?: { readonly bytes: number; readonly disk: string } | undefined;
 }
 
 /** The file system that contains a pool. */

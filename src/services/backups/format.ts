@@ -47,6 +47,8 @@ export const OWN_TAG = 'openebs';
 export const INCOMPLETE_TAG = 'incomplete=';
 /** Begins the tag that says how many regular files a snapshot must have. */
 export const FILES_TAG = 'files=';
+/** The backup has `SPARSE_LIST_FILE`. */
+export const SPARSE_LIST_TAG = 'sparse-list';
 
 export const volumeDescriptionShape = z.object({
   schema: z.literal(1),
@@ -165,6 +167,7 @@ export const backupShape = identityShape.extend({
   time: z.string(),
   /** The sum of the sizes of its files, holes included. */
   sizeBytes: z.number(),
+  /** Its files and its description. */
   fileCount: z.number(),
   /** How much it has added to the repository. */
   addedBytes: z.number(),

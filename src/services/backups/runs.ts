@@ -13,11 +13,12 @@ export function runKeyOf({ project, repository, run }: InRepository): string {
  */
 export function joinRuns<One extends InRepository>(backups: readonly One[]): One[] {
   const projectRuns = new Set(backups.filter(({ type }) => type === 'project').map(runKeyOf));
-  const totals = new Map<string, Pick<Backup, 'addedBytes' | 'sizeBytes'>>();
+  const totals = new Map<string, Pick<Backup, 'addedBytes' | 'fileCount' | 'sizeBytes'>>();
   for (const backup of backups) {
-    const { addedBytes = 0, sizeBytes = 0 } = totals.get(runKeyOf(backup)) ?? {};
+    const { addedBytes = 0, fileCount = 0, sizeBytes = 0 } = totals.get(runKeyOf(backup)) ?? {};
     totals.set(runKeyOf(backup), {
       addedBytes: addedBytes + backup.addedBytes,
+      fileCount: fileCount + backup.fileCount,
       sizeBytes: sizeBytes + backup.sizeBytes,
     });
   }
@@ -25,6 +26,11 @@ export function joinRuns<One extends InRepository>(backups: readonly One[]): One
     if (backup.type === 'project') return { ...backup, ...totals.get(runKeyOf(backup)) };
     return projectRuns.has(runKeyOf(backup)) ? [] : backup;
   });
+}
+
+/** Returns a backup whose `fileCount` has only the user's files, and not its description. */
+export function asShown<One extends Backup>(backup: One): One {
+  return { ...backup, fileCount: Math.max(0, backup.fileCount - 1) };
 }
 
 /** Says what to write instead, if a user has given the ID of a backup in place of a name. Otherwise null. */

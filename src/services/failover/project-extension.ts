@@ -28,6 +28,7 @@ export function createProjectExtension(
       return {
         isPromised: false,
         facts: [[view ? 'standby' : OPTION, view ? standbyOf(view) : asked]],
+        values: { standby: view?.standby ?? null },
         gaps: [],
         problems: [],
       };

@@ -81,7 +81,10 @@ export class Imports {
     return { originals: originalsOf(plan), containers: await this.check(ctx, plan) };
   }
 
-  async #planOf(ctx: Ctx, { volume: name, from, options, recreate }: VolumeImportRequest): Promise<ImportPlan> {
+  async #planOf(
+    ctx: Ctx,
+    { volume: name, from, options, recreate }: VolumeImportRequest,
+  ): Promise<ImportPlan> {
     const all = await this.#core.engine.list(ctx, 'volumes');
     const source =
       from === undefined
@@ -91,7 +94,8 @@ export class Imports {
   }
 
   /**
-   * Finds most reasons for which an import would fail, and returns the containers that it stops. Changes nothing.
+   * Finds most reasons for which an import would fail, and returns the containers that it stops. Changes
+   * nothing.
    * @throws what `importVolume` throws
    */
   async check(ctx: Ctx, plan: ImportPlan): Promise<string[]> {

@@ -80,7 +80,11 @@ export async function planMove(ctx: Ctx, core: Core, request: MoveRequest): Prom
   const checked = await checkMove(ctx, core, request);
   if (checked === null || 'running' in checked) return null;
   const { node, pool } = checked.to;
-  return { host: core.pools.of(pool).hasHost ? core.records.nodeName(node) : null, pool, stopped: checked.stopped };
+  return {
+    host: core.pools.of(pool).hasHost ? core.records.nodeName(node) : null,
+    pool,
+    stopped: checked.stopped,
+  };
 }
 
 /** Returns null if the volume is there already. */

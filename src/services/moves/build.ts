@@ -24,5 +24,10 @@ export function startMoves(life: Ctx, core: Core): StartedMoves {
   servePasses(life, core, leftovers);
   serveFlushes(life, core);
   const kind = moveKind(core, new MoveSender(core));
-  return { begin: (ctx, request) => beginMove(ctx, core, kind, request), plan: (ctx, request) => planMove(ctx, core, request), kind, leftovers };
+  return {
+    begin: (ctx, request) => beginMove(ctx, core, kind, request),
+    plan: (ctx, request) => planMove(ctx, core, request),
+    kind,
+    leftovers,
+  };
 }

@@ -54,11 +54,27 @@ export interface FailoverHooks {
   takeBack(ctx: Ctx, project: string, from: string): Promise<boolean>;
 }
 
+/** What `facts` say, for scripts. Times are RFC 3339. A field is null if the project has no such thing. */
+export interface ProjectValues {
+  readonly backupSchedule?: string | null;
+  /** The ID, the time and the repository of the last backup that has succeeded. */
+  readonly lastBackupId?: string | null;
+  readonly lastBackupAt?: string | null;
+  readonly lastBackupIn?: string | null;
+  /** Null again once a backup has succeeded. */
+  readonly backupFailedAt?: string | null;
+  readonly rehearsalSchedule?: string | null;
+  readonly lastRehearsalAt?: string | null;
+  /** The name of a host. */
+  readonly standby?: string | null;
+}
+
 export interface ExtensionReport {
   /** True if it runs for the project by a schedule. */
   readonly isPromised: boolean;
   /** Lines for `project inspect`. */
   readonly facts: readonly (readonly [name: string, value: string])[];
+  readonly values?: ProjectValues;
   readonly gaps: readonly Finding[];
   /** Its other problems, such as a run that has failed. */
   readonly problems: readonly Finding[];

@@ -14,18 +14,22 @@ import { jobMountOf } from './places/scan.js';
 import type { PathChange, Protection } from './model/state.js';
 import type { Place } from './model/place.js';
 import type { ProjectDeps } from './deps.js';
+import type { ProjectValues } from './extension.js';
+import type { ProjectReport } from './reports.js';
 import type { InspectOptions } from './tracker.js';
 import type { Project } from './model/project.js';
 import type { Finding } from '../../lib/finding.js';
 
 /** A project with all its places. It has no secrets. */
-export interface ProjectInspection {
+export interface ProjectInspection
+  extends ProjectValues, Pick<ProjectReport, 'undoesUpdates' | 'placesWithoutUndo'> {
   readonly name: string;
   readonly host: string;
   /** The host and the directory in which its user edits the files. */
   readonly home: { readonly host: string; readonly directory: string };
   readonly files: readonly string[];
   readonly protection: Protection | null;
+  readonly snapshotSchedule: string | null;
   /** What later services say, such as the schedule of its backups. */
   readonly facts: readonly (readonly [name: string, value: string])[];
   readonly places: readonly Place[];
@@ -65,7 +69,15 @@ export async function inspectProject(
   const { home = node, files, source } = definition.deployment;
   const { containers } = await observeContainers(ctx, deps.engine, project);
   const record = { ...state, name: project, node, hasContainers: containers.length > 0, places: [...places] };
-  const { gaps, isPromised, problems } = reports.reportOn(record);
+  const {
+    gaps,
+    isPromised,
+    placesWithoutUndo,
+    problems,
+    snapshotSchedule = 'none',
+    undoesUpdates,
+  } = reports.reportOn(record);
+  const ofServices = reports.extensions.flatMap((extension) => extension.reportOn?.(record) ?? []);
   const ofPaths = deps.pathMounts.problems().filter(({ application }) => application === project);
   return {
     name: project,
@@ -73,7 +85,11 @@ export async function inspectProject(
     home: { host: records.nodeName(home), directory: source.directory },
     files: files.filter(({ copy, mount }) => copy !== null && mount === undefined).map(({ path }) => path),
     protection: state.protection ?? null,
-    facts: reports.extensions.flatMap((extension) => extension.reportOn?.(record).facts ?? []),
+    snapshotSchedule: snapshotSchedule === 'none' ? null : snapshotSchedule,
+    undoesUpdates,
+    placesWithoutUndo,
+    ...ofServices.reduce<ProjectValues>((all, { values }) => ({ ...all, ...values }), {}),
+    facts: ofServices.flatMap(({ facts }) => facts),
     places,
     gaps: isPromised ? gaps : places.flatMap((place) => gapOf(project, place) ?? []),
     problems: [...ofPaths, ...problems].map((one) => (one.level === 'note' ? { ...one, isNote: true } : one)),

@@ -86,7 +86,7 @@ export interface ProjectView {
 
 /** A project snapshot. It has no secrets. */
 export interface ProjectSnapshotView
-  extends SnapshotSummary, Pick<Manifest, 'sequence' | 'notes' | 'rollback'> {
+  extends SnapshotSummary, Pick<Manifest, 'sequence' | 'notes' | 'notesOnPlaces' | 'rollback'> {
   readonly volumes: readonly string[];
   readonly images: readonly string[];
   /** As in `ProjectView`. */
@@ -105,6 +105,8 @@ export interface ProjectSnapshotView
 export interface FileView extends Pick<SavedFile, 'path' | 'realPath'> {
   /** Its real path is not in the directory of the project. */
   readonly isOutside: boolean;
+  /** It did not exist, so a rollback deletes it. */
+  readonly isAbsent?: boolean;
 }
 
 /** Whether a rollback to a snapshot would find all that it needs. */

@@ -188,7 +188,7 @@ test('another host lists a resize, and cancels it only before the data grows', a
   await createVolume(storing, 'undo', { size: '64M' });
   const early = await resizeUntil('after resize: checking the data', 'undo', '128M');
   const { id } = (await runningOperations())[0]!;
-  const line = new RegExp(`^${id} +resize +undo +${storing.name} +running +checking the data$`, 'm');
+  const line = new RegExp(`^${id} +resize +undo +${storing.name} +running .* ago .* checking the data$`, 'm');
   expect((await openebs(other, 'operation ls')).stdout).toMatch(line);
   expect(await openebs(other, `operation cancel ${id}`)).toMatchObject({ code: 0, stdout: `${id}\n` });
   await early.restart();

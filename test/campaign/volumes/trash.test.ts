@@ -171,7 +171,7 @@ test('Compose 2 uses a volume that was restored after "down -v"', async ({ skip 
   await compose('run --rm -T app sh -c "echo kept > /data/note"');
   await compose('down -v');
   expect(await command('volume ls --deleted')).toMatch(
-    /^NAME .*\nshop_db +v\w{9} +100 MiB .* ago +up to 2 d$/,
+    /^NAME .*\nshop_db +v\w{9} +100 MiB .* ago +up to 3 d$/,
   );
   await command('volume restore shop_db');
   expect(await compose('up -d -y 2>&1')).toContain('not created by Docker Compose');

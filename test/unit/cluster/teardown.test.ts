@@ -129,6 +129,14 @@ describe('the decision to take down the cluster', () => {
     expect(await state.get(ctx, keys.teardown)).toBeNull();
   });
 
+  it('is only checked in a preview', async () => {
+    await decideTeardown(ctx, state, { ...purge, isPreview: true });
+    expect(await state.get(ctx, keys.teardown)).toBeNull();
+    await addVolume('db', idA, 'a');
+    await addAttachment('db', idA, 'b');
+    await expect(decideTeardown(ctx, state, { ...keep, isPreview: true })).rejects.toThrow('db (on host host-b)');
+  });
+
   it('is canceled if a container attaches a volume at the same time', async () => {
     await addVolume('db', idA, 'a');
     const lease = state.lease.bind(state);

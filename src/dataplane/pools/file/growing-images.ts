@@ -29,6 +29,12 @@ export async function growthBytesOf(poolDirectory: string, sizeBytes: number): P
   return bytes - (bytes % GROWTH_UNIT_BYTES);
 }
 
+/** Returns the ID of the disk from which a pool grows, as in `PoolDisk`. */
+export async function growthDiskOf(poolDirectory: string): Promise<string | undefined> {
+  const directory = images.get(poolDirectory);
+  return directory === undefined ? undefined : String((await stat(directory)).dev);
+}
+
 /** Returns the free bytes of a disk, without its reserve and the claims of pools on it. */
 export async function availableBytesIn(directory: string): Promise<number> {
   const [{ dev }, { bavail, blocks, bsize }] = await Promise.all([stat(directory), statfs(directory)]);

@@ -8,7 +8,7 @@ import { findLinkProblem, type HostPaths } from '../../host-paths.js';
 import { readMounts } from '../../../lib/mount-info.js';
 import { ext4BlocksForRoot } from '../../sysfs.js';
 import { type PoolSpace, type PoolDisk, type ReportedPool, reserveOf } from '../pool-space.js';
-import { growthBytesOf } from './growing-images.js';
+import { growthBytesOf, growthDiskOf } from './growing-images.js';
 import { backingDirectory } from './layout.js';
 import { claimedBytesOn } from './ledger.js';
 
@@ -50,8 +50,10 @@ export async function readPools(paths: HostPaths): Promise<Record<string, Report
   const entries = await readdir(paths.view(paths.pools), { withFileTypes: true });
   const read = async (name: string): Promise<[string, ReportedPool]> => {
     await paths.awaitMounts(paths.pool(name));
-    const { id, rootFreeBytes: _, growthBytes: __, ...space } = await diskOf(paths, name);
-    return [name, { ...space, disk: id }];
+    const { id, rootFreeBytes: _, growthBytes, ...space } = await diskOf(paths, name);
+    if (growthBytes === undefined) return [name, { ...space, disk: id }];
+    const disk = await onPool(name, () => growthDiskOf(paths.view(paths.pool(name))));
+    return [name, { ...space, disk: id, growth: { bytes: growthBytes, disk: disk ?? id } }];
   };
   const pools = entries
     .filter((entry) => entry.isDirectory())

@@ -24,8 +24,6 @@ const BEGIN_TIMEOUT_MS = 120_000;
 /** A first backup over a slow line takes days. */
 const UPLOAD_TIMEOUT_MS = 14 * 24 * 3_600_000;
 
-const ONE_ROW = '"docker openebs backup ls" shows these parts as one backup, with an ID of its own';
-
 /** Runs `backup create`. The backup continues if the command is interrupted. */
 export const createBackup: Run<CreateOptions, JsonOf<typeof newBackupsJson>> = async (
   { names: [volume], options },
@@ -52,7 +50,8 @@ export const createBackup: Run<CreateOptions, JsonOf<typeof newBackupsJson>> = a
   explainInterrupt(context, 'backup', id);
   await followOperation(context, id, UPLOAD_TIMEOUT_MS);
   const result = await admin.get('/v1/backup-runs/:id', { id });
-  const rows = result.backups.map((one) => [
+  const { backups, whole } = result;
+  const rows = [...backups, ...(whole ? [{ ...whole, name: '(whole project)' }] : [])].map((one) => [
     one.id.slice(0, 8),
     one.name,
     result.repository,
@@ -60,9 +59,9 @@ export const createBackup: Run<CreateOptions, JsonOf<typeof newBackupsJson>> = a
     size(one.addedBytes),
   ]);
   return {
-    document: result,
+    document: { ...result, id: type === 'project' ? whole?.id : backups[0]?.id },
     text: table(['BACKUP', 'VOLUME', 'REPOSITORY', 'SIZE', 'ADDED'], rows),
-    notes: [...result.notes, ...(rows.length > 1 ? [ONE_ROW] : [])],
+    notes: result.notes,
   };
 };
 

@@ -70,6 +70,7 @@ export const backupRowJson = extended(backup, {
 });
 
 export const newBackupsJson = object({
+  id: maybe(string),
   repository: string,
   backups: list(object({ name: string, id: string, sizeBytes: number, addedBytes: number })),
   notes: messages,

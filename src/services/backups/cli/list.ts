@@ -1,6 +1,6 @@
 /** The command `backup ls`. */
 import type { BackupMessage } from '../admin-routes.js';
-import { describeId, joinRuns } from '../runs.js';
+import { asShown, describeId, joinRuns } from '../runs.js';
 import { exitCodes, type Run } from '../../../cli/command.js';
 import { type ListOptions, listOf } from '../../../cli/output/listing.js';
 import { type WhyOption, withWhyKept } from '../../../cli/output/why-kept.js';
@@ -37,7 +37,7 @@ export const listBackups: Run<BackupListOptions, readonly JsonOf<typeof backupRo
   const idOf = (backup: BackupMessage) => (ambiguous.has(shortId(backup)) ? backup.id : shortId(backup));
   const rowOf = (backup: BackupMessage) => [idOf(backup), ...cellsOf(backup, showsParts)];
   const heads = ['ID', 'VOLUME', 'PROJECT', 'TIME', 'KIND', 'SIZE', 'ADDED', 'REPOSITORY'];
-  const items = (showsParts ? backups : joinRuns(backups)).map((backup) => ({
+  const items = (showsParts ? backups.map(asShown) : joinRuns(backups.map(asShown))).map((backup) => ({
     ...backup,
     volume: backup.type === 'volume' ? backup.name : null,
     size: size(backup.sizeBytes),

@@ -57,8 +57,9 @@ export const removeBackups: Run<RemoveOptions, JsonOf<typeof removedJson | typeo
   );
   const plan = [
     ...table(['ID', 'BACKUP OF', 'TIME', 'SIZE', ''], rows).trimEnd().split('\n'),
-    ...torn.map(({ id, name }) =>
-      `backup ${id.slice(0, SHORT_ID_LENGTH)} of project ${name} loses this part: its restore then takes another backup of it`,
+    ...torn.map(
+      ({ id, name }) =>
+        `backup ${id.slice(0, SHORT_ID_LENGTH)} of project ${name} loses this part: its restore then takes another backup of it`,
     ),
   ];
   if (options.dryRun) return outputOfPlan(plan);

@@ -1,5 +1,6 @@
 /** The command `backup repo repair`. */
 import type { RepairResult } from '../repositories/integrity.js';
+import { asShown } from '../runs.js';
 import { exitCodes, Failure, type Run } from '../../../cli/command.js';
 import { table } from '../../../cli/output/table.js';
 import type { repairedRepositoryJson } from './json.js';
@@ -25,15 +26,20 @@ export const repairRepository: Run<RepairOptions, JsonOf<typeof repairedReposito
   const removable = options.force ? 'all' : 'replaced';
   const removal = options.removeDamaged ? removable : 'none';
   const result = await admin.post('/v1/repositories/repair', { name, removal }, REPAIR_TIMEOUT_MS);
-  const { damaged, removed } = result;
+  const [damaged, removed] = [result.damaged.map(asShown), result.removed.map(asShown)];
   if (damaged.length > 0) {
     const rows = damaged.map((one) => [one.id.slice(0, 8), `${one.type} ${one.name}`, one.time]);
     const text = table(['DAMAGED BACKUP', 'OF', 'TIME'], rows);
-    return { document: result, text, notes: adviceFor(name, damaged), exitCode: exitCodes.failed };
+    return {
+      document: { damaged, removed },
+      text,
+      notes: adviceFor(name, damaged),
+      exitCode: exitCodes.failed,
+    };
   }
   const lines = removed.map((one) => `removed backup ${one.id.slice(0, 8)} of ${one.name}\n`);
   return {
-    document: result,
+    document: { damaged, removed },
     text: `${lines.join('')}repository ${name} has all files that its backups need\n`,
     notes: ['This has not read their content. To do that: docker openebs backup verify --read-all'],
   };

@@ -41,7 +41,7 @@ export interface NewBackup extends BackupSubject {
   readonly allowsMissingFiles?: boolean | undefined;
 }
 
-export interface BackupResult extends Pick<BackupCheckpoint, 'backups' | 'notes'> {
+export interface BackupResult extends Pick<BackupCheckpoint, 'backups' | 'notes' | 'whole'> {
   readonly repository: string;
 }
 
@@ -121,9 +121,9 @@ export class BackupService {
    */
   async resultOf(ctx: Ctx, id: string): Promise<BackupResult> {
     const backup = await this.#deps.operations.get(ctx, id);
-    const { backups, notes } = checkpointOf(this.#kind, backup);
+    const { backups, notes, whole } = checkpointOf(this.#kind, backup);
     const { repository } = backupParameters.parse(backup.parameters);
-    return { repository, backups, notes: [...notes, ...(backup.containerNotes ?? [])] };
+    return { repository, backups, whole, notes: [...notes, ...(backup.containerNotes ?? [])] };
   }
 
   /**

@@ -58,6 +58,13 @@ export const backupParameters = z.object({
 });
 export type BackupParameters = z.infer<typeof backupParameters>;
 
+const resultShape = z.object({
+  name: z.string(),
+  id: z.string(),
+  sizeBytes: z.number(),
+  addedBytes: z.number(),
+});
+
 export const backupCheckpoint = z.object({
   /** Numbers the runs, for their tags. */
   runs: z.int().default(0),
@@ -73,9 +80,9 @@ export const backupCheckpoint = z.object({
   /** Errors that will fail this run, after it has saved the volumes. */
   failures: z.array(z.string()).default([]),
   /** The result. */
-  backups: z
-    .array(z.object({ name: z.string(), id: z.string(), sizeBytes: z.number(), addedBytes: z.number() }))
-    .default([]),
+  backups: z.array(resultShape).default([]),
+  /** That of a project as a whole, with the sums of its parts. */
+  whole: resultShape.optional(),
 });
 export type BackupCheckpoint = z.infer<typeof backupCheckpoint>;
 export type RunningBackup = RunningOperation<BackupParameters, BackupCheckpoint>;
@@ -209,10 +216,15 @@ export class BackupRun {
     const saved = volumes.length > 0 ? 'the files of the volumes are saved, but ' : 'it is incomplete: ';
     if (failures.length > 0) throw new AppError('conflict', `${saved}${failures.join('. Also, ')}`);
     await failPoint('before backup report');
+    const parts = [...uploaded, ...directories];
+    const all = files ? [files, ...parts] : parts;
+    const sumOf = (field: 'sizeBytes' | 'addedBytes') => all.reduce((sum, one) => sum + one[field], 0);
+    const sums = { sizeBytes: sumOf('sizeBytes'), addedBytes: sumOf('addedBytes') };
     await this.#save(life, {
-      backups: [...uploaded, ...directories]
+      backups: parts
         .slice(0, MAX_RESULTS)
         .map(({ addedBytes, id, name, sizeBytes }) => ({ name, id, sizeBytes, addedBytes })),
+      whole: files ? { name: files.name, id: files.id, ...sums } : undefined,
     });
     if (read?.inspected && files) {
       const last = { id: files.id, repository, at: new Date().toISOString() };

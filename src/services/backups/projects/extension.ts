@@ -91,6 +91,15 @@ function reportOn({ records, summaries }: ExtensionDeps, project: ProjectRecord)
       ['rehearsals', plan.verification ?? ''],
       ['last rehearsal', rehearsed ?? ''],
     ],
+    values: {
+      backupSchedule: isPromised ? formatSchedule(plan.schedule) : null,
+      lastBackupId: last?.id ?? null,
+      lastBackupAt: last?.at ?? null,
+      lastBackupIn: last?.repository ?? null,
+      backupFailedAt: failure?.at ?? null,
+      rehearsalSchedule: plan.verification ?? null,
+      lastRehearsalAt: rehearsal?.at ?? null,
+    },
     gaps: isPromised && project.protection === undefined ? volumesWithoutSchedule(records, project) : [],
     problems: [
       ...missingRepository(records, project),

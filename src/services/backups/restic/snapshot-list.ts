@@ -4,7 +4,7 @@
  */
 import type { z } from 'zod';
 import { parseJson } from '../../../lib/json.js';
-import { type Backup, byTime, FILES_TAG, identityOf, INCOMPLETE_TAG } from '../format.js';
+import { type Backup, byTime, FILES_TAG, identityOf, INCOMPLETE_TAG, SPARSE_LIST_TAG } from '../format.js';
 import { MAX_BACKUPS } from '../limits.js';
 import { sizesOf, snapshotMessage } from './messages.js';
 
@@ -60,7 +60,8 @@ export class SnapshotList {
     }
     const identity = identityOf(hostname, tags);
     if (identity === null) return;
-    const backup = { ...identity, id, time, ...sizesOf(summary) };
+    const fileCount = summary.total_files_processed - (tags.includes(SPARSE_LIST_TAG) ? 1 : 0);
+    const backup = { ...identity, id, time, ...sizesOf(summary), fileCount };
     this.#backups.push(lacksFiles(snapshot) ? { ...backup, incomplete: 'lacks files' } : backup);
   }
 }

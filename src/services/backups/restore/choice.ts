@@ -1,5 +1,5 @@
 /** Decides which backups of a repository a restore uses. Pure. */
-import { describeId } from '../runs.js';
+import { asShown, describeId } from '../runs.js';
 import { AppError } from '../../../errors.js';
 import { formatSize } from '../../../lib/size.js';
 import { few, nearest, quote, splitLines } from '../../../lib/text.js';
@@ -374,6 +374,7 @@ function describeAmbiguity(name: string, backups: readonly Backup[]): string {
   const series = [...Map.groupBy(backups, originOf).values()];
   const lines = series
     .flatMap((one) => newestOf(one) ?? [])
+    .map(asShown)
     .map(
       ({ id, time, sizeBytes, fileCount }) =>
         `  --at ${id.slice(0, 8)}   ${timeOf(time)}, ${formatSize(sizeBytes)} in ${String(fileCount)} files`,

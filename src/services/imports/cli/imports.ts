@@ -44,7 +44,8 @@ function describePlan(
   { from, volume }: InputOf<'POST', '/v1/imports/volumes'>,
   { containers, originals }: ImportPreview,
 ): string[] {
-  const users = 'these containers are created again, and lose their logs and the files outside of their volumes';
+  const users =
+    'these containers are created again, and lose their logs and the files outside of their volumes';
   return [
     `the files of ${from ?? `the local volume ${volume}`} are copied into the new openebs volume ${volume}`,
     ...originals.map((name) => `the original stays as ${name}`),
@@ -65,7 +66,9 @@ async function importImage(
     );
   const request: InputOf<'POST', '/v1/imports/images'> = { volume, image, options: parseOptArguments(opt) };
   if (dryRun)
-    return outputOfPlan([`image ${image} gets a new name as volume ${volume}, and its files move into its directory "data"`]);
+    return outputOfPlan([
+      `image ${image} gets a new name as volume ${volume}, and its files move into its directory "data"`,
+    ]);
   const { remarks } = await admin.post('/v1/imports/images', request, BEGIN_TIMEOUT_MS);
   return { document: { volume }, text: `${volume}\n`, notes: remarks };
 }

@@ -40,19 +40,29 @@ async function describePlan(
 ): Promise<string[]> {
   const { node, shown } = found;
   if (undo) return [`host ${shown} can get new volumes and run etcd again`];
-  const drain = [`host ${shown} gets no new volumes, and other hosts run etcd`, ...(await warnOfFewerVoters(context, found))];
+  const drain = [
+    `host ${shown} gets no new volumes, and other hosts run etcd`,
+    ...(await warnOfFewerVoters(context, found)),
+  ];
   if (!move) return drain;
   rejectUnlessMovable(found);
   const { volumes } = await context.admin.get('/v1/volumes');
   const stored = volumes.filter(({ status }) => status.node === node.id);
   const line = (what: string, isUsed: boolean) => {
-    const names = stored.filter(({ status }) => Boolean(status.attachedTo) === isUsed).map(({ name }) => name);
+    const names = stored
+      .filter(({ status }) => Boolean(status.attachedTo) === isUsed)
+      .map(({ name }) => name);
     return names.length === 0 ? [] : [`${what}: ${few(names, 50)}`];
   };
   return [
     ...drain,
     ...line('volumes that move', false),
-    ...line(restart ? 'volumes that move, with a short stop of their containers' : 'volumes that stay while containers use them', true),
+    ...line(
+      restart
+        ? 'volumes that move, with a short stop of their containers'
+        : 'volumes that stay while containers use them',
+      true,
+    ),
   ];
 }
 

@@ -23,7 +23,8 @@ export const createNetwork: Run<CreateOptions, JsonOf<typeof newNetworkJson>> = 
 ) => {
   const request = { name, isInternal: options.internal, isEncrypted: options.encrypted };
   const plan = await context.admin.post('/v1/networks/plans', request, REQUEST_MS);
-  if (options.dryRun) return outputOfPlan([`Network ${name} connects ${few(plan.hosts, 9)}.`, ...describePlan(name, plan)]);
+  if (options.dryRun)
+    return outputOfPlan([`Network ${name} connects ${few(plan.hosts, 9)}.`, ...describePlan(name, plan)]);
   if (plan.swarm === 'new' || plan.conversions.length > 0) {
     printLines(context, describePlan(name, plan));
     await requireConsent(context, options, { question: 'Continue?', outcome: 'nothing was changed' });

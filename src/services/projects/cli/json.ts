@@ -150,6 +150,17 @@ const project = named<ProjectInspection>('project', {
   home: object({ host: string, directory: string }),
   files: strings,
   protection: maybe(protection),
+  undoesUpdates: boolean,
+  placesWithoutUndo: strings,
+  snapshotSchedule: maybe(string),
+  backupSchedule: maybe(string),
+  lastBackupId: maybe(string),
+  lastBackupAt: maybe(string),
+  lastBackupIn: maybe(string),
+  backupFailedAt: maybe(string),
+  rehearsalSchedule: maybe(string),
+  lastRehearsalAt: maybe(string),
+  standby: maybe(string),
   places: list(place),
   gaps: findings,
   problems: findings,
@@ -200,7 +211,11 @@ export const protectedProjectJson = byOption(
 
 export const unprotectedProjectJson = orPlan(object({ project: string, volumes: strings, originals }));
 
-export const prunedProjectJson = byOption('dryRun', object({ project: string, originals }), object({ project: string, deleted: originals, failures: messages }));
+export const prunedProjectJson = byOption(
+  'dryRun',
+  object({ project: string, originals }),
+  object({ project: string, deleted: originals, failures: messages }),
+);
 
 export const acceptedPathsJson = object({
   project: string,
@@ -208,9 +223,11 @@ export const acceptedPathsJson = object({
   refusals: messages,
 });
 
-export const movedProjectJson = orPlan(object({
-  project: string,
-  host: string,
-  operation: maybe(string),
-  notes: messages,
-}));
+export const movedProjectJson = orPlan(
+  object({
+    project: string,
+    host: string,
+    operation: maybe(string),
+    notes: messages,
+  }),
+);

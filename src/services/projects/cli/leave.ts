@@ -51,7 +51,8 @@ export function afterMovingAway(leave: Run): Run<RetiringOptions, JsonOf<typeof 
     const other = await resolveNode(context, to);
     if (other.node.id === node) throw new Failure(exitCodes.usage, `${to} is this host: name another one`);
 
-    if (call.options.dryRun) return previewLeaving(context, (await planRetirement(context, node, other)).plan);
+    if (call.options.dryRun)
+      return previewLeaving(context, (await planRetirement(context, node, other)).plan);
 
     const running = await context.admin.get('/v1/retirement', { to: other.node.id });
     const id = running.id ?? (await askAndBegin(context, call.options, node, other));

@@ -58,7 +58,11 @@ export const moveProject: Run<ProjectMoveOptions, JsonOf<typeof movedProjectJson
   };
 };
 
-function describePlan(project: string, host: string, { isThere, notes, operation }: BegunMove): readonly string[] {
+function describePlan(
+  project: string,
+  host: string,
+  { isThere, notes, operation }: BegunMove,
+): readonly string[] {
   if (isThere === true) return notes;
   if (operation !== null) return [`operation ${operation} moves project ${project} to host ${host} already`];
   return [`project ${project} moves to host ${host}, and stops while the last changes are copied`, ...notes];

@@ -1,7 +1,7 @@
 /** The command `project prune`, and what other commands say about originals. */
 import type { AdminClient } from '../../../admin/client.js';
 import { exitCodes, printLines, type Run } from '../../../cli/command.js';
-import { DRY_RUN, type PlanOptions, requireConsent } from '../../../cli/consent.js';
+import { type PlanOptions, requireConsent } from '../../../cli/consent.js';
 import { count, size, table } from '../../../cli/output/table.js';
 import { few, plain } from '../../../lib/text.js';
 import type { OriginalView } from '../protection/originals.js';
@@ -24,7 +24,11 @@ export const pruneProject: Run<PlanOptions, JsonOf<typeof prunedProjectJson>> = 
       notes: [`this host has no originals of project ${project}`],
     };
   if (options.dryRun)
-    return { document: { project, originals }, text: describeOriginals(originals), notes: [...warningsOn(originals), DRY_RUN] };
+    return {
+      document: { project, originals },
+      text: describeOriginals(originals),
+      notes: warningsOn(originals),
+    };
 
   printLines(context, describeOriginals(originals));
   printLines(context, warningsOn(originals));

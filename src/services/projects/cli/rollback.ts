@@ -113,7 +113,7 @@ async function follow(
     notes: [
       ...notesOnVolumes(begun),
       ...changedFiles.map((file) => `rolled back ${file}`),
-      ...snapshot.notes,
+      ...snapshot.notes.filter((note) => !(keepData && snapshot.notesOnPlaces?.includes(note))),
       ...notesOnServices(begun),
       ...remarks,
       ...plan.warnings,

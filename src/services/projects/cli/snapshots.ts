@@ -4,7 +4,7 @@ import type { InputOf } from '../../../admin/contract.js';
 import { shownNameOf } from '../../../lib/anonymous-volumes.js';
 import { describeDataRecovery } from '../../../lib/snapshot-names.js';
 import { few } from '../../../lib/text.js';
-import type { ListedProject, ListedSnapshot } from '../project-requests.js';
+import type { ListedProject, ListedSnapshot, ProjectSnapshotView } from '../project-requests.js';
 import { type CommandContext, type Output, type Run } from '../../../cli/command.js';
 import { type ForceOption, notFound, removeEach } from '../../../cli/inspect.js';
 import { followOperation } from '../../../cli/operations.js';
@@ -44,12 +44,16 @@ export const snapshotProject: Run<YesOption, JsonOf<typeof projectSnapshotJson>>
   const { operation, snapshot } = await admin.post('/v1/projects/snapshots', request, CHANGE_TIMEOUT_MS);
   await followOperation(context, operation, OPERATION_TIMEOUT_MS);
   return {
-    document: snapshot,
+    document: withExistingFiles(snapshot),
     text: `${snapshot.name}\n`,
     sentence: `took snapshot ${snapshot.name} of project ${project}`,
     notes: snapshot.notes,
   };
 };
+
+function withExistingFiles<View extends ProjectSnapshotView>(snapshot: View): View {
+  return { ...snapshot, files: snapshot.files.filter(({ isAbsent }) => isAbsent !== true) };
+}
 
 export function damagedNote(project: string, damaged: readonly string[]): string {
   return `the file of snapshot ${few(damaged)} in /var/lib/openebs/projects/${project} is damaged: delete it with "docker openebs snapshot rm -p ${project} ${damaged.join(' ')}", which leaves the snapshots of its volumes`;
@@ -75,7 +79,7 @@ function listSnapshots(
   { name, snapshots, damaged, isSavingUpdate }: ListedProject,
   options: ListOptions & WhyOption,
 ): Output<readonly JsonOf<typeof projectSnapshotRowJson>[]> {
-  const items = snapshots.map((one) => ({ ...one, snapshot: one.name }));
+  const items = snapshots.map((one) => ({ ...withExistingFiles(one), snapshot: one.name }));
   const heads = ['SNAPSHOT', 'CREATED', 'KIND', 'USABLE', 'VOLUMES', 'IMAGES'];
   const rowOf = (one: ListedSnapshot) => [
     one.name,

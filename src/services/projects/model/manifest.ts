@@ -56,6 +56,8 @@ export const manifestShape = definitionShape.extend({
   directories: z.array(savedDirectoryShape).optional(),
   /** What a rollback cannot bring back, for users. */
   notes: z.array(z.string()),
+  /** Those of `notes` that are about data. */
+  notesOnPlaces: z.array(z.string()).optional(),
   /** The places to which its containers write, and that keep their newer data in a rollback. */
   leftBehind: z.array(z.string()).optional(),
 });

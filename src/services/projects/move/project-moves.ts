@@ -36,7 +36,11 @@ const beginRoute: RequestRoute<ProjectMoveRequest, BegunMove> = {
     force: z.boolean(),
     isPreview: z.boolean().optional(),
   }),
-  output: z.object({ operation: z.string().nullable(), isThere: z.boolean().optional(), notes: z.array(z.string()) }),
+  output: z.object({
+    operation: z.string().nullable(),
+    isThere: z.boolean().optional(),
+    notes: z.array(z.string()),
+  }),
 };
 
 export class ProjectMoves implements ProjectMoveRequests {

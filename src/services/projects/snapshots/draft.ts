@@ -94,19 +94,23 @@ export async function describeContents(
   { objects, ...request }: Pick<DraftRequest, 'deployment' | 'objects'>,
   places: readonly Place[],
   { copies, refusals }: DirectoryCopies,
-): Promise<Pick<Manifest, 'containers' | 'deployment' | 'directories' | 'leftBehind' | 'notes'>> {
+): Promise<
+  Pick<Manifest, 'containers' | 'deployment' | 'directories' | 'leftBehind' | 'notes' | 'notesOnPlaces'>
+> {
   const { containers } = objects;
   const deployment = withoutForeignMounts(request.deployment);
   const others = places.filter(({ source }) => !copies.some(({ path }) => path === source));
+  const notesOnPlaces = others.flatMap((place) => noteOnPlace(place, refusals.get(place.source)));
   return {
     containers: await Promise.all(containers.map((one) => withDigest(ctx, deps, one))),
     deployment,
     directories: copies,
     notes: [
-      ...others.flatMap((place) => noteOnPlace(place, refusals.get(place.source))),
+      ...notesOnPlaces,
       ...notesOnFiles(objects, deployment),
       ...(await lostImages(ctx, deps, { containers, deployment })),
     ],
+    notesOnPlaces,
     leftBehind: others.filter(isLeftBehind).map(describePlace),
   };
 }

@@ -228,11 +228,13 @@ function viewOf(manifest: Manifest): ProjectSnapshotView {
     volumes: ownVolumeNames(manifest),
     images: [...new Set(images.map(({ reference }) => reference))],
     directories: existingDirectories(manifest).map(({ path }) => path),
+    notesOnPlaces: manifest.notesOnPlaces,
     boundPaths: [...new Set(containers.flatMap(({ spec }) => boundPathsOf(spec)))],
     files: deployment.files.map((file) => ({
       path: file.path,
       realPath: file.realPath,
       isOutside: isOutside(file, deployment),
+      isAbsent: file.copy === null,
     })),
   };
 }

@@ -229,17 +229,16 @@ export const upgradePool: Run<PlanOptions, JsonOf<typeof changedPoolJson>> = asy
 ) => {
   const dryRun = await reviewPlan(context, options, `Upgrade ${name}?`, async () => {
     await requireReplicated(context, name);
-    return [`the hosts of pool ${name} restart their Ceph one after the other, in the version of their plugin. There is no way back`];
+    return [
+      `the hosts of pool ${name} restart their Ceph one after the other, in the version of their plugin. There is no way back`,
+    ];
   });
   if (dryRun) return dryRun;
   const { id } = await context.admin.post('/v1/replicated-pool/upgrade', { name }, REQUEST_MS);
   return report(context, name, (await followMove(context, id)).remarks);
 };
 
-export const repairPool: Run<
-  PlanOptions,
-  JsonOf<typeof repairJson>
-> = async (call, context) => {
+export const repairPool: Run<PlanOptions, JsonOf<typeof repairJson>> = async (call, context) => {
   const [name = ''] = call.names;
   const plan = await context.admin.post('/v1/replicated-pool/repair-plan', { name }, REQUEST_MS);
   const { actions, blocker, warning } = plan;

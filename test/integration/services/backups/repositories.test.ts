@@ -310,6 +310,17 @@ it('lists the backups of all repositories that answer, by volume and by project'
   expect(await backup('ls -q --all --repo nas')).toEqual([0, ids.join('')]);
 });
 
+it("counts the user's files, and for a project those of all its parts", async () => {
+  await backup('repo add nas /mnt/nas');
+  for (const [type, paths] of [['volume', ['/a', '/b']], ['project', ['/compose.yaml']]] as const) {
+    const identity = { type, name: 'shop', project: 'shop', lineage: 'v', run: 'o', kind: 'manual' } as const;
+    const files = ['/openebs/description.json', ...paths].map((one) => ({ path: one, content: '' }));
+    await restic.backup(ctx, fakeRepository('nas'), { identity, files });
+  }
+  expect(await backup('ls --all --format {{.FileCount}}')).toEqual([0, '2\n1\n']);
+  expect(await backup('ls --format {{.FileCount}}')).toEqual([0, '3\n']);
+});
+
 it('lists incomplete backups with --all, and IDs in full if their beginnings are the same', async () => {
   await backup('repo add nas /mnt/nas');
   const identity: BackupIdentity = { type: 'volume', name: 'db', lineage: 'v', run: 'o', kind: 'manual' };

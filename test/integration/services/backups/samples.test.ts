@@ -14,7 +14,9 @@ it.each(['87e67408', '6464414f'])(
       const backup = list.backups()[0]!;
       expect(backup.incomplete).toBeUndefined();
       expect(resticHostOf(backup)).toBe(hostname);
-      expect(tagsOf(backup).toSorted()).toEqual(tags.filter((tag) => !tag.startsWith('files=')).toSorted());
+      expect(tagsOf(backup).toSorted()).toEqual(
+        tags.filter((tag) => !/^(files=|sparse-list$)/.test(tag)).toSorted(),
+      );
       return backup.type;
     });
     expect(new Set(types)).toEqual(new Set(['volume', 'project', 'directory']));

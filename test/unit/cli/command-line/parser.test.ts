@@ -34,6 +34,7 @@ describe('parseCommandLine', () => {
     ).toEqual({ advertise: '10.0.0.1', voters: 5, hosts: 2, clusterApi: false, timeout: 120_000 });
     expect(callOf('cluster', 'leave', '--timeout', '90s').options).toEqual({
       force: false,
+      dryRun: false,
       yes: false,
       timeout: 90_000,
     });

@@ -106,6 +106,12 @@ function actions(advertise: string | null, others: Partial<RequestDeps> = {}) {
 }
 
 describe('leave', () => {
+  it('changes nothing in a preview', async () => {
+    const { of, seen } = actions('10.0.0.1');
+    for (const force of [false, true]) await of.leave({ force, isPreview: true });
+    expect([seen(), await readTransition(paths)]).toEqual([{ leaving: false, restarts: 0 }, null]);
+  });
+
   it('rejects new volumes while the etcd member of this host is being removed', async () => {
     const { of, local, seen } = actions('10.0.0.1');
     const left = of.leave({ force: false });

@@ -257,6 +257,18 @@ it.each([
   expect(await restic.list(ctx, repository)).toHaveLength(listed);
 });
 
+it('does not count the list of sparse files', async () => {
+  const snapshot = {
+    id: ID,
+    time: '2026-01-01T00:00:00Z',
+    hostname: 'db',
+    summary: { total_files_processed: 3 },
+  };
+  const tags = [...tagsOf(identity), 'sparse-list', 'files=3'];
+  scripts['snapshots'] = () => ({ code: 0, output: JSON.stringify([{ ...snapshot, tags }]) });
+  expect(await restic.list(ctx, repository)).toMatchObject([{ fileCount: 2 }]);
+});
+
 describe('snapshots that somebody has added', () => {
   const real = { id: ID, time: '2026-01-01T00:00:00Z', hostname: 'db', tags: tagsOf(identity) };
   const forged = { ...real, id: 'b'.repeat(64) };

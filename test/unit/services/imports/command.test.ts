@@ -17,7 +17,7 @@ async function run(given: object, { originals = ['db-original'], state = 'succee
   const options = { opt: [], recreate: false, from: undefined, rbdImage: undefined, ...given };
   const { notes } = await importVolume(
     stub<Call<typeof options>>({ names: ['db'], options }),
-    stub<CommandContext>({ admin }),
+    stub<CommandContext>({ admin, input: stub({ isTerminal: false }) }),
   );
   return { notes, posts };
 }

@@ -121,6 +121,16 @@ it('imports several volumes, and touches only the containers that need them', as
   });
 });
 
+it('names the containers and the original in a preview, and changes nothing', async () => {
+  const host = await start();
+  const request = { volume: 'shop_db', options: {}, recreate: true };
+  expect(await host.call((imports) => imports.previewVolume(ctx, request))).toEqual({
+    containers: ['db', 'sidecar'],
+    originals: ['shop_db-original'],
+  });
+  expect([host.engine.changes, await host.operations()]).toEqual([[], []]);
+});
+
 it('keeps the labels of a volume, and leaves them out of the record of its operation', async () => {
   const host = await start();
   const labels = { DB_PASS: 'hunter2' };

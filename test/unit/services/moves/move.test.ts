@@ -130,6 +130,16 @@ it('refuses a volume in use, with the names of its containers', async () => {
   await expect(cluster.beginMove()).rejects.toThrow('volume db is in use by app on host two');
 });
 
+it('only says what a move would do in its plan, and refuses the same', async () => {
+  await cluster.run('two', 'app', 'db');
+  const plan = (node: string, restart: boolean) =>
+    cluster.on('one', () => cluster.moves('one').plan(ctx, { volume: 'db', node, restart }));
+  expect(await plan('two', true)).toEqual({ host: 'two', pool: 'default', stopped: ['app'] });
+  expect(await plan('one', true)).toBeNull();
+  await expect(plan('two', false)).rejects.toThrow('volume db is in use by app');
+  expect(await cluster.operations()).toEqual([]);
+});
+
 it('lets no container start during its only pass, and follows a repeated request', async () => {
   const release = await holdPass(() => cluster.beginMove());
   const [move] = await cluster.operations();

@@ -55,7 +55,11 @@ export async function copyFiles(
   const document = dryRun
     ? { restores: [], files: restored, problems: [] }
     : { restored, projects: [], problems: [] };
-  return { document, text: lines(restored), notes: [...times] };
+  return {
+    document,
+    text: lines(restored.map((file) => (dryRun ? `would write ${file}` : file))),
+    notes: [...times],
+  };
 }
 
 const pathOf = ({ fd }: FileHandle) => `/proc/self/fd/${String(fd)}`;

@@ -18,11 +18,12 @@ import {
   printLines,
   type Run,
 } from '../../../../cli/command.js';
-import { requireConsent } from '../../../../cli/consent.js';
+import { requireConsent, reviewPlan } from '../../../../cli/consent.js';
 import { explainInterrupt, followMove, followOperation } from '../../../../cli/operations.js';
 import { count, lines, size, span, table } from '../../../../cli/output/table.js';
 import { agreedFilesOf, type FilesPlan, planProjectFiles, withOwnWritablePaths } from './compose-files.js';
 import type { Backup } from '../../format.js';
+import { asShown } from '../../runs.js';
 import { confirmFiles } from './consent.js';
 import {
   type DirectoriesPlan,
@@ -91,6 +92,7 @@ async function carryOut(
   if (dryRun) return restore.preview(projects);
   if (running !== null) return restore.followProjects(running, projects);
   if (plan.restores.length > 0) printLines(context, tableOf(plan));
+  await confirmReplacement(context, plan, options);
   await confirmFiles(
     context,
     projects.map(({ files }) => files),
@@ -124,6 +126,12 @@ async function allowDirectory(
   );
   await requireConsent(context, { yes: false }, { question: 'Allow that?', outcome: 'nothing was restored' });
   await context.admin.post('/v1/repositories/update', { name, url, makesDefault: false }, READ_TIMEOUT_MS);
+}
+
+async function confirmReplacement(context: CommandContext, { restores }: RestorePlan, options: RestoreOptions): Promise<void> {
+  const replaced = restores.filter(({ action }) => action === 'replace').map(({ target }) => target);
+  if (replaced.length === 0) return;
+  await reviewPlan(context, options, `Replace the data of ${few(replaced)}?`, () => ['a snapshot keeps the present data']);
 }
 
 /** A removed host could still bring its volumes back, until the restore has replaced them. */
@@ -203,8 +211,8 @@ class Restore {
       this.#notes.push(
         `before the restore, stop the containers that use ${few(replaced.map(({ target }) => target))}`,
       );
-    const text = tableOf(this.#plan) + lines(files.map((file) => `would write ${file}`));
-    return this.#output({ restores: this.#plan.restores, files }, text);
+    const text = tableOf(this.#plan, 'WOULD GO INTO') + lines(files.map((file) => `would write ${file}`));
+    return this.#output({ restores: this.#plan.restores.map(withUserFiles), files }, text);
   }
 
   async beginProjects(projects: readonly PlannedProject[], options: RestoreOptions): Promise<string> {
@@ -404,15 +412,19 @@ function networkCommandOf({ name, spec }: ProjectBackup['externalNetworks'][numb
   return `{ docker network inspect ${forShell(name)} >/dev/null 2>&1 || ${create}; }`;
 }
 
+function withUserFiles(planned: PlannedRestore): PlannedRestore {
+  return { ...planned, backup: asShown(planned.backup) };
+}
+
 const DESTINATIONS = { create: 'new volume', replace: 'existing volume', extract: 'directory' } as const;
 
-function tableOf({ restores }: RestorePlan): string {
+function tableOf({ restores }: RestorePlan, lastHead = 'INTO'): string {
   const rows = restores.map(({ action, backup, target }) => [
     backup.id.slice(0, 8),
     backup.name,
     `${backup.time.slice(0, 19)}Z (${span(Math.max(0, Date.now() - Date.parse(backup.time)) / 1000)} ago)`,
-    `${size(backup.sizeBytes)} in ${count(backup.fileCount, 'file')}`,
+    `${size(backup.sizeBytes)} in ${count(asShown(backup).fileCount, 'file')}`,
     `${DESTINATIONS[action]} ${target}`,
   ]);
-  return table(['BACKUP', 'VOLUME', 'TIME', 'SIZE', 'INTO'], rows);
+  return table(['BACKUP', 'VOLUME', 'TIME', 'SIZE', lastHead], rows);
 }

@@ -171,6 +171,22 @@ it('rolls nothing back if no snapshot has data', async () => {
   expect(callsOf('rollbacks')).toEqual([]);
 });
 
+it('says what a snapshot lacks of the data only if the data goes back', async () => {
+  const snapshot = { notes: ['not kept: bind mount', 'not kept: an image'], notesOnPlaces: ['not kept: bind mount'] };
+  const notesWith = async (keepData: boolean) => {
+    const { notes = [] } = await rollBack(contextWith(snapshot, { planned: { keepData } }), { yes: true, keepData });
+    return notes.filter((note) => snapshot.notes.includes(note));
+  };
+  expect(await notesWith(false)).toEqual(snapshot.notes);
+  expect(await notesWith(true)).toEqual(['not kept: an image']);
+});
+
+it('lists only the files that existed', async () => {
+  const file = (path: string, isAbsent: boolean) => ({ path, realPath: path, isOutside: false, isAbsent });
+  const files = [file('/compose.yaml', false), file('/compose.override.yaml', true)];
+  expect((await list(contextWith({ files }), 'shop')).document[0]?.files).toEqual([files[0]]);
+});
+
 it('only returns the plan with --dry-run', async () => {
   expect((await rollBack(contextWith({}), { dryRun: true, yes: true })).document).toEqual({
     ...plan,
