@@ -273,7 +273,11 @@ describe('docker openebs node', () => {
   });
 
   it('ls counts a disk once that has two pools and the image of a third', async () => {
-    const pool = (freeGib: number, disk: string) => ({ sizeBytes: 2 ** 40, freeBytes: freeGib * 2 ** 30, disk });
+    const pool = (freeGib: number, disk: string) => ({
+      sizeBytes: 2 ** 40,
+      freeBytes: freeGib * 2 ** 30,
+      disk,
+    });
     const instant = { ...pool(12, 'loop0'), growth: { bytes: 9 * 2 ** 30, disk: 'sda' } };
     const pools = { default: pool(10, 'sda'), second: pool(10, 'sda'), instant, fast: pool(100, 'sdb') };
     await restartWith({

@@ -31,7 +31,11 @@ test('a script gets refusals, plans and data, and changes nothing twice', async 
   const { id } = await json<{ id: string }>('backup create');
   expect(rowsIn(await text('backup ls --format json'))).toMatchObject([{ id }]);
   expect(await text('backup ls shop_data --format {{.FileCount}}')).toBe('2\n');
-  expect(await json('project inspect')).toMatchObject({ lastBackupId: id, lastBackupIn: 'nas', backupSchedule: null });
+  expect(await json('project inspect')).toMatchObject({
+    lastBackupId: id,
+    lastBackupIn: 'nas',
+    backupSchedule: null,
+  });
   const { files } = await json<{ files: unknown }>('snapshot create');
   expect(files).toMatchObject([{ path: '/srv/shop/compose.yaml' }]);
 
@@ -60,7 +64,9 @@ test('a script gets refusals, plans and data, and changes nothing twice', async 
   expect(await shop.run('docker openebs snapshot rollback --yes')).toContain('not kept: bind mount');
 
   // The image of the pool instant grows into the disk of the default one.
-  const [{ pools }] = await json<[{ pools: Record<string, { freeBytes: number }> }]>(`host inspect ${host.name}`);
+  const [{ pools }] = await json<[{ pools: Record<string, { freeBytes: number }> }]>(
+    `host inspect ${host.name}`,
+  );
   const sumGib = Object.values(pools).reduce((sum, { freeBytes }) => sum + freeBytes, 0) / 2 ** 30;
   expect(Number.parseFloat(await text('host ls --format {{.Free}}'))).toBeLessThan(sumGib * 0.7);
 

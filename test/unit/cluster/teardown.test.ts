@@ -134,7 +134,9 @@ describe('the decision to take down the cluster', () => {
     expect(await state.get(ctx, keys.teardown)).toBeNull();
     await addVolume('db', idA, 'a');
     await addAttachment('db', idA, 'b');
-    await expect(decideTeardown(ctx, state, { ...keep, isPreview: true })).rejects.toThrow('db (on host host-b)');
+    await expect(decideTeardown(ctx, state, { ...keep, isPreview: true })).rejects.toThrow(
+      'db (on host host-b)',
+    );
   });
 
   it('is canceled if a container attaches a volume at the same time', async () => {

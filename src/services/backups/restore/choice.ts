@@ -377,7 +377,7 @@ function describeAmbiguity(name: string, backups: readonly Backup[]): string {
     .map(asShown)
     .map(
       ({ id, time, sizeBytes, fileCount }) =>
-        `  --at ${id.slice(0, 8)}   ${timeOf(time)}, ${formatSize(sizeBytes)} in ${String(fileCount)} files`,
+        `  --at ${id.slice(0, 8)}   ${timeOf(time)}, ${formatSize(sizeBytes)} in ${count(fileCount, 'file')}`,
     );
   return [
     `${String(series.length)} different volumes have had the name ${name}, and the newest one may be empty or a test copy. ` +

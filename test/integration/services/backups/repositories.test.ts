@@ -312,7 +312,10 @@ it('lists the backups of all repositories that answer, by volume and by project'
 
 it("counts the user's files, and for a project those of all its parts", async () => {
   await backup('repo add nas /mnt/nas');
-  for (const [type, paths] of [['volume', ['/a', '/b']], ['project', ['/compose.yaml']]] as const) {
+  for (const [type, paths] of [
+    ['volume', ['/a', '/b']],
+    ['project', ['/compose.yaml']],
+  ] as const) {
     const identity = { type, name: 'shop', project: 'shop', lineage: 'v', run: 'o', kind: 'manual' } as const;
     const files = ['/openebs/description.json', ...paths].map((one) => ({ path: one, content: '' }));
     await restic.backup(ctx, fakeRepository('nas'), { identity, files });

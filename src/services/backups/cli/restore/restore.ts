@@ -128,10 +128,16 @@ async function allowDirectory(
   await context.admin.post('/v1/repositories/update', { name, url, makesDefault: false }, READ_TIMEOUT_MS);
 }
 
-async function confirmReplacement(context: CommandContext, { restores }: RestorePlan, options: RestoreOptions): Promise<void> {
+async function confirmReplacement(
+  context: CommandContext,
+  { restores }: RestorePlan,
+  options: RestoreOptions,
+): Promise<void> {
   const replaced = restores.filter(({ action }) => action === 'replace').map(({ target }) => target);
   if (replaced.length === 0) return;
-  await reviewPlan(context, options, `Replace the data of ${few(replaced)}?`, () => ['a snapshot keeps the present data']);
+  await reviewPlan(context, options, `Replace the data of ${few(replaced)}?`, () => [
+    'a snapshot keeps the present data',
+  ]);
 }
 
 /** A removed host could still bring its volumes back, until the restore has replaced them. */

@@ -66,7 +66,7 @@ describe('several volumes with one name', () => {
 
   it('leave the choice to the user', () => {
     expect(() => choose(afterFire, { volume: 'db' })).toThrow(
-      /--at 01aaaaaa .* 2 files\n.*--at 03aaaaaa .* 0 files/,
+      /--at 01aaaaaa .* 1 file\n.*--at 03aaaaaa .* 0 files/,
     );
     expect(choose(afterFire, { volume: 'db', ids: ['01'] }).hours).toEqual([1]);
     expect(choose(afterFire, { volume: 'db', atMs: hour(2) }).hours).toEqual([1]);

@@ -172,9 +172,15 @@ it('rolls nothing back if no snapshot has data', async () => {
 });
 
 it('says what a snapshot lacks of the data only if the data goes back', async () => {
-  const snapshot = { notes: ['not kept: bind mount', 'not kept: an image'], notesOnPlaces: ['not kept: bind mount'] };
+  const snapshot = {
+    notes: ['not kept: bind mount', 'not kept: an image'],
+    notesOnPlaces: ['not kept: bind mount'],
+  };
   const notesWith = async (keepData: boolean) => {
-    const { notes = [] } = await rollBack(contextWith(snapshot, { planned: { keepData } }), { yes: true, keepData });
+    const { notes = [] } = await rollBack(contextWith(snapshot, { planned: { keepData } }), {
+      yes: true,
+      keepData,
+    });
     return notes.filter((note) => snapshot.notes.includes(note));
   };
   expect(await notesWith(false)).toEqual(snapshot.notes);
