@@ -21,7 +21,7 @@ function entriesOf(section: string): string[][] {
  */
 const plain = new Set(
   `action add address and anonymous answer aside at attributes back begun belongs browse by cancel commands completion container create created
-  damaged dashboard data default deleted details directory doctor down download earlier error expires explain file for free from goes health
+  damaged dashboard data default deleted details directory doctor down download duration earlier error expires explain file for free from goes health
   here history id in init inspect install instead into its join joined keeps kept kind label last leave limit logs ls maintenance mode mounted
   mounts name network newest notes notified notify object of on other owner plan problem progress prune reads reason remove repair
   replaces repositories resize restarts revoke rm rule server set since size skipped started state status step stopped stops subject system tags test time to token type

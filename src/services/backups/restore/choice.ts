@@ -2,7 +2,7 @@
 import { asShown, describeId } from '../runs.js';
 import { AppError } from '../../../errors.js';
 import { formatSize } from '../../../lib/size.js';
-import { few, nearest, quote, splitLines } from '../../../lib/text.js';
+import { count, few, nearest, quote, splitLines } from '../../../lib/text.js';
 import { type Backup, byTime, hasFiles } from '../format.js';
 import type { RestoreRequest } from './restore-requests.js';
 

@@ -138,11 +138,11 @@ export class RestoreCluster extends UndoCluster {
    * user types that.
    */
   restore(words: string, answer?: string): Promise<Output> {
-    return this.run(`restore ${words}`, answer);
+    return this.command(`restore ${words}`, answer);
   }
 
   /** Like `restore`, for the words after `docker openebs backup`. */
-  async run(words: string, answer?: string): Promise<Output> {
+  async command(words: string, answer?: string): Promise<Output> {
     const input = { isTerminal: answer !== undefined, readLine: () => Promise.resolve(answer ?? null) };
     const parsed = parseCommandLine(commandTable, ['backup', ...words.split(' ')]);
     if (parsed.kind === 'help') throw new Error(parsed.text);

@@ -83,14 +83,24 @@ const ANSWERS: Readonly<Record<string, unknown>> = {
     originals: [{ name: 'db-original', kind: 'local volume', bytes: 1, since: TIME }],
   },
   'POST /v1/projects/protection-plans': {
-    places: [], facts: [], moved: [], recreated: [], restarted: [], stopped: ['shop-db'],
-    protection, pool: null, poolBlocker: null, isNew: true,
+    places: [],
+    facts: [],
+    moved: [],
+    recreated: [],
+    restarted: [],
+    stopped: ['shop-db'],
+    protection,
+    pool: null,
+    poolBlocker: null,
+    isNew: true,
   },
   'POST /v1/replicated-pool/repair-plan': { actions: ['drop a copy'], blocker: null, warning: 'a risk' },
   'POST /v1/snapshots/rollback-checks': {},
   'POST /v1/restores/plan': {
     restores: [{ backup, action: 'replace', target: 'db' }],
-    projects: [], notes: [], problems: [],
+    projects: [],
+    notes: [],
+    problems: [],
   },
 };
 

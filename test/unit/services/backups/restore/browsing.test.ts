@@ -14,7 +14,7 @@ beforeEach(async () => {
 });
 
 it('lists the Compose files of a project after its data', async () => {
-  const { text } = await cluster.run('browse --project shop');
+  const { text } = await cluster.command('browse --project shop');
   expect(text).toMatch(new RegExp(`^${shop}/data +directory[^]*^${shop}/compose.yaml +file +14 bytes`, 'm'));
   expect(text).toContain(`${shop}/.env`);
 });
@@ -35,5 +35,5 @@ it.each([
   ['old/caf\uFFFD/menu', /not UTF-8.* backup restore data --repo \S+ --at \w+ --path \/old --to /],
   ['café', /has no .*café/],
 ])('says how to get %s, which restic does not find', async (path, advice) => {
-  await expect(cluster.run(`browse --project shop --path ${shop}/data/${path}`)).rejects.toThrow(advice);
+  await expect(cluster.command(`browse --project shop --path ${shop}/data/${path}`)).rejects.toThrow(advice);
 });
