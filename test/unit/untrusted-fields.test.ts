@@ -45,7 +45,7 @@ testUntrustedFields({
     memberRestart: 'node hostname',
     node: 'id hostname address engineVersion pluginVersion pools disk unmountedPools labels certificate host facts since volumes lost name kind cause spaces',
     nodeSettings: 'labels',
-    notification: 'at reason retryAt id text fields texts summarizedAt node subject title',
+    notification: 'at reason retryAt id currentId text fields texts summarizedAt node subject title',
     operation:
       'subject child name node step activity error remarks suspendedOn containerNotes createdAt endedAt',
     peer: 'peerUrl clientUrl member cause',
