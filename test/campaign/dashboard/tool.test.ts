@@ -9,6 +9,7 @@ import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
 import { blockOf } from '../../support/pages.js';
 import { createSequence } from '../../support/sequence.js';
+import { shows } from './reading.js';
 
 let host: LabHost;
 let shop: Application;
@@ -16,9 +17,11 @@ let browser: Browser | undefined;
 let page: Page;
 let origin: string;
 
-const deploy = async (application: Application, web: object = {}) => {
-  const services = { web: idleService({ volumes: ['./data:/data', './config:/etc/shop'], ...web }) };
-  await application.write({ 'compose.yaml': { services } });
+const MOUNTS = ['./data:/data', './config:/etc/shop'];
+
+const deploy = async (application: Application, web: object = {}, more: object = {}) => {
+  const services = { web: idleService({ volumes: MOUNTS, ...web }) };
+  await application.write({ 'compose.yaml': { services, ...more } });
   await application.run('docker compose up -d');
 };
 const button = (name: string, within: Page | Locator = page) =>
@@ -36,6 +39,12 @@ async function shoot(name: string): Promise<void> {
   await page.setViewportSize({ width: 1280, height: 800 });
 }
 
+/** Returns the name and the content of the file that a button downloads. */
+async function download(name: string): Promise<string[]> {
+  const [saved] = await Promise.all([page.waitForEvent('download'), button(name).click()]);
+  return [saved.suggestedFilename(), readFileSync(await saved.path(), 'utf8')];
+}
+
 describe.skipIf(whyNoConda !== null)('a person with one host', () => {
   const it = createSequence();
 
@@ -43,6 +52,7 @@ describe.skipIf(whyNoConda !== null)('a person with one host', () => {
     host = await startApplicationHost('tool');
     shop = new Application(host, 'shop');
     await shop.write({ 'data/orders': 'tea\n', 'config/theme': 'light\n' });
+    await shop.run(`mkdir data/old; echo soup >"data/old/$(printf 'caf\\351')"`);
     await deploy(shop);
     const dashboard = await startDashboard(host);
     origin = dashboard.origin;
@@ -67,9 +77,25 @@ describe.skipIf(whyNoConda !== null)('a person with one host', () => {
     await shoot('protect');
     await button('Cancel').click();
     expect(await host.ok('volume', 'ls', '-q')).toBe('');
+  });
+
+  it('is refused a plan that the application has outgrown, and sees the result of the next one', async () => {
+    await button('Protect').click();
+    await dialog().getByText('Protect shop?').waitFor();
+    await deploy(shop, { volumes: [...MOUNTS, 'cache:/cache'] }, { volumes: { cache: {} } });
+    await button('Protect', dialog()).click();
+    await shows(dialog().getByRole('status'), 'has changed since its plan was shown');
+    await shoot('stale-plan');
+    await button('Close').click();
+    expect(await host.ok('volume', 'ls', '-q', '--filter', 'driver=openebs:latest')).toBe('');
+    await deploy(shop);
+    await host.ok('volume', 'rm', 'shop_cache');
     await button('Protect').click();
     await button('Protect', dialog()).click();
     await dialog().getByRole('status').getByText('before each update').waitFor();
+    await shoot('protected');
+    const { height, y } = (await button('Close').boundingBox())!;
+    expect(y + height).toBeLessThanOrEqual(800);
     await button('Close').click();
   });
 
@@ -119,17 +145,35 @@ describe.skipIf(whyNoConda !== null)('a person with one host', () => {
     await page.reload();
     await point('manual, ').locator('summary').click();
     await button('Browse files').click();
+    expect(await download('/srv/shop/compose.yaml')).toEqual(['compose.yaml', await shop.run('cat compose.yaml')]);
     await button('/srv/shop/data/').click();
-    await button('orders').waitFor();
+    expect(await download('orders')).toEqual(['orders', 'tea\n']);
     await shoot('files');
-    const downloading = page.waitForEvent('download');
-    await button('orders').click();
-    const download = await downloading;
-    expect([download.suggestedFilename(), readFileSync(await download.path(), 'utf8')]).toEqual([
-      'orders',
-      'tea\n',
-    ]);
+  });
+
+  it('gets a file whose name is not UTF-8 with the command that the page shows', async () => {
+    await button('old/').click();
+    await button('caf\uFFFD').click();
+    const command = await dialog().getByRole('alert').locator('code').innerText();
+    await shoot('invalid-name');
+    await shop.run(command.replace('/var/tmp/', '/srv/'));
+    expect(await shop.run('cat /srv/restored/*/old/caf*')).toBe('soup');
     await button('Close').click();
+  });
+
+  it('sees the backups again after the plugin or the repository was gone', async () => {
+    const history = page.getByRole('region', { name: 'History' });
+    for (const [fault, error, end] of [
+      ['docker plugin disable -f openebs', 'disabled', 'docker plugin enable openebs'],
+      ['mv /srv/backups /srv/away', 'repository backups', 'mv /srv/away /srv/backups'],
+    ] as const) {
+      await page.goto(`${origin}/#/activity`);
+      await shop.run(fault);
+      await page.getByRole('link', { name: 'Backups' }).click();
+      await shows(history.getByRole('alert'), error);
+      await shop.run(end);
+      await shows(history, /^History Time.* shop project succeeded manual/);
+    }
     await page.goto(`${origin}/#/`);
     await page.getByRole('heading', { name: 'All is well' }).waitFor();
     await shoot('good-day');
