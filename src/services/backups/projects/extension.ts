@@ -119,7 +119,7 @@ function missingRepository(records: PlanRecords, { name, protection }: ProjectRe
       'backup-no-repository',
       `project ${name}`,
       'it has no backup: there is no repository, so its data and its snapshots are lost with their disk',
-      advice`${add}. If it needs none, or has another backup: ${decline}`,
+      advice`add one, such as the directory /mnt/nas/backups on another disk or a NAS: ${add}. If it needs none, or has another backup: ${decline}`,
     ),
   ];
 }
