@@ -1,5 +1,6 @@
 /** What the code of a command gets, and what it returns or throws. */
 import type { AdminClient } from '../admin/client.js';
+import type { Finding } from '../lib/finding.js';
 import { type Lines, messageOf } from '../lib/text.js';
 import type { Query } from './dashboard/messages.js';
 import type { Api } from './dashboard/part.js';
@@ -97,7 +98,14 @@ export interface CommandContext extends ProcessContext {
   /** Directory of the docker command's configuration. */
   readonly dockerConfig: string;
   readonly services: readonly (ServiceViews & ServiceActions)[];
+  /**
+   * Loads another command by the words after `docker openebs`.
+   * @throws Failure for an invalid argument
+   */
+  readonly loadCommand: (words: readonly string[]) => Promise<LoadedCommand>;
 }
+
+export type LoadedCommand = (context: CommandContext) => Promise<Output>;
 
 /** What a service does within a command of another one, or of the core. */
 export interface ServiceActions {
@@ -111,11 +119,29 @@ export interface ServiceActions {
   ) => Promise<void>;
   /** The commands that the dashboard can run, by the name in a `RunButton`. Each must ask before a change. */
   readonly pageCommands?: Readonly<Record<string, PageCommand>>;
+  /** Its commands that the dashboard offers as buttons, if they are the remedy of a problem. */
+  readonly remedyKinds?: readonly RemedyKind[];
   /** Handlers of the dashboard that follow an operation, as a command does. */
   readonly createPageApi?: (context: CommandContext) => Api;
 }
 
 export type PageCommand = (query: Query, context: CommandContext) => Promise<Output>;
+
+/** A command that the dashboard may run if it is a remedy: see dashboard/remedy-buttons.ts. */
+export interface RemedyKind {
+  readonly label: string;
+  /** The words after `docker`, up to the first argument. */
+  readonly command: string;
+  /** The options that the remedy may have. `-o` is listed with its value. */
+  readonly options?: readonly string[];
+  /** What it does, for the question before it runs. Null: the command shows its own plan, and asks. */
+  readonly plan: string | null;
+  /**
+   * Only for a command that also works for another host.
+   * @throws Failure unless it would reach that host
+   */
+  readonly requireHost?: (context: CommandContext, finding: Finding, host: string) => Promise<unknown>;
+}
 
 /** The exit codes of the program, which the help lists. */
 export const exitCodes = {

@@ -3,7 +3,7 @@ import { CLUSTER_SOCKET } from '../cluster/docker-api/docker-contexts.js';
 import { createSender, DEFAULT_SOCKET, READ_ONLY_SOCKET } from './admin-client.js';
 import { adminClientOf, type SendCall } from '../admin/client.js';
 import { isReadOnlyCall } from './command-line/declaration.js';
-import { parseCommandLine } from './command-line/parser.js';
+import { loadCommand, parseCommandLine } from './command-line/parser.js';
 import {
   type CommandContext,
   type EngineClient,
@@ -127,6 +127,7 @@ async function createContext(
     dockerConfig,
     admin: adminClientOf(send),
     services: program.extensions,
+    loadCommand: (words) => loadCommand(commandTableOf(program.extensions), words),
   };
 }
 

@@ -3,7 +3,7 @@
  */
 import * as commander from 'commander';
 import { few, nearest, quote } from '../../lib/text.js';
-import { type Call, exitCodes, Failure } from '../command.js';
+import { type Call, exitCodes, Failure, type LoadedCommand } from '../command.js';
 import type { CommandTable } from './command-table.js';
 import {
   argumentAt,
@@ -56,6 +56,14 @@ export function parseCommandLine(table: CommandTable, args: readonly string[]): 
       throw reason;
   }
   return parsed;
+}
+
+/** See `CommandContext.loadCommand`. */
+export async function loadCommand(table: CommandTable, words: readonly string[]): Promise<LoadedCommand> {
+  const parsed = parseCommandLine(table, words);
+  if (parsed.kind === 'help') throw new Failure(exitCodes.usage, `${words.join(' ')} is no complete command`);
+  const run = await parsed.command.load();
+  return (context) => run(parsed.call, context);
 }
 
 /** Translates the declaration of an option for commander. The result accepts any value. */

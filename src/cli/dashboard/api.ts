@@ -6,6 +6,7 @@ import type { CommandContext } from '../command.js';
 import { readEvents } from './events.js';
 import { createOverviewReader } from './overview.js';
 import { type Api, SLOW_MS } from './part.js';
+import { runRemedy } from './remedies.js';
 import { createRunApi } from './runs.js';
 import { shareCalls } from '../../lib/shared-calls.js';
 
@@ -23,7 +24,7 @@ export function createApi(context: CommandContext): Api {
   ];
   return {
     ...Object.fromEntries(ofServices),
-    ...createRunApi(context, Object.fromEntries(commands)),
+    ...createRunApi(context, { ...Object.fromEntries(commands), remedy: runRemedy }),
     'GET /api/overview': createOverviewReader(admin, services),
     'GET /api/services': shareCalls(() => admin.get('/v1/services')),
     'GET /api/events': ({ all }) => (all === 'true' ? allEvents() : userEvents()),

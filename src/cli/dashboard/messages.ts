@@ -69,8 +69,12 @@ export type Query = Readonly<Record<string, string>>;
 /** A button that runs a command with its question: POST /api/runs?command=NAME&… answers with an `id`. */
 export interface RunButton {
   readonly label: string;
-  /** Has `command`, which is a name in `ServiceActions.pageCommands`. */
+  /** What it acts on, for the title of its dialog. */
+  readonly subject: string;
+  /** Has `command`, which is `remedy` or a name in `ServiceActions.pageCommands`. */
   readonly query: Query;
+  /** Further parameters, which the page first asks the user for, such as `SIZE`. */
+  readonly blanks?: readonly string[] | undefined;
 }
 
 /** GET /api/run?id=ID */
@@ -98,8 +102,6 @@ export interface Action {
   readonly kind: 'volume' | 'project';
   /** POST /api/REQUEST?volume=NAME, or ?project=NAME&host=HOST */
   readonly request: string;
-  /** The command that does the same. A problem that names it offers the button. */
-  readonly command: string;
   /** Shown in its dialog. */
   readonly text?: string;
   /** GET /api/COST with the same query answers with a `Cost`, which the dialog shows. */
@@ -178,13 +180,16 @@ export const VOLUME = '{volume}';
 export const AGE = '{age}';
 
 /** A problem or a note of `status`. */
-export interface ProblemCard extends Pick<Finding, 'level' | 'meanwhile' | 'object' | 'todo' | 'what'> {
+export interface ProblemCard extends Pick<
+  Finding,
+  'code' | 'key' | 'level' | 'meanwhile' | 'object' | 'remedies' | 'todo' | 'what'
+> {
   /** For example `wiki is down`. May be empty. */
   readonly lead: string;
   readonly consequences: readonly string[];
   readonly subjects: readonly Subject[];
-  /** The buttons that can fix it. `request` is that of an action. */
-  readonly remedies: readonly { readonly request: string; readonly subject: Subject }[];
+  /** Those of its remedies that the dashboard can run. */
+  readonly runs: readonly RunButton[];
 }
 
 /** Each tone has a colour and a sign, for people who cannot tell the colours apart. */

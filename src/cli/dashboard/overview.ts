@@ -14,9 +14,9 @@ import {
   readOverviewParts,
   safeguardsOf,
 } from '../applications.js';
+import type { CommandContext } from '../command.js';
 import { shownState, stateOf } from '../nodes.js';
 import { detailsOf } from '../operations.js';
-import type { ServiceViews } from '../service-views.js';
 import type {
   Action,
   ApplicationRow,
@@ -28,9 +28,12 @@ import type {
 } from './messages.js';
 import type { OverviewPart } from './part.js';
 import { cardOf } from './problem-cards.js';
+import { offeredRemedies } from './remedy-buttons.js';
 import { blockerOf, type Sources } from './sources.js';
 
-const RESIZE: Action = { label: 'Resize', kind: 'volume', request: 'resize', command: 'volume resize' };
+type Services = CommandContext['services'];
+
+const RESIZE: Action = { label: 'Resize', kind: 'volume', request: 'resize' };
 
 /** A check of Ceph, for example, starts programs on all hosts, and takes long while Ceph is unreachable. */
 const SLOW_EVERY_MS = 15_000;
@@ -39,10 +42,7 @@ const UNCHANGED_MS = 12_000;
 const REVISION_MS = 1000;
 
 /** Returns a function that reads the overview. That rejects with a Failure if the plugin does not answer. */
-export function createOverviewReader(
-  admin: AdminClient,
-  services: readonly ServiceViews[],
-): () => Promise<Overview> {
+export function createOverviewReader(admin: AdminClient, services: Services): () => Promise<Overview> {
   const readSlow = createSlowReader(admin, SLOW_EVERY_MS);
   const read = async () => {
     const status = await readStatus(admin, services, readSlow);
@@ -66,7 +66,7 @@ export function createOverviewReader(
   });
 }
 
-function layoutOf(services: readonly ServiceViews[], applications: readonly ApplicationRow[]): Layout {
+function layoutOf(services: Services, applications: readonly ApplicationRow[]): Layout {
   const layouts = services.flatMap(({ dashboard }) => dashboard?.layout ?? []);
   return {
     times: layouts.flatMap(({ times = [] }) => times),
@@ -78,7 +78,7 @@ function layoutOf(services: readonly ServiceViews[], applications: readonly Appl
   };
 }
 
-function overviewOf(sources: Sources, services: readonly ServiceViews[]): Overview {
+function overviewOf(sources: Sources, services: Services): Overview {
   const { ceph, health, inventory, nodes, operations, trash } = sources;
   const nameOf = namesOfNodes(nodes.nodes);
   const problems = problemsOf(sources);
@@ -90,7 +90,9 @@ function overviewOf(sources: Sources, services: readonly ServiceViews[]): Overvi
     layout,
     verdict: verdictOf(problems),
     unprotected: describeUnprotected(applications ?? []),
-    problems: problems.map((problem) => cardOf(problem, applications ?? [], layout.actions)),
+    problems: problems.map((problem) =>
+      cardOf(problem, applications ?? [], offeredRemedies(problem, services, nameOf(sources.cluster.node))),
+    ),
     hosts: nodes.nodes.map((node) => hostOf(node, nameOf(node.id), inventory)).sort(byName),
     cephPools: (ceph?.pools ?? []).map((pool) => ({
       name: pool.name,

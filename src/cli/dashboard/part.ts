@@ -1,7 +1,7 @@
 /** What a service adds to the dashboard. The page has no code of a service: it shows this data. */
 import type { VolumeMessage } from '../../admin/messages.js';
 import type { AdminClient } from '../../admin/client.js';
-import type { Documents } from '../../admin/status/finding.js';
+import type { Status } from '../../admin/status/finding.js';
 import type { Application } from '../../cluster/inventory/applications.js';
 import { count } from '../../lib/text.js';
 import { parseSchedule } from '../../lib/time-schedule.js';
@@ -34,7 +34,7 @@ export interface DashboardPart {
    * Runs for each overview, every few seconds, and for `status` without root. A failed request must not hide
    * the rest.
    */
-  readonly readOverview?: (admin: AdminClient, documents: Documents) => Promise<OverviewPart>;
+  readonly readOverview?: (admin: AdminClient, status: Status) => Promise<OverviewPart>;
 }
 
 export interface OverviewPart {

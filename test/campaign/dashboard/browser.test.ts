@@ -188,12 +188,13 @@ test('a full volume is a problem of its application, with the button that fixes 
   await web2.ok('exec', 'blog-db', 'sh', '-c', 'cat /dev/zero > /posts/large; sync /posts/large');
   await shows(region('Problems'), /^blog is at risk volume posts: full/);
   await shoot('full');
-  await button('Resize posts').click();
-  await page.getByLabel('New size').fill('256M');
+  await button('Resize').click();
+  await page.getByLabel('SIZE').fill('256M');
   await page.keyboard.press('Enter');
+  await button('Resize', page.getByRole('dialog')).click();
   await shows(page.getByRole('dialog').getByRole('status'), /^Done/);
   await button('Close').click();
-  await region('Problems').getByRole('link', { name: 'posts' }).click();
+  await open('volumes/posts');
   await shows(region('Last operation'), 'resize of posts succeeded');
   // A lab host cannot grow a mounted ext4.
   await web2.ok('stop', 'blog-db');

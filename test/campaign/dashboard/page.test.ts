@@ -1,11 +1,13 @@
 /** The page in a real Chromium, without hosts. The tests leave screenshots in build/screenshots. */
 import type { Browser, Locator, Page } from 'playwright-core';
 import { afterAll, beforeAll, beforeEach, expect, it } from 'vitest';
+import { about, wrong } from '../../../src/lib/finding.js';
+import { advice, command } from '../../../src/lib/remedy.js';
 import { fullText } from '../../../src/volumes/space/volume-use.js';
+import { GIB, type ScriptedPlugin, scriptPlugin, serveScripted } from '../../fakes/scripted-plugin.js';
 import { startLocalBrowser } from '../../support/dashboard.js';
 import { aliveNode } from '../../support/messages.js';
 import { shows, WAIT_MS } from './reading.js';
-import { GIB, type ScriptedPlugin, scriptPlugin, serveScripted } from './scripted-plugin.js';
 
 const DESKTOP = { width: 1280, height: 800 };
 const PHONE = { width: 390, height: 720 };
@@ -126,6 +128,57 @@ it('shows each application on the first screen of a phone, the worst first, and 
   await shoot('problems');
   await page.setViewportSize(DESKTOP);
   expect(await lines.isVisible()).toBe(false);
+});
+
+it('runs the remedy of a card on a phone, and keeps its result in sight when the card has gone', async () => {
+  fill('shop_data');
+  const done = { id: 'op1', kind: 'resize', state: 'succeeded', error: '', remarks: [], progress: null };
+  plugin.answers['POST /v1/resizes'] = () => {
+    plugin.volumes['shop_data'] = {};
+    plugin.answers['GET /v1/operations'] = { operations: [done] };
+    return done;
+  };
+  await page.setViewportSize(PHONE);
+  await open();
+  await button('Resize', region('Problems')).scrollIntoViewIfNeeded();
+  await shoot('remedy');
+  await button('Resize').click();
+  await page.locator('input:focus').waitFor();
+  await page.keyboard.type('2G\n');
+  await shows(dialog(), /sudo docker openebs volume resize shop_data 2G .* Run it\?/);
+  await shoot('question');
+  expect(plugin.posted).toEqual([]);
+  await button('Resize', dialog()).click();
+  await shows(page.locator('h1'), 'All is well');
+  await shows(dialog().getByRole('status'), /^Done/);
+  expect(plugin.posted).toEqual([['/v1/resizes', { volume: 'shop_data', size: '2G' }]]);
+});
+
+it('sets each remedy as a command with sudo, also one without a button', async () => {
+  const protect = command`docker openebs project protect shop`;
+  const decline = command`docker openebs project protect shop -o backup=none`;
+  const todo = advice`see "docker logs shop-web", and run ${protect}. Or run "${decline}"`;
+  plugin.answers['GET /v1/project-problems'] = {
+    problems: [wrong('project-down', 'project shop', 'fails', todo)],
+  };
+  await open();
+  await button('Protect').waitFor();
+  expect(await region('Problems').getByRole('button').count()).toBe(1);
+  expect(await region('Problems').locator('code').allTextContents()).toEqual([
+    'sudo docker logs shop-web',
+    'sudo docker openebs project protect shop',
+    'sudo docker openebs project protect shop -o backup=none',
+  ]);
+});
+
+it('calls the undo failed while the last update has no snapshot of the data', async () => {
+  const report = { host: 'web1', isProtected: true, undoesUpdates: true, gaps: [], problems: [] };
+  const projects = ['shop', 'wiki'].map((name) => ({ ...report, name }));
+  const finding = wrong('update-without-snapshot', 'project shop', 'has no snapshot', '');
+  plugin.answers['GET /v1/project-reports'] = { host: 'web1', projects };
+  plugin.answers['GET /v1/project-problems'] = { problems: [about({ application: 'shop' }, finding)] };
+  await open();
+  await shows(region('Applications'), /shop running failed its last update has no .* wiki running updates/);
 });
 
 it('says which buttons need a repository, with an example that has sudo', async () => {

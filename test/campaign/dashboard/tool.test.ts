@@ -17,6 +17,7 @@ let browser: Browser | undefined;
 let page: Page;
 let origin: string;
 
+const EXIT_ONCE = 'until rm /data/exit; do sleep 1; done; exit 1';
 const MOUNTS = ['./data:/data', './config:/etc/shop'];
 
 const deploy = async (application: Application, web: object = {}, more: object = {}) => {
@@ -71,6 +72,7 @@ describe.skipIf(whyNoConda !== null)('a person with one host', () => {
     await page.getByText('Nothing protects 1 of 1 application: shop').waitFor();
     expect(await page.locator('body').innerText()).not.toMatch(/standby|voter|placement|copies/i);
     await page.getByRole('link', { name: 'shop' }).first().click();
+    await shows(page.locator('.reason'), /Snapshot: disabled, because .* Protect it first/);
     await button('Protect').click();
     await dialog().getByText('Protect shop?').waitFor();
     expect(await dialog().innerText()).toMatch(/\/srv\/shop\/data .*becomes volume shop_data/);
@@ -145,7 +147,10 @@ describe.skipIf(whyNoConda !== null)('a person with one host', () => {
     await page.reload();
     await point('manual, ').locator('summary').click();
     await button('Browse files').click();
-    expect(await download('/srv/shop/compose.yaml')).toEqual(['compose.yaml', await shop.run('cat compose.yaml')]);
+    expect(await download('/srv/shop/compose.yaml')).toEqual([
+      'compose.yaml',
+      await shop.run('cat compose.yaml'),
+    ]);
     await button('/srv/shop/data/').click();
     expect(await download('orders')).toEqual(['orders', 'tea\n']);
     await shoot('files');
@@ -183,8 +188,6 @@ describe.skipIf(whyNoConda !== null)('a person with one host', () => {
     await deploy(shop, { command: ['sh', '-c', 'rm -f /data/orders; exit 1'] });
     await page.getByText('shop is down').waitFor();
     await shoot('bad-day');
-    await page.getByRole('link', { name: 'shop' }).first().click();
-    await point('Before update').locator('summary').click();
     await button('Roll back').click();
     await dialog()
       .getByText(/Roll shop back, and set aside its data/)
@@ -193,6 +196,45 @@ describe.skipIf(whyNoConda !== null)('a person with one host', () => {
     await button('Roll back', dialog()).click();
     await dialog().getByRole('status').getByText('rolled project shop back').waitFor();
     expect(await shop.inside('web', 'cat /data/orders')).toBe('tea');
+    await shows(page.locator('h1'), 'All is well');
+    await button('Close').click();
+  });
+
+  it('does not roll back if somebody has repaired the application while the plan was open', async () => {
+    await deploy(shop, { command: ['sh', '-c', 'exit 1'] });
+    await button('Roll back').click();
+    await button('Roll back', dialog()).waitFor();
+    await deploy(shop, { environment: { REPAIRED: 'yes' } });
+    await shows(page.locator('h1'), 'All is well');
+    await button('Roll back', dialog()).click();
+    await shows(dialog().getByRole('status'), 'nothing was changed, because the problem has ended');
+    expect(await shop.inside('web', 'echo $REPAIRED')).toBe('yes');
+    await button('Close').click();
+  });
+
+  it('rolls an update back from the timeline', async () => {
+    await page.getByRole('link', { name: 'shop' }).first().click();
+    await page.locator('summary', { hasText: 'Before update' }).last().click();
+    await button('Roll back').click();
+    await button('Roll back', dialog()).click();
+    await shows(dialog().getByRole('status'), 'rolled project shop back');
+    expect(await shop.inside('web', 'echo $REPAIRED')).toBe('');
+    await button('Close').click();
+  });
+
+  it('starts a container that has exited, with the button of its problem', async () => {
+    const web = idleService({ volumes: ['./data:/data'], restart: 'no', command: ['sh', '-c', EXIT_ONCE] });
+    const wiki = new Application(host, 'wiki');
+    await wiki.write({ 'compose.yaml': { services: { web } }, 'data/page': 'text\n' });
+    await wiki.run(
+      'docker compose up -d; docker openebs project protect --yes -o backup=none; touch data/exit',
+    );
+    await page.goto(`${origin}/#/`);
+    await button('Start container').click();
+    await shows(dialog(), 'sudo docker start wiki-web-1 This starts the container. Run it?');
+    await button('Start container', dialog()).click();
+    await shows(dialog().getByRole('status'), /^Done/);
+    await shows(page.locator('h1'), 'All is well');
   });
 
   it('deletes a backup with its parts, which is no loss', async () => {

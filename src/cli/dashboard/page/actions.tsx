@@ -51,11 +51,9 @@ export function Buttons({
 interface ActionButtonProps extends OverviewProps {
   readonly action: Action;
   readonly subject: Subject;
-  /** The button also has the name of its subject. */
-  readonly isNamed?: boolean;
 }
 
-export function ActionButton({ action, subject, overview, isNamed }: ActionButtonProps): VNode {
+function ActionButton({ action, subject, overview }: ActionButtonProps): VNode {
   const { cost, label, request, text } = action;
   const { host = '', kind, name } = subject;
   const query = kind === 'volume' ? { volume: name } : { project: name, host };
@@ -68,13 +66,7 @@ export function ActionButton({ action, subject, overview, isNamed }: ActionButto
       )}
     </RequestDialog>
   );
-  return (
-    <DialogButton
-      label={isNamed ? `${label} ${name}` : label}
-      blocker={blockerTo(action, subject, overview)}
-      show={show}
-    />
-  );
+  return <DialogButton label={label} blocker={blockerTo(action, subject, overview)} show={show} />;
 }
 
 function SizeQuestion({ size }: { size: string | undefined }): VNode {

@@ -122,7 +122,7 @@ export function ApplicationDetails({ subject, overview }: OverviewProps & { subj
     (title) => [title, <CellText cell={safeguards[title]} />] as const,
   );
   // Most gaps are problems too.
-  const shown = problemsFor({ overview, about: application }).map(({ what }) => what);
+  const shown = problemsFor({ overview, about: application });
   return (
     <>
       <div class="title">
@@ -140,10 +140,11 @@ export function ApplicationDetails({ subject, overview }: OverviewProps & { subj
       </div>
       <Problems overview={overview} about={application} />
       {gaps
-        .filter(({ what }) => !shown.includes(what))
-        .map(({ todo, what }) => (
+        .filter(({ code, key }) => !shown.some((one) => one.code === code && one.key === key))
+        .map(({ remedies, todo, what }) => (
           <p class="notice warn">
-            <strong>Gap:</strong> {what}. <strong>To do:</strong> <WithCommands text={todo} />
+            <strong>Gap:</strong> {what}. <strong>To do:</strong>{' '}
+            <WithCommands text={todo} remedies={remedies} />
           </p>
         ))}
       <Facts facts={Object.fromEntries(facts)} />

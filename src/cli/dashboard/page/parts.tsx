@@ -1,6 +1,7 @@
 /** Small elements that several views use. */
 import { type ComponentChildren, createContext, type VNode } from 'preact';
 import { useContext, useRef, useState } from 'preact/hooks';
+import { commandLineOf, type Remedy } from '../../../lib/remedy.js';
 import { size, span } from '../../output/table.js';
 import { AGE, type Cell, type Overview, type ShownCommand, type Subject, type Tone } from '../messages.js';
 
@@ -33,9 +34,15 @@ export function Problem({ text = '' }: { text: string | undefined }): VNode | nu
   );
 }
 
-/** Sets the quoted commands of a text as code. Each gets `sudo`, because most need it. */
-export function WithCommands({ text }: { text: string }): VNode {
-  const parts = text.split(/"(?:sudo )?(docker [^"]+)"/);
+/** Sets the quoted commands of a text, and its remedies, as code. Each gets `sudo`, because most need it. */
+export function WithCommands({ text, remedies = [] }: { text: string; remedies?: readonly Remedy[] }): VNode {
+  // One remedy can be the beginning of another one.
+  const lines = remedies.map(commandLineOf).toSorted((one, other) => other.length - one.length);
+  const patterns = [
+    '(?<="|"sudo )docker [^"]+(?=")',
+    ...lines.map((line) => line.replaceAll(/[^\w ]/g, '\\$&')),
+  ];
+  const parts = text.split(new RegExp(`"?(?:sudo )?(${patterns.join('|')})"?`));
   return (
     <>{parts.map((part, index) => (index % 2 === 0 ? part : <code>{unbroken(`sudo ${part}`)}</code>))}</>
   );

@@ -1,8 +1,8 @@
 /** The problems and the notes of `status`, with links and buttons. */
 import type { VNode } from 'preact';
 import type { ProblemCard, Subject } from '../messages.js';
-import { ActionButton } from './actions.js';
 import { Few, Link, type OverviewProps, WithCommands } from './parts.js';
+import { RunButtons } from './runs.js';
 
 interface ProblemsProps extends OverviewProps {
   /** Default: `wrong`. */
@@ -23,28 +23,15 @@ export function isSame(one: Subject, other: Subject): boolean {
 
 export function Problems(props: ProblemsProps): VNode {
   const items = problemsFor(props).map((problem) => (
-    <Card key={problem.object + problem.todo} problem={problem} {...props} />
+    <Card key={`${problem.code} ${problem.key}`} problem={problem} {...props} />
   ));
   return <Few items={items} most={4} />;
 }
 
-function Card({ about, overview, problem }: ProblemsProps & { problem: ProblemCard }): VNode {
-  const { consequences, lead, level, meanwhile, object, remedies, subjects, todo, what } = problem;
+function Card({ about, problem }: Pick<ProblemsProps, 'about'> & { problem: ProblemCard }): VNode {
+  const { consequences, lead, level, meanwhile, object, remedies, runs, subjects, todo, what } = problem;
   const hidden = [...(meanwhile === '' ? [] : [meanwhile]), ...consequences];
   const others = subjects.filter((one) => !about || !isSame(one, about));
-  const buttons = remedies.flatMap(({ request, subject }) =>
-    overview.layout.actions
-      .filter((action) => action.request === request)
-      .map((action) => (
-        <ActionButton
-          key={request + subject.name}
-          action={action}
-          subject={subject}
-          overview={overview}
-          isNamed
-        />
-      )),
-  );
   return (
     <article class={`card problem ${level === 'wrong' ? 'bad' : 'busy'}`}>
       {lead !== '' && <h3>{lead}</h3>}
@@ -53,7 +40,7 @@ function Card({ about, overview, problem }: ProblemsProps & { problem: ProblemCa
       </p>
       {todo !== '' && (
         <p>
-          <strong>To do:</strong> <WithCommands text={todo} />
+          <strong>To do:</strong> <WithCommands text={todo} remedies={remedies} />
         </p>
       )}
       {hidden.length > 0 && (
@@ -66,9 +53,9 @@ function Card({ about, overview, problem }: ProblemsProps & { problem: ProblemCa
           </ul>
         </details>
       )}
-      {buttons.length + others.length > 0 && (
+      {runs.length + others.length > 0 && (
         <div class="buttons">
-          {buttons}
+          <RunButtons buttons={runs} />
           <Few
             items={others.map((subject) => (
               <span class="muted">

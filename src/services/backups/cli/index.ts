@@ -1,7 +1,7 @@
 import type { CliExtension } from '../../../cli/extension.js';
 import { backupCommands } from './commands/all.js';
 import { createFilesApi } from './dashboard/files.js';
-import { dashboard } from './dashboard/part.js';
+import { dashboard, remedyKinds } from './dashboard/part.js';
 import { status } from '../status.js';
 import { volumeColumns, volumeFacts } from './volumes.js';
 import { volumeStatusJson } from './json.js';
@@ -17,6 +17,7 @@ export const cli: CliExtension = {
   volumeFacts,
   volumeStatus: volumeStatusJson,
   dashboard,
+  remedyKinds,
   createPageApi: createFilesApi,
   offerAfterProtect: async (context, options) =>
     (await import('./offer.js')).offerRepository(context, options),

@@ -9,4 +9,5 @@ export const cli: CliExtension = {
   eventNames,
   status,
   dashboard,
+  remedyKinds: [{ label: 'Fail over', command: 'openebs project failover', plan: null }],
 };

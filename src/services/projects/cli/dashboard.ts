@@ -26,6 +26,14 @@ import type { ApplicationFacts } from '../../../cli/application-facts.js';
 /** What ran at some time. */
 type Version = Pick<ListedSnapshot, 'images' | 'version'>;
 
+const FAILED_UNDO: Cell = {
+  text: 'failed',
+  tone: 'bad',
+  detail: 'its last update has no snapshot of the data',
+};
+const NO_VOLUME =
+  'the project has no openebs volume, so a snapshot would have none of its data. Protect it first';
+
 export const dashboard: DashboardPart = {
   layout: {
     actions: [
@@ -33,7 +41,6 @@ export const dashboard: DashboardPart = {
         label: 'Snapshot',
         kind: 'project',
         request: 'project-snapshot',
-        command: 'snapshot create --project',
         cost: 'project-cost',
       },
     ],
@@ -57,9 +64,13 @@ export const dashboard: DashboardPart = {
       },
     };
   },
-  async readOverview(admin) {
+  async readOverview(admin, { parts = [] }) {
     const answer = await getIfAnswered(admin, '/v1/project-reports');
     const projects = answer?.projects ?? [];
+    // Only the host of a project finds this.
+    const withoutData = parts
+      .flatMap(({ findings }) => findings)
+      .filter(({ code }) => code === 'update-without-snapshot');
     return {
       unlisted: projects
         .filter(({ hasContainers, isPromised }) => isPromised && !hasContainers)
@@ -68,7 +79,12 @@ export const dashboard: DashboardPart = {
         const { host, kind, name } = application;
         if (kind !== 'project') return { facts: factsOn(undefined) };
         const report = projects.find((one) => one.name === name && one.host === host);
-        return { ...notesOn(application, report, volumes), facts: answer ? factsOn(report) : {} };
+        const hasFailed = host === answer?.host && withoutData.some((one) => one.application === name);
+        return {
+          ...notesOn(application, report, volumes),
+          ...(hasFailed && { safeguards: { [UNDO]: FAILED_UNDO } }),
+          facts: answer ? factsOn(report) : {},
+        };
       },
     };
   },
@@ -106,8 +122,11 @@ function notesOn(
   return {
     safeguards: { [UNDO]: undo.tone === 'good' && placesWithoutUndo.length > 0 ? partial : undo },
     hasSafeguard: isProtected,
+    disabled: isProtected || volumes.length > 0 ? {} : { 'project-snapshot': NO_VOLUME },
     gaps,
-    runs: isProtected ? [] : [{ label: 'Protect', query: { command: 'protect', project: name, host } }],
+    runs: isProtected
+      ? []
+      : [{ label: 'Protect', subject: name, query: { command: 'protect', project: name, host } }],
     commands: [{ purpose: 'List all its data', words: ['project', 'inspect', name] }],
   };
 }
@@ -208,8 +227,8 @@ function wayBackTo(
       ],
     ],
     runs: [
-      ...(hasData ? [{ label: 'Roll back', query }] : []),
-      { label: 'Roll back, but keep the data', query: { ...query, keepData: 'true' } },
+      ...(hasData ? [{ label: 'Roll back', subject: project, query }] : []),
+      { label: 'Roll back, but keep the data', subject: project, query: { ...query, keepData: 'true' } },
     ],
   };
 }

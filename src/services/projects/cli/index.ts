@@ -9,7 +9,7 @@ import {
   snapshotCommandsWithProjects,
 } from './commands.js';
 import { dashboard } from './dashboard.js';
-import { pageCommands } from './page-commands.js';
+import { pageCommands, remedyKinds } from './page-commands.js';
 import { status } from '../status.js';
 import { eventNames } from '../event-names.js';
 
@@ -21,4 +21,5 @@ export const cli: CliExtension = {
   status,
   dashboard,
   pageCommands,
+  remedyKinds,
 };

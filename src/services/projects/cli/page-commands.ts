@@ -1,5 +1,5 @@
 /** The commands that buttons of the dashboard run. */
-import { type CommandContext, NotFound, type PageCommand } from '../../../cli/command.js';
+import { type CommandContext, NotFound, type PageCommand, type RemedyKind } from '../../../cli/command.js';
 import type { Query } from '../../../cli/dashboard/messages.js';
 import { openProject } from './open-project.js';
 
@@ -20,6 +20,30 @@ export const pageCommands: Readonly<Record<string, PageCommand>> = {
     );
   },
 };
+
+/** For a command that finds the project of a problem on any host. */
+export const requireProjectHost: NonNullable<RemedyKind['requireHost']> = (
+  context,
+  { application = '' },
+  host,
+) => findProject(context, { host, project: application });
+
+export const remedyKinds: readonly RemedyKind[] = [
+  { label: 'Protect', command: 'openebs project protect', plan: null, requireHost: requireProjectHost },
+  {
+    label: 'Roll back',
+    command: 'openebs snapshot rollback -p',
+    options: ['--at', '--keep-data', '--data-only'],
+    plan: null,
+    requireHost: requireProjectHost,
+  },
+  {
+    label: 'Keep it as it is',
+    command: 'openebs snapshot create -p',
+    plan: 'This takes a snapshot of the project as it is now.',
+    requireHost: requireProjectHost,
+  },
+];
 
 /** A command knows only the name, and prefers the project of this host. */
 async function findProject(context: CommandContext, { host, project = '' }: Query): Promise<string> {

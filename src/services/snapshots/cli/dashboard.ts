@@ -31,9 +31,7 @@ export const dashboard: DashboardPart = {
   layout: {
     times: [LAST_SNAPSHOT],
     safeguards: [UNDO],
-    actions: [
-      { label: 'Snapshot', kind: 'volume', request: 'snapshot', command: 'snapshot create', cost: 'cost' },
-    ],
+    actions: [{ label: 'Snapshot', kind: 'volume', request: 'snapshot', cost: 'cost' }],
     histories: [{ things: 'snapshots', needsData: true, everyMs: 30_000 }],
   },
   createApi: (admin) => ({

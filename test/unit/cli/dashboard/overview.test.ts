@@ -1,16 +1,14 @@
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { adminClientOf } from '../../../../src/admin/client.js';
 import type { NodeMessage } from '../../../../src/admin/messages.js';
-import { about, type Finding, note, wrong } from '../../../../src/admin/status/finding.js';
+import { type Finding, note } from '../../../../src/admin/status/finding.js';
 import { createOverviewReader } from '../../../../src/cli/dashboard/overview.js';
 import type { DashboardPart } from '../../../../src/cli/dashboard/part.js';
 import type { ServiceViews } from '../../../../src/cli/service-views.js';
 import { applicationsOf } from '../../../../src/cluster/inventory/applications.js';
 import type { ListedContainer } from '../../../../src/docker/containers.js';
 import { keepRecent } from '../../../../src/lib/shared-calls.js';
-import { fullText } from '../../../../src/volumes/space/volume-use.js';
 import { aliveNode } from '../../../support/messages.js';
-import { command } from '../../../../src/lib/remedy.js';
 
 interface Cluster {
   /** By node: `a` is web1, and `b` is web2. */
@@ -104,34 +102,13 @@ it('says why no button of an unavailable volume and its application works, and l
       { kind: 'host', name: 'web2' },
       { kind: 'volume', name: 'db' },
     ],
-    remedies: [],
+    runs: [],
   });
 });
 
-it('offers the button whose command a problem names', async () => {
-  const actions = [
-    { label: 'Save', kind: 'volume', request: 'save', command: 'save' },
-    { label: 'Save', kind: 'project', request: 'save-project', command: 'save --project' },
-  ] as const;
-  const service = serviceWith(
-    { layout: { actions } },
-    about(
-      { volumes: ['db'] },
-      wrong('backup-failed', 'volume db', 'is not saved', command`docker openebs save db`),
-    ),
-    about(
-      { application: 'shop' },
-      wrong('backup-failed', 'project shop', 'is not saved', command`docker openebs save --project shop`),
-    ),
-  );
-  const error = fullText('space', { name: 'db', pool: 'default', sizeBytes: 1024 }, 1);
-  const { problems } = await readerOf({ containers: { a: running }, db: { state: 'full', error } }, [
-    service,
-  ])();
-  const offered = problems.flatMap(({ remedies }) =>
-    remedies.map(({ request, subject }) => `${request} ${subject.name}`),
-  );
-  expect(offered.toSorted()).toEqual(['resize db', 'save db', 'save-project shop']);
+it('gives the card of a full volume the button of its remedy', async () => {
+  const { problems } = await readerOf({ containers: { a: running }, db: { state: 'full', error: 'full' } })();
+  expect(problems).toMatchObject([{ runs: [{ label: 'Resize', subject: 'volume db', blanks: ['SIZE'] }] }]);
 });
 
 it('joins what the services say, and reuses their slow answers', async () => {

@@ -10,8 +10,10 @@ import {
   type VolumeNotes,
 } from '../../../../cli/dashboard/messages.js';
 import { type DashboardPart, type OverviewPart, SLOW_MS, volumesIn } from '../../../../cli/dashboard/part.js';
+import type { RemedyKind } from '../../../../cli/command.js';
 import type { Documents } from '../../../../admin/status/finding.js';
 import { shareCalls } from '../../../../lib/shared-calls.js';
+import { requireProjectHost } from '../../../projects/cli/front.js';
 import { costOf, maxHoldMsOf } from '../../../snapshots/cli/front.js';
 import type { BackupsMessage } from '../../admin-routes.js';
 import { type FallbackKind, fallbackKindOf } from '../fallback.js';
@@ -42,6 +44,33 @@ const losses: Record<Exclude<FallbackKind, 'none'>, Omit<Fallback, 'time'>> = {
   server: { tone: 'good', text: `Changes of the last ${AGE}` },
 };
 
+export const remedyKinds: readonly RemedyKind[] = [
+  { label: 'Back up', command: 'openebs backup create', plan: ABOUT_BACKUP },
+  {
+    label: 'Back up',
+    command: 'openebs backup create --project',
+    plan: ABOUT_BACKUP,
+    requireHost: requireProjectHost,
+  },
+  {
+    label: 'Verify',
+    command: 'openebs backup verify',
+    options: ['--project'],
+    plan: 'This restores the last backup into a temporary place, and checks it. The present data stays as it is.',
+  },
+  {
+    label: 'Repair',
+    command: 'openebs backup repo repair',
+    plan: 'This lets the next backups upload the lost data again. It removes no backup.',
+  },
+  {
+    label: 'Back it up daily',
+    command: 'openebs volume update',
+    options: ['-o backup=daily:7'],
+    plan: 'The volume then gets a backup each day, of which the last 7 stay.',
+  },
+];
+
 export const dashboard: DashboardPart = {
   layout: {
     times: [LAST_BACKUP, LAST_VERIFICATION],
@@ -51,7 +80,6 @@ export const dashboard: DashboardPart = {
         label: 'Back up',
         kind: 'volume',
         request: 'backup',
-        command: 'backup create',
         text: ABOUT_BACKUP,
         cost: 'cost',
       },
@@ -59,7 +87,6 @@ export const dashboard: DashboardPart = {
         label: 'Back up',
         kind: 'project',
         request: 'project-backup',
-        command: 'backup create --project',
         text: ABOUT_BACKUP,
         cost: 'project-backup-cost',
       },

@@ -5,6 +5,7 @@ import type { BackupMessage } from '../../../../../src/services/backups/admin-ro
 import { historyOf, listRuns } from '../../../../../src/services/backups/cli/dashboard/history.js';
 import { backupsOf } from '../../../../../src/services/backups/cli/dashboard/schedules.js';
 import { type ListedPlan, nextRunOf } from '../../../../../src/services/backups/plan-list.js';
+import { labelsOf } from '../../../../support/remedy-buttons.js';
 import { stub } from '../../../../support/stub.js';
 
 const last = { id: '', repository: 'offsite', at: '2026-01-01T00:00:00Z' };
@@ -87,4 +88,15 @@ it('has the failed runs in the history', () => {
     'db succeeded',
     'shop succeeded',
   ]);
+});
+
+it.each([
+  ['create db', undefined, ['Back up']],
+  ['create --project shop', 'web2', ['Back up']],
+  ['repo repair nas', undefined, ['Repair']],
+  ['repo repair nas --remove-damaged', undefined, []],
+  ['repo add NAME URL', undefined, []],
+  ['release db', undefined, []],
+])('has for the remedy "backup %s" on host %s the buttons %j', (words, host, labels) => {
+  expect(labelsOf(`openebs backup ${words}`, host)).toEqual(labels);
 });

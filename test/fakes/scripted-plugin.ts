@@ -1,16 +1,17 @@
 /** The real page and its real server, on top of a plugin whose answers a test writes. It needs no host. */
 import { build } from 'esbuild';
 import { onTestFinished } from 'vitest';
-import { PAGE_ENTRIES } from '../../../plugin/release/command-bundle.js';
-import { adminClientOf } from '../../../src/admin/client.js';
-import type { CommandContext } from '../../../src/cli/command.js';
-import { createApi } from '../../../src/cli/dashboard/api.js';
-import { serveDashboard } from '../../../src/cli/dashboard/server.js';
-import { applicationsOf } from '../../../src/cluster/inventory/applications.js';
-import { newSecret } from '../../../src/lib/secrets.js';
-import { extensions } from '../../support/commands.js';
-import { aliveNode } from '../../support/messages.js';
-import { stub } from '../../support/stub.js';
+import { PAGE_ENTRIES } from '../../plugin/release/command-bundle.js';
+import { adminClientOf } from '../../src/admin/client.js';
+import { loadCommand } from '../../src/cli/command-line/parser.js';
+import type { CommandContext } from '../../src/cli/command.js';
+import { createApi } from '../../src/cli/dashboard/api.js';
+import { serveDashboard } from '../../src/cli/dashboard/server.js';
+import { applicationsOf } from '../../src/cluster/inventory/applications.js';
+import { newSecret } from '../../src/lib/secrets.js';
+import { commandTable, extensions } from '../support/commands.js';
+import { aliveNode } from '../support/messages.js';
+import { stub } from '../support/stub.js';
 
 export const GIB = 2 ** 30;
 const PROJECTS = ['blog', 'cloud', 'mail', 'photos', 'shop', 'wiki'];
@@ -60,8 +61,7 @@ export function scriptPlugin(): ScriptedPlugin {
   return { answers, volumes, posted: [] };
 }
 
-/** Serves the dashboard until the end of the test, and returns its link. */
-export async function serveScripted(plugin: ScriptedPlugin): Promise<string> {
+export function contextOf(plugin: ScriptedPlugin): CommandContext {
   const admin = adminClientOf(async ({ input, method, path }) => {
     if (plugin.outage !== undefined) throw new Error(plugin.outage);
     if (method !== 'GET') plugin.posted.push([path, input]);
@@ -69,6 +69,16 @@ export async function serveScripted(plugin: ScriptedPlugin): Promise<string> {
     if (answer === undefined) throw new Error(`the test has no answer to ${method} ${path}`);
     return Promise.resolve(typeof answer === 'function' ? (answer(input) as object) : answer);
   });
+  return stub<CommandContext>({
+    admin,
+    isRoot: true,
+    services: extensions,
+    loadCommand: (words) => loadCommand(commandTable, words),
+  });
+}
+
+/** Serves the dashboard until the end of the test, and returns its link. */
+export async function serveScripted(plugin: ScriptedPlugin): Promise<string> {
   const { outputFiles } = await build({
     entryPoints: PAGE_ENTRIES,
     bundle: true,
@@ -78,7 +88,7 @@ export async function serveScripted(plugin: ScriptedPlugin): Promise<string> {
   const [script = '', style = ''] = outputFiles.map(({ text }) => text);
   const secret = newSecret();
   const dashboard = await serveDashboard({
-    api: createApi(stub<CommandContext>({ admin, isRoot: true, services: extensions })),
+    api: createApi(contextOf(plugin)),
     script,
     style,
     secret,
