@@ -6,6 +6,8 @@
  *   path unguard NAMESPACE PATH     makes an ordinary directory of a guard, and leaves anything else as it is
  *   path bind NAMESPACE PATH PIN    makes a guard, and mounts the plugin's directory PIN on it
  *   path unbind NAMESPACE PATH      unmounts what is there, in all mount namespaces. Programs keep the files that they have open
+ *   path copy NAMESPACE PATH TO     mounts what is at PATH, with all mounts below it, also on the directory TO
+ *   path detach NAMESPACE PATH      unmounts that, and removes its mountpoint if it can
  *
  * NAMESPACE is the file of the host's mount namespace. No request follows a link in PATH, because a container may have made it.
  */
@@ -116,6 +118,15 @@ static int unbind(int parent, const char *name)
     return make_guard(parent, name) < 0 ? -1 : 0;
 }
 
+/* As in `unbind`. The mountpoint stays if another mount is still on it. */
+static int detach(int parent, const char *name)
+{
+    if (fchdir(parent) < 0 || umount2(name, MNT_DETACH | UMOUNT_NOFOLLOW) < 0)
+        return -1;
+    unlinkat(parent, name, AT_REMOVEDIR);
+    return 0;
+}
+
 /* Tries the flag on a file without a name. */
 static int check(int parent)
 {
@@ -148,7 +159,25 @@ static int inherit_flags(int copy, int parent)
     return flags.attr_set == 0 || syscall(SYS_mount_setattr, copy, "", AT_EMPTY_PATH, &flags, sizeof flags) == 0 || errno == ENOSYS ? 0 : -1;
 }
 
-int change_path(const char *verb, const char *namespace, const char *path, const char *pin)
+/* Takes the copy from a private namespace. Otherwise an unmount of the original would reach the mounts below the copy. */
+static int copy_tree(int host, char *from, const char *to)
+{
+    char names[PATH_MAX];
+    const char *name;
+    errno = EINVAL;
+    if (*to != '/' || strlen(to) >= sizeof names || unshare(CLONE_NEWNS) < 0 || mount(NULL, "/", NULL, MS_REC | MS_PRIVATE, NULL) < 0)
+        return -1;
+    const int source = open_parent(from, &name, 0);
+    const int flags = OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC | AT_RECURSIVE | AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT;
+    const int copy = source < 0 ? -1 : syscall(SYS_open_tree, source, name, flags);
+    if (copy < 0 || setns(host, CLONE_NEWNS) < 0)
+        return -1;
+    const int parent = open_parent(strcpy(names, to), &name, 0);
+    const int target = parent < 0 ? -1 : openat(parent, name, O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+    return target < 0 || syscall(SYS_move_mount, copy, "", target, "", MOVE_MOUNT_F_EMPTY_PATH | MOVE_MOUNT_T_EMPTY_PATH) < 0 ? -1 : 0;
+}
+
+int change_path(const char *verb, const char *namespace, const char *path, const char *other)
 {
     char names[PATH_MAX];
     const char *name;
@@ -157,9 +186,11 @@ int change_path(const char *verb, const char *namespace, const char *path, const
     if (*path != '/' || strlen(path) >= sizeof names)
         return -1;
     const int host = open(namespace, O_RDONLY | O_CLOEXEC);
-    const int copy = is_bind && host >= 0 ? copy_mount(pin) : 0;
+    const int copy = is_bind && host >= 0 ? copy_mount(other) : 0;
     if (host < 0 || copy < 0 || setns(host, CLONE_NEWNS) < 0)
         return -1;
+    if (strcmp(verb, "copy") == 0)
+        return copy_tree(host, strcpy(names, path), other);
     const int parent = open_parent(strcpy(names, path), &name, is_check);
     if (parent < 0)
         return -1;
@@ -169,6 +200,8 @@ int change_path(const char *verb, const char *namespace, const char *path, const
         return unguard(parent, name);
     if (strcmp(verb, "unbind") == 0)
         return unbind(parent, name);
+    if (strcmp(verb, "detach") == 0)
+        return detach(parent, name);
     const int guard = make_guard(parent, name);
     if (guard < 0 || !is_bind)
         return guard < 0 ? -1 : 0;

@@ -1,5 +1,6 @@
 /** The mounts at paths of a host in memory. */
 import { basename } from 'node:path';
+import type { InnerDisk } from '../../src/dataplane/mounts/inner-disks.js';
 import type { PathMounter } from '../../src/dataplane/mounts/path-mounter.js';
 import { AppError } from '../../src/errors.js';
 import type { PathMounts } from '../../src/volumes/paths/path-mounts.js';
@@ -20,8 +21,8 @@ export interface PathWorld {
   readonly guards: Set<string>;
   /** Path on the host -> the volume that is mounted there. */
   readonly bound: Map<string, BoundVolume>;
-  /** The mountpoints of other file systems. */
-  otherMounts?: readonly string[];
+  /** The other file systems. They keep their mountpoints, so only a lab host shows their parking. */
+  disks?: readonly InnerDisk[];
   /** Process -> where it gets each mount of a volume, also a later one, through a bind with `rslave`. */
   propagated?: ReadonlyMap<number, string>;
 }
@@ -64,11 +65,13 @@ export function createFakePathMounter(
         world.bound.set(directory, { volumeId, device, pid: newPid() });
       }),
     unbind: (_ctx, directory) => later(() => void world.bound.delete(directory)),
+    disksIn: (directory) =>
+      later(() => (world.disks ?? []).filter(({ mountpoint }) => mountpoint.startsWith(`${directory}/`))),
+    parkDisks: () => Promise.resolve(),
+    returnDisks: () => Promise.resolve(),
     observe: () =>
       Promise.resolve({
         isBound,
-        mountsBelow: (directory) =>
-          (world.otherMounts ?? []).filter((one) => one.startsWith(`${directory}/`)),
         findRenamed: (volumeId, directory) =>
           pathsOf(volumeId).find((one) => one !== directory && basename(one) === basename(directory)) ?? null,
         isSeenBy(volumeId, pid, ignored) {
@@ -96,6 +99,8 @@ export function noPathMounts(): PathMounts {
     findWaiting: () => Promise.resolve([]),
     unguard: () => Promise.resolve(),
     mount: () => Promise.resolve(),
+    disksIn: () => Promise.resolve([]),
+    returnDisks: () => Promise.resolve(),
     rejectMountsBelow: () => Promise.resolve(),
     mountFor: () => Promise.resolve(),
   });

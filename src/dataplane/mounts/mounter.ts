@@ -45,12 +45,12 @@ interface FileBlocks {
 }
 
 export interface PathRequest {
-  readonly verb: 'check' | 'guard' | 'unguard' | 'bind' | 'unbind';
+  readonly verb: 'check' | 'guard' | 'unguard' | 'bind' | 'unbind' | 'copy' | 'detach';
   /** The file of the host's mount namespace. */
   readonly namespace: string;
   readonly directory: string;
-  /** Only for `bind`. */
-  readonly pin?: string | undefined;
+  /** The pin for `bind`, and the destination for `copy`. */
+  readonly other?: string | undefined;
 }
 
 interface Mounted {
@@ -244,8 +244,8 @@ export function createMounter(life: Ctx, paths: Pick<HostPaths, 'view' | 'contai
       }
     },
     publish: (ctx, { mountpoint, pin, staging }) => ask(ctx, ['publish', staging, pin, mountpoint], done),
-    changePath: (ctx, { directory, namespace, pin = '', verb }) =>
-      ask(ctx, ['path', verb, namespace, directory, pin], done),
+    changePath: (ctx, { directory, namespace, other = '', verb }) =>
+      ask(ctx, ['path', verb, namespace, directory, other], done),
     flush: (ctx: Ctx, directory: string) =>
       askHolder(ctx, () => connect(['flush', directory, ...holdersOf(directory)])),
     async prefetch(directory, what): Promise<void> {

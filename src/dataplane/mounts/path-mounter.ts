@@ -5,17 +5,20 @@
  * Below each lies a **guard**: an empty, immutable directory. Docker asks no driver before it binds a path,
  * so a container can start while the volume is not mounted. It can then write nothing.
  */
+import type { Stats } from 'node:fs';
 import { lstat, readlink } from 'node:fs/promises';
 import path from 'node:path';
 import type { Ctx } from '../../context.js';
 import { AppError, hasCode } from '../../errors.js';
+import type { FileRights } from '../../lib/files.js';
 import { findHostRoot, findParentProcess, followLinks } from '../../lib/host-root.js';
-import { mountAt, type MountEntry, readMounts } from '../../lib/mount-info.js';
+import { locationIn, mountAt, type MountEntry, readMounts } from '../../lib/mount-info.js';
 import { onDisk } from '../../lib/on-disk.js';
 import { plain } from '../../lib/text.js';
 import { reportsErrno } from '../command.js';
 import type { HostPaths } from '../host-paths.js';
 import { openDirectory } from '../user-files/saved-files.js';
+import { blockerInTable, type InnerDisk, outerMountsBelow, PARKING } from './inner-disks.js';
 import type { Mounter, PathRequest } from './mounter.js';
 import { mountPathsOf } from './mountpoints.js';
 import { isOfVolume, readHostMounts, readMountsOfProcess } from './volume-mounts.js';
@@ -28,10 +31,22 @@ export interface PathMounter {
   guard(ctx: Ctx, directory: string): Promise<void>;
   /** Lets a rename replace a guard. Leaves anything else as it is. */
   unguard(ctx: Ctx, directory: string): Promise<void>;
-  /** Mounts a volume that the plugin has mounted for itself, in place of a former file system. */
+  /**
+   * Mounts a volume that the plugin has mounted for itself, in place of a former file system, and returns the
+   * parked disks into it. If one cannot return, the path keeps its guard.
+   */
   bind(ctx: Ctx, volumeId: string, directory: string): Promise<void>;
-  /** Also takes the volume from containers that mount a parent. Programs keep what they have open. */
+  /**
+   * Also takes the volume from containers that mount a parent. Programs keep what they have open. It parks the
+   * disks if it can, but a volume that has failed must leave its path in any case.
+   */
   unbind(ctx: Ctx, directory: string): Promise<void>;
+  /** Lists the other file systems that are mounted inside of the volume at this path (inner-disks.ts). */
+  disksIn(directory: string): Promise<InnerDisk[]>;
+  /** Parks those without a blocker. */
+  parkDisks(ctx: Ctx, directory: string): Promise<void>;
+  /** Mounts the parked disks of a path in what is there now, and creates their mountpoints. */
+  returnDisks(ctx: Ctx, directory: string): Promise<void>;
   /** Reads the mounts of the host. It waits for no disk. */
   observe(): Promise<MountedPaths>;
   /** True for a guard without a mount on it. */
@@ -42,9 +57,8 @@ export interface PathMounter {
 
 /** The mounts at one time. A volume counts only with the file system that the plugin has mounted now. */
 export interface MountedPaths {
+  /** False while a disk of that path is parked. */
   isBound(volumeId: string, directory: string): boolean;
-  /** Returns the mountpoints of other file systems below a path. `unbind` would unmount them too. */
-  mountsBelow(directory: string): string[];
   /** Returns where the mount at this path is now, if somebody has renamed a parent; otherwise null. */
   findRenamed(volumeId: string, directory: string): string | null;
   /**
@@ -79,10 +93,7 @@ export class HostPathMounter implements PathMounter {
 
   async guard(ctx: Ctx, directory: string): Promise<void> {
     if (await this.#hasVolume(directory)) return;
-    const root = await findHostRoot(this.#paths.view);
-    await onDisk(directory, async () =>
-      (await openDirectory(path.dirname(directory), undefined, root)).close(),
-    );
+    await this.#createDirectory(path.dirname(directory));
     await this.#change(ctx, 'guard', directory);
   }
 
@@ -96,13 +107,64 @@ export class HostPathMounter implements PathMounter {
     if ((await this.observe()).isBound(volumeId, directory)) return;
     if (await this.#hasVolume(directory)) await this.unbind(ctx, directory);
     await this.#change(ctx, 'bind', directory, this.#pinOf(volumeId));
+    try {
+      await this.returnDisks(ctx, directory);
+    } catch (reason) {
+      // Otherwise the application would run on an empty mountpoint.
+      await this.unbind(ctx, directory);
+      throw reason;
+    }
   }
 
   async unbind(ctx: Ctx, directory: string): Promise<void> {
     for (;;) {
       const mount = mountAt(await readHostMounts(this.#paths.view), directory);
       if (mount === undefined || !isOfVolume(mount)) return;
+      await this.parkDisks(ctx, directory).catch((err: unknown) => {
+        ctx.log.warn({ directory, err }, 'a disk inside of a volume is unmounted with it: mount it again');
+      });
       await this.#change(ctx, 'unbind', directory);
+    }
+  }
+
+  async disksIn(directory: string): Promise<InnerDisk[]> {
+    const mounts = await readHostMounts(this.#paths.view);
+    const volume = mountAt(mounts, directory);
+    if (volume === undefined || !isOfVolume(volume)) return [];
+    const disks: InnerDisk[] = [];
+    for (const { mountpoint } of outerMountsBelow(mounts, directory)) {
+      const blocker =
+        blockerInTable(mounts, directory, mountpoint) ??
+        ((await this.#lstat(mountpoint))?.isDirectory() === false ? 'it is a single file' : null);
+      disks.push({ mountpoint, blocker });
+    }
+    return disks;
+  }
+
+  async parkDisks(ctx: Ctx, directory: string): Promise<void> {
+    for (const { blocker, mountpoint } of await this.disksIn(directory)) {
+      if (blocker !== null) continue;
+      const mounts = await readHostMounts(this.#paths.view);
+      const [here, parked] = [mountpoint, PARKING + mountpoint].map((one) => {
+        const mount = mountAt(mounts, one);
+        return mount && locationIn(mount, one);
+      });
+      if (here === parked) continue;
+      // The directories above the mountpoint may be all that keeps other users from the disk.
+      await this.#createDirectory(PARKING, { mode: 0o700, uid: 0, gid: 0 });
+      await this.#copyMount(ctx, mountpoint, PARKING + mountpoint, `keep ${plain(mountpoint)} mounted`);
+    }
+  }
+
+  async returnDisks(ctx: Ctx, directory: string): Promise<void> {
+    for (;;) {
+      const mounts = await readHostMounts(this.#paths.view);
+      const [parked] = outerMountsBelow(mounts, PARKING + directory).map(({ mountpoint }) => mountpoint);
+      if (parked === undefined) return;
+      const mountpoint = parked.slice(PARKING.length);
+      const what = `mount the disk of ${plain(mountpoint)} there again (unmount ${plain(parked)} to go on without it)`;
+      if (mountAt(mounts, mountpoint) === undefined) await this.#copyMount(ctx, parked, mountpoint, what);
+      await this.#send(ctx, 'detach', parked);
     }
   }
 
@@ -111,15 +173,10 @@ export class HostPathMounter implements PathMounter {
     const [ofHost, own] = await Promise.all([readHostMounts(view), readMounts()]);
     const hasVolume = (volumeId: string, mount: MountEntry | undefined) =>
       mount !== undefined && mount.device === mountAt(own, this.#pinOf(volumeId))?.device;
-    const isBound = (volumeId: string, directory: string) => hasVolume(volumeId, mountAt(ofHost, directory));
     return {
-      isBound,
-      mountsBelow: (directory) =>
-        ofHost
-          .filter(
-            (one) => one.mountpoint.startsWith(`${directory}/`) && mountAt(ofHost, one.mountpoint) === one,
-          )
-          .map(({ mountpoint }) => mountpoint),
+      isBound: (volumeId, directory) =>
+        hasVolume(volumeId, mountAt(ofHost, directory)) &&
+        outerMountsBelow(ofHost, PARKING + directory).length === 0,
       findRenamed(volumeId, directory) {
         // Nobody can rename the mountpoint itself.
         const alike = ofHost.filter(
@@ -143,8 +200,7 @@ export class HostPathMounter implements PathMounter {
   }
 
   async isGuard(directory: string): Promise<boolean> {
-    const root = await findHostRoot(this.#paths.view);
-    const found = await onDisk(directory, () => lstat(path.join(root, directory))).catch(() => null);
+    const found = await this.#lstat(directory);
     return found !== null && found.isDirectory() && (found.mode & 0o777) === 0;
   }
 
@@ -160,6 +216,28 @@ export class HostPathMounter implements PathMounter {
     throw new AppError('conflict', `${plain(mount.source)} is mounted at ${plain(directory)}: unmount it`);
   }
 
+  /** Returns null if the file is missing, or its disk does not answer. */
+  async #lstat(file: string): Promise<Stats | null> {
+    const root = await findHostRoot(this.#paths.view);
+    return onDisk(file, () => lstat(path.join(root, file))).catch(() => null);
+  }
+
+  async #createDirectory(directory: string, rights?: FileRights): Promise<void> {
+    const root = await findHostRoot(this.#paths.view);
+    await onDisk(directory, async () => (await openDirectory(directory, rights, root)).close());
+  }
+
+  /** @param what completes "cannot ..." in an error message */
+  async #copyMount(ctx: Ctx, from: string, to: string, what: string): Promise<void> {
+    try {
+      await this.#createDirectory(to);
+      await this.#send(ctx, 'copy', from, to);
+    } catch (cause) {
+      ctx.signal.throwIfAborted();
+      throw new AppError('conflict', `cannot ${what}: ${AppError.from(cause).message}`, { cause });
+    }
+  }
+
   #pinOf(volumeId: string): string {
     return mountPathsOf(this.#paths.mountpoint(volumeId)).pin;
   }
@@ -168,8 +246,8 @@ export class HostPathMounter implements PathMounter {
     return path.join((await findParentProcess(this.#paths.view)) ?? '/proc/self', 'ns/mnt');
   }
 
-  async #send(ctx: Ctx, verb: PathRequest['verb'], directory: string, pin?: string): Promise<void> {
-    await this.#mounter.changePath(ctx, { verb, namespace: await this.#namespace(), directory, pin });
+  async #send(ctx: Ctx, verb: PathRequest['verb'], directory: string, other?: string): Promise<void> {
+    await this.#mounter.changePath(ctx, { verb, namespace: await this.#namespace(), directory, other });
   }
 
   async #change(ctx: Ctx, verb: 'guard' | 'bind' | 'unbind', directory: string, pin?: string): Promise<void> {

@@ -174,6 +174,7 @@ export class Suspensions {
     const chosen = (await engine.runningUsers(ctx, volumes)).filter(({ id }) => only?.includes(id) ?? true);
     const users = [...chosen, ...(await engine.followersOf(ctx, chosen))];
     rejectUnlessRestartable(users);
+    for (const name of isExclusive ? volumes : []) await this.#deps.pathMounts.rejectMountsBelow(name);
     const containers: SavedContainer[] = [];
     for (const { id } of users.toSorted((one, other) => one.startedAtMs - other.startedAtMs)) {
       const inspected = await engine.inspect(ctx, 'containers', id);

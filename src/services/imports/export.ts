@@ -66,6 +66,7 @@ export class Export {
   /** The first copy runs while the containers do. */
   async copy(ctx: Ctx): Promise<void> {
     await this.#findUsers(ctx, { rejectsOthers: true });
+    for (const name of this.#names()) await this.#core.pathMounts.rejectMountsBelow(name);
     for (const one of this.#plan.conversions) await this.#copy(ctx, await this.#pairOf(ctx, one), 'times');
   }
 
@@ -220,6 +221,7 @@ export class Export {
       await pathMounts.remove(ctx, one.volume);
       await pathMounts.unguard(ctx, to);
       await this.#directories.rename(ctx, { from: this.#copyOf(one), to });
+      await pathMounts.returnDisks(ctx, to);
     }
     if (
       (await records.fetch(ctx, one.volume))?.id === one.id &&

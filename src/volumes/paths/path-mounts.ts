@@ -10,6 +10,7 @@
  */
 import type { VolumeRecord } from '../../cluster/state/records.js';
 import type { Ctx } from '../../context.js';
+import type { InnerDisk } from '../../dataplane/mounts/inner-disks.js';
 import type { StreamItem } from '../../docker/docker-event.js';
 import { PROJECT_LABEL } from '../../docker/container-labels.js';
 import { boundPathsOf } from '../../docker/container-spec.js';
@@ -155,19 +156,29 @@ export class PathMounts {
     return this.#deps.pathMounter.blockerOf(ctx, path);
   }
 
-  /**
-   * Call it before a volume leaves its path for a while. Nothing would mount these file systems again.
-   * @throws `conflict` if the user has mounted any below that path
-   */
-  async rejectMountsBelow(volume: string): Promise<void> {
+  /** Lists the disks that the user has mounted inside of the path of a volume. */
+  async disksIn(volume: string): Promise<InnerDisk[]> {
     const { pathList, pathMounter } = this.#deps;
     const mount = pathList.of(volume);
-    const below = mount ? (await pathMounter.observe()).mountsBelow(mount.path) : [];
-    if (below.length === 0) return;
-    throw new AppError(
-      'conflict',
-      `another file system is mounted at ${few(below.map(plain))}, inside of volume ${volume}, and would be unmounted with it: stop the containers, unmount it, repeat the command, and mount it again`,
-    );
+    return mount ? pathMounter.disksIn(mount.path) : [];
+  }
+
+  /**
+   * Call it before containers stop for a volume to leave its path.
+   * @throws `conflict` if a disk inside of it would not come back
+   */
+  async rejectMountsBelow(volume: string): Promise<void> {
+    for (const { blocker, mountpoint } of await this.disksIn(volume))
+      if (blocker !== null)
+        throw new AppError(
+          'conflict',
+          `the mount at ${plain(mountpoint)} is inside of volume ${volume}, and would be unmounted with it, because ${blocker}: stop the containers, unmount it, repeat the command, and mount it again`,
+        );
+  }
+
+  /** For a path that has become a plain directory: mounts the disks in it that its volume had. */
+  returnDisks(ctx: Ctx, path: string): Promise<void> {
+    return this.#deps.pathMounter.returnDisks(ctx, path);
   }
 
   /** Lets nothing write to a path until a volume is mounted there. It must be empty, or missing. */
@@ -411,6 +422,7 @@ export class PathMounts {
     if (listed === undefined) return;
     const mount = await this.#followRename(listed);
     await this.#rejectIfUsed(ctx, mount);
+    await this.#deps.pathMounter.parkDisks(ctx, mount.path);
     await this.#release(ctx, mount);
     this.#failures.delete(name);
     const volume = records.readableVolume(name);

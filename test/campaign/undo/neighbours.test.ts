@@ -46,22 +46,4 @@ describe.skipIf(whyNoConda !== null)('the rollback of a project', () => {
     await blog.run('docker compose up -d; docker start report');
     expect(await blog.inside('app', 'echo $VERSION')).toBe('2');
   });
-
-  it('refuses, and stops nothing, while a disk is mounted inside of a data directory', async () => {
-    const site = new Application(host, 'site');
-    const app = idleService({ volumes: ['./data:/data'] });
-    await site.write({ 'compose.yaml': { services: { app } }, 'data/order': 'tea' });
-    await site.run(`docker compose up -d; docker openebs project protect --yes --convert ./data -o size=64M
-      docker openebs snapshot create -p site good --yes; echo cake >data/order
-      mkdir data/files; mount -t tmpfs disk data/files; echo holiday >data/files/photo`);
-    const startedAt = () => host.ok('inspect', '--format', '{{.State.StartedAt}}', 'site-app-1');
-    const before = await startedAt();
-    const { code, stdout } = await site.try(`${ROLLBACK} site`);
-    expect(stdout).toMatch(/another file system is mounted at \S+\/data\/files/);
-    expect([code, await startedAt()]).toEqual([1, before]);
-    expect((await site.try('docker openebs snapshot rollback site_data@good --restart --yes')).code).toBe(1);
-    expect(await site.run('cat data/order data/files/photo')).toBe('cake\nholiday');
-    await site.run(`docker compose stop; umount data/files; ${ROLLBACK} site`);
-    expect(await site.inside('app', 'cat /data/order')).toBe('tea');
-  });
 });

@@ -7,7 +7,7 @@ import type { DockerClient } from '../../../docker/client.js';
 import { GRAPHICS_CARD, pathsOf } from '../../../docker/container-spec.js';
 import { isSameImage } from '../../../docker/images.js';
 import { shownNameOf } from '../../../lib/anonymous-volumes.js';
-import { few, forShell } from '../../../lib/text.js';
+import { few, forShell, plain } from '../../../lib/text.js';
 import type { Definition, SavedVolume } from '../model/definition.js';
 import type { SavedImage, SavedNetwork } from '../../../docker/saved-container.js';
 import type { RealPaths } from '../agreed-paths.js';
@@ -62,7 +62,7 @@ export async function checkHost(
   const newVolumes: string[] = [];
   for (const volume of definition.volumes) {
     if (volume.id !== null || (await isOurs(ctx, deps, volume))) {
-      findings.push(...(await checkUsers(ctx, subject, volume)));
+      findings.push(...(await checkUsers(ctx, subject, volume)), ...(await checkDisks(subject, volume)));
       if (volume.id === null)
         findings.push(
           note(
@@ -81,8 +81,10 @@ export async function checkHost(
 /** Finds what would keep the volumes of a project from moving to this host, on which it stays. */
 export async function checkOwnHost(ctx: Ctx, deps: ProjectDeps, definition: Definition): Promise<MoveCheck> {
   const findings: PreflightFinding[] = [];
-  for (const volume of definition.volumes.filter(({ id }) => id !== null))
+  for (const volume of definition.volumes.filter(({ id }) => id !== null)) {
+    await deps.pathMounts.rejectMountsBelow(volume.name);
     findings.push(...(await checkUsers(ctx, { deps, definition }, volume)));
+  }
   return { findings, newVolumes: [], mountedCopies: [], composeCopies: [], realPaths: {} };
 }
 
@@ -226,6 +228,14 @@ async function checkUsers(
       blocker(`host ${records.nodeName(user)} uses its volume ${name}: stop the containers there first`),
     ];
   return [];
+}
+
+async function checkDisks({ deps, host }: Subject, { name }: SavedVolume): Promise<PreflightFinding[]> {
+  return (await deps.pathMounts.disksIn(name)).map(({ mountpoint }) =>
+    blocker(
+      `a disk is mounted at ${plain(mountpoint)}, inside of volume ${name}, and cannot move with it: stop the containers, unmount it, repeat the command, and mount it on host ${host}`,
+    ),
+  );
 }
 
 function checkForeignVolume(

@@ -40,8 +40,10 @@ export async function findDataChanges(
   const refusals = await findUnrestorable(ctx, deps, target, objects);
   const directories = saved.map(({ path }) => path).filter((path) => !refusals.has(path));
   const places = await findPlaces(ctx, deps, { project, deployment, objects });
+  const disks = await Promise.all(volumes.map((volume) => deps.pathMounts.disksIn(volume)));
   const written = [
     ...ownVolumeNames(objects),
+    ...disks.flat().map(({ mountpoint }) => mountpoint),
     ...places.filter(isLeftBehind).map(describePlace),
     ...leftBehind,
   ];

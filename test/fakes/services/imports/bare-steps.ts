@@ -209,6 +209,8 @@ export class BareSteps {
       await mounter.unbind(ctx, paths.get(volume)?.path ?? '');
     };
     return stub<Core['pathMounts']>({
+      rejectMountsBelow: () => Promise.resolve(),
+      returnDisks: () => Promise.resolve(),
       all: () => [...paths.values()],
       guard: (_ctx, path) => mounter.guard(ctx, path),
       unguard: (_ctx, path) => mounter.unguard(ctx, path),

@@ -78,6 +78,12 @@ describe('a move', () => {
     expectOnlyOn('one');
   });
 
+  it('does not begin if a disk is mounted inside of the path', async () => {
+    cluster.one.host.plane.world.disks = [{ mountpoint: `${PATH}/files`, blocker: null }];
+    await expect(begin('one', 'two')).rejects.toThrow(`a disk is mounted at ${PATH}/files`);
+    expectOnlyOn('one');
+  });
+
   it('leaves no path on the new host if the project does not start there', async () => {
     cluster.two.engine.troubles.set('shop-db', EXITED);
     const { remarks, state } = await move();

@@ -7,8 +7,11 @@ import path from 'node:path';
 import type { CommandContext } from '../../../../cli/command.js';
 import { unlessMissing } from '../../../../lib/files.js';
 import { asList, asObject, asText } from '../../../../lib/json.js';
+import { readMounts } from '../../../../lib/mount-info.js';
 import { isWithin } from '../../../../lib/paths.js';
 import { forShell } from '../../../../lib/text.js';
+import { outerMountsBelow } from '../../../../dataplane/mounts/inner-disks.js';
+import { isOfVolume } from '../../../../dataplane/mounts/volume-mounts.js';
 import { localRules, realPathOf } from '../../../../dataplane/user-files/open-path.js';
 import { describePlace } from '../../../projects/cli/front.js';
 import type { Backup, SavedPlace } from '../../format.js';
@@ -126,7 +129,16 @@ async function findTarget(
   const wouldReplace = isFilled && place.kind === 'directory' && !choices.all && choices.files !== 'keep';
   if (wouldReplace && (await isDisk(target)))
     return 'it is a disk that has files, which "--files keep" accepts';
+  const [disk] = wouldReplace ? await disksIn(target) : [];
+  if (disk !== undefined)
+    return `a disk is mounted in it at ${disk}, and would be set aside with the former files. Unmount it for the restore`;
   return { target, hasFiles: isFilled, isElsewhere };
+}
+
+/** The plugin mounts a volume at its path again, with the disks in it. */
+async function disksIn(directory: string): Promise<string[]> {
+  const mounts = outerMountsBelow(await readMounts(), directory);
+  return mounts.filter((one) => !isOfVolume(one)).map(({ mountpoint }) => mountpoint);
 }
 
 /** Asking for one volume would make the engine forget the labels of a volume that is being restored. */
