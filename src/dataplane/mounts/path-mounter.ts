@@ -37,8 +37,8 @@ export interface PathMounter {
    */
   bind(ctx: Ctx, volumeId: string, directory: string): Promise<void>;
   /**
-   * Also takes the volume from containers that mount a parent. Programs keep what they have open. It parks the
-   * disks if it can, but a volume that has failed must leave its path in any case.
+   * Also takes the volume from containers that mount a parent. Programs keep what they have open. It parks
+   * the disks if it can, but a volume that has failed must leave its path in any case.
    */
   unbind(ctx: Ctx, directory: string): Promise<void>;
   /** Lists the other file systems that are mounted inside of the volume at this path (inner-disks.ts). */
