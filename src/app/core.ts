@@ -5,6 +5,7 @@ import { keys } from '../cluster/state/keys.js';
 import { records } from '../cluster/state/records.js';
 import { HostDisk } from '../dataplane/user-files/disk.js';
 import { findWritableMounts } from '../dataplane/user-files/writable.js';
+import { KnownCopiedFiles } from '../docker/copied-files.js';
 import { HostFiles } from '../docker/host-files.js';
 import { findHostRoot } from '../lib/host-root.js';
 import { decodeAll } from '../volumes/records/known-volumes.js';
@@ -54,6 +55,7 @@ export function buildCore({ cluster, driver, host, trashRequests, volumes }: Cor
       findWritable: (ctx) => findWritableMounts(ctx, host.engine),
     }),
     events,
+    copiedFiles: new KnownCopiedFiles(),
 
     state: cluster.state,
     ownState: cluster.ownState,

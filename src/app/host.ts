@@ -68,7 +68,7 @@ export async function openHost(ctx: Ctx, plugin: PluginProcess): Promise<Host> {
   const packed = await readPackedImage(appDirectory);
   const image = packed.reference;
   const cephImage = await locateCephImage(appDirectory, paths.view, readPluginId);
-  const engine = createEngine(paths.view(config.dockerSocket), packed, cephImage);
+  const engine = createEngine(paths.view(config.dockerSocket), packed, cephImage, paths.view);
   await rejectSecondPlugin(paths.view).catch(explain(service, 'another plugin to stop'));
   await mountDataDirectory(paths.view, config.dataDirectory).catch(explain(service, 'its data directory'));
   await hostView.start().catch(async (reason: unknown) => {

@@ -50,12 +50,10 @@ export function startOperations(
   };
 }
 
-function startSuspensions(
-  ctx: Ctx,
-  { clusterId, engine, events, link, operations, pathMounts, paths, records }: Core,
-): Suspensions {
+function startSuspensions(ctx: Ctx, core: Core): Suspensions {
+  const { clusterId, engine, link, paths } = core;
   const pins = new ContainerPins({ engine, paths, cluster: clusterId });
-  const suspensions = new Suspensions(ctx, { engine, records, operations, events, pathMounts, paths, pins });
+  const suspensions = new Suspensions(ctx, { ...core, pins });
   serveSuspensions(ctx, link, suspensions);
   serveVolumeUsers(ctx, link, engine);
   return suspensions;

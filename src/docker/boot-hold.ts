@@ -78,12 +78,21 @@ export async function findHeldContainers(query: HoldQuery): Promise<HeldContaine
  * has an unknown format.
  */
 export async function isManuallyStopped(
-  { dataRoot, view }: Omit<HoldQuery, 'includes'>,
+  query: Omit<HoldQuery, 'includes'>,
   id: string,
 ): Promise<boolean | null> {
+  const config = await readContainerFile(query, id);
+  return config?.['HasBeenManuallyStopped'] === true;
+}
+
+/** Returns the content of Docker's file for a container. Null if it is missing, or has an unknown format. */
+export async function readContainerFile(
+  { dataRoot, view }: Omit<HoldQuery, 'includes'>,
+  id: string,
+): Promise<JsonObject | null> {
   const file = path.join(await findHostRoot(view), dataRoot, 'containers', id, CONFIG_FILE);
   const config = asObject(parseJson((await unlessMissing(readFile(file, 'utf8'))) ?? ''));
-  return hasKnownFormat(config, id) ? config['HasBeenManuallyStopped'] === true : null;
+  return hasKnownFormat(config, id) ? config : null;
 }
 
 /** True if the engine would have started the container, whatever its exit code. */

@@ -31,3 +31,6 @@ export function defaultOverrideOf({ directory, files: [first = ''] }: ComposeSou
   const isOld = path.basename(first).startsWith('docker-');
   return path.join(directory, isOld ? 'docker-compose.override.yml' : 'compose.override.yaml');
 }
+
+/** Compose copies the user's logins to registries there, for a service with `use_api_socket`. */
+export const API_SOCKET_LOGINS = '/run/secrets/docker/config.json';

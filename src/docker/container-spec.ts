@@ -1,7 +1,7 @@
 /** Reads the body of a request to create a container. */
 import { posix } from 'node:path';
 import { PROJECT_LABEL } from './container-labels.js';
-import { asList, asObject, parseJson } from '../lib/json.js';
+import { asList, asObject, asText, parseJson } from '../lib/json.js';
 import { anywhere, parsePlacement, type Placement, placementOptions } from '../lib/placement.js';
 import { type ContainerSpec, containerSpecShape, type Endpoint } from './shapes.js';
 
@@ -143,10 +143,20 @@ export const GRAPHICS_CARD = 'gpus';
 
 /** The files, directories and devices of its host that the container uses. */
 export function pathsOf(spec: ContainerSpec): string[] {
-  const { Devices, DeviceRequests } = spec.HostConfig ?? {};
-  const devices = (Devices ?? []).map(({ PathOnHost }) => PathOnHost ?? '');
-  const hasRequests = (DeviceRequests ?? []).length > 0;
-  return [...boundPathsOf(spec), ...devices, ...(hasRequests ? [GRAPHICS_CARD] : [])];
+  const hasRequests = (spec.HostConfig?.DeviceRequests ?? []).length > 0;
+  return [...boundPathsOf(spec), ...devicesOf(spec), ...(hasRequests ? [GRAPHICS_CARD] : [])];
+}
+
+/** The devices that the container gets. */
+export function devicesOf(spec: ContainerSpec): string[] {
+  return (spec.HostConfig?.Devices ?? []).map(({ PathOnHost }) => PathOnHost ?? '');
+}
+
+/** The disks on which the container has a limit or a weight. It cannot start without them. */
+export function throttledDisksOf({ HostConfig }: ContainerSpec): string[] {
+  return Object.entries(HostConfig ?? {})
+    .flatMap(([key, limits]) => (key.startsWith('Blkio') ? asList(limits) : []))
+    .map((limit) => asText(asObject(limit)['Path']));
 }
 
 /** Network modes that every engine has, so that they do not tie a container to a host. */

@@ -32,3 +32,18 @@ export async function readCopiedFiles(
   }
   return files;
 }
+
+type FindCopiedFiles = (container: SavedContainer) => Promise<SavedContainer['copiedFiles']>;
+
+/** The copied files that a service has read earlier. Only the Compose files say which there are. */
+export class KnownCopiedFiles {
+  #find: FindCopiedFiles = () => Promise.resolve([]);
+
+  provide(find: FindCopiedFiles): void {
+    this.#find = find;
+  }
+
+  async addTo(container: SavedContainer): Promise<SavedContainer> {
+    return { ...container, copiedFiles: await this.#find(container) };
+  }
+}

@@ -2,13 +2,14 @@
  * Creates saved networks and containers again. Each function observes what is left to do, so it can be
  * repeated.
  */
+import { isDeepStrictEqual } from 'node:util';
 import type { Ctx } from '../context.js';
 import { AppError, hasCode } from '../errors.js';
 import { failPoint } from '../lib/fail-points.js';
 import type { DockerClient } from './client.js';
 import { endpointsOf } from './container-spec.js';
 import { type SavedContainer, type SavedImage, type SavedNetwork, specByImageId } from './saved-container.js';
-import { type Image, imageShape } from './shapes.js';
+import { type ContainerSpec, type Image, imageShape } from './shapes.js';
 import { changeShared } from './shared-objects.js';
 
 interface EngineDeps {
@@ -104,6 +105,40 @@ async function createFromImage(ctx: Ctx, deps: TaggingDeps, container: SavedCont
   await engine.create(ctx, 'containers', name, byId);
 }
 
+/** Returns the request in which each mount of an image gets the saved one. */
+async function withMountedImages(
+  ctx: Ctx,
+  deps: TaggingDeps,
+  { mountedImages, spec }: SavedContainer,
+): Promise<ContainerSpec> {
+  if (mountedImages === undefined) return spec;
+  const sources = new Map<string, string>();
+  for (const image of mountedImages) sources.set(image.reference, await restoreReference(ctx, deps, image));
+  const Mounts = spec.HostConfig?.Mounts?.map((mount) =>
+    mount.Type === 'image' ? { ...mount, Source: sources.get(mount.Source ?? '') ?? mount.Source } : mount,
+  );
+  return { ...spec, HostConfig: { ...spec.HostConfig, Mounts } };
+}
+
+/**
+ * A saved container names the volumes of `--volumes-from` too, because its inspection shows them like
+ * anonymous ones. Such a mount would replace the inherited one, and lose its subpath.
+ */
+async function withoutInheritedMounts(
+  ctx: Ctx,
+  { engine }: EngineDeps,
+  spec: ContainerSpec,
+): Promise<ContainerSpec> {
+  let Mounts = spec.HostConfig?.Mounts ?? [];
+  const donors = spec.HostConfig?.VolumesFrom ?? [];
+  for (const [donor = '', mode] of donors.map((text) => text.split(':')))
+    for (const { Destination, Name, RW } of (await engine.inspect(ctx, 'containers', donor))?.Mounts ?? []) {
+      const inherited = { Type: 'volume', Source: Name, Target: Destination, ReadOnly: !RW || mode === 'ro' };
+      Mounts = Mounts.filter((mount) => !isDeepStrictEqual(mount, inherited));
+    }
+  return donors.length === 0 ? spec : { ...spec, HostConfig: { ...spec.HostConfig, Mounts } };
+}
+
 /** Creates a saved container unless it exists, and returns its ID. */
 export async function restoreContainer(
   ctx: Ctx,
@@ -114,10 +149,13 @@ export async function restoreContainer(
   const { name, spec } = container;
   const endpoints = Object.entries(endpointsOf(spec));
   if ((await engine.inspect(ctx, 'containers', name)) === null) {
-    // Engines before version 25 take one network in this request.
-    const first = endpoints.filter(([network]) => network === spec.HostConfig?.NetworkMode);
+    // Engines before version 25 take one network in this request. Later ones take a MAC address only here.
+    const first = endpoints.filter(
+      ([network, endpoint]) => network === spec.HostConfig?.NetworkMode || 'MacAddress' in endpoint,
+    );
     const NetworkingConfig = { EndpointsConfig: Object.fromEntries(first) };
-    await createFromImage(ctx, deps, { ...container, spec: { ...spec, NetworkingConfig } });
+    const mounting = await withoutInheritedMounts(ctx, deps, await withMountedImages(ctx, deps, container));
+    await createFromImage(ctx, deps, { ...container, spec: { ...mounting, NetworkingConfig } });
     await failPoint('after a container was recreated');
   }
   const created = await engine.inspect(ctx, 'containers', name);
@@ -144,7 +182,7 @@ export function restoreReference(
   return changeShared(ctx, engine, `tag ${reference}`, async () => {
     const current = await engine.inspect(ctx, 'images', reference);
     if (current?.Id === id) return reference;
-    if (reference.includes('@')) return id;
+    if (reference.includes('@') || reference.startsWith('sha256:')) return id;
     if (current && isTagKept) {
       // An image that is gone counts as older than any other.
       const wanting = (await engine.inspect(ctx, 'images', id)) ?? imageShape.parse({});

@@ -45,8 +45,7 @@ export function inNewestForm(body: JsonObject, { ApiVersion: newest = '' }: ApiV
   if (asText(MacAddress) === '' || !isVersion(newest) || isOlder(newest, MAC_IN_ENDPOINT)) return body;
   const endpoints = asObject(asObject(body['NetworkingConfig'])['EndpointsConfig']);
   const mode = asText(asObject(body['HostConfig'])['NetworkMode']);
-  const [network = mode === '' || mode === 'default' ? 'bridge' : mode] =
-    mode in endpoints ? [mode] : Object.keys(endpoints);
+  const network = mode === '' || mode === 'default' ? 'bridge' : mode;
   const EndpointsConfig = { ...endpoints, [network]: { ...asObject(endpoints[network]), MacAddress } };
   return { ...rest, NetworkingConfig: { EndpointsConfig } };
 }

@@ -2,26 +2,35 @@
 import type Docker from 'dockerode';
 import type { Ctx } from '../context.js';
 import { AppError } from '../errors.js';
+import { unlessAborted } from '../lib/sleep.js';
+import { type HoldQuery, readContainerFile } from './boot-hold.js';
 import { isOwnContainer, NAME_LABEL } from './container-labels.js';
 import { CephImage, type CephImageLocation } from './ceph-image.js';
 import { type IsOrphaned, nameOf, type OwnContainer } from './containers.js';
 import { call, openEngine, refusalOf, request, statusOf } from './engine-call.js';
 import { namesPath } from './error-texts.js';
+import { mayHideSettings, withHiddenSettings } from './hidden-settings.js';
 import { HttpDockerClient } from './http-client.js';
 import { OwnContainers } from './own-containers.js';
 import { type OwnImageState, OwnImage, type PackedImage } from './own-image.js';
+import type { Collection, Container, Inspection } from './shapes.js';
 import { SwarmControl } from './swarm-control.js';
 
 /** A `DockerClient` that also runs the plugin's own containers. */
 export type Engine = Pick<HostEngine, keyof HostEngine>;
 
-/** Creates the client for the engine at this socket. `packed` is the image of the plugin's own containers. */
+/**
+ * Creates the client for the engine at this socket.
+ * @param packed the image of the plugin's own containers
+ * @param view leads to the engine's files. Without it, inspections lack what only these have
+ */
 export function createEngine(
   socketPath: string,
   packed: PackedImage,
   ceph: CephImageLocation | null = null,
+  view?: HoldQuery['view'],
 ): Engine {
-  return new HostEngine(openEngine(socketPath), packed, ceph);
+  return new HostEngine(openEngine(socketPath), packed, ceph, view);
 }
 
 class HostEngine extends HttpDockerClient {
@@ -30,15 +39,43 @@ class HostEngine extends HttpDockerClient {
   readonly #docker: Docker;
   readonly #image: OwnImage;
   readonly #own: OwnContainers;
+  readonly #view: HoldQuery['view'] | undefined;
+  #dataRoot: string | undefined;
 
-  constructor(docker: Docker, packed: PackedImage, ceph: CephImageLocation | null) {
+  constructor(docker: Docker, packed: PackedImage, ceph: CephImageLocation | null, view?: HoldQuery['view']) {
     super(docker);
+    this.#view = view;
     const cephImage = new CephImage(docker, ceph);
     this.cephImage = cephImage;
     this.swarm = new SwarmControl(docker);
     this.#docker = docker;
     this.#image = new OwnImage(docker, packed);
     this.#own = new OwnContainers(docker, this.#image, cephImage);
+  }
+
+  override async inspect<Of extends Collection>(
+    ctx: Ctx,
+    collection: Of,
+    key: string,
+  ): Promise<Inspection<Of> | null> {
+    const inspected = await super.inspect(ctx, collection, key);
+    if (inspected === null || collection !== 'containers') return inspected;
+    // The casts: TypeScript does not relate the collection to its inspection.
+    return (await this.#withHiddenSettings(ctx, inspected as Container)) as Inspection<Of>;
+  }
+
+  async #withHiddenSettings(ctx: Ctx, inspected: Container): Promise<Container> {
+    const view = this.#view;
+    if (view === undefined || !mayHideSettings(inspected)) return inspected;
+    this.#dataRoot ??= (await this.info(ctx)).dataRoot;
+    const reading = readContainerFile({ dataRoot: this.#dataRoot, view }, inspected.Id).catch(
+      (err: unknown) => {
+        // A host whose disk fails must still inspect its containers, to hand them over.
+        ctx.log.warn({ container: nameOf(inspected), err }, "cannot read Docker's file of a container");
+        return null;
+      },
+    );
+    return withHiddenSettings(inspected, (await unlessAborted(reading, ctx.signal)) ?? {});
   }
 
   /** Imports the image of the plugin's own containers if it is missing. */

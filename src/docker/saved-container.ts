@@ -10,6 +10,7 @@ import type { DockerClient } from './client.js';
 import { DEPENDS_ON_LABEL, labelsOf, PROJECT_LABEL } from './container-labels.js';
 import { usedContainersOf, serviceOf } from './container-spec.js';
 import { nameOf } from './containers.js';
+import { chosenMacAddressOf, mountedImageIdOf } from './hidden-settings.js';
 import {
   type Container,
   type ContainerSpec,
@@ -37,6 +38,8 @@ export const savedContainerShape = z.object({
   /** Its own name if it has joined a project without a service. Empty if it is in no project. */
   service: z.string(),
   image: savedImageShape,
+  /** Those of its mounts of the type `image`. */
+  mountedImages: z.array(savedImageShape).optional(),
   wasRunning: z.boolean(),
   /** The body of a request that creates it again. */
   spec: containerSpecShape,
@@ -72,6 +75,11 @@ export function imageOf({ Config, Image: id }: Container): SavedImage {
   return { reference: reference ?? '', id };
 }
 
+/** Returns the images that it takes to create a container. Its own is the last. */
+export function imagesUsedBy({ image, mountedImages = [] }: SavedContainer): SavedImage[] {
+  return [...mountedImages, image];
+}
+
 /**
  * Saves a container as the engine has inspected it. The labels stay the same, so Compose takes the new
  * container for its own.
@@ -83,11 +91,16 @@ export function saveContainer(inspected: Container): SavedContainer {
     HostConfig: hostConfigOf(inspected),
     NetworkingConfig: { EndpointsConfig: endpointsOf(inspected) },
   };
+  const mountedImages = inspected.Mounts.map((mount) => ({
+    reference: mount.Name,
+    id: mountedImageIdOf(mount),
+  })).filter(({ id }) => id !== '');
   return {
     id: inspected.Id,
     name: nameOf(inspected),
     service: serviceOf(inspected.Config) || (PROJECT_LABEL in labelsOf(inspected) ? nameOf(inspected) : ''),
     image: imageOf(inspected),
+    ...(mountedImages.length > 0 && { mountedImages }),
     wasRunning: isRunning(inspected),
     spec,
     copiedFiles: [],
@@ -155,10 +168,24 @@ function endpointsOf(inspected: Container): Record<string, Endpoint> {
       // In a Swarm, the engine shows an assigned address as if it were fixed. A lost host would still hold
       // it.
       const IPAMConfig = SWARM_ID.test(NetworkID ?? '') ? null : endpoint.IPAMConfig;
-      const aliases = (Aliases ?? []).filter((alias) => alias !== shortIdOf(inspected));
-      return [name, { Aliases: aliases, DriverOpts, GwPriority, IPAMConfig, Links }];
+      const asked = {
+        Aliases: chosenAliases(inspected, Aliases ?? []),
+        DriverOpts,
+        GwPriority,
+        IPAMConfig,
+        Links,
+      };
+      const MacAddress = chosenMacAddressOf(endpoint);
+      return [name, MacAddress === '' ? asked : { ...asked, MacAddress }];
     }),
   );
+}
+
+/** The engine appends the short ID, and then the hostname unless that is an alias already. */
+function chosenAliases(inspected: Container, aliases: readonly string[]): string[] {
+  const shortId = shortIdOf(inspected);
+  const appendsHostname = aliases.at(-2) === shortId && aliases.at(-1) === inspected.Config.Hostname;
+  return (appendsHostname ? aliases.slice(0, -1) : aliases).filter((alias) => alias !== shortId);
 }
 
 function shortIdOf({ Id }: Container): string {

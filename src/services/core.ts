@@ -8,6 +8,7 @@ import type { SharingJobs } from '../dataplane/jobs/jobs.js';
 import type { CephClient } from '../dataplane/pools/ceph/client/client.js';
 import type { RoleContainers } from '../dataplane/roles/role-container.js';
 import type { HostDisk } from '../dataplane/user-files/disk.js';
+import type { KnownCopiedFiles } from '../docker/copied-files.js';
 import type { OwnEvents } from '../docker/own-events.js';
 import type { Operations } from '../operations/operations.js';
 import type { VolumeUsers } from '../operations/volume-users.js';
@@ -35,6 +36,7 @@ export interface Core extends ConnectedDeps {
   readonly disks: DiskWatch;
   readonly userDisk: HostDisk;
   readonly events: OwnEvents;
+  readonly copiedFiles: KnownCopiedFiles;
 
   // The cluster.
   readonly state: State;

@@ -54,6 +54,7 @@ import { createFakeDataPlane, type FakeDataPlane, type World } from './data-plan
 import { MemoryEngine } from './memory-engine.js';
 import { createMemoryPins } from './memory-pins.js';
 import { engineWith, volumeDeps } from './volume-deps.js';
+import { KnownCopiedFiles } from '../../src/docker/copied-files.js';
 import type { OwnEvent, OwnEvents } from '../../src/docker/own-events.js';
 import { VolumeExtensions } from '../../src/volumes/extensions.js';
 import type { ServicePlugin } from '../../src/services/service.js';
@@ -413,6 +414,7 @@ export function createVolumeHost(accessMode: AccessMode = 'iscsi', cluster?: Sha
         paths: deps.paths,
         pathMounts: connected.pathMounts,
         pins: guarded(createMemoryPins(host.engine)),
+        copiedFiles: new KnownCopiedFiles(),
         checkMs: 10,
       });
       if (host.kinds) {

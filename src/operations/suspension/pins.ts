@@ -16,7 +16,7 @@ import type { HostPaths } from '../../dataplane/host-paths.js';
 import { volumesOf } from '../../docker/container-spec.js';
 import type { Engine } from '../../docker/engine.js';
 import type { Pinned } from '../../docker/own-containers.js';
-import { isRunning, type SavedContainer } from '../../docker/saved-container.js';
+import { imagesUsedBy, isRunning, type SavedContainer } from '../../docker/saved-container.js';
 import { isTemporary } from '../../errors.js';
 import { forEachConcurrently } from '../../lib/concurrently.js';
 import { ROLE_LABEL, SPEC_DIRECTORY } from '../../docker/container-labels.js';
@@ -44,7 +44,7 @@ export interface Pins {
 /** Returns what it takes to create these containers again, besides networks. */
 export function objectsOf(containers: readonly SavedContainer[]): DockerObjects {
   return {
-    images: [...new Set(containers.map(({ image }) => image.id))],
+    images: [...new Set(containers.flatMap(imagesUsedBy).map(({ id }) => id))],
     volumes: [...new Set(containers.flatMap(({ spec }) => volumesOf(spec)))],
   };
 }

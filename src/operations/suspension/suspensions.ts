@@ -13,6 +13,7 @@ import type { Ctx } from '../../context.js';
 import type { HostPaths } from '../../dataplane/host-paths.js';
 import type { DockerClient } from '../../docker/client.js';
 import type { RunningContainer } from '../../docker/container-state.js';
+import type { KnownCopiedFiles } from '../../docker/copied-files.js';
 import type { OwnEvents } from '../../docker/own-events.js';
 import { saveContainer, type SavedContainer } from '../../docker/saved-container.js';
 import { AppError, hasCode } from '../../errors.js';
@@ -31,6 +32,7 @@ export interface SuspensionsDeps {
   readonly events: OwnEvents;
   readonly paths: HostPaths;
   readonly pins: Pins;
+  readonly copiedFiles: KnownCopiedFiles;
   readonly pathMounts: PathMounts;
   /** The pause between two checks of a suspension, and so between two attempts to start a container. */
   readonly checkMs?: number;
@@ -167,7 +169,7 @@ export class Suspensions {
 
   async #suspendUsers({ isExclusive, only, operation, volumes }: UsersRequest): Promise<void> {
     const ctx = this.#life;
-    const { engine, records } = this.#deps;
+    const { copiedFiles, engine, records } = this.#deps;
     for (const name of volumes)
       if ((await records.fetch(ctx, name))?.reservation?.operation !== operation)
         throw new AppError('conflict', `operation ${operation} has not reserved volume ${name}`);
@@ -178,7 +180,7 @@ export class Suspensions {
     const containers: SavedContainer[] = [];
     for (const { id } of users.toSorted((one, other) => one.startedAtMs - other.startedAtMs)) {
       const inspected = await engine.inspect(ctx, 'containers', id);
-      if (inspected !== null) containers.push(saveContainer(inspected));
+      if (inspected !== null) containers.push(await copiedFiles.addTo(saveContainer(inspected)));
     }
     await this.suspend(ctx, operation, containers, { volumes });
     if (isExclusive) await this.use(operation, (suspension) => suspension.unmountPaths(ctx, volumes));

@@ -53,6 +53,7 @@ export const plugin: ServicePlugin<Projects & WithReports> = {
     const forwarding = new Forwarding(ctx, core);
     const parser = createParser();
     const definitions = new Definitions({ ...core, store, forwarding, parser });
+    core.copiedFiles.provide((container) => definitions.copiedFilesOf(container));
     const projectRecords = createProjectRecords(core);
     const scan = createScanner(jobs, userDisk);
     const tracker = new ProjectTracker(ctx, { ...core, store, definitions, projectRecords, scan });

@@ -3,6 +3,7 @@ import { createHash, randomBytes } from 'node:crypto';
 import { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import type { Ctx } from '../../../context.js';
+import { imagesUsedBy } from '../../../docker/saved-container.js';
 import { failPoint } from '../../../lib/fail-points.js';
 import type { StandbyBundle } from '../bundles.js';
 import type { FailoverDeps } from '../deps.js';
@@ -58,7 +59,7 @@ export async function deliver(
     name,
     version: randomBytes(8).toString('hex'),
     definition,
-    tags: containers.map(({ image }) => standbyTagOf(image)),
+    tags: containers.flatMap(imagesUsedBy).map((image) => standbyTagOf(image)),
     files: files.toSorted((one, other) => one.path.length - other.path.length),
   };
   const body = Readable.from([Buffer.from(JSON.stringify(sent))]);

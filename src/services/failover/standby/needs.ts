@@ -13,7 +13,7 @@ import {
   ownVolumeNames,
   type SavedVolume,
 } from '../../projects/front.js';
-import type { SavedImage } from '../../../docker/saved-container.js';
+import { imagesUsedBy, type SavedImage } from '../../../docker/saved-container.js';
 import { ownLabelsOf } from '../../../docker/compose-objects.js';
 import { storingNode } from '../../../volumes/records/volume.js';
 import { digestOf, namesIn } from '../../../docker/archives.js';
@@ -22,7 +22,10 @@ import type { FailoverDeps } from '../deps.js';
 import type { Observed } from './observation.js';
 import type { StandbyRequest } from './routes.js';
 
-/** The repository of the tags that keep images on a standby. projects/snapshots/kept-images.ts explains its name. */
+/**
+ * The repository of the tags that keep images on a standby. projects/snapshots/kept-images.ts explains its
+ * name.
+ */
 export const STANDBY_IMAGES = '0.openebs/standby';
 const CONSTRAINT_LABEL = 'openebs.constraint';
 
@@ -95,7 +98,7 @@ export async function requestOf(
   const copies = Array.from(archives, async ([path, archive]) => ({ path, names: await namesIn(archive) }));
   return {
     needs,
-    tags: observed.containers.map(({ image }) => standbyTagOf(image)),
+    tags: observed.containers.flatMap(imagesUsedBy).map((image) => standbyTagOf(image)),
     copies: await Promise.all(copies),
     memoryBytes: memoryBytes + promisedBytes,
   };

@@ -5,6 +5,7 @@
 import { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import type { Ctx } from '../../../context.js';
+import { imagesUsedBy } from '../../../docker/saved-container.js';
 import type { StreamItem } from '../../../docker/docker-event.js';
 import { AppError, hasCode } from '../../../errors.js';
 import { parseJson } from '../../../lib/json.js';
@@ -181,5 +182,5 @@ export class Standby {
 
 /** Returns the IDs of the images on this host. */
 function imagesOf({ definition }: StandbyBundle): string[] {
-  return definition.containers.map(({ image }) => image.id);
+  return definition.containers.flatMap(imagesUsedBy).map(({ id }) => id);
 }

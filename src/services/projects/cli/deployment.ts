@@ -5,6 +5,7 @@
 import { execFile } from 'node:child_process';
 import path from 'node:path';
 import type { ComposeSource } from '../../../docker/compose-source.js';
+import { API_SOCKET_LOGINS } from '../../../docker/compose-names.js';
 import { asList, asObject, asText, type JsonObject, parseJson } from '../../../lib/json.js';
 import type { Deployment, Service } from '../model/deployment.js';
 import type { OpenProject } from './open-project.js';
@@ -81,12 +82,13 @@ async function servicesOf(project: ComposeProject, model: JsonObject): Promise<S
 
 function copiedPathsOf(model: JsonObject, service: JsonObject): string[] {
   const directories = { secrets: '/run/secrets', configs: '/' };
-  return Object.entries(directories).flatMap(([kind, directory]) =>
+  const declared = Object.entries(directories).flatMap(([kind, directory]) =>
     asList(service[kind])
       .map(asObject)
       .filter(({ source }) => !('file' in asObject(asObject(model[kind])[asText(source)])))
       .map(({ source, target }) => path.resolve(directory, asText(target ?? source))),
   );
+  return service['use_api_socket'] === true ? [...declared, API_SOCKET_LOGINS] : declared;
 }
 
 /**

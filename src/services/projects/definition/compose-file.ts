@@ -15,6 +15,7 @@ import {
 } from '../../../docker/compose-model.js';
 import { splitPair } from '../../../lib/text.js';
 import type { DeclaredMount } from '../model/deployment.js';
+import { API_SOCKET_LOGINS } from '../../../docker/compose-names.js';
 import { KEY_PREFIX } from '../../../docker/compose-override.js';
 import { interpolate, type Variables } from './variables.js';
 
@@ -175,11 +176,7 @@ function referencesOfModel(
     unknownPaths,
     unsetVariables: [...new Set(unsetVariablesOf(model, variables))],
     services: new Map(services.map(([name, { profiles }]) => [name, asList(profiles).map(asText)])),
-    copiedSources: Object.keys(GRANT_DIRECTORIES).flatMap((key) =>
-      entriesOf(model, key)
-        .filter(([, source]) => 'environment' in source || 'content' in source)
-        .map(([name]) => `${key}/${name}`),
-    ),
+    copiedSources: copiedSourcesOf(model),
     grants: services.flatMap(([name, service]) => grantsOf(name, service)),
   };
 }
@@ -198,14 +195,33 @@ function seccompFilesOf({ security_opt }: JsonObject): string[] {
   return profiles.filter((profile) => !['unconfined', 'builtin'].includes(profile));
 }
 
+/** Compose treats the logins like a config with its own content. */
+const LOGINS_SOURCE = 'use_api_socket';
+
+function usesApiSocket(service: JsonObject): boolean {
+  return (service['use_api_socket'] ?? false) !== false;
+}
+
+function copiedSourcesOf(model: JsonObject): string[] {
+  const declared = Object.keys(GRANT_DIRECTORIES).flatMap((key) =>
+    entriesOf(model, key)
+      .filter(([, source]) => 'environment' in source || 'content' in source)
+      .map(([name]) => `${key}/${name}`),
+  );
+  const hasLogins = entriesOf(model, 'services').some(([, service]) => usesApiSocket(service));
+  return hasLogins ? [...declared, LOGINS_SOURCE] : declared;
+}
+
 function grantsOf(name: string, service: JsonObject): Grant[] {
-  return Object.entries(GRANT_DIRECTORIES).flatMap(([key, directory]) =>
+  const declared = Object.entries(GRANT_DIRECTORIES).flatMap(([key, directory]) =>
     asList(service[key]).map((use) => {
       const { source = use, target } = asObject(use);
       const inContainer = path.resolve(directory, asText(target ?? source));
       return { service: name, source: `${key}/${asText(source)}`, path: inContainer };
     }),
   );
+  const logins = { service: name, source: LOGINS_SOURCE, path: API_SOCKET_LOGINS };
+  return usesApiSocket(service) ? [...declared, logins] : declared;
 }
 
 /** Returns null if a variable of the user's shell decides, and for the mounts that the plugin has added. */

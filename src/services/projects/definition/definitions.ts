@@ -13,6 +13,7 @@ import { isDeepStrictEqual } from 'node:util';
 import type { Ctx } from '../../../context.js';
 import type { SavedFile } from '../../../dataplane/user-files/shapes.js';
 import type { ComposeSource } from '../../../docker/compose-source.js';
+import { projectOf } from '../../../docker/container-spec.js';
 import { readCopiedFiles } from '../../../docker/copied-files.js';
 import { isOwnDriver } from '../../../docker/containers.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';
@@ -95,6 +96,14 @@ export class Definitions {
         await store.saveDefinition(definition);
       return definition;
     });
+  }
+
+  /** Returns the secrets and configs that the last capture has found in a container. */
+  async copiedFilesOf({ id, spec }: SavedContainer): Promise<SavedContainer['copiedFiles']> {
+    const project = projectOf(spec);
+    // Any text can be in that label, and the store rejects one that is no name of a file.
+    const stored = project === '' ? null : await this.#deps.store.findDefinition(project).catch(() => null);
+    return stored?.containers.find((one) => one.id === id)?.copiedFiles ?? [];
   }
 
   /** Makes the next capture read the mounted files of a container again, because it has started with them. */

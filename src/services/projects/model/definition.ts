@@ -1,6 +1,7 @@
 /** What Compose has created for a project. It contains secrets: it never goes into shared state or a log. */
 import { z } from 'zod';
 import {
+  imagesUsedBy,
   type SavedContainer,
   savedContainerShape,
   type SavedImage,
@@ -66,7 +67,7 @@ export function imagesOf({
     .toSorted(
       (one, other) => hadTag(one) - hadTag(other) || Number(one.wasRunning) - Number(other.wasRunning),
     )
-    .map((one) => one.image);
+    .flatMap(imagesUsedBy);
   const unused = deployment.images.filter(
     ({ reference }) => !used.some((one) => one.reference === reference),
   );

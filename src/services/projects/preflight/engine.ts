@@ -3,6 +3,7 @@ import { cpus } from 'node:os';
 import type { Ctx } from '../../../context.js';
 import type { EngineInfo } from '../../../docker/about-engine.js';
 import type { DockerClient } from '../../../docker/client.js';
+import { isOlder } from '../../../docker/engine-api.js';
 import { runsOn } from '../../../docker/images.js';
 import type { Core } from '../../core.js';
 import { type Blocker, blocker } from './result.js';
@@ -53,12 +54,21 @@ export async function checkFeatures(ctx: Ctx, engine: DockerClient, needs: Needs
     .filter(({ Enabled }) => Enabled)
     .map(({ Name }) => Name);
   return [
+    ...checkVersion(info, needs),
     ...checkRuntimes(info, needs),
     ...checkDrivers('log', ['none', ...info.logDrivers, ...plugins], needs),
     ...checkDrivers('network', [...info.networkDrivers, ...plugins], needs),
     ...checkDrivers('volume', [...info.volumeDrivers, ...plugins], needs),
     ...checkProcessors(info, needs),
   ];
+}
+
+function checkVersion(info: EngineInfo, { features = [] }: Needs): Blocker[] {
+  return features
+    .filter(({ version }) => isOlder(info.version, version))
+    .map(({ name, version }) =>
+      blocker('runtime', `has Docker ${info.version}, but ${name} needs ${version}: upgrade Docker there`),
+    );
 }
 
 /** The engine finds a runtime such as io.containerd.runsc.v1 by itself, and does not list it. */

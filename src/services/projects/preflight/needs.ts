@@ -1,7 +1,7 @@
 /** What a project requires of any host that is to run it. */
 import { z } from 'zod';
-import { portsOf, resourcesOf } from '../../../docker/container-spec.js';
-import type { DockerVolumeSpec } from '../../../docker/shapes.js';
+import { endpointsOf, portsOf, resourcesOf } from '../../../docker/container-spec.js';
+import type { ContainerSpec, DockerVolumeSpec } from '../../../docker/shapes.js';
 import { asText } from '../../../lib/json.js';
 import type { ProjectObjects, SavedVolume } from '../model/definition.js';
 import { networkNeedOf, networkNeedShape } from './networks.js';
@@ -21,6 +21,8 @@ export const needsShape = z.object({
   volumes: z.array(z.object({ name: z.string(), origin: z.string().nullable() })),
   cephPools: texts,
   runtimes: texts,
+  /** What an older engine would refuse or ignore, with the first version that has it. */
+  features: z.array(z.object({ name: z.string(), version: z.string() })).optional(),
   drivers: z.object({ log: texts, network: texts, volume: texts }),
   /** The highest limit of one container. */
   processors: z.number(),
@@ -30,6 +32,26 @@ export const needsShape = z.object({
 });
 /** Each candidate for a standby receives it, so it contains no secrets. */
 export type Needs = z.infer<typeof needsShape>;
+
+const NEWER_FEATURES = [
+  { name: 'a MAC address in a further network', version: '25.0', isUsedBy: hasFurtherMacAddress },
+  { name: 'a subpath of a volume', version: '26.0', isUsedBy: hasSubpath },
+  { name: 'a mount of an image', version: '28.0', isUsedBy: mountsImage },
+];
+
+function hasFurtherMacAddress(spec: ContainerSpec): boolean {
+  return Object.entries(endpointsOf(spec)).some(
+    ([network, endpoint]) => network !== spec.HostConfig?.NetworkMode && 'MacAddress' in endpoint,
+  );
+}
+
+function hasSubpath({ HostConfig }: ContainerSpec): boolean {
+  return (HostConfig?.Mounts ?? []).some(({ VolumeOptions }) => asText(VolumeOptions?.['Subpath']) !== '');
+}
+
+function mountsImage({ HostConfig }: ContainerSpec): boolean {
+  return (HostConfig?.Mounts ?? []).some(({ Type }) => Type === 'image');
+}
 
 /** Returns what follows from the objects alone. `Preflight.readNeeds` adds what only their host knows. */
 export function needsOf(project: string, { containers, networks, volumes }: ProjectObjects): Needs {
@@ -51,6 +73,10 @@ export function needsOf(project: string, { containers, networks, volumes }: Proj
     })),
     cephPools: [],
     runtimes: distinct(settings.map(({ Runtime }) => Runtime)),
+    features: NEWER_FEATURES.filter(({ isUsedBy }) => specs.some(isUsedBy)).map(({ name, version }) => ({
+      name,
+      version,
+    })),
     drivers: {
       log: distinct(settings.map(({ LogConfig }) => LogConfig?.Type)),
       network: distinct(networkNeeds.filter(({ isOwn }) => isOwn).map(({ driver }) => driver)),

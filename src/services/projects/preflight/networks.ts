@@ -47,14 +47,26 @@ export function networkNeedOf(
   };
 }
 
+/** The names of what will be gone from this host before the project is created. */
+interface Leaving {
+  readonly containers: readonly string[];
+  readonly networks: readonly string[];
+}
+
+interface Subject {
+  readonly project: string;
+  readonly swarmManagers: readonly string[] | null;
+  readonly leaving?: Leaving;
+}
+
 export async function checkNetwork(
   ctx: Ctx,
   engine: DockerClient,
-  { project, swarmManagers }: { readonly project: string; readonly swarmManagers: readonly string[] | null },
+  { project, swarmManagers, leaving = { containers: [], networks: [] } }: Subject,
   need: NetworkNeed,
 ): Promise<Blocker[]> {
   const { name, isOwn, driver, addresses } = need;
-  const present = await engine.inspect(ctx, 'networks', name);
+  const present = leaving.networks.includes(name) ? null : await engine.inspect(ctx, 'networks', name);
   const nameConflict = blocker('name', `has another network with the name ${name}: remove it`);
   if (driver === 'overlay') {
     if (present && present.Driver !== driver) return [nameConflict];
@@ -63,17 +75,22 @@ export async function checkNetwork(
     const remedy = 'see "docker openebs network ls", or let it join your own Swarm';
     return [blocker('network', `is not in the Swarm of network ${name}: ${remedy}`)];
   }
-  if (present === null) return checkMissingNetwork(ctx, engine, need);
+  if (present === null) return checkMissingNetwork(ctx, engine, need, leaving);
   // The plugin removes the duplicates that no container uses.
   if ((await engine.networksNamed(ctx, name)).filter(({ isUsed }) => isUsed).length > 1)
     return [blocker('name', ambiguousNetworkText(name))];
   if (isOwn && labelsOf(present)[PROJECT_LABEL] !== project) return [nameConflict];
   return addresses
-    .flatMap((address) => problemsOfAddress(present, address))
+    .flatMap((address) => problemsOfAddress(present, address, leaving))
     .map((text) => blocker('network', text));
 }
 
-async function checkMissingNetwork(ctx: Ctx, engine: DockerClient, need: NetworkNeed): Promise<Blocker[]> {
+async function checkMissingNetwork(
+  ctx: Ctx,
+  engine: DockerClient,
+  need: NetworkNeed,
+  leaving: Leaving,
+): Promise<Blocker[]> {
   const { name, isOwn, driver, parent, addresses, subnets } = need;
   const blockers: Blocker[] = [];
   if (!isOwn) {
@@ -87,7 +104,7 @@ async function checkMissingNetwork(ctx: Ctx, engine: DockerClient, need: Network
   if (addresses.length === 0) return blockers;
   const overlaps = (other: string) => subnets.some((own) => contains(own, other) || contains(other, own));
   for (const other of await engine.list(ctx, 'networks')) {
-    if (!subnetsOf(other).some(overlaps)) continue;
+    if (leaving.networks.includes(other.Name) || !subnetsOf(other).some(overlaps)) continue;
     const text = `uses the fixed addresses of network ${name} for its network ${other.Name}: change one subnet`;
     blockers.push(blocker('network', text));
   }
@@ -103,11 +120,12 @@ async function hasInterface(name: string): Promise<boolean> {
   return present.includes(name) || present.includes(name.replace(/\.\d+$/, ''));
 }
 
-function problemsOfAddress(network: Network, address: string): string[] {
+function problemsOfAddress(network: Network, address: string, leaving: Leaving): string[] {
   const name = network.Name;
   if (!subnetsOf(network).some((subnet) => contains(subnet, address)))
     return [`has a network ${name} without the address ${address}: give it the same subnet`];
   return Object.values(network.Containers)
+    .filter(({ Name }) => !leaving.containers.includes(Name))
     .filter(({ IPv4Address, IPv6Address }) =>
       [IPv4Address, IPv6Address].some((one) => one.startsWith(`${address}/`)),
     )

@@ -2,7 +2,7 @@
 import { z } from 'zod';
 import type { Ctx } from '../../../context.js';
 import type { HostDisk } from '../../../dataplane/user-files/disk.js';
-import { GRAPHICS_CARD, pathsOf, writablePathsOf } from '../../../docker/container-spec.js';
+import { GRAPHICS_CARD, pathsOf, throttledDisksOf, writablePathsOf } from '../../../docker/container-spec.js';
 import type { ContainerSpec } from '../../../docker/shapes.js';
 import { digestOf, namesIn } from '../../../docker/archives.js';
 import { hasCode } from '../../../errors.js';
@@ -62,16 +62,17 @@ export type PathNeed = z.infer<typeof pathNeedShape>;
  * Returns what the containers use. Each read-only mount counts as `small`, until `withContent` corrects that.
  */
 export function pathNeedsOf(specs: readonly ContainerSpec[], ofVolumes: readonly string[]): PathNeed[] {
+  const paths = specs.flatMap(pathsOf).map((path) => (path === GRAPHICS_CARD ? NVIDIA_DEVICE : path));
   const writable = specs.flatMap(writablePathsOf);
   const typeOf = (path: string): PathNeed['type'] => {
     if (ofVolumes.includes(path)) return 'volume';
-    if (HOST_DATA.test(path)) return 'disk';
+    // A limit on a disk does not use its data.
+    if (HOST_DATA.test(path) && paths.includes(path)) return 'disk';
     if (OF_EACH_HOST.test(path) || SYSTEM_FILES.test(path)) return 'system';
     return writable.includes(path) ? 'writable' : 'small';
   };
-  const paths = specs.flatMap(pathsOf).map((path) => (path === GRAPHICS_CARD ? NVIDIA_DEVICE : path));
   const others = paths.filter((path) => !ofVolumes.some((one) => isWithin(path, one)));
-  return Array.from(new Set([...ofVolumes, ...others]), (path) => ({
+  return Array.from(new Set([...ofVolumes, ...others, ...specs.flatMap(throttledDisksOf)]), (path) => ({
     path,
     type: typeOf(path),
     isFile: false,

@@ -2,13 +2,18 @@
 import { createSocket } from 'node:dgram';
 import type { EventEmitter } from 'node:events';
 import { createServer, isIPv6 } from 'node:net';
+import type { Ctx } from '../../../context.js';
 import type { PublishedPort } from '../../../docker/container-spec.js';
+import { Slots } from '../../../lib/slots.js';
 import { type Blocker, blocker } from './result.js';
 
-export async function checkPorts(ports: readonly PublishedPort[]): Promise<Blocker[]> {
+/** Two checks that bind the same port at once would find it in use. */
+const binds = new Slots(1);
+
+export async function checkPorts(ctx: Ctx, ports: readonly PublishedPort[]): Promise<Blocker[]> {
   const blockers: Blocker[] = [];
   for (const port of ports) {
-    const problem = await problemOfPort(port);
+    const problem = await binds.run(ctx.signal, () => problemOfPort(port));
     if (problem !== null) blockers.push(blocker('port', `cannot publish its ports: ${problem}`));
   }
   return blockers;

@@ -5,7 +5,6 @@
 import type { Ctx } from '../../../context.js';
 import { usedContainersOf } from '../../../docker/container-spec.js';
 import { AppError } from '../../../errors.js';
-import { Slots } from '../../../lib/slots.js';
 import { sharedPoolsOf } from '../../../volumes/records/volume.js';
 import { UntrustedLinkError } from '../../../dataplane/user-files/open-path.js';
 import type { Core } from '../../core.js';
@@ -30,8 +29,6 @@ export interface ProjectNeeds {
 
 export class Preflight {
   readonly #core: Core;
-  /** Two checks that bind the same port at once would find it in use. */
-  readonly #portChecks = new Slots(1);
   readonly #networkChecks: ((networks: readonly string[]) => readonly string[])[] = [];
 
   constructor(core: Core) {
@@ -85,7 +82,7 @@ export class Preflight {
       ...(await checkNames(ctx, this.#core, needs)),
       ...(await checkArchitecture(ctx, engine, needs)),
       ...(await checkFeatures(ctx, engine, needs)),
-      ...(await this.#portChecks.run(ctx.signal, () => checkPorts(needs.ports))),
+      ...(await checkPorts(ctx, needs.ports)),
       ...(await this.#checkCeph(ctx, needs)),
     ];
     for (const network of needs.networks) blockers.push(...(await checkNetwork(ctx, engine, needs, network)));

@@ -9,10 +9,9 @@ import type { ProjectDeps } from '../deps.js';
 import type { Manifest } from '../model/manifest.js';
 import type { SavedVolume } from '../model/definition.js';
 import { findDeletedVolume, UsabilityCheck } from '../snapshots/usability.js';
+import { findHostProblems, type Present } from './host-check.js';
 import { nameOutOfTrash } from './volume-names.js';
 import { findSavedVolume, knownVolume } from '../snapshots/volume-operations.js';
-
-type Now = Pick<Manifest, 'containers'>;
 
 /**
  * Checks that everything the snapshot needs exists, and that nothing blocks the rollback. Changes nothing.
@@ -23,7 +22,7 @@ export async function checkRollback(
   ctx: Ctx,
   deps: ProjectDeps,
   target: Manifest,
-  now: Now,
+  now: Present,
 ): Promise<SavedVolume[]> {
   const volumes = target.volumes.filter(({ id }) => id !== null);
   const removed: SavedVolume[] = [];
@@ -34,6 +33,8 @@ export async function checkRollback(
   }
   await rejectUnusable(ctx, deps, target);
   await checkContainerNames(ctx, deps, target, now);
+  const problems = await findHostProblems(ctx, deps, target, now);
+  if (problems.length > 0) throw refusal(target, problems.join('; '));
   for (const volume of volumes)
     if (removed.includes(volume) || knownVolume(deps, volume))
       await checkVolume(ctx, deps, { target, now }, volume);
@@ -48,7 +49,7 @@ export async function prepareRollback(
   ctx: Ctx,
   deps: ProjectDeps,
   target: Manifest,
-  now: Now,
+  now: Present,
 ): Promise<string[]> {
   const removed = await checkRollback(ctx, deps, target, now);
   const restored: string[] = [];
@@ -108,7 +109,7 @@ async function checkContainerNames(
   ctx: Ctx,
   { engine }: ProjectDeps,
   target: Manifest,
-  now: Now,
+  now: Present,
 ): Promise<void> {
   for (const { name } of target.containers) {
     const holder = await engine.inspect(ctx, 'containers', name);
@@ -119,7 +120,7 @@ async function checkContainerNames(
 
 interface Checked {
   readonly target: Manifest;
-  readonly now: Now;
+  readonly now: Present;
 }
 
 /** Checks the volume of the snapshot, and the one that has its name now. */

@@ -134,10 +134,22 @@ async function restoreNetworks(
   deps: ReplacementDeps,
   { target, kept }: RollbackStates,
 ): Promise<void> {
-  const hashOf = ({ spec }: SavedNetwork) => labelsOf(spec)[HASH_LABEL];
-  for (const network of kept.networks.filter((one) => isOwnNetwork(kept.project, one))) {
-    if (target.networks.some((one) => one.name === network.name && hashOf(one) === hashOf(network))) continue;
-    if (!deps.sharedNetworks.includes(network.name)) await removeIfUnused(ctx, deps.engine, network.id);
-  }
+  for (const { id } of outdatedNetworks(target, kept.networks, deps.sharedNetworks))
+    await removeIfUnused(ctx, deps.engine, id);
   await createNetworks(ctx, deps, target.networks);
+}
+
+/** Returns the present networks that a rollback removes, or creates again. */
+export function outdatedNetworks(
+  target: Manifest,
+  present: readonly SavedNetwork[],
+  shared: ReplacementDeps['sharedNetworks'],
+): SavedNetwork[] {
+  const hashOf = ({ spec }: SavedNetwork) => labelsOf(spec)[HASH_LABEL];
+  return present.filter(
+    (network) =>
+      isOwnNetwork(target.project, network) &&
+      !shared.includes(network.name) &&
+      !target.networks.some((one) => one.name === network.name && hashOf(one) === hashOf(network)),
+  );
 }

@@ -9,7 +9,7 @@ import { sentTagOf } from '../snapshots/kept-images.js';
 import type { IsTagKept } from '../../../docker/creation.js';
 import { imagesOf } from '../model/definition.js';
 import type { Manifest } from '../model/manifest.js';
-import type { SavedImage } from '../../../docker/saved-container.js';
+import { imagesUsedBy, type SavedImage } from '../../../docker/saved-container.js';
 import type { ProjectDeps } from '../deps.js';
 
 /**
@@ -88,7 +88,7 @@ export async function sparingNewerTags(
   engine: DockerClient,
   described: WithImages,
 ): Promise<IsTagKept> {
-  const images = [...described.containers.map((one) => one.image), ...described.deployment.images];
+  const images = [...described.containers.flatMap(imagesUsedBy), ...described.deployment.images];
   const spared: SavedImage[] = [];
   for (const image of images) {
     const tagged = await engine.inspect(ctx, 'images', image.reference);
@@ -114,7 +114,11 @@ function withImagesChanged<Described extends WithImages>(
   const { containers, deployment } = described;
   return {
     ...described,
-    containers: containers.map((one) => ({ ...one, image: change(one.image) })),
+    containers: containers.map((one) => ({
+      ...one,
+      image: change(one.image),
+      ...(one.mountedImages && { mountedImages: one.mountedImages.map(change) }),
+    })),
     deployment: { ...deployment, images: deployment.images.map(change) },
   };
 }

@@ -1,7 +1,7 @@
 /** Prepares another host to create a project later, when this one may be lost. */
 import { textIn } from '../../../docker/archives.js';
 import type { Ctx } from '../../../context.js';
-import type { SavedImage } from '../../../docker/saved-container.js';
+import { imagesUsedBy, type SavedImage } from '../../../docker/saved-container.js';
 import { AppError } from '../../../errors.js';
 import type { ProjectDeps } from '../deps.js';
 import type { Definition, ProjectObjects } from '../model/definition.js';
@@ -22,7 +22,7 @@ export interface Shipment {
 /** Copies and tags the images that the other host lacks, and returns the definition for that host. */
 export async function sendProject(ctx: Ctx, deps: ProjectDeps, shipment: Shipment): Promise<Definition> {
   const { node, objects, project, tagOf } = shipment;
-  const images = objects.containers.map(({ image }) => image);
+  const images = objects.containers.flatMap(imagesUsedBy);
   const ids = await sendImages(ctx, deps, { project, node, images, tagOf, reportProgress: () => undefined });
   const engine = deps.hosts.engineOf(node);
   for (const image of images) {
@@ -46,8 +46,10 @@ async function definitionOf({ compose, objects, project }: Shipment, ids: ImageI
     const there = idThere(container.image, ids);
     const isById = id.startsWith(reference) || id.startsWith(`sha256:${reference}`);
     const image = { id: there, reference: isById ? there : reference };
+    const mountedImages = container.mountedImages?.map((one) => ({ ...one, id: idThere(one, ids) }));
+    const copiedFiles = compose.copied.get(container.id) ?? [];
     // A stop or a start must not change the definition: the caller knows what runs.
-    return { ...container, image, wasRunning: false, copiedFiles: compose.copied.get(container.id) ?? [] };
+    return { ...container, image, ...(mountedImages && { mountedImages }), wasRunning: false, copiedFiles };
   });
   const deployment = { source: compose.source, files: [], services: null, volumes: [], images: [] };
   const { networks, volumes } = objects;

@@ -3,6 +3,7 @@
  * begins its operation.
  */
 import type { Ctx } from '../../../context.js';
+import { imagesUsedBy } from '../../../docker/saved-container.js';
 import type { SnapshotCost } from '../../../dataplane/pools/snapshots.js';
 import { boundPathsOf } from '../../../docker/container-spec.js';
 import { AppError } from '../../../errors.js';
@@ -217,7 +218,7 @@ export class ProjectService implements ProjectRequests {
 
 function viewOf(manifest: Manifest): ProjectSnapshotView {
   const { sequence, notes, rollback, leftBehind = [], containers, deployment } = manifest;
-  const images = containers.length > 0 ? containers.map(({ image }) => image) : imagesOf(manifest);
+  const images = containers.length > 0 ? containers.flatMap(imagesUsedBy) : imagesOf(manifest);
   return {
     ...summaryOf(manifest),
     sequence,

@@ -4,7 +4,12 @@
  */
 import { type Ctx, withDeadline } from '../../../context.js';
 import type { Snapshot } from '../../../dataplane/pools/snapshots.js';
-import { observeNetwork, type SavedImage, type SavedNetwork } from '../../../docker/saved-container.js';
+import {
+  imagesUsedBy,
+  observeNetwork,
+  type SavedImage,
+  type SavedNetwork,
+} from '../../../docker/saved-container.js';
 import { AppError } from '../../../errors.js';
 import { unlessAborted } from '../../../lib/sleep.js';
 import type { DeletedVolume } from '../../../volumes/records/trash-records.js';
@@ -160,7 +165,7 @@ function stateOfRemoved(deps: ProjectDeps, manifest: Manifest, volume: SavedVolu
 /** Without containers, the next `compose up` would run the newer image on the older data. */
 function neededImages(manifest: Manifest): SavedImage[] {
   const { containers, deployment } = manifest;
-  if (containers.length > 0) return containers.map(({ image }) => image);
+  if (containers.length > 0) return containers.flatMap(imagesUsedBy);
   const services = (deployment.services ?? []).filter(({ isDefault }) => isDefault);
   return imagesOf(manifest).filter(({ reference }) => services.some(({ image }) => image === reference));
 }

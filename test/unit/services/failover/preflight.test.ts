@@ -98,6 +98,18 @@ const cases: Record<string, () => unknown> = {
   'limit of 64': () => configure({ NanoCpus: 64e9 }),
   'processor 4095': () => configure({ CpusetCpus: '0,2-4095' }),
   '/dev/ttyUSB0': () => configure({ Devices: [{ PathOnHost: '/dev/ttyUSB0' }] }),
+  '/dev/sdq': () => {
+    cluster.files.one.set('/dev/sdq', '');
+    configure({ BlkioDeviceReadBps: [{ Path: '/dev/sdq', Rate: 1 }] });
+  },
+  'Docker 24.0.9, but a subpath of a volume needs 26.0': () => {
+    cluster.two.engine.about = { ...cluster.two.engine.about, version: '24.0.9' };
+    configure({ Mounts: [{ Type: 'volume', Target: '/part', VolumeOptions: { Subpath: 'part' } }] });
+  },
+  'a mount of an image needs 28.0': () => {
+    cluster.two.engine.about = { ...cluster.two.engine.about, version: '27.5.1' };
+    configure({ Mounts: [{ Type: 'image', Source: 'db:1', Target: '/assets' }] });
+  },
   'graphics card': () => configure({ DeviceRequests: [{ Count: -1 }] }),
   'address 192.0.2.77': () =>
     configure({ PortBindings: { '80/tcp': [{ HostIp: '192.0.2.77', HostPort: '8080' }] } }),
