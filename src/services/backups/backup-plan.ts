@@ -24,6 +24,8 @@ export interface BackupPlan {
   readonly since: string;
   /** The same for `verification`. */
   readonly verificationSince: string;
+  /** Only for a project, whose verifications are rehearsals: what the user has said about them. */
+  readonly rehearsals?: 'wanted' | 'nothing' | 'ended';
 }
 
 /** Returns the plan of a volume. Its own options override the cluster's default. */

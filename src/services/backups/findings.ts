@@ -5,7 +5,7 @@ import type { Code } from '../../lib/finding-codes.js';
 import { about, type Finding, note, wrong } from '../../lib/finding.js';
 import { advice, command } from '../../lib/remedy.js';
 import { few } from '../../lib/text.js';
-import type { BackupProblem } from './backup-health.js';
+import type { BackupProblem } from './problems.js';
 
 /** A finding about one volume, and what it has in common with the same finding about other volumes. */
 interface OfVolume {
@@ -21,6 +21,14 @@ const EXPLAINED_BY: Readonly<Partial<Record<Code, readonly Code[]>>> = {
   'retention-failed': ['repository-damaged'],
   'verification-overdue': ['verification-failed'],
 };
+
+/** Returns the findings about one volume or project that no other one of them explains. */
+export function withoutExplained(findings: readonly Finding[]): Finding[] {
+  return findings.filter(({ code }) => !findings.some((other) => EXPLAINED_BY[code]?.includes(other.code)));
+}
+
+export const RETENTION_ADVICE =
+  'remove the cause before the repository is full. The next scheduled backup tries again';
 
 /** The failure of the host with the data explains these. */
 const NEED_HOST: readonly Code[] = ['backup-failed', 'backup-overdue'];
@@ -38,9 +46,8 @@ export function backupFindings(
       volume,
       cause: causeOf(volume, problem),
     }));
-    const isExplained = ({ code }: Finding) =>
-      found.some((other) => EXPLAINED_BY[code]?.includes(other.finding.code));
-    return found.filter(({ finding }) => !isExplained(finding));
+    const unexplained = withoutExplained(found.map(({ finding }) => finding));
+    return found.filter(({ finding }) => unexplained.includes(finding));
   });
   // The command also runs on Node 20, which has no Map.groupBy.
   return all.flatMap((one) => {
@@ -132,8 +139,7 @@ function findingOf(
     case 'verification overdue':
       return wrong('verification-overdue', object, text, advice`to see why it fails: ${verify}`);
     case 'retention failed': {
-      const todo = 'remove the cause before the repository is full. The next scheduled backup tries again';
-      return wrong('retention-failed', object, text, todo);
+      return wrong('retention-failed', object, text, RETENTION_ADVICE);
     }
   }
 }

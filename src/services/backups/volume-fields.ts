@@ -4,6 +4,7 @@ import { idShape, type VolumeRecord } from '../../cluster/state/records.js';
 import { option } from '../../config/volume-options/volume-option.js';
 import { normalizeSchedule, parseSchedule, periods, scheduleSyntax } from '../../lib/time-schedule.js';
 import { volumeFields } from '../../volumes/records/volume-fields.js';
+import { failedRun, knownBackup, summaryShape } from './summary.js';
 
 /** Unlike for snapshots, `none` differs from no value: it overrides the cluster's default. */
 export function readBackupSchedule(text: string): string | null {
@@ -56,21 +57,6 @@ export const optionFields = {
   backupVerification: backupOptions.backupVerification.record.default(''),
 };
 
-/** One backup in its repository. */
-export const knownBackup = z.object({
-  /** The ID that restic has given it. */
-  id: z.string(),
-  /** Name of the repository. */
-  repository: z.string(),
-  /** The moment whose data it has, RFC 3339. */
-  at: z.string(),
-});
-
-export type KnownBackup = z.infer<typeof knownBackup>;
-
-/** When (RFC 3339) and why a run has failed. */
-export const failedRun = z.object({ at: z.string(), reason: z.string() });
-
 /** Names one scheduled backup of a volume. */
 const seriesPosition = z.object({ repositoryId: z.string(), sequence: z.int() });
 
@@ -88,17 +74,7 @@ const sizeDrop = z.object({
 
 export type SizeDrop = z.infer<typeof sizeDrop>;
 
-/**
- * The results of the last runs for a volume. They serve only for display and warnings: the repository is the
- * source of truth.
- */
-const backupSummary = z.object({
-  /** The last one that succeeded, or the one from which the volume was restored. */
-  last: knownBackup.optional(),
-  /** The former `last`, which its repository no longer has. It counts only while there is no `last`. */
-  lost: knownBackup.optional(),
-  /** Missing once a backup has succeeded again. */
-  failure: failedRun.extend({ project: z.string().optional() }).optional(),
+const backupSummary = summaryShape.extend({
   /** When a backup was last restored and compared without a difference, RFC 3339. */
   verifiedAt: z.string().optional(),
   /**
@@ -106,8 +82,6 @@ const backupSummary = z.object({
    * damaged data.
    */
   verifyFailure: failedRun.optional(),
-  /** Why its schedule could not remove old backups, and in how many runs in a row. */
-  retentionFailure: failedRun.extend({ count: z.int() }).optional(),
   /** What the last check of this repository has found. Missing once a check has passed. */
   damage: failedRun.extend({ repository: z.string() }).optional(),
   /** The sharp drops for which its schedule keeps backups. */

@@ -1,4 +1,4 @@
-import type { BackupProblem } from './backup-health.js';
+import type { BackupProblem } from './problems.js';
 
 declare module '../../volumes/requests/volume-service.js' {
   /** What backups add to `docker volume inspect`. */

@@ -17,7 +17,7 @@ import {
   strings,
 } from '../../../cli/json/shape.js';
 import type { VolumeStatus } from '../../../volumes/requests/volume-service.js';
-import type { BackupProblem } from '../backup-health.js';
+import type { BackupProblem } from '../problems.js';
 import type { Backup } from '../format.js';
 import type { RepositoryView } from '../repositories/repository-service.js';
 import type { PlannedRestore } from '../restore/restore-requests.js';

@@ -7,28 +7,20 @@ import { AppError, hasCode } from '../../../errors.js';
 import { expiredOf } from '../../../lib/retention.js';
 import { type Decline, isLargeLoss } from '../../../lib/sharp-drops.js';
 import { roundSize } from '../../../lib/size.js';
-import { duePeriods, periodNumber, periods, type Schedule } from '../../../lib/time-schedule.js';
-import { isBackedUpInPlace } from '../../projects/front.js';
+import { few } from '../../../lib/text.js';
+import { duePeriods, periodNumber, periods } from '../../../lib/time-schedule.js';
 import { projectPlanOf } from '../projects/plan.js';
-import { changeSummary, knownSummary, type ProjectKey } from '../projects/summaries.js';
-import { backupNameOf } from './projects.js';
+import { changeSummary, type ProjectBackupSummary } from '../projects/summaries.js';
 import type { OperationKind, Retry } from '../../../operations/operation.js';
 import { unchanged } from '../../../cluster/state/transaction.js';
-import { releasedUpTo } from '../backup-health.js';
 import { backupPlanOf } from '../backup-plan.js';
 import type { Backup } from '../format.js';
 import { forgetExpired } from '../repositories/append-only.js';
 import { hasProblem, type Repository } from '../restic/restic.js';
 import { isRestoringFrom } from '../restore/restore-kinds.js';
 import type { BackupDeps } from '../deps.js';
-import {
-  dropsOf,
-  dueBackup,
-  backupRetention,
-  hasFailedVerification,
-  type ScheduledDirectory,
-  type ScheduledVolume,
-} from './retention.js';
+import { dropsOf, dueBackup, backupRetention, type Series } from './retention.js';
+import { proofsOf, seriesOfDirectories, seriesOfVolume, type SeriesProject } from './series.js';
 import {
   type BackupCheckpoint,
   backupCheckpoint,
@@ -39,7 +31,8 @@ import {
   type RunVolume,
 } from './run.js';
 import { backupKeys, backupDefaultRecord, pruneRecord } from '../records.js';
-import { backupFields, summaryOf } from '../volume-fields.js';
+import { failureOf, withRetentionEnd } from '../summary.js';
+import { backupFields } from '../volume-fields.js';
 
 export type BackupKind = OperationKind<BackupParameters, BackupCheckpoint>;
 
@@ -103,19 +96,22 @@ async function backUpDue(ctx: Ctx, deps: BackupDeps, running: RunningBackup): Pr
     const earlier = (await deps.restic.list(ctx, repository)).filter((backup) => !isOf(running, backup));
     const volumes = (await scheduledVolumes(ctx, deps, running, repository)).flatMap(
       (scheduled): RunVolume[] => {
-        const { id, name } = scheduled.volume;
+        const { name, source: id } = scheduled;
         const position = dueBackup(earlier, scheduled, now, project !== undefined);
         return position ? [{ key: { id, name }, position }] : [];
       },
     );
     if (ofProject === null) return { volumes, isProjectDue: false, positionOf: () => null };
-    const positionOf = (name: string) => dueBackup(earlier, ofProject.scheduledOf(name), now, true);
-    const { directories, isProtected, schedule } = ofProject;
+    const directories = seriesOfDirectories(deps, ofProject);
+    const positions = new Map(directories.map((one) => [one.name, dueBackup(earlier, one, now, true)]));
+    const positionOf = (name: string) => positions.get(name) ?? null;
+    const { schedule } = projectPlanOf(deps.records, ofProject);
     const files = earlier.filter(
       ({ kind, name, type }) => type === 'project' && name === project && kind === 'schedule',
     );
     // Without data, a protected project still has its files.
-    const hasOnlyFiles = isProtected && running.volumes.length + directories.length === 0;
+    const hasOnlyFiles =
+      ofProject.protection !== undefined && running.volumes.length + directories.length === 0;
     const areFilesDue =
       hasOnlyFiles &&
       duePeriods(
@@ -125,13 +121,13 @@ async function backUpDue(ctx: Ctx, deps: BackupDeps, running: RunningBackup): Pr
       ).length > 0;
     return {
       volumes,
-      isProjectDue: areFilesDue || directories.some((name) => positionOf(name) !== null),
+      isProjectDue: areFilesDue || directories.some(({ name }) => positionOf(name) !== null),
       positionOf,
     };
   });
   const scheduledBackup = { at: now.toISOString(), repositoryId: repository.id };
   if (ofProject)
-    await changeSummary(ctx, deps, ofProject.key, (summary) => ({ ...summary, scheduled: scheduledBackup }));
+    await changeSummary(ctx, deps, ofProject, (summary) => ({ ...summary, scheduled: scheduledBackup }));
   for (const volume of running.volumes)
     await deps.records
       .change(ctx, volume, (record) => backupFields.with(record, { scheduledBackup }))
@@ -155,9 +151,12 @@ async function removeOld(ctx: Ctx, deps: BackupDeps, running: RunningBackup): Pr
     if (!hasProblem(err, 'append-only')) failure = message;
     // Volumes record the damage of their repository. A project with only directories has none.
     if (hasProblem(err, 'damaged') && running.volumes.length === 0)
-      await noteProjectFailure(ctx, deps, running, message);
+      await changeProject(ctx, deps, running, (now) => ({ ...now, failure: failureOf(message) }));
   }
   await deps.reports.retentionEnded(ctx, running.volumes, failure);
+  // The volumes of a project report the failure, if it has any.
+  const ofProject = running.volumes.length === 0 ? failure : null;
+  await changeProject(ctx, deps, running, (now) => withRetentionEnd(now, ofProject));
 }
 
 /** Returns false if the removal was skipped: this run made no backup, or a restore is running. */
@@ -172,21 +171,22 @@ async function removeExpired(
   const all = await restic.list(ctx, repository, { isInUse: true });
   // Only a new backup makes an old one expire.
   if (!all.some((backup) => backup.run === run.id)) return false;
-  for (const scheduled of await scheduledVolumes(ctx, deps, running, repository))
-    await deps.reports.dropsFound(ctx, scheduled.volume, repository, dropsOf(all, scheduled));
-  const ofProject = await scheduledProject(ctx, deps, running);
-  const directories = ofProject?.directories.map(ofProject.scheduledOf) ?? [];
-  if (ofProject) await reportDrops(ctx, deps, ofProject, all);
+  for (const one of await scheduledVolumes(ctx, deps, running, repository))
+    await deps.reports.dropsFound(ctx, { id: one.source, name: one.name }, repository, dropsOf(all, one));
+  const project = await scheduledProject(ctx, deps, running);
+  if (project) await reportDrops(ctx, deps, project, all);
   // In a damaged repository, an old backup may be the only one that can be restored.
   await deps.integrity.check(ctx, repository);
   const volumes = await scheduledVolumes(ctx, deps, running, repository);
-  const unverified = volumes.filter(hasFailedVerification);
-  await run.note(
-    ctx,
-    unverified.map(({ volume }) => `old backups of ${volume.name} stay, because its verification has failed`),
-  );
-  const finished = { id: run.id, project: ofProject?.key.id };
-  const expired = expiredOf(backupRetention(all, [...volumes, ...directories], [finished]));
+  const series = [...volumes, ...(project ? seriesOfDirectories(deps, project) : [])];
+  const unverified = series.filter(({ proofs }) => proofs.hasFailed).map(({ name }) => name);
+  if (unverified.length > 0)
+    await run.note(ctx, [`old backups of ${few(unverified)} stay, because a verification has failed`]);
+  const finished = {
+    id: run.id,
+    project: project ? { id: project.id, proofs: proofsOf(deps, project) } : undefined,
+  };
+  const expired = expiredOf(backupRetention(all, series, [finished]));
   if (expired.length === 0) return true;
   // A restore takes no lock, and may be reading the oldest backup.
   if ((await operations.running(ctx)).some((one) => isRestoringFrom(one, repository.name))) {
@@ -204,55 +204,32 @@ async function removeExpired(
   return true;
 }
 
-/** The project of a run, with the schedule of its directories. */
-interface ScheduledProject {
-  readonly key: ProjectKey;
-  readonly isProtected: boolean;
-  readonly schedule: Schedule;
-  /** The names of the backups of its directories. */
-  readonly directories: readonly string[];
-  readonly scheduledOf: (directory: string) => ScheduledDirectory;
-}
-
 /** Any host can write a record, so the schedule that deletes comes from the files of this host. */
 async function scheduledProject(
   ctx: Ctx,
   deps: BackupDeps,
   { parameters: { project: name } }: RunningBackup,
-): Promise<ScheduledProject | null> {
-  const { node, records, summaries, projects } = deps;
+): Promise<SeriesProject | null> {
+  const { node, projects } = deps;
   // A project whose files cannot be read must not keep its volumes from their backups. The run reports that.
   const inspected = name === undefined ? null : await projects.inspect(ctx, name).catch(() => null);
   if (name === undefined || inspected === null) return null;
-  const { places, state } = inspected;
-  const { id, lineage, protection } = state;
-  const { schedule } = projectPlanOf(records, { places: [...places], protection });
-  const summary = knownSummary(summaries, { id, name, node });
-  return {
-    key: { id, name },
-    isProtected: protection !== undefined,
-    schedule,
-    directories: places.filter(isBackedUpInPlace).map((place) => backupNameOf(name, place)),
-    scheduledOf: (directory) => ({
-      directory: { name: directory, lineage, source: id },
-      summary,
-      schedule,
-      releasedUpTo: summary.releasedDrops?.[directory] ?? 0,
-    }),
-  };
+  const { id, lineage, protection } = inspected.state;
+  return { id, lineage, name, node, places: [...inspected.places], protection };
 }
 
 /** A directory whose disk is not mounted is empty, and its backup succeeds. */
 async function reportDrops(
   ctx: Ctx,
   deps: BackupDeps,
-  { directories, key, scheduledOf }: ScheduledProject,
+  project: SeriesProject,
   all: readonly Backup[],
 ): Promise<void> {
   const isLarge = ({ after, before }: Decline<Backup>) =>
     isLargeLoss({ fromBytes: before.sizeBytes, toBytes: after.sizeBytes });
-  const drops = directories.flatMap((name) => {
-    const found = dropsOf(all, scheduledOf(name));
+  const drops = seriesOfDirectories(deps, project).flatMap((series) => {
+    const { name } = series;
+    const found = dropsOf(all, series);
     const last = found.at(-1);
     if (last === undefined) return [];
     const shown = found.findLast(isLarge) ?? last;
@@ -261,7 +238,7 @@ async function reportDrops(
     const text = `${name} has shrunk ${sizes}, so its backup ${before.id.slice(0, 8)} of ${before.time} does not expire`;
     return { name, text, sequence: last.after.sequence ?? 0, isLarge: isLarge(shown) };
   });
-  await changeSummary(ctx, deps, key, (now) => ({ ...now, drops: drops.length > 0 ? drops : undefined }));
+  await changeSummary(ctx, deps, project, (now) => ({ ...now, drops: drops.length > 0 ? drops : undefined }));
 }
 
 function isOf({ id }: RunningBackup, { run }: Backup): boolean {
@@ -271,20 +248,17 @@ function isOf({ id }: RunningBackup, { run }: Backup): boolean {
 /** Reads the schedules now, because the user may have raised a number during the upload. */
 async function scheduledVolumes(
   ctx: Ctx,
-  { records, state }: BackupDeps,
+  deps: BackupDeps,
   running: RunningBackup,
   repository: Repository,
-): Promise<ScheduledVolume[]> {
+): Promise<Series[]> {
+  const { records, state } = deps;
   const entry = await state.get(ctx, backupKeys.backupDefault);
   const defaults = entry && backupDefaultRecord.decode(entry.key, entry.value);
   const found = await Promise.all(running.volumes.map(({ name }) => records.fetch(ctx, name)));
   return found.flatMap((volume, index) =>
     volume && volume.id === running.volumes[index]?.id
-      ? {
-          volume,
-          schedule: backupPlanOf(volume, defaults).schedule,
-          releasedUpTo: releasedUpTo(summaryOf(volume), repository.id),
-        }
+      ? seriesOfVolume(deps, volume, backupPlanOf(volume, defaults).schedule, repository.id)
       : [],
   );
 }
@@ -307,18 +281,17 @@ async function undo(ctx: Ctx, deps: BackupDeps, running: RunningBackup): Promise
   await run.giveUpOpenUpload(ctx);
   const { failure, volumes } = running;
   if (failure === null) return;
-  await noteProjectFailure(ctx, deps, running, failure);
+  await changeProject(ctx, deps, running, (now) => ({ ...now, failure: failureOf(failure) }));
   await deps.reports.backupFailed(ctx, { volumes, reason: failure, project: running.parameters.project });
 }
 
-async function noteProjectFailure(
+async function changeProject(
   ctx: Ctx,
   deps: BackupDeps,
   { parameters: { project } }: RunningBackup,
-  reason: string,
+  change: (now: ProjectBackupSummary) => ProjectBackupSummary,
 ): Promise<void> {
   if (project === undefined) return;
   const state = await deps.projects.findState(project).catch(() => null);
-  const failure = { at: new Date().toISOString(), reason: reason.slice(0, 1000) };
-  if (state) await changeSummary(ctx, deps, { id: state.id, name: project }, (now) => ({ ...now, failure }));
+  if (state) await changeSummary(ctx, deps, { id: state.id, name: project }, change);
 }

@@ -1,17 +1,13 @@
 /** Applies the rules of retention.ts to a whole repository, with the schedules that the records have. */
 import type { Retention } from '../../../lib/retention.js';
-import { isBackedUpInPlace } from '../../projects/front.js';
-import { projectPlanOf } from '../projects/plan.js';
-import { knownSummary } from '../projects/summaries.js';
-import { releasedUpTo } from '../backup-health.js';
 import type { BackupPlan } from '../backup-plan.js';
-import type { Backup } from '../format.js';
-import type { Repository } from '../restic/restic.js';
-import { summaryOf } from '../volume-fields.js';
 import type { BackupDeps } from '../deps.js';
-import { backupNameOf } from './projects.js';
+import type { Backup } from '../format.js';
+import { projectPlanOf } from '../projects/plan.js';
+import type { Repository } from '../restic/restic.js';
 import { repositoryOf, volumePlanOf } from './due.js';
-import { backupRetention, isOfScheduledFiles, type Scheduled } from './retention.js';
+import { backupRetention, isOfScheduledFiles, type Series } from './retention.js';
+import { proofsOf, seriesOfDirectories, seriesOfVolume } from './series.js';
 
 /**
  * Only for lists: any host can write these records, so they must not decide what is deleted.
@@ -24,32 +20,21 @@ export function knownRetention(
 ): Retention<Backup> {
   const projects = deps.projects.owners();
   const newestFiles = new Map(all.filter(isOfScheduledFiles).map((files) => [files.name, files]));
-  const lastRuns = Array.from(newestFiles.values(), ({ run, source }) => ({
-    id: run,
-    project: projects.find(({ id }) => id === source)?.id,
-  }));
-  return backupRetention(all, [...subjectsOf(deps, repository)], lastRuns);
+  const lastRuns = Array.from(newestFiles.values(), ({ run, source }) => {
+    const project = projects.find(({ id }) => id === source);
+    return { id: run, project: project && { id: project.id, proofs: proofsOf(deps, project) } };
+  });
+  return backupRetention(all, [...seriesIn(deps, repository)], lastRuns);
 }
 
-function* subjectsOf(
-  { projects, records, repositories, summaries }: BackupDeps,
-  repository: Repository,
-): Generator<Scheduled> {
+function* seriesIn(deps: BackupDeps, repository: Repository): Generator<Series> {
+  const { projects, records, repositories } = deps;
   const applies = (plan: BackupPlan) =>
     plan.schedule.size > 0 && repositoryOf(repositories, plan)?.id === repository.id;
   for (const volume of records.volumes()) {
     const plan = volumePlanOf(records, volume);
-    if (!applies(plan)) continue;
-    yield { volume, schedule: plan.schedule, releasedUpTo: releasedUpTo(summaryOf(volume), repository.id) };
+    if (applies(plan)) yield seriesOfVolume(deps, volume, plan.schedule, repository.id);
   }
-  for (const project of projects.owners()) {
-    const plan = projectPlanOf(records, project);
-    if (!applies(plan)) continue;
-    const summary = knownSummary(summaries, project);
-    for (const place of project.places.filter(isBackedUpInPlace)) {
-      const name = backupNameOf(project.name, place);
-      const directory = { name, lineage: project.lineage, source: project.id };
-      yield { directory, summary, schedule: plan.schedule, releasedUpTo: summary.releasedDrops?.[name] ?? 0 };
-    }
-  }
+  for (const project of projects.owners())
+    if (applies(projectPlanOf(records, project))) yield* seriesOfDirectories(deps, project);
 }

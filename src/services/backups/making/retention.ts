@@ -10,6 +10,7 @@
  * - The sequence numbers of a volume's backups say which are the oldest, never their times
  *   (lib/retention.ts).
  * - The newest backup of a volume never expires. A backup of a failed run never makes a complete one expire.
+ * - The run that was last proven stays until a later one is proven.
  * - The backups around a sharp drop in size stay until the user releases them (lib/sharp-drops.ts).
  * - The files of a project stay while their run has a backup of a volume, and until a later backup has
  *   replaced them.
@@ -32,39 +33,36 @@ import {
   type Schedule,
   type ScheduledCopy,
 } from '../../../lib/time-schedule.js';
-import type { VolumeRecord } from '../../../cluster/state/records.js';
-import { lineageOf } from '../backup-plan.js';
 import { type Backup, type BackupIdentity, hasFiles } from '../format.js';
-import { type BackupSummary, summaryOf } from '../volume-fields.js';
+import type { Summary } from '../summary.js';
 
-/** A volume with its schedule. */
-export interface ScheduledVolume extends RetentionSettings {
-  readonly volume: VolumeRecord;
-}
-
-/** A directory or a local volume of a project, with the schedule of the project. */
-export interface ScheduledDirectory extends RetentionSettings {
-  /** The name of its backups, and the ID and the lineage of its project. */
-  readonly directory: Required<Pick<BackupIdentity, 'name' | 'lineage' | 'source'>>;
-  /** The last runs of its project. */
-  readonly summary: Pick<BackupSummary, 'failure' | 'last'>;
-}
-
-/** What has a series of backups. All that this file says of volumes holds for directories too. */
-export type Scheduled = ScheduledVolume | ScheduledDirectory;
-
-interface RetentionSettings {
+/** The scheduled backups of a volume or a directory. What this file says of volumes holds for both. */
+export interface Series extends Pick<BackupIdentity, 'lineage' | 'name'> {
+  /** The ID of the volume, or of the directory's project. */
+  readonly source: string;
+  readonly type: 'volume' | 'directory';
   readonly schedule: Schedule;
   /** The user has released the sharp drops before the backup with this sequence number. */
   readonly releasedUpTo: number;
+  /** That of the volume, or of the directory's project. */
+  readonly summary: Pick<Summary, 'failure' | 'last'>;
+  readonly proofs: Proofs;
+}
+
+/** What the proofs of a project and of all its volumes have found. A restore needs them together. */
+export interface Proofs {
+  /** As in `Summary`. */
+  readonly lastProven: readonly string[];
+  /** The data may be corrupt, and newer backups may share that data. So old ones stay. */
+  readonly hasFailed: boolean;
 }
 
 /** The run that has just succeeded. */
 export interface FinishedRun {
   /** Its tag `run`. */
   readonly id: string;
-  /** The ID of its project. It is the source of the files of a project without volumes. */
-  readonly project?: string | undefined;
+  /** The ID of its project is the source of the files of a project without volumes. */
+  readonly project?: { readonly id: string; readonly proofs: Proofs } | undefined;
 }
 
 /**
@@ -81,11 +79,11 @@ const NO_SCHEDULE = 'no schedule applies to it';
  */
 export function dueBackup(
   all: readonly Backup[],
-  scheduled: Scheduled,
+  scheduled: Series,
   now: Date,
   needsFiles: boolean,
 ): SeriesPosition | null {
-  const series = seriesOf(all, scheduled);
+  const series = backupsOf(all, scheduled);
   const runsWithFiles = new Set(all.filter(({ type }) => type === 'project').map(({ run }) => run));
   const finished = series
     .filter(({ project, run }) => !needsFiles || !project || runsWithFiles.has(run))
@@ -105,8 +103,8 @@ export function dueBackup(
  * A run can save a volume and still fail, for example if its dump failed. The retry must then make a new
  * backup.
  */
-function isAfterLastSuccess({ id, time }: Backup, scheduled: Scheduled): boolean {
-  const { failure, last } = 'volume' in scheduled ? summaryOf(scheduled.volume) : scheduled.summary;
+function isAfterLastSuccess({ id, time }: Backup, scheduled: Series): boolean {
+  const { failure, last } = scheduled.summary;
   if (failure === undefined) return false;
   return last === undefined || (id !== last.id && Date.parse(time) > Date.parse(last.at));
 }
@@ -117,7 +115,7 @@ function isAfterLastSuccess({ id, time }: Backup, scheduled: Scheduled): boolean
  */
 export function backupRetention(
   all: readonly Backup[],
-  subjects: readonly Scheduled[],
+  subjects: readonly Series[],
   runs: readonly FinishedRun[],
 ): Retention<Backup> {
   const ofData = new Map(subjects.flatMap((scheduled) => [...seriesRetention(all, scheduled)]));
@@ -126,18 +124,13 @@ export function backupRetention(
   return new Map(all.map((one) => [one, ofData.get(one) ?? ofFiles.get(one) ?? ofOthers(one)]));
 }
 
-/** A failed verification may mean corrupt data, and newer backups may share that data. So old ones stay. */
-export function hasFailedVerification(scheduled: Scheduled): boolean {
-  return 'volume' in scheduled && summaryOf(scheduled.volume).verifyFailure !== undefined;
-}
-
 /** Returns the sharp drops for which backups of the volume stay, the oldest first. */
-export function dropsOf(all: readonly Backup[], scheduled: Scheduled): Decline<Backup>[] {
-  return allSharpDrops(unreleased(seriesOf(all, scheduled), scheduled), dataBytesOf);
+export function dropsOf(all: readonly Backup[], scheduled: Series): Decline<Backup>[] {
+  return allSharpDrops(unreleased(backupsOf(all, scheduled), scheduled), dataBytesOf);
 }
 
-function seriesRetention(all: readonly Backup[], scheduled: Scheduled): Retention<Backup> {
-  const series = seriesOf(all, scheduled);
+function seriesRetention(all: readonly Backup[], scheduled: Series): Retention<Backup> {
+  const series = backupsOf(all, scheduled);
   const complete = series.filter(({ isOfFailedRun }) => isOfFailedRun !== true);
   const amongAll = keepOnePerPeriod(scheduled.schedule, series);
   const amongComplete = keepOnePerPeriod(scheduled.schedule, complete);
@@ -147,8 +140,16 @@ function seriesRetention(all: readonly Backup[], scheduled: Scheduled): Retentio
     keepIf('newest', (backup) => backup === series.at(-1)),
     (backup) => (backup.isOfFailedRun ? amongAll(backup) : amongComplete(backup)),
     keepIf(AROUND_DROP, (backup) => aroundDrops.includes(backup)),
-    keepIf('a verification has failed', () => hasFailedVerification(scheduled)),
+    ...proofRules(all, scheduled.proofs),
   ]);
+}
+
+function proofRules(all: readonly Backup[], { hasFailed, lastProven }: Proofs): Rule<Backup>[] {
+  const provenRuns = all.filter(({ id }) => lastProven.includes(id.slice(0, 8))).map(({ run }) => run);
+  return [
+    keepIf('last proven', ({ run }) => provenRuns.includes(run)),
+    keepIf('a verification has failed', () => hasFailed),
+  ];
 }
 
 function keptForDrops(series: readonly Backup[]): Backup[] {
@@ -189,18 +190,19 @@ function asCopy(backup: Backup): ScheduledCopy {
 /** Says why each scheduled backup of a project's files stays. */
 function filesRetention(
   all: readonly Backup[],
-  subjects: readonly Scheduled[],
+  subjects: readonly Series[],
   expiredData: ReadonlySet<Backup>,
   runs: readonly FinishedRun[],
 ): Retention<Backup> {
   const stayingData = all.filter((one) => one.type !== 'project' && !expiredData.has(one));
   const stayingRuns = new Set(stayingData.map(({ run }) => run));
   const expiredRuns = new Set(Array.from(expiredData, ({ run }) => run));
-  const ownSources = new Set([
-    ...subjects.filter((one) => !hasFailedVerification(one)).map((one) => originOf(one).source),
-    ...runs.flatMap(({ project }) => project ?? []),
+  const proofs = new Map<string | undefined, Proofs>([
+    ...subjects.map((one) => [one.source, one.proofs] as const),
+    ...runs.flatMap(({ project }) => (project ? [[project.id, project.proofs] as const] : [])),
   ]);
-  const isOwn = ({ run, source }: Backup) => ownSources.has(source) || expiredRuns.has(run);
+  const rulesBySource = new Map(Array.from(proofs, ([source, one]) => [source, proofRules(all, one)]));
+  const isOwn = ({ run, source }: Backup) => rulesBySource.has(source) || expiredRuns.has(run);
 
   const scheduled = all.filter(isOfScheduledFiles);
   const newest = runs.flatMap(({ id }) => scheduled.find(({ run }) => run === id) ?? []);
@@ -216,6 +218,7 @@ function filesRetention(
       keepIf('newest', (files) => newest.includes(files)),
       keepIf('belongs to a backup of data', ({ run }) => stayingRuns.has(run)),
       keepIf('no later backup replaces it', (files) => hasFiles(files) && !isReplaced(files)),
+      (files) => rulesBySource.get(files.source)?.flatMap((rule) => rule(files)) ?? [],
     ],
   );
 }
@@ -230,14 +233,8 @@ function replaces(later: Backup, earlier: Backup): boolean {
   return later.name === earlier.name && later.fileCount >= earlier.fileCount && !hasDropped;
 }
 
-function unreleased(series: readonly Backup[], { releasedUpTo }: Scheduled): Backup[] {
+function unreleased(series: readonly Backup[], { releasedUpTo }: Series): Backup[] {
   return series.filter(({ sequence = 0 }) => sequence >= releasedUpTo);
-}
-
-function originOf(scheduled: Scheduled): Pick<BackupIdentity, 'lineage' | 'source'> {
-  return 'volume' in scheduled
-    ? { lineage: lineageOf(scheduled.volume), source: scheduled.volume.id }
-    : scheduled.directory;
 }
 
 function dataBytesOf(backup: Backup): number {
@@ -245,14 +242,12 @@ function dataBytesOf(backup: Backup): number {
 }
 
 /** Returns the scheduled backups of a volume, the oldest first. */
-function seriesOf(all: readonly Backup[], scheduled: Scheduled): Backup[] {
-  const origin = originOf(scheduled);
-  const isOfSubject = ({ name, type }: Backup) =>
-    'volume' in scheduled ? type === 'volume' : type === 'directory' && name === scheduled.directory.name;
-  const isOwn = (backup: Backup) =>
-    isOfSubject(backup) &&
-    backup.kind === 'schedule' &&
-    backup.source === origin.source &&
-    backup.lineage === origin.lineage;
+function backupsOf(all: readonly Backup[], scheduled: Series): Backup[] {
+  const isOwn = ({ kind, lineage, name, source, type }: Backup) =>
+    kind === 'schedule' &&
+    type === scheduled.type &&
+    (type === 'volume' || name === scheduled.name) &&
+    source === scheduled.source &&
+    lineage === scheduled.lineage;
   return all.filter(isOwn).toSorted((one, other) => (one.sequence ?? 0) - (other.sequence ?? 0));
 }

@@ -5,25 +5,17 @@ import { formatSchedule, periods, scheduleSyntax } from '../../../lib/time-sched
 import {
   aboutPlace,
   type ExtensionReport,
-  isBackedUpInPlace,
   type ProjectExtension,
   type ProjectRecord,
 } from '../../projects/front.js';
-import { describeLast, describeLoss, isOverdue } from '../backup-health.js';
-import { type BackupPlan, backupPlanOf, checkRepositoryOption } from '../backup-plan.js';
-import { backupKeys, knownDefault, knownRepositoryNames } from '../records.js';
-import { repositoryRecord } from '../repositories/repository-record.js';
-import { backupFields, readBackupSchedule, summaryOf } from '../volume-fields.js';
-import {
-  type PlanRecords,
-  projectPlanOf,
-  rehearsesByDefault,
-  volumeRecordsOf,
-  wantedScheduleOf,
-} from './plan.js';
-import { knownSummary, type ProjectBackupSummary, type ProjectSummaries } from './summaries.js';
-import { about, type Finding, note, wrong } from '../../../lib/finding.js';
-import { advice, command, joinAdvice } from '../../../lib/remedy.js';
+import { backupPlanOf, checkRepositoryOption } from '../backup-plan.js';
+import { knownDefault, knownRepositoryNames } from '../records.js';
+import { backupFields, readBackupSchedule } from '../volume-fields.js';
+import { type PlanRecords, projectPlanOf, wantedScheduleOf } from './plan.js';
+import { projectFindings } from './findings.js';
+import { knownSummary, type ProjectSummaries } from './summaries.js';
+import { type Finding, wrong } from '../../../lib/finding.js';
+import { advice, command } from '../../../lib/remedy.js';
 
 export interface ExtensionDeps {
   readonly records: PlanRecords;
@@ -101,11 +93,7 @@ function reportOn({ records, summaries }: ExtensionDeps, project: ProjectRecord)
       lastRehearsalAt: rehearsal?.at ?? null,
     },
     gaps: isPromised && project.protection === undefined ? volumesWithoutSchedule(records, project) : [],
-    problems: [
-      ...missingRepository(records, project),
-      ...backupProblems(records, project, plan, summary),
-      ...rehearsalProblems(project, plan, summary),
-    ],
+    problems: [...missingRepository(records, project), ...projectFindings(records, project, plan, summary)],
   };
 }
 
@@ -140,86 +128,4 @@ function volumesWithoutSchedule(records: PlanRecords, { name, places }: ProjectR
     );
     return aboutPlace({ key }, finding);
   });
-}
-
-function backupProblems(
-  records: PlanRecords,
-  project: ProjectRecord,
-  plan: BackupPlan,
-  summary: ProjectBackupSummary,
-): Finding[] {
-  const { name, places, protection } = project;
-  const { drops = [], failure, last } = summary;
-  const object = `project ${name}`;
-  const create = command`docker openebs backup create --project ${name}`;
-  const release = command`docker openebs backup release --project ${name}`;
-  const shrunk = drops.map((drop) => {
-    const todo = advice`check that its disk is mounted. If nothing is missing: ${release}`;
-    const finding = (drop.isLarge ? wrong : note)('backup-kept', object, drop.text, todo);
-    return about({ key: `backup ${String(drop.sequence)} of ${drop.name} of ${object}` }, finding);
-  });
-  const volumes = volumeRecordsOf(records, places);
-  const isReportedByVolume = volumes.some((volume) => {
-    const own = summaryOf(volume);
-    return (own.failure ?? describeLoss(own, backupPlanOf(volume, knownDefault(records)))) !== undefined;
-  });
-  const hasOwnData = protection !== undefined || places.some(isBackedUpInPlace);
-  if (isReportedByVolume || !hasOwnData) return shrunk;
-  if (failure) {
-    const what = `its backup failed at ${failure.at}: ${failure.reason}`;
-    return [wrong('backup-failed', object, what, advice`remove the cause, then: ${create}`), ...shrunk];
-  }
-  const loss = describeLoss(summary, plan);
-  if (loss !== undefined) {
-    const todo = advice`check that the disk of the repository is mounted, and who can delete there. Then: ${create}`;
-    return [wrong('backup-lost', object, loss, todo), ...shrunk];
-  }
-  const period = periods.find((one) => plan.schedule.has(one));
-  if (period === undefined || !isOverdue(period, last?.at, startOf(records, plan), Date.now())) return shrunk;
-  const what = `its ${period} backup is overdue: ${describeLast(last?.at, Date.now())}`;
-  const todo = advice`check its host, and "docker openebs operation ls". To see why it fails: ${create}`;
-  return [wrong('backup-overdue', object, what, todo), ...shrunk];
-}
-
-/** The schedule of a protected project begins with the first repository. */
-function startOf({ cache }: PlanRecords, { since }: BackupPlan): string {
-  const [first = ''] = repositoryRecord
-    .decodeAll(cache.list(backupKeys.repositories))
-    .map(({ createdAt }) => createdAt)
-    .toSorted();
-  return first > since ? first : since;
-}
-
-function rehearsalProblems(
-  project: ProjectRecord,
-  plan: BackupPlan,
-  summary: ProjectBackupSummary,
-): Finding[] {
-  const { name } = project;
-  const { last, rehearsal, rehearsalFailure: failure } = summary;
-  const isDefault = project.protection !== undefined && rehearsesByDefault(project);
-  const object = `project ${name}`;
-  const verify = command`docker openebs backup verify --project ${name}`;
-  if (failure) {
-    const end = command`docker openebs project protect ${name} -o backup-verify=none`;
-    const hasEnded = project.protection?.options['backup-verify'] === 'none';
-    // Some projects can never run in a rehearsal, and nobody has asked for one.
-    const isNote = hasEnded || (isDefault && (failure.lacksRoom === true || rehearsal === undefined));
-    const what = `its rehearsal failed at ${failure.at}: ${failure.reason}`;
-    const todo = joinAdvice([
-      advice`remove the cause, then: ${verify}`,
-      hasEnded ? '' : advice`To end its rehearsals: ${end}`,
-    ]);
-    return [(isNote ? note : wrong)('verification-failed', object, what, todo)];
-  }
-  const { verification: period, verificationSince } = plan;
-  if (
-    period === null ||
-    isDefault ||
-    last === undefined ||
-    !isOverdue(period, rehearsal?.at, verificationSince, Date.now())
-  )
-    return [];
-  const what = `its ${period} rehearsal is overdue: ${describeLast(rehearsal?.at, Date.now())}`;
-  return [wrong('verification-overdue', object, what, advice`to see why it fails: ${verify}`)];
 }

@@ -10,7 +10,8 @@ import {
 import type { KnownVolumes } from '../../../volumes/records/known-volumes.js';
 import type { ProjectRecord } from '../../projects/front.js';
 import { type BackupPlan, backupPlanOf } from '../backup-plan.js';
-import { type CachedRecords, knownDefault, knownRepositoryNames } from '../records.js';
+import { repositoryRecord } from '../repositories/repository-record.js';
+import { backupKeys, type CachedRecords, knownDefault, knownRepositoryNames } from '../records.js';
 
 export type PlanRecords = CachedRecords & Pick<KnownVolumes, 'readableVolume'>;
 export type PlannedProject = Pick<ProjectRecord, 'places' | 'protection'>;
@@ -35,14 +36,20 @@ export function projectPlanOf(records: PlanRecords, { places, protection }: Plan
     schedule,
     repository: [options['backup-repo'], defaults?.backupRepository].find(Boolean) ?? '',
     verification: periods.find((period) => period === verification) ?? null,
-    since,
+    since: [since, firstRepositoryAt(records)].reduce((one, other) => (one > other ? one : other)),
     verificationSince: since,
+    rehearsals: rehearsalsOf(options['backup-verify']),
   };
 }
 
-/** True if nobody has asked for its rehearsals. These wait for room, and are not repeated after a failure. */
-export function rehearsesByDefault({ protection }: PlannedProject): boolean {
-  return protection?.options['backup-verify'] === undefined;
+function rehearsalsOf(option: string | undefined): NonNullable<BackupPlan['rehearsals']> {
+  if (option === undefined) return 'nothing';
+  return option === 'none' ? 'ended' : 'wanted';
+}
+
+function firstRepositoryAt({ cache }: PlanRecords): string {
+  const repositories = repositoryRecord.decodeAll(cache.list(backupKeys.repositories));
+  return repositories.map(({ createdAt }) => createdAt).toSorted()[0] ?? '';
 }
 
 /** Returns the schedule that a protected project has as soon as there is a repository. */
@@ -73,6 +80,7 @@ function unionOf(all: readonly BackupPlan[]): BackupPlan {
     schedule: new Map(counts),
     repository: plans[0]?.repository ?? '',
     verification: null,
+    rehearsals: 'wanted',
     since,
     verificationSince: since,
   };

@@ -22,7 +22,7 @@ import {
 } from '../../projects/front.js';
 import { lineageOf } from '../backup-plan.js';
 import type { BackupDeps } from '../deps.js';
-import type { ProjectDescription, SavedPlace } from '../format.js';
+import type { Backup, ProjectDescription, SavedPlace } from '../format.js';
 import { backupNameOf } from '../making/projects.js';
 import type { Repository } from '../restic/restic.js';
 import { chooseBackups, type ChosenBackups, withoutForeignProjects } from '../restore/choice.js';
@@ -33,8 +33,8 @@ import { hasOwnProfile, blockerOf } from './restrictions.js';
 
 /** All that a rehearsal writes and runs. It contains secrets. */
 export interface RehearsalPlan extends Copies {
-  /** That of the backup, RFC 3339. */
-  readonly time: string;
+  /** The backup of the project's files. */
+  readonly files: Backup;
   /** Those that start, in their order. This host has the image with the ID that each names. */
   readonly containers: readonly SavedContainer[];
   /** Each other service, and why it does not start. */
@@ -92,7 +92,7 @@ export async function planRehearsal(
     .filter(({ source, type }) => type === 'bind' && !restored.some((one) => one.sources.includes(source)))
     .map(({ source }) => source);
   const { files } = own ? own.definition.deployment : description.configuration;
-  return { time: backup.time, containers, blockers, restored, defined: definedCopiesOf(otherPaths, files) };
+  return { files: backup, containers, blockers, restored, defined: definedCopiesOf(otherPaths, files) };
 }
 
 /** Chooses as `backup restore --project` does. */
@@ -241,7 +241,7 @@ export async function previewOf(
       copiedPaths: container.copiedFiles.map(({ path }) => path),
     });
   return {
-    time: plan.time,
+    time: plan.files.time,
     containers,
     copies: Object.fromEntries(copies.map(({ name, sources }) => [`${confinement.top}/${name}`, sources])),
     digest: digestOf(plan),

@@ -5,7 +5,7 @@ import type { Ctx } from '../../../context.js';
 import { periodNumber } from '../../../lib/time-schedule.js';
 import type { DueRun, Outcome, Schedule } from '../../../operations/schedules.js';
 import type { BackupDeps } from '../deps.js';
-import { projectPlanOf, rehearsesByDefault } from './plan.js';
+import { projectPlanOf } from './plan.js';
 import type { Rehearsals } from './rehearsal.js';
 import { knownSummary } from './summaries.js';
 
@@ -29,13 +29,14 @@ export class RehearsalSchedules implements Schedule {
     const { records, summaries, projects } = this.#deps;
     const project = projects.protectedHere().find((one) => one.name === name);
     if (project === undefined) return null;
-    const { verification: period } = projectPlanOf(records, project);
+    const { rehearsals, verification: period } = projectPlanOf(records, project);
     const { last, rehearsal, rehearsalFailure } = knownSummary(summaries, project);
     if (period === null || last === undefined) return null;
     const isCurrent = (at: string | undefined) =>
       at !== undefined && periodNumber(period, new Date(at)) === periodNumber(period, new Date());
     if (isCurrent(rehearsal?.at) && !rehearsalFailure) return null;
-    if (rehearsesByDefault(project) && [project.protection?.since, rehearsalFailure?.at].some(isCurrent))
+    // Those that nobody has asked for begin in the next period, also after a failure.
+    if (rehearsals === 'nothing' && [project.protection?.since, rehearsalFailure?.at].some(isCurrent))
       return null;
     return {
       // A failed or canceled rehearsal is repeated the next day, not the next week or month.

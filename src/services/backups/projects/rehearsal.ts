@@ -26,6 +26,7 @@ import type { OperationKind, RunningOperation } from '../../../operations/operat
 import { mayAbandonLater, type Population } from '../../../operations/populating/populator.js';
 import { isProjectName, parseProjectName } from '../../projects/front.js';
 import type { Repository } from '../restic/restic.js';
+import { failureOf } from '../summary.js';
 import { withinHalfOfPool } from '../watch/verification-space.js';
 import type { BackupDeps } from '../deps.js';
 import { type Confinement, confinedSpec, forStart, REHEARSAL_LABEL } from './confinement.js';
@@ -67,6 +68,8 @@ const checkpointShape = z.object({
   seconds: z.number().optional(),
   /** The services that it has not started. */
   skipped: z.array(z.string()).default([]),
+  /** The first 8 digits of the ID of each backup that it has restored. */
+  proven: z.array(z.string()).default([]),
   results: z.array(z.string()).default([]),
   lacksRoom: z.boolean().default(false),
   isFailureReported: z.boolean().default(false),
@@ -200,9 +203,10 @@ export class Rehearsals {
           try {
             const services = await this.#start(guarded, operation, plan, top);
             const [seconds, startSeconds] = [secondsSince(begun), secondsSince(restored)];
-            const what = `the backup of ${plain(plan.time)} (${formatSize(bytes)}) ran after ${String(seconds)} s, of which the start took ${String(startSeconds)} s`;
+            const what = `the backup of ${plain(plan.files.time)} (${formatSize(bytes)}) ran after ${String(seconds)} s, of which the start took ${String(startSeconds)} s`;
             await operation.saveCheckpoint(guarded, {
               seconds,
+              proven: provenBy(plan),
               results: [what, ...services].slice(0, MAX_RESULTS),
             });
           } finally {
@@ -310,10 +314,11 @@ export class Rehearsals {
   }
 
   async #finish(ctx: Ctx, operation: Running): Promise<void> {
-    const { results, seconds = 0, skipped } = operation.checkpoint();
+    const { proven, results, seconds = 0, skipped } = operation.checkpoint();
     await this.#cleanUp(ctx, operation);
     await this.#report(ctx, operation, {
       rehearsal: { at: new Date().toISOString(), seconds, skipped },
+      lastProven: proven,
       rehearsalFailure: undefined,
     });
     await this.#deps.reports.rehearsed(ctx, operation.parameters.project, {
@@ -328,11 +333,7 @@ export class Rehearsals {
     // The runner retries the clean-up, which must not send the notifications again each time.
     if (reason !== null && !operation.checkpoint().isFailureReported) {
       await this.#report(ctx, operation, {
-        rehearsalFailure: {
-          at: new Date().toISOString(),
-          reason: reason.slice(0, 1000),
-          lacksRoom: operation.checkpoint().lacksRoom,
-        },
+        rehearsalFailure: { ...failureOf(reason), lacksRoom: operation.checkpoint().lacksRoom },
       });
       await this.#deps.reports.rehearsed(ctx, parameters.project, { isSuccess: false, text: reason });
       await operation.saveCheckpoint(ctx, { isFailureReported: true });
@@ -353,6 +354,12 @@ export class Rehearsals {
         ...changes,
       }));
   }
+}
+
+/** Retention keeps whole runs, so one backup of each is enough. */
+function provenBy({ files, restored }: RehearsalPlan): string[] {
+  const byRun = new Map([files, ...restored.map(({ backup }) => backup)].map(({ id, run }) => [run, id]));
+  return Array.from(byRun.values(), (id) => id.slice(0, 8));
 }
 
 function populationOf({ id }: Running): Population {

@@ -13,6 +13,7 @@ import type { BackupDeps } from '../deps.js';
 import { repositoryOf } from '../making/due.js';
 import type { ScheduledBackups } from '../making/scheduled-backups.js';
 import { knownRepositoryNames } from '../records.js';
+import { failureOf } from '../summary.js';
 import { backupFields, type BackupFields, withSummary } from '../volume-fields.js';
 import { projectPlanOf, scheduleTextOf } from './plan.js';
 import { changeSummary, knownSummary } from './summaries.js';
@@ -110,11 +111,8 @@ export class ProjectBackupSchedules implements Schedule {
       return (await deps.operations.awaitEnd(ctx, id)).state === 'succeeded' ? 'postponed' : 'failed';
     } catch (cause) {
       ctx.signal.throwIfAborted();
-      const reason = AppError.from(cause).message;
-      await changeSummary(ctx, deps, project, (now) => ({
-        ...now,
-        failure: { at: new Date().toISOString(), reason },
-      }));
+      const failure = failureOf(AppError.from(cause).message);
+      await changeSummary(ctx, deps, project, (now) => ({ ...now, failure }));
       return 'failed';
     }
   }

@@ -1,24 +1,15 @@
-/**
- * The results of the last runs for the projects of each host. As for volumes, they serve only for display and
- * warnings: the repository is the source of truth.
- */
+/** The summaries (../summary.ts) of the projects of each host. */
 import { z } from 'zod';
 import { codec } from '../../../cluster/state/codec.js';
 import type { Ctx } from '../../../context.js';
 import { type HostListDeps, HostLists } from '../../../cluster/state/host-lists.js';
 import { backupKeys } from '../records.js';
-import { failedRun, knownBackup } from '../volume-fields.js';
+import { failedRun, type Summary, summaryShape } from '../summary.js';
 
-const summaryShape = z.object({
+const projectSummaryShape = summaryShape.extend({
   name: z.string(),
   /** Of the project. It stays the same on another host. */
   id: z.string(),
-  /** The backup of its files in the last run that has succeeded. */
-  last: knownBackup.optional(),
-  /** As in the summary of a volume. */
-  lost: knownBackup.optional(),
-  /** Missing once a backup has succeeded again. */
-  failure: failedRun.optional(),
   /** When (RFC 3339) the repository last had all backups that the schedule requires. */
   scheduled: z.object({ at: z.string(), repositoryId: z.string() }).optional(),
   /** The directories that have shrunk sharply. `sequence` is that of the first smaller backup. */
@@ -33,11 +24,16 @@ const summaryShape = z.object({
     .optional(),
   rehearsalFailure: failedRun.extend({ lacksRoom: z.boolean().optional() }).optional(),
 });
-export type ProjectBackupSummary = z.infer<typeof summaryShape>;
+export type ProjectBackupSummary = z.infer<typeof projectSummaryShape>;
+
+/** The rehearsal of a project is its proof. */
+export function asSummary(summary: ProjectBackupSummary): Summary {
+  return { ...summary, verifiedAt: summary.rehearsal?.at, verifyFailure: summary.rehearsalFailure };
+}
 
 export const projectBackupsRecord = codec('project backups', {
   node: z.string(),
-  projects: z.array(summaryShape),
+  projects: z.array(projectSummaryShape),
 });
 
 export type ProjectSummaries = HostLists<ProjectBackupSummary>;
@@ -69,6 +65,6 @@ export async function changeSummary(
   change: (now: ProjectBackupSummary) => ProjectBackupSummary,
 ): Promise<void> {
   await summaries.change(ctx, name, (now) =>
-    summaryShape.parse(change(now?.id === id ? now : knownSummary(summaries, { id, name, node }))),
+    projectSummaryShape.parse(change(now?.id === id ? now : knownSummary(summaries, { id, name, node }))),
   );
 }

@@ -275,6 +275,7 @@ async function forgetBackupsIn(ctx: Ctx, records: BackupDeps['records'], name: s
     last: undefined,
     lost: undefined,
     verifiedAt: undefined,
+    lastProven: undefined,
     damage: undefined,
     drops: undefined,
   };

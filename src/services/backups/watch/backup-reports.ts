@@ -4,7 +4,7 @@ import type { Decline } from '../../../lib/sharp-drops.js';
 import type { VolumeKey } from '../../../volumes/records/volume-records.js';
 import type { Backup } from '../format.js';
 import type { Repository } from '../restic/restic.js';
-import type { KnownBackup } from '../volume-fields.js';
+import type { KnownBackup } from '../summary.js';
 
 /**
  * Records the end of a run in the summary of its volumes and in the journal, and announces a success. Each

@@ -8,9 +8,10 @@ import { isControlledBy } from '../../../volumes/records/volume.js';
 import type { BackupDeps } from '../deps.js';
 import type { Catalog } from '../repositories/catalog.js';
 import { hasProblem } from '../restic/restic.js';
-import { type BackupSummary, type KnownBackup, summaryOf, withSummary } from '../volume-fields.js';
+import type { KnownBackup, Summary } from '../summary.js';
+import { summaryOf, withSummary } from '../volume-fields.js';
 
-type LastBackup = Pick<BackupSummary, 'last' | 'lost'>;
+type LastBackup = Pick<Summary, 'last' | 'lost'>;
 
 /** A newer backup has just shown that the repository works. */
 const FRESH_MS = 30 * 60_000;
@@ -47,7 +48,7 @@ export class LostBackups implements Schedule {
     const all = await restic.list(ctx, repository);
     await restic.forget(ctx, repository, ids);
     const isRemoved = ({ last }: LastBackup) => ids.includes(last?.id ?? '');
-    const withPrevious = <Summary extends LastBackup>(summary: Summary): Summary => {
+    const withPrevious = <One extends LastBackup>(summary: One): One => {
       if (!isRemoved(summary)) return summary;
       const { lineage, type } = all.find(({ id }) => id === summary.last?.id) ?? {};
       const previous = all.findLast(

@@ -11,15 +11,11 @@ import type { Core } from '../../core.js';
 import type { Backup } from '../format.js';
 import type { Repository } from '../restic/restic.js';
 import type { BackupReports, FailedRun, RestoreReport, VolumeBackup } from './backup-reports.js';
+import { failureOf, MAX_REASON_LENGTH, withRetentionEnd } from '../summary.js';
 import { withSummary, type BackupSummary, type SizeDrop, summaryOf } from '../volume-fields.js';
 import type { ActionOf } from '../../../docker/event-names.js';
 
-/**
- * Limits the size of a record: each host keeps all volume records in memory, and restic's errors can be very
- * long.
- */
-const MAX_REASON_LENGTH = 1000;
-/** For the same reason, a record names only this many drops, large ones first, and the newest one. */
+/** A record must stay small, so it names only this many drops, large ones first, and the newest one. */
 const MAX_OLD_DROPS = 4;
 
 export class Reports implements BackupReports {
@@ -51,12 +47,7 @@ export class Reports implements BackupReports {
   }
 
   async retentionEnded(ctx: Ctx, volumes: readonly VolumeKey[], failure: string | null): Promise<void> {
-    for (const volume of volumes)
-      await this.#change(ctx, volume, (now) => {
-        if (failure === null) return { ...now, retentionFailure: undefined };
-        const count = (now.retentionFailure?.count ?? 0) + 1;
-        return { ...now, retentionFailure: { ...failureOf(failure), count } };
-      });
+    for (const volume of volumes) await this.#change(ctx, volume, (now) => withRetentionEnd(now, failure));
   }
 
   async repositoryChecked(ctx: Ctx, repository: string, reason: string | null): Promise<void> {
@@ -111,6 +102,7 @@ export class Reports implements BackupReports {
     await this.#change(ctx, volume, (now) => ({
       ...now,
       verifiedAt,
+      lastProven: [backup.id.slice(0, 8)],
       verifyFailure: undefined,
       damage: undefined,
     }));
@@ -169,8 +161,4 @@ function sizeDropOf(
     after: { repositoryId: repository.id, sequence: after.sequence ?? 0 },
     kept: copies.map(({ id }) => id.slice(0, 8)),
   };
-}
-
-function failureOf(reason: string): NonNullable<BackupSummary['failure']> {
-  return { at: new Date().toISOString(), reason: reason.slice(0, MAX_REASON_LENGTH) };
 }

@@ -30,7 +30,7 @@ testUntrustedFields({
   harmless: {
     backup: 'repository dueAt node volumes notes failures name id',
     backupDefault: 'backupSchedule backupRepository since',
-    projectBackups: 'node name id at reason repositoryId text releasedDrops skipped',
+    projectBackups: 'node name id at reason repositoryId text releasedDrops skipped lastProven project',
     prune: 'at',
     repository: 'name id node createdAt',
     restore:
@@ -38,6 +38,6 @@ testUntrustedFields({
     'scheduled backup': 'repository dueAt node volumes notes failures name id',
     verification: 'name id repository time',
     volume:
-      'backupSchedule backupRepository kept formerSchedules at reason repository verifiedAt plannedAt lineage repositoryId scheduleOfProject project',
+      'backupSchedule backupRepository kept formerSchedules at reason repository verifiedAt plannedAt lineage repositoryId scheduleOfProject project lastProven',
   },
 });

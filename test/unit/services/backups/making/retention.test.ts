@@ -8,14 +8,11 @@ import {
   dropsOf,
   dueBackup,
   backupRetention,
-  type Scheduled,
-  type ScheduledDirectory,
-  type ScheduledVolume,
+  type FinishedRun,
+  type Series,
 } from '../../../../../src/services/backups/making/retention.js';
 import { expiredOf } from '../../../../../src/lib/retention.js';
 import { parseSchedule } from '../../../../../src/lib/time-schedule.js';
-import type { VolumeRecord } from '../../../../../src/cluster/state/records.js';
-import { stub } from '../../../../support/stub.js';
 
 const MIB = 2 ** 20;
 const FAILED = { isOfFailedRun: true } as const;
@@ -49,25 +46,30 @@ const cache = (day: number) => volume('cache', day);
 const files = (day: number, fields: Partial<Backup> = {}) =>
   volume('shop', day, { type: 'project', lineage: 'db', source: 'db', periods: undefined, ...fields });
 
-function scheduled(name: string, text: string, releasedUpTo = 0): ScheduledVolume {
-  const record = stub<VolumeRecord>({ id: name, lineage: undefined });
-  return { volume: record, schedule: parseSchedule(text)!, releasedUpTo };
+const NO_PROOFS = { lastProven: [], hasFailed: false };
+
+function scheduled(name: string, text: string, releasedUpTo = 0): Series {
+  const origin = { name, lineage: name, source: name };
+  return {
+    type: 'volume',
+    ...origin,
+    schedule: parseSchedule(text)!,
+    releasedUpTo,
+    summary: {},
+    proofs: NO_PROOFS,
+  };
 }
 
 const ofShop = { lineage: 'shop-id', source: 'shop-id' };
 const directory = (name: string, day: number, fields: Partial<Backup> = {}) =>
   volume(name, day, { type: 'directory', ...ofShop, ...fields });
 
-function scheduledDirectory(
-  name: string,
-  text: string,
-  summary: ScheduledDirectory['summary'] = {},
-): ScheduledDirectory {
-  return { directory: { name, ...ofShop }, schedule: parseSchedule(text)!, releasedUpTo: 0, summary };
+function scheduledDirectory(name: string, text: string, summary: Series['summary'] = {}): Series {
+  return { ...scheduled(name, text), type: 'directory', ...ofShop, summary };
 }
 
 /** The run of the last backup in the list has just ended. */
-function staying(all: readonly Backup[], ...volumes: Scheduled[]): string {
+function staying(all: readonly Backup[], ...volumes: Series[]): string {
   const id = all.at(-1)!.run;
   const expired = expiredOf(backupRetention(all, volumes, [{ id }]));
   return all.flatMap((one) => (expired.includes(one) ? [] : one.id)).join(' ');
@@ -147,7 +149,7 @@ describe('the backups of two directories of a project', () => {
 });
 
 describe('whether the backup of a day is due', () => {
-  const isDue = (all: readonly Backup[], needsFiles: boolean, summary: ScheduledDirectory['summary'] = {}) =>
+  const isDue = (all: readonly Backup[], needsFiles: boolean, summary: Series['summary'] = {}) =>
     dueBackup(all, scheduledDirectory('mail', 'daily:7', summary), new Date(timeOf(2)), needsFiles) !== null;
   const today = directory('mail', 2, { project: 'shop' });
 
@@ -164,7 +166,7 @@ describe('whether the backup of a day is due', () => {
   const failure = { at: timeOf(2), reason: 'the dump has failed' };
   const last = (id: string, day: number) => ({ id, repository: 'main', at: timeOf(day) });
 
-  it.each<[string, ScheduledDirectory['summary'], boolean]>([
+  it.each<[string, Series['summary'], boolean]>([
     ['the first run has failed', { failure }, true],
     ['its run has failed', { failure, last: last('mail1', 1) }, true],
     ['a run after it has failed', { failure, last: last('mail2', 1) }, false],
@@ -293,9 +295,10 @@ describe('the files of a project', () => {
       files(3, ofShop),
       files(4, ofShop),
     ];
-    const expired = (project?: string) =>
+    const expired = (project?: FinishedRun['project']) =>
       expiredOf(backupRetention(all, [], [{ id: '4', project }])).map(({ id }) => id);
-    expect(expired(ofShop.source)).toEqual(['shop3']);
+    expect(expired({ id: ofShop.source, proofs: NO_PROOFS })).toEqual(['shop3']);
+    expect(expired({ id: ofShop.source, proofs: { ...NO_PROOFS, lastProven: ['shop3'] } })).toEqual([]);
     expect(expired()).toEqual([]);
   });
 

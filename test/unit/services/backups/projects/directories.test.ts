@@ -6,6 +6,12 @@ import { RepositoryError } from '../../../../../src/services/backups/restic/rest
 import { UntrustedLinkError } from '../../../../../src/dataplane/user-files/open-path.js';
 import { WorkQueue } from '../../../../../src/lib/work-queue.js';
 import type { Protection } from '../../../../../src/services/projects/model/state.js';
+import {
+  changeSummary,
+  createProjectSummaries,
+  type ProjectBackupSummary,
+} from '../../../../../src/services/backups/projects/summaries.js';
+import { withSummary } from '../../../../../src/services/backups/volume-fields.js';
 import { BackupCluster } from '../../../../fakes/services/backups/backup-cluster.js';
 import { fakeRepository, recordRepository } from '../../../../fakes/services/backups/restic.js';
 import { ctx } from '../../../../fakes/volume-host.js';
@@ -88,6 +94,71 @@ it('backs up the directories with the schedule of a volume, and lets them expire
   for (const type of ['volume', 'directory', 'project'])
     expect(daysOf(cluster, type), type).toEqual(['02', '03']);
   expect(cluster.contents()).toContainEqual(expect.stringMatching(/^shop_library-\w{6}: photos$/));
+  await expectReported(cluster);
+});
+
+const daysOfAll = (cluster: BackupCluster) =>
+  ['volume', 'directory', 'project'].map((type) => daysOf(cluster, type).join(' '));
+const lastIdOf = (cluster: BackupCluster, type: string) =>
+  cluster.restic.stored.findLast(({ backup }) => backup.type === type)!.backup.id.slice(0, 8);
+
+async function report(cluster: BackupCluster, changes: Partial<ProjectBackupSummary>): Promise<void> {
+  const { cache } = cluster.plugin('one').deps.records;
+  const summaries = createProjectSummaries({ node: 'one', ownState: cluster.memory, cache });
+  const [project] = cluster.trackings.get('one')!.reports.owners();
+  await changeSummary(ctx, { node: 'one', summaries }, project!, (now) => ({ ...now, ...changes }));
+}
+
+it('keeps the whole run that was last rehearsed until a later one is, and all while a rehearsal fails', async () => {
+  const cluster = await start({});
+  await protect(cluster, { options: { backup: 'daily:2' } });
+  const rehearse = () =>
+    report(cluster, {
+      lastProven: [lastIdOf(cluster, 'directory')],
+      rehearsal: { at: new Date().toISOString(), seconds: 1 },
+      rehearsalFailure: undefined,
+    });
+  await checkOn(cluster, '2026-03-01');
+  await rehearse();
+  await checkOn(cluster, '2026-03-02', '2026-03-03', '2026-03-04');
+  expect(daysOfAll(cluster)).toEqual(Array(3).fill('01 03 04'));
+  await report(cluster, { rehearsalFailure: { at: new Date().toISOString(), reason: 'unhealthy' } });
+  await checkOn(cluster, '2026-03-05');
+  expect(daysOfAll(cluster)).toEqual(Array(3).fill('01 03 04 05'));
+  await rehearse();
+  await checkOn(cluster, '2026-03-06', '2026-03-07');
+  expect(daysOfAll(cluster)).toEqual(Array(3).fill('05 06 07'));
+});
+
+it('lets the backups of a project expire that has never run in a rehearsal that nobody has asked for', async () => {
+  const cluster = await start({});
+  await protect(cluster, { options: { backup: 'daily:1' } });
+  await report(cluster, { rehearsalFailure: { at: new Date().toISOString(), reason: 'no network' } });
+  await checkOn(cluster, '2026-03-01', '2026-03-02');
+  expect(daysOfAll(cluster)).toEqual(Array(3).fill('02'));
+});
+
+it('keeps the directories of the run whose volume was last verified', async () => {
+  const cluster = await start({ backup: 'daily:1' });
+  await checkOn(cluster, '2026-03-01');
+  const [volume, lastProven] = [(await cluster.read('db'))!, [lastIdOf(cluster, 'volume')]];
+  await cluster.on('one', ({ deps }) =>
+    deps.records.change(ctx, volume, (now) => withSummary(now, (summary) => ({ ...summary, lastProven }))),
+  );
+  await checkOn(cluster, '2026-03-02', '2026-03-03');
+  expect(daysOfAll(cluster)).toEqual(Array(3).fill('01 03'));
+});
+
+it('reports that the old backups of a project without volumes cannot be removed', async () => {
+  const cluster = await start({});
+  await protect(cluster, { options: { backup: 'daily:1' }, excluded: ['db'] });
+  cluster.restic.before = (method) => {
+    if (method === 'forget') throw new RepositoryError('locked', 'it is locked');
+  };
+  await checkOn(cluster, '2026-03-01', '2026-03-02', '2026-03-03');
+  await expectReported(cluster, 'the removal of its old backups has failed 2 times');
+  cluster.restic.before = () => undefined;
+  await checkOn(cluster, '2026-03-04');
   await expectReported(cluster);
 });
 

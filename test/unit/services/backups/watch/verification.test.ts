@@ -49,7 +49,10 @@ it('restores the last backup with a comparison, and records that', async () => {
   expect(node).toBe('one');
   expect(remarks.join('; ')).toEqual(expect.stringContaining(id.slice(0, 8)));
   expect(restore.mock.calls.map(([, , request]) => request)).toMatchObject([{ id, verifies: true }]);
-  expect(backupFields.of((await cluster.read('db'))!).backups?.verifiedAt).toBeDefined();
+  expect(backupFields.of((await cluster.read('db'))!).backups).toMatchObject({
+    verifiedAt: expect.any(String) as string,
+    lastProven: [id.slice(0, 8)],
+  });
   expect(cluster.events.at(-1)).toMatchObject({ type: 'backup', action: 'verify', actorId: 'db' });
   await expectNothingLeft(cluster);
 });
