@@ -186,15 +186,8 @@ made_in_debian() {
 
 # compiled: prints the folder with the compiled C programs and libraries, for the image and for the plugin.
 compiled() {
-    made_in_debian plugin/build/base/compile.sh plugin/roles/freeze.c plugin/roles/freeze.h plugin/roles/read.c plugin/roles/read.h \
-        plugin/roles/preload.h plugin/roles/trim.c plugin/roles/space.c plugin/roles/reconnect.c plugin/roles/confine.c plugin/roles/confine.h \
-        plugin/roles/lock.c plugin/roles/login.c plugin/roles/login.h plugin/roles/writer.c plugin/roles/mounter.c plugin/roles/watcher.c \
-        plugin/roles/host-mount.c plugin/roles/grow.c plugin/roles/grow.h plugin/roles/sharing.c plugin/roles/sharing.h plugin/roles/pool.c plugin/roles/pool.h \
-        plugin/roles/path-mount.c plugin/roles/path-mount.h plugin/roles/file-time.c plugin/roles/file-time.h \
-        plugin/roles/windows.c plugin/roles/windows.h plugin/roles/chunks.c plugin/roles/chunks.h plugin/roles/send.c plugin/roles/receive.c plugin/roles/transfer.h \
-        plugin/roles/copy.c plugin/roles/copy.h plugin/roles/waiting-room.c plugin/roles/waiting-room.h plugin/roles/portal.c plugin/roles/gate.c \
-        plugin/roles/mon.c plugin/roles/queue.c plugin/roles/reopen.c plugin/roles/full.c plugin/roles/draft.c plugin/roles/draft.h \
-        plugin/roles/defragment.c plugin/roles/defragment.h
+    # shellcheck disable=SC2046 # one word per file: no name contains a space
+    made_in_debian plugin/build/base/compile.sh $(cd "$top" && find plugin/roles -name '*.[ch]' | LC_ALL=C sort)
 }
 
 # ceph_reference: prints the name of the Ceph client image. It is a hash of the inputs, so the plugin knows it without the image.

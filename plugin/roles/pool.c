@@ -7,6 +7,7 @@
  *   openebs-mounter pool bind NAMESPACE SOURCE DIRECTORY MOUNT... for the setting DATA_DIR
  *   openebs-mounter pool unmount NAMESPACE DIRECTORY
  *   openebs-mounter pool remove-loop NUMBER                     after the unmount of an image
+ *   openebs-mounter pool balloon ...                            see pool-balloon.c
  *
  * NAMESPACE is the file of the host's mount namespace, and the other paths are those of the host. The kernel detaches the loop device
  * of an image when nothing has it open or mounted, so a killed process leaves nothing behind.
@@ -25,6 +26,7 @@
 #include <sys/mount.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include "pool-balloon.h"
 #include "pool.h"
 
 /*
@@ -184,6 +186,8 @@ int run_pool_command(int count, char **words)
         return enter(words[1]) || (umount2(words[2], UMOUNT_NOFOLLOW) < 0 && fail("unmount", words[2]));
     if (count == 2 && strcmp(words[0], "remove-loop") == 0)
         return remove_loop(atoi(words[1]));
-    fprintf(stderr, "usage: openebs-mounter pool mount-image|mount-device|bind|unmount|remove-loop ...\n");
+    if ((count == 4 || count == 5) && strcmp(words[0], "balloon") == 0)
+        return run_pool_balloon(words[1], words[2], words[3], count == 5 ? words[4] : NULL);
+    fprintf(stderr, "usage: openebs-mounter pool mount-image|mount-device|bind|unmount|remove-loop|balloon ...\n");
     return 2;
 }

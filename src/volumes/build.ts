@@ -171,16 +171,22 @@ export async function buildVolumes(ctx: Ctx, parts: VolumesParts): Promise<Volum
   const mounts = parts.poolMounts;
   const managed = new ManagedPools(mounts);
   const recountClaims = (pool: string): Promise<void> => plane.pools.of(pool).recountClaims();
-  // The pools begin to grow before the volumes have their pauses.
-  let pauses: WritePauses | null = null;
-  const awaitUrgentPauses = async (): Promise<void> => pauses?.awaitAllUrgent();
-  const growth = new PoolGrowth({ paths, mounts, managed, recountClaims, awaitUrgentPauses });
+  // The pools begin to grow before the volumes have their pauses and balloons.
+  let later: Pick<VolumeDeps, 'balloons' | 'pauses'> | null = null;
+  const growth = new PoolGrowth({
+    paths,
+    mounts,
+    managed,
+    recountClaims,
+    adjustBalloons: async (caller, pool) => later?.balloons.adjust(caller, pool),
+    awaitUrgentPauses: async () => later?.pauses.awaitAllUrgent(),
+  });
   const plane = buildDataPlane(ctx, parts, bootId, growth);
   growth.follow(ctx);
   void plane.freezer.thawLeftovers();
   const helpers = await buildHelpers(ctx, parts, plane, bootId);
   const deps = collectDeps(ctx, parts, plane, helpers);
-  pauses = deps.pauses;
+  later = deps;
   const { ceph, pools } = plane;
   const { use } = helpers;
   const connected = connectVolumes(deps);

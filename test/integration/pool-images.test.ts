@@ -185,3 +185,26 @@ it('creates, extends and removes an image in another directory, and replaces no 
   expect(sh('ls -A $DISK; ls -A $IMAGES')).toBe('');
   expect(mounts.sources()).toEqual([]);
 });
+
+it('gives space back, keeps it so after a restart, and fills these holes before it extends the image', async () => {
+  const { pools } = await startPlugin();
+  await pools.create(ctx, 'fast', { sizeBytes, isGrowing: true }, isUnused);
+  const mib = (count: number) => () => Promise.resolve(count * 2 ** 20);
+  const sizes = () => sh('du -m --apparent-size $IMAGES/fast.xfs; du -m $IMAGES/fast.xfs').match(/^\d+/gm)!;
+  const expectMib = (size: number, allocated: number) => {
+    expect(Number(sizes()[0])).toBe(size);
+    // The disk adds blocks for its own tables.
+    expect([allocated, allocated + 1]).toContain(Number(sizes()[1]));
+  };
+  await pools.shrink(ctx, 'fast', mib(256));
+  expectMib(512, 256);
+  const restarted = (await startPlugin()).pools;
+  await restarted.maintain(ctx);
+  expectMib(512, 256);
+  await restarted.grow(ctx, 'fast', mib(128));
+  expectMib(512, 384);
+  await restarted.grow(ctx, 'fast', mib(192));
+  expectMib(576, 576);
+  await restarted.remove(ctx, 'fast', isUnused);
+  expect(sh('ls -A $IMAGES')).toBe('');
+});

@@ -72,6 +72,7 @@ const sourcesOf = {
     'defragment.c',
     'freeze.c',
     'pool.c',
+    'pool-balloon.c',
     'read.c',
     'confine.c',
     'windows.c',

@@ -30,7 +30,7 @@ export const poolCommands: readonly Command[] = [
     summary: 'Create a pool on this host, or add a Ceph pool to the cluster',
     examples: ['pool create fast --device /dev/sdb'],
     details:
-      'Without options, the pool is an image file that grows as far as its disk allows, and never shrinks. The plugin formats\n' +
+      'Without options, the pool is an image file that grows as far as its disk allows, and shrinks again. The plugin formats\n' +
       'an image or a device with XFS, which has instant snapshots, and mounts it at each start.\n' +
       'With --rbd-pool, it tries each right that it needs in Ceph, and all hosts get the key. With the key of an\n' +
       'administrator, it creates a limited user, and the hosts get only that. It finds the files of Proxmox and MicroCeph.\n' +

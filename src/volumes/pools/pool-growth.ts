@@ -1,5 +1,5 @@
 /**
- * Extends the images of growing pools before their space is needed.
+ * Extends the images of growing pools before their space is needed, and gives it back when it is not.
  *
  * Such a pool counts what its image can still get as free (`PoolDisk.growthBytes`). So each check of its
  * space admits what the disk below it can store. Writers rely on the loop in this file. Whoever takes much
@@ -15,14 +15,16 @@ import { hasCode } from '../../errors.js';
 import { sleepToNextTick } from '../../lib/sleep.js';
 import { RecentWrites } from '../space/recent-writes.js';
 import { unwrittenBytes } from '../trash/demand.js';
-import { type Expected, nextGrowth } from './growth-plan.js';
+import { type Expected, nextGrowth, nextShrink, surplusOf } from './growth-plan.js';
 
 export interface PoolGrowthDeps {
   readonly paths: HostPaths;
   readonly mounts: PoolMounts;
   readonly managed: ManagedPools;
-  /** Until this call, shared blocks that were overwritten count twice. An image never loses such a size. */
+  /** Until this call, overwritten shared blocks count twice, and those from before the plugin's start not at all. */
   readonly recountClaims: (pool: string) => Promise<void>;
+  /** Lets the volumes of a pool promise no more than it has now. */
+  readonly adjustBalloons: (ctx: Ctx, pool: string) => Promise<void>;
   /** Resolves when no update waits for its snapshot. */
   readonly awaitUrgentPauses: () => Promise<void>;
 }
@@ -33,6 +35,16 @@ const PAUSE_MS = { busy: 200, idle: 1000 };
 const BUSY_BYTES = 64 * 2 ** 20;
 const RETRY_MS = 10_000;
 const WRITES_MS = 30_000;
+/** Space stays in the image this long after its last use, or after `makeRoom`. */
+const KEEP_MS = 60_000;
+
+/** A call of `makeRoom`. */
+interface Announcement {
+  readonly pool: string;
+  readonly neededBytes: number;
+  /** By the monotonic clock. */
+  readonly atMs: number;
+}
 
 export class PoolGrowth {
   readonly #deps: PoolGrowthDeps;
@@ -40,6 +52,11 @@ export class PoolGrowth {
   readonly #writes = new RecentWrites(WRITES_MS);
   /** The pools that have a loop. Each has its own, because its disk may hang. */
   readonly #followed = new Set<string>();
+  /** By pool: since when its image has had a surplus, by the monotonic clock. */
+  readonly #surplusSince = new Map<string, number>();
+  /** By pool: the last step in which it has shrunk. Never rejects. */
+  readonly #shrinking = new Map<string, Promise<void>>();
+  #announcements: readonly Announcement[] = [];
 
   constructor(deps: PoolGrowthDeps) {
     this.#deps = deps;
@@ -59,13 +76,15 @@ export class PoolGrowth {
       const pauseMs = await this.#check(ctx, pool).catch((err: unknown) => {
         // Another program has just taken the space, which the next check knows.
         if (hasCode(err, 'no_space')) return PAUSE_MS.idle;
-        if (!ctx.signal.aborted) ctx.log.warn({ pool, err }, 'cannot extend the image of the pool: retrying');
+        if (!ctx.signal.aborted) ctx.log.warn({ pool, err }, 'cannot resize the image of the pool: retrying');
         return RETRY_MS;
       });
       await sleepToNextTick(pauseMs, ctx.signal);
     }
     this.#followed.delete(pool);
     this.#writes.forget(pool);
+    this.#surplusSince.delete(pool);
+    this.#shrinking.delete(pool);
   }
 
   #isGrowing(pool: string): boolean {
@@ -83,12 +102,49 @@ export class PoolGrowth {
       if (isReady(disk, 0)) await awaitUrgentPauses().then(() => recountClaims(pool));
       await this.#grow(ctx, pool, { recentBytes });
     }
-    return recentBytes > BUSY_BYTES ? PAUSE_MS.busy : PAUSE_MS.idle;
+    const shrinks = this.#isSurplusDue(pool, disk, recentBytes);
+    if (shrinks) await this.#shrink(ctx, pool, recentBytes);
+    return shrinks || recentBytes > BUSY_BYTES ? PAUSE_MS.busy : PAUSE_MS.idle;
+  }
+
+  #isSurplusDue(pool: string, disk: PoolDisk, recentBytes: number): boolean {
+    const surplusBytes = surplusOf(disk, { recentBytes, neededBytes: this.#announcedBytes(pool) });
+    if (surplusBytes === 0) {
+      this.#surplusSince.delete(pool);
+      return false;
+    }
+    const sinceMs = this.#surplusSince.get(pool) ?? performance.now();
+    this.#surplusSince.set(pool, sinceMs);
+    const isDiskLow = surplusBytes > (disk.growthBytes ?? 0);
+    return isDiskLow || performance.now() - sinceMs >= KEEP_MS;
+  }
+
+  async #shrink(ctx: Ctx, pool: string, recentBytes: number): Promise<void> {
+    const { adjustBalloons, awaitUrgentPauses, managed, paths, recountClaims } = this.#deps;
+    await awaitUrgentPauses();
+    await recountClaims(pool);
+    const step = managed.shrink(ctx, pool, async () =>
+      nextShrink(await diskOf(paths, pool), { recentBytes, neededBytes: this.#announcedBytes(pool) }),
+    );
+    this.#shrinking.set(
+      pool,
+      step.catch(() => undefined),
+    );
+    await step;
+    await adjustBalloons(ctx, pool);
+  }
+
+  #announcedBytes(pool: string): number {
+    this.#announcements = this.#announcements.filter(({ atMs }) => performance.now() - atMs < KEEP_MS);
+    const own = this.#announcements.filter((one) => one.pool === pool);
+    return Math.max(0, ...own.map(({ neededBytes }) => neededBytes));
   }
 
   /** Implements `Pool.makeRoom`. */
   async makeRoom(ctx: Ctx, pool: string, neededBytes: number): Promise<void> {
     if (!this.#isGrowing(pool)) return;
+    this.#announcements = [...this.#announcements, { pool, neededBytes, atMs: performance.now() }];
+    await this.#shrinking.get(pool);
     const disk = await diskOf(this.#deps.paths, pool);
     if (isReady(disk, neededBytes) || nextGrowth(disk, { neededBytes }) === 0) return;
     await this.#deps.recountClaims(pool);

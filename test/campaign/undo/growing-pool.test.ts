@@ -1,4 +1,4 @@
-/** A pool whose image grows by itself. */
+/** A pool whose image grows and shrinks by itself. */
 import { expect, onTestFinished, test } from 'vitest';
 import type { FailPoint } from '../../../src/lib/fail-points.js';
 import { openebs, openebsOk, withCli } from '../../support/cli.js';
@@ -34,6 +34,39 @@ test('the image keeps ahead of a writer, a snapshot, a clone and a thick volume'
   expect(allocatedBytes).toBeGreaterThanOrEqual(sizeBytes);
   const tooLarge = { pool: 'instant', size: '30G', provision: 'thick' };
   await expect(createVolume(host, 'large', tooLarge)).rejects.toThrow('available');
+});
+
+test('a peak goes back to the disk: within minutes, and at once when the disk runs low', async () => {
+  const host = await startHost('peak');
+  await openebsOk(host, 'pool create instant');
+  await createVolume(host, 'db', { pool: 'instant', size: '100G', fs: 'xfs' });
+  await startIdle(host, 'app', 'db');
+  await inside(host, 'app', 'cd /data; head -c 100M /dev/urandom >kept; sha256sum kept >sum');
+  const before = (await measureImage(host)).allocatedBytes;
+  const untilTaken = (what: string, check: (bytes: number) => boolean) =>
+    waitFor(what, async () => check((await measureImage(host)).allocatedBytes), { everyMs: 1000 });
+
+  await inside(host, 'app', 'dd if=/dev/zero of=/data/peak bs=1M count=2048 conv=fsync');
+  await openebsOk(host, 'snapshot create db peak');
+  await untilTaken('the image has the peak and its claim', (bytes) => bytes > before + 3 * GIB);
+  await inside(host, 'app', 'rm /data/peak; sync /data');
+  await openebsOk(host, 'snapshot rm db@peak');
+  await untilTaken('the disk has its space back', (bytes) => bytes < before + GIB);
+
+  const { sizeBytes } = await measureImage(host);
+  await host.shellOk(`fallocate -l 2G ${STATE}/pools/instant/second`);
+  await untilTaken('the image has filled its holes', (bytes) => bytes > before + 1.5 * GIB);
+  expect((await measureImage(host)).sizeBytes).toBe(sizeBytes);
+  await fillDisk(host, 0.25);
+  await host.shellOk(`rm ${STATE}/pools/instant/second`);
+  await untilTaken('the full disk has the space', (bytes) => bytes < before);
+
+  await host.ok('rm', '--force', 'app');
+  await host.reboot();
+  await untilUsable(host);
+  await startIdle(host, 'app', 'db');
+  await inside(host, 'app', 'cd /data; sha256sum -c sum');
+  expect((await measureImage(host)).allocatedBytes).toBeLessThan(before);
 });
 
 test('when the disk below fills, writes fail with "no space" in the containers, and nothing is damaged', async () => {

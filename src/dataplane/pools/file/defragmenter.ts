@@ -25,7 +25,7 @@ interface Parts {
 
 /** This part of a pool stays free for its volumes to grow. */
 const SPARED_PART = 0.1;
-/** A growing pool never gives space back to its disk, which Docker needs too. */
+/** Docker needs the disk of a growing pool too. */
 const SPARED_PART_OF_GROWING = 0.25;
 
 export class Defragmenter {

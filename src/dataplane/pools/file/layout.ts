@@ -13,6 +13,8 @@ import type { MovedReplica } from '../move-marks.js';
 import type { ReplicaKey, TrashedReplica } from '../pool.js';
 
 export const BACKING_FILE = 'disk.img';
+/** The file in a growing pool whose blocks are holes in its image (plugin/roles/pool-balloon.c). */
+export const POOL_BALLOON = '.openebs-balloon';
 
 /**
  * Returns the path of a directory that belongs to a replica. The disk of a pool can have other directories of

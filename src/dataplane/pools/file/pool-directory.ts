@@ -8,7 +8,7 @@ import { findLinkProblem, type HostPaths } from '../../host-paths.js';
 import { readMounts } from '../../../lib/mount-info.js';
 import { ext4BlocksForRoot } from '../../sysfs.js';
 import { type PoolSpace, type PoolDisk, type ReportedPool, reserveOf } from '../pool-space.js';
-import { growthBytesOf, growthDiskOf } from './growing-images.js';
+import { growthDiskOf, growthOf } from './growing-images.js';
 import { backingDirectory } from './layout.js';
 import { claimedBytesOn } from './ledger.js';
 
@@ -97,9 +97,9 @@ export async function diskOf(paths: HostPaths, pool: string): Promise<PoolDisk> 
   const [{ dev }, space] = await onPool(pool, () => Promise.all([stat(directory), statfs(directory)]));
   const { type, blocks, bavail, bsize, files, ffree } = space;
   const claimedBytes = claimedBytesOn(String(dev));
-  const growthBytes = await onPool(pool, () => growthBytesOf(directory, blocks * bsize));
+  const { growthBytes, presentBytes } = await onPool(pool, () => growthOf(directory, blocks * bsize));
   const freeBytes = Math.max(0, bavail * bsize + growthBytes - claimedBytes);
-  const found = { id: String(dev), sizeBytes: blocks * bsize + growthBytes, freeBytes };
+  const found = { id: String(dev), sizeBytes: presentBytes + growthBytes, freeBytes };
   const isFullExt4 = type === EXT4_MAGIC && found.freeBytes < reserveOf(found);
   return {
     ...found,

@@ -1,7 +1,7 @@
 /** How far the image of a growing pool stays ahead. */
 import { expect, it } from 'vitest';
 import { type PoolDisk, withoutGrowth } from '../../../../src/dataplane/pools/pool-space.js';
-import { firstSizeOf, nextGrowth } from '../../../../src/volumes/pools/growth-plan.js';
+import { firstSizeOf, nextGrowth, nextShrink } from '../../../../src/volumes/pools/growth-plan.js';
 import { enoughFreeBytes } from '../../../../src/volumes/space/balloon-plan.js';
 
 const GIB = 2 ** 30;
@@ -39,6 +39,25 @@ it.each([
   ['covers claims that exceed the image', diskOf(-2, 20), {}, 6],
 ])('the image %s', (_title, disk, expected, growth) => {
   expect(nextGrowth(disk, expected) / GIB).toBe(growth);
+});
+
+it.each([
+  ['keeps its lead', diskOf(4.2, 20), {}, 4.2],
+  ['gives back the rest of a peak', diskOf(14, 10), {}, 4],
+  ['keeps more for a writer', diskOf(14, 10), { recentBytes: 2 * GIB }, 6],
+  ['keeps what a caller has announced', diskOf(14, 10), { neededBytes: 5 * GIB }, 9],
+  ['shares its space with a full disk', diskOf(5, 0), {}, 3],
+  ['keeps some for its volumes, however full the disk is', diskOf(1.6, 0), {}, 1.6],
+  ['gives nothing while claims exceed it', diskOf(-2, 20), {}, -2],
+])('a shrinking image %s, and does not grow again', (_title, first, expected, ready) => {
+  let disk = first;
+  const readyGib = () => (disk.freeBytes - disk.growthBytes!) / GIB;
+  for (let bytes; (bytes = nextShrink(disk, expected)) > 0;) {
+    expect(bytes / GIB).toBeLessThanOrEqual(Math.min(4, (readyGib() - 1) / 2));
+    disk = { ...disk, growthBytes: disk.growthBytes! + bytes };
+    expect(nextGrowth(disk, expected)).toBe(0);
+  }
+  expect(readyGib()).toBeCloseTo(ready);
 });
 
 it.each([

@@ -1,8 +1,8 @@
 /**
  * Creates and extends the image of a pool: a file with an XFS.
  *
- * INVARIANT: an image is fully allocated. On a full disk, the XFS of a sparse image would fail, and so would
- * all its volumes.
+ * INVARIANT: an image has all blocks that its XFS can write: only its balloon has holes (image-balloon.ts).
+ * On a full disk, the XFS of a sparse image would fail, and so would all its volumes.
  */
 import { link, lstat, open, rm, stat, symlink, truncate } from 'node:fs/promises';
 import path from 'node:path';
@@ -19,7 +19,7 @@ import { mustSucceed, reportsErrno, reportsUnsupported, runCommand } from '../..
 import { makeDirectory } from '../../../directories.js';
 import type { HostPaths } from '../../../host-paths.js';
 import { contains } from '../../../../lib/mount-info.js';
-import { availableBytesIn } from '../growing-images.js';
+import { availableBytesIn, balloonBytesOf } from '../growing-images.js';
 import { identify } from '../pool-directory.js';
 import { overwriteInPlace } from '../replica-directory.js';
 import { allocatedBytesOf } from '../usage.js';
@@ -35,7 +35,7 @@ import {
 import { layoutForGrowth, makeXfs } from './xfs.js';
 
 /** ext4 needs some seconds for each TiB. */
-const ALLOCATE_MS = 10 * 60_000;
+export const ALLOCATE_MS = 10 * 60_000;
 
 export interface Image extends HostFile {
   readonly pool: string;
@@ -153,35 +153,25 @@ export async function discardUnfinishedImage(paths: HostPaths, source: PoolSourc
 
 /** Deletes the image of a pool that is not mounted, with its note and its link. */
 export async function deleteImage(paths: HostPaths, source: PoolSource): Promise<void> {
-  const image = await locate(paths, source, sourceFile(paths, source));
+  const image = await locateImage(paths, source);
   await removeDurably(paths.view(imageNote(paths, source)));
   await rm(image.inPlugin, { force: true });
   await removeDurably(paths.view(sourceFile(paths, source)));
   await rm(paths.view(growthMarker(paths, source)), { force: true });
 }
 
-/** Returns the size of an image. */
+export function locateImage(paths: HostPaths, source: PoolSource): Promise<Image> {
+  return locate(paths, source, sourceFile(paths, source));
+}
+
+/** Returns the size of an image, with its holes. */
 export async function sizeOfImage(paths: HostPaths, source: PoolSource): Promise<number> {
-  return (await lstat((await locate(paths, source, sourceFile(paths, source))).inPlugin)).size;
+  return (await lstat((await locateImage(paths, source)).inPlugin)).size;
 }
 
-/** True if the image lacks blocks, for example because somebody has restored it from a backup. */
-export async function isSparse(paths: HostPaths, source: PoolSource): Promise<boolean> {
-  const { inPlugin } = await locate(paths, source, sourceFile(paths, source));
-  return (await allocatedBytesOf(inPlugin)) < (await lstat(inPlugin)).size;
-}
-
-/**
- * Allocates all blocks of an image, and extends it if `sizeBytes` is larger. Also works while it is mounted.
- * @throws like `createImage`; then the size does not change
- */
-export async function extendImage(
-  ctx: Ctx,
-  paths: HostPaths,
-  source: PoolSource,
-  sizeBytes: number,
-): Promise<void> {
-  await allocate(ctx, await locate(paths, source, sourceFile(paths, source)), sizeBytes);
+/** Returns more than 0 if a mounted image lacks blocks, for example after somebody has restored it. */
+export async function missingBytesOf(file: string, poolDirectory: string): Promise<number> {
+  return (await lstat(file)).size - (await balloonBytesOf(poolDirectory)) - (await allocatedBytesOf(file));
 }
 
 /**
@@ -211,7 +201,8 @@ export async function reserve(ctx: Ctx, image: Image, sizeBytes: number): Promis
   await failPoint('after pool allocation');
 }
 
-async function requireRoom({ pool, onHost, inPlugin }: Image, bytes: number): Promise<void> {
+/** @throws `no_space` unless the disk of the image can give it this much more */
+export async function requireRoom({ pool, onHost, inPlugin }: Image, bytes: number): Promise<void> {
   const available = await availableBytesIn(path.dirname(inPlugin));
   if (bytes <= available) return;
   throw new AppError(

@@ -1,8 +1,8 @@
 /**
- * Creates, extends and removes the pools of this host that are images or devices (sources.ts). After a crash,
+ * Creates, resizes and removes the pools of this host that are images or devices (sources.ts). After a crash,
  * each pool is either unchanged or as requested, and each call can be repeated.
  */
-import { readdir, rm, rmdir } from 'node:fs/promises';
+import { lstat, readdir, rm, rmdir } from 'node:fs/promises';
 import path from 'node:path';
 import type { Ctx } from '../../../../context.js';
 import { AppError } from '../../../../errors.js';
@@ -13,18 +13,21 @@ import { few } from '../../../../lib/text.js';
 import { hasEntry } from '../../../../lib/untrusted-files.js';
 import { mustRun, reportsErrno, runCommand } from '../../../command.js';
 import { makeDirectory } from '../../../directories.js';
-import { poolMarker, volumeOfUnfinished } from '../layout.js';
+import { balloonBytesOf } from '../growing-images.js';
+import { POOL_BALLOON, poolMarker, volumeOfUnfinished } from '../layout.js';
 import { dropLedger } from '../ledger.js';
 import { forgetPool, markPool, requireDisk } from '../pool-identity.js';
 import { onPool } from '../pool-directory.js';
 import { eraseDevice, formatDevice, isDeviceOf, resolveDevice } from './device.js';
+import { mendImage, type MountedImage, resizeBalloon } from './image-balloon.js';
 import { findPoolImage, identifyLoopFile } from './image-identity.js';
 import {
+  allocate,
   createImage,
   deleteImage,
-  extendImage,
   type ImageMedium,
-  isSparse,
+  locateImage,
+  missingBytesOf,
   resolveDirectory,
   sizeOfImage,
 } from './image.js';
@@ -39,10 +42,10 @@ export type PoolMedium = ImageMedium | { readonly device: string };
 /** Throws if the records name volumes in the pool. It is called while no volume can be created there. */
 export type RejectUsed = () => void;
 
-/** Changes the pools of this host. Call one method at a time, except `maintain` and `grow`. */
+/** Changes the pools of this host. Call one method at a time, except `maintain`, `grow` and `shrink`. */
 export class ManagedPools {
   readonly #mounts: PoolMounts;
-  /** Images whose last growth is known to be complete. */
+  /** Images whose last change of size is known to be complete. */
   readonly #complete = new Set<string>();
 
   constructor(mounts: PoolMounts) {
@@ -149,8 +152,8 @@ export class ManagedPools {
   async #requireEmpty(pool: string): Promise<void> {
     const { paths } = this.#mounts;
     const names = await onPool(pool, () => readdir(paths.view(paths.pool(pool))));
-    const marker = path.basename(poolMarker(paths, pool));
-    const others = names.filter((name) => name !== marker && volumeOfUnfinished(name) === null);
+    const own = [path.basename(poolMarker(paths, pool)), POOL_BALLOON];
+    const others = names.filter((name) => !own.includes(name) && volumeOfUnfinished(name) === null);
     if (others.length === 0) return;
     throw new AppError(
       'conflict',
@@ -168,44 +171,87 @@ export class ManagedPools {
     const { paths } = mounts;
     await mounts.withLock(ctx, source.pool, async () => {
       await mounts.mount(ctx, source);
-      const device = await this.#ownDevice(ctx, source);
-      if (source.kind === 'device') return growXfs(ctx, paths.view(paths.pool(source.pool)), device);
-      const present = await sizeOfImage(paths, source);
-      if (sizeBytes >= present) return this.#growImage(ctx, source, device, sizeBytes);
+      if (source.kind === 'device')
+        return growXfs(ctx, paths.view(paths.pool(source.pool)), await this.#ownDevice(ctx, source));
+      const image = await this.#completeImage(ctx, source);
+      const present = (await sizeOfImage(paths, source)) - (await balloonBytesOf(image.directory));
+      if (sizeBytes >= present) return this.#growBy(ctx, image, sizeBytes - present);
       const text = `pool ${source.pool} has ${formatSize(present)}, and cannot shrink: choose a larger size`;
       throw new AppError('invalid_argument', text);
     });
   }
 
   /**
-   * Extends a mounted image.
-   * @param measure returns by how many bytes. It is called when no other growth is in progress or unfinished
+   * Gives a mounted image more space.
+   * @param measure returns how many bytes. It is called when no other change is in progress or unfinished
    * @throws `no_space`
    */
   grow(ctx: Ctx, pool: string, measure: () => Promise<number>): Promise<void> {
-    const mounts = this.#mounts;
-    return mounts.withLock(ctx, pool, async () => {
-      const source = mounts.sourceOf(pool);
-      if (source?.kind !== 'image') return;
-      const device = await this.#ownDevice(ctx, source);
-      const present = await sizeOfImage(mounts.paths, source);
-      if (!this.#complete.has(pool)) await this.#growImage(ctx, source, device, present);
+    return this.#withImage(ctx, pool, async (image) => {
       const bytes = await measure();
       if (bytes === 0) return;
-      await this.#growImage(ctx, source, device, present + bytes);
-      ctx.log.info({ pool, sizeBytes: present + bytes }, 'extended the image of the pool');
+      await this.#growBy(ctx, image, bytes);
+      ctx.log.info({ pool, bytes }, 'extended the image of the pool');
     });
   }
 
-  async #growImage(ctx: Ctx, source: PoolSource, device: string, sizeBytes: number): Promise<void> {
+  /**
+   * Gives free space of a growing image back to its disk.
+   * @param measure as for `grow`
+   */
+  shrink(ctx: Ctx, pool: string, measure: () => Promise<number>): Promise<void> {
+    return this.#withImage(ctx, pool, async (image) => {
+      const bytes = await measure();
+      if (bytes === 0) return;
+      await this.#resizeBalloon(ctx, image, (await balloonBytesOf(image.directory)) + bytes);
+      ctx.log.info({ pool, bytes }, 'gave space of the pool back to its disk');
+    });
+  }
+
+  #withImage(ctx: Ctx, pool: string, work: (image: MountedImage) => Promise<void>): Promise<void> {
+    return this.#mounts.withLock(ctx, pool, async () => {
+      const source = this.#mounts.sourceOf(pool);
+      if (source?.kind === 'image') await work(await this.#completeImage(ctx, source));
+    });
+  }
+
+  /** Finishes an interrupted change of a mounted image, and returns the image. */
+  async #completeImage(ctx: Ctx, source: PoolSource): Promise<MountedImage> {
     const { paths } = this.#mounts;
-    this.#complete.delete(source.pool);
-    await extendImage(ctx, paths, source, sizeBytes);
-    await failPoint('after pool extension');
-    await mustRun(ctx, 'losetup', ['--set-capacity', device]);
-    await failPoint('before pool growth');
-    await growXfs(ctx, paths.view(paths.pool(source.pool)), device);
+    const device = await this.#ownDevice(ctx, source);
+    const image = {
+      ...(await locateImage(paths, source)),
+      device,
+      directory: paths.view(paths.pool(source.pool)),
+    };
+    if (this.#complete.has(source.pool)) return image;
+    // Only a complete image gets a balloon, and only an image without one is extended.
+    if ((await balloonBytesOf(image.directory)) > 0) await mendImage(ctx, image);
+    else await this.#extend(ctx, image, 0);
     this.#complete.add(source.pool);
+    return image;
+  }
+
+  async #growBy(ctx: Ctx, image: MountedImage, bytes: number): Promise<void> {
+    const balloonBytes = await balloonBytesOf(image.directory);
+    if (balloonBytes > 0) await this.#resizeBalloon(ctx, image, Math.max(0, balloonBytes - bytes));
+    if (bytes >= balloonBytes) await this.#extend(ctx, image, bytes - balloonBytes);
+  }
+
+  async #resizeBalloon(ctx: Ctx, image: MountedImage, bytes: number): Promise<void> {
+    this.#complete.delete(image.pool);
+    await resizeBalloon(ctx, image, bytes);
+    this.#complete.add(image.pool);
+  }
+
+  async #extend(ctx: Ctx, image: MountedImage, bytes: number): Promise<void> {
+    this.#complete.delete(image.pool);
+    await allocate(ctx, image, (await lstat(image.inPlugin)).size + bytes);
+    await failPoint('after pool extension');
+    await mustRun(ctx, 'losetup', ['--set-capacity', image.device]);
+    await failPoint('before pool growth');
+    await growXfs(ctx, image.directory, image.device);
+    this.#complete.add(image.pool);
   }
 
   /** Returns the device that is mounted at the pool. The user may have put another disk in its place. */
@@ -257,13 +303,9 @@ export class ManagedPools {
       if (mounts.sourceOf(pool)?.kind !== 'image') return;
       await this.#rejectMovedImage(pool);
       await mounts.renewNote(source);
-      if (this.#complete.has(pool) && !(await isSparse(paths, source))) return;
-      await this.#growImage(
-        ctx,
-        source,
-        await this.#ownDevice(ctx, source),
-        await sizeOfImage(paths, source),
-      );
+      const { inPlugin } = await locateImage(paths, source);
+      if ((await missingBytesOf(inPlugin, paths.view(paths.pool(pool)))) > 0) this.#complete.delete(pool);
+      if (!this.#complete.has(pool)) await this.#completeImage(ctx, source);
     });
   }
 
