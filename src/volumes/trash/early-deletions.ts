@@ -87,6 +87,8 @@ export class EarlyDeletions {
   async #deliver(ctx: Ctx, announcer: Announcer): Promise<void> {
     const deletions = [...this.#pending.values()];
     if (deletions.length === 0) return;
+    // A file that is still being written would come after the delivery, and a restart would repeat that.
+    await this.#locks.run('file', ctx.signal, () => Promise.resolve());
     for (const deletion of deletions) await this.#records.addEarlyDeletion(ctx, deletion);
     await announcer.notify(
       ctx,
