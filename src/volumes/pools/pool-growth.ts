@@ -21,7 +21,7 @@ export interface PoolGrowthDeps {
   readonly paths: HostPaths;
   readonly mounts: PoolMounts;
   readonly managed: ManagedPools;
-  /** Until this call, overwritten shared blocks count twice, and those from before the plugin's start not at all. */
+  /** Until this call, the claims can be too high, or after a start too low. */
   readonly recountClaims: (pool: string) => Promise<void>;
   /** Lets the volumes of a pool promise no more than it has now. */
   readonly adjustBalloons: (ctx: Ctx, pool: string) => Promise<void>;

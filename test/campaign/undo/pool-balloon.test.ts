@@ -1,4 +1,4 @@
-/** The holes of a mounted image (plugin/roles/pool-balloon.c), on a small ext4 disk. This process is the host. */
+/** The holes of a mounted image (plugin/roles/pool-balloon.c), on a small ext4 disk. */
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync, statSync } from 'node:fs';
 import { afterAll, afterEach, beforeAll, beforeEach, expect, it } from 'vitest';

@@ -26,7 +26,7 @@ import { outdatedNetworks } from './replacement.js';
 /** What the project has before the rollback. */
 export type Present = Pick<ProjectObjects, 'containers' | 'networks'>;
 
-/** Returns one sentence for each obstacle. */
+/** Returns one sentence for each blocker. */
 export async function findHostProblems(
   ctx: Ctx,
   deps: ProjectDeps,
