@@ -160,8 +160,8 @@ function unavailableNode(
     `is unavailable: no heartbeat${since}${data}`,
     joinAdvice([
       'start that host again: Docker must run there, and the plugin must be enabled. "docker openebs doctor" on that host shows problems',
-      adviseOnSilentHost(name, unavailableSeconds),
-      stored.length > 0 && mayBeLost ? adviseOnLostData(name) : '',
+      // Without --force, `host rm` refuses a host that stores volumes.
+ stored.length > 0 && mayBeLost ? adviseOnLostData(name) : adviseOnSilentHost(name, unavailableSeconds),
     ]),
     takeover,
   );
@@ -169,7 +169,7 @@ function unavailableNode(
 
 function adviseOnLostData(host: string): Advice {
   const remove = command`docker openebs host rm --force ${host}`;
-  return advice`To give up its volumes, and go on with the last backups, run "${remove}", "docker openebs backup restore --project NAME" and "docker compose up -d"`;
+  return advice`If the host is permanently lost, give up its volumes, and go on with the last backups: run "${remove}", "docker openebs backup restore --project NAME" and "docker compose up -d"`;
 }
 
 /** Reports hosts that were removed, or have left with --force, and still store volumes. */
@@ -183,7 +183,7 @@ export function* removedHostFindings({
   for (const id of new Set(volumes.map(({ status }) => status.node ?? ''))) {
     if (known.has(id)) continue;
     const stored = volumes.filter(({ status }) => status.node === id).map(({ name }) => name);
-    const restore = command`docker openebs backup restore VOLUME`;
+    const restore = command`docker openebs backup restore ${stored[0] ?? ''}`;
     const finding = wrong(
       'host-removed',
       `host ${namesOfNodes(nodes.nodes, volumes)(id)}`,

@@ -1,0 +1,51 @@
+/** Whole plugins in memory, with backups. Host one has added the repository `main`, unless a test says no. */
+import { vi } from 'vitest';
+import { plugin as backups } from '../../../../src/services/backups/plugin.js';
+import * as rehearsalNetwork from '../../../../src/services/backups/projects/rehearsal-network.js';
+import * as resticBuild from '../../../../src/services/backups/restic/build.js';
+import type { BackupRequest } from '../../../../src/services/backups/restic/restic.js';
+import type { ServicePlugin } from '../../../../src/services/service.js';
+import { PluginCluster } from '../../plugin-cluster.js';
+import { fakeRepository, FakeRestic } from './restic.js';
+
+export class BackupPlugins extends PluginCluster {
+  readonly restic = new FakeRestic();
+
+  static override async start(): Promise<BackupPlugins> {
+    const cluster = await BackupPlugins.startWithoutRepository();
+    await cluster.openebs('backup repo add main /mnt/main');
+    return cluster;
+  }
+
+  static startWithoutRepository(): Promise<BackupPlugins> {
+    const cluster = new BackupPlugins();
+    const { restic } = cluster;
+    const backup = restic.backup.bind(restic);
+    restic.backup = (ctx, repository, request) => backup(ctx, repository, cluster.#mount(request));
+    vi.spyOn(resticBuild, 'buildRestic').mockReturnValue({
+      restic,
+      setup: {
+        identify: (_ctx, { name }) => Promise.resolve(fakeRepository(name).id),
+        create: () => Promise.resolve(),
+        scanHostKeys: () => Promise.resolve(undefined),
+      },
+    });
+    vi.spyOn(rehearsalNetwork, 'sysctlWriter').mockReturnValue(() => Promise.resolve());
+    return cluster.openPlugins();
+  }
+
+  protected override plugins(): ServicePlugin[] {
+    return [...super.plugins(), backups];
+  }
+
+  /** The job of restic mounts the snapshot of a volume. */
+  #mount(request: BackupRequest): BackupRequest {
+    const file = request.image?.file;
+    if (file === undefined) return request;
+    const copy = Object.values(this.hosts)
+      .map(({ plane }) => plane.world.captures.get(file))
+      .find(Boolean);
+    this.restic.directories.set(file, { '/content': copy?.content ?? '' });
+    return { ...request, dataDirectory: file };
+  }
+}

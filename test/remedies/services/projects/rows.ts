@@ -1,0 +1,188 @@
+import { expect } from 'vitest';
+import { composeUp, createProjectVolume, protectShop } from '../../../fakes/compose-project.js';
+import { PluginCluster } from '../../../fakes/plugin-cluster.js';
+import { ctx } from '../../../fakes/volume-host.js';
+import { eventually } from '../../../support/eventually.js';
+import type { Row } from '../../table.js';
+
+const DOWN = ['docker', 'compose', '-p', 'shop', 'down'];
+
+async function startShop(...options: readonly string[]): Promise<PluginCluster> {
+  const hosts = await PluginCluster.start();
+  await protectShop(hosts, ...options);
+  return hosts;
+}
+
+/** The new container starts when the plugin has the snapshot, as if a freeze had held its writes. */
+async function update(hosts: PluginCluster): Promise<void> {
+  const beforeStart = () => eventually(async () => {
+    expect(await hosts.snapshotsOf('db')).toHaveLength(1);
+  });
+  await composeUp(hosts, { image: 'app:2', mounts: ['db:/data'], beforeStart });
+}
+
+/** The user has started the project on host two, and has left its stopped container on host one. */
+async function startOnOtherHost(): Promise<PluginCluster> {
+  const hosts = await startShop();
+  await hosts.follow(['docker', 'stop', 'shop-app']);
+  await composeUp(hosts, { node: 'two', mounts: ['db:/data'] });
+  return hosts;
+}
+
+/** `project protect` has converted the local volume `shop_cache`, and the directory /srv/shop/data. */
+async function startConverted(): Promise<PluginCluster> {
+  const hosts = await PluginCluster.start();
+  await createLocalVolume(hosts);
+  await composeUp(hosts, { mounts: CONVERTED });
+  await hosts.openebs('project protect shop --convert /srv/shop/data');
+  return hosts;
+}
+
+const CONVERTED = ['shop_cache:/cache', '/srv/shop/data:/data'];
+
+function createLocalVolume({ dockers }: PluginCluster): Promise<void> {
+  const Labels = { 'com.docker.compose.project': 'shop', 'com.docker.compose.volume': 'cache' };
+  return dockers.one.create(ctx, 'volumes', 'shop_cache', { Driver: 'local', Labels });
+}
+
+export const rows: Row[] = [
+  {
+    code: 'project-down',
+    when: 'after a crash',
+    remedies: ['start shop-app', 'rm shop-app'],
+    async make() {
+      const hosts = await startShop();
+      await hosts.dockers.one.crash('shop-app');
+      return { hosts };
+    },
+  },
+  {
+    code: 'project-down',
+    when: 'on another host',
+    remedies: ['start shop-app', 'rm shop-app'],
+    async make() {
+      const hosts = await PluginCluster.start();
+      await createProjectVolume(hosts, 'db', { node: 'two' });
+      await composeUp(hosts, { node: 'two', mounts: ['db:/data'] });
+      await hosts.openebs('project protect shop', 'two');
+      await hosts.dockers.two.crash('shop-app');
+      return { hosts };
+    },
+  },
+  {
+    code: 'project-down',
+    when: 'after an update',
+    remedies: ['snapshot rollback -p shop --at', 'stop shop-app'],
+    async make() {
+      const hosts = await startShop();
+      await update(hosts);
+      await eventually(async () => {
+        expect(await hosts.openebs('snapshot ls -p shop')).toContain('update');
+      });
+      hosts.dockers.one.fallIll('shop-app');
+      return { hosts };
+    },
+  },
+  {
+    code: 'update-without-snapshot',
+    when: 'in a full pool',
+    remedies: ['snapshot create -p shop'],
+    async make() {
+      const hosts = await startShop();
+      hosts.world.fullPool = true;
+      await composeUp(hosts, { image: 'app:2', mounts: ['db:/data'] });
+      return { hosts, first: () => (hosts.world.fullPool = false) };
+    },
+  },
+  {
+    code: 'snapshot-unusable',
+    when: 'after the snapshot of its volume was lost',
+    remedies: ['snapshot rm -p shop before'],
+    async make() {
+      const hosts = await startShop();
+      await hosts.openebs('snapshot create -p shop before');
+      hosts.world.snapshots.clear();
+      return { hosts };
+    },
+  },
+  {
+    code: 'snapshot-skipped',
+    when: 'of a project whose pool copies',
+    remedies: ['project protect shop -o snapshots=none'],
+    async make() {
+      const hosts = await startShop('snapshots=hourly:2');
+      hosts.world.sharesBlocks = false;
+      hosts.passHours(1);
+      await hosts.runSchedules();
+      return { hosts };
+    },
+  },
+  {
+    code: 'project-paths-changed',
+    when: 'after its directory became a link',
+    remedies: ['project accept shop'],
+    async make() {
+      const hosts = await startShop();
+      hosts.disks.one.links.set('/srv/shop', '/mnt/shop');
+      await hosts.openebs('project inspect shop');
+      await hosts.runTask('projects');
+      return { hosts };
+    },
+  },
+  {
+    code: 'project-stray-copy',
+    when: 'after a start on another host',
+    remedies: ['compose -p shop down'],
+    make: async () => ({ hosts: await startOnOtherHost() }),
+  },
+  {
+    code: 'project-protection-lost',
+    when: 'after a start on another host',
+    remedies: ['project protect shop'],
+    make: async () => ({ hosts: await startOnOtherHost() }),
+  },
+  {
+    code: 'gap-replaced-volume',
+    when: 'after "down --volumes" and "up"',
+    remedies: ['project protect shop'],
+    async make() {
+      const hosts = await startConverted();
+      await hosts.follow(DOWN);
+      await hosts.dockers.one.remove(ctx, 'volumes', 'shop_cache');
+      await createLocalVolume(hosts);
+      await composeUp(hosts, { mounts: CONVERTED });
+      return { hosts };
+    },
+  },
+  {
+    code: 'gap-not-backed-up',
+    when: 'without its env file',
+    remedies: ['project protect shop --exclude /srv/shop/app.env'],
+    async make() {
+      const hosts = await startShop('updates=none');
+      await composeUp(hosts, { mounts: ['db:/data'], service: { env_file: 'app.env' } });
+      return { hosts };
+    },
+  },
+  {
+    code: 'gap-untrusted-path',
+    when: 'in a Compose file that a container can write',
+    remedies: ['project protect shop --keep /home/ann/reports', 'project protect shop --exclude /home/ann/reports'],
+    async make() {
+      const hosts = await startShop('updates=none');
+      hosts.disks.one.writable.push('/srv/shop');
+      const otherServices = { job: { image: 'app:1', profiles: ['job'], volumes: ['/home/ann/reports:/out'] } };
+      await composeUp(hosts, { mounts: ['db:/data'], otherServices });
+      return { hosts };
+    },
+  },
+  {
+    code: 'path-not-mounted',
+    when: 'after its volume was deleted and restored',
+    remedies: ['project protect shop'],
+    async make() {
+      const hosts = await startConverted();
+      return { hosts };
+    },
+  },
+];
