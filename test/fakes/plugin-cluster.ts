@@ -86,7 +86,7 @@ export class PluginCluster extends UndoCluster implements Hosts {
       Object.assign(this.hosts[node].plane.world, { bound, directories: paths, guards });
     }
     await this.openWith(changed);
-    for (const node of NODES) await this.#announce(node);
+    for (const node of NODES) await this.announce(node);
     return this;
   }
 
@@ -149,6 +149,14 @@ export class PluginCluster extends UndoCluster implements Hosts {
     await this.memory.transact(ctx, { if: [], then: [{ put: key, value }] });
   }
 
+  /** Writes the record and the heartbeat of a host. */
+  protected async announce(node: string): Promise<void> {
+    const facts = { id: node, hostname: node, address: '127.0.0.1', engineVersion: '', pluginVersion: '' };
+    const pools = { default: { sizeBytes: DISK_BYTES, freeBytes: DISK_BYTES } };
+    await this.put(keys.node(node), records.node.encode({ schema: 1, ...facts, pools, labels: {} }));
+    await this.put(keys.alive(node), records.alive.encode({ schema: 1, node, since: '', boot: '', addresses: [] }));
+  }
+
   /** A subclass adds later services. */
   protected plugins(): ServicePlugin[] {
     return [snapshots, moves, imports, projects];
@@ -173,7 +181,9 @@ export class PluginCluster extends UndoCluster implements Hosts {
     this.#services.set(node, services);
     docker.onEvent = (event) => {
       void this.on(node, () => {
-        for (const service of services) service.onDockerEvent?.({ kind: 'event', event });
+        const item = { kind: 'event', event } as const;
+ parts.pathMounts.onEvent(item);
+ for (const service of services) service.onDockerEvent?.(item);
         return Promise.resolve();
       });
     };
@@ -193,7 +203,8 @@ export class PluginCluster extends UndoCluster implements Hosts {
       // A pin needs a copy of a program that only the plugin's image has.
       paths: { ...paths, view: (file) => (file.endsWith('/openebs-mounter') ? '/bin/true' : paths.view(file)) },
       jobs: stub({ run: () => Promise.resolve({ code: 0, errors: [] }) }),
-      events: new OwnEvents(),
+      disks: stub({ require: () => Promise.resolve(), problem: () => null }),
+ events: new OwnEvents(),
       ownState: this.memory,
       notifications: new Notifications(this.memory),
       volumes: service,
@@ -268,13 +279,6 @@ export class PluginCluster extends UndoCluster implements Hosts {
 
   #socketOf(node: Node): string {
     return join(this.hosts[node].directory, 'admin.sock');
-  }
-
-  async #announce(node: Node): Promise<void> {
-    const { key, value } = (await this.memory.get(ctx, keys.node(node)))!;
-    const pools = { default: { sizeBytes: DISK_BYTES, freeBytes: DISK_BYTES } };
-    await this.put(key, records.node.encode({ ...records.node.decode(key, value), pools }));
-    await this.put(keys.alive(node), records.alive.encode({ schema: 1, node, since: '', boot: '', addresses: [] }));
   }
 
   async #runOk(words: readonly string[], node: Node, input?: string): Promise<string> {

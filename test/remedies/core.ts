@@ -111,4 +111,12 @@ export const rows: Row[] = [
       return { hosts, input: `${server.url}/topic` };
     },
   },
+  { code: 'plugin-misnamed', test: 'hosts/wrong-host.test.ts' },
+  { code: 'plugin-stopped', test: 'cluster/volume-states.test.ts' },
+  { code: 'container-waiting', test: 'waiting/containers.test.ts' },
+  { code: 'container-held-back', test: 'waiting/containers.test.ts' },
+  { code: 'container-io-errors', test: 'waiting/containers.test.ts' },
+  { code: 'ca-expiring', test: 'monitoring/remedies.test.ts' },
+  { code: 'etcd-majority-lost', test: 'monitoring/remedies.test.ts' },
+  { code: 'etcd-data-lost', test: 'members/lost-host.test.ts' },
 ];

@@ -26,42 +26,47 @@ export interface Choices {
   readonly leavesNote?: boolean;
 }
 
-const POLLING = { timeout: 240_000, interval: 100 };
+export interface Polling {
+ readonly timeout: number;
+ readonly interval: number;
+}
 
-export function untilFound(hosts: Hosts, code: Code, polling = POLLING): Promise<Finding> {
+export function untilFound(hosts: Hosts, code: Code, polling: Polling): Promise<Finding> {
   return vi.waitFor(async () => {
     const all = await hosts.findings();
     const identities = all.map((one) => `${one.code} ${one.key}`);
     expect(identities).toEqual([...new Set(identities)]);
-    const finding = all.find((one) => one.code === code);
-    if (finding === undefined) throw new Error(`no ${code} in ${JSON.stringify(all)}`);
+    const finding = all.find((one) => one.code === code && one.remedies.length > 0);
+ if (finding === undefined) throw new Error(`no ${code} with a remedy in ${JSON.stringify(all)}`);
     return finding;
+  }, polling);
+}
+
+export function untilEnded(hosts: Hosts, { code, key }: Finding, leavesNote: boolean, polling: Polling): Promise<void> {
+  return vi.waitFor(async () => {
+    const left = (await hosts.findings()).filter((one) => one.code === code && one.key === key);
+    expect(left.filter(({ level }) => !(leavesNote && level === 'note'))).toEqual([]);
   }, polling);
 }
 
 /** @param index of the remedy in the finding */
 export async function follow(
   hosts: Hosts,
-  { code, key, remedies, todo }: Finding,
+  finding: Finding,
   index: number,
-  { blanks = {}, first, input, leavesNote = false }: Choices = {},
-  polling = POLLING,
+  { blanks = {}, first, input, leavesNote = false }: Choices,
+  polling: Polling,
 ): Promise<void> {
+  const { code, key, remedies, todo } = finding;
   const remedy = remedies[index];
   if (remedy === undefined) throw new Error(`${code} has no such remedy: ${todo}`);
   expect(todo).toContain(commandLineOf(remedy));
-  const left = async () =>
-    (await hosts.findings()).filter(
-      (one) => one.code === code && one.key === key && !(leavesNote && one.level === 'note'),
-    );
   if (first) {
     await first();
     // Otherwise the row would pass with any command.
-    expect(await left()).not.toEqual([]);
+    expect(await hosts.findings()).toContainEqual(expect.objectContaining({ code, key }));
   }
   const words = remedy.command.map((word) => (remedy.blanks?.includes(word) ? blanks[word]! : word));
   await hosts.follow(words, remedy.host, input);
-  await vi.waitFor(async () => {
-    expect(await left()).toEqual([]);
-  }, polling);
+  await untilEnded(hosts, finding, leavesNote, polling);
 }

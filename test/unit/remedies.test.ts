@@ -32,7 +32,7 @@ describe('the list of codes', () => {
 
   it.for(rows.filter((row) => 'test' in row))('has $code followed in $test', ({ code, test }) => {
     const source = readFileSync(`test/campaign/${test}`, 'utf8');
-    expect(source).toMatch(new RegExp(String.raw`followRemedy\([^;]*'${code}'`));
+    expect(source.match(/followRemedy\([^;]*/g)).toContainEqual(expect.stringContaining(`'${code}'`));
   });
 });
 

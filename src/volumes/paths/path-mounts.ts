@@ -111,7 +111,8 @@ export class PathMounts {
     // The remedy for most problems of a volume begins with a stop of its containers.
     if (action === 'die') for (const volume of this.#deps.work.problems.keys()) this.check(volume);
     const hasPath = this.all().some(({ project }) => project === attributes[PROJECT_LABEL]);
-    if (action === 'create' && hasPath) this.#queue.add(ALL_CONTAINERS);
+    const wasStale = this.#stale.some(({ name }) => name === attributes['name']);
+ if (action === 'create' ? hasPath : wasStale && ['start', 'die'].includes(action)) this.#queue.add(ALL_CONTAINERS);
   }
 
   /** Answers from memory. */

@@ -7,6 +7,7 @@ import { openebs, untilStatus, withCli } from '../../support/cli.js';
 import { closeAll, initCluster, joinCluster } from '../../support/forming.js';
 import type { LabHost } from '../../support/lab.js';
 import { createVolume, disablePlugin, NO_TRASH, startProductHost, statusOf } from '../../support/product.js';
+import { followRemedy } from '../../support/remedies.js';
 
 const hosts: LabHost[] = [];
 /** Runs etcd. */
@@ -94,12 +95,13 @@ test('a volume is unavailable while the plugin of its host is disabled', async (
   expect((await openebs(first, 'status')).stdout).toMatch(
     /^Waiting for the restart of second[^]*host second: its plugin is stopped/,
   );
-  await second.ok('plugin', 'enable', 'openebs');
-  await untilShown(hosts, 'used', 'ready');
+  // For five minutes it counts as a restart, which has no remedy.
+ await followRemedy([first, second], 'plugin-stopped');
+ await untilShown(hosts, 'used', 'ready');
   await untilWell(first);
   await second.ok('rm', '-f', 'user');
   await second.ok('volume', 'rm', 'used');
-}, 400_000);
+}, 900_000);
 
 test('the etcd member notes the image and the settings with which it works', async () => {
   expect(await first.shellOk('cat /var/lib/openebs/etcd-incarnation.json')).toContain('workedWith');

@@ -16,6 +16,7 @@ import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import { closeAll, endOfLog, initCluster, joinCluster, waitForVoters } from '../../support/forming.js';
 import type { LabHost } from '../../support/lab.js';
 import { askAdmin, createVolume, inside, recordsOf, untilUsable } from '../../support/product.js';
+import { followRemedy } from '../../support/remedies.js';
 
 /** Each lab host has its own /var/lib. */
 const DIRECTORY = '/var/lib/sites/site';
@@ -440,9 +441,8 @@ END
     await one.powerOff();
     disarm(one);
     await untilReported(/is down: host one was lost during its update/);
-    const { code, stderr } = await openebs(three, 'project failover site --yes');
-    expect(stderr).toMatch(/has a former version of site, which it has received .* ago/);
-    expect(code).toBe(0);
+    const printed = await followRemedy([three], 'failover-not-automatic');
+ expect(printed).toMatch(/has a former version of site, which it has received .* ago/);
     await untilView('site', { host: 'two', standby: 'three', failovers: 3 });
     expect(await inside(two, 'site-db-1', 'cat /data/orders; echo $MORE')).toBe('order\nmore');
   });

@@ -6,6 +6,7 @@ import { registryName, repository } from '../../support/lab-seed.js';
 import { INSTALL, startHostWithRegistry, type, typeOk } from '../../support/new-user.js';
 import { blockOf } from '../../support/pages.js';
 import { createVolume, inside, runOn, startIdle } from '../../support/product.js';
+import { followRemedy } from '../../support/remedies.js';
 
 const INSTALL_SH = `${repository}/build/release/*/install.sh`;
 /** The host shares the home directory of this machine. */
@@ -87,7 +88,7 @@ test('a second installation, without the alias, waits and is reported until it i
   const created = await host.docker('volume', 'create', '-d', registryName, 'twice');
   expect(created.code).toBe(1);
   expect(created.stderr).toEqual(expect.stringContaining('is installed twice'));
-  await typeOk(host, /docker plugin rm .*/.exec(stdout)?.[0] ?? 'false');
+  await followRemedy([host], 'plugin-misnamed');
   expect(await runOn(host, 'db', 'cat /data/note')).toBe('kept');
 });
 

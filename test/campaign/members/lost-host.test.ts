@@ -14,6 +14,7 @@ import {
 import type { LabHost } from '../../support/lab.js';
 import { leaderAmong, runsOneOf } from '../../support/member-faults.js';
 import { createVolume, startProductHost } from '../../support/product.js';
+import { followRemedy } from '../../support/remedies.js';
 
 const hosts: LabHost[] = [];
 /** The host that the first test restores. It stores a volume, so it stays until the end. */
@@ -103,7 +104,6 @@ test('the only member is not replaced: status and doctor name the cause, and the
   const host = restored;
   await waitForVoters(host, 1);
   const backup = (await openebs(host, 'cluster state-backup')).stdout.trim();
-  const { id } = await clusterOf(host);
   await damage(host, overwriteDatabase);
   await untilStatus(host, 'the status names the cause', ({ findings }) =>
     findings.some(({ what }) => what.includes('its data is damaged')),
@@ -113,8 +113,6 @@ test('the only member is not replaced: status and doctor name the cause, and the
   expect(stdout).not.toMatch(/start the host/);
   expect((await checksOf(host)).get('etcd member')).toMatch(/^fail .*its data is damaged/);
   await host.shellOk('test -s /var/lib/openebs/etcd/member/snap/db');
-  expect(await openebs(host, `cluster state-backup restore ${backup} --confirm ${id ?? ''}`)).toMatchObject({
-    code: 0,
-  });
+  await followRemedy([host], 'etcd-data-lost', { blanks: { FILE: backup } });
   await host.ok('run', '--rm', '--network', 'none', '-v', 'older:/data', 'lab', 'true');
 }, 400_000);

@@ -6,6 +6,7 @@ import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import { closeAll, initCluster, joinCluster } from '../../support/forming.js';
 import type { LabHost } from '../../support/lab.js';
 import { createVolume, inside, runOn, startIdle, startProductHost, statusOf } from '../../support/product.js';
+import { followRemedy } from '../../support/remedies.js';
 
 const SETTINGS = { CLUSTER_API: 'on' };
 const PROJECTS = ['blog', 'shop'];
@@ -67,8 +68,7 @@ test('it checks all projects first, and empties the host without its command', a
   expect(await statusOf(stays, 'spare')).toMatchObject({ host: 'stays' });
   expect((await openebs(stays, 'status')).stdout).toMatch(/host old: was emptied .* still in the cluster/);
 
-  expect(await openebsOk(old, LEAVE)).toContain('has left');
-  expect((await openebs(stays, 'status')).stdout).not.toContain('was emptied');
+  expect(await followRemedy([stays, old], 'retirement-unfinished')).toContain('has left');
   await old.powerOff();
   for (const name of PROJECTS) expect(await inside(stays, name, 'cat /data/note')).toBe(name);
   expect(await inside(stays, 'blog', 'cat /conf')).toBe('setting');

@@ -1,11 +1,12 @@
 /** In a pool that copies, `status` reports a schedule that the data has outgrown before its next run. */
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { type ClusterStatus, openebsOk, untilStatus, withCli } from '../../support/cli.js';
+import { type ClusterStatus, untilStatus, withCli } from '../../support/cli.js';
 import { killAndWait } from '../../support/crash.js';
 import { waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
 import { createVolume, inside, startIdle, startProductHost, statusOf } from '../../support/product.js';
 import { makeSharingPool } from '../../support/snapshots.js';
+import { followRemedy } from '../../support/remedies.js';
 
 let host: LabHost;
 
@@ -39,7 +40,6 @@ test('the warnings come before a run fails, and their remedy ends them', { timeo
     expect.stringMatching(/^wrong: each scheduled backup .* will fail beyond/),
     expect.stringMatching(/^wrong: each scheduled snapshot .* will fail beyond/),
   ]);
-  const [, remedy = ''] = /docker openebs (.*--restart)/.exec(warnings[0]?.todo ?? '') ?? [];
-  await openebsOk(host, remedy);
+  await followRemedy([host], 'snapshot-slow', { alsoEnds: 'backup-slow' });
   await untilStatus(host, 'the warnings are gone', (status) => warningsIn(status).length === 0);
 });

@@ -16,6 +16,7 @@ import {
   startIdle,
   statusOf,
 } from '../../support/product.js';
+import { followRemedy } from '../../support/remedies.js';
 
 let cluster: Cluster;
 let stores: LabHost;
@@ -103,9 +104,7 @@ test('containers that crash during an outage start again with those that need th
     link: /waits for container job/,
   };
   await untilNamed(uses, { ...waiting, canceled: /waits for volume db/ });
-  const { stdout } = await openebs(uses, 'status --verbose');
-  const advice = /docker update --restart no canceled/.exec(stdout)?.[0];
-  await uses.shellOk(advice ?? 'false');
+  await followRemedy([uses], 'container-waiting', { object: 'container canceled' });
   await untilNamed(uses, waiting);
   await stores.ok('plugin', 'enable', 'openebs');
   await untilState('running', Object.keys(waiting));
@@ -135,7 +134,8 @@ test('a container is not started after a refusal, or after another host has used
   for (const name of ['refused', 'taken']) await runOn(uses, name, 'true');
   await restartPlugin(uses);
   await untilNamed(stores, { refused: /another host has used/, taken: /another host has used/ });
-  expect(await namesOf(uses, 'running')).toEqual(['free']);
+ await followRemedy([stores, uses], 'container-held-back', { object: 'container taken' });
+ expect(await namesOf(uses, 'running')).toEqual(['free']);
 });
 
 test('a new container waits for a host that is off, and starts although that host was the last user', async () => {
@@ -231,7 +231,8 @@ test('status on each host names a container with a dead device, also after a res
   await expect
     .poll(async () => (await statusOf(uses, 'seen')).error, { timeout: 60_000 })
     .toMatch(/I\/O errors/);
-  await uses.ok('restart', '-t', '0', 'seen', 'unseen');
+  for (const name of ['seen', 'unseen'])
+ await followRemedy([stores, uses], 'container-io-errors', { object: `container ${name}` });
   await untilNamed(stores, {});
   for (const name of ['seen', 'unseen', 'later']) await inside(uses, name, 'echo x >/data/x; sync /data/x');
 });

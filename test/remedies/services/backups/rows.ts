@@ -193,12 +193,13 @@ export const rows: Row[] = [
   },
   {
     code: 'repository-damaged',
-    when: 'after a verification has found it',
+    when: 'after a scheduled backup has found it',
     remedies: ['backup repo repair main'],
     async make() {
       const hosts = await startWithVolume();
       hosts.restic.damaged.add(hosts.restic.stored[0]!.backup.id);
-      await expect(hosts.openebs('backup verify db')).rejects.toThrow('damaged');
+      hosts.passHours(24);
+ await hosts.runSchedules();
       // The repair finds all data again, as after a damaged index.
       hosts.restic.before = (method) => {
         if (method === 'repair') hosts.restic.damaged.clear();

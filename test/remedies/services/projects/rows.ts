@@ -4,6 +4,7 @@ import { PluginCluster } from '../../../fakes/plugin-cluster.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { eventually } from '../../../support/eventually.js';
 import type { Row } from '../../table.js';
+import { keys } from '../../../../src/cluster/state/keys.js';
 
 const DOWN = ['docker', 'compose', '-p', 'shop', 'down'];
 
@@ -111,8 +112,9 @@ export const rows: Row[] = [
     remedies: ['project protect shop -o snapshots=none'],
     async make() {
       const hosts = await startShop('snapshots=hourly:2');
-      hosts.world.sharesBlocks = false;
-      hosts.passHours(1);
+      await hosts.openebs('volume resize db 100G');
+ hosts.world.sharesBlocks = false;
+ hosts.passHours(1);
       await hosts.runSchedules();
       return { hosts };
     },
@@ -178,11 +180,33 @@ export const rows: Row[] = [
   },
   {
     code: 'path-not-mounted',
-    when: 'after its volume was deleted and restored',
+    when: 'after its volume was lost, and made again as a restore does',
     remedies: ['project protect shop'],
     async make() {
       const hosts = await startConverted();
+      await hosts.follow(['docker', 'stop', 'shop-app']);
+      const { id, volume } = hosts.plugin('one').pathMounts.all()[0]!;
+      const lost = (await hosts.hosts.one.storedKeys()).filter((key) => key.endsWith(id) || key === keys.volume(volume));
+      await hosts.memory.transact(ctx, { if: [], then: lost.map((key) => ({ delete: key })) });
+      await eventually(() => hosts.create('one', volume, 'restored'));
+      hosts.plugin('one').pathMounts.check(volume);
       return { hosts };
     },
   },
+  {
+    code: 'path-not-seen',
+    when: 'by a container that the plugin does not restart',
+    remedies: ['restart reader'],
+    async make() {
+      const hosts = await PluginCluster.start();
+      await createLocalVolume(hosts);
+      await composeUp(hosts, { mounts: CONVERTED });
+      const HostConfig = { Binds: ['/srv:/srv:ro'], AutoRemove: true };
+      await hosts.dockers.one.createAsUser(ctx, 'containers', 'reader', { Image: 'app:1', HostConfig });
+      await hosts.follow(['docker', 'start', 'reader']);
+      await hosts.openebs('project protect shop --convert /srv/shop/data');
+      return { hosts };
+    },
+  },
+  { code: 'retirement-unfinished', test: 'moves/retirement.test.ts' },
 ];
