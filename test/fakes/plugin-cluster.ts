@@ -57,6 +57,8 @@ import { type Node, NODES, type PluginParts } from './services/snapshots/snapsho
 import { UndoCluster } from './services/snapshots/undo-cluster.js';
 import { FakeDisk } from './user-disk.js';
 import { ctx, type Extensions } from './volume-host.js';
+import { findOrphanedItems, type OrphanedItem } from '../../src/volumes/upkeep/orphaned-items.js';
+import { trashRoutes } from '../../src/admin/routes/trash.js';
 
 const settings = await loadSettings();
 const SMALL: scanning.Scan = { type: 'directory', bytes: 4096, files: 1, isMounted: false, database: undefined };
@@ -238,17 +240,22 @@ export class PluginCluster extends UndoCluster implements Hosts {
   }
 
   #coreRoutes(life: Ctx, parts: PluginParts, core: Core): AdminRoute[] {
-    const { cache, liveness, node, operations, pathMounts, service, waiting } = parts;
+    const { cache, liveness, node, operations, pathMounts, service, trashService, waiting } = parts;
     const state = this.memory;
     const ofCluster = this.plugins().flatMap(({ cluster }) => cluster ?? []);
     const etcd = { own: false, endpoints: [] };
     const view = createClusterView({ node, state, cache, liveness, etcd, formation: null });
-    const facts = { version: '0.1.0', node, cluster: 'test', healthy: true, problems: {} };
+    let orphanedItems: OrphanedItem[] = [];
+ const facts = { version: '0.1.0', node, cluster: 'test', healthy: true, problems: {} };
     return [
       ...reportRoutes(
         stub({
-          health: () => ({ ...facts, containers: waiting.problems(), paths: pathMounts.problems() }),
-          cluster: () => view.cluster(life),
+          health: () => ({ ...facts, containers: waiting.problems(), paths: pathMounts.problems(), orphanedItems }),
+          cluster: async () => {
+  // The plugin searches regularly, and answers from memory.
+  orphanedItems = await findOrphanedItems(life, { ...core, roles: stub({ list: () => Promise.resolve([]) }) });
+  return view.cluster(life);
+},
           nodes: () => view.nodes(life),
           volumes: () => Promise.resolve({ volumes: service.inspectAll().map((one) => ({ ...one, allocatedBytes: null })) }),
         }),
@@ -259,7 +266,8 @@ export class PluginCluster extends UndoCluster implements Hosts {
           resize: (volume, size) => beginResize(life, parts, volume, size),
         }),
       ),
-      ...operationRoutes(life, operations, core.records),
+      ...trashRoutes(stub({ list: () => trashService.list(), restore: (name, newName) => trashService.restore(life, name, newName) })),
+ ...operationRoutes(life, operations, core.records),
       ...recordRoutes(life, { state, cache, extensions: ofCluster }, core.records),
       ...workloadRoutes(life, state, core),
       ...notificationRoutes(life, core.notifications),

@@ -10,6 +10,7 @@ import {
   type OptionTable,
 } from '../../src/cli/command-line/declaration.js';
 import { commands } from '../support/commands.js';
+import { findingCodes } from './codes.js';
 import { formsOf, kindOf, pathsOf } from './json.js';
 import { eventActions, tables } from './tables.js';
 
@@ -35,6 +36,7 @@ export async function presentNames(): Promise<string[]> {
   const rules = readFileSync('docs/examples/prometheus-alerts.yml', 'utf8');
   return [
     ...ofTables,
+ ...findingCodes.map(([code]) => `code ${code}`),
     ...Array.from(rules.matchAll(/- alert: (\w+)/g), ([, name]) => `alert ${name!}`),
     ...Array.from(eventActions(), ([type, actions]) => actions.map((one) => `event ${type}: ${one}`)).flat(),
     ...flagsOf(commonOptions).map((flag) => `flag ${flag}`),

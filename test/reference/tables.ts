@@ -16,6 +16,7 @@ import { VolumeExtensions } from '../../src/volumes/extensions.js';
 import { loadPlugins, loadSettings } from '../../src/services/list.js';
 import { coreEvents, type EventNames } from '../../src/docker/event-names.js';
 import { type Command, longFormOf } from '../../src/cli/command-line/declaration.js';
+import { findingCodes } from './codes.js';
 import { describeJson } from './json.js';
 import { LABELS } from './labels.js';
 
@@ -89,6 +90,17 @@ function flagsOf({ options = {} }: Command): string {
     .join(' ');
 }
 
+/** A list, because one longer code would change each line of a table. */
+function codeList(): string {
+  const problems = findingCodes.flatMap(([name, entry]) => {
+    if ('informs' in entry) return [];
+    const remedy = 'command' in entry ? code(entry.command) : entry.noCommand;
+    return `- ${code(name)}: ${entry.means} → ${remedy}`;
+  });
+  const notes = findingCodes.flatMap(([name, entry]) => ('informs' in entry ? `${code(name)} (${entry.informs})` : []));
+  return `${problems.join('\n')}\n\nThese only inform: ${notes.join(', ')}.`;
+}
+
 export async function tables(): Promise<Readonly<Record<string, string>>> {
   const { env } = pluginConfigWith(await loadSettings());
   const settingsOf = (isTuning: boolean) =>
@@ -137,7 +149,8 @@ export async function tables(): Promise<Readonly<Record<string, string>>> {
       ['Label', 'Meaning'],
       Object.entries(LABELS).map(([name, meaning]) => [code(name), meaning]),
     ),
-    'json-commands': json.commands,
+    codes: codeList(),
+ 'json-commands': json.commands,
     'json-objects': json.objects,
   };
 }

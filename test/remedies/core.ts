@@ -47,7 +47,23 @@ export const rows: Row[] = [
     make: async () => ({ hosts: await startWithData(MIB, 62_000), blanks: { SIZE: '2G' } }),
   },
   {
-    code: 'host-drained',
+    code: 'orphaned-item',
+    when: 'after older records have undone the restore of a volume',
+    remedies: ['volume restore'],
+    async make() {
+      const hosts = await PluginCluster.start({ trashKeepMs: 3_600_000 });
+      const read = async () => (await hosts.memory.range(ctx, keys.root)).entries;
+      await hosts.create('one', 'db', 'data');
+      await hosts.on('one', ({ service }) => service.remove(ctx, 'db'));
+      const older = await read();
+      await hosts.openebs('volume restore db');
+      const newer = (await read()).filter(({ key }) => older.every((one) => one.key !== key));
+      const then = [...newer.map(({ key }) => ({ delete: key })), ...older.map(({ key, value }) => ({ put: key, value }))];
+      await hosts.memory.transact(ctx, { if: [], then });
+      return { hosts };
+    },
+  },
+  { code: 'host-drained',
     when: 'after a drain',
     remedies: ['host drain --undo two'],
     async make() {

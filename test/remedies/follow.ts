@@ -42,9 +42,10 @@ export function untilFound(hosts: Hosts, code: Code, polling: Polling): Promise<
   }, polling);
 }
 
-export function untilEnded(hosts: Hosts, { code, key }: Finding, leavesNote: boolean, polling: Polling): Promise<void> {
+/** The same problem with another key, such as that of a further volume, is no end. */
+export function untilEnded(hosts: Hosts, { code }: Finding, leavesNote: boolean, polling: Polling): Promise<void> {
   return vi.waitFor(async () => {
-    const left = (await hosts.findings()).filter((one) => one.code === code && one.key === key);
+    const left = (await hosts.findings()).filter((one) => one.code === code);
     expect(left.filter(({ level }) => !(leavesNote && level === 'note'))).toEqual([]);
   }, polling);
 }
@@ -67,6 +68,6 @@ export async function follow(
     expect(await hosts.findings()).toContainEqual(expect.objectContaining({ code, key }));
   }
   const words = remedy.command.map((word) => (remedy.blanks?.includes(word) ? blanks[word]! : word));
-  await hosts.follow(words, remedy.host, input);
+   await hosts.follow(words, remedy.host, input);
   await untilEnded(hosts, finding, leavesNote, polling);
 }

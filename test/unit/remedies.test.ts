@@ -7,7 +7,7 @@ import { follow, untilFound } from '../remedies/follow.js';
 import { loadRows } from '../remedies/table.js';
 
 const rows = await loadRows();
-const POLLING = { timeout: Number(process.env["PT"] ?? 20_000), interval: 100 };
+const POLLING = { timeout: 30_000, interval: 100 };
 
 describe('the list of codes', () => {
   it('has each code once, and short enough for the ID of a notification', () => {

@@ -169,10 +169,10 @@ function* recordFindings({ recordsComplete, cache, orphanedItems = [] }: HealthM
       'cache',
       `${cache.reason}. The plugin has read all records from etcd again`,
     );
-  for (const { what, why = 'belongs to no volume', hint } of orphanedItems)
+  for (const { what, why = 'belongs to no volume', hint, remedies = [] } of orphanedItems)
     yield about(
       { key: what },
-      wrong('orphaned-item', 'orphaned item', `${what} ${why}`, hint, 'the plugin does not remove it'),
+      wrong('orphaned-item', 'orphaned item', `${what} ${why}`, { todo: hint, remedies }, 'the plugin does not remove it'),
     );
 }
 

@@ -21,6 +21,7 @@ import type { TargetRecord, VolumeRecord } from '../../cluster/state/records.js'
 import { isUnavailable, type Liveness } from '../records/liveness.js';
 import type { VolumeRecords } from '../records/volume-records.js';
 import { storingNode } from '../records/volume.js';
+import { advice, adviceOf, type AdvicePart, command, type Remedy } from '../../lib/remedy.js';
 
 /** Something that users have to inspect and remove themselves. */
 export interface OrphanedItem {
@@ -28,6 +29,8 @@ export interface OrphanedItem {
   readonly what: string;
   /** What users can do about it. */
   readonly hint: string;
+ /** The commands in `hint` that end the problem. */
+ readonly remedies?: readonly Remedy[];
   /** Why it is reported. Without this field, the reason is that it belongs to no volume. */
   readonly why?: string;
 }
@@ -43,6 +46,11 @@ export interface OrphanedItemDeps {
   readonly pools: Pools;
   readonly targets: Targets;
   readonly engine: Engine;
+}
+
+function hintOf(part: AdvicePart): Pick<OrphanedItem, 'hint' | 'remedies'> {
+  const { remedies, todo } = adviceOf(part);
+  return { hint: todo, ...(remedies.length > 0 && { remedies }) };
 }
 
 /** Searches the pools, the role containers and the mountpoints of this host. */
@@ -93,7 +101,7 @@ async function orphanedData(ctx: Ctx, deps: OrphanedItemDeps): Promise<OrphanedI
     if (!records.hasRecordOf(id))
       orphanedItems.push({
         what,
-        hint: await hintFor(ctx, deps, { pool, id, what, isUsedHere: used.has(id) }),
+        ...hintOf(await hintFor(ctx, deps, { pool, id, what, isUsedHere: used.has(id) })),
       });
   }
   return orphanedItems;
@@ -144,19 +152,17 @@ async function hintFor(
   ctx: Ctx,
   deps: OrphanedItemDeps,
   { pool, id, what, isUsedHere }: OrphanedData,
-): Promise<string> {
+): Promise<AdvicePart> {
   const target = targetName(id);
   const deleted = deps.records.trash.get(id)?.volume;
   if (deleted && isOtherReplica(deleted, { node: deps.node, pool, id }))
     return `second copy of the deleted volume ${deleted.name}, which an operation has left. If you no longer need that volume, delete the directory`;
-  if (deleted)
-    return `data of volume ${deleted.name}, which the records call deleted, because they are older than its restore. Restore it again: docker openebs volume restore ${id}`;
+  const restore = command`docker openebs volume restore ${id}`;
+ if (deleted) return advice`data of volume ${deleted.name}, which the records call deleted, because they are older than its restore. Restore it again: ${restore}`;
   if (isUsedHere) return hintForUsed(ctx, deps, target, 'on this host');
+  const adopt = command`docker openebs volume import NAME --rbd-image ${path.basename(what)} -o pool=${pool}`;
   if (!deps.pools.of(pool).hasHost)
-    return (
-      `RBD image of a volume without a record. To use it again: docker openebs volume import NAME --rbd-image ${path.basename(what)} ` +
-      `-o pool=${pool}. To delete it, import it, and remove that volume`
-    );
+    return advice`RBD image of a volume without a record. To use it again: ${adopt}. To delete it, import it, and remove that volume`;
   const initiators = await deps.targets.observe(ctx, { pool, volumeId: id }).then(
     ({ status }) => status?.initiators ?? [],
     // A target that does not answer, for example because it is paused, tells nothing about its users.
@@ -196,10 +202,10 @@ function ofFormerNode(
   // The former heartbeat of a reinstalled host lasts for up to 5 minutes.
   const remedy = isAlive
     ? 'look again in 5 minutes'
-    : `give it the former ID again: sudo docker openebs set NODE_ID=${node}`;
+    : advice`give it the former ID again: sudo ${command`docker openebs set NODE_ID=${node}`}`;
   return {
     why: `is the data of volume ${volume}, which host ${host} stores according to the records`,
-    hint: `if this host is a copy of the other one, delete the directory. If it was the other one before it was reinstalled, ${remedy}`,
+    ...hintOf(advice`if this host is a copy of the other one, delete the directory. If it was the other one before it was reinstalled, ${remedy}`),
   };
 }
 
@@ -220,7 +226,7 @@ async function orphanedContainers(
       parsed.role === 'initiator'
         ? 'containers on this host still use a volume that has no record any more: copy its files out of them, then remove them. ' +
           `After that, the plugin removes the device. To copy: ${COPY_OUT}`
-        : `container of a volume without a record and data: run "docker rm -f ${name}", then delete ${path.join(paths.containers, name)}`;
-    return [{ what: name, hint }];
+        : advice`container of a volume without a record and data: run "${command`docker rm -f ${name}`}", then delete ${path.join(paths.containers, name)}`;
+    return [{ what: name, ...hintOf(hint) }];
   });
 }

@@ -207,7 +207,7 @@ describe('with the etcd of the plugin', () => {
         .filter((id) => id !== '');
       if (down.length === 0 || down.some((id) => !lost.some((line) => line.includes(id)))) throw reason;
       console.log(
-        'the engine cannot start some containers that containerd still has: rebooting, as docs/troubleshooting.md says',
+        'the engine cannot start some containers that containerd still has: rebooting, as docs/recovery.md says',
       );
       await host.reboot(() => proxy.listen());
       await waitFor('all services run again after a reboot', allRestarted, {

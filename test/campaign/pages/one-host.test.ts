@@ -109,7 +109,7 @@ describe.skipIf(whyNoConda !== null)('with the plugin,', () => {
     await followToDashboard(host, blockOf('dashboard', 'sudo docker openebs dashboard\n'));
   });
 
-  page('pools.md, and the repair of a pool in troubleshooting.md', async () => {
+  page('pools.md, and the repair of a pool in recovery.md', async () => {
     await type(blockOf('pools', 'pool create'), /^fast .* instant/m);
     const disk = await host.shellOk(
       'cd /var/lib; truncate -s 1G disk; mkfs.ext4 -q disk; losetup --find --show disk',
@@ -119,7 +119,7 @@ describe.skipIf(whyNoConda !== null)('with the plugin,', () => {
     await type(on('large', 'echo kept >/data/note'));
     await type('findmnt -no SOURCE -T /var/lib/openebs/pools/big/*/disk.img', new RegExp(`^${disk}$`, 'm'));
 
-    const repair = blockOf('troubleshooting', 'fsck DEVICE').replace('fsck', 'fsck -p');
+    const repair = blockOf('recovery', 'fsck DEVICE').replace('fsck', 'fsck -p');
     await type(repair.replaceAll('POOL', 'big').replaceAll('DEVICE', disk), /clean/);
     await untilUsable(host);
     await type(read('large'), /^kept$/m);

@@ -93,14 +93,14 @@ describe.skipIf(whyNoConda !== null)('on three hosts,', () => {
     await followToDashboard(web2, blockOf('dashboard', 'ssh -t'));
   });
 
-  page('the move in volumes.md, and the volumes of other hosts in troubleshooting.md', async () => {
+  page('the move in volumes.md, and the volumes of other hosts in recovery.md', async () => {
     await createVolume(web1, 'db', { size: '100M' });
     await startIdle(web1, 'app', 'db');
     await follow(web1, "docker exec app sh -c 'echo moved >/data/note'");
     await follow(web1, blockOf('volumes', 'volume move'));
     await follow(web1, `${WHERE_IS_DB}; docker exec app cat /data/note`, /^web2\nmoved$/m);
     // `grep` fails if no process waits.
-    await follow(web1, `set +e\n${blockOf('troubleshooting', 'ps -eLo')}`, /^openebs-initiator-\S+ db$/m);
+    await follow(web1, `set +e\n${blockOf('recovery', 'ps -eLo')}`, /^openebs-initiator-\S+ db$/m);
     await follow(web1, 'docker rm -f app; docker openebs volume rm --now db');
   });
 

@@ -254,7 +254,7 @@ test('a pool whose image is hidden or moved ends the writes on both hosts, and t
   );
   for (const writer of writers) await untilStopped(writer);
   await expectReported(moved);
-  await followSteps(blockOf('troubleshooting', 'fast-saved.xfs'));
+  await followSteps(blockOf('recovery', 'fast-saved.xfs'));
   await expectAllWrites();
 
   for (const { host, name } of writers) await host.ok('stop', '-t', '0', name);
