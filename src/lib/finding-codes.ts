@@ -54,8 +54,11 @@ export const coreCodes = {
   'volume-full': { means: 'a volume is full', command: 'volume resize NAME SIZE' },
   'volume-nearly-full': { means: 'a volume is nearly full', command: 'volume update NAME -o autogrow=disk' },
   'volume-out-of-files': { means: 'a volume is running out of inodes', command: 'volume resize NAME SIZE' },
-  'volume-password-exposed': { means: 'a removed host may know its password', noCommand: 'choose a time to restart its containers' },
- 'orphaned-item': { means: 'data belongs to no volume', command: 'volume restore ID' },
+  'volume-password-exposed': {
+    means: 'a removed host may know its password',
+    noCommand: 'choose a time to restart its containers',
+  },
+  'orphaned-item': { means: 'data belongs to no volume', command: 'volume restore ID' },
   'pool-unusable': { means: 'a pool is not mounted, or in memory', noCommand: 'connect or mount its disk' },
   'pool-full': {
     means: 'the disk of a pool is full, or nearly',
@@ -83,7 +86,10 @@ export const coreCodes = {
     command: 'cluster state-backup restore FILE',
   },
   'etcd-alarm': { means: 'etcd rejects writes', noCommand: 'wait: the plugin frees space' },
-  'etcd-restart': { means: 'a member waits for its restart, or failed it', noCommand: 'find the cause in its log' },
+  'etcd-restart': {
+    means: 'a member waits for its restart, or failed it',
+    noCommand: 'find the cause in its log',
+  },
   'etcd-voters': { means: 'etcd has too few or too many voters', noCommand: 'let another host join' },
   'ca-expiring': { means: 'the certificate authority expires', command: 'cluster ca --rotate' },
   'record-unreadable': { means: 'a record is damaged, or too new', noCommand: 'repair it, or upgrade' },
@@ -96,7 +102,7 @@ export const coreCodes = {
   'consul-failed': { means: 'Consul cannot be used', noCommand: 'check the agent and `CONSUL_*`' },
 
   'volume-changing': { informs: 'a volume is being created or removed' },
-  
+
   'volumes-remote': { informs: 'volumes are used over the network' },
   'trash-purged-early': { informs: 'removed volumes were purged early' },
   'versions-differ': { informs: 'hosts or containers run different versions' },

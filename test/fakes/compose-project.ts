@@ -29,7 +29,10 @@ export async function composeUp(cluster: PluginCluster, parts: ProjectParts): Pr
   const imageId = `sha256:${hashOf(image)}`;
   docker.images.set(imageId, {});
   docker.tags.set(image, imageId);
-  cluster.disks[node].files.set(`${directory}/compose.yaml`, JSON.stringify({ services: { app, ...otherServices } }));
+  cluster.disks[node].files.set(
+    `${directory}/compose.yaml`,
+    JSON.stringify({ services: { app, ...otherServices } }),
+  );
   for (const [source = ''] of mounts.map((mount) => mount.split(':')))
     if (source.startsWith('/') && !docker.directories.has(source)) docker.directories.set(source, 'files');
   if (docker.containers.has(container)) await cluster.follow(['docker', 'compose', '-p', name, 'down'], node);
@@ -53,10 +56,17 @@ export async function composeUp(cluster: PluginCluster, parts: ProjectParts): Pr
 export async function createProjectVolume(
   cluster: PluginCluster,
   volume: string,
-  { name = 'shop', node = 'one', options = {} }: Pick<ProjectParts, 'name' | 'node'> & { options?: Record<string, string> } = {},
+  {
+    name = 'shop',
+    node = 'one',
+    options = {},
+  }: Pick<ProjectParts, 'name' | 'node'> & { options?: Record<string, string> } = {},
 ): Promise<void> {
   await cluster.create(node, volume, 'data', options);
-  await cluster.dockers[node].registerVolume(ctx, volume, { labels: { [`${COMPOSE}.project`]: name }, options });
+  await cluster.dockers[node].registerVolume(ctx, volume, {
+    labels: { [`${COMPOSE}.project`]: name },
+    options,
+  });
 }
 
 /** Starts the project `shop` with the volume `db`, and protects it. */

@@ -61,7 +61,13 @@ import { findOrphanedItems, type OrphanedItem } from '../../src/volumes/upkeep/o
 import { trashRoutes } from '../../src/admin/routes/trash.js';
 
 const settings = await loadSettings();
-const SMALL: scanning.Scan = { type: 'directory', bytes: 4096, files: 1, isMounted: false, database: undefined };
+const SMALL: scanning.Scan = {
+  type: 'directory',
+  bytes: 4096,
+  files: 1,
+  isMounted: false,
+  database: undefined,
+};
 
 export class PluginCluster extends UndoCluster implements Hosts {
   readonly dockers = { one: this.#createDocker('one'), two: this.#createDocker('two') };
@@ -129,14 +135,17 @@ export class PluginCluster extends UndoCluster implements Hosts {
   }
 
   /** Lets host one check its schedules, or the one with this `what`, as it does each minute. */
- async runSchedules(only?: string): Promise<void> {
+  async runSchedules(only?: string): Promise<void> {
     for (const schedule of this.#services.get('one')!.flatMap(({ schedules = [] }) => schedules))
       if (only === undefined || schedule.what === only) await this.checkSchedule('one', schedule);
   }
 
   /** Lets a host run its regular task with this name. */
   async runTask(name: string, node: Node = 'one'): Promise<void> {
-    const task = this.#services.get(node)!.flatMap(({ tasks = [] }) => tasks).find((one) => one.name === name);
+    const task = this.#services
+      .get(node)!
+      .flatMap(({ tasks = [] }) => tasks)
+      .find((one) => one.name === name);
     await this.on(node, () => task!.run(ctx));
   }
 
@@ -156,7 +165,10 @@ export class PluginCluster extends UndoCluster implements Hosts {
     const facts = { id: node, hostname: node, address: '127.0.0.1', engineVersion: '', pluginVersion: '' };
     const pools = { default: { sizeBytes: DISK_BYTES, freeBytes: DISK_BYTES } };
     await this.put(keys.node(node), records.node.encode({ schema: 1, ...facts, pools, labels: {} }));
-    await this.put(keys.alive(node), records.alive.encode({ schema: 1, node, since: '', boot: '', addresses: [] }));
+    await this.put(
+      keys.alive(node),
+      records.alive.encode({ schema: 1, node, since: '', boot: '', addresses: [] }),
+    );
   }
 
   /** A subclass adds later services. */
@@ -168,11 +180,15 @@ export class PluginCluster extends UndoCluster implements Hosts {
     return this.plugins();
   }
 
-  protected override kindsOf(life: Ctx, parts: PluginParts, built: snapshotBuild.BuiltSnapshots): OperationKind[] {
+  protected override kindsOf(
+    life: Ctx,
+    parts: PluginParts,
+    built: snapshotBuild.BuiltSnapshots,
+  ): OperationKind[] {
     const node = parts.node as Node;
     const docker = this.dockers[node];
     const core = this.coreOf(parts);
- mkdirSync(parts.paths.view(parts.paths.cache), { recursive: true });
+    mkdirSync(parts.paths.view(parts.paths.cache), { recursive: true });
     this.#connectFakes(node, parts, built);
     serveVolumeUsers(life, parts.link, docker);
     serveSuspensions(life, parts.link, parts.suspensions);
@@ -184,12 +200,15 @@ export class PluginCluster extends UndoCluster implements Hosts {
     docker.onEvent = (event) => {
       void this.on(node, () => {
         const item = { kind: 'event', event } as const;
- parts.pathMounts.onEvent(item);
- for (const service of services) service.onDockerEvent?.(item);
+        parts.pathMounts.onEvent(item);
+        for (const service of services) service.onDockerEvent?.(item);
         return Promise.resolve();
       });
     };
-    this.#serve(life, node, [...this.#coreRoutes(life, parts, core), ...services.flatMap(({ routes = [] }) => routes)]);
+    this.#serve(life, node, [
+      ...this.#coreRoutes(life, parts, core),
+      ...services.flatMap(({ routes = [] }) => routes),
+    ]);
     return [resizeKind(parts), ...services.flatMap(({ kinds = [] }) => kinds)];
   }
 
@@ -203,10 +222,13 @@ export class PluginCluster extends UndoCluster implements Hosts {
       engine: asEngine(this.dockers[node]),
       userDisk: stub(Object.assign(this.disks[node], { distrust: () => undefined })),
       // A pin needs a copy of a program that only the plugin's image has.
-      paths: { ...paths, view: (file) => (file.endsWith('/openebs-mounter') ? '/bin/true' : paths.view(file)) },
+      paths: {
+        ...paths,
+        view: (file) => (file.endsWith('/openebs-mounter') ? '/bin/true' : paths.view(file)),
+      },
       jobs: stub({ run: () => Promise.resolve({ code: 0, errors: [] }) }),
       disks: stub({ require: () => Promise.resolve(), problem: () => null }),
- events: new OwnEvents(),
+      events: new OwnEvents(),
       ownState: this.memory,
       notifications: new Notifications(this.memory),
       volumes: service,
@@ -220,7 +242,11 @@ export class PluginCluster extends UndoCluster implements Hosts {
   }
 
   /** The services build these adapters themselves. */
-  #connectFakes(node: Node, { records: known, service }: PluginParts, built: snapshotBuild.BuiltSnapshots): void {
+  #connectFakes(
+    node: Node,
+    { records: known, service }: PluginParts,
+    built: snapshotBuild.BuiltSnapshots,
+  ): void {
     const docker = this.dockers[node];
     const idOf = (name: string) => known.volume(name)?.id ?? '';
     this.hosts[node].users = (volume) => docker.usersOf(volume);
@@ -233,10 +259,15 @@ export class PluginCluster extends UndoCluster implements Hosts {
     );
     // Only host one imports.
     if (node !== 'one') return;
-    const fake = createFakeDirectories(docker, this.world.contents, (_job, _ctx, work) => Promise.resolve().then(work), idOf);
+    const fake = createFakeDirectories(
+      docker,
+      this.world.contents,
+      (_job, _ctx, work) => Promise.resolve().then(work),
+      idOf,
+    );
     vi.spyOn(directories, 'JobDirectories').mockImplementation(function JobDirectories() {
       return fake;
-    } as never);
+    });
   }
 
   #coreRoutes(life: Ctx, parts: PluginParts, core: Core): AdminRoute[] {
@@ -246,18 +277,29 @@ export class PluginCluster extends UndoCluster implements Hosts {
     const etcd = { own: false, endpoints: [] };
     const view = createClusterView({ node, state, cache, liveness, etcd, formation: null });
     let orphanedItems: OrphanedItem[] = [];
- const facts = { version: '0.1.0', node, cluster: 'test', healthy: true, problems: {} };
+    const facts = { version: '0.1.0', node, cluster: 'test', healthy: true, problems: {} };
     return [
       ...reportRoutes(
         stub({
-          health: () => ({ ...facts, containers: waiting.problems(), paths: pathMounts.problems(), orphanedItems }),
+          health: () => ({
+            ...facts,
+            containers: waiting.problems(),
+            paths: pathMounts.problems(),
+            orphanedItems,
+          }),
           cluster: async () => {
-  // The plugin searches regularly, and answers from memory.
-  orphanedItems = await findOrphanedItems(life, { ...core, roles: stub({ list: () => Promise.resolve([]) }) });
-  return view.cluster(life);
-},
+            // The plugin searches regularly, and answers from memory.
+            orphanedItems = await findOrphanedItems(life, {
+              ...core,
+              roles: stub({ list: () => Promise.resolve([]) }),
+            });
+            return view.cluster(life);
+          },
           nodes: () => view.nodes(life),
-          volumes: () => Promise.resolve({ volumes: service.inspectAll().map((one) => ({ ...one, allocatedBytes: null })) }),
+          volumes: () =>
+            Promise.resolve({
+              volumes: service.inspectAll().map((one) => ({ ...one, allocatedBytes: null })),
+            }),
         }),
       ),
       ...volumeRoutes(
@@ -266,8 +308,13 @@ export class PluginCluster extends UndoCluster implements Hosts {
           resize: (volume, size) => beginResize(life, parts, volume, size),
         }),
       ),
-      ...trashRoutes(stub({ list: () => trashService.list(), restore: (name, newName) => trashService.restore(life, name, newName) })),
- ...operationRoutes(life, operations, core.records),
+      ...trashRoutes(
+        stub({
+          list: () => trashService.list(),
+          restore: (name, newName) => trashService.restore(life, name, newName),
+        }),
+      ),
+      ...operationRoutes(life, operations, core.records),
       ...recordRoutes(life, { state, cache, extensions: ofCluster }, core.records),
       ...workloadRoutes(life, state, core),
       ...notificationRoutes(life, core.notifications),

@@ -36,7 +36,7 @@ export async function presentNames(): Promise<string[]> {
   const rules = readFileSync('docs/examples/prometheus-alerts.yml', 'utf8');
   return [
     ...ofTables,
- ...findingCodes.map(([code]) => `code ${code}`),
+    ...findingCodes.map(([code]) => `code ${code}`),
     ...Array.from(rules.matchAll(/- alert: (\w+)/g), ([, name]) => `alert ${name!}`),
     ...Array.from(eventActions(), ([type, actions]) => actions.map((one) => `event ${type}: ${one}`)).flat(),
     ...flagsOf(commonOptions).map((flag) => `flag ${flag}`),

@@ -97,7 +97,9 @@ function codeList(): string {
     const remedy = 'command' in entry ? code(entry.command) : entry.noCommand;
     return `- ${code(name)}: ${entry.means} → ${remedy}`;
   });
-  const notes = findingCodes.flatMap(([name, entry]) => ('informs' in entry ? `${code(name)} (${entry.informs})` : []));
+  const notes = findingCodes.flatMap(([name, entry]) =>
+    'informs' in entry ? `${code(name)} (${entry.informs})` : [],
+  );
   return `${problems.join('\n')}\n\nThese only inform: ${notes.join(', ')}.`;
 }
 
@@ -150,7 +152,7 @@ export async function tables(): Promise<Readonly<Record<string, string>>> {
       Object.entries(LABELS).map(([name, meaning]) => [code(name), meaning]),
     ),
     codes: codeList(),
- 'json-commands': json.commands,
+    'json-commands': json.commands,
     'json-objects': json.objects,
   };
 }

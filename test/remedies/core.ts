@@ -17,7 +17,11 @@ async function startWithData(used: number, files = 1): Promise<PluginCluster> {
   const of = (id: string) => {
     const sizeBytes = hosts.world.backing.get(id) ?? 0;
     const space = { sizeBytes, used, free: sizeBytes - used, balloon: 0, stalledMs: 0, isPoolFull: false };
-    return stub<Use>({ ...space, pool: 'default', files: { used: files, free: sizeBytes / BYTES_PER_FILE - files } });
+    return stub<Use>({
+      ...space,
+      pool: 'default',
+      files: { used: files, free: sizeBytes / BYTES_PER_FILE - files },
+    });
   };
   const hosts: PluginCluster = await PluginCluster.start({
     use: stub({ of, measureOne: () => Promise.resolve(null), howLong: () => Promise.resolve(null) }),
@@ -58,12 +62,16 @@ export const rows: Row[] = [
       const older = await read();
       await hosts.openebs('volume restore db');
       const newer = (await read()).filter(({ key }) => older.every((one) => one.key !== key));
-      const then = [...newer.map(({ key }) => ({ delete: key })), ...older.map(({ key, value }) => ({ put: key, value }))];
+      const then = [
+        ...newer.map(({ key }) => ({ delete: key })),
+        ...older.map(({ key, value }) => ({ put: key, value })),
+      ];
       await hosts.memory.transact(ctx, { if: [], then });
       return { hosts };
     },
   },
-  { code: 'host-drained',
+  {
+    code: 'host-drained',
     when: 'after a drain',
     remedies: ['host drain --undo two'],
     async make() {
@@ -112,7 +120,10 @@ export const rows: Row[] = [
       await hosts.follow(['docker', 'openebs', 'notify', 'add', 'ntfy'], 'one', `${server.url}/first`);
       const { key, value } = (await hosts.memory.get(ctx, keys.notification('ntfy')))!;
       const failure = { at: new Date().toISOString(), reason: 'it has answered with status 503' };
-      await hosts.put(key, records.notification.encode({ ...records.notification.decode(key, value), failure }));
+      await hosts.put(
+        key,
+        records.notification.encode({ ...records.notification.decode(key, value), failure }),
+      );
       return { hosts, input: `${server.url}/second` };
     },
   },

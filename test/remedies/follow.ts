@@ -27,8 +27,8 @@ export interface Choices {
 }
 
 export interface Polling {
- readonly timeout: number;
- readonly interval: number;
+  readonly timeout: number;
+  readonly interval: number;
 }
 
 export function untilFound(hosts: Hosts, code: Code, polling: Polling): Promise<Finding> {
@@ -37,13 +37,18 @@ export function untilFound(hosts: Hosts, code: Code, polling: Polling): Promise<
     const identities = all.map((one) => `${one.code} ${one.key}`);
     expect(identities).toEqual([...new Set(identities)]);
     const finding = all.find((one) => one.code === code && one.remedies.length > 0);
- if (finding === undefined) throw new Error(`no ${code} with a remedy in ${JSON.stringify(all)}`);
+    if (finding === undefined) throw new Error(`no ${code} with a remedy in ${JSON.stringify(all)}`);
     return finding;
   }, polling);
 }
 
 /** The same problem with another key, such as that of a further volume, is no end. */
-export function untilEnded(hosts: Hosts, { code }: Finding, leavesNote: boolean, polling: Polling): Promise<void> {
+export function untilEnded(
+  hosts: Hosts,
+  { code }: Finding,
+  leavesNote: boolean,
+  polling: Polling,
+): Promise<void> {
   return vi.waitFor(async () => {
     const left = (await hosts.findings()).filter((one) => one.code === code);
     expect(left.filter(({ level }) => !(leavesNote && level === 'note'))).toEqual([]);
@@ -68,6 +73,6 @@ export async function follow(
     expect(await hosts.findings()).toContainEqual(expect.objectContaining({ code, key }));
   }
   const words = remedy.command.map((word) => (remedy.blanks?.includes(word) ? blanks[word]! : word));
-   await hosts.follow(words, remedy.host, input);
+  await hosts.follow(words, remedy.host, input);
   await untilEnded(hosts, finding, leavesNote, polling);
 }

@@ -11,8 +11,8 @@ import type { LabHost } from './lab.js';
 export interface LabChoices extends Choices {
   /** Chooses among several findings with the code. */
   readonly object?: string;
- /** A second code that has the same remedies in this state. */
- readonly alsoEnds?: CommandCode;
+  /** A second code that has the same remedies in this state. */
+  readonly alsoEnds?: CommandCode;
 }
 
 const POLLING = { timeout: LONG_WAIT_MS, interval: 1000 };
@@ -41,7 +41,8 @@ export async function followRemedy(
     async follow(command, name = reader.name) {
       const host = hosts.find((one) => one.name === name);
       if (host === undefined) throw new Error(`the remedy must run on host ${name}`);
-      const run = (line: string) => host.shell(`DOCKER_CONFIG=/run/docker-config ${line}`, { timeoutMs: 300_000 });
+      const run = (line: string) =>
+        host.shell(`DOCKER_CONFIG=/run/docker-config ${line}`, { timeoutMs: 300_000 });
       const line = commandLineOf({ command });
       const asked = await run(line);
       const [, consent] = CONSENT.exec(asked.stderr) ?? [];

@@ -172,7 +172,13 @@ function* recordFindings({ recordsComplete, cache, orphanedItems = [] }: HealthM
   for (const { what, why = 'belongs to no volume', hint, remedies = [] } of orphanedItems)
     yield about(
       { key: what },
-      wrong('orphaned-item', 'orphaned item', `${what} ${why}`, { todo: hint, remedies }, 'the plugin does not remove it'),
+      wrong(
+        'orphaned-item',
+        'orphaned item',
+        `${what} ${why}`,
+        { todo: hint, remedies },
+        'the plugin does not remove it',
+      ),
     );
 }
 

@@ -161,7 +161,7 @@ function unavailableNode(
     joinAdvice([
       'start that host again: Docker must run there, and the plugin must be enabled. "docker openebs doctor" on that host shows problems',
       // Without --force, `host rm` refuses a host that stores volumes.
- stored.length > 0 && mayBeLost ? adviseOnLostData(name) : adviseOnSilentHost(name, unavailableSeconds),
+      stored.length > 0 && mayBeLost ? adviseOnLostData(name) : adviseOnSilentHost(name, unavailableSeconds),
     ]),
     takeover,
   );

@@ -112,7 +112,8 @@ export class PathMounts {
     if (action === 'die') for (const volume of this.#deps.work.problems.keys()) this.check(volume);
     const hasPath = this.all().some(({ project }) => project === attributes[PROJECT_LABEL]);
     const wasStale = this.#stale.some(({ name }) => name === attributes['name']);
- if (action === 'create' ? hasPath : wasStale && ['start', 'die'].includes(action)) this.#queue.add(ALL_CONTAINERS);
+    if (action === 'create' ? hasPath : wasStale && ['start', 'die'].includes(action))
+      this.#queue.add(ALL_CONTAINERS);
   }
 
   /** Answers from memory. */

@@ -29,8 +29,8 @@ export interface OrphanedItem {
   readonly what: string;
   /** What users can do about it. */
   readonly hint: string;
- /** The commands in `hint` that end the problem. */
- readonly remedies?: readonly Remedy[];
+  /** The commands in `hint` that end the problem. */
+  readonly remedies?: readonly Remedy[];
   /** Why it is reported. Without this field, the reason is that it belongs to no volume. */
   readonly why?: string;
 }
@@ -158,7 +158,8 @@ async function hintFor(
   if (deleted && isOtherReplica(deleted, { node: deps.node, pool, id }))
     return `second copy of the deleted volume ${deleted.name}, which an operation has left. If you no longer need that volume, delete the directory`;
   const restore = command`docker openebs volume restore ${id}`;
- if (deleted) return advice`data of volume ${deleted.name}, which the records call deleted, because they are older than its restore. Restore it again: ${restore}`;
+  if (deleted)
+    return advice`data of volume ${deleted.name}, which the records call deleted, because they are older than its restore. Restore it again: ${restore}`;
   if (isUsedHere) return hintForUsed(ctx, deps, target, 'on this host');
   const adopt = command`docker openebs volume import NAME --rbd-image ${path.basename(what)} -o pool=${pool}`;
   if (!deps.pools.of(pool).hasHost)
@@ -205,7 +206,9 @@ function ofFormerNode(
     : advice`give it the former ID again: sudo ${command`docker openebs set NODE_ID=${node}`}`;
   return {
     why: `is the data of volume ${volume}, which host ${host} stores according to the records`,
-    ...hintOf(advice`if this host is a copy of the other one, delete the directory. If it was the other one before it was reinstalled, ${remedy}`),
+    ...hintOf(
+      advice`if this host is a copy of the other one, delete the directory. If it was the other one before it was reinstalled, ${remedy}`,
+    ),
   };
 }
 

@@ -442,7 +442,7 @@ END
     disarm(one);
     await untilReported(/is down: host one was lost during its update/);
     const printed = await followRemedy([three], 'failover-not-automatic');
- expect(printed).toMatch(/has a former version of site, which it has received .* ago/);
+    expect(printed).toMatch(/has a former version of site, which it has received .* ago/);
     await untilView('site', { host: 'two', standby: 'three', failovers: 3 });
     expect(await inside(two, 'site-db-1', 'cat /data/orders; echo $MORE')).toBe('order\nmore');
   });

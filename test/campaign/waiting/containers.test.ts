@@ -134,8 +134,8 @@ test('a container is not started after a refusal, or after another host has used
   for (const name of ['refused', 'taken']) await runOn(uses, name, 'true');
   await restartPlugin(uses);
   await untilNamed(stores, { refused: /another host has used/, taken: /another host has used/ });
- await followRemedy([stores, uses], 'container-held-back', { object: 'container taken' });
- expect(await namesOf(uses, 'running')).toEqual(['free']);
+  await followRemedy([stores, uses], 'container-held-back', { object: 'container taken' });
+  expect(await namesOf(uses, 'running')).toEqual(['free']);
 });
 
 test('a new container waits for a host that is off, and starts although that host was the last user', async () => {
@@ -232,7 +232,7 @@ test('status on each host names a container with a dead device, also after a res
     .poll(async () => (await statusOf(uses, 'seen')).error, { timeout: 60_000 })
     .toMatch(/I\/O errors/);
   for (const name of ['seen', 'unseen'])
- await followRemedy([stores, uses], 'container-io-errors', { object: `container ${name}` });
+    await followRemedy([stores, uses], 'container-io-errors', { object: `container ${name}` });
   await untilNamed(stores, {});
   for (const name of ['seen', 'unseen', 'later']) await inside(uses, name, 'echo x >/data/x; sync /data/x');
 });

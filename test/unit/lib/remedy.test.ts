@@ -9,10 +9,13 @@ it('keeps each value in one word, and takes only capitals of the template for bl
   });
 });
 
-it.each(['/srv/my files', "it's", '$HOME', 'a;b', '*', '', 'app:/data'])('prints %j so that a shell reads it back', (word) => {
-  const line = commandLineOf(command`printf ${'[%s]'} ${word}`);
-  expect(execFileSync('sh', ['-c', line], { encoding: 'utf8' })).toBe(`[${word}]`);
-});
+it.each(['/srv/my files', "it's", '$HOME', 'a;b', '*', '', 'app:/data'])(
+  'prints %j so that a shell reads it back',
+  (word) => {
+    const line = commandLineOf(command`printf ${'[%s]'} ${word}`);
+    expect(execFileSync('sh', ['-c', line], { encoding: 'utf8' })).toBe(`[${word}]`);
+  },
+);
 
 it('collects the remedies of a text in their order, with their hosts', () => {
   const [start, stop] = [command`docker start db`, onHost('b', command`docker stop db`)];

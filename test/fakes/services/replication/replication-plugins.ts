@@ -46,7 +46,10 @@ export class ReplicationPlugins extends PluginCluster {
         nodeRecords: () => core.records.nodeRecords(),
         volumes: () => core.records.volumes(),
         trash: core.records.trash,
-        cephPools: stub({ fetch: () => Promise.resolve(this.registered), write: () => Promise.resolve(true) }),
+        cephPools: stub({
+          fetch: () => Promise.resolve(this.registered),
+          write: () => Promise.resolve(true),
+        }),
       }),
       cephPools: stub({
         has: () => this.registered !== null,
@@ -70,7 +73,7 @@ export class ReplicationPlugins extends PluginCluster {
     const watch = new PoolWatch(ctx, deps);
     const routes = replicationRoutes({ ctx, requests, watch, poolName: () => pool.known()?.name ?? null });
     const ceph = get('/v1/pools/ceph', { handle: () => ({ pools: [] }) });
- return { api: watch, kinds: requests.kinds, routes: [...routes, ceph] };
+    return { api: watch, kinds: requests.kinds, routes: [...routes, ceph] };
   }
 
   #fileOf(node: string, pool: ReplicatedPool): MemberFile | null {
@@ -78,6 +81,13 @@ export class ReplicationPlugins extends PluginCluster {
     if (copy === null || record === null) return null;
     const { address, name, osdUuid } = copy;
     const daemons = { osd: stub<NonNullable<MemberFile['daemons']['osd']>>({}) };
-    return stub({ address, name, osdUuid, pool: settingsShape.parse(record), members: record.members, daemons });
+    return stub({
+      address,
+      name,
+      osdUuid,
+      pool: settingsShape.parse(record),
+      members: record.members,
+      daemons,
+    });
   }
 }

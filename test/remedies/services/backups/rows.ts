@@ -33,7 +33,11 @@ async function startWithDirectory(): Promise<BackupPlugins> {
 }
 
 /** Lets a command fail in one call of restic. The repository works again afterwards. */
-async function failOnce(hosts: BackupPlugins, method: keyof Restic, line: string): Promise<{ hosts: BackupPlugins }> {
+async function failOnce(
+  hosts: BackupPlugins,
+  method: keyof Restic,
+  line: string,
+): Promise<{ hosts: BackupPlugins }> {
   hosts.restic.before = (called) => {
     if (called === method) throw new RepositoryError('failed', 'the server has refused');
   };
@@ -199,7 +203,7 @@ export const rows: Row[] = [
       const hosts = await startWithVolume();
       hosts.restic.damaged.add(hosts.restic.stored[0]!.backup.id);
       hosts.passHours(24);
- await hosts.runSchedules();
+      await hosts.runSchedules();
       // The repair finds all data again, as after a damaged index.
       hosts.restic.before = (method) => {
         if (method === 'repair') hosts.restic.damaged.clear();

@@ -16,9 +16,10 @@ async function startShop(...options: readonly string[]): Promise<PluginCluster> 
 
 /** The new container starts when the plugin has the snapshot, as if a freeze had held its writes. */
 async function update(hosts: PluginCluster): Promise<void> {
-  const beforeStart = () => eventually(async () => {
-    expect(await hosts.snapshotsOf('db')).toHaveLength(1);
-  });
+  const beforeStart = () =>
+    eventually(async () => {
+      expect(await hosts.snapshotsOf('db')).toHaveLength(1);
+    });
   await composeUp(hosts, { image: 'app:2', mounts: ['db:/data'], beforeStart });
 }
 
@@ -113,8 +114,8 @@ export const rows: Row[] = [
     async make() {
       const hosts = await startShop('snapshots=hourly:2');
       await hosts.openebs('volume resize db 100G');
- hosts.world.sharesBlocks = false;
- hosts.passHours(1);
+      hosts.world.sharesBlocks = false;
+      hosts.passHours(1);
       await hosts.runSchedules();
       return { hosts };
     },
@@ -169,11 +170,16 @@ export const rows: Row[] = [
   {
     code: 'gap-untrusted-path',
     when: 'in a Compose file that a container can write',
-    remedies: ['project protect shop --keep /home/ann/reports', 'project protect shop --exclude /home/ann/reports'],
+    remedies: [
+      'project protect shop --keep /home/ann/reports',
+      'project protect shop --exclude /home/ann/reports',
+    ],
     async make() {
       const hosts = await startShop('updates=none');
       hosts.disks.one.writable.push('/srv/shop');
-      const otherServices = { job: { image: 'app:1', profiles: ['job'], volumes: ['/home/ann/reports:/out'] } };
+      const otherServices = {
+        job: { image: 'app:1', profiles: ['job'], volumes: ['/home/ann/reports:/out'] },
+      };
       await composeUp(hosts, { mounts: ['db:/data'], otherServices });
       return { hosts };
     },
@@ -186,7 +192,9 @@ export const rows: Row[] = [
       const hosts = await startConverted();
       await hosts.follow(['docker', 'stop', 'shop-app']);
       const { id, volume } = hosts.plugin('one').pathMounts.all()[0]!;
-      const lost = (await hosts.hosts.one.storedKeys()).filter((key) => key.endsWith(id) || key === keys.volume(volume));
+      const lost = (await hosts.hosts.one.storedKeys()).filter(
+        (key) => key.endsWith(id) || key === keys.volume(volume),
+      );
       await hosts.memory.transact(ctx, { if: [], then: lost.map((key) => ({ delete: key })) });
       await eventually(() => hosts.create('one', volume, 'restored'));
       hosts.plugin('one').pathMounts.check(volume);

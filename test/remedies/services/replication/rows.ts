@@ -15,7 +15,10 @@ function withPool(arrange: (hosts: ReplicationPlugins) => unknown, choices: Choi
 }
 
 /** Changes what Ceph reports from now on. */
-function report({ ceph: { admin } }: ReplicationPlugins, change: (state: CephState) => Partial<CephState>): void {
+function report(
+  { ceph: { admin } }: ReplicationPlugins,
+  change: (state: CephState) => Partial<CephState>,
+): void {
   const observe = admin.observe.bind(admin);
   admin.observe = async (caller) => {
     const state = await observe(caller);

@@ -29,7 +29,11 @@ it('notifies of the beginning and the end of each outage, and gives each remedy 
     node: 'one',
     notifications,
     cache: stub({ list: () => [...entries] }),
-    link: stub({ hosts: () => [], serveRequest: () => undefined, request: () => Promise.reject(new Error('no link')) }),
+    link: stub({
+      hosts: () => [],
+      serveRequest: () => undefined,
+      request: () => Promise.reject(new Error('no link')),
+    }),
     canSend: () => true,
     observe: async () => observationOf(await readProblems(), 'one', true),
   });
@@ -44,11 +48,17 @@ it('notifies of the beginning and the end of each outage, and gives each remedy 
   }
 
   await hosts.dockers.one.crash('app-app');
-  expect(await sentWhenDownOn('one')).toEqual([expect.stringContaining('Cause: project app: it does not work')]);
+  expect(await sentWhenDownOn('one')).toEqual([
+    expect.stringContaining('Cause: project app: it does not work'),
+  ]);
   await hosts.dockers.two.crash('app-app');
-  expect(await sentWhenDownOn('one', 'two')).toEqual([expect.stringContaining('Cause: project app on host two:')]);
+  expect(await sentWhenDownOn('one', 'two')).toEqual([
+    expect.stringContaining('Cause: project app on host two:'),
+  ]);
   await hosts.follow(['docker', 'start', 'app-app'], 'one');
   expect(await sentWhenDownOn('two')).toEqual([expect.stringContaining('This has ended: project app: ')]);
   await hosts.follow(['docker', 'start', 'app-app'], 'two');
-  expect(await sentWhenDownOn()).toEqual([expect.stringContaining('This has ended: project app on host two:')]);
+  expect(await sentWhenDownOn()).toEqual([
+    expect.stringContaining('This has ended: project app on host two:'),
+  ]);
 }, 60_000);
