@@ -26,6 +26,7 @@ const LONGEST = [
   'quick/snapshots.test.ts',
   'quick/data.test.ts',
   'quick/cli.test.ts',
+  'unit/remedies.test.ts',
   'unit/volumes/requests/local-service.test.ts',
   'unit/volumes/crash-model.test.ts',
   'unit/services/projects/project-service.test.ts',

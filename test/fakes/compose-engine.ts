@@ -1,4 +1,4 @@
-/** An engine in memory with local volumes, whose containers mount the plugin's volumes, and which has events. */
+/** An engine in memory with local volumes and events. Its containers mount the volumes of the plugin. */
 import type { DockerEvent } from '../../src/docker/docker-event.js';
 import type { PinSpec } from '../../src/docker/own-containers.js';
 import type { Collection } from '../../src/docker/shapes.js';

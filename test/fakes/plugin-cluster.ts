@@ -59,6 +59,7 @@ import { FakeDisk } from './user-disk.js';
 import { ctx, type Extensions } from './volume-host.js';
 import { findOrphanedItems, type OrphanedItem } from '../../src/volumes/upkeep/orphaned-items.js';
 import { trashRoutes } from '../../src/admin/routes/trash.js';
+import { KnownCopiedFiles } from '../../src/docker/copied-files.js';
 
 const settings = await loadSettings();
 const SMALL: scanning.Scan = {
@@ -74,7 +75,9 @@ export class PluginCluster extends UndoCluster implements Hosts {
   readonly disks = { one: new FakeDisk(), two: new FakeDisk() };
   /** What a scan finds in a place, if that is no small directory. */
   readonly scans = new Map<string, Partial<scanning.Scan>>();
-  readonly #services = new Map<Node, RunningService[]>();
+  /** Each `status` then renews the search. Off, because each host sees the data of both. */
+ searchesOrphans = false;
+ readonly #services = new Map<Node, RunningService[]>();
 
   /** Starts both hosts, until the end of the test. Host one answers `status`. */
   static override start(changed: Partial<VolumeDeps> = {}): Promise<PluginCluster> {
@@ -229,6 +232,7 @@ export class PluginCluster extends UndoCluster implements Hosts {
       jobs: stub({ run: () => Promise.resolve({ code: 0, errors: [] }) }),
       disks: stub({ require: () => Promise.resolve(), problem: () => null }),
       events: new OwnEvents(),
+      copiedFiles: new KnownCopiedFiles(),
       ownState: this.memory,
       notifications: new Notifications(this.memory),
       volumes: service,
@@ -288,11 +292,8 @@ export class PluginCluster extends UndoCluster implements Hosts {
             orphanedItems,
           }),
           cluster: async () => {
-            // The plugin searches regularly, and answers from memory.
-            orphanedItems = await findOrphanedItems(life, {
-              ...core,
-              roles: stub({ list: () => Promise.resolve([]) }),
-            });
+            const roles = stub<Core['roles']>({ list: () => Promise.resolve([]) });
+            if (this.searchesOrphans) orphanedItems = await findOrphanedItems(life, { ...core, roles });
             return view.cluster(life);
           },
           nodes: () => view.nodes(life),

@@ -4,7 +4,6 @@ import { checksOf, openebs, untilStatus, withCli } from '../../support/cli.js';
 import { execOk } from '../../support/exec.js';
 import {
   closeAll,
-  clusterOf,
   formationOf,
   initCluster,
   joinCluster,

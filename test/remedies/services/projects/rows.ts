@@ -103,7 +103,7 @@ export const rows: Row[] = [
     async make() {
       const hosts = await startShop();
       await hosts.openebs('snapshot create -p shop before');
-      hosts.world.snapshots.clear();
+      hosts.world.snapshots.get((await hosts.read('db'))!.id)!.pop();
       return { hosts };
     },
   },
