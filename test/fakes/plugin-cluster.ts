@@ -76,8 +76,8 @@ export class PluginCluster extends UndoCluster implements Hosts {
   /** What a scan finds in a place, if that is no small directory. */
   readonly scans = new Map<string, Partial<scanning.Scan>>();
   /** Each `status` then renews the search. Off, because each host sees the data of both. */
- searchesOrphans = false;
- readonly #services = new Map<Node, RunningService[]>();
+  searchesOrphans = false;
+  readonly #services = new Map<Node, RunningService[]>();
 
   /** Starts both hosts, until the end of the test. Host one answers `status`. */
   static override start(changed: Partial<VolumeDeps> = {}): Promise<PluginCluster> {

@@ -67,7 +67,7 @@ export const rows: Row[] = [
         ...older.map(({ key, value }) => ({ put: key, value })),
       ];
       await hosts.memory.transact(ctx, { if: [], then });
- hosts.searchesOrphans = true;
+      hosts.searchesOrphans = true;
       return { hosts };
     },
   },
