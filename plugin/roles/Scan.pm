@@ -2,7 +2,9 @@
 package Scan;
 use strict;
 use warnings;
+use Fcntl qw(O_NONBLOCK O_RDONLY);
 
+my $SQLITE_HEADER = "SQLite format 3\0";
 my $NETWORK_TYPES = qr/\A(?:nfs|cifs|smb|ceph|9p|virtiofs|fuse)/;
 
 # Prints one line for each path: its type, its bytes, its files, whether it is mounted, and in hexadecimal the first file whose name
@@ -13,10 +15,19 @@ sub scan_all {
     for my $path (@paths) {
         my $type = -d $path ? 'directory' : -f _ ? 'file' : 'special';
         my ($bytes, $files, $found) = walk($path, $max_files, qr/$database/);
+        $found = $path =~ s{.*/}{}sr if $type eq 'file' && is_sqlite($path);
         my $is_mounted = grep { is_mounted($path, $_) } @mounts;
         print join(' ', $type, $bytes, $files, $is_mounted ? 1 : 0, unpack 'H*', $found), "\n";
     }
     return;
+}
+
+# A database that is mounted alone can have any name.
+sub is_sqlite {
+    my ($path) = @_;
+    sysopen my $handle, $path, O_RDONLY | O_NONBLOCK or return 0;
+    sysread $handle, my $start, length $SQLITE_HEADER or return 0;
+    return $start eq $SQLITE_HEADER;
 }
 
 sub read_mounts {

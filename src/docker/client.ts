@@ -150,15 +150,22 @@ export abstract class DockerClient {
   /**
    * What a container has added or changed outside of its mounts, with the directories above, and with its
    * mountpoints. Empty if the container is gone.
-   * @throws `unavailable` also if the list is too long
+   * @param maxBytes of the engine's answer
+   * @throws TooManyChangesError if the list is too long
    */
-  abstract changedPaths(ctx: Ctx, containerId: string): Promise<ChangedPath[]>;
+  abstract changedPaths(ctx: Ctx, containerId: string, maxBytes?: number): Promise<ChangedPath[]>;
 
   /** The size of all files in `changedPaths`. */
   abstract layerBytes(ctx: Ctx, containerId: string): Promise<number>;
 
   /** 0 for a directory or a missing file. As for `readFile`, the engine mounts the container's volumes. */
   abstract fileBytes(ctx: Ctx, containerId: string, path: string): Promise<number>;
+
+  /** All files of a container with those of its image, as a tar archive. It mounts no volume. */
+  abstract exportFiles(ctx: Ctx, containerId: string): Promise<AsyncIterable<Buffer>>;
+
+  /** Unpacks a tar archive of any size at the root of a container, with its volumes mounted. */
+  abstract importFiles(ctx: Ctx, container: string, archive: AsyncIterable<Buffer>): Promise<void>;
 
   /** The oldest first. The engine remembers 256 events, and none after a restart. */
   abstract pastEvents(ctx: Ctx, query: EventQuery): Promise<DockerEvent[]>;

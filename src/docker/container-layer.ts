@@ -1,5 +1,6 @@
 /** Asks the engine what a container has written outside of its mounts, into its writable layer. */
 import type { IncomingHttpHeaders } from 'node:http';
+import { posix } from 'node:path';
 import type { Readable } from 'node:stream';
 import type Docker from 'dockerode';
 import type { Ctx } from '../context.js';
@@ -22,18 +23,42 @@ const KINDS = { added: 1, deleted: 2 };
 /** Go's `fs.ModeDir`. */
 const DIRECTORY_MODE = 2 ** 31;
 
-export function readChangedPaths(ctx: Ctx, docker: Docker, id: string): Promise<ChangedPath[]> {
+/** For a list or a sum, the engine walks through all files of the image. */
+const WALK_TIMEOUT_MS = 120_000;
+
+export class TooManyChangesError extends AppError {
+  constructor(id: string) {
+    super('unavailable', `container ${id} has changed too many files to list them`);
+  }
+}
+
+/** The engine also lists each directory above a changed file. */
+export function leavesOf(changes: readonly ChangedPath[]): ChangedPath[] {
+  const parents = new Set(changes.map(({ path }) => posix.dirname(path)));
+  return changes.filter(({ path }) => !parents.has(path));
+}
+
+export function readChangedPaths(
+  ctx: Ctx,
+  docker: Docker,
+  id: string,
+  maxBytes = MAX_CHANGES_BYTES,
+): Promise<ChangedPath[]> {
   const read = async (signal: AbortSignal) => {
     const answer = await openStream(docker, `/containers/${id}/changes`, signal);
-    const bytes = await readUpTo(answer, MAX_CHANGES_BYTES);
-    if (bytes.length > MAX_CHANGES_BYTES)
-      throw new AppError('unavailable', `container ${id} has changed too many files to list them`);
+    const bytes = await readUpTo(answer, maxBytes);
+    if (bytes.length > maxBytes) throw new TooManyChangesError(id);
     return asList(parseJson(bytes.toString()))
       .map(asObject)
       .filter(({ Kind }) => Kind !== KINDS.deleted)
       .map(({ Kind, Path }) => ({ path: asText(Path), isAdded: Kind === KINDS.added }));
   };
-  return call(ctx, `list the changes of container ${id}`, (signal) => orAbsent(() => read(signal), []));
+  return call(
+    ctx,
+    `list the changes of container ${id}`,
+    (signal) => orAbsent(() => read(signal), []),
+    WALK_TIMEOUT_MS,
+  );
 }
 
 export function readLayerBytes(ctx: Ctx, docker: Docker, id: string): Promise<number> {
@@ -43,7 +68,7 @@ export function readLayerBytes(ctx: Ctx, docker: Docker, id: string): Promise<nu
     );
     return typeof SizeRw === 'number' ? Math.max(0, SizeRw) : 0;
   };
-  return call(ctx, `measure container ${id}`, (signal) => orAbsent(() => read(signal), 0));
+  return call(ctx, `measure container ${id}`, (signal) => orAbsent(() => read(signal), 0), WALK_TIMEOUT_MS);
 }
 
 export function readFileBytes(ctx: Ctx, docker: Docker, id: string, path: string): Promise<number> {

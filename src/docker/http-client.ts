@@ -1,6 +1,6 @@
 /** Sends the requests of `DockerClient` to an engine. */
 import { posix } from 'node:path';
-import type { Readable } from 'node:stream';
+import { Readable } from 'node:stream';
 import type Docker from 'dockerode';
 import type { Ctx } from '../context.js';
 import { AppError } from '../errors.js';
@@ -250,8 +250,8 @@ export class HttpDockerClient extends DockerClient {
     });
   }
 
-  changedPaths(ctx: Ctx, containerId: string): Promise<ChangedPath[]> {
-    return readChangedPaths(ctx, this.#docker, containerId);
+  changedPaths(ctx: Ctx, containerId: string, maxBytes?: number): Promise<ChangedPath[]> {
+    return readChangedPaths(ctx, this.#docker, containerId, maxBytes);
   }
 
   layerBytes(ctx: Ctx, containerId: string): Promise<number> {
@@ -260,6 +260,33 @@ export class HttpDockerClient extends DockerClient {
 
   fileBytes(ctx: Ctx, containerId: string, path: string): Promise<number> {
     return readFileBytes(ctx, this.#docker, containerId, path);
+  }
+
+  exportFiles(ctx: Ctx, containerId: string): Promise<Readable> {
+    const path = `${pathOf('containers', containerId)}/export`;
+    const open = (signal: AbortSignal) => openStream(this.#docker, path, signal);
+    return call(ctx, `read the files of container ${containerId}`, open, null);
+  }
+
+  async importFiles(ctx: Ctx, container: string, archive: AsyncIterable<Buffer>): Promise<void> {
+    await this.#rejectUnknownName(ctx, 'containers', container);
+    const file = Readable.from(archive, { objectMode: false });
+    // Otherwise the engine would wait for the rest of an archive that has failed.
+    const failed = new AbortController();
+    file.on('error', (reason) => {
+      failed.abort(reason);
+    });
+    const options = { method: 'PUT', query: { path: '/' }, file } as const;
+    const path = `${pathOf('containers', container)}/archive`;
+    const write = (signal: AbortSignal) =>
+      request(this.#docker, path, AbortSignal.any([signal, failed.signal]), options);
+    try {
+      await call(ctx, `write the files of container ${container}`, write, null);
+    } catch (reason) {
+      throw failed.signal.aborted ? failed.signal.reason : reason;
+    } finally {
+      file.destroy();
+    }
   }
 
   async tag(ctx: Ctx, imageId: string, reference: string): Promise<void> {

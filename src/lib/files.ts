@@ -5,6 +5,8 @@ import { AppError } from '../errors.js';
 import { failPoint } from './fail-points.js';
 import { quote } from './text.js';
 
+type Content = string | Buffer | Iterable<Buffer> | AsyncIterable<Buffer>;
+
 export interface FileRights {
   readonly mode: number;
   readonly uid: number;
@@ -17,11 +19,7 @@ export interface FileRights {
  * part at a time.
  * @param rights by default, only the user of this process can use the file
  */
-export async function writeFileAtomic(
-  file: string,
-  content: string | Buffer | Iterable<Buffer>,
-  rights?: FileRights,
-): Promise<void> {
+export async function writeFileAtomic(file: string, content: Content, rights?: FileRights): Promise<void> {
   const temporary = `${file}.${randomBytes(4).toString('hex')}.tmp`;
   try {
     await writeAndSync(temporary, content, rights);
@@ -57,7 +55,7 @@ export async function removeDurably(file: string): Promise<void> {
   await unlessMissing(syncPath(path.dirname(file)));
 }
 
-async function writeAndSync(file: string, content: string | Buffer | Iterable<Buffer>, rights?: FileRights) {
+async function writeAndSync(file: string, content: Content, rights?: FileRights) {
   await using handle = await open(file, 'wx', 0o600);
   await handle.writeFile(content);
   if (rights) {

@@ -423,6 +423,8 @@ export const parts: readonly Part[] = [
       'src/dataplane/user-files/',
       'src/dataplane/mounts/',
       'src/volumes/paths/',
+      'src/docker/own-files.ts',
+      'src/docker/tar-reader.ts',
       'plugin/roles/path-mount.c',
       'plugin/roles/Job.pm',
       'plugin/roles/Scan.pm',

@@ -2,6 +2,8 @@
  * What a `DockerClient` must do. engine.test.ts runs it with the fake, and campaign/undo/engine.test.ts with
  * Docker.
  */
+import { Readable } from 'node:stream';
+import { buffer } from 'node:stream/consumers';
 import { beforeEach, describe, expect, it } from 'vitest';
 import type { Ctx } from '../../src/context.js';
 import type { DockerClient, Filters } from '../../src/docker/client.js';
@@ -9,6 +11,7 @@ import { runningContainerOf } from '../../src/docker/container-state.js';
 import { nameOf } from '../../src/docker/containers.js';
 import { PROJECT_LABEL } from '../../src/docker/container-labels.js';
 import type { JsonObject } from '../../src/lib/json.js';
+import { readOwnFiles } from '../../src/docker/own-files.js';
 import { saveContainer } from '../../src/docker/saved-container.js';
 
 /** An engine that may have the objects of earlier tests. */
@@ -159,6 +162,18 @@ export function describeEngine(title: string, ctx: Ctx, start: () => EngineUnder
       expect(await engine.changedPaths(ctx, id)).toContainEqual({ path: '/tmp/small', isAdded: true });
       await engine.remove(ctx, 'containers', name);
       expect([await engine.changedPaths(ctx, id), await engine.layerBytes(ctx, id)]).toEqual([[], 0]);
+    });
+
+    it('exports the files of a stopped container, and imports them into a new one', async () => {
+      await createContainer();
+      await engine.startContainer(ctx, name);
+      await write(name, new Map([['/new/a & b', 3000]]));
+      await engine.stopContainer(ctx, name);
+      const archive = await buffer((await readOwnFiles(ctx, engine, (await inspectContainer()).Id))!);
+      await engine.remove(ctx, 'containers', name);
+      await createContainer();
+      await engine.importFiles(ctx, name, Readable.from([archive]));
+      expect(await engine.fileBytes(ctx, (await inspectContainer()).Id, '/new/a & b')).toBe(3000);
     });
 
     it('describes itself', async () => {

@@ -2,6 +2,8 @@
 import { endpointsOf, mountsOf } from '../../src/docker/container-spec.js';
 import { createHash } from 'node:crypto';
 import { dirname } from 'node:path';
+import { Readable } from 'node:stream';
+import { buffer } from 'node:stream/consumers';
 import type { EngineInfo } from '../../src/docker/about-engine.js';
 import { DockerClient, type Filters, type VolumeMetadata } from '../../src/docker/client.js';
 import type { ChangedPath } from '../../src/docker/container-layer.js';
@@ -18,6 +20,7 @@ import {
   type RestartPolicy,
   type Summary,
 } from '../../src/docker/shapes.js';
+import { readTar, writeTar } from '../../src/docker/tar.js';
 import { AppError } from '../../src/errors.js';
 import { labelsOf } from '../../src/docker/container-labels.js';
 import type { Engine } from '../../src/docker/engine.js';
@@ -273,6 +276,20 @@ export class MemoryEngine extends DockerClient {
 
   fileBytes(_ctx: unknown, id: string, path: string): Promise<number> {
     return Promise.resolve(this.#container(id)?.written?.get(path) ?? 0);
+  }
+
+  exportFiles(_ctx: unknown, id: string): Promise<AsyncIterable<Buffer>> {
+    const files = [['/of-the-image', 1] as const, ...(this.#existing(id).written ?? [])];
+    const entries = files.map(([path, bytes]) => ({ name: path.slice(1), content: '\0'.repeat(bytes) }));
+    return Promise.resolve(Readable.from([writeTar(entries)]));
+  }
+
+  async importFiles(_ctx: unknown, key: string, archive: AsyncIterable<Buffer>): Promise<void> {
+    const files = await readTar(await buffer(archive));
+    await this.#change(`import files into ${this.nameOf(key)}`);
+    const container = this.#existing(key);
+    const added = files.map(({ content, name }) => [`/${name}`, content.length] as const);
+    container.written = new Map([...(container.written ?? []), ...added]);
   }
 
   registerVolume(ctx: unknown, name: string, { labels, options }: VolumeMetadata): Promise<void> {

@@ -142,6 +142,11 @@ export class OperationContainers {
     return this.#deps.suspensions.use(this.#id, (suspension) => suspension.replaceSome(ctx, successors));
   }
 
+  /** Saves the own files of suspended containers of this host, for their successors with the same image. */
+  keepFiles(ctx: Ctx, containers: readonly SavedContainer[]): Promise<void> {
+    return this.#deps.suspensions.use(this.#id, (suspension) => suspension.keepFiles(ctx, containers));
+  }
+
   /** Says that the suspended containers of this host must never run again, because another host runs them. */
   async handOver(ctx: Ctx): Promise<void> {
     await this.#deps.suspensions.use(this.#id, (suspension) => suspension.end(ctx));

@@ -14,6 +14,7 @@ import { AppError, isTemporary } from '../../errors.js';
 import type { PathMounts } from '../../volumes/paths/path-mounts.js';
 import type { VolumeRecords } from '../../volumes/records/volume-records.js';
 import type { SuspendedContainer } from './files.js';
+import type { KeptFiles } from './kept-files.js';
 import { reconnect, restoreRestartPolicy, startInOrder } from './starting.js';
 import type { StoredSuspension } from './stored.js';
 
@@ -21,6 +22,7 @@ interface RestarterDeps {
   readonly engine: DockerClient;
   readonly records: VolumeRecords;
   readonly pathMounts: PathMounts;
+  readonly keptFiles: KeptFiles;
 }
 
 /** A container that starts much later would surprise its user, who may have moved its service meanwhile. */
@@ -30,10 +32,12 @@ const MAX_PRUNED_STARTS = 5;
 
 export class Restarter {
   readonly #deps: RestarterDeps;
+  readonly #operation: string;
   readonly #stored: StoredSuspension;
 
-  constructor(deps: RestarterDeps, stored: StoredSuspension) {
+  constructor(deps: RestarterDeps, operation: string, stored: StoredSuspension) {
     this.#deps = deps;
+    this.#operation = operation;
     this.#stored = stored;
   }
 
@@ -89,7 +93,7 @@ export class Restarter {
   }
 
   async #create(ctx: Ctx, container: SuspendedContainer): Promise<void> {
-    const { engine, records } = this.#deps;
+    const { engine, keptFiles, records } = this.#deps;
     const { image, name, spec } = container;
     if ((await engine.inspect(ctx, 'images', image.id)) === null)
       throw new AppError('conflict', `it was removed, and so was its image ${image.reference}`);
@@ -102,6 +106,7 @@ export class Restarter {
     await this.#stored.change(ctx, container, { state: 'creating' });
     // The tag may name a newer image by now. The container keeps its old image, and the tag does not move.
     const id = await restoreContainer(ctx, { engine, isTagKept: () => true }, container);
+    await keptFiles.restore(ctx, this.#operation, container);
     const newIds = new Map([[container.id, id]]);
     const containers = this.#stored.record.containers.map((one): SuspendedContainer => {
       if (one.name === name) return { ...one, id, state: 'kept', isRestartOff: false };

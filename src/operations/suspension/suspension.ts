@@ -29,6 +29,7 @@ import { few } from '../../lib/text.js';
 import type { PathMounts } from '../../volumes/paths/path-mounts.js';
 import type { VolumeRecords } from '../../volumes/records/volume-records.js';
 import type { SuspendedContainer, SuspensionFiles, SuspensionRecord } from './files.js';
+import type { KeptFiles } from './kept-files.js';
 import { type DockerObjects, objectsOf, type Pins } from './pins.js';
 import { findRemover, isReplaced } from './removals.js';
 import { Restarter } from './restarter.js';
@@ -40,6 +41,7 @@ export interface SuspensionDeps {
   readonly records: VolumeRecords;
   readonly events: OwnEvents;
   readonly files: SuspensionFiles;
+  readonly keptFiles: KeptFiles;
   readonly pins: Pins;
   readonly pathMounts: PathMounts;
 }
@@ -80,7 +82,7 @@ export class Suspension {
     this.#deps = deps;
     this.#operation = operation;
     this.#stored = new StoredSuspension(deps, operation, record);
-    this.#restarter = new Restarter(deps, this.#stored);
+    this.#restarter = new Restarter(deps, operation, this.#stored);
   }
 
   get record(): SuspensionRecord {
@@ -211,6 +213,11 @@ export class Suspension {
     await this.#deps.pins.add(ctx, this.#operation, objectsOf(containers));
   }
 
+  /** Saves the own files of suspended containers. `resume` gives them to those that it creates again. */
+  async keepFiles(ctx: Ctx, containers: readonly SavedContainer[]): Promise<void> {
+    for (const container of containers) await this.#deps.keptFiles.save(ctx, this.#operation, container);
+  }
+
   /** Leaves these containers to somebody else. */
   async forget(isForgotten: (container: SuspendedContainer) => boolean): Promise<void> {
     if (!this.record.containers.some(isForgotten)) return;
@@ -282,12 +289,13 @@ export class Suspension {
     return resumption;
   }
 
-  /** Removes the pins and the record, and leaves the containers as they are. */
+  /** Removes the pins, the kept files and the record, and leaves the containers as they are. */
   async end(ctx: Ctx): Promise<void> {
     if (!this.exists) return;
-    const { pathMounts, pins } = this.#deps;
+    const { keptFiles, pathMounts, pins } = this.#deps;
     const { unmounted } = this.record;
     await pins.removeAll(ctx, this.#operation);
+    await keptFiles.remove(this.#operation);
     await this.#stored.remove();
     for (const volume of unmounted) pathMounts.check(volume);
   }

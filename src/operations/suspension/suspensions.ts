@@ -22,6 +22,7 @@ import { type NextRun, WorkQueue } from '../../lib/work-queue.js';
 import type { PathMounts } from '../../volumes/paths/path-mounts.js';
 import type { VolumeRecords } from '../../volumes/records/volume-records.js';
 import { EMPTY_RECORD, type SuspendedContainer, SuspensionFiles } from './files.js';
+import { KeptFiles } from './kept-files.js';
 import type { Pins } from './pins.js';
 import { type Resumption, type SuspendOptions, Suspension, type SuspensionDeps } from './suspension.js';
 
@@ -88,7 +89,8 @@ export class Suspensions {
     const { checkMs = CHECK_MS, engine, events, pathMounts, paths, pins, records } = deps;
     this.#life = life;
     this.#deps = deps;
-    this.#parts = { engine, events, files: new SuspensionFiles(paths), pathMounts, pins, records };
+    const keptFiles = new KeptFiles(paths, engine);
+    this.#parts = { engine, events, files: new SuspensionFiles(paths), keptFiles, pathMounts, pins, records };
     this.#checkMs = checkMs;
     this.#queue = new WorkQueue(life, {
       what: 'check the containers that an operation has suspended',

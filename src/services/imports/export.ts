@@ -14,6 +14,8 @@ import { z } from 'zod';
 import type { Ctx } from '../../context.js';
 import { composeProjectOf, isOwnContainer } from '../../docker/container-labels.js';
 import { nameOf } from '../../docker/containers.js';
+import { rejectExcess } from '../../docker/own-files.js';
+import { saveContainer } from '../../docker/saved-container.js';
 import type { Container } from '../../docker/shapes.js';
 import { AppError, hasCode } from '../../errors.js';
 import { failPoint } from '../../lib/fail-points.js';
@@ -22,7 +24,7 @@ import type { RunningOperation } from '../../operations/operation.js';
 import type { Core } from '../core.js';
 import type { CopyPair, Directories } from './directories.js';
 import { NEVER_PRUNED } from './originals.js';
-import { inspectUsers, RecreatedUsers, saveAll } from './users.js';
+import { inspectUsers, RecreatedUsers, replacedAmong, saveAll } from './users.js';
 
 export const exportPlanShape = z.object({
   /** The Compose project whose containers may be stopped, and created again. */
@@ -65,13 +67,15 @@ export class Export {
 
   /** The first copy runs while the containers do. */
   async copy(ctx: Ctx): Promise<void> {
-    await this.#findUsers(ctx, { rejectsOthers: true });
+    const users = (await this.#findUsers(ctx, { rejectsOthers: true })).map(saveContainer);
     for (const name of this.#names()) await this.#core.pathMounts.rejectMountsBelow(name);
+    await rejectExcess(ctx, this.#core.engine, replacedAmong(users, this.#names()));
     for (const one of this.#plan.conversions) await this.#copy(ctx, await this.#pairOf(ctx, one), 'times');
   }
 
   async compare(ctx: Ctx): Promise<void> {
     await this.#users.suspend(ctx, saveAll(await this.#findUsers(ctx, { rejectsOthers: true })));
+    await this.#users.keepFiles(ctx, this.#names());
     // From here on, no program of the host can write to a volume.
     await this.#operation.containers.unmountPaths(ctx, this.#names());
     await this.#whileStopped(ctx, (pair) => this.#makeEqual(ctx, pair));

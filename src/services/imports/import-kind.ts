@@ -173,6 +173,7 @@ class Import {
 
   async prepare(ctx: Ctx): Promise<void> {
     await this.#suspendUsers(ctx, HALFWAY);
+    await this.#users.keepFiles(ctx, localNames(this.#plan));
   }
 
   async setAside(ctx: Ctx): Promise<void> {

@@ -2,6 +2,7 @@
 import type { Parent } from '../../cluster/state/operation-record.js';
 import type { OperationRecord } from '../../cluster/state/records.js';
 import type { Ctx } from '../../context.js';
+import { rejectExcess } from '../../docker/own-files.js';
 import type { Volume } from '../../docker/shapes.js';
 import { AppError } from '../../errors.js';
 import { nameByTime } from '../../lib/snapshot-names.js';
@@ -14,7 +15,7 @@ import { Export, type ExportPlan } from './export.js';
 import { importKind, type ReplaceHook } from './import-kind.js';
 import { KeptOriginals } from './kept-originals.js';
 import { directorySource, type ImportPlan, localSource, rejectUnfitOptions, type Source } from './plan.js';
-import { findUsers } from './users.js';
+import { findUsers, localNames, replacedAmong } from './users.js';
 
 /** Asks for the import of one local volume or directory. */
 export interface VolumeImportRequest {
@@ -104,7 +105,10 @@ export class Imports {
       await this.#rejectNameConflict(ctx, source);
       await this.#core.populator.check(ctx, source.name, plan.options);
     }
-    return (await findUsers(ctx, this.#core.engine, plan)).map(({ name }) => name);
+    const { engine } = this.#core;
+    const users = await findUsers(ctx, engine, plan);
+    await rejectExcess(ctx, engine, replacedAmong(users, localNames(plan)));
+    return users.map(({ name }) => name);
   }
 
   /** Begins an import that has passed `check`. */

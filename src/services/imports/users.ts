@@ -68,6 +68,16 @@ export function saveAll(users: readonly Container[]): SavedContainer[] {
   return inDependencyOrder(users.map(saveContainer));
 }
 
+/** Returns the containers that are created again if these volumes change their driver. */
+export function replacedAmong(
+  users: readonly SavedContainer[],
+  volumes: readonly string[],
+): SavedContainer[] {
+  const hasVolume = ({ spec }: SavedContainer) =>
+    mountsOf(spec).some(({ source }) => volumes.includes(source));
+  return inDependencyOrder(withDependantsOf(users.filter(hasVolume), users));
+}
+
 export function localNames({ sources }: ImportPlan): string[] {
   return sources.filter(({ local }) => local !== undefined).map(({ name }) => name);
 }
@@ -149,7 +159,7 @@ async function rejectForeignContainers(
   throw new AppError(
     'in_use',
     `Docker cannot replace volume ${few(localNames(plan))} while a container has it, even a stopped one: ${few(foreign, 10)}. ` +
-      'Use --recreate: the containers then lose their logs, and the files outside of their volumes. For Compose, use "docker openebs project protect"',
+      'Use --recreate: the containers are then created again, and lose their logs. For Compose, use "docker openebs project protect"',
   );
 }
 
@@ -178,17 +188,20 @@ export class RecreatedUsers {
     await this.#containers.suspend(ctx, all, { withoutRestart: all, danger });
   }
 
+  /** Does ahead what can fail in `remove`, while the operation can still be undone. */
+  async keepFiles(ctx: Ctx, volumes: readonly string[]): Promise<void> {
+    await this.#containers.keepFiles(ctx, replacedAmong(await this.#containers.list(ctx), volumes));
+  }
+
   /**
    * Suspends these containers too. Then it removes all that have one of the volumes, and those that need
-   * them. Their anonymous volumes stay. Resuming creates them again.
+   * them. Their anonymous volumes stay. Resuming creates them again, with their own files.
    */
   async remove(ctx: Ctx, users: readonly SavedContainer[], volumes: readonly string[]): Promise<void> {
     await this.suspend(ctx, users);
-    const all = await this.#containers.list(ctx);
-    const hasVolume = ({ spec }: SavedContainer) =>
-      mountsOf(spec).some(({ source }) => volumes.includes(source));
-    const replaced = inDependencyOrder(withDependantsOf(all.filter(hasVolume), all));
+    const replaced = replacedAmong(await this.#containers.list(ctx), volumes);
     if (replaced.length === 0) return;
+    await this.#containers.keepFiles(ctx, replaced);
     const successors = replaced.map((one) => ({ ...one, spec: withoutLocalDriver(one.spec, volumes) }));
     await this.#containers.replaceSome(ctx, successors);
     for (const { id } of replaced.toReversed()) {

@@ -40,6 +40,7 @@ import {
 import { type Definition, ownVolumeNames } from './model/definition.js';
 import { isProjectName } from './model/name.js';
 import { observeProject } from './observation.js';
+import { findUnmountedLogs } from './places/database-logs.js';
 import { isBackedUpInPlace } from './places/place.js';
 import { placesOf, type ServiceLabels } from './places/places.js';
 import type { Scan, Scanner } from './places/scan.js';
@@ -228,11 +229,12 @@ export class ProjectTracker {
       databases = {},
       protection,
       smallDirectories,
+      unmountedLogs,
     } = state ?? (await this.#deps.store.findState(definition.project)) ?? {};
     const labels = new Map<string, ServiceLabels>();
     for (const container of definition.containers)
       labels.set(container.service, await this.#labelsOf(ctx, container));
-    return placesOf({ definition, databases, protection, smallDirectories, labels });
+    return placesOf({ definition, databases, protection, smallDirectories, unmountedLogs, labels });
   }
 
   async #addAll(ctx: Ctx): Promise<void> {
@@ -264,7 +266,10 @@ export class ProjectTracker {
       state = { ...state, protection: inDirectory(state.protection, directory) };
 
     const scans = options.scans ? await this.#scan(ctx, places) : new Map<string, Scan>();
-    if (options.scans) state = { ...state, databases: databasesOf(scans) };
+    if (options.scans) {
+      const unmountedLogs = await findUnmountedLogs(ctx, engine, definition.containers, scans);
+      state = { ...state, databases: databasesOf(scans), unmountedLogs };
+    }
     // Also once after a move or a failover. From then on, each snapshot corrects the list.
     if (places.some(({ kind }) => kind === 'directory') && (options.scans || !state.smallDirectories)) {
       const facts = { project: name, deployment: definition.deployment, places };

@@ -46,7 +46,7 @@ test('a script gets refusals, plans and data, and changes nothing twice', async 
   const before = await state();
   for (const [words, plan] of [
     ['volume move shop_data --pool default --restart', 'start again: shop-db-1'],
-    ['volume import cache --recreate', 'outside of their volumes: job'],
+    ['volume import cache --recreate', 'lose their logs: job'],
     ['project unprotect', '/srv/shop/data'],
     ['project prune', 'ORIGINAL'],
     ['backup restore', 'would write /srv/shop/media'],

@@ -49,8 +49,8 @@ it('names the data that is lost with a container, and neither temporary files no
   );
   const files = { '/data/app.sqlite3': 0, '/data/a/b': 12 * 2 ** 20, '/tmp/c': 11 * 2 ** 20, '/new/d': 1 };
   await write(name, new Map(Object.entries(files)));
-  expect(await describeUnmountedData(ctx, engine, [{ id, name }], [name])).toEqual([
-    ['deletes', expect.stringMatching(/^\/data \(about 12 MiB, with the database app.sqlite3\) in /)],
+  expect(await describeUnmountedData(ctx, engine, [{ id, name }])).toEqual([
+    ['unprotected', expect.stringMatching(/^\/data \(about 12 MiB, with the database app.sqlite3\) in /)],
   ]);
   await host.ok(
     'exec',

@@ -44,8 +44,7 @@ function describePlan(
   { from, volume }: InputOf<'POST', '/v1/imports/volumes'>,
   { containers, originals }: ImportPreview,
 ): string[] {
-  const users =
-    'these containers are created again, and lose their logs and the files outside of their volumes';
+  const users = 'these containers are created again with their own files, and lose their logs';
   return [
     `the files of ${from ?? `the local volume ${volume}`} are copied into the new openebs volume ${volume}`,
     ...originals.map((name) => `the original stays as ${name}`),

@@ -155,7 +155,10 @@ function factsOnContainers({ recreated, restarted, stopped }: ProtectionPlan): P
   const list = (names: readonly string[], why: string) => (names.length > 0 ? few(names, 20) + why : '');
   return [
     ['stops', list(stopped, ', briefly')],
-    ['replaces', list(recreated, ', because a local volume changes its driver. The logs are lost')],
+    [
+      'replaces',
+      list(recreated, ', because a local volume changes its driver. Files stay, and the logs are lost'),
+    ],
     ['restarts', list(restarted, ', now and after each rollback: it mounts a parent directory')],
   ];
 }

@@ -16,7 +16,7 @@ import { type HostListDeps, HostLists } from '../../../cluster/state/host-lists.
 const PREFIX = `${keys.root}projects/`;
 
 const summaryShape = projectStateShape
-  .omit({ databases: true, realPaths: true, smallDirectories: true })
+  .omit({ databases: true, realPaths: true, smallDirectories: true, unmountedLogs: true })
   .extend({
     name: z.string().refine(isProjectName),
     hasContainers: z.boolean(),

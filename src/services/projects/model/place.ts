@@ -57,7 +57,7 @@ export const placeShape = z.object({
   stopsForBackup: z.boolean(),
   /** Only services without a container mount it, such as those with a profile. So it may not exist. */
   isOnlyDeclared: z.boolean().optional(),
-  /** Why nothing can protect it. */
+  /** Why no backup has it, or all of it. */
   reason: z.string().optional(),
 });
 /** A place where a project keeps data, or that it mounts. */

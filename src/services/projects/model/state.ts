@@ -82,6 +82,8 @@ export const projectStateShape = z.object({
   hasUntrustedEdits: z.literal(true).optional(),
   /** The source of a place -> a file that shows that it has a database, as of the last scan. */
   databases: z.record(z.string(), z.string()),
+  /** The source of a database that is mounted alone -> its log in a container, as of the last scan. */
+  unmountedLogs: z.record(z.string(), z.string()).optional(),
   /** The sources of the places that snapshots have as files, as of the last scan or snapshot. */
   smallDirectories: z.array(z.string()).optional(),
   /** When (RFC 3339) and why the last scheduled snapshot was not taken. */

@@ -6,6 +6,7 @@ import type { Ctx } from '../../../context.js';
 import type { DockerClient } from '../../../docker/client.js';
 import { GRAPHICS_CARD, pathsOf } from '../../../docker/container-spec.js';
 import { isSameImage } from '../../../docker/images.js';
+import { describeExcess } from '../../../docker/own-files.js';
 import { shownNameOf } from '../../../lib/anonymous-volumes.js';
 import { few, forShell, plain } from '../../../lib/text.js';
 import type { Definition, SavedVolume } from '../model/definition.js';
@@ -59,6 +60,10 @@ export async function checkHost(
   for (const { image } of new Map(definition.containers.map((one) => [one.image.id, one])).values())
     findings.push(...(await checkTag(ctx, subject, image)));
   for (const network of definition.networks) findings.push(...(await checkNeighbours(ctx, subject, network)));
+  for (const container of definition.containers) {
+    const excess = await describeExcess(ctx, deps.engine, container);
+    if (excess !== null) findings.push(loss(excess));
+  }
   const newVolumes: string[] = [];
   for (const volume of definition.volumes) {
     if (volume.id !== null || (await isOurs(ctx, deps, volume))) {

@@ -26,6 +26,7 @@ import {
 } from '../../../operations/operation.js';
 import { releaseImages, releaseSentImages } from '../snapshots/kept-images.js';
 import { startContainers } from '../../../docker/lifecycle.js';
+import { describeExcess, readOwnFiles, writeOwnFiles } from '../../../docker/own-files.js';
 import { awaitStartup } from '../../../docker/startup.js';
 import { type Definition, imagesOf, ownVolumeNames } from '../model/definition.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';
@@ -262,6 +263,7 @@ async function start(ctx: Ctx, deps: ProjectDeps, plan: Plan, operation: Running
     await deps.link.request(ctx, node, volumesRoute, mountedVolumesOf(definition));
     await mountPathsThere(ctx, deps, plan);
     await unpackProject(ctx, engine, withImageIds(definition, imageIds));
+    await sendOwnFiles(ctx, deps, plan);
     await startContainers(ctx, engine, definition.containers);
     await mountOnce(ctx, engine, definition);
     const expected = definition.containers.filter(
@@ -274,6 +276,15 @@ async function start(ctx: Ctx, deps: ProjectDeps, plan: Plan, operation: Running
     if (down) throw new AppError('conflict', `container ${down.name} ${down.fault}`);
   } catch (reason) {
     naming(deps, plan, 'does not start on')(reason);
+  }
+}
+
+/** With `force`, the user has agreed to lose those that are too large. */
+async function sendOwnFiles(ctx: Ctx, { engine, hosts }: ProjectDeps, plan: Plan): Promise<void> {
+  for (const container of plan.definition.containers) {
+    if (plan.force && (await describeExcess(ctx, engine, container)) !== null) continue;
+    const read = () => readOwnFiles(ctx, engine, container.id);
+    await writeOwnFiles(ctx, hosts.engineOf(plan.node), container.name, read);
   }
 }
 

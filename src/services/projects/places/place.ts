@@ -78,6 +78,13 @@ function describeGap(project: string, place: Place): Finding | null {
       `only a shell has set ${name}, so "docker compose up" would not get it after a restore`,
       advice`add it to the env file of the project, usually .env. ${accept}`,
     );
+  if (kind === 'directory' && reason !== '')
+    return wrong(
+      'gap-not-backed-up',
+      object,
+      `no backup has the newest commits of the database ${name}, and the next update deletes them, because ${reason}`,
+      advice`stop the container, and copy that log beside the database ("docker cp"). Move both into a directory, and mount that in place of the file. ${accept}`,
+    );
   if (database === undefined || stopsForBackup || !isBackedUpInPlace(place)) return null;
   return wrong(
     'gap-running-database',

@@ -5,6 +5,7 @@ import { isOwnDriver } from '../../../docker/containers.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';
 import { isAnonymousVolume } from '../../../lib/anonymous-volumes.js';
 import { isWithin } from '../../../lib/paths.js';
+import { plain } from '../../../lib/text.js';
 import { type DeclaredMount, unparsedFilesOf, UNTRUSTED } from '../model/deployment.js';
 import type { Definition, SavedVolume } from '../model/definition.js';
 import type { Place, PlaceMount } from '../model/place.js';
@@ -18,7 +19,10 @@ export interface ServiceLabels {
 }
 
 /** All that decides about the places of a project. */
-export interface PlaceFacts extends Pick<ProjectState, 'databases' | 'protection' | 'smallDirectories'> {
+export interface PlaceFacts extends Pick<
+  ProjectState,
+  'databases' | 'protection' | 'smallDirectories' | 'unmountedLogs'
+> {
   readonly definition: Omit<Definition, 'networks'>;
   /** By service. */
   readonly labels: ReadonlyMap<string, ServiceLabels>;
@@ -236,7 +240,8 @@ function mergeByKey(places: readonly Found[]): Found[] {
   });
 }
 
-function withAnswers({ databases, labels, protection, smallDirectories }: PlaceFacts, place: Found): Place {
+function withAnswers(facts: PlaceFacts, place: Found): Place {
+  const { databases, labels, protection, smallDirectories, unmountedLogs } = facts;
   const { key, mounts, source } = place;
   const writers = mounts.filter(({ isReadOnly }) => !isReadOnly);
   const deciding = writers.length > 0 ? writers : mounts;
@@ -247,8 +252,10 @@ function withAnswers({ databases, labels, protection, smallDirectories }: PlaceF
   const database = writers.length > 0 && Object.hasOwn(databases, source) ? databases[source] : undefined;
   const isStoppedByLabel =
     writers.length > 0 && writers.every(({ service }) => labels.get(service)?.stopsForBackup);
+  const log = place.kind === 'directory' ? unmountedLogs?.[source] : undefined;
   return {
     ...place,
+    ...(log !== undefined && { reason: `its log ${plain(log)} is in the container, outside of the mounts` }),
     ...(database !== undefined && { database }),
     ...(place.kind === 'directory' && smallDirectories?.includes(source) && { isSmall: true }),
     isLeftOut: isLabeled || protection?.excluded.includes(key) === true,

@@ -1,5 +1,6 @@
 /** Begins `project protect` and `project unprotect` on the host of a project. */
 import type { Ctx } from '../../../context.js';
+import { rejectExcess } from '../../../docker/own-files.js';
 import { AppError } from '../../../errors.js';
 import type { OperationKind } from '../../../operations/operation.js';
 import type { OperationWith } from '../../../operations/operations.js';
@@ -73,7 +74,12 @@ export class Protections {
   ): Promise<ProtectionPlan['facts']> {
     const { deps } = this.#projects;
     const { containers = [] } = (await deps.store.findDefinition(project)) ?? {};
-    const warnings = [...(await describeUnmountedData(ctx, deps.engine, containers, recreated))];
+    await rejectExcess(
+      ctx,
+      deps.engine,
+      containers.filter(({ name }) => recreated.includes(name)),
+    );
+    const warnings = await describeUnmountedData(ctx, deps.engine, containers);
     for (const extension of deps.reports.extensions)
       warnings.push(...((await extension.warningsOnProtection?.(ctx, project, protection.options)) ?? []));
     if (moved.length === 0 && places.every(({ volume }) => volume === null)) return warnings;

@@ -1,15 +1,15 @@
 /**
- * Finds the data that containers keep outside of their mounts, for the plan. It is lost with its container,
+ * Finds the data that containers keep outside of their mounts, for the plan. It is lost at the next update,
  * and no backup has it.
  */
 import { posix } from 'node:path';
 import { type Ctx, withDeadline } from '../../../context.js';
 import type { DockerClient } from '../../../docker/client.js';
-import type { ChangedPath } from '../../../docker/container-layer.js';
+import { type ChangedPath, leavesOf } from '../../../docker/container-layer.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';
 import { size } from '../../../lib/size.js';
 import { Slots } from '../../../lib/slots.js';
-import { few, forShell } from '../../../lib/text.js';
+import { few } from '../../../lib/text.js';
 import { DATABASE_FILE } from '../places/scan.js';
 import { estimateSizes } from './layer-sizes.js';
 
@@ -25,6 +25,8 @@ const MAX_PATH_LENGTH = 120;
 /** A directory with less is not worth a line, unless it has a database. */
 const NOTABLE_BYTES = 10 * 2 ** 20;
 
+const ADVICE = 'No backup has this, and the next update deletes it: give it a mount';
+
 const DATABASE = new RegExp(DATABASE_FILE);
 /** What a container makes again by itself: temporary files, caches, logs, and installed programs. */
 const DISPOSABLE = [
@@ -35,69 +37,31 @@ const DISPOSABLE = [
   /\.(lock|log|pid|pyc|sock|tmp)$/,
 ];
 
-/**
- * Returns a few lines for the plan; none if no container has anything notable.
- * @param replaced the names of the containers that `protect` creates again
- */
+/** Returns a few lines for the plan; none if no container has anything notable. */
 export async function describeUnmountedData(
   ctx: Ctx,
   engine: DockerClient,
   containers: readonly Container[],
-  replaced: readonly string[],
 ): Promise<Fact[]> {
   const limited = withDeadline(ctx, TIME_LIMIT_MS);
   const slots = new Slots(PARALLEL_CONTAINERS);
-  const isReplaced = ({ name }: Container) => replaced.includes(name);
   const examine = async (container: Container) => {
+    const { name } = container;
     try {
-      return {
-        container,
-        found: await slots.run(limited.signal, () => findData(limited, engine, container)),
-      };
+      return { name, found: await slots.run(limited.signal, () => findData(limited, engine, container)) };
     } catch (err) {
       ctx.signal.throwIfAborted();
-      ctx.log.warn({ container: container.name, err }, 'cannot list the files outside of its mounts');
-      return { container, found: null };
+      ctx.log.warn({ container: name, err }, 'cannot list the files outside of its mounts');
+      return { name, found: [] };
     }
   };
-  // The replaced ones come first, so they get the time.
-  const ordered = containers.toSorted((one, other) => Number(isReplaced(other)) - Number(isReplaced(one)));
-  const results = await Promise.all(ordered.map(examine));
-  const lost = results.filter(({ container }) => isReplaced(container));
-  const kept = results.filter(({ container }) => !isReplaced(container));
-  const unknown = lost.filter(({ found }) => found === null).map(({ container }) => container.name);
-  return [
-    ...linesOf('deletes', lost, 'To keep this, copy it into a mount first'),
-    ...unknownLine(unknown),
-    ...linesOf('unprotected', kept, 'No backup has this, and the next update deletes it: give it a mount'),
-  ];
-}
-
-interface Result {
-  readonly container: Container;
-  /** Null if the engine has not told. */
-  readonly found: readonly string[] | null;
-}
-
-function linesOf(title: string, results: readonly Result[], advice: string): Fact[] {
-  const notable = results.filter(({ found }) => found !== null && found.length > 0);
+  const notable = (await Promise.all(containers.map(examine))).filter(({ found }) => found.length > 0);
   const lines = notable
     .slice(0, MAX_LINES)
-    .map(
-      ({ container, found }) => `${few(found ?? [], MAX_NAMES)} in container ${container.name}. ${advice}`,
-    );
-  const others = notable.slice(MAX_LINES).map(({ container }) => container.name);
+    .map(({ found, name }) => `${few(found, MAX_NAMES)} in container ${name}. ${ADVICE}`);
+  const others = notable.slice(MAX_LINES).map(({ name }) => name);
   if (others.length > 0) lines.push(`also data in ${few(others)}: "docker diff" lists it`);
-  return lines.map((line) => [title, line]);
-}
-
-function unknownLine(names: readonly string[]): Fact[] {
-  const [first] = names;
-  if (first === undefined) return [];
-  const check = `check with "docker diff ${forShell(first)}"`;
-  return [
-    ['deletes', `all files outside of the mounts of ${few(names)}. Docker could not list them: ${check}`],
-  ];
+  return lines.map((line) => ['unprotected', line]);
 }
 
 /** Describes each notable directory: those with a database first, then the largest. */
@@ -139,12 +103,6 @@ async function findData(ctx: Ctx, engine: DockerClient, { id }: Container): Prom
         : '';
       return `${shorten(directory)} (about ${size(bytes)}${withDatabase})`;
     });
-}
-
-/** The engine also lists each directory above a changed file. */
-function leavesOf(changes: readonly ChangedPath[]): ChangedPath[] {
-  const parents = new Set(changes.map(({ path }) => posix.dirname(path)));
-  return changes.filter(({ path }) => !parents.has(path));
 }
 
 /** Many images change the owner of all their files at the start, so a file of the image rarely counts. */

@@ -287,6 +287,7 @@ export class BareSteps {
         for (const { id, wasRunning } of containers) if (wasRunning) await engine.stopContainer(ctx, id);
       },
       list: () => Promise.resolve([...this.suspended]),
+      keepFiles: () => Promise.resolve(),
       replaceSome: (_ctx, successors) => {
         this.suspended = this.suspended.map((one) => successors.find(({ name }) => name === one.name) ?? one);
         return Promise.resolve();

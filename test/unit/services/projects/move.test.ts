@@ -65,6 +65,15 @@ async function moved(more: Partial<ProjectMoveRequest> = {}): Promise<string> {
   return begun.notes.join('\n');
 }
 
+it('takes along the own files of containers, and leaves large ones only by force', async () => {
+  const files = new Map([['/app/app.db-wal', 4000]]);
+  cluster.one.engine.containers.get('shop-db')!.written = files;
+  cluster.one.engine.containers.get('shop-web')!.written = new Map([['/tmp/film', 2 * 2 ** 30]]);
+  await expect(begin()).rejects.toThrow('container shop-web has 2 GiB outside of its mounts');
+  await moved({ force: true });
+  expect(BOTH.map((name) => cluster.two.engine.containers.get(name)?.written)).toEqual([files, undefined]);
+});
+
 it('takes along the protection of a project without volumes, there and back', async () => {
   const protection = {
     since: '2026-01-01T00:00:00Z',

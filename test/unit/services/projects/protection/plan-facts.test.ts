@@ -13,10 +13,10 @@ it('keeps a directory because of git, unless the user overrules that', async () 
   expect(await dataIn([DATA])).toMatchObject({ volume: 'wiki_data', reason: null });
 });
 
-it('names the cost of a commit and the loss of files only if it converts something', async () => {
+it('names the cost of a commit only if it converts something, and unprotected files always', async () => {
   const host = await startWiki();
   host.engine.containers.get('app')!.written = new Map([['/srv/app.db', 1]]);
   const titlesOf = async (keep: string[]) => (await planOf(host, { keep })).facts.map(([title]) => title);
-  expect(await titlesOf([])).toEqual(['speed', 'deletes']);
+  expect(await titlesOf([])).toEqual(['speed', 'unprotected']);
   expect(await titlesOf([DATA, 'wiki_cache', 'app:/index'])).toEqual(['unprotected']);
 });

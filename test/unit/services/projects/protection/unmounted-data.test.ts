@@ -22,15 +22,15 @@ async function engineWith(containers: Record<string, Files>): Promise<MemoryEngi
   return engine;
 }
 
-async function linesOf(engine: MemoryEngine, replaced = ['app']): Promise<string[]> {
-  const facts = await describeUnmountedData(ctx, engine, [...engine.containers.values()], replaced);
+async function linesOf(engine: MemoryEngine): Promise<string[]> {
+  const facts = await describeUnmountedData(ctx, engine, [...engine.containers.values()]);
   return facts.map(([name, value]) => `${name}: ${value}`);
 }
 
 const many = (directory: string, length: number, bytes: number): Files =>
   Object.fromEntries(Array.from({ length }, (_, index) => [`${directory}/${String(index)}`, bytes]));
 
-it('names databases first, then large directories, and says which container is replaced', async () => {
+it('names databases first, then large directories', async () => {
   const engine = await engineWith({
     other: { '/etc/pihole/gravity.db': MIB },
     app: {
@@ -41,8 +41,8 @@ it('names databases first, then large directories, and says which container is r
     },
   });
   expect(await linesOf(engine)).toEqual([
-    'deletes: /data (about 4 KiB, with the database db/app.sqlite3), /var/lib/app (about 31 MiB) in container app. To keep this, copy it into a mount first',
     'unprotected: /etc/pihole (about 1 MiB, with the database gravity.db) in container other. No backup has this, and the next update deletes it: give it a mount',
+    'unprotected: /data (about 4 KiB, with the database db/app.sqlite3), /var/lib/app (about 31 MiB) in container app. No backup has this, and the next update deletes it: give it a mount',
   ]);
 });
 
@@ -71,7 +71,7 @@ it('tells many large files from many small ones with few requests', async () => 
   };
   const engine = await engineWith({ app: files });
   const measured = vi.spyOn(engine, 'fileBytes');
-  expect(await linesOf(engine)).toEqual([expect.stringContaining('deletes: /uploads (about 1 GiB) in ')]);
+  expect(await linesOf(engine)).toEqual([expect.stringContaining('unprotected: /uploads (about 1 GiB) in ')]);
   expect(measured).toHaveBeenCalledTimes(40);
 });
 
@@ -93,10 +93,8 @@ it('has few lines for many containers and directories', async () => {
   expect(lines[3]).toBe('unprotected: also data in d, e: "docker diff" lists it');
 });
 
-it('says so if Docker does not list the changes of a container that is replaced', async () => {
-  const engine = await engineWith({ app: {}, other: {} });
-  vi.spyOn(engine, 'changedPaths').mockRejectedValue(new AppError('unavailable', 'too many'));
-  expect(await linesOf(engine)).toEqual([
-    'deletes: all files outside of the mounts of app. Docker could not list them: check with "docker diff app"',
-  ]);
+it('names the data of the others if Docker does not list the changes of a container', async () => {
+  const engine = await engineWith({ app: {}, other: { '/srv/app.db': 1 } });
+  vi.spyOn(engine, 'changedPaths').mockRejectedValueOnce(new AppError('unavailable', 'too many'));
+  expect(await linesOf(engine)).toEqual([expect.stringContaining('in container other')]);
 });

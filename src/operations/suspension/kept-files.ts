@@ -1,0 +1,80 @@
+/**
+ * Keeps the own files of suspended containers from their removal until their successors have them. They can
+ * be secrets, so only root can read them.
+ */
+import { createReadStream } from 'node:fs';
+import { mkdir, readdir, rm, stat } from 'node:fs/promises';
+import path from 'node:path';
+import type { Ctx } from '../../context.js';
+import type { HostPaths } from '../../dataplane/host-paths.js';
+import type { DockerClient } from '../../docker/client.js';
+import { readOwnFiles, writeOwnFiles } from '../../docker/own-files.js';
+import type { SavedContainer } from '../../docker/saved-container.js';
+import { AppError } from '../../errors.js';
+import {
+  childOf,
+  exists,
+  isUnfinished,
+  removeDurably,
+  syncPath,
+  unlessMissing,
+  writeFileAtomic,
+} from '../../lib/files.js';
+
+/** Has a directory for each operation, with a tar archive for each container. An empty file means none. */
+export class KeptFiles {
+  readonly #paths: HostPaths;
+  readonly #engine: DockerClient;
+
+  constructor(paths: HostPaths, engine: DockerClient) {
+    this.#paths = paths;
+    this.#engine = engine;
+  }
+
+  /** Reads the files of a stopped container, unless it has not run since the last call. */
+  async save(ctx: Ctx, operation: string, { id, name }: SavedContainer): Promise<void> {
+    const inspected = await this.#engine.inspect(ctx, 'containers', id);
+    if (inspected === null) return;
+    const directory = this.#paths.view(this.#directoryOf(operation));
+    const file = childOf(directory, `${id}-${String(Date.parse(inspected.State.FinishedAt))}.tar`);
+    if (await exists(file)) return;
+    try {
+      await mkdir(directory, { recursive: true, mode: 0o700 });
+      await syncPath(path.dirname(directory));
+      for (const older of await this.#namesOf(operation, id)) await rm(path.join(directory, older));
+      await writeFileAtomic(file, (await readOwnFiles(ctx, this.#engine, id)) ?? '');
+    } catch (reason) {
+      throw AppError.from(
+        reason,
+        'internal',
+        `cannot keep the files of container ${name} in ${this.#paths.suspensions}`,
+      );
+    }
+  }
+
+  /** Gives them to the container that has its name now. */
+  async restore(ctx: Ctx, operation: string, { id, name }: SavedContainer): Promise<void> {
+    const archive = (await this.#namesOf(operation, id)).find((one) => !isUnfinished(one));
+    if (archive === undefined) return;
+    const onHost = path.join(this.#directoryOf(operation), archive);
+    const file = this.#paths.view(onHost);
+    const read = async () => ((await stat(file)).size === 0 ? null : createReadStream(file));
+    await writeOwnFiles(ctx, this.#engine, name, read).catch((cause: unknown) => {
+      const { code, message } = AppError.from(cause);
+      throw new AppError(code, `${message.trim()} (its own files are in ${onHost})`, { cause });
+    });
+  }
+
+  remove(operation: string): Promise<void> {
+    return removeDurably(this.#paths.view(this.#directoryOf(operation)));
+  }
+
+  async #namesOf(operation: string, id: string): Promise<string[]> {
+    const names = await unlessMissing(readdir(this.#paths.view(this.#directoryOf(operation))));
+    return (names ?? []).filter((name) => name.startsWith(`${id}-`));
+  }
+
+  #directoryOf(operation: string): string {
+    return childOf(this.#paths.suspensions, operation);
+  }
+}
