@@ -120,8 +120,9 @@ function preferenceOf(
   { key, kind, mounts, source }: Place,
 ): string | null {
   const { bytes = 0, database, files = 0 } = scans.get(source) ?? {};
-  const isNamed = (pattern: RegExp) =>
-    [source, ...mounts.map(({ target }) => target)].some((one) => pattern.test(path.basename(one)));
+  // Where a web server shows the files says nothing about the application that writes them.
+  const targets = mounts.filter(({ isReadOnly }) => !isReadOnly).map(({ target }) => target);
+  const isNamed = (pattern: RegExp) => [source, ...targets].some((one) => pattern.test(path.basename(one)));
   if (protection.kept.includes(key)) return 'you have said so';
   const ofGit = gitReasons.get(source);
   if (ofGit !== undefined) return ofGit;
@@ -134,7 +135,7 @@ function preferenceOf(
   const isOfServer =
     !SHARED_NAME.test(path.basename(source)) || mounts.some(({ target }) => target === '/config');
   if (database !== undefined && isOfServer) return null;
-  const isAmongMedia = mounts.some(({ target }) => target.startsWith('/media/'));
+  const isAmongMedia = targets.some((target) => target.startsWith('/media/'));
   if (isNamed(SHARED_NAME) || isAmongMedia) return 'other programs may use it, by its name';
   const owners = [project, ...mounts.map(({ service }) => service)];
   const isNamedAfterProject = owners.some((name) => source.toLowerCase().includes(name.toLowerCase()));
@@ -142,7 +143,7 @@ function preferenceOf(
     return 'it is outside of the project, so its host may use it';
   if (files >= MAX_FILES) return `it has more than ${MAX_FILES.toLocaleString('en')} files`;
   if (bytes > MAX_BYTES) return `it has more than ${formatSize(MAX_BYTES)}`;
-  const hasSettings = isNamed(EDITED_NAME) || mounts.some(({ target }) => target.startsWith('/etc/'));
+  const hasSettings = isNamed(EDITED_NAME) || targets.some((target) => target.startsWith('/etc/'));
   const isAmongSettings = isWithin(source, directory) && EDITED_PARENT.test(path.relative(directory, source));
   return (hasSettings && files > 0) || isAmongSettings ? 'you may edit its files' : null;
 }
@@ -152,7 +153,8 @@ function preferenceOf(
  */
 function coversDirectory(places: readonly Place[], mounts: Place['mounts']): boolean {
   const outer = places.filter(({ kind }) => !kind.endsWith('volume')).flatMap((place) => place.mounts);
-  return mounts.some(({ service, target }) =>
+  const writers = mounts.filter(({ isReadOnly }) => !isReadOnly);
+  return (writers.length > 0 ? writers : mounts).some(({ service, target }) =>
     outer.some((one) => one.service === service && isWithin(target, one.target)),
   );
 }

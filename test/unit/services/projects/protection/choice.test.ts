@@ -56,6 +56,17 @@ function converted(places: Place[], facts: Partial<ChoiceFacts> = {}, scan: Part
   return chosen.map(({ place }) => place.source.replace(`${TOP}/`, '')).join(' ');
 }
 
+it.each(['/var/www/html', '/srv/public', '/media/files', '/etc/site'])(
+  'converts what an application writes, unless a mount at %s can write too',
+  (target) => {
+    const uploads = (isReadOnly: boolean) =>
+      directory('uploads', {
+        mounts: [mountOf('app', '/app/uploads'), { service: 'web', target, isReadOnly }],
+      });
+    expect([converted([uploads(true)]), converted([uploads(false)])]).toEqual(['uploads', '']);
+  },
+);
+
 describe('of two places, it converts', () => {
   const [db, mail] = [directory('db'), directory('mail')];
   const [first, second] = [anonymous('first', 'app', '/one'), anonymous('second', 'app', '/two')];
