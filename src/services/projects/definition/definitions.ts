@@ -13,6 +13,7 @@ import { isDeepStrictEqual } from 'node:util';
 import type { Ctx } from '../../../context.js';
 import type { SavedFile } from '../../../dataplane/user-files/shapes.js';
 import type { ComposeSource } from '../../../docker/compose-source.js';
+import { API_SOCKET_LOGINS } from '../../../docker/compose-names.js';
 import { projectOf } from '../../../docker/container-spec.js';
 import { readCopiedFiles } from '../../../docker/copied-files.js';
 import { isOwnDriver } from '../../../docker/containers.js';
@@ -237,8 +238,14 @@ export class Definitions {
     stored: Definition | null,
   ): Promise<SavedContainer> {
     const paths = copiedPathsIn(deployment, container.service);
-    const known = stored?.containers.find(({ id }) => id === container.id)?.copiedFiles ?? [];
-    if (known.length === paths.length) return { ...container, copiedFiles: known };
+    const earlier = stored?.containers.find(({ id }) => id === container.id);
+    const known = earlier?.copiedFiles ?? [];
+    // Some versions of Compose copy no logins, so only a start is a reason to look for them. Each read
+    // mounts the volumes, which would take them from the new host of a move.
+    const hasStarted = container.wasRunning && earlier?.wasRunning !== true;
+    const isAwaited = (path: string) =>
+      !known.some((one) => one.path === path) && (path !== API_SOCKET_LOGINS || hasStarted);
+    if (!paths.some(isAwaited)) return { ...container, copiedFiles: known };
     const copiedFiles = await readCopiedFiles(ctx, this.#deps.engine, container, paths).catch(
       (err: unknown) => {
         // A snapshot or a backup reads them again, and reports the cause.

@@ -220,6 +220,13 @@ it('finds the secrets and configs that Compose copies, also if another file defi
   ]);
 });
 
+it('finds the logins that Compose copies for use_api_socket', async () => {
+  const { contents } = await read({
+    'compose.yaml': 'services: { ci: { use_api_socket: true }, web: { use_api_socket: false } }',
+  });
+  expect(contents?.copiedPaths).toEqual([{ service: 'ci', path: '/run/secrets/docker/config.json' }]);
+});
+
 it.each([
   ['$A ${A} $$A', 'a a $A'],
   ['${EMPTY:-x} ${EMPTY-x} ${UNSET-x} ${A:-x}', 'x  x a'],
