@@ -59,13 +59,19 @@ export async function packComposeFiles(
 
 async function copiedFilesOf(
   ctx: Ctx,
-  { engine }: ProjectDeps,
+  { definitions, engine }: ProjectDeps,
   containers: readonly SavedContainer[],
   { contents, isComplete }: Pick<Deployment, 'contents'> & { readonly isComplete: boolean },
 ): Promise<ComposeFiles['copied']> {
   const copied = new Map<string, SavedContainer['copiedFiles']>();
   for (const container of containers) {
-    const { id, service, spec } = container;
+    const { id, service, spec, wasRunning } = container;
+    // A read mounts the volumes of a stopped container, which would take them from the new host of a move.
+    const known = wasRunning ? [] : await definitions.copiedFilesOf(container);
+    if (known.length > 0) {
+      copied.set(id, known);
+      continue;
+    }
     const secrets =
       serviceOf(spec) !== '' && !isComplete ? await unmountedSecretsOf(ctx, engine, container) : [];
     const paths = new Set([...copiedPathsIn({ contents, services: null }, service), ...secrets]);

@@ -1,6 +1,9 @@
 /** What a host remembers of a protected project when its user changes it. */
-import { expect, it } from 'vitest';
+import { expect, it, vi } from 'vitest';
 import { textOf } from '../../../../../src/dataplane/user-files/shapes.js';
+import type { ProjectDeps } from '../../../../../src/services/projects/deps.js';
+import { packComposeFiles } from '../../../../../src/services/projects/sending/compose-files.js';
+import { asEngine } from '../../../../fakes/memory-engine.js';
 import type { ImportHost } from '../../../../fakes/services/imports/import-host.js';
 import {
   addService,
@@ -9,6 +12,7 @@ import {
   startWiki,
 } from '../../../../fakes/services/projects/protected-host.js';
 import { ctx } from '../../../../fakes/volume-host.js';
+import { stub } from '../../../../support/stub.js';
 
 const COMPOSE_FILE = `${DIRECTORY}/compose.yaml`;
 
@@ -40,6 +44,33 @@ it('closes the gap of a missing file when the file is there', async () => {
   expect(await kinds()).toContain('missing file');
   host.disk.files.set(`${DIRECTORY}/db.yaml`, 'services: {}');
   expect(await kinds()).not.toContain('missing file');
+});
+
+it('reads no secret of a stopped container again, because that would mount its volumes', async () => {
+  const host = await startWiki();
+  host.disk.files.set(
+    COMPOSE_FILE,
+    'services: { app: { secrets: [key], use_api_socket: true } }\nsecrets: { key: { environment: KEY } }',
+  );
+  const read = vi
+    .spyOn(host.engine, 'readFile')
+    .mockImplementation((_ctx, _id, path) =>
+      Promise.resolve(path.endsWith('/key') ? Buffer.from('k') : null),
+    );
+  const [app] = (await inspect(host)).definition.containers;
+  await host.engine.stopContainer(ctx, app!.id);
+  read.mockClear();
+  const { definitions, tracker } = host.tracking;
+  const { containers } = (await definitions.capture(ctx, 'wiki'))!;
+  const deps = stub<ProjectDeps>({
+    definitions,
+    tracker,
+    engine: asEngine(host.engine),
+    userDisk: stub(host.disk),
+  });
+  const { copied } = await packComposeFiles(ctx, deps, 'wiki', containers);
+  expect(copied.get(app!.id)).toMatchObject([{ path: '/run/secrets/key' }]);
+  expect(read).not.toHaveBeenCalled();
 });
 
 const TOO_LARGE = `A=${'x'.repeat(1000)}\nB=${'$A'.repeat(1000)}`;
