@@ -11,6 +11,7 @@
  * - A snapshot that has fewer files than its tag `files=N` says is incomplete.
  * - A snapshot with the tag `incomplete=ID` only says that the snapshot with this ID may lack files. Whoever
  *   has the password can add one, so it never keeps a user from a backup.
+ * - The tag `taken=TIME` is the moment whose data a backup has. restic's own time is that of the upload.
  * - Tags say the rest. A volume can be called `project-shop`, so only the tag `type` tells the two apart.
  */
 import { z } from 'zod';
@@ -24,6 +25,7 @@ import {
   placeShape,
   projectStateShape,
   protectionShape,
+  type Span,
 } from '../projects/front.js';
 
 /** Where a backup has the files of its volume. */
@@ -121,6 +123,9 @@ export const projectFormat = new Format('project description', projectDescriptio
 /** restic takes a comma for the end of a tag, so a value with one could add any other tag. */
 const tagValue = z.string().regex(/^[^,]{0,255}$/);
 
+const healthShape = z.enum(['working', 'broken', 'unknown']);
+const timeShape = z.iso.datetime();
+
 export const identityShape = z.object({
   type: z.enum(['volume', 'project', 'directory']),
   /** Name of the volume or of the project. For a directory, see `backupNameOf`. */
@@ -152,10 +157,16 @@ export const identityShape = z.object({
    */
   source: tagValue.optional(),
   /**
-   * It has all files of the volume, but something else has failed, such as a dump or the files of its
+   * It has all of its own files, but something else has failed, such as a dump or another part of its
    * project.
    */
   isOfFailedRun: z.literal(true).optional(),
+  /** When the snapshot of its run was taken. A directory has none. */
+  takenAt: timeShape.optional(),
+  /** Only in the run of a whole project: whether that worked. `unknown` unless it is protected and runs. */
+  health: healthShape.optional(),
+  /** Only for the files of a project: the times that its user has taken back. Read it with `rolledBackIn`. */
+  rolledBack: tagValue.optional(),
 });
 /** Says what a backup contains, and why it was made. */
 export type BackupIdentity = z.infer<typeof identityShape>;
@@ -163,7 +174,7 @@ export type BackupIdentity = z.infer<typeof identityShape>;
 export const backupShape = identityShape.extend({
   /** restic's ID of the snapshot: 64 hexadecimal digits, of which users see 8. */
   id: z.string().regex(/^[0-9a-f]{64}$/),
-  /** RFC 3339 in UTC, by the clock of the host that made it. */
+  /** The moment whose data it has: RFC 3339 in UTC, by the clock of the host that made it. */
   time: z.string(),
   /** The sum of the sizes of its files, holes included. */
   sizeBytes: z.number(),
@@ -190,6 +201,18 @@ export function hasFiles({ fileCount }: Backup): boolean {
   return fileCount > 1;
 }
 
+/** Returns the value of the tag `rolled-back`; undefined without spans. */
+export function formatSpans(spans: readonly Span[] = []): string | undefined {
+  return spans.map(({ from, to }) => `${from}/${to}`).join('+') || undefined;
+}
+
+export function rolledBackIn({ rolledBack = '' }: Backup): Span[] {
+  return rolledBack.split('+').flatMap((text) => {
+    const [from, to] = text.split('/').map((time) => timeShape.safeParse(time).data);
+    return from && to ? { from, to } : [];
+  });
+}
+
 /** Sorts the oldest backup first. */
 export function byTime(one: Backup, other: Backup): number {
   return Date.parse(one.time) - Date.parse(other.time);
@@ -211,8 +234,12 @@ export function tagsOf(identity: BackupIdentity): string[] {
       `a record gives the backup of ${identity.name} an invalid tag: find out who has written it to etcd`,
     );
   const { type, lineage, run, upload, kind, project, periods, sequence, due, source } = identity;
-  const joined = periods?.join('+');
-  const values = { type, lineage, run, upload, kind, project, periods: joined, sequence, due, source };
+  const values = {
+    type, lineage, run, upload, kind, project, periods: periods?.join('+'), sequence, due, source,
+    taken: identity.takenAt,
+    health: identity.health,
+    'rolled-back': identity.rolledBack,
+  };
   const tags = Object.entries(values).flatMap(([key, value]) =>
     value === undefined ? [] : `${key}=${String(value)}`,
   );
@@ -225,6 +252,10 @@ export function identityOf(host: string, tags: readonly string[]): BackupIdentit
   const valueOf = (key: string) => tags.find((tag) => tag.startsWith(`${key}=`))?.slice(key.length + 1);
   const [type, project, periods] = [valueOf('type'), valueOf('project'), valueOf('periods')];
   const [source, upload] = [valueOf('source'), valueOf('upload')];
+  // A value of a later version must not hide the backup.
+  const takenAt = timeShape.safeParse(valueOf('taken')).data;
+  const health = healthShape.safeParse(valueOf('health')).data;
+  const rolledBack = valueOf('rolled-back');
   const parsed = identityShape.safeParse({
     type,
     name: host.slice(HOST_PREFIXES.get(type ?? '')?.length ?? 0),
@@ -239,6 +270,9 @@ export function identityOf(host: string, tags: readonly string[]): BackupIdentit
     }),
     ...(source !== undefined && { source }),
     ...(upload !== undefined && { upload }),
+    ...(takenAt && { takenAt }),
+    ...(health && { health }),
+    ...(rolledBack && { rolledBack }),
     ...(tags.includes(FAILED_RUN_TAG) && { isOfFailedRun: true }),
   });
   return parsed.success ? parsed.data : null;

@@ -1,6 +1,10 @@
 /** A run of a project makes several backups, which users see as one. The command uses this module too. */
 import type { Backup } from './format.js';
 
+/** Why a restore prefers an older backup (flaws.ts). */
+export const FLAWS = ['rolled back', 'broken', 'failed in part'] as const;
+export type Flaw = (typeof FLAWS)[number];
+
 type InRepository = Backup & { readonly repository: string };
 
 /** Returns a text that is equal for the backups of one run. */

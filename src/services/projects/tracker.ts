@@ -45,6 +45,7 @@ import { isBackedUpInPlace } from './places/place.js';
 import { placesOf, type ServiceLabels } from './places/places.js';
 import type { Scan, Scanner } from './places/scan.js';
 import { copySmallDirectories } from './places/small-directories.js';
+import { afterReturnTo } from './snapshots/history.js';
 import { inDirectory, type PathChange, type ProjectState, projectStateShape } from './model/state.js';
 import type { Place } from './model/place.js';
 import type { Project } from './model/project.js';
@@ -195,6 +196,15 @@ export class ProjectTracker {
     const state = await this.#deps.store.findState(project);
     if (state && !isDeepStrictEqual(state.smallDirectories ?? [], smallDirectories))
       await this.change(ctx, project, (now) => ({ ...now, smallDirectories }));
+  }
+
+  /** Notes that a project has returned to its state of that time, if this host follows it. */
+  async noteRollback(ctx: Ctx, project: string, time: string): Promise<void> {
+    if ((await this.#deps.store.findState(project)) === null) return;
+    await this.change(ctx, project, (now) => ({
+      ...now,
+      rolledBack: afterReturnTo(time, now.rolledBack ?? [], new Date()),
+    }));
   }
 
   /**
@@ -454,10 +464,10 @@ function newState(): ProjectState {
 }
 
 function succeeding(
-  { generation = 0, id, lineage, protection }: ProjectRecord,
+  { generation = 0, id, lineage, protection, rolledBack }: ProjectRecord,
   own: ProjectState,
 ): ProjectState {
-  return { ...own, id, lineage, protection, generation: generation + 1 };
+  return { ...own, id, lineage, protection, rolledBack, generation: generation + 1 };
 }
 
 function summaryOf(
@@ -465,10 +475,20 @@ function summaryOf(
   state: ProjectState,
   places: readonly Place[],
 ): Omit<ProjectSummary, 'hasContainers'> {
-  const { generation, id, lineage, protection, snapshotSkip } = state;
+  const { generation, id, lineage, protection, rolledBack, snapshotSkip } = state;
   const changedPaths = state.changedPaths?.slice(0, MAX_RECORDED_CHANGES);
   const withData = places.filter(({ kind }) => !['definition', 'read-only', 'no data'].includes(kind));
-  return { name, id, lineage, generation, protection, snapshotSkip, changedPaths, places: withData };
+  return {
+    name,
+    id,
+    lineage,
+    generation,
+    protection,
+    rolledBack,
+    snapshotSkip,
+    changedPaths,
+    places: withData,
+  };
 }
 
 function databasesOf(scans: ReadonlyMap<string, Scan>): ProjectState['databases'] {

@@ -18,6 +18,7 @@ import {
 } from '../../../cli/json/shape.js';
 import type { VolumeStatus } from '../../../volumes/requests/volume-service.js';
 import type { BackupProblem } from '../problems.js';
+import { FLAWS } from '../runs.js';
 import type { Backup } from '../format.js';
 import type { RepositoryView } from '../repositories/repository-service.js';
 import type { PlannedRestore } from '../restore/restore-requests.js';
@@ -51,6 +52,7 @@ const backup = named<Backup>('backup', {
   fileCount: number,
   incomplete: maybe(enumOf('marked', 'lacks files')),
   isOfFailedRun: maybe(boolean),
+  health: maybe(enumOf('working', 'broken', 'unknown')),
   run: string,
   lineage: string,
   source: maybe(string),
@@ -65,6 +67,7 @@ export const backupRowJson = extended(backup, {
   volume: maybe(string),
   size: message,
   added: message,
+  flaw: maybe(enumOf(...FLAWS)),
   isKept: boolean,
   whyKept: messages,
 });
@@ -98,7 +101,12 @@ const plannedRestore = object<PlannedRestore>({
 
 export const restorationJson = byOption(
   'dryRun',
-  object({ restores: list(plannedRestore), files: strings, problems: messages }),
+  object({
+    restores: list(plannedRestore),
+    directories: list(object({ backup, target: string })),
+    files: strings,
+    problems: messages,
+  }),
   object({ restored: strings, projects: strings, problems: messages }),
 );
 

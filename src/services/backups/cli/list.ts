@@ -36,10 +36,11 @@ export const listBackups: Run<BackupListOptions, readonly JsonOf<typeof backupRo
   );
   const idOf = (backup: BackupMessage) => (ambiguous.has(shortId(backup)) ? backup.id : shortId(backup));
   const rowOf = (backup: BackupMessage) => [idOf(backup), ...cellsOf(backup, showsParts)];
-  const heads = ['ID', 'VOLUME', 'PROJECT', 'TIME', 'KIND', 'SIZE', 'ADDED', 'REPOSITORY'];
+  const heads = ['ID', 'VOLUME', 'PROJECT', 'TIME', 'KIND', 'SIZE', 'ADDED', 'REPOSITORY', 'STATE'];
   const items = (showsParts ? backups.map(asShown) : joinRuns(backups.map(asShown))).map((backup) => ({
     ...backup,
     volume: backup.type === 'volume' ? backup.name : null,
+    flaw: backup.flaw,
     size: size(backup.sizeBytes),
     added: size(backup.addedBytes),
   }));
@@ -72,5 +73,6 @@ function cellsOf(backup: BackupMessage, showsParts: boolean): readonly string[] 
   const toSecond = time.replace(/\.\d+Z$/, 'Z');
   const remark = backup.incomplete ? INCOMPLETE[backup.incomplete] : isKept && 'kept';
   const why = remark ? `${kind} (${remark})` : kind;
-  return [content, project, toSecond, why, size(sizeBytes), size(addedBytes), repository];
+  const state = backup.flaw ?? (backup.health === 'working' ? 'working' : '-');
+  return [content, project, toSecond, why, size(sizeBytes), size(addedBytes), repository, state];
 }

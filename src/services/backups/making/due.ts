@@ -22,9 +22,13 @@ export function repositoryOf(repositories: Repositories, { repository }: BackupP
   return repositories.known().find(({ name }) => repository === '' || name === repository);
 }
 
+export function isScheduled(records: VolumeRecords, volume: VolumeRecord): boolean {
+  return volumePlanOf(records, volume).schedule.size > 0 && isComplete(volume);
+}
+
 export function mayBeDue({ records, repositories }: BackupDeps, volume: VolumeRecord, now: Date): boolean {
+  if (!isScheduled(records, volume)) return false;
   const plan = volumePlanOf(records, volume);
-  if (plan.schedule.size === 0 || !isComplete(volume)) return false;
   const last = backupFields.of(volume).scheduledBackup;
   if (!last || last.repositoryId !== repositoryOf(repositories, plan)?.id) return true;
   return duePeriods(plan.schedule, [{ createdAt: last.at, periods }], now).length > 0;

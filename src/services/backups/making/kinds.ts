@@ -89,7 +89,8 @@ export function scheduledBackupKind(deps: BackupDeps): BackupKind {
 /** Reads the repository first, so that no container is stopped if the repository is unusable. */
 async function backUpDue(ctx: Ctx, deps: BackupDeps, running: RunningBackup): Promise<void> {
   const repository = await deps.repositories.get(ctx, running.parameters.repository);
-  const { dueAt, project } = running.parameters;
+  const { dueAt, followedChange, project } = running.parameters;
+  const isExtra = followedChange !== undefined;
   const now = new Date(dueAt ?? Date.now());
   const ofProject = await scheduledProject(ctx, deps, running);
   await new BackupRun(deps, running, 'schedule').backUp(ctx, async () => {
@@ -97,13 +98,15 @@ async function backUpDue(ctx: Ctx, deps: BackupDeps, running: RunningBackup): Pr
     const volumes = (await scheduledVolumes(ctx, deps, running, repository)).flatMap(
       (scheduled): RunVolume[] => {
         const { name, source: id } = scheduled;
-        const position = dueBackup(earlier, scheduled, now, project !== undefined);
+        const position = dueBackup(earlier, scheduled, now, project !== undefined, isExtra);
         return position ? [{ key: { id, name }, position }] : [];
       },
     );
     if (ofProject === null) return { volumes, isProjectDue: false, positionOf: () => null };
     const directories = seriesOfDirectories(deps, ofProject);
-    const positions = new Map(directories.map((one) => [one.name, dueBackup(earlier, one, now, true)]));
+    const positions = new Map(
+      directories.map((one) => [one.name, dueBackup(earlier, one, now, true, isExtra)]),
+    );
     const positionOf = (name: string) => positions.get(name) ?? null;
     const { schedule } = projectPlanOf(deps.records, ofProject);
     const files = earlier.filter(
@@ -121,13 +124,17 @@ async function backUpDue(ctx: Ctx, deps: BackupDeps, running: RunningBackup): Pr
       ).length > 0;
     return {
       volumes,
-      isProjectDue: areFilesDue || directories.some(({ name }) => positionOf(name) !== null),
+      isProjectDue: isExtra || areFilesDue || directories.some(({ name }) => positionOf(name) !== null),
       positionOf,
     };
   });
   const scheduledBackup = { at: now.toISOString(), repositoryId: repository.id };
   if (ofProject)
-    await changeSummary(ctx, deps, ofProject, (summary) => ({ ...summary, scheduled: scheduledBackup }));
+    await changeSummary(ctx, deps, ofProject, (summary) => ({
+      ...summary,
+      scheduled: scheduledBackup,
+      ...(isExtra && { followedChange }),
+    }));
   for (const volume of running.volumes)
     await deps.records
       .change(ctx, volume, (record) => backupFields.with(record, { scheduledBackup }))

@@ -2,6 +2,7 @@
 import { createHash } from 'node:crypto';
 import path from 'node:path';
 import type { Ctx } from '../../../context.js';
+import { observeContainers } from '../../../docker/compose-objects.js';
 import { PROJECT_LABEL } from '../../../docker/container-labels.js';
 import {
   describePlace,
@@ -16,7 +17,7 @@ import {
   rejectChangedPaths,
   volumesOf,
 } from '../../projects/front.js';
-import type { ProjectDescription, SavedPlace } from '../format.js';
+import type { BackupIdentity, ProjectDescription, SavedPlace } from '../format.js';
 import type { BackupDeps } from '../deps.js';
 
 /** A project on one host. */
@@ -32,6 +33,8 @@ export interface FoundProject {
 /** What the backup of a project has besides its volumes. It contains secrets. */
 export interface ReadProject {
   readonly description: Omit<ProjectDescription, 'volumes'>;
+  /** Before the backup has stopped any container. */
+  readonly health: NonNullable<BackupIdentity['health']>;
   /** Null if this host may not read its files. */
   readonly inspected: Project | null;
   /** The paths that the project names or may have, and that have no copy. One without a reason is gone. */
@@ -127,6 +130,7 @@ export async function readProject(ctx: Ctx, deps: BackupDeps, name: string): Pro
       lineage: state.lineage,
       protection: state.protection,
     },
+    health: await healthOf(ctx, deps, name),
     inspected: found,
     unreadFiles: [
       ...files.filter(({ copy }) => copy === null),
@@ -139,6 +143,19 @@ export async function readProject(ctx: Ctx, deps: BackupDeps, name: string): Pro
   };
 }
 
+/** Only the containers of protected projects are watched. */
+async function healthOf(
+  ctx: Ctx,
+  { engine, projects }: BackupDeps,
+  name: string,
+): Promise<ReadProject['health']> {
+  const record = projects.protectedHere().find((one) => one.name === name);
+  if (record === undefined) return 'unknown';
+  if (record.failure) return 'broken';
+  const { containers } = await observeContainers(ctx, engine, name);
+  return containers.some(({ wasRunning }) => wasRunning) ? 'working' : 'unknown';
+}
+
 function withoutFiles(name: string, host: string, volumes: string[]): ReadProject {
   const configuration = {
     source: { directory: '', files: [], envFiles: [] },
@@ -148,6 +165,7 @@ function withoutFiles(name: string, host: string, volumes: string[]): ReadProjec
   };
   return {
     description: { schema: 1, name, host, configuration, images: [] },
+    health: 'unknown',
     inspected: null,
     unreadFiles: [],
     notes: ['not kept: the Compose files, which no container names while the project uses an openebs volume'],

@@ -9,7 +9,8 @@
  *   interrupted attempt expires once a later attempt has repeated it.
  * - The sequence numbers of a volume's backups say which are the oldest, never their times
  *   (lib/retention.ts).
- * - The newest backup of a volume never expires. A backup of a failed run never makes a complete one expire.
+ * - The newest backup of a volume never expires. A backup with a flaw (../flaws.ts) never makes a sound one
+ *   expire, so the one that a restore takes stays.
  * - The run that was last proven stays until a later one is proven.
  * - The backups around a sharp drop in size stay until the user releases them (lib/sharp-drops.ts).
  * - The files of a project stay while their run has a backup of a volume, and until a later backup has
@@ -33,6 +34,7 @@ import {
   type Schedule,
   type ScheduledCopy,
 } from '../../../lib/time-schedule.js';
+import { type Flaws, flawsOf } from '../flaws.js';
 import { type Backup, type BackupIdentity, hasFiles } from '../format.js';
 import type { Summary } from '../summary.js';
 
@@ -76,19 +78,23 @@ const NO_SCHEDULE = 'no schedule applies to it';
 /**
  * Returns the position of the backup that is due now; null if none is.
  * @param needsFiles true if a backup counts only with the files of its project
+ * @param isExtra true to repeat the backup of the shortest period, unless one is due anyway
  */
 export function dueBackup(
   all: readonly Backup[],
   scheduled: Series,
   now: Date,
   needsFiles: boolean,
+  isExtra = false,
 ): SeriesPosition | null {
   const series = backupsOf(all, scheduled);
   const runsWithFiles = new Set(all.filter(({ type }) => type === 'project').map(({ run }) => run));
   const finished = series
     .filter(({ project, run }) => !needsFiles || !project || runsWithFiles.has(run))
     .filter((backup) => !isAfterLastSuccess(backup, scheduled));
-  const due = duePeriods(scheduled.schedule, finished.map(asCopy), now);
+  const regular = duePeriods(scheduled.schedule, finished.map(asCopy), now);
+  const shortest = periods.filter((one) => scheduled.schedule.has(one)).slice(0, 1);
+  const due = regular.length === 0 && isExtra ? shortest : regular;
   if (due.length === 0) return null;
   const last = series.at(-1);
   return {
@@ -118,8 +124,9 @@ export function backupRetention(
   subjects: readonly Series[],
   runs: readonly FinishedRun[],
 ): Retention<Backup> {
-  const ofData = new Map(subjects.flatMap((scheduled) => [...seriesRetention(all, scheduled)]));
-  const ofFiles = filesRetention(all, subjects, new Set(expiredOf(ofData)), runs);
+  const flaws = flawsOf(all);
+  const ofData = new Map(subjects.flatMap((scheduled) => [...seriesRetention(all, scheduled, flaws)]));
+  const ofFiles = filesRetention(all, subjects, new Set(expiredOf(ofData)), runs, flaws);
   const ofOthers = ({ kind }: Backup) => [kind === 'schedule' ? NO_SCHEDULE : NEVER_EXPIRES];
   return new Map(all.map((one) => [one, ofData.get(one) ?? ofFiles.get(one) ?? ofOthers(one)]));
 }
@@ -129,16 +136,22 @@ export function dropsOf(all: readonly Backup[], scheduled: Series): Decline<Back
   return allSharpDrops(unreleased(backupsOf(all, scheduled), scheduled), dataBytesOf);
 }
 
-function seriesRetention(all: readonly Backup[], scheduled: Series): Retention<Backup> {
+function seriesRetention(all: readonly Backup[], scheduled: Series, flaws: Flaws): Retention<Backup> {
   const series = backupsOf(all, scheduled);
-  const complete = series.filter(({ isOfFailedRun }) => isOfFailedRun !== true);
+  const sound = series.filter((backup) => !flaws.has(backup));
   const amongAll = keepOnePerPeriod(scheduled.schedule, series);
-  const amongComplete = keepOnePerPeriod(scheduled.schedule, complete);
-  // The last backup before a drop may be of a failed run. Then the last complete one stays too.
-  const aroundDrops = [series, complete].flatMap((one) => keptForDrops(unreleased(one, scheduled)));
+  const amongSound = keepOnePerPeriod(scheduled.schedule, sound);
+  // The backup after a rollback has the same period, but not the data that the user may still miss.
+  const asRolledBack = keepEach(scheduled.schedule, series);
+  const bySchedule: Rule<Backup> = (backup) => {
+    if (!flaws.has(backup)) return amongSound(backup);
+    return flaws.get(backup) === 'rolled back' ? asRolledBack(backup) : amongAll(backup);
+  };
+  // The last backup before a drop may have a flaw. Then the last sound one stays too.
+  const aroundDrops = [series, sound].flatMap((one) => keptForDrops(unreleased(one, scheduled)));
   return applyRules(series, [
     keepIf('newest', (backup) => backup === series.at(-1)),
-    (backup) => (backup.isOfFailedRun ? amongAll(backup) : amongComplete(backup)),
+    bySchedule,
     keepIf(AROUND_DROP, (backup) => aroundDrops.includes(backup)),
     ...proofRules(all, scheduled.proofs),
   ]);
@@ -169,6 +182,14 @@ function keepOnePerPeriod(schedule: Schedule, series: readonly Backup[]): Rule<B
     if (!isRepeated) counted.set(backup, { ...asCopy(backup), periods: own });
   }
 
+  return keepCopies(schedule, counted);
+}
+
+function keepEach(schedule: Schedule, series: readonly Backup[]): Rule<Backup> {
+  return keepCopies(schedule, new Map(series.map((backup) => [backup, asCopy(backup)])));
+}
+
+function keepCopies(schedule: Schedule, counted: ReadonlyMap<Backup, ScheduledCopy>): Rule<Backup> {
   const bySchedule = keepBySchedule(schedule, [...counted.values()]);
   return (backup) => {
     const copy = counted.get(backup);
@@ -193,6 +214,7 @@ function filesRetention(
   subjects: readonly Series[],
   expiredData: ReadonlySet<Backup>,
   runs: readonly FinishedRun[],
+  flaws: Flaws,
 ): Retention<Backup> {
   const stayingData = all.filter((one) => one.type !== 'project' && !expiredData.has(one));
   const stayingRuns = new Set(stayingData.map(({ run }) => run));
@@ -210,7 +232,9 @@ function filesRetention(
   const isReplaced = (files: Backup) => {
     const ofRun = newest.filter(({ name }) => name === files.name);
     const later = [...older.slice(older.indexOf(files) + 1), ...ofRun];
-    return ofRun.length > 0 && later.some((one) => replaces(one, files));
+    return (
+      ofRun.length > 0 && later.some((one) => replaces(one, files) && (flaws.has(files) || !flaws.has(one)))
+    );
   };
   return applyRules(
     [...older, ...newest],

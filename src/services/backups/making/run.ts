@@ -24,7 +24,7 @@ import type { VolumeRecord } from '../../../cluster/state/records.js';
 import { lineageOf } from '../backup-plan.js';
 import type { VolumeKey } from '../../../volumes/records/volume-records.js';
 import { isRestoring } from '../../../volumes/records/volume.js';
-import type { Backup, BackupIdentity } from '../format.js';
+import { type Backup, type BackupIdentity, formatSpans } from '../format.js';
 import type { Repository } from '../restic/restic.js';
 import type { VolumeBackup } from '../watch/backup-reports.js';
 import type { BackupDeps } from '../deps.js';
@@ -55,6 +55,8 @@ export const backupParameters = z.object({
   allowsMissingFiles: z.boolean().optional(),
   /** When a schedule has found the backup to be due. */
   dueAt: z.string().optional(),
+  /** The schedule makes an extra backup after this change of the project (projects/schedules.ts). */
+  followedChange: z.string().optional(),
 });
 export type BackupParameters = z.infer<typeof backupParameters>;
 
@@ -208,10 +210,12 @@ export class BackupRun {
         `this host has no containers of project ${read.description.name}, or may not read its files: run the command there`,
       );
     const [takenAt, uploaded] =
-      volumes.length > 0 ? await this.#uploadVolumes(life, volumes) : [new Date().toISOString(), []];
+      volumes.length > 0
+        ? await this.#uploadVolumes(life, volumes, read?.health)
+        : [new Date().toISOString(), []];
     // A library that is newer than its database has only files too many, so the directories come second.
     const directories = read ? await this.#uploadDirectories(life, read, positionOf) : [];
-    const files = read && (await this.#uploadProject(life, read, uploaded, directories));
+    const files = read && (await this.#uploadProject(life, read, takenAt, uploaded, directories));
     const { failures } = this.#saved;
     const saved = volumes.length > 0 ? 'the files of the volumes are saved, but ' : 'it is incomplete: ';
     if (failures.length > 0) throw new AppError('conflict', `${saved}${failures.join('. Also, ')}`);
@@ -270,7 +274,11 @@ export class BackupRun {
   }
 
   /** Returns the time of the snapshot, and the backups in the order of the volumes. */
-  async #uploadVolumes(ctx: Ctx, volumes: readonly RunVolume[]): Promise<[string, Backup[]]> {
+  async #uploadVolumes(
+    ctx: Ctx,
+    volumes: readonly RunVolume[],
+    health: BackupIdentity['health'],
+  ): Promise<[string, Backup[]]> {
     await this.#operation.reserve(ctx);
     const records = await Promise.all(volumes.map(({ key }) => this.#fetchComplete(ctx, key)));
     await using snapshot = await this.#takeSnapshot(ctx, records);
@@ -278,8 +286,9 @@ export class BackupRun {
     const uploaded: Backup[] = [];
     for (const [index, copy] of snapshot.copies.entries()) {
       const [volume, position] = [records[index], volumes[index]?.position];
+      const tags = { ...position, takenAt: snapshot.takenAt, ...(health && { health }) };
       if (volume)
-        uploaded.push(await this.#uploadVolume({ ...ctx, signal: snapshot.signal }, copy, volume, position));
+        uploaded.push(await this.#uploadVolume({ ...ctx, signal: snapshot.signal }, copy, volume, tags));
       await failPoint('after volume upload');
     }
     return [snapshot.takenAt, uploaded];
@@ -319,13 +328,13 @@ export class BackupRun {
     ctx: Ctx,
     copy: PlacedCopy,
     volume: VolumeRecord,
-    position?: SeriesPosition,
+    tags: SeriesPosition & Pick<BackupIdentity, 'health' | 'takenAt'>,
   ): Promise<Backup> {
     const { name } = volume;
     const { parameters } = this.#operation;
     try {
       const docker = await findDockerFacts(ctx, this.#deps, volume);
-      const project = [parameters.project ?? docker.labels[PROJECT_LABEL] ?? position?.project ?? ''].find(
+      const project = [parameters.project ?? docker.labels[PROJECT_LABEL] ?? tags.project ?? ''].find(
         isProjectName,
       );
       const identity = {
@@ -336,9 +345,9 @@ export class BackupRun {
         run: this.id,
         upload: await this.#openUpload.begin(),
         kind: this.#kind,
-        ...position,
+        ...tags,
         project,
-        ...(this.#saved.failures.length > 0 && { isOfFailedRun: true as const }),
+        ...this.#failureMark,
       } as const;
       const upload = { ...copy, repository: parameters.repository, identity, docker };
       const backup = await uploadCopy(ctx, this.#deps, upload, (doneBytes, totalBytes) => {
@@ -381,7 +390,7 @@ export class BackupRun {
 
   async #uploadDirectory(
     ctx: Ctx,
-    { description, inspected }: ReadProject,
+    { description, health, inspected }: ReadProject,
     place: DirectoryPlace,
     series?: SeriesPosition | null,
   ): Promise<Backup[]> {
@@ -392,6 +401,7 @@ export class BackupRun {
       ...({ type: 'directory', name, lineage, source, run: this.id, kind: this.#kind } as const),
       ...series,
       project: description.name,
+      health,
     };
     const onProgress = (doneBytes: number, totalBytes: number) => {
       if (totalBytes > 0)
@@ -440,11 +450,12 @@ export class BackupRun {
   async #uploadProject(
     ctx: Ctx,
     project: ReadProject,
+    takenAt: string,
     uploaded: readonly Backup[],
     directories: readonly Backup[],
   ): Promise<Backup> {
     const { restic, savedFiles } = this.#deps;
-    const { description, inspected } = project;
+    const { description, health, inspected } = project;
     const { name } = description;
     const { lineage, source } = uploaded[0] ?? {
       lineage: inspected?.state.lineage ?? '',
@@ -453,7 +464,14 @@ export class BackupRun {
     const repository = await this.#repositoryForHostFiles(ctx);
     savedFiles.forget(repository, project);
     const backup = await restic.backup(ctx, repository, {
-      identity: { type: 'project', name, lineage, source, run: this.id, kind: this.#kind, project: name },
+      identity: {
+        ...({ type: 'project', name, lineage, source, run: this.id, kind: this.#kind } as const),
+        project: name,
+        takenAt,
+        health,
+        rolledBack: formatSpans(inspected?.state.rolledBack),
+        ...this.#failureMark,
+      },
       files: filesOfProject({
         ...description,
         volumes: uploaded.map((one) => one.name),
@@ -462,6 +480,10 @@ export class BackupRun {
     });
     savedFiles.note(repository, project);
     return backup;
+  }
+
+  get #failureMark(): Pick<BackupIdentity, 'isOfFailedRun'> {
+    return this.#saved.failures.length > 0 ? { isOfFailedRun: true } : {};
   }
 
   get #saved(): BackupCheckpoint {

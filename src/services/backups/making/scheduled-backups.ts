@@ -19,7 +19,7 @@ import { PROJECT_RESTORE } from '../restore/project/request.js';
 import { findProject, projectOfVolume } from './projects.js';
 import type { BackupParameters } from './run.js';
 import { backupFields } from '../volume-fields.js';
-import { mayBeDue, repositoryOf, volumePlanOf } from './due.js';
+import { isScheduled, mayBeDue, repositoryOf, volumePlanOf } from './due.js';
 
 interface DueBackup {
   readonly volume: VolumeKey;
@@ -64,8 +64,16 @@ export class ScheduledBackups {
     );
   }
 
-  /** Begins the backup of a project of this host with its due volumes, or returns the one that is running. */
-  beginForProject(ctx: Ctx, project: string, repositoryName: string): Promise<OperationRecord> {
+  /**
+   * Begins the backup of a project of this host with its due volumes, or returns the one that is running.
+   * @param followedChange makes all volumes and directories due that have a schedule
+   */
+  beginForProject(
+    ctx: Ctx,
+    project: string,
+    repositoryName: string,
+    followedChange?: string,
+  ): Promise<OperationRecord> {
     const { maxHoldMs, node, operations, repositories } = this.#deps;
     return this.#locks.run('', ctx.signal, async () => {
       const running = await this.#runningFor(ctx, project);
@@ -74,9 +82,17 @@ export class ScheduledBackups {
       const { volumes } = await findProject(ctx, this.#deps, project);
       return operations.begin(ctx, this.#kind, {
         subject: project,
-        volumes: volumes.filter((name) => this.#joinsProjectBackup(name, repository, now)),
+        volumes: volumes.filter((name) =>
+          this.#joinsProjectBackup(name, repository, now, followedChange !== undefined),
+        ),
         node,
-        parameters: { repository: repository.name, project, maxHoldMs, dueAt: now.toISOString() },
+        parameters: {
+          repository: repository.name,
+          project,
+          maxHoldMs,
+          dueAt: now.toISOString(),
+          followedChange,
+        },
       });
     });
   }
@@ -128,11 +144,12 @@ export class ScheduledBackups {
     );
   }
 
-  #joinsProjectBackup(name: string, repository: Repository, now: Date): boolean {
+  #joinsProjectBackup(name: string, repository: Repository, now: Date, isExtra = false): boolean {
     const { records, repositories } = this.#deps;
     const volume = records.readableVolume(name);
     if (!volume || repositoryOf(repositories, volumePlanOf(records, volume))?.id !== repository.id)
       return false;
+    if (isExtra) return isScheduled(records, volume);
     // The clock of the volume's host may be ahead of this one. Both hosts would then repeat its backup
     // endlessly.
     const isAhead = Date.parse(backupFields.of(volume).scheduledBackup?.at ?? '') > now.getTime();

@@ -1,6 +1,9 @@
 /**
  * Begins the scheduled backups of the protected projects of this host. It also gives their volumes the
  * schedule of the project, so that each volume keeps its own series, and is reported as any other.
+ *
+ * A rollback, a restore and a move are followed by an extra backup. Otherwise the newest one would have a
+ * state that the user has given up, or the paths of another host.
  */
 import type { VolumeRecord } from '../../../cluster/state/records.js';
 import type { Ctx } from '../../../context.js';
@@ -37,7 +40,8 @@ export class ProjectBackupSchedules implements Schedule {
     const project = this.#protected().find((one) => one.name === name);
     if (project === undefined) return null;
     const changes = this.#changesOf(project);
-    if (changes.length === 0 && !this.#isDue(project)) return null;
+    const unfollowed = this.#unfollowedChangeOf(project);
+    if (changes.length === 0 && !this.#isDue(project) && unfollowed === undefined) return null;
     const plan = projectPlanOf(this.#deps.records, project);
     const volumes = project.places.filter(({ kind }) => kind === 'volume').map(({ source }) => source);
     return {
@@ -47,6 +51,7 @@ export class ProjectBackupSchedules implements Schedule {
         scheduleTextOf(plan),
         this.#repositoryIdOf(project),
         volumes,
+        unfollowed,
       ]),
       run: (ctx) => this.#run(ctx, project),
     };
@@ -70,6 +75,17 @@ export class ProjectBackupSchedules implements Schedule {
         ? [{ createdAt: scheduled.at, periods }]
         : [];
     return duePeriods(schedule, earlier, new Date()).length > 0;
+  }
+
+  /** Names the last rollback, restore and move, unless a backup has followed, or the project is down. */
+  #unfollowedChangeOf(project: ProjectRecord): string | undefined {
+    const { records, summaries } = this.#deps;
+    const { generation = '', hasContainers, rolledBack } = project;
+    const change = `${String(generation)} ${rolledBack?.at(-1)?.to ?? ''}`.trim();
+    const isFollowed = change === '' || change === knownSummary(summaries, project).followedChange;
+    return isFollowed || !hasContainers || projectPlanOf(records, project).schedule.size === 0
+      ? undefined
+      : change;
   }
 
   /** A volume follows its project until the user gives it a schedule of its own. */
@@ -97,15 +113,17 @@ export class ProjectBackupSchedules implements Schedule {
         await deps.records.change(ctx, volume, (now) =>
           withSummary(backupFields.with(now, changes), (summary) => withChangedPlan(summary, changes)),
         );
-      if (!this.#isDue(project)) return 'done';
-      // `project protect` may still be converting the places, or a restore replacing them.
-      const running = await deps.operations.running(ctx);
-      if (running.some((one) => one.node === deps.node && isForProject(one, project.name)))
-        return 'postponed';
+      const [isDue, unfollowed] = [this.#isDue(project), this.#unfollowedChangeOf(project)];
+      if (!isDue && unfollowed === undefined) return 'done';
+      // `project protect` may still be converting the places, or a restore replacing them. A move runs on
+      // another host, and only an extra backup waits for that: the host may be lost.
+      const running = (await deps.operations.running(ctx)).filter((one) => isForProject(one, project.name));
+      if (running.some((one) => one.node === deps.node || !isDue)) return 'postponed';
       const { id } = await this.#backups.beginForProject(
         ctx,
         project.name,
         projectPlanOf(deps.records, project).repository,
+        unfollowed,
       );
       // The next check finds out whether that operation was for an earlier period.
       return (await deps.operations.awaitEnd(ctx, id)).state === 'succeeded' ? 'postponed' : 'failed';

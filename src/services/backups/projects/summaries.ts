@@ -12,6 +12,8 @@ const projectSummaryShape = summaryShape.extend({
   id: z.string(),
   /** When (RFC 3339) the repository last had all backups that the schedule requires. */
   scheduled: z.object({ at: z.string(), repositoryId: z.string() }).optional(),
+  /** The last rollback, restore or move that a backup has followed (schedules.ts). */
+  followedChange: z.string().optional(),
   /** The directories that have shrunk sharply. `sequence` is that of the first smaller backup. */
   drops: z
     .array(z.object({ name: z.string(), text: z.string(), sequence: z.int(), isLarge: z.boolean() }))

@@ -162,7 +162,7 @@ export class JobRestic implements Restic {
       return {
         ...request.identity,
         id: summary.snapshot_id,
-        time: summary.backup_start,
+        time: request.identity.takenAt ?? summary.backup_start,
         ...sizesOf(summary),
       };
     await failPoint('after incomplete backup');

@@ -61,7 +61,7 @@ export class SnapshotList {
     const identity = identityOf(hostname, tags);
     if (identity === null) return;
     const fileCount = summary.total_files_processed - (tags.includes(SPARSE_LIST_TAG) ? 1 : 0);
-    const backup = { ...identity, id, time, ...sizesOf(summary), fileCount };
+    const backup = { ...identity, id, time: identity.takenAt ?? time, ...sizesOf(summary), fileCount };
     this.#backups.push(lacksFiles(snapshot) ? { ...backup, incomplete: 'lacks files' } : backup);
   }
 }

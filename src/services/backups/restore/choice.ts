@@ -3,6 +3,8 @@ import { asShown, describeId } from '../runs.js';
 import { AppError } from '../../../errors.js';
 import { formatSize } from '../../../lib/size.js';
 import { count, few, nearest, quote, splitLines } from '../../../lib/text.js';
+import { type Flaws, flawsOf, preferredOf, runOf } from '../flaws.js';
+import { describeFlaws } from './passed-over.js';
 import { type Backup, byTime, hasFiles } from '../format.js';
 import type { RestoreRequest } from './restore-requests.js';
 
@@ -39,7 +41,7 @@ const MAX_SHOWN_RIVALS = 10;
 const SEE_ALL = 'choose one with --at ID, from "docker openebs backup ls --all"';
 
 /**
- * Chooses the newest complete backup of each selected volume, and the files of its project that belong to it.
+ * Chooses the newest sound backup of each selected volume, and the files of its project that belong to it.
  * An ID chooses its backup, whatever other backups say. Of two IDs for one volume, the last counts.
  * @throws `not_found` with what the repository has; `conflict` if different volumes have had one name;
  * `invalid_argument`
@@ -52,6 +54,7 @@ export function chooseBackups(inventory: BackupInventory, selection: Selection):
   const wanted = inventory.backups.filter((one) => selected.has(one) || isNamed(one));
   if (wanted.length === 0) throw nothingError(inventory, selection);
   const eligible = upTo(wanted, selection.atMs, isNamed);
+  const flaws = flawsFor(complete, selection);
   const volumes: Backup[] = [];
   const directories: Backup[] = [];
   const notes: string[] = [];
@@ -60,7 +63,8 @@ export function chooseBackups(inventory: BackupInventory, selection: Selection):
     // `project protect` and `unprotect` change the kind of a volume, and leave its name.
     const { type } = all.findLast(isNamed) ?? all.at(-1) ?? {};
     const backups = all.filter((one) => one.type === type);
-    const chosen = backups.findLast(isNamed) ?? newestUnlessAmbiguous(backups, inventory.presentOf(name));
+    const newest = newestUnlessAmbiguous(backups, inventory.presentOf(name));
+    const chosen = backups.findLast(isNamed) ?? (newest && bestOf(newest, backups, flaws));
     if (chosen === undefined) problems.push(describeAmbiguity(name, backups));
     else (type === 'volume' ? volumes : directories).push(chosen);
     if (chosen && !isNamed(chosen) && backups.some((one) => originOf(one) !== originOf(chosen)))
@@ -75,7 +79,7 @@ export function chooseBackups(inventory: BackupInventory, selection: Selection):
   const projects = [...byName(eligible, 'project').values()].flatMap(
     (all) =>
       all.filter(isNamed).findLast(hasNamedId) ??
-      filesFor([...volumes, ...directories], all.filter(isNamed), all) ??
+      filesFor([...volumes, ...directories], all.filter(isNamed), all, flaws) ??
       [],
   );
   const incomplete = describeIncomplete(
@@ -91,12 +95,20 @@ export function chooseBackups(inventory: BackupInventory, selection: Selection):
     projects,
     notes: [
       ...notes,
+      ...describeFlaws(
+        [...volumes, ...directories, ...projects].filter((one) => !isNamed(one)),
+        eligible,
+        flaws,
+      ),
       ...tooNew.notes,
       ...incomplete.notes,
       ...(hasOnlyIds ? describeUnnamed([...volumes, ...directories].filter((one) => !isNamed(one))) : []),
       ...describeNameConflicts(directories),
       ...describeMixedRuns(volumes),
-      ...describeFailedRuns(volumes, eligible),
+      ...describeFailedRuns(
+        volumes.filter((one) => isNamed(one) || !flaws.has(one)),
+        eligible,
+      ),
       ...describeFuture(volumes, inventory),
     ],
     problems: [...problems, ...tooNew.problems, ...incomplete.problems],
@@ -255,10 +267,6 @@ function describeIncomplete(
   return { notes, problems };
 }
 
-function runOf({ run, project, name }: Backup): string {
-  return `${run} ${project ?? name}`;
-}
-
 function isSameRun(one: Backup, other: Backup): boolean {
   return runOf(one) === runOf(other);
 }
@@ -301,6 +309,22 @@ function newestUnlessAmbiguous(
   const isOfOtherSeries =
     present?.lineage !== newest.lineage && backups.some(({ lineage }) => lineage === present?.lineage);
   return isOfOtherSeries || mayBeOfTestCopy(newest, series, present) ? undefined : newest;
+}
+
+/** A single volume has all of its files, whatever else has failed in its run. */
+function flawsFor(backups: readonly Backup[], { volume }: Selection): Flaws {
+  const flaws = flawsOf(backups);
+  return volume === undefined ? flaws : new Map([...flaws].filter(([, flaw]) => flaw !== 'failed in part'));
+}
+
+function bestOf(newest: Backup, backups: readonly Backup[], flaws: Flaws): Backup | undefined {
+  if (!flaws.has(newest)) return newest;
+  return newestOf(
+    preferredOf(
+      backups.filter(({ lineage }) => lineage === newest.lineage),
+      flaws,
+    ),
+  );
 }
 
 /** A restored volume may be only a test copy if its original still exists, or has made backups since. */
@@ -394,12 +418,13 @@ function filesFor(
   volumes: readonly Backup[],
   named: readonly Backup[],
   backups: readonly Backup[],
+  flaws: Flaws,
 ): Backup | undefined {
   const usable = backups.some(hasFiles) ? backups.filter(hasFiles) : backups;
+  const withData = usable.filter((files) => volumes.some((one) => isSameRun(one, files)));
   return (
     usable.findLast((files) => named.includes(files)) ??
-    usable.findLast((files) => volumes.some((one) => isSameRun(one, files))) ??
-    usable.at(-1)
+    preferredOf(withData.length > 0 ? withData : usable, flaws).at(-1)
   );
 }
 

@@ -62,6 +62,11 @@ export const pathChangeShape = z.object({
 /** A file or a place that is not where root has agreed to. */
 export type PathChange = z.infer<typeof pathChangeShape>;
 
+const spanShape = z.object({ from: z.iso.datetime(), to: z.iso.datetime() });
+
+/** The time after `from`, and up to `to`. */
+export type Span = z.infer<typeof spanShape>;
+
 const hexId = z.string().regex(/^[0-9a-f]{32}$/);
 
 export const projectStateShape = z.object({
@@ -74,6 +79,8 @@ export const projectStateShape = z.object({
   /** Counts how often the project has changed its host. The highest number marks its newest protection. */
   generation: z.int().positive().optional(),
   protection: protectionShape.optional(),
+  /** The last times that the user has taken back by a rollback or a restore, the oldest first. */
+  rolledBack: z.array(spanShape).optional(),
   /** A path -> the real path to which root has agreed (agreed-paths.ts). They never leave this host. */
   realPaths: z.record(z.string(), z.string()).optional(),
   /** Where reality differs from these, as of the last inspection. Never empty. */

@@ -2,11 +2,15 @@
  * Says which snapshots of a project are states, and which ones the user has given up. Each function takes the
  * snapshots with the oldest first, and only reads its arguments.
  */
+import type { Span } from '../model/state.js';
 import type { ProjectSnapshotView } from '../project-requests.js';
 
 export const DAY_MS = 24 * 3_600_000;
 /** An update on Friday night is noticed on Monday. After a week, a rollback is for another mistake. */
 export const RECENT_MS = 7 * DAY_MS;
+
+/** One tag of a backup has room for this many. */
+const MAX_SPANS = 5;
 
 /** What the history needs of a snapshot. */
 export type Point = Pick<
@@ -86,4 +90,13 @@ export function statesOf<Snapshot extends Point>(snapshots: readonly Snapshot[])
   return ancestorsOf(snapshots, 'software').filter(
     (one) => withData.has(one) && !isLate(one) && !isMidUpdate(snapshots, one),
   );
+}
+
+/**
+ * Returns the times that are given up after a return to the state of `time`. An earlier span that reaches
+ * that time ends, because the user has undone its rollback, or has gone further back.
+ */
+export function afterReturnTo(time: string, spans: readonly Span[], now: Date): Span[] {
+  const earlier = spans.filter(({ to }) => Date.parse(to) < Date.parse(time));
+  return [...earlier, { from: new Date(time).toISOString(), to: now.toISOString() }].slice(-MAX_SPANS);
 }

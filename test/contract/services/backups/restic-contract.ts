@@ -66,6 +66,15 @@ export function describeRestic(title: string, ctx: Ctx, start: () => Promise<Res
       expect(listed[0]!.fileCount - listed[1]!.fileCount).toBe(Object.keys(FILES).length);
     });
 
+    it('dates a backup by its snapshot, and lists the state of its project', async () => {
+      const takenAt = '2026-01-02T03:04:05.678Z';
+      const identity = { ...IDENTITY, takenAt, health: 'broken', rolledBack: `${takenAt}/${takenAt}` } as const;
+      world.write(FILES);
+      const made = await restic.backup(ctx, repository, { identity, dataDirectory, files: [] });
+      const expected = { ...identity, time: takenAt };
+      expect([made, ...(await restic.list(ctx, repository))]).toMatchObject([expected, expected]);
+    });
+
     it('lists all backups, or only those whose IDs begin as it is told', async () => {
       const [first, second, third] = [await backUp(FILES), await backUp({}), await backUp(FILES)];
       const idsOf = async (ids?: string[]) =>

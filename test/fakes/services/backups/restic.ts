@@ -123,7 +123,7 @@ export class FakeRestic implements Restic {
     const backup: Backup = {
       ...request.identity,
       id: sha256(String(this.#count)),
-      time: this.now().toISOString(),
+      time: request.identity.takenAt ?? this.now().toISOString(),
       sizeBytes,
       fileCount: Object.keys(data).length + request.files.length,
       addedBytes: sizeBytes,

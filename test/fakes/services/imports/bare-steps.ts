@@ -248,6 +248,7 @@ export class BareSteps {
       operations: stub<ProjectDeps['operations']>({ running: () => Promise.resolve([]) }),
       pathMounts: this.core.pathMounts,
       tracker: stub<ProjectDeps['tracker']>({
+        noteRollback: () => Promise.resolve(),
         change: (_ctx, _project, change) => Promise.resolve(void (this.state = change(this.state))),
       }),
       records: stub<ProjectDeps['records']>({

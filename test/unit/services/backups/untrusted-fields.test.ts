@@ -28,14 +28,15 @@ testUntrustedFields({
     'src/operations/populating/populating-kind.ts': [restoreKind(stub({}))],
   },
   harmless: {
-    backup: 'repository dueAt node volumes notes failures name id',
+    backup: 'repository dueAt followedChange node volumes notes failures name id',
     backupDefault: 'backupSchedule backupRepository since',
-    projectBackups: 'node name id at reason repositoryId text releasedDrops skipped lastProven project',
+    projectBackups:
+      'node name id at reason repositoryId text releasedDrops skipped followedChange lastProven project',
     prune: 'at',
     repository: 'name id node createdAt',
     restore:
-      'labels repository name lineage run upload project periods due source time queue schedules snapshot',
-    'scheduled backup': 'repository dueAt node volumes notes failures name id',
+      'labels repository name lineage run upload project periods due source takenAt rolledBack time queue schedules snapshot',
+    'scheduled backup': 'repository dueAt followedChange node volumes notes failures name id',
     verification: 'name id repository time',
     volume:
       'backupSchedule backupRepository kept formerSchedules at reason repository verifiedAt plannedAt lineage repositoryId scheduleOfProject project lastProven',

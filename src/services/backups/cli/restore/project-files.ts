@@ -53,7 +53,7 @@ export async function copyFiles(
     listings.map(({ backup }) => `from backup ${backup.id.slice(0, 8)} of ${describeTime(backup.time)}`),
   );
   const document = dryRun
-    ? { restores: [], files: restored, problems: [] }
+    ? { restores: [], directories: [], files: restored, problems: [] }
     : { restored, projects: [], problems: [] };
   return {
     document,

@@ -91,7 +91,7 @@ async function carryOut(
   if (warnings.length > 0) printLines(context, lines(warnings));
   if (dryRun) return restore.preview(projects);
   if (running !== null) return restore.followProjects(running, projects);
-  if (plan.restores.length > 0) printLines(context, tableOf(plan));
+  if (plan.restores.length + projects.length > 0) printLines(context, tableOf(plan, projects));
   await confirmReplacement(context, plan, options);
   await confirmFiles(
     context,
@@ -217,8 +217,13 @@ class Restore {
       this.#notes.push(
         `before the restore, stop the containers that use ${few(replaced.map(({ target }) => target))}`,
       );
-    const text = tableOf(this.#plan, 'WOULD GO INTO') + lines(files.map((file) => `would write ${file}`));
-    return this.#output({ restores: this.#plan.restores.map(withUserFiles), files }, text);
+    const text =
+      tableOf(this.#plan, projects, 'WOULD GO INTO') + lines(files.map((file) => `would write ${file}`));
+    const directories = inRestoreOrder(projects).map(({ backup, target }) => ({
+      backup: asShown(backup),
+      target,
+    }));
+    return this.#output({ restores: this.#plan.restores.map(withUserFiles), directories, files }, text);
   }
 
   async beginProjects(projects: readonly PlannedProject[], options: RestoreOptions): Promise<string> {
@@ -424,13 +429,24 @@ function withUserFiles(planned: PlannedRestore): PlannedRestore {
 
 const DESTINATIONS = { create: 'new volume', replace: 'existing volume', extract: 'directory' } as const;
 
-function tableOf({ restores }: RestorePlan, lastHead = 'INTO'): string {
-  const rows = restores.map(({ action, backup, target }) => [
+function tableOf({ restores }: RestorePlan, projects: readonly PlannedProject[], lastHead = 'INTO'): string {
+  const rowOf = (backup: Backup, name: string, destination: string) => [
     backup.id.slice(0, 8),
-    backup.name,
+    name,
     `${backup.time.slice(0, 19)}Z (${span(Math.max(0, Date.now() - Date.parse(backup.time)) / 1000)} ago)`,
     `${size(backup.sizeBytes)} in ${count(asShown(backup).fileCount, 'file')}`,
-    `${DESTINATIONS[action]} ${target}`,
-  ]);
+    plain(destination),
+  ];
+  const rows = [
+    ...restores.map(({ action, backup, target }) =>
+      rowOf(backup, backup.name, `${DESTINATIONS[action]} ${target}`),
+    ),
+    ...inRestoreOrder(projects).map(({ backup, kind, target }) =>
+      rowOf(backup, backup.name, `${kind} ${target}`),
+    ),
+    ...projects.map(({ files, origin }) =>
+      rowOf(origin, `(files of ${origin.name})`, `directory ${files.directory}`),
+    ),
+  ];
   return table(['BACKUP', 'VOLUME', 'TIME', 'SIZE', lastHead], rows);
 }

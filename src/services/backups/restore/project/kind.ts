@@ -236,12 +236,21 @@ class Steps {
   }
 
   async protect(ctx: Ctx, operation: Running): Promise<void> {
-    const { directories, projects, request } = operation.parameters;
+    const { directories, projects, request, volumes } = operation.parameters;
     const agreed = directories.map(({ target }) => target);
     for (const { backup, directory } of projects) {
       if (!operation.checkpoint().projects.includes(backup.name)) continue;
+      // `--all` leaves alone what exists, also a whole project that has run on since its backup.
+      const isReturn = [...volumes, ...directories].some(
+        (one) => one.backup.project === backup.name && operation.checkpoint().restored.includes(one.target),
+      );
       await this.#once(ctx, operation, restoreOf('protection', `the schedules of ${backup.name}`), () =>
-        adoptProject(ctx, this.#deps, { repository: request.repository, backup, directory }, agreed),
+        adoptProject(
+          ctx,
+          this.#deps,
+          { repository: request.repository, backup, directory, isReturn },
+          agreed,
+        ),
       );
     }
   }

@@ -1,6 +1,7 @@
 import type { Ctx } from '../../../../context.js';
 import { few, plain } from '../../../../lib/text.js';
-import { inDirectory, parseProjectName } from '../../../projects/front.js';
+import { rolledBackIn } from '../../format.js';
+import { afterReturnTo, inDirectory, parseProjectName } from '../../../projects/front.js';
 import { openBackup, readProjectDescription } from '../descriptions.js';
 import type { ProjectFilesRequest } from '../restore-requests.js';
 import type { BackupDeps } from '../../deps.js';
@@ -9,14 +10,17 @@ import type { Outcome } from './request.js';
 /**
  * Gives a restored project its schedules and the answers of its user back, unless this host has a protection
  * for it.
- * @param request `directory` is where its files are now
+ * @param request `directory` is where its files are now. `isReturn`: it has the data of the backup again
  * @param agreed the paths that root has agreed to restore. To keep a path also accepts it, so a backup
  * may keep no other one
  */
 export async function adoptProject(
   ctx: Ctx,
   deps: BackupDeps,
-  request: ProjectFilesRequest & { readonly directory: string },
+  {
+    isReturn = false,
+    ...request
+  }: ProjectFilesRequest & { readonly directory: string; readonly isReturn?: boolean },
   agreed: readonly string[] = [],
 ): Promise<Outcome> {
   const open = await openBackup(ctx, deps, request.repository, request.backup);
@@ -36,9 +40,11 @@ export async function adoptProject(
   const name = parseProjectName(request.backup.name);
   let notes: string[] = [];
   await deps.projects.changeState(ctx, name, (now) => {
-    if (now.protection) return now;
+    const { backup } = request;
+    const rolledBack = afterReturnTo(backup.time, now.rolledBack ?? rolledBackIn(backup), new Date());
+    if (now.protection) return isReturn ? { ...now, rolledBack } : now;
     notes = notesOn(name, excluded, dropped);
-    return { ...now, lineage, protection };
+    return { ...now, lineage, protection, ...(isReturn && { rolledBack }) };
   });
   return { notes };
 }

@@ -153,7 +153,7 @@ function answer(path: string, input: object): object {
     case '/v1/project-restores/running':
       return { operation: null };
     case '/v1/restores/plan': {
-      const origins = projects.map(({ name }) => ({ name, id: name }));
+      const origins = projects.map(({ name }) => ({ name, id: name, time: '2026-03-01T00:00:00Z' }));
       const plan = { repository: 'main', restores: [], present: [], notes: [], problems: [] };
       return { ...plan, projects: origins, directories: backups };
     }

@@ -11,6 +11,7 @@ import {
   createProjectSummaries,
   type ProjectBackupSummary,
 } from '../../../../../src/services/backups/projects/summaries.js';
+import { chooseBackups } from '../../../../../src/services/backups/restore/choice.js';
 import { withSummary } from '../../../../../src/services/backups/volume-fields.js';
 import { BackupCluster } from '../../../../fakes/services/backups/backup-cluster.js';
 import { fakeRepository, recordRepository } from '../../../../fakes/services/backups/restic.js';
@@ -160,6 +161,109 @@ it('reports that the old backups of a project without volumes cannot be removed'
   cluster.restic.before = () => undefined;
   await checkOn(cluster, '2026-03-04');
   await expectReported(cluster);
+});
+
+/** Returns the day and the hour of each backup that a new host would restore, and its notes. */
+function restoreOf({ restic }: BackupCluster, atMs?: number) {
+  const backups = restic.stored.map(({ backup }) => backup);
+  const inventory = { repository: 'main', backups, nowMs: Date.now(), presentOf: () => undefined };
+  const { directories, notes, projects, volumes } = chooseBackups(inventory, { ids: [], atMs });
+  return { times: [...volumes, ...directories, ...projects].map(({ time }) => time.slice(8, 13)), notes };
+}
+
+async function setBroken(cluster: BackupCluster, isBroken: boolean): Promise<void> {
+  const failure = isBroken ? { containers: [{ name: 'app', fault: 'unhealthy' as const }] } : undefined;
+  await cluster.trackings.get('one')!.projectRecords.change(ctx, 'shop', (now) => ({ ...now!, failure }));
+}
+
+async function checkAt(cluster: BackupCluster, time: string): Promise<void> {
+  vi.setSystemTime(time);
+  await cluster.checkSchedule('one', cluster.making('one').projectSchedules);
+}
+
+it('keeps and restores the last backup of a working application, for up to a week', async () => {
+  const cluster = await start({});
+  await protect(cluster, { options: { backup: 'daily:1' } });
+  await checkOn(cluster, '2026-03-01');
+  await setBroken(cluster, true);
+  await checkOn(cluster, '2026-03-02', '2026-03-03');
+  expect(cluster.restic.stored.map(({ backup }) => backup.health).join(' ')).toBe(
+    'working working working broken broken broken',
+  );
+  expect(restoreOf(cluster)).toEqual({
+    times: Array(3).fill('01T01'),
+    notes: [
+      expect.stringMatching(`shop from 2026-03-03.*did not work.*--at ${lastIdOf(cluster, 'project')}`),
+    ],
+  });
+  await checkOn(cluster, '2026-03-09');
+  expect(restoreOf(cluster)).toEqual({
+    times: Array(3).fill('09T01'),
+    notes: [expect.stringMatching(/did not work.*shop from 2026-03-01/)],
+  });
+  await setBroken(cluster, false);
+  await checkOn(cluster, '2026-03-10');
+  expect(daysOfAll(cluster)).toEqual(Array(3).fill('10'));
+});
+
+it('follows a rollback with one backup, which marks those that are given up until the rollback is undone', async () => {
+  const cluster = await start({});
+  const { tracker } = cluster.trackings.get('one')!;
+  await protect(cluster, { options: { backup: 'daily:3' } });
+  await checkOn(cluster, '2026-03-01', '2026-03-02');
+  vi.setSystemTime('2026-03-02T02:00:00Z');
+  await tracker.noteRollback(ctx, 'shop', '2026-03-01T22:00:00Z');
+  for (const minute of ['01', '02']) await checkAt(cluster, `2026-03-02T02:${minute}:00Z`);
+  expect(daysOfAll(cluster)).toEqual(Array(3).fill('01 02 02'));
+  expect(restoreOf(cluster)).toEqual({ times: Array(3).fill('02T02'), notes: [] });
+  const beforeRollback = Date.parse('2026-03-02T01:30:00Z');
+  expect(restoreOf(cluster, beforeRollback)).toEqual({
+    times: Array(3).fill('01T01'),
+    notes: [expect.stringContaining('was rolled back')],
+  });
+  await tracker.noteRollback(ctx, 'shop', '2026-03-02T01:59:00Z');
+  await checkAt(cluster, '2026-03-02T02:30:00Z');
+  expect(restoreOf(cluster, beforeRollback).notes).toEqual([]);
+});
+
+it('follows a move with one backup, which replaces that of the day', async () => {
+  const cluster = await start({});
+  await protect(cluster, { options: { backup: 'daily:3' } });
+  await checkOn(cluster, '2026-03-01');
+  await cluster.trackings.get('one')!.tracker.change(ctx, 'shop', (now) => ({ ...now, generation: 1 }));
+  for (const time of ['02:00', '02:30']) await checkAt(cluster, `2026-03-01T${time}:00Z`);
+  expect(cluster.restic.stored.map(({ backup }) => backup.time.slice(11, 16))).toEqual(
+    Array(3).fill('02:00'),
+  );
+});
+
+it.each([
+  ['its directory', 2],
+  ['its files', 3],
+])('restores no part of a run in which %s could not be saved', async (_, failing) => {
+  const cluster = await start({});
+  vi.setSystemTime('2026-03-01T01:00:00Z');
+  await cluster.backUp('shop', { type: 'project' });
+  vi.setSystemTime('2026-03-02T01:00:00Z');
+  let uploads = 0;
+  cluster.restic.before = (method) => {
+    if (method === 'backup' && ++uploads === failing) throw new RepositoryError('full', 'it is full');
+  };
+  await expect(cluster.backUp('shop', { type: 'project' })).rejects.toThrow('it is full');
+  expect(restoreOf(cluster)).toEqual({
+    times: Array(3).fill('01T01'),
+    notes: [expect.stringContaining('has failed in part')],
+  });
+});
+
+it('dates a volume and the files by their snapshot, and a directory by its upload', async () => {
+  const cluster = await start({});
+  vi.setSystemTime('2026-03-01T01:00:00Z');
+  cluster.restic.before = (method) => {
+    if (method === 'backup') vi.setSystemTime('2026-03-01T02:00:00Z');
+  };
+  await cluster.backUp('shop', { type: 'project' });
+  expect(restoreOf(cluster).times).toEqual(['01T01', '01T02', '01T01']);
 });
 
 it('keeps the last backup before a disk went missing, until the user releases it', async () => {

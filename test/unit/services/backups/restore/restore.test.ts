@@ -472,7 +472,7 @@ describe('a project', () => {
   it('comes back with --all, which says what is missing, and changes nothing when it is repeated', async () => {
     const [cluster, file] = await startWithShop();
     expect((await cluster.restore('--all --dry-run')).text).toMatch(
-      /WOULD GO INTO\n.*new volume uploads\nwould write .*compose.yaml/s,
+      /WOULD GO INTO\n.*new volume uploads\n\w{8} +\(files of shop\).*\nwould write .*compose.yaml/s,
     );
     expect(await cluster.operations()).toEqual([]);
     expect(fs.existsSync(file)).toBe(false);

@@ -1,0 +1,69 @@
+/**
+ * Says which backups are not what a user would want back, although they have all their files. It needs only
+ * the tags, so a new host knows as much as the old one. Restores, retention and lists all ask here. Pure.
+ */
+import { RECENT_MS, type Span } from '../projects/front.js';
+import { type Backup, rolledBackIn } from './format.js';
+import type { Flaw } from './runs.js';
+
+/** A backup without an entry is sound. */
+export type Flaws = ReadonlyMap<Backup, Flaw>;
+
+/** An application can run on with these for months, while its data grows. */
+const TOLERABLE: readonly (Flaw | undefined)[] = [undefined, 'broken', 'failed in part'];
+
+/** Returns a text that is equal for the backups of one run. */
+export function runOf({ run, project, name }: Backup): string {
+  return `${run} ${project ?? name}`;
+}
+
+/** @param all the backups of a repository, the oldest first */
+export function flawsOf(all: readonly Backup[]): Flaws {
+  const runs = [...Map.groupBy(all, runOf).values()];
+  const spans = rolledBackSpans(runs);
+  const flaws = new Map<Backup, Flaw>();
+  for (const run of runs) {
+    const flaw = flawOfRun(run, spans);
+    if (flaw) for (const backup of run) flaws.set(backup, flaw);
+  }
+  return flaws;
+}
+
+/**
+ * Returns the backups of one volume, directory or project among which a restore takes the newest. It gives up
+ * at most a week of data for a sound one: after that, the user evidently lives with the fault.
+ * @param backups the oldest first
+ */
+export function preferredOf(backups: readonly Backup[], flaws: Flaws): readonly Backup[] {
+  const timeOfLast = (some: readonly Backup[]) => Date.parse(some.at(-1)?.time ?? '');
+  const tolerable = backups.filter((one) => TOLERABLE.includes(flaws.get(one)));
+  const sound = tolerable.filter((one) => !flaws.has(one));
+  if (timeOfLast(tolerable) - timeOfLast(sound) <= RECENT_MS) return sound;
+  return tolerable.length > 0 ? tolerable : backups;
+}
+
+function flawOfRun(run: readonly Backup[], spans: ReadonlyMap<string, readonly Span[]>): Flaw | null {
+  const begunMs = Date.parse(run[0]?.time ?? '');
+  const covers = ({ from, to }: Span) => Date.parse(from) < begunMs && begunMs <= Date.parse(to);
+  if (run.some((one) => spans.get(originOf(one))?.some(covers))) return 'rolled back';
+  if (run.some(({ health }) => health === 'broken')) return 'broken';
+  // The files of a project come last.
+  const isOfProject = run.some(({ health, type }) => health !== undefined || type === 'directory');
+  const isCutShort = isOfProject && !run.some(({ type }) => type === 'project');
+  return isCutShort || run.some(({ isOfFailedRun }) => isOfFailedRun) ? 'failed in part' : null;
+}
+
+/** The newest run of a project decides, because a user can undo a rollback. */
+function rolledBackSpans(runs: readonly (readonly Backup[])[]): Map<string, Span[]> {
+  const spans = new Map<string, Span[]>();
+  for (const run of runs) {
+    const files = run.find(({ health, type }) => type === 'project' && health !== undefined);
+    if (files) for (const backup of run) spans.set(originOf(backup), rolledBackIn(files));
+  }
+  return spans;
+}
+
+/** Two hosts can have different projects with one name. */
+function originOf({ lineage, project = '' }: Backup): string {
+  return `${project} ${lineage}`;
+}

@@ -1,0 +1,70 @@
+/** Tells the user of a restore about the backups with a flaw (../flaws.ts). Pure. */
+import { count } from '../../../lib/text.js';
+import { type Flaws, runOf } from '../flaws.js';
+import { type Backup, byTime } from '../format.js';
+import type { Flaw } from '../runs.js';
+
+const CAUSES: Readonly<Record<Flaw, string>> = {
+  'rolled back': 'its state was rolled back',
+  broken: 'the application did not work then',
+  'failed in part': 'its run has failed in part',
+};
+const MAX_NAMED = 5;
+
+/**
+ * Names the newer backups that a restore passes over, and says if it takes one with a flaw.
+ * @param chosen those that no ID has named
+ * @param eligible the oldest first
+ */
+export function describeFlaws(
+  chosen: readonly Backup[],
+  eligible: readonly Backup[],
+  flaws: Flaws,
+): string[] {
+  const rivalsOf = (backup: Backup) =>
+    eligible.filter(
+      ({ lineage, name, type }) => name === backup.name && type === backup.type && lineage === backup.lineage,
+    );
+  const causeOf = (backup: Backup) => CAUSES[flaws.get(backup) ?? 'broken'];
+
+  const newer = chosen.flatMap((taken) =>
+    rivalsOf(taken).filter((one) => flaws.has(one) && byTime(taken, one) < 0),
+  );
+  const passed = onePerRun(newer).toSorted(byTime).toReversed();
+  const notes = passed
+    .slice(0, MAX_NAMED)
+    .map(
+      (one) =>
+        `passed over: the newer backup of ${describe(one)}, because ${causeOf(one)}. To take it: --at ${shortId(one)}`,
+    );
+  if (passed.length > MAX_NAMED)
+    notes.push(
+      `passed over: ${count(passed.length - MAX_NAMED, 'other backup')}, which "docker openebs backup ls" lists`,
+    );
+
+  for (const taken of onePerRun(chosen.filter((one) => flaws.has(one)))) {
+    const sound = rivalsOf(taken).findLast((one) => !flaws.has(one));
+    const other = sound
+      ? `The last one without a flaw is that of ${describe(sound)}: --at ${shortId(sound)}`
+      : 'There is no better one';
+    notes.push(
+      `check the result: this is the backup of ${describe(taken)}, although ${causeOf(taken)}. ${other}`,
+    );
+  }
+  return notes;
+}
+
+/** Prefers the files of a project, whose ID stands for the whole run. */
+function onePerRun(backups: readonly Backup[]): Backup[] {
+  return [...Map.groupBy(backups, runOf).values()].flatMap(
+    (run) => run.find(({ type }) => type === 'project') ?? run.slice(0, 1),
+  );
+}
+
+function describe({ name, time, type }: Backup): string {
+  return `${type} ${name} from ${time.slice(0, 19)}Z`;
+}
+
+function shortId({ id }: Backup): string {
+  return id.slice(0, 8);
+}
