@@ -235,7 +235,16 @@ export function tagsOf(identity: BackupIdentity): string[] {
     );
   const { type, lineage, run, upload, kind, project, periods, sequence, due, source } = identity;
   const values = {
-    type, lineage, run, upload, kind, project, periods: periods?.join('+'), sequence, due, source,
+    type,
+    lineage,
+    run,
+    upload,
+    kind,
+    project,
+    periods: periods?.join('+'),
+    sequence,
+    due,
+    source,
     taken: identity.takenAt,
     health: identity.health,
     'rolled-back': identity.rolledBack,

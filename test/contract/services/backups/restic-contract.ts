@@ -68,7 +68,12 @@ export function describeRestic(title: string, ctx: Ctx, start: () => Promise<Res
 
     it('dates a backup by its snapshot, and lists the state of its project', async () => {
       const takenAt = '2026-01-02T03:04:05.678Z';
-      const identity = { ...IDENTITY, takenAt, health: 'broken', rolledBack: `${takenAt}/${takenAt}` } as const;
+      const identity = {
+        ...IDENTITY,
+        takenAt,
+        health: 'broken',
+        rolledBack: `${takenAt}/${takenAt}`,
+      } as const;
       world.write(FILES);
       const made = await restic.backup(ctx, repository, { identity, dataDirectory, files: [] });
       const expected = { ...identity, time: takenAt };

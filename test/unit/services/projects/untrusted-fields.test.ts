@@ -7,6 +7,6 @@ testUntrustedFields({
   kinds: {},
   harmless: {
     projectList:
-      'node id lineage since at reason service target key volume database composeKey kept excluded converted directory path agreed now update',
+      'node id lineage since at reason service target key volume database composeKey kept excluded converted directory path agreed now update from to',
   },
 });
