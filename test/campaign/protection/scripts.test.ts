@@ -12,7 +12,11 @@ test('a script gets refusals, plans and data, and changes nothing twice', async 
     'media/photo': 'photo\n',
   });
   await shop.run('head -c 2000000 /dev/urandom >media/film; docker compose up -d; mkdir /srv/backups');
-  const attempt = (words: string) => shop.try(`docker openebs ${words}`);
+  // `try` joins both outputs.
+  const attempt = async (words: string) => ({
+    ...(await shop.try(`docker openebs ${words} 2>/run/errors`)),
+    stderr: await shop.run('cat /run/errors'),
+  });
   const text = async (words: string) => {
     const { code, stderr, stdout } = await attempt(words);
     expect(code, `${words}: ${stderr}`).toBe(0);
