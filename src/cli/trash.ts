@@ -16,7 +16,7 @@ interface RemoveOptions extends ForceOption {
   readonly now: boolean;
 }
 
-interface RestoreOptions {
+export interface RestoreOptions {
   readonly at: string | undefined;
   readonly as: string | undefined;
 }
@@ -43,7 +43,7 @@ export const restoreVolume: Run<RestoreOptions, JsonOf<typeof restoredVolumeJson
 };
 
 /** Returns the ID of the volume with this name that was removed last, up to that point. */
-async function findDeleted(admin: AdminClient, name: string, at: string): Promise<string> {
+export async function findDeleted(admin: AdminClient, name: string, at: string): Promise<string> {
   const { volumes } = await admin.get('/v1/trash');
   const points = volumes
     .filter((volume) => volume.name === name)

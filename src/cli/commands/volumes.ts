@@ -21,7 +21,7 @@ import { list, type ObjectShape } from '../json/shape.js';
 import type { VolumeMessage } from '../../admin/messages.js';
 import type { CliExtension } from '../extension.js';
 
-const deletedVolumeName = text('NAME', async (admin) => {
+export const deletedVolumeName = text('NAME', async (admin) => {
   const { volumes } = await admin.get('/v1/trash');
   return [...new Set(volumes.map(({ name }) => name))];
 });
@@ -58,6 +58,18 @@ function readingCommands(volume: ObjectShape<VolumeMessage>): readonly Command[]
   ];
 }
 
+/** A service adds `--replace` to this. */
+export const restoreDeclaration = {
+  name: 'volume restore',
+  summary: 'Restore a removed volume from the trash',
+  examples: ['volume restore db', 'volume restore db --at 2d --as db-old'],
+  details: `NAME is from "volume ls --deleted". Of several with one name, it takes the one that was removed last.\n${ABOUT_POINT}`,
+  options: {
+    at: optional(point, 'Take the one with this ID, or the last one removed up to this time'),
+    as: optional(text('NAME'), 'Give it another name'),
+  },
+} as const;
+
 const commonCommands: readonly Command[] = [
   withOptions({
     name: 'volume rm',
@@ -72,15 +84,8 @@ const commonCommands: readonly Command[] = [
     load: async () => (await import('../trash.js')).removeVolumes,
   }),
   withOptions({
-    name: 'volume restore',
-    summary: 'Restore a removed volume from the trash',
-    examples: ['volume restore db', 'volume restore db --at 2d --as db-old'],
-    details: `NAME is from "volume ls --deleted". Of several with one name, it takes the one that was removed last.\n${ABOUT_POINT}`,
+    ...restoreDeclaration,
     arguments: [{ type: deletedVolumeName }],
-    options: {
-      at: optional(point, 'Take the one with this ID, or the last one removed up to this time'),
-      as: optional(text('NAME'), 'Give it another name'),
-    },
     json: restoredVolumeJson,
     load: async () => (await import('../trash.js')).restoreVolume,
   }),

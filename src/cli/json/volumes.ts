@@ -88,7 +88,7 @@ export type VolumeRow = VolumeMessage &
 
 export type DeletedVolumeRow = DeletedVolumeView & Readonly<Record<'size' | 'onDisk' | 'dataOn', string>>;
 
-const deletedVolume = named<DeletedVolumeView>('deleted volume', {
+export const deletedVolume = named<DeletedVolumeView>('deleted volume', {
   name: string,
   id: string,
   sizeBytes: number,

@@ -172,6 +172,10 @@ const volumeShape = {
    * Only in a shared pool: the TRASH_KEEP of the host that has removed it. No other host purges it earlier.
    */
   keepMs: z.number().nonnegative().optional(),
+  /** It was created empty while the trash had an earlier volume of its name, with this ID. */
+  replaces: volumeId.optional(),
+  /** Its files were copied to a local volume or a directory, so its removal has lost nothing. */
+  isExported: z.boolean().optional(),
   /** Only in the trash. */
   deletion: deletion.optional(),
   /** True once mkfs has succeeded. After that, mkfs never runs again. */

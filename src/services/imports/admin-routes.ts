@@ -1,4 +1,4 @@
-/** The routes that begin imports. */
+/** The routes that begin imports and replacements. */
 import { z } from 'zod';
 import { post } from '../../admin/route.js';
 import type { Ctx } from '../../context.js';
@@ -17,6 +17,9 @@ const volumeImport = z.strictObject({
   recreate: z.boolean(),
 });
 
+/** Names or IDs in the trash. */
+const deletedVolumes = z.strictObject({ volumes: z.array(z.string().min(1).max(255)).min(1) });
+
 export function importRoutes(ctx: Ctx, imports: Imports) {
   return [
     post('/v1/imports/volume-plans', {
@@ -26,6 +29,14 @@ export function importRoutes(ctx: Ctx, imports: Imports) {
     post('/v1/imports/volumes', {
       input: volumeImport,
       handle: (request) => imports.importVolume(ctx, request),
+    }),
+    post('/v1/replacement-plans', {
+      input: deletedVolumes,
+      handle: ({ volumes }) => imports.replacements.plan(ctx, volumes),
+    }),
+    post('/v1/replacements', {
+      input: deletedVolumes,
+      handle: ({ volumes }) => imports.replacements.begin(ctx, volumes),
     }),
   ];
 }

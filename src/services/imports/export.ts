@@ -227,11 +227,11 @@ export class Export {
       await this.#directories.rename(ctx, { from: this.#copyOf(one), to });
       await pathMounts.returnDisks(ctx, to);
     }
-    if (
-      (await records.fetch(ctx, one.volume))?.id === one.id &&
-      (await engine.inspect(ctx, 'volumes', one.volume))?.Driver !== 'local'
-    )
+    const record = await records.fetch(ctx, one.volume);
+    if (record?.id === one.id && (await engine.inspect(ctx, 'volumes', one.volume))?.Driver !== 'local') {
+      await records.change(ctx, record, (now) => ({ ...now, isExported: true }));
       await engine.remove(ctx, 'volumes', one.volume);
+    }
     const copy = one.path === undefined ? await this.#findCopy(ctx, one) : null;
     if (copy === null) return;
     await engine.create(ctx, 'volumes', to, { Driver: 'local', Labels: one.labels });

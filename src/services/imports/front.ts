@@ -2,6 +2,7 @@
 export { type ExportPlan, exportPlanShape } from './export.js';
 export type { Imports } from './imports.js';
 export { type KeptOriginal, keptOriginalShape } from './kept-originals.js';
+export { isPlainLocal, type LocalNames } from './local-names.js';
 export {
   type ImportPlan,
   importPlanShape,

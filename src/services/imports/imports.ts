@@ -15,6 +15,8 @@ import { Export, type ExportPlan } from './export.js';
 import { importKind, type ReplaceHook } from './import-kind.js';
 import { KeptOriginals } from './kept-originals.js';
 import { directorySource, type ImportPlan, localSource, rejectUnfitOptions, type Source } from './plan.js';
+import { LocalNames } from './local-names.js';
+import { Replacements } from './replacements.js';
 import { findUsers, localNames, replacedAmong } from './users.js';
 
 /** Asks for the import of one local volume or directory. */
@@ -45,6 +47,8 @@ export class Imports {
   /** For the runner. */
   readonly kind: OperationKind<ImportPlan>;
   readonly originals: KeptOriginals;
+  readonly localNames: LocalNames;
+  readonly replacements: Replacements;
   readonly #core: Core;
   readonly #directoriesOf: DirectoriesOf;
   readonly #hooks: ReplaceHook[] = [];
@@ -54,6 +58,8 @@ export class Imports {
     this.#directoriesOf = directoriesOf;
     this.kind = importKind(core, directoriesOf, this.#hooks);
     this.originals = new KeptOriginals(core, directoriesOf);
+    this.localNames = new LocalNames(core.engine, directoriesOf);
+    this.replacements = new Replacements(core, this.localNames);
   }
 
   /** Each import repeats the hook until it succeeds, before any container can write to the new volumes. */

@@ -67,7 +67,7 @@ export function recordedImportPlan(plan: ImportPlan): ImportPlan {
  * With the first label, Compose would offer to delete the volume after its file is edited. With the second,
  * any prune would delete it.
  */
-const DROPPED_LABELS = [HASH_LABEL, 'com.docker.volume.anonymous'];
+export const DROPPED_LABELS = [HASH_LABEL, 'com.docker.volume.anonymous'];
 const GIB = 2 ** 30;
 /** By default, ext4 has one inode for this many bytes. */
 const BYTES_PER_FILE = 16_384;

@@ -8,6 +8,10 @@ export const plugin: ServicePlugin<Imports> = {
   start(ctx, core) {
     const jobs = guardSharingJobs(core.jobs, core.userDisk);
     const imports = new Imports(core, (operation) => new JobDirectories(jobs, core.userDisk, operation));
-    return { api: imports, kinds: [imports.kind], routes: importRoutes(ctx, imports) };
+    return {
+      api: imports,
+      kinds: [imports.kind, imports.replacements.kind],
+      routes: importRoutes(ctx, imports),
+    };
   },
 };

@@ -2,6 +2,7 @@ import type { Rollbacks, SnapshotService } from '../snapshots/front.js';
 import type { Definitions } from './definition/definitions.js';
 import type { Parser } from './definition/parser.js';
 import type { Core } from '../core.js';
+import type { LocalNames } from '../imports/front.js';
 import type { Moves } from '../moves/front.js';
 import type { Forwarding } from './hosts/forwarding.js';
 import type { Preflight } from './preflight/preflight.js';
@@ -22,6 +23,7 @@ export interface ProjectDeps extends Core {
   readonly preflight: Preflight;
   readonly snapshots: SnapshotService;
   readonly rollbacks: Rollbacks;
+  readonly localNames: LocalNames;
   readonly moves: Moves;
   /** How long all containers must keep running on the new host of a move. */
   readonly settleMs: number;

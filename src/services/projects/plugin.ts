@@ -10,6 +10,7 @@ import { snapshotsPlugin } from '../snapshots/front.js';
 import { projectHostRoutes, projectRoutes, retirementRoutes } from './admin-routes.js';
 import { buildProjects } from './build.js';
 import { Definitions } from './definition/definitions.js';
+import { findComposeOptions } from './definition/compose-options.js';
 import { createParser } from './definition/parser.js';
 import { HealthWatch } from './health/watch.js';
 import { Forwarding } from './hosts/forwarding.js';
@@ -48,6 +49,7 @@ export const plugin: ServicePlugin<Projects & WithReports> = {
     const { jobs, link, paths, records, userDisk } = core;
     const { rollbacks, snapshots } = apiOf(snapshotsPlugin);
     const moves = apiOf(movesPlugin);
+    const imports = apiOf(importsPlugin);
     const store = new ProjectStore(paths.view(path.join(paths.state, PROJECTS_DIRECTORY)));
     userDisk.distrust(() => findDefinedMounts(store));
     const forwarding = new Forwarding(ctx, core);
@@ -69,10 +71,12 @@ export const plugin: ServicePlugin<Projects & WithReports> = {
       preflight: new Preflight(core),
       snapshots,
       rollbacks,
+      localNames: imports.localNames,
       moves,
       settleMs: SETTLE_MS,
     };
 
+    core.volumes.recreations.composeOptionsOf = (volume) => findComposeOptions(deps, volume);
     const service = new ProjectService(ctx, deps);
     core.events.subscribe((item) => {
       service.updates.onEvent(item);
@@ -80,7 +84,7 @@ export const plugin: ServicePlugin<Projects & WithReports> = {
     const health = new HealthWatch(ctx, deps, projectRecords);
     const projectMoves = new ProjectMoves(deps, service.locks);
     projectMoves.serve(ctx, link);
-    const protections = new Protections(service, apiOf(importsPlugin));
+    const protections = new Protections(service, imports);
     const retirement = new Retirement(deps, projectMoves, moves.drains);
     const follow = async () => {
       tracker.check();

@@ -31,6 +31,7 @@ import {
   controllerOf,
   withActiveReplica,
 } from '../records/volume.js';
+import { findPredecessor } from '../trash/deleted-volumes.js';
 import { rejectIfDuplicateNode, takenNameError } from '../volume-errors.js';
 import { asCloneOf, checkOrigin, newCloneOperation, waitUntilCopied } from './cloning.js';
 import { removalPending, removeIfHostLeftCluster, waitUntilRemoved } from './removal.js';
@@ -180,9 +181,14 @@ async function insertRecords(
   // An external scheduler may be slow, so it runs outside the lock.
   const chosen = scheduler.decidesAll ? await choose() : null;
   const spec = await withFirstSize(deps, request);
+  const isEmpty = origin === null && request.populating === undefined;
+  const replaces = isEmpty ? findPredecessor(deps, request.name)?.volume.id : undefined;
   const insert = async () => {
     const node = chosen ?? (await choose());
-    const onHost = withPopulatingMark({ ...newVolumeRecord(request.name, spec, node), id }, request);
+    const onHost = withPopulatingMark(
+      { ...newVolumeRecord(request.name, spec, node), id, replaces },
+      request,
+    );
     const volume =
       request.isShared === true ? withActiveReplica(onHost, { node: null, controller: node }) : onHost;
     const target = await planTargetRecord(deps, volume);

@@ -26,6 +26,7 @@ import { createVolume, waitUntilCreated } from './creation.js';
 import { KeptOwners } from '../using/kept-owners.js';
 import { MountPreparation } from '../using/preparation.js';
 import { Releases } from '../using/releases.js';
+import { Recreations } from './recreations.js';
 import { isRemovedElsewhere, removalPending, removeVolume, waitForSnapshot } from './removal.js';
 import type { VolumeListEntry, VolumeService, VolumeView } from './volume-service.js';
 import { isLostHere, limitProblems, reportedProblemOf } from './volume-health.js';
@@ -54,6 +55,7 @@ const UNDO_MS = 3000;
 
 /** The volume service of a plugin that has started. */
 export class LocalVolumeService implements VolumeService {
+  readonly recreations: Recreations;
   readonly #deps: ConnectedDeps;
   readonly #work: VolumeWork;
   readonly #owners: KeptOwners;
@@ -61,6 +63,7 @@ export class LocalVolumeService implements VolumeService {
   readonly #releases: Releases;
 
   constructor(deps: ConnectedDeps) {
+    this.recreations = new Recreations(deps);
     this.#deps = deps;
     this.#work = deps.work;
     this.#owners = new KeptOwners(deps);
@@ -74,6 +77,7 @@ export class LocalVolumeService implements VolumeService {
       (options['from'] ?? '') === '' || Object.hasOwn(options, 'help')
         ? readNewVolume(caller, this.#deps, name, options)
         : await readNewClone(withDeadline(caller, CREATE_MS), this.#deps, name, options);
+    if (await this.recreations.resize(withDeadline(caller, CREATE_MS), request, options)) return;
     await this.createFrom(caller, request);
   }
 
@@ -93,7 +97,9 @@ export class LocalVolumeService implements VolumeService {
   async remove(caller: Ctx, name: string): Promise<void> {
     const ctx = withDeadline(caller, REMOVE_MS);
     await waitForSnapshot(ctx, this.#deps, name);
-    await this.#work.locks.run(ctx, name, () => removeVolume(ctx, this.#deps, name, { skipsTrash: false }));
+    await this.recreations.duringRemoval(ctx, name, () =>
+      this.#work.locks.run(ctx, name, () => removeVolume(ctx, this.#deps, name, { skipsTrash: false })),
+    );
     this.#work.forget(name);
     this.#releases.interrupt(name);
     caller.log.info({ volume: name }, 'volume removed');

@@ -53,6 +53,18 @@ export function findDeleted(deps: Deps, nameOrId: string): DeletedVolume[] {
   return identified.length > 0 ? identified : all.filter(({ volume }) => volume.name === nameOrId);
 }
 
+/**
+ * Returns the deleted volume whose data an empty volume of this name lacks. If that one was an empty
+ * replacement too, as after a second `down -v`, it returns the first.
+ */
+export function findPredecessor(deps: Deps, name: string): DeletedVolume | undefined {
+  const named = deps.records.trash.named(name).filter((deleted) => isRestorable(deps, deleted));
+  const [newest] = named;
+  if (newest?.volume.isExported === true) return undefined;
+  const first = named.find(({ volume }) => volume.id === newest?.volume.replaces);
+  return first ?? named.find(({ volume }) => volume.lastUse !== undefined);
+}
+
 export function viewDeleted({ records }: Deps, { volume, deletion }: DeletedVolume): DeletedVolumeView {
   const { name, id, fs } = volume;
   const { node, pool, sizeBytes } = activeReplica(volume);

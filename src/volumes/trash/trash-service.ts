@@ -11,6 +11,7 @@ import { AppError } from '../../errors.js';
 import { sleep } from '../../lib/sleep.js';
 import type { EarlyDeletion, VolumeRecord } from '../../cluster/state/records.js';
 import type { ConnectedDeps } from '../connected-deps.js';
+import { withWantedSize } from '../records/growth.js';
 import { isUnavailable } from '../records/liveness.js';
 import type { DeletedVolume } from '../records/trash-records.js';
 import {
@@ -95,6 +96,19 @@ export class TrashService {
   }
 
   /**
+   * Restores a volume under its name, and lets it grow. For a create of Docker, which has found the name
+   * free.
+   */
+  async restoreLarger(ctx: Ctx, deleted: DeletedVolume, sizeBytes: number): Promise<void> {
+    const { name } = deleted.volume;
+    const larger = { ...deleted, volume: withWantedSize(deleted.volume, sizeBytes) };
+    await this.#deps.work.locks.run(ctx, name, async () => {
+      await this.#waitUntilRestored(ctx, await this.#writeRecords(ctx, larger, name));
+    });
+    ctx.log.info({ volume: name, sizeBytes }, 'volume restored with a larger size');
+  }
+
+  /**
    * Removes a volume as `docker volume rm` does. `now`: deletes its data for good, and also finds a volume in
    * the trash by its ID.
    * @throws `not_found`; `in_use`; `conflict` if only deleted volumes have the name
@@ -123,9 +137,7 @@ export class TrashService {
    */
   async #rejectIfHidden(ctx: Ctx, { volume }: DeletedVolume, name: string): Promise<void> {
     if (!(await this.#deps.engine.localVolumes(ctx)).has(name)) return;
-    const text =
-      `this host has a local volume of Docker with the name ${name}, which would hide the restored one: remove the local volume, or restore ` +
-      `the deleted one under another name ("docker openebs volume restore ${volume.id} --as NEW_NAME")`;
+    const text = `this host has a local volume of Docker with the name ${name}, which would hide the restored one: ${remedyForTakenName(volume.id)}`;
     throw new AppError('conflict', text);
   }
 
@@ -199,7 +211,7 @@ export class TrashService {
     const existing = await records.fetch(ctx, name);
     if (existing?.id === id && existing.status === 'ready') return;
     if (existing !== null) {
-      const text = `volume ${name} already exists: restore the deleted one under another name ("docker openebs volume restore ${id} --as NEW_NAME")`;
+      const text = `volume ${name} already exists: ${remedyForTakenName(id)}`;
       throw new AppError('conflict', text);
     }
     await records.rejectDuringTeardown(ctx, name);
@@ -230,6 +242,10 @@ export class TrashService {
   }
 }
 
+function remedyForTakenName(id: string): string {
+  return `take its place with "docker openebs volume restore ${id} --replace", or restore the deleted one under another name ("docker openebs volume restore ${id} --as NEW_NAME")`;
+}
+
 /** The volume keeps its ID and its epoch, so no host can use an attachment from before the removal. */
 function restoredRecord(deleted: VolumeRecord, name: string): VolumeRecord {
   const volume = withActiveReplica(deleted, { state: 'restoring' });
@@ -239,6 +255,8 @@ function restoredRecord(deleted: VolumeRecord, name: string): VolumeRecord {
     status: 'ready',
     goesToTrash: undefined,
     keepMs: undefined,
+    replaces: undefined,
+    isExported: undefined,
     deletion: undefined,
     failure: undefined,
   };

@@ -7,7 +7,8 @@ import {
 } from '../../../cli/command-line/declaration.js';
 import { text } from '../../../cli/command-line/values.js';
 import { planOptions } from '../../../cli/commands/shared.js';
-import { importedVolumeJson } from './json.js';
+import { deletedVolumeName, restoreDeclaration } from '../../../cli/commands/volumes.js';
+import { importedVolumeJson, restoreJson } from './json.js';
 
 const opt = repeated(text('KEY=VALUE'), 'Set an option of each new volume, such as size=50G', 'o');
 
@@ -29,4 +30,22 @@ export const volumeImport: Command = withOptions({
   },
   json: importedVolumeJson,
   load: async () => (await import('./imports.js')).importVolume,
+});
+
+export const volumeRestore: Command = withOptions({
+  ...restoreDeclaration,
+  examples: [...restoreDeclaration.examples, 'volume restore shop_db shop_files --replace'],
+  details:
+    `${restoreDeclaration.details}\n` +
+    'With --replace, the volume that has the name now stays as NAME-replaced, and its containers are created again. Run it on\n' +
+    'their host. It takes several names, and stops the containers once.',
+  arguments: [{ type: deletedVolumeName, isRepeated: true }],
+  options: {
+    ...restoreDeclaration.options,
+    replace: flag('Take the place of the volume that has its name now, also while containers use that'),
+    dryRun: flag('With --replace: only show the plan'),
+    yes: flag('Do not ask', 'y'),
+  },
+  json: restoreJson,
+  load: async () => (await import('./replace.js')).restoreOrReplace,
 });

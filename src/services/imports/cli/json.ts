@@ -1,6 +1,7 @@
-/** The JSON of `volume import`. */
+/** The JSON of `volume import` and `volume restore`. */
 import { orPlan } from '../../../cli/json/common.js';
-import { byOption, object, string, strings } from '../../../cli/json/shape.js';
+import { byOption, list, maybe, object, string, strings } from '../../../cli/json/shape.js';
+import { deletedVolume, restoredVolumeJson } from '../../../cli/json/volumes.js';
 
 export const importedVolumeJson = orPlan(
   byOption(
@@ -8,4 +9,10 @@ export const importedVolumeJson = orPlan(
     object({ volume: string }),
     object({ volume: string, operation: string, originals: strings }),
   ),
+);
+
+export const restoreJson = byOption(
+  'replace',
+  object({ volumes: list(object({ restored: deletedVolume, keptAs: maybe(string) })), containers: strings }),
+  restoredVolumeJson,
 );

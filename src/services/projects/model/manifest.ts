@@ -45,7 +45,7 @@ export const manifestShape = definitionShape.extend({
   /**
    * Only for the kind `rollback`: the volumes that the rollback brought back into the project, under their
    * names at that time. They also have a snapshot of this name, but are not part of the state that this
-   * manifest describes.
+   * manifest describes. One without an ID is a local volume, and has no snapshot.
    */
   incoming: z.array(savedVolumeShape).optional(),
   /**

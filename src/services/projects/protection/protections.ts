@@ -5,6 +5,7 @@ import { AppError } from '../../../errors.js';
 import type { OperationKind } from '../../../operations/operation.js';
 import type { OperationWith } from '../../../operations/operations.js';
 import type { Imports, ExportPlan } from '../../imports/front.js';
+import { isProjectName } from '../model/name.js';
 import type { ProjectService } from '../snapshots/project-service.js';
 import { commitCostIn, COST_IN_IMAGE } from './commit-cost.js';
 import { checkOptions } from './options.js';
@@ -41,6 +42,10 @@ export class Protections {
     this.#unprotectKind = unprotectKind(deps, imports);
     projects.locks.include(this.#protectKind.name, UNLOCKED_STEPS);
     projects.locks.include(this.#unprotectKind.name);
+    imports.replacements.copiedPathsOf = async (project) => {
+      const definition = isProjectName(project) ? await deps.store.findDefinition(project) : null;
+      return definition ? copiedPathsOf(definition) : {};
+    };
     imports.onReplace((ctx, plan) => saveWithImport(ctx, projects, plan));
     imports.onReplace(async (_ctx, { project }, kept) => {
       if (project !== undefined) await this.originals.add(project, kept);

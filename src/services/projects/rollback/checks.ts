@@ -5,12 +5,14 @@ import { describeDataRecovery } from '../../../lib/snapshot-names.js';
 import { few } from '../../../lib/text.js';
 import type { VolumeRecord } from '../../../cluster/state/records.js';
 import { isUnavailable } from '../../../volumes/records/liveness.js';
+import { nameOf } from '../../../docker/containers.js';
+import { isPlainLocal } from '../../imports/front.js';
 import type { ProjectDeps } from '../deps.js';
 import type { Manifest } from '../model/manifest.js';
 import type { SavedVolume } from '../model/definition.js';
 import { findDeletedVolume, UsabilityCheck } from '../snapshots/usability.js';
 import { findHostProblems, type Present } from './host-check.js';
-import { nameOutOfTrash } from './volume-names.js';
+import { findReturningLocals, nameOutOfTrash } from './volume-names.js';
 import { findSavedVolume, knownVolume } from '../snapshots/volume-operations.js';
 
 /**
@@ -38,6 +40,10 @@ export async function checkRollback(
   for (const volume of volumes)
     if (removed.includes(volume) || knownVolume(deps, volume))
       await checkVolume(ctx, deps, { target, now }, volume);
+  for (const { name } of await findReturningLocals(ctx, deps, target)) {
+    const record = deps.records.volume(name);
+    if (record !== null) await rejectOtherUsers(ctx, deps, { target, now }, { record, isRenamed: true });
+  }
   return removed;
 }
 
@@ -133,21 +139,32 @@ async function checkVolume(
   const { name } = volume;
   const [own, holder] = [knownVolume(deps, volume), deps.records.volume(name)];
   const inspected = await deps.engine.inspect(ctx, 'volumes', name);
-  if (inspected !== null && (holder === null || inspected.Status.id !== holder.id)) {
-    const driver = inspected.Driver;
-    const remedy =
-      driver === 'local' && holder === null
-        ? `Convert it with "docker openebs volume import --recreate ${name}", and repeat the rollback, which then keeps it under another name`
-        : 'Copy the files that you need out of it before you remove it, and repeat the rollback';
+  if (inspected !== null && isPlainLocal(inspected)) await rejectUsersOfLocal(ctx, deps, checked, name);
+  else if (inspected !== null && (holder === null || inspected.Status.id !== holder.id))
     throw refusal(
       checked.target,
-      `a volume of the driver ${driver} has the name of its volume ${name}. ${remedy}`,
+      `a volume of the driver ${inspected.Driver} has the name of its volume ${name}, and the plugin cannot rename it. Copy the files that you need out of it before you remove it, and repeat the rollback`,
     );
-  }
   await deps.pathMounts.rejectMountsBelow(name);
   const isRenamed = own?.name !== name;
   for (const record of isRenamed ? [own, holder] : [own])
     if (record !== null) await rejectOtherUsers(ctx, deps, checked, { record, isRenamed });
+}
+
+async function rejectUsersOfLocal(
+  ctx: Ctx,
+  { engine }: ProjectDeps,
+  { target, now }: Checked,
+  name: string,
+): Promise<void> {
+  const others = (await engine.list(ctx, 'containers'))
+    .filter(({ Mounts }) => Mounts.some(({ Name }) => Name === name))
+    .filter(({ Id }) => !now.containers.some(({ id }) => id === Id));
+  if (others.length > 0) throw refusal(target, describeRenaming(name, few(others.map(nameOf))));
+}
+
+function describeRenaming(volume: string, outsiders: string): string {
+  return `the rollback must rename volume ${volume}, but containers outside of the project have it: ${outsiders}. Create them again without it`;
 }
 
 /** A stopped container matters only if its volume gets another name. */
@@ -172,7 +189,7 @@ async function rejectOtherUsers(
   throw refusal(
     target,
     isRenamed
-      ? `the rollback must rename volume ${name}, but containers outside of the project have it: ${others}. Create them again without it`
+      ? describeRenaming(name, others)
       : `other containers use its volume ${name}, and would get the older data too: stop ${others} first`,
   );
 }
@@ -183,7 +200,7 @@ async function rejectOtherUsers(
  */
 async function restore(ctx: Ctx, deps: ProjectDeps, target: Manifest, volume: SavedVolume): Promise<string> {
   const { id, name, spec } = volume;
-  const newName = nameOutOfTrash(deps, target, volume);
+  const newName = await nameOutOfTrash(ctx, deps, target, volume);
   await deps.restoreVolume(id ?? '', newName).catch((reason: unknown) => {
     throw hasCode(reason, 'not_found')
       ? refusal(target, `its volume ${name} is no longer in the trash`)

@@ -18,6 +18,7 @@ import type {
   SnapshotSummary,
 } from '../project-requests.js';
 import { describeRefusals, findUnrestorable } from './directories.js';
+import { findReturningLocals } from './volume-names.js';
 
 /** What a rollback does to the data. */
 export type DataChanges = Pick<RollbackPlan, 'volumes' | 'directories' | 'unchanged' | 'refusals'>;
@@ -35,7 +36,10 @@ export async function findDataChanges(
   // A volume without a snapshot still takes the place of a newer one with its name.
   const staysAsItIs = ({ id, lacksSnapshot, name }: SavedVolume) =>
     lacksSnapshot === true && objects.volumes.some((one) => one.id === id && one.name === name);
-  const volumes = ownVolumeNames({ volumes: target.volumes.filter((one) => !staysAsItIs(one)) });
+  const volumes = [
+    ...ownVolumeNames({ volumes: target.volumes.filter((one) => !staysAsItIs(one)) }),
+    ...(await findReturningLocals(ctx, deps, target)).map(({ name }) => name),
+  ];
   const saved = existingDirectories(target);
   const refusals = await findUnrestorable(ctx, deps, target, objects);
   const directories = saved.map(({ path }) => path).filter((path) => !refusals.has(path));
@@ -44,7 +48,7 @@ export async function findDataChanges(
   const written = [
     ...ownVolumeNames(objects),
     ...disks.flat().map(({ mountpoint }) => mountpoint),
-    ...places.filter(isLeftBehind).map(describePlace),
+    ...places.filter((place) => isLeftBehind(place) && !volumes.includes(place.source)).map(describePlace),
     ...leftBehind,
   ];
   return {

@@ -26,6 +26,8 @@ const AT_ONCE = 8;
 export interface ReplacementDeps extends TaggingDeps {
   /** The names of those that other containers have joined. A stopped one cannot start in a successor. */
   readonly sharedNetworks: readonly string[];
+  /** Runs between the newer containers and their successors. Docker renames no volume that a container has. */
+  readonly restoreVolumeNames: () => Promise<void>;
 }
 
 /**
@@ -48,6 +50,7 @@ export async function replaceContainers(
     await engine.remove(ctx, 'containers', id);
     await failPoint('after project has removed a container');
   });
+  await deps.restoreVolumeNames();
   await restoreNetworks(ctx, deps, rollback);
   return createContainers(ctx, deps, target, unchanged);
 }

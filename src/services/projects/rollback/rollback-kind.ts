@@ -77,7 +77,9 @@ export function targetOf(
 ): Manifest {
   if (dataOnly) return withPresentSoftware(saved, present);
   if (!keepData) return saved;
-  return { ...saved, volumes: saved.volumes.map((one) => ({ ...one, id: null })), directories: [] };
+  const volumes = saved.volumes.map((one) => ({ ...one, id: null }));
+  // Without `rollback`, no local volume returns that an earlier one has set aside.
+  return { ...saved, volumes, directories: [], rollback: undefined };
 }
 
 function withPresentSoftware(saved: Manifest, present: Omit<Definition, 'project'>): Manifest {
@@ -284,7 +286,6 @@ async function restoreContainers(
     ctx,
     setAsideVolumes(rollback).map(({ name }) => name),
   );
-  await restoreVolumeNames(ctx, deps, rollback);
   // Otherwise the result would say that a user has removed the containers that this step removes.
   const returning = kept.containers.filter(
     ({ name, wasRunning }) => wasRunning && target.containers.some((one) => one.name === name),
@@ -294,7 +295,17 @@ async function restoreContainers(
   const isTagKept: IsTagKept = (_tagged, { Id: id }, reference) =>
     operation.parameters.dataOnly === true || otherUsersOfTag(neighbours, { id, reference }).length > 0;
   const sharedNetworks = neighbours.flatMap(({ networks }) => networks);
-  const replace = () => replaceContainers(ctx, { engine: deps.engine, isTagKept, sharedNetworks }, rollback);
+  const replace = () =>
+    replaceContainers(
+      ctx,
+      {
+        engine: deps.engine,
+        isTagKept,
+        sharedNetworks,
+        restoreVolumeNames: () => restoreVolumeNames(ctx, deps, rollback, operation),
+      },
+      rollback,
+    );
   // Retries once, because a prune can remove what the first attempt has just created.
   const successors = await replace().catch(replace);
   await operation.containers.replace(ctx, successors, target.networks);

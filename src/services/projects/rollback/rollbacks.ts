@@ -38,7 +38,7 @@ import {
   undoneUpdates,
   warningsOnSoftware,
 } from './plan.js';
-import { rolledBackVolumes, setAsideVolumes } from './volume-names.js';
+import { asIncoming, findReturningLocals, rolledBackVolumes, setAsideVolumes } from './volume-names.js';
 import { knownVolume } from '../snapshots/volume-operations.js';
 
 /** What a new rollback has to do. */
@@ -198,6 +198,7 @@ export class ProjectRollbacks implements RollbackRequests {
       const isOutside = record !== null && !volumes.some(({ id }) => id === record.id);
       return isOutside ? { ...volume, name: record.name } : [];
     });
+    const returning = await findReturningLocals(ctx, deps, target);
     const deployment = await withImages(ctx, deps, onDisk);
     const objects = { ...found, volumes };
     const restored = existingDirectories(target);
@@ -207,7 +208,8 @@ export class ProjectRollbacks implements RollbackRequests {
       rollback: { snapshot: target.name, keepData, dataOnly },
       objects,
       deployment,
-      incoming,
+      incoming: [...incoming, ...returning.map((one) => asIncoming(target, one))],
+      setAside: ownVolumeNames(target),
       finished,
       restored,
     });

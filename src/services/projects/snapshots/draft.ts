@@ -27,6 +27,8 @@ export interface DraftRequest {
   readonly periods?: readonly string[] | undefined;
   readonly rollback?: Manifest['rollback'];
   readonly incoming?: SavedVolume[];
+  /** Only for a rollback: a local volume with one of these names keeps its files, under another name. */
+  readonly setAside?: readonly string[];
   readonly finished?: SavedVolume[];
   /** Only for a rollback: the directories that it is about to restore. */
   readonly restored?: readonly SavedDirectory[];
@@ -57,7 +59,9 @@ export async function saveDraft(ctx: Ctx, deps: ProjectDeps, request: DraftReque
       'conflict',
       `project ${project} or one of its volumes already has a snapshot ${name}: choose another name`,
     );
-  const places = await findPlaces(ctx, deps, request);
+  const places = (await findPlaces(ctx, deps, request)).filter(
+    (place) => place.kind !== 'local volume' || !request.setAside?.includes(place.source),
+  );
   const facts = { project, deployment: withoutForeignMounts(request.deployment), places };
   const directories = await copySmallDirectories(ctx, deps, facts, restored);
   const copied = directories.copies.map(({ path }) => path);

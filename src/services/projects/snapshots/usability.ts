@@ -103,7 +103,7 @@ export class UsabilityCheck {
 
   async #stateOf(manifest: Manifest, volume: SavedVolume): Promise<PartState> {
     const record = knownVolume(this.#deps, volume);
-    if (record === null) return stateOfRemoved(this.#deps, manifest, volume);
+    if (record === null) return stateOfRemoved(this.#ctx, this.#deps, manifest, volume);
     if (volume.lacksSnapshot)
       return {
         is: 'detail',
@@ -142,12 +142,17 @@ export function findDeletedVolume(deps: ProjectDeps, { id }: SavedVolume): Delet
   return deleted && isRestorable(deps, deleted) ? deleted : undefined;
 }
 
-function stateOfRemoved(deps: ProjectDeps, manifest: Manifest, volume: SavedVolume): PartState {
+async function stateOfRemoved(
+  ctx: Ctx,
+  deps: ProjectDeps,
+  manifest: Manifest,
+  volume: SavedVolume,
+): Promise<PartState> {
   const { records } = deps;
   const { id, isMounted, name } = volume;
   const deleted = findDeletedVolume(deps, volume);
   if (deleted) {
-    const restore = `docker openebs volume restore ${deleted.volume.id} --as ${nameOutOfTrash(deps, manifest, volume)}`;
+    const restore = `docker openebs volume restore ${deleted.volume.id} --as ${await nameOutOfTrash(ctx, deps, manifest, volume)}`;
     const text =
       `its volume ${name} is in the trash, and its data is lost when that expires, at ${deleted.deletion.expiresAt} or earlier: ` +
       `to keep it, run "${restore}"`;

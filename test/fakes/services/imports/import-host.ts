@@ -21,6 +21,7 @@ import { asText, type JsonObject } from '../../../../src/lib/json.js';
 import type { OperationKind, RunningOperation } from '../../../../src/operations/operation.js';
 import type { Moves } from '../../../../src/services/moves/moves.js';
 import type { BuiltSnapshots } from '../../../../src/services/snapshots/build.js';
+import type { VolumeDeps } from '../../../../src/volumes/deps.js';
 import { createFakeDirectories, type DirectoryWorld } from './directories.js';
 import { type FakeContainer, MemoryEngine } from '../../memory-engine.js';
 import type { BoundVolume, PathWorld } from '../../path-mounter.js';
@@ -151,12 +152,12 @@ export class ImportHost extends UndoCluster {
   protections = stub<Protections>({});
   readonly #imports = new Map<string, Imports>();
 
-  static override start(): Promise<ImportHost> {
+  static override start(settings: Partial<VolumeDeps> = {}): Promise<ImportHost> {
     const cluster = new ImportHost();
     const { bound, directories, guards } = cluster.engine;
     cluster.hosts.one.engine = cluster.engine;
     Object.assign(cluster.world, { bound, directories, guards });
-    return cluster.openWith();
+    return cluster.openWith(settings);
   }
 
   call<T>(call: (imports: Imports) => Promise<T>): Promise<T> {
@@ -202,6 +203,8 @@ export class ImportHost extends UndoCluster {
       engine: stub<Core['engine']>(stub<DockerClient>(engine)),
       userDisk: stub<Core['userDisk']>(disk),
       populator: this.undo('one').populator,
+      liveness: parts.liveness,
+      restoreVolume: (id, name) => this.plugin('one').trashService.restore(life, id, name),
     });
     const imports = new Imports(core, () => this.#directories(idOf));
     const moveKind: OperationKind<string> = {
@@ -221,12 +224,28 @@ export class ImportHost extends UndoCluster {
     };
     this.projects = new ProjectService(
       parts.life,
-      stub({ ...parts, ...core, ...this.tracking, parser, snapshots: built.service, moves }),
+      stub({
+        ...parts,
+        ...core,
+        ...this.tracking,
+        parser,
+        snapshots: built.service,
+        rollbacks: this.undo('one').rollbacks,
+        moves,
+        localNames: imports.localNames,
+      }),
     );
     this.protections = new Protections(this.projects, imports);
     this.#imports.set(node, imports);
     this.removeVolume = (name) => parts.service.remove(life, name);
-    return [...kinds, imports.kind, moveKind, ...this.projects.kinds, ...this.protections.kinds];
+    return [
+      ...kinds,
+      imports.kind,
+      imports.replacements.kind,
+      moveKind,
+      ...this.projects.kinds,
+      ...this.protections.kinds,
+    ];
   }
 
   /** Lets the engine remove the volumes of the plugin. An import must never do that. */

@@ -1,6 +1,7 @@
 /** A host in memory with the project `wiki`, as people write it. */
 import { mountsOf } from '../../../../src/docker/container-spec.js';
 import type { ProtectRequest } from '../../../../src/services/projects/protection/planner.js';
+import type { VolumeDeps } from '../../../../src/volumes/deps.js';
 import { ctx } from '../../volume-host.js';
 import { directoryOf, ImportHost } from '../imports/import-host.js';
 
@@ -33,8 +34,11 @@ export async function addService(
 }
 
 /** `app` has a directory, a named volume and an anonymous one. Each has its name as its content. */
-export async function startWiki(labels: object = {}): Promise<ImportHost> {
-  const host = await ImportHost.start();
+export async function startWiki(
+  labels: object = {},
+  settings: Partial<VolumeDeps> = {},
+): Promise<ImportHost> {
+  const host = await ImportHost.start(settings);
   const { engine } = host;
   engine.images.set('sha256:1', {});
   engine.tags.set('app', 'sha256:1').set('sha256:1', 'sha256:1');

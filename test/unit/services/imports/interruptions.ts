@@ -1,5 +1,6 @@
 /** The row of this service in unit/operations/interruptions.test.ts. */
 import { directoryOf, ImportHost } from '../../../fakes/services/imports/import-host.js';
+import { rowsIn, startWithReplacedVolume } from '../../../fakes/services/imports/replaced-volume.js';
 import { ctx } from '../../../fakes/volume-host.js';
 import { hostsOf, prunableSpec, type Row } from '../../../support/interruptions.js';
 
@@ -38,4 +39,20 @@ export const rows: Row[] = [
       };
     },
   },
+  ...(['local', 'openebs'] as const).map((driver): Row => ({
+    kind: 'replacement',
+    variant: `of a volume of the driver ${driver}`,
+    async prepare() {
+      const cluster = await startWithReplacedVolume(driver);
+      return {
+        hosts: hostsOf(cluster),
+        begin: () => cluster.call((imports) => imports.replacements.begin(ctx, ['db'])),
+        async findDamage() {
+          const [rows, aside] = [await rowsIn(cluster, 'db'), await rowsIn(cluster, 'db-replaced')];
+          const isWhole = rows === 'new rows' || (rows === 'old rows' && aside === 'new rows');
+          return isWhole ? null : `"${rows ?? ''}", with "${aside ?? ''}" set aside`;
+        },
+      };
+    },
+  })),
 ];

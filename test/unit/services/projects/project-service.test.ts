@@ -584,10 +584,10 @@ describe('a rollback after new volumes have taken the names', () => {
     expect(stateOf().data).toEqual(['written after the rollback', 'old files']);
   });
 
-  it('refuses a local volume with the name, which would hide the data', async () => {
+  it('refuses a network share with the name, which it cannot set aside', async () => {
     await shop.downWithVolumes();
-    await shop.engine.create(ctx, 'volumes', 'files', { Driver: 'local' });
-    await expect(beginRollback('good', first)).rejects.toThrow('volume import --recreate files');
+    await shop.engine.create(ctx, 'volumes', 'files', { Driver: 'local', Options: { device: ':/export' } });
+    await expect(beginRollback('good', first)).rejects.toThrow('the plugin cannot rename it');
     expect(inTrash()).toEqual(['data', 'files']);
   });
 });

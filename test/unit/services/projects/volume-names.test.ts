@@ -42,7 +42,7 @@ function restoreNames(names: Record<string, string>): Promise<void> {
       },
     }),
   });
-  return restoreVolumeNames(ctx, deps, { target, kept });
+  return restoreVolumeNames(ctx, deps, { target, kept }, stub({}));
 }
 
 it.each([
