@@ -12,11 +12,13 @@ import { buildProjects } from './build.js';
 import { Definitions } from './definition/definitions.js';
 import { findComposeOptions } from './definition/compose-options.js';
 import { createParser } from './definition/parser.js';
+import { createCrashLoops } from './health/crash-loops.js';
 import { HealthWatch } from './health/watch.js';
 import { Forwarding } from './hosts/forwarding.js';
 import { clusterExtension, createProjectRecords } from './hosts/records.js';
 import { projectMetrics, type WithReports } from './metrics.js';
 import { findDefinedMounts } from './definition/writable.js';
+import { scanNewPlaces } from './places/new-places.js';
 import { createScanner } from './places/scan.js';
 import { protectionRoutes, pruneRoutes } from './protection/admin-routes.js';
 import { Protections } from './protection/protections.js';
@@ -57,6 +59,7 @@ export const plugin: ServicePlugin<Projects & WithReports> = {
     const definitions = new Definitions({ ...core, store, forwarding, parser });
     core.copiedFiles.provide((container) => definitions.copiedFilesOf(container));
     const projectRecords = createProjectRecords(core);
+    const crashLoops = createCrashLoops(core);
     const scan = createScanner(jobs, userDisk);
     const tracker = new ProjectTracker(ctx, { ...core, store, definitions, projectRecords, scan });
     const deps: ProjectDeps = {
@@ -81,13 +84,15 @@ export const plugin: ServicePlugin<Projects & WithReports> = {
     core.events.subscribe((item) => {
       service.updates.onEvent(item);
     });
-    const health = new HealthWatch(ctx, deps, projectRecords);
+    const health = new HealthWatch(ctx, deps, projectRecords, crashLoops);
+    scanNewPlaces(ctx, tracker);
     const projectMoves = new ProjectMoves(deps, service.locks);
     projectMoves.serve(ctx, link);
     const protections = new Protections(service, imports);
     const retirement = new Retirement(deps, projectMoves, moves.drains);
     const follow = async () => {
       tracker.check();
+      health.resume();
       await tracker.checkPaths();
     };
     return {

@@ -11,7 +11,7 @@ import { AppError } from '../../errors.js';
 import { sleep } from '../../lib/sleep.js';
 import type { EarlyDeletion, VolumeRecord } from '../../cluster/state/records.js';
 import type { ConnectedDeps } from '../connected-deps.js';
-import { withWantedSize } from '../records/growth.js';
+import { mustReplicaGrow, withWantedSize } from '../records/growth.js';
 import { isUnavailable } from '../records/liveness.js';
 import type { DeletedVolume } from '../records/trash-records.js';
 import {
@@ -36,6 +36,8 @@ import {
 import { describeEarlyDeletion } from './early-deletions.js';
 
 const COMMAND_MS = 50_000;
+/** How long a create waits for another host to extend the data. The growth goes on without it. */
+const GROWTH_MS = 10_000;
 const POLL_MS = 25;
 
 /** The answer to a restore. */
@@ -102,9 +104,15 @@ export class TrashService {
   async restoreLarger(ctx: Ctx, deleted: DeletedVolume, sizeBytes: number): Promise<void> {
     const { name } = deleted.volume;
     const larger = { ...deleted, volume: withWantedSize(deleted.volume, sizeBytes) };
-    await this.#deps.work.locks.run(ctx, name, async () => {
+    const { records, work } = this.#deps;
+    await work.locks.run(ctx, name, async () => {
       await this.#waitUntilRestored(ctx, await this.#writeRecords(ctx, larger, name));
+      await work.converge(ctx, name, { inBackground: true });
     });
+    // Some hosts can grow a file system only before its mount, which follows at once.
+    const { signal } = withDeadline(ctx, GROWTH_MS);
+    while (!signal.aborted && mustReplicaGrow(records.volume(name) ?? deleted.volume))
+      await sleep(POLL_MS, signal);
     ctx.log.info({ volume: name, sizeBytes }, 'volume restored with a larger size');
   }
 

@@ -27,6 +27,7 @@ import type { Definition, SavedVolume } from '../model/definition.js';
 import {
   type Deployment,
   deploymentShape,
+  hasComposeFile,
   type UnparsedFile,
   unparsedFilesOf,
   withMountedFilesOf,
@@ -405,10 +406,6 @@ export class Definitions {
       }),
     );
   }
-}
-
-function hasComposeFile({ files, source }: ReadFiles): boolean {
-  return files.some(({ copy, path }) => copy !== null && source.files.includes(path));
 }
 
 function isParsed({ contents }: ReadFiles): boolean {

@@ -33,8 +33,10 @@ export type Verdict = Omit<FailedContainer, 'name'> | 'undecided' | null;
 /** A crash counts for this long. */
 export const CRASH_MEMORY_MS = 10 * 60_000;
 const MIN_CRASHES = 3;
-/** For this long, a container must have been crashing or stopped. */
-const LASTING_MS = 20_000;
+/** For this long, a container must have been stopped or missing. */
+export const LASTING_MS = 20_000;
+/** After a run that is shorter, Docker doubles its pause before the next restart. */
+const SHORT_RUN_MS = 10_000;
 /** The plugin finds a container that waits, or repeats a start of its own, within this time. */
 const RETRY_MS = 60_000;
 /** A container has recovered when it has run this long, and twice as long as before its last crashes. */
@@ -74,8 +76,10 @@ function keepsRestarting({ RestartCount, State }: Container, history: History, n
   // A start by a user resets this count.
   if (RestartCount === 0) return false;
   const crashes = history.crashes.filter(({ atMs }) => nowMs - atMs < CRASH_MEMORY_MS).slice(-RestartCount);
-  const spanMs = (crashes.at(-1)?.atMs ?? 0) - (crashes[0]?.atMs ?? 0);
-  const isLoop = history.wasRestarting || (crashes.length >= MIN_CRASHES && spanMs >= LASTING_MS);
+  // Docker's count also has the crashes that this process has not seen, but from any time.
+  const hasCrashedAtOnce =
+    State.Restarting && Date.parse(State.FinishedAt) - Date.parse(State.StartedAt) < SHORT_RUN_MS;
+  const isLoop = history.wasRestarting || (hasCrashedAtOnce ? RestartCount : crashes.length) >= MIN_CRASHES;
   const recoveryMs = Math.max(RECOVERY_MS, ...crashes.slice(-MIN_CRASHES).map(({ runMs }) => 2 * runMs));
   return isLoop && (State.Restarting || Math.abs(nowMs - Date.parse(State.StartedAt)) < recoveryMs);
 }

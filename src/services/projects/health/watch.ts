@@ -1,6 +1,6 @@
 /**
  * Watches the containers of the protected projects of this host, and writes their failure into the project's
- * record. So `status` on any host reports it.
+ * record. So `status` on any host reports it. Of other applications, it records only the crash loops.
  *
  * INVARIANT: while a project works and Docker reports nothing about it, this does nothing.
  */
@@ -9,8 +9,8 @@ import { isDeepStrictEqual } from 'node:util';
 import type { Ctx } from '../../../context.js';
 import { isManuallyStopped } from '../../../docker/boot-hold.js';
 import { projectFilter } from '../../../docker/client.js';
-import { hasOwnComposeLabels, PROJECT_LABEL } from '../../../docker/container-labels.js';
-import { isTransient } from '../../../docker/container-spec.js';
+import { hasOwnComposeLabels, PROJECT_LABEL, ROLE_LABEL } from '../../../docker/container-labels.js';
+import { isTransient, serviceOf } from '../../../docker/container-spec.js';
 import { nameOf } from '../../../docker/containers.js';
 import type { DockerEvent, StreamItem } from '../../../docker/docker-event.js';
 import type { Container } from '../../../docker/shapes.js';
@@ -21,7 +21,10 @@ import { stateUpTo } from '../rollback/target.js';
 import { openUpdate } from '../snapshots/history.js';
 import type { ProjectRecords } from '../hosts/records.js';
 import type { FailedContainer, ProjectFailure } from '../model/failure.js';
-import { CRASH_MEMORY_MS, type Crash, judgeContainer, type Verdict } from './faults.js';
+import type { SavedContainer } from '../../../docker/saved-container.js';
+import { isProjectName } from '../model/name.js';
+import type { CrashLoops } from './crash-loops.js';
+import { CRASH_MEMORY_MS, type Crash, judgeContainer, LASTING_MS, type Verdict } from './faults.js';
 
 const DEBOUNCE_MS = 1000;
 /** The end of a loop of crashes has no event. */
@@ -44,11 +47,16 @@ interface Runs {
   readonly hasEndedByItself?: boolean;
   /** When a check has first found that its start has failed, by the monotonic clock. That has no event. */
   readonly startFailedAtMs?: number;
+  /** When a check has first missed it, by the monotonic clock. */
+  readonly missedAtMs?: number;
 }
+
+type Judged = readonly [name: string, verdict: Verdict];
 
 export class HealthWatch {
   readonly #deps: ProjectDeps;
   readonly #projectRecords: ProjectRecords;
+  readonly #crashLoops: CrashLoops;
   readonly #queue: WorkQueue;
   readonly #protected = new Set<string>();
   /** The projects that may have had an update since their last check. */
@@ -56,7 +64,8 @@ export class HealthWatch {
   /** By the ID of a container. */
   readonly #runs = new RecentMap<string, Runs>(REMEMBERED_CONTAINERS);
 
-  constructor(life: Ctx, deps: ProjectDeps, projectRecords: ProjectRecords) {
+  constructor(life: Ctx, deps: ProjectDeps, projectRecords: ProjectRecords, crashLoops: CrashLoops) {
+    this.#crashLoops = crashLoops;
     this.#deps = deps;
     this.#projectRecords = projectRecords;
     this.#queue = new WorkQueue(life, {
@@ -78,20 +87,34 @@ export class HealthWatch {
   onEvent(item: StreamItem): void {
     if (item.kind !== 'event' || item.event.type !== 'container') return;
     const { action, attributes } = item.event;
-    const project = attributes[PROJECT_LABEL] ?? '';
-    if (!this.#protected.has(project) || isTransient({ Labels: attributes })) return;
+    const project = attributes[PROJECT_LABEL] ?? `/${attributes['name'] ?? ''}`;
+    if (isTransient({ Labels: attributes }) || ROLE_LABEL in attributes) return;
     if (action === 'start' || action === 'die') this.#noteRun(item.event);
     if (action === 'kill' || action === 'stop') this.#noteSignal(item.event);
-    if (['start', 'die', 'stop', 'destroy'].includes(action) || action.startsWith('health_status'))
-      this.#queue.add(project);
+    const isChange = ['start', 'die', 'stop', 'destroy'].includes(action) || action.startsWith('health_status');
+    const runs = this.#runs.get(item.event.actorId);
+    const hasCrashed = action === 'die' && runs?.hasEndedByItself === true && runs.crashes.length > 0;
+    if (this.#protected.has(project) ? isChange : hasCrashed) this.#queue.add(project);
+  }
+
+  /** Call it regularly. It finds the crash loops that an earlier process has recorded. */
+  resume(): void {
+    for (const { name, node } of this.#crashLoops.known())
+      if (node === this.#deps.node && !this.#queue.has(name)) this.#queue.add(name);
   }
 
   /** Updates the record of a project. Returns in how many ms to do that again; null: after the next event. */
   async check(ctx: Ctx, project: string): Promise<number | null> {
+    const isOpen = [await this.#checkFailure(ctx, project), await this.#checkCrashLoop(ctx, project)];
+    return isOpen.includes(true) ? RECHECK_MS : null;
+  }
+
+  /** Returns true if the result can change without an event. */
+  async #checkFailure(ctx: Ctx, project: string): Promise<boolean> {
     const { node } = this.#deps;
     const records = this.#projectRecords;
     const known = records.known().find((one) => one.node === node && one.name === project)?.failure;
-    const verdicts = this.#protected.has(project) ? await this.#judgeAll(ctx, project, known) : [];
+    const verdicts = this.#protected.has(project) ? await this.#judgeProject(ctx, project, known?.containers ?? []) : [];
     const containers = verdicts
       .flatMap(([name, verdict]): FailedContainer[] =>
         verdict === null || verdict === 'undecided' ? [] : [{ name, ...verdict }],
@@ -104,10 +127,25 @@ export class HealthWatch {
         containers.length > 0 ? { containers, update: await this.#lastUpdate(project) } : undefined;
       await records.change(ctx, project, (now) => now && { ...now, failure });
     }
-    const isOpen =
+    return (
       verdicts.some(([, verdict]) => verdict === 'undecided') ||
-      containers.some(({ fault }) => isBooting || fault === 'keeps restarting');
-    return isOpen ? RECHECK_MS : null;
+      containers.some(({ fault }) => isBooting || fault === 'keeps restarting'));
+  }
+
+  /** Returns true while the application keeps restarting. */
+  async #checkCrashLoop(ctx: Ctx, name: string): Promise<boolean> {
+    const { node } = this.#deps;
+    const known = this.#crashLoops.known().find((one) => one.node === node && one.name === name)?.containers;
+    const failed = (known ?? []).map((one): FailedContainer => ({ name: one, fault: 'keeps restarting' }));
+    const members = this.#protected.has(name) ? [] : await this.#membersOf(ctx, name);
+    const containers = (await this.#judgeAll(ctx, members, failed))
+      .filter(([, verdict]) => verdict !== 'undecided' && verdict?.fault === 'keeps restarting')
+      .map(([container]) => container)
+      .slice(0, MAX_RECORDED_CONTAINERS);
+    const isBooting = known === undefined && uptime() * 1000 < BOOT_MS;
+    if (!isBooting && !isDeepStrictEqual(containers, known ?? []))
+      await this.#crashLoops.change(ctx, name, () => (containers.length > 0 ? { name, containers } : undefined));
+    return containers.length > 0;
   }
 
   #noteRun({ action, actorId, attributes }: DockerEvent): void {
@@ -138,20 +176,80 @@ export class HealthWatch {
     return performance.now() - startFailedAtMs;
   }
 
-  /** Returns the name of each container with its verdict, in the order of the names. */
-  async #judgeAll(
+  /** A container outside of any project is an application only if it has a volume of the plugin. */
+  async #membersOf(ctx: Ctx, application: string): Promise<Container[]> {
+    const { engine } = this.#deps;
+    if (application.startsWith('/')) {
+      const single = await engine.inspect(ctx, 'containers', application.slice(1));
+      return single !== null && engine.volumesOf(single).length > 0 ? [single] : [];
+    }
+    if (!isProjectName(application)) return [];
+    const members: Container[] = [];
+    const inspectImage = (id: string) => engine.inspect(ctx, 'images', id);
+    for (const listed of await engine.list(ctx, 'containers', projectFilter(application))) {
+      const container = isTransient(listed) ? null : await engine.inspect(ctx, 'containers', listed.Id);
+      if (container !== null && (await hasOwnComposeLabels(container, inspectImage))) members.push(container);
+    }
+    return members;
+  }
+
+  async #judgeProject(ctx: Ctx, project: string, known: readonly FailedContainer[]): Promise<Judged[]> {
+    const members = await this.#membersOf(ctx, project);
+    const lost = await this.#findLost(ctx, project, members, known);
+    const isChanging = lost.length > 0 && (await this.#hasSuspendedAny(ctx));
+    const ofLost = lost.map(({ id, name }): Judged => {
+      const isKnown = known.some((one) => one.name === name && one.fault === 'missing');
+      const isLasting = this.#noteMissing(id) >= LASTING_MS && !isChanging;
+      return [name, isKnown || isLasting ? { fault: 'missing' } : 'undecided'];
+    });
+    return [...ofLost, ...(await this.#judgeAll(ctx, members, known))];
+  }
+
+  /**
+   * Returns the containers of the services that have none any more, while others run. A job that has ended
+   * does not count, and neither does a service with a profile.
+   */
+  async #findLost(
     ctx: Ctx,
     project: string,
-    known: ProjectFailure | undefined,
-  ): Promise<(readonly [name: string, verdict: Verdict])[]> {
-    const { engine, waiting } = this.#deps;
-    const verdicts: (readonly [string, Verdict])[] = [];
-    for (const listed of await engine.list(ctx, 'containers', projectFilter(project))) {
-      const container = isTransient(listed) ? null : await engine.inspect(ctx, 'containers', listed.Id);
-      const inspectImage = (id: string) => engine.inspect(ctx, 'images', id);
-      if (container === null || !(await hasOwnComposeLabels(container, inspectImage))) continue;
+    members: readonly Container[],
+    known: readonly FailedContainer[],
+  ): Promise<SavedContainer[]> {
+    if (!members.some(({ State }) => State.Running)) return [];
+    const definition = await this.#deps.store.findDefinition(project);
+    const declared = definition?.deployment.contents?.services ?? [];
+    const hasProfile = (service: string) => declared.some(({ name, profiles }) => name === service && profiles.length > 0);
+    const wasMeantToRun = ({ id, name, spec }: SavedContainer) =>
+      ['always', 'unless-stopped'].includes(spec.HostConfig?.RestartPolicy?.Name ?? '') ||
+      this.#runs.get(id)?.hasEndedByItself === false ||
+      known.some((one) => one.name === name && one.fault === 'missing');
+    return (definition?.containers ?? [])
+      .filter(({ service }) => !members.some(({ Config }) => serviceOf(Config) === service))
+      .filter(({ service }) => !hasProfile(service))
+      .filter(wasMeantToRun);
+  }
+
+  /** An operation removes containers that it creates again. */
+  async #hasSuspendedAny(ctx: Ctx): Promise<boolean> {
+    const { node, operations } = this.#deps;
+    return (await operations.running(ctx)).some(({ suspendedOn }) => suspendedOn?.includes(node));
+  }
+
+  /** Returns for how many ms a container has been known to be missing. */
+  #noteMissing(id: string): number {
+    const runs = this.#runs.get(id) ?? { startedAtMs: null, crashes: [] };
+    const { missedAtMs = performance.now() } = runs;
+    this.#runs.set(id, { ...runs, missedAtMs });
+    return performance.now() - missedAtMs;
+  }
+
+  /** Returns the name of each container with its verdict, in the order of the names. */
+  async #judgeAll(ctx: Ctx, members: readonly Container[], known: readonly FailedContainer[]): Promise<Judged[]> {
+    const { waiting } = this.#deps;
+    const verdicts: Judged[] = [];
+    for (const container of members) {
       const name = nameOf(container);
-      const lastFault = known?.containers.find((one) => one.name === name)?.fault;
+      const lastFault = known.find((one) => one.name === name)?.fault;
       const history = {
         crashes: this.#runs.get(container.Id)?.crashes ?? [],
         wasRestarting: lastFault === 'keeps restarting',

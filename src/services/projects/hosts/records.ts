@@ -7,6 +7,7 @@ import type { ClusterExtension } from '../../../cluster/extension.js';
 import { codec } from '../../../cluster/state/codec.js';
 import { keys } from '../../../cluster/state/keys.js';
 import type { VolumeRecords } from '../../../volumes/records/volume-records.js';
+import { CRASH_LOOPS, crashLoopsRecord } from '../health/crash-loops.js';
 import { failureShape } from '../model/failure.js';
 import { isProjectName } from '../model/name.js';
 import { placeShape } from '../model/place.js';
@@ -31,8 +32,8 @@ export type ProjectRecord = ProjectSummary & { readonly node: string };
 export const projectListRecord = codec('project list', { node: z.string(), projects: z.array(summaryShape) });
 
 export const clusterExtension: ClusterExtension = {
-  cachedRecords: { [PREFIX]: projectListRecord.format },
-  keysOfHost: (node) => [`${PREFIX}${node}`],
+  cachedRecords: { [PREFIX]: projectListRecord.format, [CRASH_LOOPS]: crashLoopsRecord.format },
+  keysOfHost: (node) => [`${PREFIX}${node}`, `${CRASH_LOOPS}${node}`],
 };
 
 export type ProjectRecords = HostLists<ProjectSummary>;

@@ -133,3 +133,18 @@ export function isOutside(
 export function unparsedFilesOf({ contents, unparsedEdits = [] }: Deployment): UnparsedFile[] {
   return [...(contents?.unparsed ?? []), ...unparsedEdits];
 }
+
+export function hasComposeFile({ files, source }: Pick<Deployment, 'files' | 'source'>): boolean {
+  return files.some(({ copy, path }) => copy !== null && source.files.includes(path));
+}
+
+/**
+ * Adds the saved files that are gone, if the Compose files are gone too, as with a deleted directory.
+ * Otherwise a user has deleted a file on purpose.
+ */
+export function withLostFilesOf(present: Deployment, saved: Deployment): Deployment {
+  if (hasComposeFile(present)) return present;
+  const existing = present.files.filter(({ copy }) => copy !== null);
+  const lost = saved.files.filter(({ path }) => !existing.some((one) => one.path === path));
+  return { ...present, files: [...existing, ...lost] };
+}

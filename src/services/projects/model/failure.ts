@@ -2,9 +2,11 @@
 import { z } from 'zod';
 import { SNAPSHOT_NAME } from '../../../lib/snapshot-names.js';
 
+export const containerNameShape = z.string().regex(/^\w[\w.-]*$/);
+
 const failedContainerShape = z.object({
-  name: z.string().regex(/^\w[\w.-]*$/),
-  fault: z.enum(['exited', 'cannot start', 'keeps restarting', 'unhealthy']),
+  name: containerNameShape,
+  fault: z.enum(['exited', 'cannot start', 'keeps restarting', 'unhealthy', 'missing']),
   /** Only for `exited`. */
   exitCode: z.int().optional(),
 });

@@ -23,6 +23,8 @@ export const protectionShape = z.object({
   excluded: z.array(z.string()),
   /** The keys of the places that it has turned into volumes. */
   converted: z.array(z.string()),
+  /** The keys of the places with a database that its plan has shown to stay without undo. */
+  unconverted: z.array(z.string()).optional(),
   /** Only in a protection that commit 87e67408 has made (protection/override-file.ts). */
   overrideFile: overrideFileShape.optional(),
   /** The directory of the project, as these paths have it. */
@@ -34,13 +36,14 @@ export type Protection = z.infer<typeof protectionShape>;
 
 /** Returns the protection of a project whose directory was moved, or restored elsewhere. */
 export function inDirectory(protection: Protection, directory: string): Protection {
-  const { converted, directory: from = directory, excluded, kept, overrideFile } = protection;
+  const { converted, directory: from = directory, excluded, kept, overrideFile, unconverted } = protection;
   const moved = (key: string) => (isWithin(key, from) ? path.join(directory, path.relative(from, key)) : key);
   return {
     ...protection,
     kept: kept.map(moved),
     excluded: excluded.map(moved),
     converted: converted.map(moved),
+    ...(unconverted && { unconverted: unconverted.map(moved) }),
     ...(overrideFile && {
       overrideFile: {
         path: moved(overrideFile.path),

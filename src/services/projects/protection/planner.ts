@@ -22,7 +22,7 @@ import { requireProject } from '../inspection.js';
 import { type Definition, ownVolumeNames } from '../model/definition.js';
 import { unparsedFilesOf } from '../model/deployment.js';
 import { hasNoData } from '../places/places.js';
-import type { ProjectState, Protection } from '../model/state.js';
+import { type ProjectState, type Protection, protectionShape } from '../model/state.js';
 import type { Place } from '../model/place.js';
 import { MAX_SCHEDULED_HOLD_MS } from '../snapshots/limits.js';
 import type { Project } from '../model/project.js';
@@ -132,14 +132,18 @@ export class ProtectionPlanner {
       options['snapshots'] = await this.#defaultSchedule(ctx, definition, choice, newBytes);
 
     // All that root agrees to. The operation saves it in the state file of this host.
+    const unconverted = choices
+      .filter(({ place, reason }) => reason !== null && place.database !== undefined)
+      .map(({ place }) => place.key);
     const protection: Protection = {
       ...savedProtection,
       kept,
       excluded,
       options,
       converted: [...new Set([...savedProtection.converted, ...converted.map(({ key }) => key)])],
+      unconverted: unconverted.length > 0 ? unconverted : undefined,
     };
-    const isChanged = JSON.stringify(protection) !== JSON.stringify(state.protection);
+    const isChanged = JSON.stringify(protectionShape.parse(protection)) !== JSON.stringify(state.protection);
 
     const stopped = containersWith(definition, converted);
     const directories = sources.flatMap(({ atPath, directory }) =>

@@ -1,10 +1,11 @@
 /** Chooses the snapshot for a rollback with `--data-only` and without `--at`. */
 import type { Ctx } from '../../../context.js';
 import { dataBytesOf } from '../../../dataplane/pools/snapshots.js';
+import { boundPathsOf } from '../../../docker/container-spec.js';
 import { allSharpDrops } from '../../../lib/sharp-drops.js';
 import type { ProjectDeps } from '../deps.js';
 import { ancestorsOf, RECENT_MS } from '../snapshots/history.js';
-import { type Manifest, volumesWithSnapshot } from '../model/manifest.js';
+import { existingDirectories, type Manifest, volumesWithSnapshot } from '../model/manifest.js';
 import type { SavedVolume } from '../model/definition.js';
 import { belongsToManifest, knownVolume } from '../snapshots/volume-operations.js';
 
@@ -13,7 +14,7 @@ const EMPTIED_SHARE = 0.1;
 
 /**
  * Returns the newest snapshot that has data. A schedule goes on after `rm -rf`, so it skips those in which a
- * volume has lately been emptied.
+ * volume has lately been emptied, or a directory deleted.
  */
 export async function findNewestData(
   ctx: Ctx,
@@ -28,7 +29,25 @@ export async function findNewestData(
   const beforeLosses = await Promise.all(
     volumesWithSnapshot(newest).map((volume) => findBeforeLoss(ctx, deps, history, volume)),
   );
-  return history.find((one) => beforeLosses.includes(one)) ?? newest;
+  const beforeDeletion = await findBeforeDeletion(ctx, deps, history, newest);
+  return history.find((one) => [...beforeLosses, beforeDeletion].includes(one)) ?? newest;
+}
+
+/** Returns the last recent snapshot with a small directory that the containers mount, and that is gone. */
+async function findBeforeDeletion(
+  ctx: Ctx,
+  { userDisk }: ProjectDeps,
+  history: readonly Manifest[],
+  newest: Manifest,
+): Promise<Manifest | undefined> {
+  const has = (manifest: Manifest, directory: string) =>
+    existingDirectories(manifest).some(({ path }) => path === directory);
+  const recent = history.filter(({ createdAt }) => Date.now() - Date.parse(createdAt) <= RECENT_MS);
+  for (const directory of newest.containers.flatMap(({ spec }) => boundPathsOf(spec))) {
+    const last = recent.findLast((one) => has(one, directory));
+    if (last && last !== newest && (await userDisk.kindOf(ctx, directory)) === 'missing') return last;
+  }
+  return undefined;
 }
 
 function hasData({ update, volumes }: Manifest): boolean {

@@ -59,7 +59,7 @@ export async function findDataChanges(
   };
 }
 
-export function fileChanges({ deployment }: Manifest, onDisk: Deployment): FileChange[] {
+export function fileChanges(deployment: Deployment, onDisk: Deployment): FileChange[] {
   const differing = differingFiles(deployment.files, onDisk.files);
   return deployment.files
     .filter(({ path }) => differing.includes(path))

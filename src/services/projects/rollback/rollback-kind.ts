@@ -12,6 +12,7 @@ import {
   type OperationStep,
   type RunningOperation,
 } from '../../../operations/operation.js';
+import { withLostFilesOf } from '../model/deployment.js';
 import type { ProjectDeps } from '../deps.js';
 import { keepImages } from '../snapshots/kept-images.js';
 import { findNeighbours, otherUsersOfTag } from './neighbours.js';
@@ -93,7 +94,7 @@ function withPresentSoftware(saved: Manifest, present: Omit<Definition, 'project
     ...one,
     isMounted: present.volumes.some(({ isMounted, name }) => name === one.name && isMounted),
   }));
-  const deployment = { ...present.deployment, images: [], services: null };
+  const deployment = { ...withLostFilesOf(present.deployment, saved.deployment), images: [], services: null };
   return { ...saved, containers, networks: present.networks, volumes, deployment };
 }
 

@@ -10,6 +10,7 @@ import { findExchanged } from './exchanges.js';
 import { changedFiles } from './files.js';
 import { ownVolumeNames, type ProjectObjects, type SavedVolume } from '../model/definition.js';
 import { existingDirectories, type Manifest, type RollbackStates } from '../model/manifest.js';
+import { withLostFilesOf } from '../model/deployment.js';
 import { parseProjectName } from '../model/name.js';
 import { findNeighbours, warningsOnNeighbours, warningsOnTags } from './neighbours.js';
 import { findNewestData } from './newest-data.js';
@@ -81,7 +82,7 @@ export class ProjectRollbacks implements RollbackRequests {
       updates: [],
       services: [],
       started: startedBy(saved),
-      files: dataOnly ? [] : fileChanges(saved, onDisk),
+      files: fileChanges(dataOnly ? withLostFilesOf(onDisk, saved.deployment) : saved.deployment, onDisk),
       warnings: [],
       ...NO_DATA_CHANGES,
     };

@@ -2,6 +2,7 @@
 import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
 import { nameByTime } from '../../../lib/snapshot-names.js';
+import { few } from '../../../lib/text.js';
 import { servicesNotDescribed } from '../comparison.js';
 import { copiedPathsIn } from '../definition/definitions.js';
 import type { ProjectDeps } from '../deps.js';
@@ -34,6 +35,9 @@ export interface DraftRequest {
   readonly restored?: readonly SavedDirectory[];
 }
 
+/** The snapshot would have none of the project's data. */
+export class NoDataError extends AppError {}
+
 const PREFIXES = {
   manual: '',
   schedule: 'scheduled-',
@@ -42,7 +46,8 @@ const PREFIXES = {
 
 /**
  * Saves the draft, and returns it.
- * @throws `conflict` if the project or one of its volumes has a snapshot of that name
+ * @throws `conflict` if the project or one of its volumes has a snapshot of that name, or if it would have
+ * none of the project's data
  */
 export async function saveDraft(ctx: Ctx, deps: ProjectDeps, request: DraftRequest): Promise<Manifest> {
   const { project, kind, objects, periods, incoming = [], finished, restored, rollback } = request;
@@ -87,8 +92,19 @@ export async function saveDraft(ctx: Ctx, deps: ProjectDeps, request: DraftReque
     finished,
     ...(await describeContents(ctx, deps, described, places, directories)),
   };
+  if (kind !== 'rollback') rejectIfWithoutData(draft);
   await deps.store.save(draft);
   return draft;
+}
+
+/** Its user would rely on it before an update. A project that has no data can have snapshots. */
+function rejectIfWithoutData(draft: Manifest): void {
+  const { directories = [], leftBehind = [], project } = draft;
+  if (leftBehind.length === 0 || volumesWithSnapshot(draft).length + directories.length > 0) return;
+  throw new NoDataError(
+    'conflict',
+    `a snapshot of project ${project} would have none of its data, which is in ${few(leftBehind)}: turn that into openebs volumes with "docker openebs project protect ${project}"`,
+  );
 }
 
 /** Returns what a manifest has besides the snapshots of volumes, and what it lacks. */

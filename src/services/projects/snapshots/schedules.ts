@@ -12,6 +12,7 @@ import type { Ctx } from '../../../context.js';
 import { AppError, isTemporary } from '../../../errors.js';
 import { duePeriods } from '../../../lib/time-schedule.js';
 import type { DueRun, Outcome, Schedule } from '../../../operations/schedules.js';
+import { NoDataError } from './draft.js';
 import type { ProjectDeps } from '../deps.js';
 import type { ProjectRecord } from '../hosts/records.js';
 import { MAX_SCHEDULED_HOLD_MS } from './limits.js';
@@ -58,7 +59,8 @@ export class ProjectSnapshotSchedules implements Schedule {
     if (await this.#service.locks.running(ctx, name)) return 'postponed';
     const error = await this.#follow(ctx, name).then(
       () => undefined,
-      (reason: unknown) => AppError.from(reason),
+      // The user has left the data where it is, or `status` reports that already.
+      (reason: unknown) => (reason instanceof NoDataError ? undefined : AppError.from(reason)),
     );
     ctx.signal.throwIfAborted();
     if (error instanceof ProjectBusyError || error?.code === 'in_use') return 'postponed';

@@ -3,7 +3,7 @@ import { z } from 'zod';
 import type { Ctx } from '../../../../src/context.js';
 import type { DockerClient, VolumeMetadata } from '../../../../src/docker/client.js';
 import { mountsOf } from '../../../../src/docker/container-spec.js';
-import { type Collection, type Inspection, parseInspection } from '../../../../src/docker/shapes.js';
+import { type Collection, type Inspection, parseInspection, volumeSpecShape } from '../../../../src/docker/shapes.js';
 import type { Core } from '../../../../src/services/core.js';
 import { ProjectService } from '../../../../src/services/projects/snapshots/project-service.js';
 import { Protections } from '../../../../src/services/projects/protection/protections.js';
@@ -94,6 +94,10 @@ export class LocalVolumesEngine extends MemoryEngine implements DirectoryWorld, 
 
   override async create(ctx: unknown, kind: Collection, name: string, spec: JsonObject): Promise<void> {
     if (kind === 'volumes' && this.volumes.has(name)) return;
+    if (kind === 'volumes' && spec['Driver'] === 'openebs') {
+      const { DriverOpts: options = {}, Labels: labels = {} } = volumeSpecShape.parse(spec);
+      return this.registerVolume(ctx, name, { labels, options });
+    }
     await super.create(ctx, kind, name, spec);
     if (kind === 'volumes') this.putAnother(directoryOf(name), '');
     if (kind !== 'containers') return;

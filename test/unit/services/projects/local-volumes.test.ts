@@ -78,3 +78,10 @@ it('changes nothing if a stopped container of somebody else has it', async () =>
   await expect(rollBack(host, { snapshot })).rejects.toThrow('outside of the project have it: job');
   expect(host.plugin('one').trashService.list()).toHaveLength(1);
 });
+
+it('refuses a snapshot, which would have none of the data', async () => {
+  const { host } = await start();
+  const taken = host.on('one', () => host.projects.snapshot(ctx, { project: 'wiki' }));
+  await expect(taken).rejects.toThrow('would have none of its data, which is in volume wiki_cache');
+  expect((await host.tracking.store.list('wiki')).manifests).toHaveLength(1);
+});

@@ -1,0 +1,90 @@
+/** Everyday mistakes with real Compose. Each way back is one command: the printed one, where `status` has one. */
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { Application, idleService, startApplicationHost } from '../../support/applications.js';
+import { whyNoConda } from '../../support/conda.js';
+import type { LabHost } from '../../support/lab.js';
+
+const UP = 'docker compose up -d';
+const ROLLBACK = 'docker openebs snapshot rollback --yes';
+
+let host: LabHost;
+
+/** Starts a project whose service `app` has these mounts, and writes `tea` to each. */
+async function start(name: string, mounts: readonly string[], more: object = {}): Promise<Application> {
+  const shop = new Application(host, name);
+  await shop.write({ 'compose.yaml': { services: { app: idleService({ volumes: mounts }) }, ...more } });
+  await shop.run(UP);
+  await order(shop, 'tea', ...mounts.map((mount) => mount.split(':')[1]!));
+  return shop;
+}
+
+/** Also writes enough that an emptied volume differs from a full one. */
+function order(shop: Application, item: string, ...directories: string[]): Promise<string> {
+  const write = (one: string) => `echo ${item} >${one}/order; head -c 300000 /dev/urandom >${one}/bulk`;
+  return shop.inside('app', directories.map(write).join('; '));
+}
+
+const ordersOf = (shop: Application) => shop.inside('app', 'echo $(cat /d/*/order 2>/dev/null)');
+const protect = (shop: Application) => shop.run('docker openebs project protect --yes -o backup=none');
+const sized = (size: string) => ({ volumes: { db: { driver: 'openebs', driver_opts: { size } } } });
+
+describe.skipIf(whyNoConda !== null)('the way back', () => {
+  beforeAll(async () => {
+    host = await startApplicationHost('mistakes');
+  });
+
+  afterAll(() => host.close());
+
+  it('is none after a larger size: the volume is the same', async () => {
+    const shop = await start('size', ['db:/d/a'], sized('64M'));
+    await shop.run('docker openebs project inspect size');
+    await shop.run(`sed -i s/64M/256M/ compose.yaml; ${UP} -y`);
+    expect(await ordersOf(shop)).toBe('tea');
+    expect(Number(await shop.inside('app', "df -m /d/a | awk 'END {print $2}'"))).toBeGreaterThan(200);
+    expect(await shop.run('docker openebs volume ls --deleted -q')).toBe('');
+
+    await shop.run(`sed -i s/256M/128M/ compose.yaml; ${UP} -y`);
+    expect(await ordersOf(shop)).toBe('');
+    await shop.run('docker openebs volume restore size_db --replace --yes');
+    expect(await ordersOf(shop)).toBe('tea');
+    expect(await shop.run(`${UP} -y`)).not.toMatch(/warn|Recreate/i);
+    expect(await ordersOf(shop)).toBe('tea');
+  });
+
+  it('is the restore or the rollback after "down -v" and "up" of a protected project', async () => {
+    const shop = await start('down', ['db:/d/a', 'files:/d/b'], { volumes: { db: {}, files: {} } });
+    await protect(shop);
+    await order(shop, 'milk', '/d/a');
+    await shop.run(`docker compose down -v; ${UP}`);
+    expect((await shop.try('docker openebs snapshot create -p down')).stdout).toContain('none of its data');
+    await shop.run('docker openebs volume restore down_db down_files --replace --yes');
+    expect(await ordersOf(shop)).toBe('milk tea');
+    expect(await shop.run(UP)).not.toMatch(/warn|Recreate/i);
+
+    await shop.run(`docker openebs snapshot create -p down; docker compose down; docker volume rm down_db; ${UP}`);
+    await order(shop, 'new', '/d/a');
+    const output = await shop.run(`${ROLLBACK} -p down`);
+    expect(await ordersOf(shop)).toBe('milk tea');
+    expect(await shop.run(UP)).not.toMatch(/warn|Recreate/i);
+    await shop.run(`${/to return to it: (.*)/.exec(output)![1]!} --yes`);
+    expect(await ordersOf(shop)).toBe('new tea');
+  });
+
+  it('is the rollback of the data after "rm -rf" of a directory, and of the whole project', async () => {
+    const shop = new Application(host, 'gone');
+    await shop.write({ '.env': 'V=1', 'conf/order': 'sugar' });
+    const app = idleService({ volumes: ['./pg:/d/a', './conf:/d/b'] });
+    await shop.write({ 'compose.yaml': { services: { app } } });
+    await shop.run(UP);
+    await order(shop, 'tea', '/d/a');
+    await protect(shop);
+    for (const deleted of ['pg', '/srv/gone']) {
+      // A schedule goes on after the mistake.
+      await shop.run(`rm -rf ${deleted} || true; cd /; docker openebs snapshot create -p gone`);
+      await host.shellOk(`export DOCKER_CONFIG=/run/docker-config; ${ROLLBACK} -p gone --data-only`);
+      expect(await ordersOf(shop)).toBe('tea sugar');
+    }
+    expect(await shop.run('cat .env')).toBe('V=1');
+    expect(await shop.run(UP)).not.toMatch(/warn|Recreate/i);
+  });
+});
