@@ -61,7 +61,9 @@ describe.skipIf(whyNoConda !== null)('the way back', () => {
     expect(await ordersOf(shop)).toBe('milk tea');
     expect(await shop.run(UP)).not.toMatch(/warn|Recreate/i);
 
-    await shop.run(`docker openebs snapshot create -p down; docker compose down; docker volume rm down_db; ${UP}`);
+    await shop.run(
+      `docker openebs snapshot create -p down; docker compose down; docker volume rm down_db; ${UP}`,
+    );
     await order(shop, 'new', '/d/a');
     const output = await shop.run(`${ROLLBACK} -p down`);
     expect(await ordersOf(shop)).toBe('milk tea');

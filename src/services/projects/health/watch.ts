@@ -91,7 +91,8 @@ export class HealthWatch {
     if (isTransient({ Labels: attributes }) || ROLE_LABEL in attributes) return;
     if (action === 'start' || action === 'die') this.#noteRun(item.event);
     if (action === 'kill' || action === 'stop') this.#noteSignal(item.event);
-    const isChange = ['start', 'die', 'stop', 'destroy'].includes(action) || action.startsWith('health_status');
+    const isChange =
+      ['start', 'die', 'stop', 'destroy'].includes(action) || action.startsWith('health_status');
     const runs = this.#runs.get(item.event.actorId);
     const hasCrashed = action === 'die' && runs?.hasEndedByItself === true && runs.crashes.length > 0;
     if (this.#protected.has(project) ? isChange : hasCrashed) this.#queue.add(project);
@@ -114,7 +115,9 @@ export class HealthWatch {
     const { node } = this.#deps;
     const records = this.#projectRecords;
     const known = records.known().find((one) => one.node === node && one.name === project)?.failure;
-    const verdicts = this.#protected.has(project) ? await this.#judgeProject(ctx, project, known?.containers ?? []) : [];
+    const verdicts = this.#protected.has(project)
+      ? await this.#judgeProject(ctx, project, known?.containers ?? [])
+      : [];
     const containers = verdicts
       .flatMap(([name, verdict]): FailedContainer[] =>
         verdict === null || verdict === 'undecided' ? [] : [{ name, ...verdict }],
@@ -129,7 +132,8 @@ export class HealthWatch {
     }
     return (
       verdicts.some(([, verdict]) => verdict === 'undecided') ||
-      containers.some(({ fault }) => isBooting || fault === 'keeps restarting'));
+      containers.some(({ fault }) => isBooting || fault === 'keeps restarting')
+    );
   }
 
   /** Returns true while the application keeps restarting. */
@@ -144,7 +148,9 @@ export class HealthWatch {
       .slice(0, MAX_RECORDED_CONTAINERS);
     const isBooting = known === undefined && uptime() * 1000 < BOOT_MS;
     if (!isBooting && !isDeepStrictEqual(containers, known ?? []))
-      await this.#crashLoops.change(ctx, name, () => (containers.length > 0 ? { name, containers } : undefined));
+      await this.#crashLoops.change(ctx, name, () =>
+        containers.length > 0 ? { name, containers } : undefined,
+      );
     return containers.length > 0;
   }
 
@@ -195,7 +201,7 @@ export class HealthWatch {
 
   async #judgeProject(ctx: Ctx, project: string, known: readonly FailedContainer[]): Promise<Judged[]> {
     const members = await this.#membersOf(ctx, project);
-    const lost = await this.#findLost(ctx, project, members, known);
+    const lost = await this.#findLost(project, members, known);
     const isChanging = lost.length > 0 && (await this.#hasSuspendedAny(ctx));
     const ofLost = lost.map(({ id, name }): Judged => {
       const isKnown = known.some((one) => one.name === name && one.fault === 'missing');
@@ -210,7 +216,6 @@ export class HealthWatch {
    * does not count, and neither does a service with a profile.
    */
   async #findLost(
-    ctx: Ctx,
     project: string,
     members: readonly Container[],
     known: readonly FailedContainer[],
@@ -218,7 +223,8 @@ export class HealthWatch {
     if (!members.some(({ State }) => State.Running)) return [];
     const definition = await this.#deps.store.findDefinition(project);
     const declared = definition?.deployment.contents?.services ?? [];
-    const hasProfile = (service: string) => declared.some(({ name, profiles }) => name === service && profiles.length > 0);
+    const hasProfile = (service: string) =>
+      declared.some(({ name, profiles }) => name === service && profiles.length > 0);
     const wasMeantToRun = ({ id, name, spec }: SavedContainer) =>
       ['always', 'unless-stopped'].includes(spec.HostConfig?.RestartPolicy?.Name ?? '') ||
       this.#runs.get(id)?.hasEndedByItself === false ||
@@ -244,7 +250,11 @@ export class HealthWatch {
   }
 
   /** Returns the name of each container with its verdict, in the order of the names. */
-  async #judgeAll(ctx: Ctx, members: readonly Container[], known: readonly FailedContainer[]): Promise<Judged[]> {
+  async #judgeAll(
+    ctx: Ctx,
+    members: readonly Container[],
+    known: readonly FailedContainer[],
+  ): Promise<Judged[]> {
     const { waiting } = this.#deps;
     const verdicts: Judged[] = [];
     for (const container of members) {

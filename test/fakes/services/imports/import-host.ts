@@ -3,7 +3,12 @@ import { z } from 'zod';
 import type { Ctx } from '../../../../src/context.js';
 import type { DockerClient, VolumeMetadata } from '../../../../src/docker/client.js';
 import { mountsOf } from '../../../../src/docker/container-spec.js';
-import { type Collection, type Inspection, parseInspection, volumeSpecShape } from '../../../../src/docker/shapes.js';
+import {
+  type Collection,
+  type Inspection,
+  parseInspection,
+  volumeSpecShape,
+} from '../../../../src/docker/shapes.js';
 import type { Core } from '../../../../src/services/core.js';
 import { ProjectService } from '../../../../src/services/projects/snapshots/project-service.js';
 import { Protections } from '../../../../src/services/projects/protection/protections.js';

@@ -72,7 +72,12 @@ it.each<[string, JsonObject, Partial<History>, boolean]>([
   ['has crashed for half a minute', waiting, crashes(0, 30, 25, 15, 1), true],
   ['has crashed three times within seconds', waiting, crashes(0, 3, 2, 1), true],
   ['has crashed twice', waiting, crashes(0, 2, 1), false],
-  ['crashes at once, unseen by this process', { ...waiting, StartedAt: ago(31), FinishedAt: ago(30) }, {}, true],
+  [
+    'crashes at once, unseen by this process',
+    { ...waiting, StartedAt: ago(31), FinishedAt: ago(30) },
+    {},
+    true,
+  ],
   ['has crashed after a day', { ...waiting, StartedAt: ago(86_400), FinishedAt: ago(0) }, {}, false],
   ['has crashed, and then found its database', runningFor(20), crashes(0, 50, 45, 35, 21), false],
   ['crashes every two minutes', runningFor(100), crashes(120, 340, 220, 100), true],

@@ -7,7 +7,13 @@ import type { JsonObject } from '../../../../../src/lib/json.js';
 import type { ProjectDeps } from '../../../../../src/services/projects/deps.js';
 import { createCrashLoops } from '../../../../../src/services/projects/health/crash-loops.js';
 import { HealthWatch } from '../../../../../src/services/projects/health/watch.js';
-import { db, HOUR_MS, type Services, UpdatedShop, web } from '../../../../fakes/services/projects/updated-shop.js';
+import {
+  db,
+  HOUR_MS,
+  type Services,
+  UpdatedShop,
+  web,
+} from '../../../../fakes/services/projects/updated-shop.js';
 import { ctx } from '../../../../fakes/volume-host.js';
 import { stub } from '../../../../support/stub.js';
 
@@ -24,7 +30,11 @@ async function watched(services: Services = { db, web }) {
     uptime.mockRestore();
     syncBuiltinESMExports();
   });
-  const crashLoops = createCrashLoops({ node: deps.node, ownState: shop.host.memory, cache: deps.records.cache });
+  const crashLoops = createCrashLoops({
+    node: deps.node,
+    ownState: shop.host.memory,
+    cache: deps.records.cache,
+  });
   const all = stub<ProjectDeps>({ ...deps, waiting: stub({ problems: () => [] }) });
   const watch = new HealthWatch({ ...ctx, signal: AbortSignal.abort() }, all, projectRecords, crashLoops);
   await shop.inspect();
