@@ -26,6 +26,8 @@ export interface NodeMessage extends Readonly<Pick<NodeRecord, NodeFact>> {
   readonly fullPools?: readonly string[] | undefined;
   /** Names of the node's pools whose image or device is not mounted. It is missing if there are none. */
   readonly unmountedPools?: readonly string[] | undefined;
+  /** The disk with Docker's data. It is missing if that is the disk of the pool `default`. */
+  readonly engineDisk?: { readonly sizeBytes: number; readonly freeBytes: number } | undefined;
   /** Start of the node's plugin, RFC 3339; null if the node is not alive. */
   readonly since: string | null;
   /**

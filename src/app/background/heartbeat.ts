@@ -70,6 +70,7 @@ export type NodeDescription = Pick<
   | 'pluginVersion'
   | 'pools'
   | 'unmountedPools'
+  | 'engineDisk'
   | 'labels'
   | 'facts'
   | 'link'

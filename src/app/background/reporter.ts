@@ -14,6 +14,7 @@ import { roleInEvent } from '../../docker/container-labels.js';
 import type { ClusterFacts } from '../../registrator/cluster-metrics.js';
 import { Journal } from '../../registrator/journal.js';
 import { createMetrics } from '../../registrator/metrics.js';
+import { readEngineDisk } from './engine-disk.js';
 import { Heartbeat, type NodeDescription } from './heartbeat.js';
 import { startPluginRegistrator } from './plugin-registrator.js';
 import { keys } from '../../cluster/state/keys.js';
@@ -191,13 +192,15 @@ async function describeNode(ctx: Ctx, parts: BackgroundParts): Promise<NodeDescr
   const { cache } = parts.cluster;
   const { config, engine, identity, paths } = parts.host;
   const info = await engine.info(ctx);
+  const pools = await readPools(paths);
   return {
     id: identity.node,
     hostname: info.hostname,
     address: config.targetAddress,
     engineVersion: info.version,
     pluginVersion: parts.host.build.version,
-    pools: await readPools(paths),
+    pools,
+    engineDisk: await readEngineDisk(parts.host.appDirectory, pools),
     // Labels from `docker openebs host label` override the setting NODE_LABELS, which overrides labels of the
     // engine.
     labels: { ...info.labels, ...config.nodeLabels, ...nodeSettingsOf(cache, identity.node).labels },

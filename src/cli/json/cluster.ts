@@ -43,6 +43,7 @@ export const hostJson = named<
   pools: poolSpacesJson,
   fullPools: maybe(strings),
   unmountedPools: maybe(strings),
+  engineDisk: maybe(object({ sizeBytes: number, freeBytes: number })),
   problems: maybe(map(message)),
   containers: maybe(list(object({ name: string, kind: string, cause: message }))),
   diskProblem: maybe(message),

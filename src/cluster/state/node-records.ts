@@ -69,6 +69,8 @@ export const nodeRecords = {
     pools: hostPoolsShape,
     /** Its pools whose image or device is not mounted. */
     unmountedPools: z.array(z.string()).optional(),
+    /** The disk with Docker's data, unless that is the disk of the pool `default`. */
+    engineDisk: z.object({ sizeBytes: z.number(), freeBytes: z.number() }).nullish(),
     labels: z.record(z.string(), z.string()),
     link: link.nullish(),
     /**

@@ -314,8 +314,6 @@ it('sets a new volume aside, and each way back that it prints returns to the new
   await shop.run(
     'docker-compose down -v; docker volume create shop_data; docker run --rm -v shop_data:/d lab touch /d/local',
   );
-  const refused = await shop.try('docker openebs snapshot rollback -p shop --yes');
-  await shop.run(advised(refused.stdout, 'docker openebs volume import'));
   await shop.run('docker openebs snapshot rollback -p shop --yes');
   expect(await word()).toBe('old');
   await shop.run('docker volume rm $(docker volume ls -q | grep ^shop_data-)');

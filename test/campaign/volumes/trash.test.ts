@@ -150,13 +150,17 @@ test('Compose 1 uses a restored volume once it is marked as external', async () 
   expect(await compose('run --rm -T app cat /data/note')).toBe('kept');
 });
 
-test('the volume that "up -y" of Compose 2 replaces can be restored', async ({ skip }) => {
+test('"up -y" of Compose 2 keeps a volume with a larger size, and one that it replaces can be restored', async ({ skip }) => {
   if (whyNoConda !== null) skip(whyNoConda);
   const compose = composeWith(await condaProgram('docker-compose', '2.40.1'));
   await writeProject({ size: '100M' });
   await compose('up -d');
   await compose('exec -T app sh -c "echo kept > /data/note"');
+  await command('project inspect shop');
   await writeProject({ size: '200M' });
+  await compose('up -d -y');
+  expect(await compose('exec -T app cat /data/note')).toBe('kept');
+  await writeProject({ size: '150M' });
   await compose('up -d -y');
   expect(await compose('exec -T app ls /data')).toBe('');
   await command('volume restore shop_db --as old_db');
