@@ -171,6 +171,7 @@ function nodeOf(
     ...(problems?.since === state.since && problems.containers && { containers: problems.containers }),
     ...(problems?.since === state.since && problems.disk !== undefined && { diskProblem: problems.disk }),
     ...poolProblemsOf(record ?? noRecord),
+    ...(record?.engineDisk && { engineDisk: record.engineDisk }),
     ...(duplicate && { duplicate: `${duplicate.hostname} (${duplicate.address})` }),
   };
 }

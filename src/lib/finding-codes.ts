@@ -60,6 +60,10 @@ export const coreCodes = {
   },
   'orphaned-item': { means: 'data belongs to no volume', command: 'volume restore ID' },
   'pool-unusable': { means: 'a pool is not mounted, or in memory', noCommand: 'connect or mount its disk' },
+  'system-disk-full': {
+    means: 'the disk of Docker or of the plugin is full, or nearly',
+    noCommand: 'free space, or enlarge the disk',
+  },
   'pool-full': {
     means: 'the disk of a pool is full, or nearly',
     noCommand: 'free space, or enlarge the disk',

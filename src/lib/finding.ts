@@ -26,6 +26,10 @@ export interface Scope {
   readonly causedBy?: readonly string[];
   /** No other host can find it. */
   readonly isLocal?: boolean;
+  /**
+   * For a note that ends by itself: what must happen before all is well, such as `the first backup of shop`.
+   */
+  readonly awaited?: string;
 }
 
 /**

@@ -60,7 +60,9 @@ export function verdictOf(problems: readonly Problem[]): string {
   const { length } = problems.filter(({ level }) => level === 'wrong');
   if (length > 0) return length === 1 ? '1 problem' : `${String(length)} problems`;
   const restarting = problems.flatMap(({ host, isRestart }) => (isRestart ? (host ?? []) : []));
-  return restarting.length === 0 ? 'All is well' : `Waiting for the restart of ${few(restarting)}`;
+  if (restarting.length > 0) return `Waiting for the restart of ${few(restarting)}`;
+  const awaited = problems.flatMap((problem) => problem.awaited ?? []);
+  return awaited.length === 0 ? 'All is well' : `Waiting for ${few(awaited)}`;
 }
 
 /** A failed host comes before other risks, because it may cause them. */

@@ -1,5 +1,5 @@
 /**
- * Warns before a volume or the disk of a pool is full.
+ * Warns before a volume, the disk of a pool or a system disk is full.
  *
  * Each limit is a note first, and then a problem. The notifier does not end a problem that has become a note,
  * so a value that swings around the limit sends one message.
@@ -20,8 +20,10 @@ const AMPLE_BYTES = 50 * 2 ** 30;
 
 export function* spaceFindings({ nodes: { nodes }, volumes: { volumes } }: Documents): Generator<Finding> {
   const nameOf = namesOfNodes(nodes);
-  for (const node of nodes.filter(({ state }) => state === 'alive'))
+  for (const node of nodes.filter(({ state }) => state === 'alive')) {
     yield* diskFindings(node, nameOf(node.id), volumes);
+    yield* systemDiskFindings(node, nameOf(node.id), volumes);
+  }
   for (const volume of volumes.filter(({ status }) => status.state === 'ready'))
     for (const finding of [...nearlyFull(volume), ...nearlyOutOfFiles(volume)]) {
       const isWritten = (volume.status.attachedTo ?? '') !== '';
@@ -99,5 +101,40 @@ function* diskFindings(
           finding,
         ),
       );
+  }
+}
+
+/**
+ * The pool `default` is beside etcd's data, and usually on Docker's disk. If volumes are stored on that disk,
+ * it has the finding of a pool instead.
+ */
+function* systemDiskFindings(
+  { engineDisk, id, pools }: NodeMessage,
+  host: string,
+  volumes: readonly VolumeMessage[],
+): Generator<Finding> {
+  const own = pools['default'];
+  const isOnOwnDisk = (pool = '') =>
+    pool === 'default' || (own?.disk !== undefined && pools[pool]?.disk === own.disk);
+  const hasVolumes = volumes.some(({ status }) => status.node === id && isOnOwnDisk(status.pool));
+  const disks = [
+    {
+      space: hasVolumes ? undefined : own,
+      name: engineDisk ? "the disk of the plugin's data" : 'the system disk',
+      listings: '"docker system df" and "docker openebs pool ls" show',
+    },
+    { space: engineDisk, name: "the disk of Docker's data", listings: '"docker system df" shows' },
+  ];
+  for (const { listings, name, space } of disks) {
+    if (space === undefined || space.sizeBytes === 0) continue;
+    const finding = wrong(
+      'system-disk-full',
+      `host ${host}`,
+      `${name} is nearly full: ${size(space.freeBytes)} of ${size(space.sizeBytes)} are free`,
+      `free some space there, or make the disk larger. ${listings} what takes the space`,
+      'when it is full, updates, snapshots and rollbacks fail',
+    );
+    const key = `${space === own ? 'state' : 'engine'} disk of host ${host}`;
+    yield* graded(space.freeBytes, limitOf(space.sizeBytes), about({ key }, finding));
   }
 }

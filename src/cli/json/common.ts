@@ -73,4 +73,5 @@ export const findingJson = named<Finding>('finding', {
   isHostFailure: maybe(boolean),
   causedBy: maybe(strings),
   isLocal: maybe(boolean),
+  awaited: maybe(message),
 });

@@ -11,6 +11,7 @@ export const codes = {
     means: 'a protected project has no repository',
     command: 'backup repo add NAME URL',
   },
+  'backup-pending': { informs: 'a protected project waits for its first backup' },
   'backup-failed': { means: 'the last backup has failed', command: 'backup create VOLUME' },
   'backup-overdue': { means: 'a scheduled backup is late', command: 'backup create VOLUME' },
   'backup-lost': { means: 'the last backup is gone', command: 'backup create VOLUME' },

@@ -4,6 +4,7 @@ import { get, post } from '../../admin/route.js';
 import type { Ctx } from '../../context.js';
 import { routeNameShape } from './hosts/forwarding.js';
 import { acceptPaths, inspectProject, listDirectories, locateProject } from './inspection.js';
+import { describeCrashLoop } from './health/finding.js';
 import type { ProjectDeps } from './deps.js';
 import { deploymentShape } from './model/deployment.js';
 import { pathChangeShape } from './model/state.js';
@@ -38,7 +39,11 @@ export function projectHostRoutes(ctx: Ctx, deps: ProjectDeps) {
     get('/v1/project-reports', {
       // The paths of directories, and the names of volumes.
       isReadOnly: true,
-      handle: () => ({ projects: reports.all(), host: records.nodeName(self) }),
+      handle: () => ({
+        projects: reports.all(),
+        crashLoops: deps.crashLoops.known().map((one) => describeCrashLoop(one, records.nodeName(one.node))),
+        host: records.nodeName(self),
+      }),
     }),
     get('/v1/project-hosts/:name', {
       input: z.strictObject({ name: project, only: z.literal('here').optional() }),

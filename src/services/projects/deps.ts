@@ -4,6 +4,7 @@ import type { Parser } from './definition/parser.js';
 import type { Core } from '../core.js';
 import type { LocalNames } from '../imports/front.js';
 import type { Moves } from '../moves/front.js';
+import type { CrashLoops } from './health/crash-loops.js';
 import type { Forwarding } from './hosts/forwarding.js';
 import type { Preflight } from './preflight/preflight.js';
 import type { ProjectReports } from './reports.js';
@@ -18,6 +19,7 @@ export interface ProjectDeps extends Core {
   readonly parser: Parser;
   readonly tracker: ProjectTracker;
   readonly reports: ProjectReports;
+  readonly crashLoops: CrashLoops;
   readonly hosts: ProjectHosts;
   readonly forwarding: Forwarding;
   readonly preflight: Preflight;

@@ -11,6 +11,15 @@ export const codes = {
     means: 'a protected project does not work',
     command: 'snapshot rollback -p PROJECT --at NAME',
   },
+  'container-missing': { means: 'a protected project has lost a container', command: 'docker compose up -d' },
+  'container-restarting': {
+    means: 'an unprotected application keeps restarting',
+    command: 'docker stop NAME',
+  },
+  'volume-replaced': {
+    means: 'an empty volume has replaced one in the trash',
+    command: 'volume restore ID --replace',
+  },
   'project-paths-changed': { means: 'a path leads to another place now', command: 'project accept PROJECT' },
   'project-stray-copy': {
     means: 'a second host has its containers',
@@ -32,6 +41,7 @@ export const codes = {
     means: 'data is no longer in an openebs volume',
     command: 'project protect PROJECT',
   },
+  'gap-new-database': { means: 'a database in a new place has no undo', command: 'project protect PROJECT' },
   'gap-running-database': { means: 'backups read a running database', command: 'project protect PROJECT' },
   'gap-borrowed-volume': {
     means: "it writes to another project's volume",

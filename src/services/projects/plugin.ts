@@ -59,7 +59,6 @@ export const plugin: ServicePlugin<Projects & WithReports> = {
     const definitions = new Definitions({ ...core, store, forwarding, parser });
     core.copiedFiles.provide((container) => definitions.copiedFilesOf(container));
     const projectRecords = createProjectRecords(core);
-    const crashLoops = createCrashLoops(core);
     const scan = createScanner(jobs, userDisk);
     const tracker = new ProjectTracker(ctx, { ...core, store, definitions, projectRecords, scan });
     const deps: ProjectDeps = {
@@ -69,6 +68,7 @@ export const plugin: ServicePlugin<Projects & WithReports> = {
       parser,
       tracker,
       reports: new ProjectReports(records, projectRecords),
+      crashLoops: createCrashLoops(core),
       hosts: connectHosts(ctx, core),
       forwarding,
       preflight: new Preflight(core),
@@ -84,7 +84,7 @@ export const plugin: ServicePlugin<Projects & WithReports> = {
     core.events.subscribe((item) => {
       service.updates.onEvent(item);
     });
-    const health = new HealthWatch(ctx, deps, projectRecords, crashLoops);
+    const health = new HealthWatch(ctx, deps, projectRecords);
     scanNewPlaces(ctx, tracker);
     const projectMoves = new ProjectMoves(deps, service.locks);
     projectMoves.serve(ctx, link);

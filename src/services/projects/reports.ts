@@ -10,6 +10,7 @@ import type { ProjectExtension } from './extension.js';
 import { describeFailure } from './health/finding.js';
 import { ownerOf, type ProjectRecord, type ProjectRecords, volumesOf } from './hosts/records.js';
 import { aboutPlace, describePlace, gapOf, isLeftBehind } from './places/place.js';
+import { describeReplacedVolumes, findReplacedVolumes } from './places/replaced-volumes.js';
 import { keptUpdatesOf } from './model/kept-updates.js';
 import type { Place } from './model/place.js';
 import { MAX_SCHEDULED_HOLD_MS } from './snapshots/limits.js';
@@ -98,7 +99,10 @@ export class ProjectReports {
     }
     const reports = this.extensions.flatMap((extension) => extension.reportOn?.(record) ?? []);
     const isPromised = protection !== undefined || reports.some((report) => report.isPromised);
+    const replaced = findReplacedVolumes(this.#records, record);
+    const others = places.filter((place) => !replaced.some((one) => one.place === place));
     const gaps = [
+      ...others.flatMap((place) => lostUndoOf(record, place) ?? []),
       ...places.flatMap((place) => gapOf(name, place) ?? []),
       ...this.#borrowedGaps(record),
       ...reports.flatMap((one) => one.gaps),
@@ -106,9 +110,10 @@ export class ProjectReports {
     return {
       ...known,
       isPromised,
-      gaps: isPromised ? [...formerPlacesInUse(record), ...gaps].map(located) : [],
+      gaps: isPromised ? gaps.map(located) : [],
       problems: [
         ...(protection && record.failure ? describeFailure(name, record.failure) : []),
+        ...describeReplacedVolumes(record, replaced),
         ...(isPromised ? changedPathsOf(record) : []),
         ...skippedSnapshot(record),
         ...this.#longHold(record),
@@ -180,23 +185,28 @@ function locate(project: string, host: string, finding: Finding): Finding {
   );
 }
 
-/** After `down --volumes`, Compose creates a local volume again. After any `down`, a new anonymous one. */
-function formerPlacesInUse({ name, places, protection }: ProjectRecord): Finding[] {
+/** Reports a place that `protect` has converted before, or whose database it has not seen. */
+function lostUndoOf({ name, protection }: ProjectRecord, place: Place): Finding | null {
+  const { database, isLeftOut, key, kind, source } = place;
+  if (protection === undefined || isLeftOut || !['directory', 'local volume'].includes(kind)) return null;
+  const { converted, kept, unconverted = [] } = protection;
+  if (kept.includes(key) || unconverted.includes(key)) return null;
+  const object = `project ${name}`;
   const protect = command`docker openebs project protect ${name}`;
-  return places
-    .filter(({ isLeftOut, kind }) => !isLeftOut && ['directory', 'local volume'].includes(kind))
-    .filter(({ key }) => protection?.converted.includes(key) && !protection.kept.includes(key))
-    .map((place) =>
-      aboutPlace(
-        place,
-        wrong(
-          'gap-replaced-volume',
-          `project ${name}`,
-          `${describePlace(place)} is no openebs volume any more, so new snapshots lack it`,
-          advice`run "${protect}". If you miss its data, first run "docker openebs snapshot rollback -p ${name}"`,
-        ),
-      ),
-    );
+  if (converted.includes(key)) {
+    // After any `down`, Compose creates a new anonymous volume, and the former one stays.
+    const back =
+      key === source ? '' : `. If you miss its data, first run "docker openebs snapshot rollback -p ${name}"`;
+    const what = `${describePlace(place)} is no openebs volume any more, so new snapshots lack it`;
+    return aboutPlace(place, wrong('gap-replaced-volume', object, what, advice`run "${protect}"${back}`));
+  }
+  if (database === undefined) return null;
+  const keep = command`docker openebs project protect ${name} --keep ${key}`;
+  const what = `the database in ${describePlace(place)} has no undo: a rollback would leave it as it is`;
+  return aboutPlace(
+    place,
+    wrong('gap-new-database', object, what, advice`run "${protect}". To leave it so: ${keep}`),
+  );
 }
 
 function changedPathsOf({ changedPaths, name }: ProjectRecord): Finding[] {

@@ -40,7 +40,12 @@ async function read({ admin, documents, readSlow }: StatusSources): Promise<Stat
     return findingsOf(report, known).map((finding) => ({ ...finding, object, causedBy: [host] }));
   });
   return {
-    findings: [...broken, ...projectFindings(known, answer?.problems ?? []), ...retirementFindings(known)],
+    findings: [
+      ...broken,
+      ...(reported?.crashLoops ?? []),
+      ...projectFindings(known, answer?.problems ?? []),
+      ...retirementFindings(known),
+    ],
   };
 }
 

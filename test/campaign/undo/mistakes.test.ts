@@ -1,7 +1,10 @@
 /** Everyday mistakes with real Compose. Each way back is one command: the printed one, where `status` has one. */
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import type { Finding } from '../../../src/lib/finding.js';
+import { commandLineOf } from '../../../src/lib/remedy.js';
 import { Application, idleService, startApplicationHost } from '../../support/applications.js';
 import { whyNoConda } from '../../support/conda.js';
+import { waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
 
 const UP = 'docker compose up -d';
@@ -28,6 +31,32 @@ const ordersOf = (shop: Application) => shop.inside('app', 'echo $(cat /d/*/orde
 const protect = (shop: Application) => shop.run('docker openebs project protect --yes -o backup=none');
 const sized = (size: string) => ({ volumes: { db: { driver: 'openebs', driver_opts: { size } } } });
 
+async function status(): Promise<{ findings: Finding[] }> {
+  return JSON.parse(
+    (await host.shell('DOCKER_CONFIG=/run/docker-config docker openebs status --format json')).stdout,
+  ) as { findings: Finding[] };
+}
+
+const verdict = async (shop: Application) => (await shop.try('docker openebs status')).stdout;
+
+const untilFound = (code: string) =>
+  waitFor(`status reports ${code}`, async () => (await status()).findings.find((one) => one.code === code));
+
+const untilWell = (shop: Application) =>
+  waitFor('all is well', async () => {
+    expect(await verdict(shop)).toMatch(/^All is well/);
+    return true;
+  });
+
+/** Waits for the problem, runs one of its remedies as printed, and waits until all is well. */
+async function follow(shop: Application, code: string, remedy = 0): Promise<void> {
+  const { level, remedies } = await untilFound(code);
+  expect(level).toBe('wrong');
+  const line = commandLineOf(remedies[remedy]!);
+  await shop.run(/ (restore|protect) /.test(line) ? `${line} --yes` : line);
+  await untilWell(shop);
+}
+
 describe.skipIf(whyNoConda !== null)('the way back', () => {
   beforeAll(async () => {
     host = await startApplicationHost('mistakes');
@@ -45,10 +74,14 @@ describe.skipIf(whyNoConda !== null)('the way back', () => {
 
     await shop.run(`sed -i s/256M/128M/ compose.yaml; ${UP} -y`);
     expect(await ordersOf(shop)).toBe('');
-    await shop.run('docker openebs volume restore size_db --replace --yes');
+    await follow(shop, 'volume-replaced');
     expect(await ordersOf(shop)).toBe('tea');
     expect(await shop.run(`${UP} -y`)).not.toMatch(/warn|Recreate/i);
     expect(await ordersOf(shop)).toBe('tea');
+
+    await shop.run(`docker compose down -v; ${UP}`);
+    await follow(shop, 'volume-replaced', 1);
+    expect(await ordersOf(shop)).toBe('');
   });
 
   it('is the restore or the rollback after "down -v" and "up" of a protected project', async () => {
@@ -57,7 +90,7 @@ describe.skipIf(whyNoConda !== null)('the way back', () => {
     await order(shop, 'milk', '/d/a');
     await shop.run(`docker compose down -v; ${UP}`);
     expect((await shop.try('docker openebs snapshot create -p down')).stdout).toContain('none of its data');
-    await shop.run('docker openebs volume restore down_db down_files --replace --yes');
+    await follow(shop, 'volume-replaced');
     expect(await ordersOf(shop)).toBe('milk tea');
     expect(await shop.run(UP)).not.toMatch(/warn|Recreate/i);
 
@@ -70,6 +103,7 @@ describe.skipIf(whyNoConda !== null)('the way back', () => {
     expect(await shop.run(UP)).not.toMatch(/warn|Recreate/i);
     await shop.run(`${/to return to it: (.*)/.exec(output)![1]!} --yes`);
     expect(await ordersOf(shop)).toBe('new tea');
+    await follow(shop, 'gap-replaced-volume');
   });
 
   it('is the rollback of the data after "rm -rf" of a directory, and of the whole project', async () => {
@@ -88,5 +122,49 @@ describe.skipIf(whyNoConda !== null)('the way back', () => {
     }
     expect(await shop.run('cat .env')).toBe('V=1');
     expect(await shop.run(UP)).not.toMatch(/warn|Recreate/i);
+  });
+
+  it('is printed for a lost container, and for a database in a new place', async () => {
+    const shop = new Application(host, 'lost');
+    const services = { app: idleService({ volumes: ['./data:/d/a'] }), web: idleService() };
+    await shop.write({ 'compose.yaml': { services } });
+    await shop.run(UP);
+    await protect(shop);
+    await shop.run('docker rm -f lost-web-1');
+    await follow(shop, 'container-missing');
+    await shop.inside('web', 'true');
+
+    await shop.run(`sed -i 's,./data:,./newpg:,' compose.yaml; ${UP}; echo 18 >newpg/PG_VERSION`);
+    await follow(shop, 'gap-new-database');
+    await shop.run('mountpoint newpg');
+  });
+
+  it('is printed for a crash loop that nothing protects', async () => {
+    const shop = new Application(host, 'loop');
+    await shop.write({ 'compose.yaml': { services: { app: idleService({ command: ['false'] }) } } });
+    await shop.run(UP);
+    await follow(shop, 'container-restarting');
+  });
+
+  it('is to wait for the first backup', async () => {
+    const shop = new Application(host, 'lost');
+    await shop.run(`mkdir /srv/vault; docker openebs backup repo add vault /srv/vault
+      docker openebs project protect --yes -o backup=daily:2`);
+    await untilWell(shop);
+    expect(await shop.run('docker openebs project inspect lost')).toMatch(/^last backup/m);
+  });
+
+  it('is to free space on a system disk that is nearly full', async () => {
+    const shop = new Application(host, 'lost');
+    const most = "$(df -k --output=size,avail /var/lib | awk 'END {print int($2 - $1 * 0.04)}')K";
+    await shop.run(`fallocate -l ${most} /var/lib/hog`);
+    await waitFor('status reports the disk', async () => {
+      expect(await verdict(shop)).toMatch(
+        /^\d problems?:[^]*(system disk|disk of pool default|pool default) is (nearly )?full/,
+      );
+      return true;
+    });
+    await shop.run('rm /var/lib/hog');
+    await untilWell(shop);
   });
 });

@@ -150,7 +150,9 @@ test('Compose 1 uses a restored volume once it is marked as external', async () 
   expect(await compose('run --rm -T app cat /data/note')).toBe('kept');
 });
 
-test('"up -y" of Compose 2 keeps a volume with a larger size, and one that it replaces can be restored', async ({ skip }) => {
+test('"up -y" of Compose 2 keeps a volume with a larger size, and one that it replaces can be restored', async ({
+  skip,
+}) => {
   if (whyNoConda !== null) skip(whyNoConda);
   const compose = composeWith(await condaProgram('docker-compose', '2.40.1'));
   await writeProject({ size: '100M' });

@@ -1,12 +1,46 @@
 /** Says what has failed in a project, and what to do. */
 import { few } from '../../../lib/text.js';
 import type { FailedContainer, ProjectFailure } from '../model/failure.js';
-
+import type { CrashLoop } from './crash-loops.js';
 import { rollbackRemedy } from '../rollback/command.js';
 import { about, type Finding, wrong } from '../../../lib/finding.js';
-import { advice, command, joinAdvice } from '../../../lib/remedy.js';
+import { advice, command, joinAdvice, onHost } from '../../../lib/remedy.js';
 
-export function describeFailure(project: string, { containers, update }: ProjectFailure): Finding[] {
+export function describeFailure(project: string, failure: ProjectFailure): Finding[] {
+  const missing = failure.containers.filter(({ fault }) => fault === 'missing');
+  const containers = failure.containers.filter((one) => !missing.includes(one));
+  return [...describeFaults(project, { ...failure, containers }), ...describeMissing(project, missing)];
+}
+
+/** For an application that is not protected. */
+export function describeCrashLoop({ containers, name }: CrashLoop, host: string): Finding {
+  const application = name.replace(/^\//, '');
+  const object = `${application === name ? 'project' : 'container'} ${application}`;
+  const stop = onHost(host, command`docker stop ${containers}`);
+  const finding = wrong(
+    'container-restarting',
+    object,
+    `${few(containers)} ${containers.length === 1 ? 'keeps' : 'keep'} restarting on host ${host}`,
+    advice`to see why, run "docker logs ${containers[0] ?? ''}". If you do not need it, run "${stop}"`,
+  );
+  return about(
+    { key: `${object} on host ${host}`, application, host, isOutage: true, causedBy: [host] },
+    finding,
+  );
+}
+
+function describeMissing(project: string, missing: readonly FailedContainer[]): Finding[] {
+  if (missing.length === 0) return [];
+  const finding = wrong(
+    'container-missing',
+    `project ${project}`,
+    `it has lost the container ${few(missing.map(({ name }) => name))}`,
+    advice`run "${command`docker compose -p ${project} up -d --no-recreate`}" in the directory of the project. If you no longer need the service, take it out of the Compose file, and run "docker openebs project inspect ${project}"`,
+  );
+  return [about({ isOutage: true }, finding)];
+}
+
+function describeFaults(project: string, { containers, update }: ProjectFailure): Finding[] {
   const [first] = containers;
   if (first === undefined) return [];
   const { fault, name } = first;

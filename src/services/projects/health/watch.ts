@@ -23,7 +23,6 @@ import type { ProjectRecords } from '../hosts/records.js';
 import type { FailedContainer, ProjectFailure } from '../model/failure.js';
 import type { SavedContainer } from '../../../docker/saved-container.js';
 import { isProjectName } from '../model/name.js';
-import type { CrashLoops } from './crash-loops.js';
 import { CRASH_MEMORY_MS, type Crash, judgeContainer, LASTING_MS, type Verdict } from './faults.js';
 
 const DEBOUNCE_MS = 1000;
@@ -56,7 +55,6 @@ type Judged = readonly [name: string, verdict: Verdict];
 export class HealthWatch {
   readonly #deps: ProjectDeps;
   readonly #projectRecords: ProjectRecords;
-  readonly #crashLoops: CrashLoops;
   readonly #queue: WorkQueue;
   readonly #protected = new Set<string>();
   /** The projects that may have had an update since their last check. */
@@ -64,8 +62,7 @@ export class HealthWatch {
   /** By the ID of a container. */
   readonly #runs = new RecentMap<string, Runs>(REMEMBERED_CONTAINERS);
 
-  constructor(life: Ctx, deps: ProjectDeps, projectRecords: ProjectRecords, crashLoops: CrashLoops) {
-    this.#crashLoops = crashLoops;
+  constructor(life: Ctx, deps: ProjectDeps, projectRecords: ProjectRecords) {
     this.#deps = deps;
     this.#projectRecords = projectRecords;
     this.#queue = new WorkQueue(life, {
@@ -100,7 +97,7 @@ export class HealthWatch {
 
   /** Call it regularly. It finds the crash loops that an earlier process has recorded. */
   resume(): void {
-    for (const { name, node } of this.#crashLoops.known())
+    for (const { name, node } of this.#deps.crashLoops.known())
       if (node === this.#deps.node && !this.#queue.has(name)) this.#queue.add(name);
   }
 
@@ -139,7 +136,9 @@ export class HealthWatch {
   /** Returns true while the application keeps restarting. */
   async #checkCrashLoop(ctx: Ctx, name: string): Promise<boolean> {
     const { node } = this.#deps;
-    const known = this.#crashLoops.known().find((one) => one.node === node && one.name === name)?.containers;
+    const known = this.#deps.crashLoops
+      .known()
+      .find((one) => one.node === node && one.name === name)?.containers;
     const failed = (known ?? []).map((one): FailedContainer => ({ name: one, fault: 'keeps restarting' }));
     const members = this.#protected.has(name) ? [] : await this.#membersOf(ctx, name);
     const containers = (await this.#judgeAll(ctx, members, failed))
@@ -148,7 +147,7 @@ export class HealthWatch {
       .slice(0, MAX_RECORDED_CONTAINERS);
     const isBooting = known === undefined && uptime() * 1000 < BOOT_MS;
     if (!isBooting && !isDeepStrictEqual(containers, known ?? []))
-      await this.#crashLoops.change(ctx, name, () =>
+      await this.#deps.crashLoops.change(ctx, name, () =>
         containers.length > 0 ? { name, containers } : undefined,
       );
     return containers.length > 0;

@@ -10,6 +10,7 @@ import {
   createProjectRecords,
   type ProjectRecords,
 } from '../../../../src/services/projects/hosts/records.js';
+import { type CrashLoops, createCrashLoops } from '../../../../src/services/projects/health/crash-loops.js';
 import { ProjectStore } from '../../../../src/services/projects/store.js';
 import type { Scan } from '../../../../src/services/projects/places/scan.js';
 import { ProjectReports } from '../../../../src/services/projects/reports.js';
@@ -39,6 +40,7 @@ export interface Tracking {
   readonly store: ProjectStore;
   readonly definitions: Definitions;
   readonly projectRecords: ProjectRecords;
+  readonly crashLoops: CrashLoops;
   readonly reports: ProjectReports;
   readonly tracker: ProjectTracker;
 }
@@ -87,5 +89,5 @@ export function createTracking(ctx: Ctx, host: TrackedHost): Tracking {
         ),
     },
   );
-  return { store, definitions, projectRecords, reports, tracker };
+  return { store, definitions, projectRecords, crashLoops: createCrashLoops(core), reports, tracker };
 }

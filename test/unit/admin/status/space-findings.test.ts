@@ -48,3 +48,24 @@ it.each<[string, Partial<NodeMessage>, string[]]>([
 ])('judges a disk %s', (_case, node, expected) => {
   expect(findingsOf({}, node)).toEqual(startsWith(...expected));
 });
+
+it.each<[string, Partial<NodeMessage>, string[]]>([
+  ['with room', { pools: { default: disk(20) } }, []],
+  [
+    'at 95 %',
+    { pools: { default: disk(5) } },
+    ['wrong host web1: the system disk is nearly full: 5 GiB of 100'],
+  ],
+  [
+    'that is full',
+    { pools: { default: disk(0) }, fullPools: ['default'] },
+    ['wrong host web1: the system disk'],
+  ],
+  [
+    'that only Docker uses',
+    { pools: { default: disk(50) }, engineDisk: disk(5) },
+    ["wrong host web1: the disk of Docker's data is nearly full"],
+  ],
+])('judges a system disk without volumes %s', (_case, node, expected) => {
+  expect(findingsOf({ pool: 'instant' }, node)).toEqual(startsWith(...expected));
+});

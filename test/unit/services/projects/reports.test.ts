@@ -5,10 +5,13 @@ import type { Place } from '../../../../src/services/projects/model/place.js';
 import type { Protection } from '../../../../src/services/projects/model/state.js';
 import { ProjectReports } from '../../../../src/services/projects/reports.js';
 import { snapshotFields } from '../../../../src/services/snapshots/volume-fields.js';
+import type { DeletedVolume, TrashRecords } from '../../../../src/volumes/records/trash-records.js';
+import type { VolumeRecord } from '../../../../src/cluster/state/records.js';
 import { readyVolume } from '../../../fakes/volume.js';
 import { stub } from '../../../support/stub.js';
 
-const protection = stub<Protection>({ options: {}, converted: [] });
+const protection = stub<Protection>({ options: {}, converted: [], kept: [] });
+const noTrash = stub<TrashRecords>({ named: () => [] });
 const mounts = [{ service: 'app', target: '/data', isReadOnly: false }];
 const borrowed: Place = {
   kind: 'borrowed volume',
@@ -40,7 +43,7 @@ it.each<[string, Place, ProjectRecord[], string[]]>([
 ])('reports on %s', (_, place, others, expected) => {
   const shop = recordOf('shop', place);
   const reports = new ProjectReports(
-    stub({ nodeName: (node) => node }),
+    stub({ trash: noTrash, nodeName: (node) => node }),
     stub({ known: () => [shop, ...others] }),
   );
   expect(reports.reportOn(shop).gaps.map(({ what }) => what.split(',')[0])).toEqual(expected);
@@ -59,7 +62,7 @@ it.each([
   const readableVolume = (name: string) =>
     snapshotFields.with({ ...readyVolume, name }, { copyHold: { pool: 'default', ms } });
   const reports = new ProjectReports(
-    stub({ nodeName: (node) => node, readableVolume, usedBy: () => 'one' }),
+    stub({ trash: noTrash, nodeName: (node) => node, readableVolume, usedBy: () => 'one' }),
     stub({ known: () => [shop] }),
   );
   expect(reports.reportOn(shop).problems.map(({ what }) => what.split(',')[0])).toEqual(expected);
@@ -71,9 +74,70 @@ it.each([
 ])('calls containers a stray copy unless their host removes them: host %s does', (evicted, expected) => {
   const [former, present] = [recordOf('shop', owned, {}), recordOf('shop', owned, { node: 'two' })];
   const reports = new ProjectReports(
-    stub({ nodeName: (node) => node, readableVolume: () => readyVolume, usedBy: () => 'two' }),
+    stub({
+      trash: noTrash,
+      nodeName: (node) => node,
+      readableVolume: () => readyVolume,
+      usedBy: () => 'two',
+    }),
     stub({ known: () => [former, present] }),
   );
   reports.extensions.push({ failover: stub({ isEvictedFrom: (_, node) => node === evicted }) });
   expect(reports.reportOn(former).problems.map(({ what }) => what.split(':')[0])).toEqual(expected);
+});
+
+const local: Place = { ...borrowed, kind: 'local volume' };
+
+function codesOf(shop: ProjectRecord, former?: Partial<VolumeRecord>, replaces?: string): string[] {
+  const lastUse = { node: 'one', number: 1, after: 0, since: '' };
+  const volume = { ...readyVolume, id: 'former', name: 'data', lastUse, ...former };
+  const deleted = stub<DeletedVolume>({ volume, deletion: stub({ isPurging: false, expiresAt: '' }) });
+  const reports = new ProjectReports(
+    stub({
+      nodeName: (node) => node,
+      isOfCluster: () => true,
+      usedBy: () => 'one',
+      readableVolume: () => ({ ...readyVolume, replaces }),
+      trash: stub({ named: () => (former ? [deleted] : []) }),
+    }),
+    stub({ known: () => [shop] }),
+  );
+  const { gaps, problems } = reports.reportOn(shop);
+  return [...problems, ...gaps].map(({ code }) => code);
+}
+
+const converted = { protection: { ...protection, converted: ['data'] } };
+const elsewhere = { lastUse: { node: 'two', number: 1, after: 0, since: '' } };
+
+it.each<[string, Parameters<typeof codesOf>, string[]]>([
+  ['was created empty', [recordOf('shop', owned, {}), {}, 'former'], ['volume-replaced']],
+  ['was restored or imported', [recordOf('shop', owned, {}), {}], []],
+  [
+    'was created empty, and no container exists',
+    [recordOf('shop', owned, { hasContainers: false }), {}, 'former'],
+    [],
+  ],
+  ['is a local one', [recordOf('shop', local, {}), {}], ['volume-replaced']],
+  [
+    'is a local one in place of a converted one',
+    [recordOf('shop', local, converted), {}],
+    ['volume-replaced'],
+  ],
+  ['is the copy that unprotect has made', [recordOf('shop', local, {}), { isExported: true }], []],
+  ['is a local one of another host', [recordOf('shop', local, {}), elsewhere], []],
+])('judges a volume with the name of one in the trash that %s', (_case, state, expected) => {
+  expect(codesOf(...state)).toEqual(expected);
+});
+
+it('advises no restore once the converted volume has left the trash', () => {
+  expect(codesOf(recordOf('shop', local, converted))).toEqual(['gap-replaced-volume']);
+});
+
+it.each<[string, Partial<Protection>, string[]]>([
+  ['protect has not seen', {}, ['gap-new-database']],
+  ['protect could not convert', { unconverted: ['data'] }, []],
+  ['the user keeps as it is', { kept: ['data'] }, []],
+])('judges a database without undo that %s', (_case, answers, expected) => {
+  const place = { ...local, database: 'PG_VERSION', stopsForBackup: true };
+  expect(codesOf(recordOf('shop', place, { protection: { ...protection, ...answers } }))).toEqual(expected);
 });

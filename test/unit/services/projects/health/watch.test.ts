@@ -5,7 +5,6 @@ import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { labelsOf } from '../../../../../src/docker/container-labels.js';
 import type { JsonObject } from '../../../../../src/lib/json.js';
 import type { ProjectDeps } from '../../../../../src/services/projects/deps.js';
-import { createCrashLoops } from '../../../../../src/services/projects/health/crash-loops.js';
 import { HealthWatch } from '../../../../../src/services/projects/health/watch.js';
 import {
   db,
@@ -23,20 +22,15 @@ const [DB, WEB] = ['shop-db-1', 'shop-web-1'];
 async function watched(services: Services = { db, web }) {
   const shop = await UpdatedShop.open(services);
   const { deps } = shop.service;
-  const { projectRecords } = shop.tracking;
+  const { crashLoops, projectRecords } = shop.tracking;
   const uptime = vi.spyOn(os, 'uptime').mockReturnValue(3600);
   syncBuiltinESMExports();
   onTestFinished(() => {
     uptime.mockRestore();
     syncBuiltinESMExports();
   });
-  const crashLoops = createCrashLoops({
-    node: deps.node,
-    ownState: shop.host.memory,
-    cache: deps.records.cache,
-  });
   const all = stub<ProjectDeps>({ ...deps, waiting: stub({ problems: () => [] }) });
-  const watch = new HealthWatch({ ...ctx, signal: AbortSignal.abort() }, all, projectRecords, crashLoops);
+  const watch = new HealthWatch({ ...ctx, signal: AbortSignal.abort() }, all, projectRecords);
   await shop.inspect();
   const report = (name: string, action: string, more = {}) => {
     const { id, spec } = shop.engine.containers.get(name)!;
