@@ -57,7 +57,7 @@ testUntrustedFields({
     target: 'volume node',
     teardown: 'id cluster nodes',
     volume:
-      'growthFailure controller importedImage kind updated deletedAt expiresAt why since createdAt failure',
+      'replaces growthFailure controller importedImage kind updated deletedAt expiresAt why since createdAt failure',
     restore: 'labels snapshot',
   },
 });

@@ -1,10 +1,10 @@
 /**
- * The operation of `volume restore --replace`. It restores volumes from the trash in place of those that have
- * their names now, and creates their containers again.
+ * The operation of `volume restore --replace`. It restores volumes from the trash in place of those that
+ * have their names now, and creates their containers again.
  *
  * INVARIANTS
  * - The newer volume is renamed, never removed.
- * - A container starts only while its volume has the name: the restored one, or after a failure the newer one.
+ * - A container starts only while the restored volume has the name, or after a failure the newer one.
  */
 import { z } from 'zod';
 import type { Ctx } from '../../context.js';

@@ -79,7 +79,7 @@ export const plugin: ServicePlugin<Projects & WithReports> = {
       settleMs: SETTLE_MS,
     };
 
-    core.volumes.recreations.composeOptionsOf = (volume) => findComposeOptions(deps, volume);
+    core.volumes.recreations.useComposeOptions((volume) => findComposeOptions(deps, volume));
     const service = new ProjectService(ctx, deps);
     core.events.subscribe((item) => {
       service.updates.onEvent(item);

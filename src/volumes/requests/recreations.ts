@@ -15,6 +15,12 @@ import { TrashService } from '../trash/trash-service.js';
 /** The texts of `-o`, or of `driver_opts`. */
 type Options = Readonly<Record<string, string>>;
 
+/**
+ * Returns the options with which Compose has created a volume; null for any other volume. It must not ask the
+ * engine, which has locked the name.
+ */
+type FindComposeOptions = (name: string) => Promise<Options | null>;
+
 interface Removal {
   readonly id: string;
   readonly options: Options;
@@ -27,22 +33,23 @@ const AT_ONCE_MS = 10_000;
 const REMEMBERED_REMOVALS = 100;
 
 export class Recreations {
-  /**
-   * Returns the options with which Compose has created a volume; null for any other volume. Only a service
-   * knows that, and it must not ask the engine, which has locked the name.
-   */
-  composeOptionsOf: (name: string) => Promise<Options | null> = () => Promise.resolve(null);
   readonly #deps: ConnectedDeps;
   readonly #removals = new RecentMap<string, Removal>(REMEMBERED_REMOVALS);
+  #findComposeOptions: FindComposeOptions = () => Promise.resolve(null);
 
   constructor(deps: ConnectedDeps) {
     this.#deps = deps;
   }
 
+  /** Only a service knows the volumes of Compose. */
+  useComposeOptions(find: FindComposeOptions): void {
+    this.#findComposeOptions = find;
+  }
+
   /** Runs the removal of a volume, and remembers it if the volume belongs to Compose. */
   async duringRemoval(ctx: Ctx, name: string, remove: () => Promise<void>): Promise<void> {
     const id = this.#deps.records.readableVolume(name)?.id;
-    const options = await this.composeOptionsOf(name).catch((err: unknown) => {
+    const options = await this.#findComposeOptions(name).catch((err: unknown) => {
       ctx.log.warn({ volume: name, err }, 'cannot tell whether Compose has created the volume');
       return null;
     });

@@ -1,4 +1,4 @@
-/** Everyday mistakes with real Compose. Each way back is one command: the printed one, where `status` has one. */
+/** Everyday mistakes with real Compose. The way back is one command: that of `status`, if it has one. */
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { Finding } from '../../../src/lib/finding.js';
 import { commandLineOf } from '../../../src/lib/remedy.js';

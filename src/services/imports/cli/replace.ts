@@ -1,4 +1,4 @@
-/** The command `volume restore` with `--replace`. The plugin finishes it even if the command is interrupted. */
+/** The command `volume restore` with `--replace`. The plugin finishes it without the command. */
 import { exitCodes, Failure, printLines, type Run } from '../../../cli/command.js';
 import { requireConsent, type YesOption } from '../../../cli/consent.js';
 import type { JsonOf } from '../../../cli/json/shape.js';

@@ -26,7 +26,7 @@ const AT_ONCE = 8;
 export interface ReplacementDeps extends TaggingDeps {
   /** The names of those that other containers have joined. A stopped one cannot start in a successor. */
   readonly sharedNetworks: readonly string[];
-  /** Runs between the newer containers and their successors. Docker renames no volume that a container has. */
+  /** Runs once the newer containers are gone, because Docker keeps a volume that a container has. */
   readonly restoreVolumeNames: () => Promise<void>;
 }
 

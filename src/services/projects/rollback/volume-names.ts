@@ -35,7 +35,7 @@ export async function nameOutOfTrash(
   return [name, nameBeside(name, target.name)].find(isFree) ?? nameBeside(name, id ?? '');
 }
 
-/** Returns the local volumes of a snapshot that its rollback has set aside, and that can get their names back. */
+/** Returns the local volumes of a snapshot that its rollback has set aside, if they can return. */
 export async function findReturningLocals(
   ctx: Ctx,
   { engine }: ProjectDeps,

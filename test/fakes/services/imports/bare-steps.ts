@@ -86,7 +86,11 @@ export class BareSteps {
       userDisk: stub<Core['userDisk']>(this.disk),
       defaults: stub<Core['defaults']>({ sizeBytes: 2 ** 30 }),
       pools: stub<Core['pools']>({ of: () => stub({}) }),
-      records: stub<Core['records']>({ fetch, unreserve: () => Promise.resolve() }),
+      records: stub<Core['records']>({
+        fetch,
+        change: () => Promise.resolve(),
+        unreserve: () => Promise.resolve(),
+      }),
       populator: this.#populator(),
       pathMounts: this.#pathMounts(),
       volumes: stub<Core['volumes']>({

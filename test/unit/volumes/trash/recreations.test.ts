@@ -16,7 +16,7 @@ async function removed(composeOptions: Options | null = FIRST) {
     await host.close();
   });
   const { deps, service } = plugin;
-  service.recreations.composeOptionsOf = () => Promise.resolve(composeOptions);
+  service.recreations.useComposeOptions(() => Promise.resolve(composeOptions));
   const create = async (options: Options) => {
     await service.create(ctx, 'db', options);
     await service.mount(ctx, 'db', 'app');

@@ -160,3 +160,18 @@ describe('without the option backup-verify', () => {
     ).toEqual(areNotes);
   });
 });
+
+it.each([
+  ['has none yet', {}, ['the first backup of shop']],
+  ['has one', { last }, []],
+])('lets status wait for the backup of a protected project that %s', (_, summary, expected) => {
+  const protection = { ...shop.protection!, since: NOW, options: { backup: 'daily:2' } };
+  const repository = {
+    key: `${backupKeys.repositories}main`,
+    value: repositoryRecord.encode(fakeRepository()),
+  };
+  const cache = stub<VolumeRecords['cache']>({ get: () => null, list: () => [stub(repository)] });
+  const deps = { ...depsWith(summary), records: stub<VolumeRecords>({ cache }) };
+  const { problems } = createProjectExtension(deps).reportOn!({ ...shop, protection });
+  expect(problems.flatMap(({ awaited }) => awaited ?? [])).toEqual(expected);
+});

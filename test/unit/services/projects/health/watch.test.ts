@@ -133,8 +133,13 @@ describe('the update that a failure advises to undo', () => {
   });
 });
 
+interface Checked {
+  readonly shop: UpdatedShop;
+  check(): Promise<unknown>;
+}
+
 describe('a container that is gone', () => {
-  async function failureWithout(host: Awaited<ReturnType<typeof watched>>, ...names: string[]) {
+  async function failureWithout(host: Checked, ...names: string[]) {
     for (const name of names) host.shop.engine.containers.delete(name);
     await host.shop.inspect();
     expect(await host.check()).toBeUndefined();
