@@ -112,7 +112,7 @@ export class ProjectReports {
       isPromised,
       gaps: isPromised ? gaps.map(located) : [],
       problems: [
-        ...(protection && record.failure ? describeFailure(name, record.failure) : []),
+        ...(protection && record.failure ? describeFailure(name, record.failure, protection.directory) : []),
         ...describeReplacedVolumes(record, replaced),
         ...(isPromised ? changedPathsOf(record) : []),
         ...skippedSnapshot(record),

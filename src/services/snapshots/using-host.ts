@@ -54,8 +54,9 @@ async function measureData(
   { fileSystems, paths, records, spaces }: Core,
   volume: VolumeRecord,
 ): Promise<number | null> {
-  const [measured] = await fileSystems.measure([
-    { mountpoint: paths.mountpoint(volume.id), sizeBytes: fileSystemBytesOf(volume) },
-  ]);
+  const mountpoint = paths.mountpoint(volume.id);
+  const [measured] = await fileSystems.measure([{ mountpoint, sizeBytes: fileSystemBytesOf(volume) }]);
+  // An empty XFS counts tens of MiB of reserves as files, which would hide the loss of a small database.
+  if (measured && (await fileSystems.isEmpty(mountpoint).catch(() => false))) return 0;
   return (measured ?? spaces.of(volume, records.nodeRecords()))?.data ?? null;
 }

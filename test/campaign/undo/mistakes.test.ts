@@ -7,6 +7,7 @@ import { whyNoConda } from '../../support/conda.js';
 import { waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
 
+const WAIT = 75_000;
 const UP = 'docker compose up -d';
 const ROLLBACK = 'docker openebs snapshot rollback --yes';
 
@@ -40,13 +41,19 @@ async function status(): Promise<{ findings: Finding[] }> {
 const verdict = async (shop: Application) => (await shop.try('docker openebs status')).stdout;
 
 const untilFound = (code: string) =>
-  waitFor(`status reports ${code}`, async () => (await status()).findings.find((one) => one.code === code));
+  waitFor(`status reports ${code}`, async () => (await status()).findings.find((one) => one.code === code), {
+    timeoutMs: WAIT,
+  });
 
 const untilWell = (shop: Application) =>
-  waitFor('all is well', async () => {
-    expect(await verdict(shop)).toMatch(/^All is well/);
-    return true;
-  });
+  waitFor(
+    'all is well',
+    async () => {
+      expect(await verdict(shop)).toMatch(/^All is well/);
+      return true;
+    },
+    { timeoutMs: WAIT },
+  );
 
 /** Waits for the problem, runs one of its remedies as printed, and waits until all is well. */
 async function follow(shop: Application, code: string, remedy = 0): Promise<void> {

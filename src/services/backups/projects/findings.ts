@@ -25,7 +25,14 @@ export function projectFindings(
     .some(({ kind }) => kind === 'failed' || kind === 'lost');
   const all = problemsOf(asSummary(summary), plan, Date.now());
   const own = hasOwnData && !isReportedByVolume ? all : all.filter(({ kind }) => !OF_RUNS.includes(kind));
+  const isPending =
+    protection !== undefined &&
+    plan.schedule.size > 0 &&
+    summary.last === undefined &&
+    !isReportedByVolume &&
+    !all.some(({ kind }) => OF_RUNS.includes(kind));
   return [
+    ...(isPending ? [pendingBackup(name)] : []),
     ...withoutExplained(own.flatMap((problem) => findingsOf(name, plan, summary, problem))),
     ...dropFindings(name, summary),
   ];
@@ -70,6 +77,15 @@ function findingsOf(
     case 'shrunk a little':
       return [];
   }
+}
+
+/** It is no problem, because nobody has to act. It becomes one if the backup fails or is overdue. */
+function pendingBackup(project: string): Finding {
+  const what = 'it has no backup yet: the first one begins by itself';
+  return about(
+    { awaited: `the first backup of ${project}` },
+    note('backup-pending', `project ${project}`, what),
+  );
 }
 
 function dropFindings(project: string, { drops = [] }: ProjectBackupSummary): Finding[] {

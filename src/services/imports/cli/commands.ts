@@ -43,8 +43,7 @@ export const volumeRestore: Command = withOptions({
   options: {
     ...restoreDeclaration.options,
     replace: flag('Take the place of the volume that has its name now, also while containers use that'),
-    dryRun: flag('With --replace: only show the plan'),
-    yes: flag('Do not ask', 'y'),
+    ...planOptions,
   },
   json: restoreJson,
   load: async () => (await import('./replace.js')).restoreOrReplace,

@@ -11,8 +11,13 @@ export const importedVolumeJson = orPlan(
   ),
 );
 
-export const restoreJson = byOption(
-  'replace',
-  object({ volumes: list(object({ restored: deletedVolume, keptAs: maybe(string) })), containers: strings }),
-  restoredVolumeJson,
+export const restoreJson = orPlan(
+  byOption(
+    'replace',
+    object({
+      volumes: list(object({ restored: deletedVolume, keptAs: maybe(string) })),
+      containers: strings,
+    }),
+    restoredVolumeJson,
+  ),
 );

@@ -1,9 +1,9 @@
 /** The command `volume restore` with `--replace`. The plugin finishes it without the command. */
-import { exitCodes, Failure, printLines, type Run } from '../../../cli/command.js';
-import { requireConsent, type YesOption } from '../../../cli/consent.js';
+import { exitCodes, Failure, type Run } from '../../../cli/command.js';
+import { type PlanOptions, reviewPlan } from '../../../cli/consent.js';
 import type { JsonOf } from '../../../cli/json/shape.js';
 import { followOperation } from '../../../cli/operations.js';
-import { type Fact, facts, size } from '../../../cli/output/table.js';
+import { size } from '../../../cli/output/table.js';
 import { timeSince } from '../../../cli/point-in-time.js';
 import { findDeleted, type RestoreOptions, restoreVolume } from '../../../cli/trash.js';
 import { few } from '../../../lib/text.js';
@@ -14,13 +14,12 @@ const BEGIN_TIMEOUT_MS = 60_000;
 /** A container can take long to stop. */
 const OPERATION_TIMEOUT_MS = 3_600_000;
 
-interface Options extends RestoreOptions, YesOption {
+interface Options extends RestoreOptions, PlanOptions {
   readonly replace: boolean;
-  readonly dryRun: boolean;
 }
 
 export const restoreOrReplace: Run<Options, JsonOf<typeof restoreJson>> = async (call, context) => {
-  const { as, at, dryRun, replace, yes } = call.options;
+  const { as, at, dryRun, replace } = call.options;
   const { admin } = context;
   if (!replace && (dryRun || call.names.length > 1))
     throw new Failure(exitCodes.usage, 'several volumes, and --dry-run, need --replace');
@@ -30,11 +29,10 @@ export const restoreOrReplace: Run<Options, JsonOf<typeof restoreJson>> = async 
   const volumes: string[] = [];
   for (const name of call.names) volumes.push(at === undefined ? name : await findDeleted(admin, name, at));
   const plan = await admin.post('/v1/replacement-plans', { volumes }, BEGIN_TIMEOUT_MS);
-  if (dryRun) return { document: plan, text: describePlan(plan) };
-  printLines(context, describePlan(plan));
   const names = plan.volumes.map(({ restored }) => restored.name);
   const question = `Restore ${few(names)}, and set the present data aside?`;
-  await requireConsent(context, { yes }, { question, outcome: 'nothing was restored' });
+  const planned = await reviewPlan(context, call.options, question, () => describePlan(plan));
+  if (planned) return planned;
 
   const agreed = { volumes: plan.volumes.map(({ restored }) => restored.id) };
   const { operation, ...begun } = await admin.post('/v1/replacements', agreed, BEGIN_TIMEOUT_MS);
@@ -52,14 +50,14 @@ export const restoreOrReplace: Run<Options, JsonOf<typeof restoreJson>> = async 
   };
 };
 
-function describePlan({ containers, volumes }: ReplacementPlan): string {
-  const ofVolumes = volumes.flatMap(({ keptAs, restored }): Fact[] => [
-    [
-      'restores',
-      `${restored.name}, removed ${timeSince(restored.deletedAt)} ago (${size(restored.allocatedBytes)})`,
-    ],
-    ['sets aside', keptAs === null ? '' : `the present volume ${restored.name}, as ${keptAs}`],
-  ]);
-  const lost = 'They lose their logs, and the files outside of their volumes';
-  return facts([...ofVolumes, ['recreates', containers.length > 0 ? `${few(containers, 10)}. ${lost}` : '']]);
+function describePlan({ containers, volumes }: ReplacementPlan): string[] {
+  const users =
+    'these containers are created again, and lose their logs and the files outside of their volumes';
+  return [
+    ...volumes.flatMap(({ keptAs, restored: { allocatedBytes, deletedAt, name } }) => [
+      `volume ${name} gets the data that was removed ${timeSince(deletedAt)} ago (${size(allocatedBytes)})`,
+      ...(keptAs === null ? [] : [`its present data stays as ${keptAs}`]),
+    ]),
+    ...(containers.length > 0 ? [`${users}: ${few(containers, 50)}`] : []),
+  ];
 }

@@ -6,10 +6,13 @@ import { rollbackRemedy } from '../rollback/command.js';
 import { about, type Finding, wrong } from '../../../lib/finding.js';
 import { advice, command, joinAdvice, onHost } from '../../../lib/remedy.js';
 
-export function describeFailure(project: string, failure: ProjectFailure): Finding[] {
+export function describeFailure(project: string, failure: ProjectFailure, directory?: string): Finding[] {
   const missing = failure.containers.filter(({ fault }) => fault === 'missing');
   const containers = failure.containers.filter((one) => !missing.includes(one));
-  return [...describeFaults(project, { ...failure, containers }), ...describeMissing(project, missing)];
+  return [
+    ...describeFaults(project, { ...failure, containers }),
+    ...describeMissing(project, missing, directory),
+  ];
 }
 
 /** For an application that is not protected. */
@@ -29,13 +32,19 @@ export function describeCrashLoop({ containers, name }: CrashLoop, host: string)
   );
 }
 
-function describeMissing(project: string, missing: readonly FailedContainer[]): Finding[] {
+function describeMissing(
+  project: string,
+  missing: readonly FailedContainer[],
+  directory?: string,
+): Finding[] {
   if (missing.length === 0) return [];
+  const where = directory === undefined ? [] : ['--project-directory', directory];
+  const up = command`docker compose -p ${project} ${where} up -d --no-recreate`;
   const finding = wrong(
     'container-missing',
     `project ${project}`,
     `it has lost the container ${few(missing.map(({ name }) => name))}`,
-    advice`run "${command`docker compose -p ${project} up -d --no-recreate`}" in the directory of the project. If you no longer need the service, take it out of the Compose file, and run "docker openebs project inspect ${project}"`,
+    advice`run "${up}", with your usual -f and --env-file. If you no longer need the service, take it out of the Compose file, and run "docker openebs project inspect ${project}"`,
   );
   return [about({ isOutage: true }, finding)];
 }

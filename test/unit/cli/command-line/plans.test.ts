@@ -35,6 +35,7 @@ const STOPPING = [
   ['snapshot rollback db', 'sets aside', 'refuses'],
   ['volume import db --recreate', 'lose their logs', 'acts'],
   ['volume move db web2 --restart', 'start again: shop-db', 'acts'],
+  ['volume restore db --replace', 'stays as db-replaced', 'acts'],
 ] as const;
 
 /** The other commands that need root, by the reason why they have no plan. */
@@ -42,7 +43,7 @@ const OTHERS = {
   'it only reads': 'backup browse, project inspect, dashboard, logs, placement explain, notify test',
   'it only adds':
     'backup create, backup verify, backup repo add, cluster state-backup, cluster token create, context update, notify add, ' +
-    'pool create, pool resize, snapshot create, volume resize, volume restore',
+    'pool create, pool resize, snapshot create, volume resize',
   'it changes a setting, and containers go on':
     'backup default, backup release, backup repo update, cluster init, cluster join, cluster voters, host label, install, ' +
     'placement default, pool default, set, volume update',
@@ -95,6 +96,12 @@ const ANSWERS: Readonly<Record<string, unknown>> = {
     isNew: true,
   },
   'POST /v1/replicated-pool/repair-plan': { actions: ['drop a copy'], blocker: null, warning: 'a risk' },
+  'POST /v1/replacement-plans': {
+    volumes: [
+      { restored: { id: 'v1', name: 'db', deletedAt: TIME, allocatedBytes: 1 }, keptAs: 'db-replaced' },
+    ],
+    containers: ['shop-db'],
+  },
   'POST /v1/snapshots/rollback-checks': {},
   'POST /v1/restores/plan': {
     restores: [{ backup, action: 'replace', target: 'db' }],
