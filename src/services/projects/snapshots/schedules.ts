@@ -64,7 +64,8 @@ export class ProjectSnapshotSchedules implements Schedule {
     );
     ctx.signal.throwIfAborted();
     // With `not_found`, a user has just taken the project down.
-    if (error instanceof ProjectBusyError || ['in_use', 'not_found'].includes(error?.code ?? '')) return 'postponed';
+    if (error instanceof ProjectBusyError || ['in_use', 'not_found'].includes(error?.code ?? ''))
+      return 'postponed';
     const snapshotSkip = error && { at: new Date().toISOString(), reason: error.message };
     if (snapshotSkip ?? record.snapshotSkip)
       await this.#deps.tracker.change(ctx, name, (now) => ({ ...now, snapshotSkip }));
