@@ -93,6 +93,7 @@ class Replacement {
     const names = this.#swaps.map(({ name }) => name);
     await this.#operation.containers.pin(ctx, { images: [], volumes: names });
     await this.#users.suspend(ctx, saveAll(await findUsersOf(ctx, this.#core, this.#swaps)), HALFWAY);
+    await this.#users.keepFiles(ctx, names);
   }
 
   async replace(ctx: Ctx): Promise<void> {

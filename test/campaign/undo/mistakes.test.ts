@@ -1,13 +1,11 @@
 /** Everyday mistakes with real Compose. The way back is one command: that of `status`, if it has one. */
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import type { Finding } from '../../../src/lib/finding.js';
-import { commandLineOf } from '../../../src/lib/remedy.js';
 import { Application, idleService, startApplicationHost } from '../../support/applications.js';
 import { whyNoConda } from '../../support/conda.js';
 import { waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
+import { followRemedy } from '../../support/remedies.js';
 
-const WAIT = 75_000;
 const UP = 'docker compose up -d';
 const ROLLBACK = 'docker openebs snapshot rollback --yes';
 
@@ -32,37 +30,13 @@ const ordersOf = (shop: Application) => shop.inside('app', 'echo $(cat /d/*/orde
 const protect = (shop: Application) => shop.run('docker openebs project protect --yes -o backup=none');
 const sized = (size: string) => ({ volumes: { db: { driver: 'openebs', driver_opts: { size } } } });
 
-async function status(): Promise<{ findings: Finding[] }> {
-  return JSON.parse(
-    (await host.shell('DOCKER_CONFIG=/run/docker-config docker openebs status --format json')).stdout,
-  ) as { findings: Finding[] };
-}
-
 const verdict = async (shop: Application) => (await shop.try('docker openebs status')).stdout;
 
-const untilFound = (code: string) =>
-  waitFor(`status reports ${code}`, async () => (await status()).findings.find((one) => one.code === code), {
-    timeoutMs: WAIT,
-  });
-
 const untilWell = (shop: Application) =>
-  waitFor(
-    'all is well',
-    async () => {
-      expect(await verdict(shop)).toMatch(/^All is well/);
-      return true;
-    },
-    { timeoutMs: WAIT },
-  );
-
-/** Waits for the problem, runs one of its remedies as printed, and waits until all is well. */
-async function follow(shop: Application, code: string, remedy = 0): Promise<void> {
-  const { level, remedies } = await untilFound(code);
-  expect(level).toBe('wrong');
-  const line = commandLineOf(remedies[remedy]!);
-  await shop.run(/ (restore|protect) /.test(line) ? `${line} --yes` : line);
-  await untilWell(shop);
-}
+  waitFor('all is well', async () => {
+    expect(await verdict(shop)).toMatch(/^All is well/);
+    return true;
+  });
 
 describe.skipIf(whyNoConda !== null)('the way back', () => {
   beforeAll(async () => {
@@ -81,14 +55,14 @@ describe.skipIf(whyNoConda !== null)('the way back', () => {
 
     await shop.run(`sed -i s/256M/128M/ compose.yaml; ${UP} -y`);
     expect(await ordersOf(shop)).toBe('');
-    await follow(shop, 'volume-replaced');
+    await followRemedy([host], 'volume-replaced');
     expect(await ordersOf(shop)).toBe('tea');
     expect(await shop.run(`${UP} -y`)).not.toMatch(/warn|Recreate/i);
     expect(await ordersOf(shop)).toBe('tea');
 
     await shop.run(`docker compose down -v; ${UP}`);
-    await follow(shop, 'volume-replaced', 1);
-    expect(await ordersOf(shop)).toBe('');
+    await followRemedy([host], 'volume-replaced');
+    expect(await ordersOf(shop)).toBe('tea');
   });
 
   it('is the restore or the rollback after "down -v" and "up" of a protected project', async () => {
@@ -97,7 +71,7 @@ describe.skipIf(whyNoConda !== null)('the way back', () => {
     await order(shop, 'milk', '/d/a');
     await shop.run(`docker compose down -v; ${UP}`);
     expect((await shop.try('docker openebs snapshot create -p down')).stdout).toContain('none of its data');
-    await follow(shop, 'volume-replaced');
+    await followRemedy([host], 'volume-replaced');
     expect(await ordersOf(shop)).toBe('milk tea');
     expect(await shop.run(UP)).not.toMatch(/warn|Recreate/i);
 
@@ -110,7 +84,7 @@ describe.skipIf(whyNoConda !== null)('the way back', () => {
     expect(await shop.run(UP)).not.toMatch(/warn|Recreate/i);
     await shop.run(`${/to return to it: (.*)/.exec(output)![1]!} --yes`);
     expect(await ordersOf(shop)).toBe('new tea');
-    await follow(shop, 'gap-replaced-volume');
+    await followRemedy([host], 'gap-replaced-volume');
   });
 
   it('is the rollback of the data after "rm -rf" of a directory, and of the whole project', async () => {
@@ -138,11 +112,11 @@ describe.skipIf(whyNoConda !== null)('the way back', () => {
     await shop.run(UP);
     await protect(shop);
     await shop.run('docker rm -f lost-web-1');
-    await follow(shop, 'container-missing');
+    await followRemedy([host], 'container-missing');
     await shop.inside('web', 'true');
 
     await shop.run(`sed -i 's,./data:,./newpg:,' compose.yaml; ${UP}; echo 18 >newpg/PG_VERSION`);
-    await follow(shop, 'gap-new-database');
+    await followRemedy([host], 'gap-new-database');
     await shop.run('mountpoint newpg');
   });
 
@@ -150,7 +124,7 @@ describe.skipIf(whyNoConda !== null)('the way back', () => {
     const shop = new Application(host, 'loop');
     await shop.write({ 'compose.yaml': { services: { app: idleService({ command: ['false'] }) } } });
     await shop.run(UP);
-    await follow(shop, 'container-restarting');
+    await followRemedy([host], 'container-restarting');
   });
 
   it('is to wait for the first backup', async () => {

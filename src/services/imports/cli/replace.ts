@@ -51,8 +51,7 @@ export const restoreOrReplace: Run<Options, JsonOf<typeof restoreJson>> = async 
 };
 
 function describePlan({ containers, volumes }: ReplacementPlan): string[] {
-  const users =
-    'these containers are created again, and lose their logs and the files outside of their volumes';
+  const users = 'these containers are created again, and lose their logs';
   return [
     ...volumes.flatMap(({ keptAs, restored: { allocatedBytes, deletedAt, name } }) => [
       `volume ${name} gets the data that was removed ${timeSince(deletedAt)} ago (${size(allocatedBytes)})`,

@@ -32,8 +32,8 @@ async function startOnOtherHost(): Promise<PluginCluster> {
 }
 
 /** `project protect` has converted the local volume `shop_cache`, and the directory /srv/shop/data. */
-async function startConverted(): Promise<PluginCluster> {
-  const hosts = await PluginCluster.start();
+async function startConverted(trashKeepMs = 0): Promise<PluginCluster> {
+  const hosts = await PluginCluster.start({ trashKeepMs });
   await createLocalVolume(hosts);
   await composeUp(hosts, { mounts: CONVERTED });
   await hosts.openebs('project protect shop --convert /srv/shop/data');
@@ -45,6 +45,17 @@ const CONVERTED = ['shop_cache:/cache', '/srv/shop/data:/data'];
 function createLocalVolume({ dockers }: PluginCluster): Promise<void> {
   const Labels = { 'com.docker.compose.project': 'shop', 'com.docker.compose.volume': 'cache' };
   return dockers.one.create(ctx, 'volumes', 'shop_cache', { Driver: 'local', Labels });
+}
+
+const TRASH_MS = 3_600_000;
+
+async function replaceConverted(trashKeepMs: number): Promise<PluginCluster> {
+  const hosts = await startConverted(trashKeepMs);
+  await hosts.follow(DOWN);
+  await hosts.dockers.one.remove(ctx, 'volumes', 'shop_cache');
+  await createLocalVolume(hosts);
+  await composeUp(hosts, { mounts: CONVERTED });
+  return hosts;
 }
 
 export const rows: Row[] = [
@@ -146,17 +157,32 @@ export const rows: Row[] = [
   },
   {
     code: 'gap-replaced-volume',
-    when: 'after "down --volumes" and "up"',
+    when: 'after "down --volumes" and "up", without a trash',
     remedies: ['project protect shop'],
+    make: async () => ({ hosts: await replaceConverted(0) }),
+  },
+  {
+    code: 'volume-replaced',
+    when: 'by a local one, after "down --volumes" and "up"',
+    remedies: ['volume restore', 'project protect shop'],
+    make: async () => ({ hosts: await replaceConverted(TRASH_MS) }),
+  },
+  {
+    code: 'volume-replaced',
+    when: 'by an openebs volume, in a project that is not protected',
+    remedies: ['volume restore', 'volume rm --now'],
     async make() {
-      const hosts = await startConverted();
-      await hosts.follow(DOWN);
-      await hosts.dockers.one.remove(ctx, 'volumes', 'shop_cache');
-      await createLocalVolume(hosts);
-      await composeUp(hosts, { mounts: CONVERTED });
+      const hosts = await PluginCluster.start({ trashKeepMs: TRASH_MS });
+      await createProjectVolume(hosts, 'db');
+      await hosts.openebs('volume rm db');
+      await createProjectVolume(hosts, 'db');
+      await composeUp(hosts, { mounts: ['db:/data'] });
       return { hosts };
     },
   },
+  { code: 'container-missing', test: 'undo/mistakes.test.ts' },
+  { code: 'container-restarting', test: 'undo/mistakes.test.ts' },
+  { code: 'gap-new-database', test: 'undo/mistakes.test.ts' },
   {
     code: 'gap-not-backed-up',
     when: 'without its env file',
