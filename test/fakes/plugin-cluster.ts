@@ -313,6 +313,7 @@ export class PluginCluster extends UndoCluster implements Hosts {
         stub({
           list: () => trashService.list(),
           restore: (name, newName) => trashService.restore(life, name, newName),
+          remove: (name, now) => trashService.remove(life, name, { now }),
         }),
       ),
       ...operationRoutes(life, operations, core.records),
