@@ -110,10 +110,10 @@ export type LoadedCommand = (context: CommandContext) => Promise<Output>;
 /** What a service does within a command of another one, or of the core. */
 export interface ServiceActions {
   /**
-   * Asks a person for what a project lacks that was just protected.
+   * Asks a person for what a project lacks that is about to be protected.
    * @param options those of its protection
    */
-  readonly offerAfterProtect?: (
+  readonly offerBeforeProtect?: (
     context: CommandContext,
     options: Readonly<Record<string, string>>,
   ) => Promise<void>;

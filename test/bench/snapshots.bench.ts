@@ -149,7 +149,7 @@ test('measures the stop of project protect, and the backup of a directory beside
     yardstick: 'fixed',
   });
 
-  await shop.run(`${compose} down -v; docker volume rm shop_db-original; rm docker-compose*.yml`);
+  await shop.run(`${compose} down -v; docker openebs project prune shop --yes; rm docker-compose*.yml`);
   const library = new ComposeProject(host, 'library');
   library.write('docker-compose.yml', { services: { app: { image: 'lab', volumes: ['./media:/media'] } } });
   await library.run(`${compose} -p library up -d; date >media/first`);

@@ -37,7 +37,7 @@ describe.skipIf(whyNoConda !== null)('project protect', () => {
   afterAll(() => host.close());
 
   it('undoes an update with three commands, after a plan that names the directory without undo', async () => {
-    const printed = await wiki.run('cd config; docker openebs project protect --yes');
+    const printed = await wiki.run('cd config; docker openebs project protect --yes -o backup=none');
     expect(printed).toMatch(/\/srv\/wiki\/data .*becomes volume wiki_data\n/);
     expect(printed).toContain('creates pool instant');
     expect(printed).toMatch(/\/srv\/wiki\/library .*no +in place\n/);

@@ -130,7 +130,7 @@ test('an update of a protected project gets a snapshot, which restores its data,
     await inside(host, await shop.containers(), `echo ${word} > /data/note`);
   };
   await deploy('lab', 'old');
-  await openebsOk(host, 'project protect shop --yes');
+  await openebsOk(host, 'project protect shop --yes -o backup=none');
   await deploy('lab-content', 'new');
   expect(await updatesOf(host, 'shop')).toMatchObject([{ update: { services: ['app'], isLate: false } }]);
   await openebsOk(host, 'project rollback shop --yes');

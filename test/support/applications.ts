@@ -39,6 +39,11 @@ export function idleService(more: object = {}): object {
   };
 }
 
+/** Returns a script that runs a command as a person does: at a terminal, and with "y" for its question. */
+export function agreeing(command: string): string {
+  return `echo y | SHELL=/bin/bash script -qec 'set -o pipefail; ${command} 2>&1 | cat' /dev/null`;
+}
+
 export class Application {
   readonly directory: string;
   readonly #host: LabHost;

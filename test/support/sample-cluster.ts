@@ -2,6 +2,7 @@
  * Three hosts with a little of everything, for the tests of the dashboard and the pictures of the
  * documentation.
  */
+import { agreeing } from './applications.js';
 import { addRepository, startSftpServer } from './backup-servers.js';
 import { openebsOk, withCli } from './cli.js';
 import { ComposeProject, installCompose } from './compose-project.js';
@@ -40,7 +41,7 @@ export async function startSampleCluster(hosts: LabHost[]): Promise<ThreeHosts> 
   }
   const shop = await startProject(web1, 'shop', ['orders'], 8080);
   await startProject(web2, 'blog', ['posts', 'uploads'], 8081);
-  await shop.run('docker openebs project protect shop --yes');
+  await shop.run(agreeing('docker openebs project protect shop'));
   const offsite = await startLabHost({ name: 'offsite', images: false });
   hosts.push(offsite);
   await addRepository(web1, 'offsite', await startSftpServer(offsite));

@@ -68,6 +68,7 @@ export const plugin: ServicePlugin<BackupsHealth> = {
     const projectRoutes = projectBackupRoutes(ctx, making.service, rehearsals);
     deps.projects.extend({
       ...createProjectExtension({ records, summaries, rejectUnlessAllowed }),
+      beginFirstBackup: (...request) => making.projectSchedules.beginFirst(...request),
       routes: projectRoutes,
       lockingKind: projectRestores.kind.name,
     });

@@ -1,4 +1,5 @@
 /** Finds and deletes the originals that finished imports have set aside on this host. */
+import path from 'node:path';
 import { z } from 'zod';
 import type { Ctx } from '../../context.js';
 import { nameOf } from '../../docker/containers.js';
@@ -49,6 +50,23 @@ export class KeptOriginals {
   }
 
   /**
+   * Moves the files of a local volume to the hidden directory of originals, and returns them as they are
+   * then. The empty volume stays. Null if a container has the volume, or if its files cannot leave.
+   */
+  async hide(ctx: Ctx, original: KeptOriginal): Promise<KeptOriginal | null> {
+    const { identity, name, operation } = original;
+    const from = await this.find(ctx, original);
+    if (from === null || (await this.#usersOf(ctx, name, from)).length > 0) return null;
+    const directories = this.#directoriesOf(operation);
+    const to = `${await directories.hidingPlaceOf(ctx, from)}/${name}-${operation}`;
+    // If that directory is a disk of its own, Docker would take the hidden one for a volume.
+    if (isWithin(to, path.join(from, '../..'))) return null;
+    await directories.hide(ctx, { from, to });
+    const isMoved = (await directories.inspect(ctx, to))?.identity === identity;
+    return isMoved ? { ...original, kind: 'directory', name: to } : null;
+  }
+
+  /**
    * Deletes an original whose import has ended. It can be repeated.
    * @throws `in_use`; `conflict` if it has a mount in it, or is another directory now
    */
@@ -56,7 +74,9 @@ export class KeptOriginals {
     const { identity, kind, name, operation } = original;
     const directory = await this.find(ctx, original);
     if (directory === null) return;
-    await this.#rejectIfUsed(ctx, name, directory);
+    const users = await this.#usersOf(ctx, name, directory);
+    if (users.length > 0)
+      throw new AppError('in_use', `${plain(name)} is in use by ${few(users)}: remove the containers first`);
     const directories = this.#directoriesOf(operation);
     const found = await directories.inspect(ctx, directory);
     if (found !== null && found.mounts.length > 0) {
@@ -72,11 +92,9 @@ export class KeptOriginals {
     else await this.#core.engine.remove(ctx, 'volumes', name);
   }
 
-  async #rejectIfUsed(ctx: Ctx, name: string, directory: string): Promise<void> {
-    const users = (await this.#core.engine.list(ctx, 'containers'))
+  async #usersOf(ctx: Ctx, name: string, directory: string): Promise<string[]> {
+    return (await this.#core.engine.list(ctx, 'containers'))
       .filter(({ Mounts }) => Mounts.some(({ Name, Source }) => Name === name || isWithin(Source, directory)))
       .map(nameOf);
-    if (users.length > 0)
-      throw new AppError('in_use', `${plain(name)} is in use by ${few(users)}: remove the containers first`);
   }
 }

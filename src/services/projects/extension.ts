@@ -2,6 +2,7 @@
 import type { Ctx } from '../../context.js';
 import type { AdminRoute } from '../../admin/route.js';
 import type { Parent } from '../../cluster/state/operation-record.js';
+import type { OperationRecord } from '../../cluster/state/records.js';
 import type { ProjectRecord } from './hosts/records.js';
 import type { Finding } from '../../lib/finding.js';
 
@@ -16,6 +17,8 @@ export interface ProjectExtension {
   readonly optionsInSharedPool?: Readonly<Record<string, string>>;
   /** Rejects with the remedy if this host could not keep what `project protect` is about to promise. */
   rejectIfUnable?(project: ProjectRecord): Promise<void>;
+  /** Begins the backup with which `project protect` ends, unless the project needs none now. */
+  readonly beginFirstBackup?: (ctx: Ctx, project: string, parent: Parent) => Promise<OperationRecord | null>;
   /** True if a schedule of this openebs volume keeps its data. */
   keepsVolume?(name: string): boolean;
   /** Takes over what it knows about a project that has moved here from this node, which may leave soon. */
@@ -75,6 +78,8 @@ export interface ExtensionReport {
   /** Lines for `project inspect`. */
   readonly facts: readonly (readonly [name: string, value: string])[];
   readonly values?: ProjectValues;
+  /** What it lacks to keep its promise, with the remedy. Then only a person may protect the project. */
+  readonly objection?: string;
   readonly gaps: readonly Finding[];
   /** Its other problems, such as a run that has failed. */
   readonly problems: readonly Finding[];

@@ -165,9 +165,7 @@ test.for(['1', '2.40.1'])('Compose %s takes a restored project as it is', async 
   await openebsOk(host, `project protect ${project} -o size=32M -o backup=none --yes`);
   await openebsOk(host, `backup create --project ${project} --yes`);
   await shop.run(`${compose} down -v; rm docker-compose*.yml .env`);
-  expect(await host.ok('volume', 'ls', '-q', '--filter', `name=${project}_`)).toBe(
-    `${project}_imported-original`,
-  );
+  expect(await host.ok('volume', 'ls', '-q', '--filter', `name=${project}_`)).toBe('');
 
   await openebsOk(host, `backup restore --project ${project} --yes`);
   expect(await shop.run(`${compose} up -d`)).not.toMatch(/recreat|match|already exists|not created by/i);

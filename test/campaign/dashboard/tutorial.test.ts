@@ -30,7 +30,7 @@ it('installs, protects a project, undoes an update, rehearses a restore and star
   // The test has no terminal, and its update loses the data.
   await shop.run(
     blockOf('tutorial', 'snapshot rollback')
-      .replace('protect shop', 'protect shop --yes')
+      .replace('protect shop', 'protect shop --yes -o backup=none')
       .replace('snapshot rollback', '$& --yes')
       .replace('up -d', 'up -d && docker compose exec web rm /data/orders'),
   );

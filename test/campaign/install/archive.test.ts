@@ -71,7 +71,7 @@ async function startProject(name: string, source: string): Promise<void> {
 step('uninstall.sh names the protected projects, and changes nothing without consent', async () => {
   for (const [name, source] of Object.entries(PROJECTS)) {
     await startProject(name, source);
-    await typeOk(host, `docker openebs project protect ${name} --yes`);
+    await typeOk(host, `docker openebs project protect ${name} --yes -o backup=none`);
     await host.ok('exec', name, 'sh', '-c', `echo new in ${name} >/data/note`);
   }
   const before = await driversOfVolumes();
@@ -111,7 +111,7 @@ step('at a terminal it unprotects the projects, which then run without the plugi
 
 step('--unprotect does that without a question', async () => {
   await typeOk(host, '/var/lib/release/install.sh NODE_ID=rack-1');
-  await typeOk(host, 'docker openebs project protect shop --yes');
+  await typeOk(host, 'docker openebs project protect shop --yes -o backup=none');
   await host.ok('exec', 'shop', 'sh', '-c', 'echo newer >/data/note');
   await typeOk(host, `${UNINSTALL} --unprotect`);
   expect(await host.shellOk(`cat ${PROJECTS.shop}/note`)).toBe('newer');

@@ -3,7 +3,7 @@
  * works.
  */
 import { afterAll, beforeAll, describe, expect } from 'vitest';
-import { Application, idleService, startApplicationHost } from '../../support/applications.js';
+import { agreeing, Application, idleService, startApplicationHost } from '../../support/applications.js';
 import { whyNoConda } from '../../support/conda.js';
 import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import { type LabHost, startLabHost } from '../../support/lab.js';
@@ -55,7 +55,7 @@ describe.skipIf(whyNoConda !== null)('a protected application', () => {
     await blog.run('docker compose up -d');
     await shop.write({ 'data/orders': 'tea\n' });
     await deploy({});
-    await shop.run('docker openebs project protect --yes');
+    await shop.run(agreeing('docker openebs project protect'));
   });
 
   afterAll(() => host.close());

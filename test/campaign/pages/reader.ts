@@ -1,5 +1,6 @@
 /** A reader of the documentation, who copies its commands to lab hosts. */
 import { expect } from 'vitest';
+import { agreeing } from '../../support/applications.js';
 import { installCompose } from '../../support/compose-project.js';
 import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import { type LabHost, labPlace } from '../../support/lab.js';
@@ -19,13 +20,14 @@ export async function withOwnDirectories(): Promise<string> {
     for name in etc srv mnt; do mount --rbind $name /$name; done; cd /`;
 }
 
-/** The script for Bash, with small sizes and the host's address. The test is root, and has no terminal. */
+/** The script for Bash, with small sizes and the host's address. The test is root. */
 function inLab(host: LabHost, script: string): string {
   const changed = script
     .replaceAll('sudo ', '')
     .replaceAll(/\b10\.0\.0\.1\b/g, host.address)
     .replaceAll(/\b(\d+)G\b/g, (_, size: string) => `${size}0M`)
-    .replaceAll(/project (un)?protect shop|snapshot rollback/g, '$& --yes');
+    .replaceAll(/docker openebs project protect shop[^#;\n]*/g, (command) => `${agreeing(command)} `)
+    .replaceAll(/project unprotect shop|snapshot rollback/g, '$& --yes');
   return `exec 2>&1; export DOCKER_CONFIG=/run/docker-config; cd /srv/shop\n${changed}`;
 }
 

@@ -21,7 +21,7 @@ import type { LabHost } from '../../support/lab.js';
 import { driverSocket, NO_TRASH } from '../../support/product.js';
 import { createSequence } from '../../support/sequence.js';
 
-const PROTECT = 'docker openebs project protect notes --yes -o size=400M -o snapshots=none';
+const PROTECT = 'docker openebs project protect notes --yes -o backup=none -o size=400M -o snapshots=none';
 const UNPROTECT = 'docker openebs project unprotect notes --yes';
 const POOL = '/var/lib/openebs/pools/small';
 /** Like an application, it begins anew in an empty directory. Compose needs each `$` twice. */

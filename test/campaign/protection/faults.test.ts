@@ -36,7 +36,7 @@ describe.skipIf(whyNoConda !== null)('project protect', () => {
     await notes.inside('app', 'echo before >/data/note; sync');
     await host.shellOk('sync -f /var/lib');
     arm(host, { action: 'wait', point: 'after import has set the original aside' });
-    const protecting = notes.try('docker openebs project protect notes --yes');
+    const protecting = notes.try('docker openebs project protect notes --yes -o backup=none');
     await waitFor('the directory is aside', () => Promise.resolve(hasFired(host)), {
       timeoutMs: LONG_WAIT_MS,
     });
@@ -74,13 +74,13 @@ describe.skipIf(whyNoConda !== null)('project protect', () => {
       perl -e 'for (1 .. 200_000) { mkdir "media/" . $_ % 100; open my $file, ">", "media/" . $_ % 100 . "/$_" }'
       docker compose up -d`);
     await album.inside('app', 'echo old >/db/rows');
-    const printed = await album.run('docker openebs project protect album --yes');
+    const printed = await album.run('docker openebs project protect album --yes -o backup=none');
     expect(printed).toContain('it is a symbolic link to /srv/album-disk');
     await album.run('echo VERSION=2 >.env; docker compose up -d');
     await album.inside('app', 'echo new >/db/rows');
     await album.run('docker openebs snapshot rollback -p album --yes; docker compose up -d');
     expect(await album.inside('app', 'echo $VERSION $(cat /db/rows)')).toBe('1 old');
-    await album.run('docker compose down; docker openebs project protect album --exclude media --yes');
+    await album.run('docker compose down; docker openebs project protect album --exclude media --yes -o backup=none');
   }, 900_000);
 
   it('reports a lost env file, a variable of a shell and a volume of a former project, also in the restore', async () => {
@@ -100,14 +100,14 @@ describe.skipIf(whyNoConda !== null)('project protect', () => {
     });
     await renamed.run(`docker volume create -d openebs -o size=64M --label com.docker.compose.project=former former
       TYPED=secret docker compose up -d; rm app.env`);
-    const { code, stdout } = await renamed.try('docker openebs project protect renamed --yes');
+    const { code, stdout } = await renamed.try('docker openebs project protect renamed --yes -o backup=none');
     expect(stdout).toMatch(/gap: no backup has \S+app\.env/);
     expect(stdout).toContain('gap: it writes to volume former');
     expect(stdout).toContain('gap: only a shell has set the variable TYPED');
     expect(code).toBe(1);
     await renamed.run('echo TYPED=secret >.env');
     expect(
-      (await renamed.try('docker openebs project protect renamed --exclude former --yes')).stdout,
+      (await renamed.try('docker openebs project protect renamed --exclude former --yes -o backup=none')).stdout,
     ).not.toMatch(/gap: (it writes|only a shell)/);
 
     await renamed.run(`mkdir -p /srv/repository
@@ -130,10 +130,10 @@ describe.skipIf(whyNoConda !== null)('project protect', () => {
       docker run -d --name portainer --network none -v /var/run/docker.sock:/var/run/docker.sock -v portainer:/data portainer/portainer-ce
       docker exec portainer sh -c 'mkdir -p /data/compose/7; cd /data/compose/7; echo "services: { app: {} }" >docker-compose.yml; echo A=1 >stack.env'
       ${create('managed', '/data/compose/7')}; ${create('remote', '/home/laptop/remote')}`);
-    expect(await stack.run('docker openebs project protect managed --yes')).toMatch(
+    expect(await stack.run('docker openebs project protect managed --yes -o backup=none')).toMatch(
       /^files +stack\.env, docker-compose\.yml$/m,
     );
-    expect(await stack.try('docker openebs project protect remote --yes')).toMatchObject({ code: 1 });
+    expect(await stack.try('docker openebs project protect remote --yes -o backup=none')).toMatchObject({ code: 1 });
     expect((await stack.try('docker openebs status')).stdout).toContain(
       '/home/laptop/remote/docker-compose.yml',
     );

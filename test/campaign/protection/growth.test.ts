@@ -41,7 +41,7 @@ beforeAll(async () => {
 afterAll(() => host.close());
 
 step('a directory and a local volume get more files than a volume of the default size', async () => {
-  await shop.run('docker openebs project protect shop -o pool=small --yes');
+  await shop.run('docker openebs project protect shop -o pool=small --yes -o backup=none');
   for (const directory of ['/data', '/db'])
     await shop.inside(
       'app',

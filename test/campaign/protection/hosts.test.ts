@@ -1,6 +1,6 @@
 /** A project whose files are on one host, and whose containers and data are on another. */
 import { expect, it } from 'vitest';
-import { Application, applicationHost, idleService } from '../../support/applications.js';
+import { agreeing, Application, applicationHost, idleService } from '../../support/applications.js';
 import { openebsOk } from '../../support/cli.js';
 import { installCompose } from '../../support/compose-project.js';
 import { whyNoConda } from '../../support/conda.js';
@@ -41,7 +41,7 @@ it('has undo, backups and one host, from wherever its user works', async ({ skip
     (await there.run('docker openebs project inspect blog')).includes('/srv/blog on host home'),
   );
 
-  await atHome.run('docker openebs project protect blog --yes');
+  await atHome.run(agreeing('docker openebs project protect blog'));
   for (const user of [atHome, there]) {
     await atHome.run(`echo VERSION=2 >.env; ${COMPOSE} up -d`);
     await there.inside('app', 'echo migrated >/data/post');
@@ -90,7 +90,7 @@ it('unmounts a directory in order whose volume is on another host, and moves it'
     'compose.yaml': { services: { app: idleService({ volumes: ['./data:/data'] }) } },
     'data/row': 'first\n',
   });
-  await here.run(`docker compose up -d; docker openebs project protect --yes -o size=1G
+  await here.run(`docker compose up -d; docker openebs project protect --yes -o backup=none -o size=1G
     docker openebs volume move shop_data store --restart`);
   await untilRead(here, 'first');
   expect(await there.run('docker openebs pool ls')).toMatch(/^instant +store .* 1 +instant$/m);

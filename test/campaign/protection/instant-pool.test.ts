@@ -37,7 +37,7 @@ test('protect creates the pool, which survives a reboot, returns with a restore,
   expect(plan).toMatch(/shop_cache .*moves to pool instant/);
   expect(plan).toContain('hourly:24,daily:7');
   expect(await poolsOf(host)).toEqual({ default: 1 });
-  expect(await shop.run('docker openebs project protect --yes')).toContain('took snapshot');
+  expect(await shop.run('docker openebs project protect --yes -o backup=none')).toContain('took snapshot');
   await createVolume(host, 'plain');
   expect(await poolsOf(host)).toEqual({ default: 1, instant: 2 });
   expect((await measureImage(host)).sizeBytes).toBeLessThan(5 * GIB);
@@ -70,7 +70,7 @@ test('protect goes on in the default pool if the disk is too small, or if the cr
   const plan = await shop.run('docker openebs project protect --dry-run; rm /var/lib/filler');
   expect(plan).toMatch(/the default one, where snapshots are copies: pool instant needs .* has only/);
   arm(host, { action: 'error', point: 'before pool mount' });
-  const printed = await shop.run('docker openebs project protect --yes');
+  const printed = await shop.run('docker openebs project protect --yes -o backup=none');
   expect(printed).toMatch(/is in the default pool, where snapshots are copies: .*failed on purpose/);
   expect(await poolsOf(host)).toEqual({ default: 2 });
   await shop.run('docker openebs volume move shop_data --pool instant --restart');

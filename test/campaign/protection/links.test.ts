@@ -133,7 +133,7 @@ describe.skipIf(whyNoConda !== null)('the links of a container', () => {
     const shop = new Application(host, 'shop');
     const app = confined({ volumes: ['./state/db:/db'] });
     await shop.write({ 'compose.yaml': { services: { app } }, 'state/db/PG_VERSION': '1' });
-    await shop.run(`docker compose up -d; docker openebs project protect shop --yes
+    await shop.run(`docker compose up -d; docker openebs project protect shop --yes -o backup=none
       mountpoint state/db; mkdir /srv/victim; mv state kept; mkdir state
       docker run -d --name neighbour --network none --cap-drop ALL -v /srv/shop:/shop lab
       docker exec neighbour sh -c 'rmdir /shop/state; ln -s /srv/victim /shop/state'`);

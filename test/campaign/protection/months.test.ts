@@ -103,7 +103,7 @@ describe.skipIf(whyNoConda !== null)('a protected project', { timeout: 900_000 }
     await life.write({
       'compose.override.yaml': { services: { db: { environment: { PASSWORD: 'mine' } } } },
     });
-    await life.run('docker compose up -d; docker openebs project protect --yes');
+    await life.run('docker compose up -d; docker openebs project protect --yes -o backup=none');
     expect(await life.inside('db', 'echo $PASSWORD $(cat /pg/rows)')).toBe('mine second');
     await life.run('rm compose.override.yaml');
   });
@@ -195,7 +195,7 @@ describe.skipIf(whyNoConda !== null)('a protected project', { timeout: 900_000 }
     await life.run('docker compose down; mv /srv/life /srv/moved');
     life = new Application(host, 'moved');
     await until('status says it', async () => (await status()).includes('is now /srv/moved/postgres'));
-    await life.run('docker compose up -d; docker openebs project protect --yes');
+    await life.run('docker compose up -d; docker openebs project protect --yes -o backup=none');
     expect(await read()).toBe('fourth');
     expect(await status()).not.toContain('is now /srv/moved');
   });

@@ -3,7 +3,7 @@
  * up. Then its host is lost, and the command that the restore prints must bring back each file.
  */
 import { expect, it } from 'vitest';
-import { Application, applicationHost, idleService } from '../../support/applications.js';
+import { agreeing, Application, applicationHost, idleService } from '../../support/applications.js';
 import { whyNoConda } from '../../support/conda.js';
 import { execOk, waitFor } from '../../support/exec.js';
 import type { LabHost } from '../../support/lab.js';
@@ -184,7 +184,7 @@ it('protects, rolls back and restores projects of many shapes', { timeout: 1_800
   for (const shape of shapes) {
     const { compose = '', inPlace, name, undone } = shape;
     const application = await start(host, shape);
-    await application.run(`docker openebs project protect ${name} --yes`);
+    await application.run(agreeing(`docker openebs project protect ${name}`));
     await expectData(application, shape, { undone: 'old', inPlace: 'old' });
     await application.run(`sed -i s/VERSION=1/VERSION=2/ .env; docker compose ${compose} up -d`);
     await write(application, [...undone, ...inPlace], 'new');

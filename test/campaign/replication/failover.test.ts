@@ -1,7 +1,7 @@
 /** Follows "Survive a lost host" with a project on plain Docker, and then uses all that a pool offers. */
 import { afterAll, beforeAll, expect } from 'vitest';
 import { importSoakImage, postgresPrograms as bin } from '../../soak/image.js';
-import { Application, idleService, startApplicationHost } from '../../support/applications.js';
+import { agreeing, Application, idleService, startApplicationHost } from '../../support/applications.js';
 import { tokenIn } from '../../support/cli.js';
 import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import { waitForVoters } from '../../support/forming.js';
@@ -69,7 +69,7 @@ step('the commands of the page give the project three copies and a standby', asy
   const token = tokenIn(await typeOk(one, init));
   for (const host of lab.hosts.slice(1))
     expect(await type(host, join, `${token}\n`)).toMatchObject({ code: 0 });
-  const printed = await typeOk(one, rest.join('\n').replace('--pool safe', '--pool safe --yes'));
+  const printed = await typeOk(one, rest.join('\n').replace(/(sudo )?docker openebs project protect.*safe/, (line) => agreeing(line.replace('sudo ', ''))));
   expect(printed).toMatch(/shop_cache .* moves to pool safe/);
   standby = await untilStandby(1);
   expect((await typeOk(one, 'docker openebs volume ls')).match(/^shop_\w+ .*\bsafe\b/gm)).toHaveLength(3);

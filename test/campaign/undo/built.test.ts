@@ -29,7 +29,7 @@ it('undoes "up --build", and starts the service that Compose has stopped for it'
       docker exec shop-app-1 sh -c 'echo $VERSION > /data/word'`);
   };
   await deploy('first');
-  await shop.run('docker openebs project protect shop --yes');
+  await shop.run('docker openebs project protect shop --yes -o backup=none');
   // No earlier snapshot has the image of the second version.
   await deploy('old');
   await deploy('new');

@@ -25,7 +25,7 @@ describe.skipIf(whyNoConda !== null)('a rollback', () => {
     const shop = new Application(host, name);
     const app = idleService({ environment: { V: '${V}' }, volumes: ['data:/data'] });
     await shop.write({ 'compose.yaml': { services: { app }, volumes }, '.env': 'V=1' });
-    await shop.run('docker compose up -d; docker openebs project protect --yes');
+    await shop.run('docker compose up -d; docker openebs project protect --yes -o backup=none');
     await shop.inside('app', 'echo tea >/data/order');
     // The plugin reads the project while the hook runs.
     const pre_start = [
@@ -61,7 +61,7 @@ describe.skipIf(whyNoConda !== null)('a rollback', () => {
     const file = { services: { app, init }, volumes, networks: { back: {}, front: {} } };
     await shop.write({ 'compose.yaml': file, '.env': 'V=1' });
     await shop.run(`docker compose up -d init; docker exec same-init-1 mkdir /data/a
-      ${UP}; docker openebs project protect --yes`);
+      ${UP}; docker openebs project protect --yes -o backup=none`);
     const mac = hasSubpath ? '{{.NetworkSettings.Networks.same_back.MacAddress}}' : '';
     const format = `{{json .HostConfig.Mounts}} {{json .Config.Labels}} ${mac} {{len .NetworkSettings.Networks}}`;
     const inspect = () => host.ok('inspect', '--format', format, 'same-app-1');

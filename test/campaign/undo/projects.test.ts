@@ -190,7 +190,7 @@ it.for(['2.40.1', '5.5.1'])(
     await installCompose(host, version);
     const up = 'SHELL_WORD=typed docker compose up -d';
     await shop.run(
-      `${up}; docker openebs project protect shop --yes --keep db:/anonymous --exclude SHELL_WORD -o updates=2; ${up}`,
+      `${up}; docker openebs project protect shop --yes -o backup=none --keep db:/anonymous --exclude SHELL_WORD -o updates=2; ${up}`,
     );
     expect(await updatesOf(host, 'shop')).toEqual([]);
     await writeData('old');

@@ -54,7 +54,7 @@ describe.skipIf(whyNoConda !== null)('a protected project', () => {
     await shop.write({ 'compose.yaml': composeFile, 'config/settings': 'old' });
     await pull();
     await shop.run(`docker compose up -d
-      docker openebs project protect shop --yes --pool instant --convert ./data -o size=64M`);
+      docker openebs project protect shop --yes -o backup=none --pool instant --convert ./data -o size=64M`);
   });
 
   afterAll(() => host.close());
@@ -112,7 +112,7 @@ describe.skipIf(whyNoConda !== null)('a protected project', () => {
       'compose.yaml': { services: { app }, volumes: { data: composeFile.volumes.db } },
       '.env': 'V=1',
     });
-    await slow.run('docker compose up -d; docker openebs project protect --yes; echo V=2 >.env');
+    await slow.run('docker compose up -d; docker openebs project protect --yes -o backup=none; echo V=2 >.env');
     // The pause is the fault: it is longer than the lease of a hold.
     await slow.run(
       'docker pause openebs-keeper; (sleep 13; docker unpause openebs-keeper) & docker compose up -d; wait',
@@ -132,7 +132,7 @@ describe.skipIf(whyNoConda !== null)('a protected project', () => {
       'compose.yaml': { services: { app }, volumes: { data: composeFile.volumes.db } },
       '.env': 'V=0',
     });
-    await quick.run(`docker compose up -d; docker openebs project protect --yes
+    await quick.run(`docker compose up -d; docker openebs project protect --yes -o backup=none
       for V in 1 2 3 4; do echo V=$V >.env; docker compose up -d; docker compose exec -T app true </dev/null; done`);
     const updates = await updatesOf(host, 'quick');
     expect(updates.map(({ update }) => update?.isLate)).toEqual([false, false, false, false]);
@@ -241,7 +241,7 @@ describe.skipIf(whyNoConda !== null)('a protected project', () => {
       conf: 'first',
       'data/order': 'tea',
     });
-    await site.run(`docker compose up -d; docker openebs project protect --yes -o size=64M
+    await site.run(`docker compose up -d; docker openebs project protect --yes -o backup=none -o size=64M
       echo live >conf; docker compose restart`);
     const stored = '/var/lib/openebs/projects/site/definition.json';
     await waitFor('the plugin has noticed the restart', async () =>

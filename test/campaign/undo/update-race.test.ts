@@ -62,7 +62,7 @@ beforeAll(async () => {
   const text = JSON.stringify(composeFile).replaceAll('echo $VERSION', () => 'echo $$VERSION');
   await shop.write({ 'compose.yaml': text, '.env': 'APP=0\nCLIENT=0\n' });
   await shop.run(`mkdir -p /run/sql; mkfifo /run/sql/pipe; docker compose up -d
-    docker openebs project protect shop --yes --pool ${POOL} --convert ./data --exclude /run/sql -o size=32M -o failover=false`);
+    docker openebs project protect shop --yes -o backup=none --pool ${POOL} --convert ./data --exclude /run/sql -o size=32M -o failover=false`);
   for (let loop = 0; loop < BUSY; loop += 1) host.spawn('sh', ['-c', 'while :; do :; done']);
   if (BUSY > 0)
     host.spawn('sh', [

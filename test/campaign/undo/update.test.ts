@@ -70,7 +70,7 @@ it('undoes an update that has changed the tables, also the second time', async (
     expect(await total()).toContain('column "price" does not exist');
     await registry.stop();
     await host.ok('image', 'prune', '--force');
-    await shop.run(rollback.replace(' shop ', ' shop --yes '));
+    await shop.run(rollback.replace(' shop ', ' shop --yes -o backup=none '));
     await migrated();
     expect(await total()).toBe(sum);
     const containers = await shop.containers();

@@ -19,7 +19,7 @@ export const cli: CliExtension = {
   dashboard,
   remedyKinds,
   createPageApi: createFilesApi,
-  offerAfterProtect: async (context, options) =>
+  offerBeforeProtect: async (context, options) =>
     (await import('./offer.js')).offerRepository(context, options),
   async notesOnLeaving(admin, node) {
     const { repositories } = await admin.get('/v1/repositories');

@@ -1,4 +1,4 @@
-/** Offers a repository at the end of `project protect`. */
+/** Offers a repository before `project protect` changes anything. */
 import { existsSync } from 'node:fs';
 import path from 'node:path';
 import { type CommandContext, exitCodes, Failure, printLines } from '../../../cli/command.js';
@@ -15,7 +15,7 @@ export async function offerRepository(
   printLines(context, [
     '',
     'Its snapshots are on the same disk as its data, so it also needs backups.',
-    'For S3, SFTP or a REST server, press Enter, and see "docker openebs backup repo add --help".',
+    'For S3, SFTP or a REST server, first press Ctrl-C, and see "docker openebs backup repo add --help".',
   ]);
   await offer(context, 'Directory for backups, on another disk or a NAS', async (directory) => {
     if (!existsSync(directory))

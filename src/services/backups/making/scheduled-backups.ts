@@ -8,6 +8,7 @@ import { KeyedMutex } from '../../../lib/keyed-mutex.js';
 import type { RequestRoute } from '../../../cluster/link/link.js';
 import type { OperationKind } from '../../../operations/operation.js';
 import { requireVolume } from '../../../volumes/lookup.js';
+import type { Parent } from '../../../cluster/state/operation-record.js';
 import type { OperationRecord } from '../../../cluster/state/records.js';
 import { isUnavailable } from '../../../volumes/records/liveness.js';
 import type { VolumeKey } from '../../../volumes/records/volume-records.js';
@@ -72,7 +73,7 @@ export class ScheduledBackups {
     ctx: Ctx,
     project: string,
     repositoryName: string,
-    followedChange?: string,
+    { followedChange, parent }: { readonly followedChange?: string | undefined; readonly parent?: Parent },
   ): Promise<OperationRecord> {
     const { maxHoldMs, node, operations, repositories } = this.#deps;
     return this.#locks.run('', ctx.signal, async () => {
@@ -93,6 +94,7 @@ export class ScheduledBackups {
           dueAt: now.toISOString(),
           followedChange,
         },
+        parent,
       });
     });
   }

@@ -24,6 +24,10 @@ export interface ExtensionDeps {
   readonly rejectUnlessAllowed: (repository: string) => Promise<void>;
 }
 
+const NO_REPOSITORY =
+  'there is no repository for the backups of the project. Add one first: docker openebs backup repo add NAME URL. ' +
+  'If it needs none, or your own job reads the paths that the plan names, add: -o backup=none';
+
 export function createProjectExtension(deps: ExtensionDeps): ProjectExtension {
   const invalid = (name: string, text: string, allowed: string): never => {
     throw new AppError('invalid_argument', `invalid option ${name} ${quote(text)}: use ${allowed}`);
@@ -73,11 +77,13 @@ function reportOn({ records, summaries }: ExtensionDeps, project: ProjectRecord)
   const without = skipped.length > 0 ? `, without ${few(skipped)}` : '';
   const rehearsed =
     rehearsal && `${rehearsal.at}: it ran again after ${String(rehearsal.seconds)} s${without}`;
+  const missing = missingRepository(records, project);
   return {
     isPromised,
+    ...(missing.length > 0 && { objection: NO_REPOSITORY }),
     facts: [
       ['backups', isPromised ? formatSchedule(plan.schedule) : hint],
-      ['first backup', isPromised && !last ? 'begins by itself' : ''],
+      ['first backup', isPromised && !last ? 'not yet' : ''],
       ['last backup', last ? `${last.at}, in repository ${last.repository}` : ''],
       ['last failure', failure ? `${failure.at}: ${failure.reason}` : ''],
       ['rehearsals', plan.verification ?? ''],
@@ -93,7 +99,7 @@ function reportOn({ records, summaries }: ExtensionDeps, project: ProjectRecord)
       lastRehearsalAt: rehearsal?.at ?? null,
     },
     gaps: isPromised && project.protection === undefined ? volumesWithoutSchedule(records, project) : [],
-    problems: [...missingRepository(records, project), ...projectFindings(records, project, plan, summary)],
+    problems: [...missing, ...projectFindings(records, project, plan, summary)],
   };
 }
 

@@ -5,7 +5,8 @@
  * A rollback, a restore and a move are followed by an extra backup. Otherwise the newest one would have a
  * state that the user has given up, or the paths of another host.
  */
-import type { VolumeRecord } from '../../../cluster/state/records.js';
+import type { Parent } from '../../../cluster/state/operation-record.js';
+import type { OperationRecord, VolumeRecord } from '../../../cluster/state/records.js';
 import type { Ctx } from '../../../context.js';
 import { AppError } from '../../../errors.js';
 import { duePeriods, periods } from '../../../lib/time-schedule.js';
@@ -18,7 +19,7 @@ import type { ScheduledBackups } from '../making/scheduled-backups.js';
 import { knownRepositoryNames } from '../records.js';
 import { failureOf } from '../summary.js';
 import { backupFields, type BackupFields, withSummary } from '../volume-fields.js';
-import { projectPlanOf, scheduleTextOf } from './plan.js';
+import { projectPlanOf, scheduleTextOf, volumeRecordsOf } from './plan.js';
 import { changeSummary, knownSummary } from './summaries.js';
 
 export class ProjectBackupSchedules implements Schedule {
@@ -51,10 +52,26 @@ export class ProjectBackupSchedules implements Schedule {
         scheduleTextOf(plan),
         this.#repositoryIdOf(project),
         volumes,
-        unfollowed,
+        { followedChange: unfollowed },
       ]),
       run: (ctx) => this.#run(ctx, project),
     };
+  }
+
+  /** Begins the backup with which `project protect` ends. Null if the project has one of all its volumes. */
+  async beginFirst(ctx: Ctx, name: string, parent: Parent): Promise<OperationRecord | null> {
+    const { node, projects, records } = this.#deps;
+    if (knownRepositoryNames(records).length === 0) return null;
+    // Its record may not have the new places yet.
+    const inspected = await projects.inspect(ctx, name);
+    if (inspected === null) return null;
+    const project = { ...inspected.state, name, node, hasContainers: true, places: [...inspected.places] };
+    const { repository, schedule } = projectPlanOf(records, project);
+    if (schedule.size === 0) return null;
+    await this.#passOnSchedule(ctx, project);
+    const volumes = volumeRecordsOf(records, project.places.filter(({ isLeftOut }) => !isLeftOut));
+    const hasNewVolume = volumes.some((volume) => backupFields.of(volume).scheduledBackup === undefined);
+    return hasNewVolume || this.#isDue(project) ? this.#backups.beginForProject(ctx, name, repository, { parent }) : null;
   }
 
   #protected(): ProjectRecord[] {
@@ -106,13 +123,17 @@ export class ProjectBackupSchedules implements Schedule {
     });
   }
 
+  async #passOnSchedule(ctx: Ctx, project: ProjectRecord): Promise<void> {
+    for (const [volume, changes] of this.#changesOf(project))
+      await this.#deps.records.change(ctx, volume, (now) =>
+        withSummary(backupFields.with(now, changes), (summary) => withChangedPlan(summary, changes)),
+      );
+  }
+
   async #run(ctx: Ctx, project: ProjectRecord): Promise<Outcome> {
     const deps = this.#deps;
     try {
-      for (const [volume, changes] of this.#changesOf(project))
-        await deps.records.change(ctx, volume, (now) =>
-          withSummary(backupFields.with(now, changes), (summary) => withChangedPlan(summary, changes)),
-        );
+      await this.#passOnSchedule(ctx, project);
       const [isDue, unfollowed] = [this.#isDue(project), this.#unfollowedChangeOf(project)];
       if (!isDue && unfollowed === undefined) return 'done';
       // `project protect` may still be converting the places, or a restore replacing them. A move runs on

@@ -63,11 +63,17 @@ export const protectProject: Run<ProtectOptions, JsonOf<typeof protectedProjectJ
   const text = describePlan(open, plan);
   // A project that is not protected yet has no such time.
   const protection = { ...plan.protection, since: plan.protection.since || null };
-  if (options.dryRun) return { document: { ...plan, protection }, text };
+  if (options.dryRun) return { document: { ...plan, protection }, text, notes: [...plan.objections] };
   const nothingNew = [`project ${project} is protected already, and has nothing new`];
   if (!plan.isNew) return report(open, false, nothingNew);
   printLines(context, text);
+  const isScript = options.yes || !context.input.isTerminal;
+  if (isScript && plan.objections.length > 0)
+    throw new Failure(exitCodes.usage, `${UNCHANGED}: ${plan.objections.join('. Also, ')}`);
   await requireConsent(context, options, { question: `Protect ${project}?`, outcome: UNCHANGED });
+  const asksPerson = context.isOnScreen === true && !isScript;
+  for (const { offerBeforeProtect } of asksPerson ? context.services : [])
+    await offerBeforeProtect?.(context, plan.protection.options);
   const agreed = plan.places.filter(({ volume }) => volume !== null).map(({ place }) => place.key);
   const { operation } = await admin.post(
     '/v1/projects/protections',
@@ -75,23 +81,21 @@ export const protectProject: Run<ProtectOptions, JsonOf<typeof protectedProjectJ
     CHANGE_TIMEOUT_MS,
   );
   const notes = operation === null ? nothingNew : (await followMove(context, operation)).remarks;
-  const asksPerson = context.isOnScreen === true && context.input.isTerminal && !options.yes;
   return report(open, operation !== null, [
     ...notes,
-    ...(asksPerson ? await offerTheRest(context, plan) : []),
+    ...(asksPerson ? await offerTheRest(context) : []),
   ]);
 };
 
-/** Returns why an offer has failed. The project is protected all the same. */
-async function offerTheRest(context: CommandContext, { protection }: ProtectionPlan): Promise<string[]> {
-  const failures: string[] = [];
-  const ofServices = context.services.flatMap(({ offerAfterProtect }) => offerAfterProtect ?? []);
-  for (const offer of [...ofServices, offerNotification])
-    await offer(context, protection.options).catch((reason: unknown) => {
-      if (!(reason instanceof Failure)) throw reason;
-      failures.push(reason.message);
-    });
-  return failures;
+/** Returns why the offer has failed. The project is protected all the same. */
+async function offerTheRest(context: CommandContext): Promise<string[]> {
+  try {
+    await offerNotification(context);
+    return [];
+  } catch (reason) {
+    if (!(reason instanceof Failure)) throw reason;
+    return [reason.message];
+  }
 }
 
 async function report(
@@ -141,12 +145,9 @@ function describePool({ createsPool, pool, poolBlocker }: ProtectionPlan): strin
 function factsOnPaths({ places }: ProtectionPlan): ProtectionPlan['facts'] {
   const converted = places.filter(({ volume }) => volume !== null).map(({ place }) => place);
   const anonymous = converted.filter(({ key, source }) => key !== source).map(({ key }) => key);
-  const mounts =
-    'each directory keeps its path, where its volume is mounted. Backup jobs that stay on one file system ' +
-    '(restic, borg or tar with --one-file-system, rsync -x) then skip it: give them its path too';
   const abandoned = `"docker compose down" leaves ${few(anonymous)} behind, as it does today: give it a name in the Compose file`;
   return [
-    ['mounts', converted.some(({ kind }) => kind === 'directory') ? mounts : ''],
+    ['mounts', converted.some(({ kind }) => kind === 'directory') ? 'each directory keeps its path, where its volume is mounted' : ''],
     ['anonymous', anonymous.length > 0 ? abandoned : ''],
   ];
 }

@@ -44,6 +44,27 @@ export class ProjectOriginals {
     ]);
   }
 
+  /**
+   * Takes the originals out of Docker's directory of volumes. A backup job that reads there would go on
+   * saving them, and they look like the live data. It can be repeated.
+   */
+  async hide(ctx: Ctx, project: string): Promise<void> {
+    for (const original of await this.#findVolumes(ctx, project)) {
+      const hidden = await this.#imports.originals.hide(ctx, original);
+      if (hidden === null) continue;
+      await this.#deps.store.changeOriginals(project, (now) => [...without(now, [hidden]), { ...original, ...hidden }]);
+      await this.#imports.originals.delete(ctx, original);
+      await this.#forget(project, original);
+    }
+  }
+
+  /** Returns a warning for each that `hide` has left. */
+  async describeUnhidden(ctx: Ctx, project: string): Promise<string[]> {
+    return (await this.#findVolumes(ctx, project)).map(
+      ({ name }) => `warning: the original ${name} stays among Docker's volumes, where a backup job may take it for the live data`,
+    );
+  }
+
   /** Leaves out those of an import that still runs. */
   async list(ctx: Ctx, project: string): Promise<OriginalView[]> {
     return Promise.all((await this.#find(ctx, project)).map((one) => this.#viewOf(ctx, one)));
@@ -68,6 +89,10 @@ export class ProjectOriginals {
       }
     }
     return { deleted, failures };
+  }
+
+  async #findVolumes(ctx: Ctx, project: string): Promise<ProjectOriginal[]> {
+    return (await this.#find(ctx, project)).filter(({ kind }) => kind === 'local volume');
   }
 
   /** Also forgets those that the user has deleted. */

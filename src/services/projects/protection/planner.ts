@@ -17,6 +17,7 @@ import {
 } from '../../imports/front.js';
 import { copiedPathsIn } from '../definition/definitions.js';
 import type { ProjectDeps } from '../deps.js';
+import type { ExtensionReport } from '../extension.js';
 import type { ProjectRecord } from '../hosts/records.js';
 import { requireProject } from '../inspection.js';
 import { type Definition, ownVolumeNames } from '../model/definition.js';
@@ -58,6 +59,8 @@ export interface ProtectionPlan {
   readonly protection: Protection;
   /** What later services will do, such as the schedule of the backups. */
   readonly facts: readonly (readonly [name: string, value: string])[];
+  /** Why a script must not go on. Each has its remedy. */
+  readonly objections: readonly string[];
   /** False if the project has all of this already. */
   readonly isNew: boolean;
 }
@@ -150,6 +153,8 @@ export class ProtectionPlanner {
       atPath ? { ...atPath, path: directory } : [],
     );
     const parents = await this.#deps.pathMounts.findParents(ctx, directories);
+    const reports = await this.#askLaterServices(this.#recordOf(project, { ...state, protection }, places));
+    const isFirstOrConverts = state.protection === undefined || converted.length > 0;
     const shown: ProtectionPlan = {
       places: places.map((place) => ({
         place,
@@ -168,7 +173,8 @@ export class ProtectionPlanner {
       moved,
       restarted: parents.filter((name) => !stopped.includes(name)),
       protection,
-      facts: await this.#askLaterServices(this.#recordOf(project, { ...state, protection }, places)),
+      facts: reports.flatMap(({ facts }) => facts),
+      objections: isFirstOrConverts ? reports.flatMap(({ objection }) => objection ?? []) : [],
       isNew: isChanged || sources.length + moves.length + paths.length > 0,
     };
     const lacksXfs = poolFailure !== undefined && !(await this.#deps.instantPool.hasXfs());
@@ -282,10 +288,10 @@ export class ProtectionPlanner {
   }
 
   /** Returns what they will do for the project. One that cannot keep its promise throws. */
-  async #askLaterServices(record: ProjectRecord): Promise<ProtectionPlan['facts']> {
+  async #askLaterServices(record: ProjectRecord): Promise<ExtensionReport[]> {
     const { extensions } = this.#deps.reports;
     for (const extension of extensions) await extension.rejectIfUnable?.(record);
-    return extensions.flatMap((extension) => extension.reportOn?.(record).facts ?? []);
+    return extensions.flatMap((extension) => extension.reportOn?.(record) ?? []);
   }
 
   #recordOf(project: string, state: ProjectState, places: readonly Place[]): ProjectRecord {

@@ -1,7 +1,7 @@
 /**
  * The operation of `project protect`. It leaves the data to its children: one import, a move for each volume
- * in another pool, and the first snapshot. The protection is saved only with the converted data. What a child
- * has finished stays if a later one fails.
+ * in another pool, the first snapshot, and the first backup. The protection is saved only with the converted
+ * data. What a child has finished stays if a later one fails.
  */
 import { z } from 'zod';
 import type { OperationRecord } from '../../../cluster/state/records.js';
@@ -10,10 +10,11 @@ import { AppError, isTemporary } from '../../../errors.js';
 import { describeStall, rejectIfFailed } from '../../../operations/children.js';
 import type { OperationKind, RunningOperation } from '../../../operations/operation.js';
 import { type ImportPlan, importPlanShape, recordedImportPlan, type Imports } from '../../imports/front.js';
-import { awaitMoves, type Moves, rejectIfLost } from '../../moves/front.js';
+import { awaitMoves, rejectIfLost } from '../../moves/front.js';
 import { type Protection, protectionShape } from '../model/state.js';
 import type { ProjectService } from '../snapshots/project-service.js';
 import { snapshotParameters } from '../snapshots/snapshot-kind.js';
+import type { ProjectOriginals } from './originals.js';
 
 const parametersShape = z.object({
   project: z.string(),
@@ -39,12 +40,14 @@ type Running = RunningOperation<ProtectParameters>;
 
 const MOVING = 'moving the volumes';
 const TAKING_SNAPSHOT = 'taking the first snapshot';
-/** Moves can take days, in which the project must accept updates. The snapshot takes the lock itself. */
-export const UNLOCKED_STEPS = [MOVING, TAKING_SNAPSHOT];
+const BACKING_UP = 'making the first backup';
+/** Moves and backups can take days, in which the project must accept updates. The snapshot takes the lock itself. */
+export const UNLOCKED_STEPS = [MOVING, TAKING_SNAPSHOT, BACKING_UP];
 
 /** The names of the children. */
 const IMPORT = 'import';
 const SNAPSHOT = 'snapshot';
+const BACKUP = 'backup';
 const moveOf = (volume: string) => `move ${volume}`;
 
 /** Nobody has agreed that writers wait any longer for the first snapshot. */
@@ -55,7 +58,7 @@ const RETRY_MS = 60_000;
 export function protectKind(
   projects: ProjectService,
   imports: Imports,
-  moves: Moves,
+  originals: ProjectOriginals,
 ): OperationKind<ProtectParameters> {
   return {
     name: 'project protect',
@@ -67,9 +70,18 @@ export function protectKind(
     steps: [
       { name: 'converting the places', run: (ctx, operation) => convert(ctx, projects, imports, operation) },
       {
+        name: 'hiding the originals',
+        // The first snapshot and backup matter more. A remark names what stays.
+        run: (ctx, { parameters: { project } }) =>
+          originals.hide(ctx, project).catch((err: unknown) => {
+            ctx.signal.throwIfAborted();
+            ctx.log.warn({ project, err }, "cannot take an original out of Docker's volumes");
+          }),
+      },
+      {
         name: MOVING,
         retry: { forMs: RETRY_MS },
-        run: (ctx, operation) => moveVolumes(ctx, projects, moves, operation),
+        run: (ctx, operation) => moveVolumes(ctx, projects, operation),
       },
       {
         name: TAKING_SNAPSHOT,
@@ -83,8 +95,14 @@ export function protectKind(
             if (ctx.signal.aborted || isTemporary(reason)) throw reason;
             return [`no snapshot was taken: ${AppError.from(reason).message}`];
           });
-          await operation.remark(ctx, ...(await remarksOfChildren(ctx, operation)), ...ofSnapshot);
+          const ofOriginals = await originals.describeUnhidden(ctx, operation.parameters.project);
+          await operation.remark(ctx, ...(await remarksOfChildren(ctx, operation)), ...ofOriginals, ...ofSnapshot);
         },
+      },
+      {
+        name: BACKING_UP,
+        retry: { forMs: RETRY_MS },
+        run: (ctx, operation) => makeFirstBackup(ctx, projects, operation),
       },
     ],
     awaitsChildrenItself: true,
@@ -149,12 +167,11 @@ export async function saveWithImport(
 async function moveVolumes(
   ctx: Ctx,
   projects: ProjectService,
-  moves: Moves,
   operation: Running,
 ): Promise<void> {
   for (const { pool, volume } of operation.parameters.moves) {
     const child = await operation.children.begin(ctx, moveOf(volume), (parent) =>
-      moves.begin(ctx, { volume, pool, restart: true, parent }),
+      projects.deps.moves.begin(ctx, { volume, pool, restart: true, parent }),
     );
     await follow(ctx, projects, operation, child);
   }
@@ -181,6 +198,22 @@ async function takeFirstSnapshot(ctx: Ctx, projects: ProjectService, operation: 
   return [
     `took snapshot ${snapshot}; to undo the next update: docker openebs snapshot rollback -p ${project}`,
   ];
+}
+
+/** The conversion may have ended the user's own backup, so its failure is that of the command. */
+async function makeFirstBackup(ctx: Ctx, projects: ProjectService, operation: Running): Promise<void> {
+  const { project } = operation.parameters;
+  const { beginFirstBackup } = projects.deps.reports.extensions.find((one) => one.beginFirstBackup) ?? {};
+  if (beginFirstBackup === undefined) return;
+  try {
+    const child = await operation.children.begin(ctx, BACKUP, (parent) => beginFirstBackup(ctx, project, parent));
+    await follow(ctx, projects, operation, child);
+  } catch (cause) {
+    if (ctx.signal.aborted || isTemporary(cause)) throw cause;
+    const { code, message } = AppError.from(cause);
+    const text = `the first backup has failed: ${message}. Remove the cause, then: docker openebs backup create --project ${project}`;
+    throw new AppError(code, text, { cause });
+  }
 }
 
 /** Waits for the success of a child, and shows its steps meanwhile. */

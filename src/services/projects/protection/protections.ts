@@ -10,6 +10,7 @@ import type { ProjectService } from '../snapshots/project-service.js';
 import { commitCostIn, COST_IN_IMAGE } from './commit-cost.js';
 import { checkOptions } from './options.js';
 import { ProjectOriginals } from './originals.js';
+import { describeOtherBackups } from './other-backups.js';
 import { rejectIfOverridden } from './override-file.js';
 import {
   copiedPathsOf,
@@ -38,7 +39,7 @@ export class Protections {
     this.#projects = projects;
     this.#imports = imports;
     this.#planner = new ProtectionPlanner(deps, imports);
-    this.#protectKind = protectKind(projects, imports, deps.moves);
+    this.#protectKind = protectKind(projects, imports, this.originals);
     this.#unprotectKind = unprotectKind(deps, imports);
     projects.locks.include(this.#protectKind.name, UNLOCKED_STEPS);
     projects.locks.include(this.#unprotectKind.name);
@@ -87,9 +88,10 @@ export class Protections {
     const warnings = await describeUnmountedData(ctx, deps.engine, containers);
     for (const extension of deps.reports.extensions)
       warnings.push(...((await extension.warningsOnProtection?.(ctx, project, protection.options)) ?? []));
-    if (moved.length === 0 && places.every(({ volume }) => volume === null)) return warnings;
+    const converted = places.filter(({ volume }) => volume !== null).map(({ place }) => place);
+    if (moved.length + converted.length === 0) return warnings;
     const speed = createsPool ? COST_IN_IMAGE : await commitCostIn(deps, pool ?? defaultPoolOf(deps));
-    return [['speed', speed], ...warnings];
+    return [['speed', speed], ...(await describeOtherBackups(ctx, deps, converted)), ...warnings];
   }
 
   /**

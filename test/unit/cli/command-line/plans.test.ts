@@ -93,6 +93,7 @@ const ANSWERS: Readonly<Record<string, unknown>> = {
     protection,
     pool: null,
     poolBlocker: null,
+    objections: [],
     isNew: true,
   },
   'POST /v1/replicated-pool/repair-plan': { actions: ['drop a copy'], blocker: null, warning: 'a risk' },

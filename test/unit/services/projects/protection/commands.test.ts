@@ -5,7 +5,7 @@ import { type Call, type CommandContext, Failure } from '../../../../../src/cli/
 import { protectProject, unprotectProject } from '../../../../../src/services/projects/cli/protection.js';
 import { stub } from '../../../../support/stub.js';
 
-const empty = { places: [], facts: [], protection: { options: {} } };
+const empty = { places: [], facts: [], objections: [], protection: { options: {} } };
 const inPool = { pool: 'safe', createsPool: false, poolBlocker: null };
 const NEW = { ...empty, ...inPool, stopped: [], recreated: [], restarted: [], moved: ['db'], isNew: true };
 const RUNNING = { running: 'op' };
@@ -75,6 +75,7 @@ async function callsOf(
 it.each([
   ['begins and follows one operation', NEW, { yes: true }, 'prints protections operations inspections'],
   ['needs consent', NEW, {}, 'prints refused'],
+  ['refuses a script if a service objects', { ...NEW, objections: ['no'] }, { yes: true }, 'prints refused'],
   ['only plans in a dry run', NEW, { yes: true, dryRun: true }, ''],
   ['begins nothing if nothing is new', { ...NEW, isNew: false }, {}, 'inspections'],
   ['follows the operation of an earlier command', RUNNING, {}, 'operations inspections'],

@@ -40,9 +40,10 @@ function hiddenOn({ engine }: ImportHost): string[] {
   return [...engine.directories.keys()].filter((one) => one.startsWith(`${HIDING_PLACE}/`));
 }
 
-/** Also returns the path of the original of `./data`. */
+/** Also returns the path of the original of `./data`. The other one stays a volume, as in earlier versions. */
 async function startProtected(): Promise<[ImportHost, string]> {
   const host = await start();
+  vi.spyOn(host.protections.originals, 'hide').mockResolvedValueOnce();
   expect(await protect(host, PLACES)).toMatchObject({ state: 'succeeded' });
   return [host, hiddenOn(host)[0]!];
 }
@@ -104,7 +105,26 @@ it.each<FailPoint>(['after import has removed the local volume', 'after import: 
     await host.restart('one');
     await host.ended({ id });
     expect(during).toEqual([[]]);
-    expect(await namesOn(host)).toEqual([...hiddenOn(host), VOLUME]);
+    expect(await namesOn(host)).toEqual(hiddenOn(host).toSorted());
+    expect(hiddenOn(host)).toHaveLength(2);
+  },
+);
+
+it.each(['hide', 'inspect'])(
+  "takes an original out of Docker's volumes, also after a failure of the job %s, unless a container has it",
+  async (failing) => {
+    const [host] = await startProtected();
+    const hide = () => host.protections.originals.hide(ctx, 'wiki');
+    await addService(host, 'reader', [`${VOLUME}:/old`]);
+    await hide();
+    expect(await host.protections.originals.describeUnhidden(ctx, 'wiki')).toEqual([expect.stringContaining(VOLUME)]);
+    host.engine.containers.delete('reader');
+    host.afterJob = (job) => (job === failing ? Promise.reject(new AppError('conflict', 'no')) : undefined);
+    await expect(hide()).rejects.toThrow('no');
+    host.afterJob = () => undefined;
+    await hide();
+    expect((await namesOn(host)).map((name) => host.engine.directories.get(name))).toEqual(['cache', 'data']);
+    expect(host.engine.volumes.has(VOLUME)).toBe(false);
   },
 );
 

@@ -1,6 +1,8 @@
 /** What the plan of `project protect` says before it asks, on a host in memory. */
 import { expect, it } from 'vitest';
-import { DIRECTORY, planOf, startWiki } from '../../../../fakes/services/projects/protected-host.js';
+import { DIRECTORY, planOf, protect, startWiki } from '../../../../fakes/services/projects/protected-host.js';
+import { directoryOf } from '../../../../fakes/services/imports/import-host.js';
+import { ctx } from '../../../../fakes/volume-host.js';
 
 const DATA = `${DIRECTORY}/data`;
 
@@ -17,6 +19,32 @@ it('names the cost of a commit only if it converts something, and unprotected fi
   const host = await startWiki();
   host.engine.containers.get('app')!.written = new Map([['/srv/app.db', 1]]);
   const titlesOf = async (keep: string[]) => (await planOf(host, { keep })).facts.map(([title]) => title);
-  expect(await titlesOf([])).toEqual(['speed', 'unprotected']);
+  expect(await titlesOf([])).toEqual(['speed', ...Array<string>(3).fill('own backup'), 'unprotected']);
   expect(await titlesOf([DATA, 'wiki_cache', 'app:/index'])).toEqual(['unprotected']);
+});
+
+it("names the paths for the user's own backup, and the containers that read the former ones", async () => {
+  const host = await startWiki();
+  const cache = directoryOf('wiki_cache');
+  const sources = { job: cache.split('/').slice(0, -2).join('/'), one: `${cache}/logs`, other: directoryOf('other') };
+  for (const [name, source] of Object.entries(sources))
+    await host.engine.create(ctx, 'containers', name, { Image: 'app', HostConfig: { Binds: [`${source}:/in:ro`] } });
+  const linesOf = async (keep: string[]) => (await planOf(host, { keep })).facts.slice(1).map(([, text]) => text);
+  expect(await linesOf(['app:/index'])).toEqual([
+    expect.stringContaining(`these paths: ${DATA}.`),
+    expect.stringContaining(`${cache} ends. Give your job -v wiki_cache:`),
+    expect.stringMatching(/directory of volumes.*: job, one$/),
+  ]);
+  expect(await linesOf(['app:/index', 'wiki_cache'])).toHaveLength(1);
+});
+
+it('has the objections of services only for a first protection, or a conversion', async () => {
+  const host = await startWiki();
+  const report = { isPromised: false, facts: [], gaps: [], problems: [], objection: 'no repository' };
+  host.projects.deps.reports.extensions.push({ reportOn: () => report });
+  const keep = [DATA, 'wiki_cache', 'app:/index'];
+  expect((await planOf(host, { keep })).objections).toEqual(['no repository']);
+  await protect(host, { keep });
+  expect((await planOf(host, { options: { updates: '2' } })).objections).toEqual([]);
+  expect((await planOf(host, { convert: [DATA] })).objections).toEqual(['no repository']);
 });

@@ -175,3 +175,11 @@ it('fails if the host of a move is lost', async () => {
   Object.assign(deps, { failoverAfterMs: 1000, liveness: { unavailableMs: () => 1000 } });
   expect((await protect(host, WITH_POOL))!.error).toContain('which is unavailable');
 });
+
+it('fails if its first backup does, and says that the project is protected', async () => {
+  const host = await startWiki();
+  host.projects.deps.reports.extensions.push({ beginFirstBackup: () => Promise.reject(failure) });
+  const { error, remarks, state } = (await protect(host, ONLY_DATA))!;
+  expect([state, remarks.at(-1)]).toEqual(['failed', 'project wiki is protected all the same']);
+  expect(error).toMatch(/^the first backup has failed: the disk has failed.*backup create --project wiki$/);
+});

@@ -60,11 +60,8 @@ it('converts a directory, a named and an anonymous volume, and then has nothing 
     isRunning: true,
     spec: { HostConfig: { RestartPolicy: { Name: 'always' } } },
   });
-  expect(originalsOf(host)).toEqual(['data']);
-  expect([...host.engine.volumes.keys()].toSorted()).toEqual([
-    'aaaaaaaaaaaa-original',
-    'wiki_cache-original',
-  ]);
+  expect(originalsOf(host).toSorted()).toEqual(['cache', 'data', 'index']);
+  expect([...host.engine.volumes.keys()]).toEqual([]);
   expect(host.disk.files).toEqual(files);
   expect(await planOf(host)).toMatchObject({ isNew: false, stopped: [], recreated: [] });
   await expectGaps(host);
@@ -386,7 +383,7 @@ it('gives each of two directories with one name its own volume, and keeps both o
   const { '/data': data, '/cache': cache } = await dataOf(host);
   const { '/rows': rows } = await dataOf(host, 'db');
   expect([data?.[1], rows?.[1], cache]).toEqual(['data', 'rows', plain['/cache']]);
-  expect(originalsOf(host).toSorted()).toEqual(['data', 'rows']);
+  expect(originalsOf(host).toSorted()).toEqual(['cache', 'data', 'index', 'rows']);
 });
 
 it('also names the containers that it replaces because they use the network of another', async () => {
