@@ -10,21 +10,29 @@ const stuck = new Map<string, number>();
  * such call occupies one of the few threads of this process for ever. So while one waits for too long,
  * further calls to this disk fail at once.
  * @param disk shown in the error
+ * @param operation calls `advance` after each answer of the disk, to get another `limitMs`
  * @throws `unavailable` if the disk does not answer
  */
 export async function onDisk<T>(
   disk: string,
-  operation: () => Promise<T>,
+  operation: (advance: () => void) => Promise<T>,
   limitMs: number = LIMIT_MS,
 ): Promise<T> {
   if (stuck.has(disk)) throw noAnswer(disk);
-  const running = operation();
+  let hasAdvanced = false;
+  const running = operation(() => (hasAdvanced = true));
   const late = Promise.withResolvers<never>();
-  // Not AbortSignal.timeout: it would wake the process for each call, long after its answer.
-  const cancel = setTimeLimit(() => {
+  const check = () => {
+    if (hasAdvanced) {
+      hasAdvanced = false;
+      cancel = setTimeLimit(check, limitMs);
+      return;
+    }
     noteStuck(disk, running);
     late.reject(noAnswer(disk));
-  }, limitMs);
+  };
+  // Not AbortSignal.timeout: it would wake the process for each call, long after its answer.
+  let cancel = setTimeLimit(check, limitMs);
   try {
     return await Promise.race([running, late.promise]);
   } finally {

@@ -428,6 +428,7 @@ export const parts: readonly Part[] = [
       'plugin/roles/path-mount.c',
       'plugin/roles/Job.pm',
       'plugin/roles/Scan.pm',
+      'plugin/roles/SparseFiles.pm',
       'docs/protect.md',
     ],
     steps: [folder('protection')],

@@ -123,11 +123,11 @@ export class HostDisk implements UserDisk, UserArchives {
     maxBytes: number,
   ): Promise<readonly SavedFile[] | 'missing' | null> {
     try {
-      return await this.access(ctx, 'read', file, async (rules) => {
+      return await this.access(ctx, 'read', file, async (rules, advance) => {
         await using opened = await openPath(file, rules);
         const { found, realPath } = opened;
         if (found === null) return 'missing';
-        const items = await readTree(found, '.', maxBytes);
+        const items = await readTree(found, '.', { maxBytes, advance });
         const parent = itemOf({ ...found, stats: found.directory }, '..');
         return items && savedFilesOf({ path: file, realPath }, [parent, ...items]);
       });
@@ -138,13 +138,13 @@ export class HostDisk implements UserDisk, UserArchives {
   }
 
   readTree(ctx: Ctx, file: string, maxBytes: number): Promise<FoundTree> {
-    return this.access(ctx, 'read', file, async (rules) => {
+    return this.access(ctx, 'read', file, async (rules, advance) => {
       await using opened = await openPath(file, { ...rules, followsInside: false });
       const { found, realPath } = opened;
       if (found === null) return { realPath, items: [] };
       return {
         realPath,
-        items: await readTree(found, path.basename(realPath), maxBytes, found.directory.dev),
+        items: await readTree(found, path.basename(realPath), { maxBytes, device: found.directory.dev, advance }),
       };
     });
   }
@@ -196,10 +196,10 @@ export class HostDisk implements UserDisk, UserArchives {
   }
 
   packWithPath(ctx: Ctx, file: string): Promise<PackedPath> {
-    return this.access(ctx, 'read', file, async (rules) => {
+    return this.access(ctx, 'read', file, async (rules, advance) => {
       await using opened = await openPath(file, rules);
       if (opened.found === null) throw new AppError('conflict', `cannot read ${file}: it does not exist`);
-      const items = await readTree(opened.found, path.basename(file), MAX_ARCHIVE_BYTES);
+      const items = await readTree(opened.found, path.basename(file), { maxBytes: MAX_ARCHIVE_BYTES, advance });
       const archive = items && writeEntries(items.filter(({ entry }) => entry.type !== 'special'));
       return { archive, realPath: opened.realPath };
     });
@@ -225,12 +225,12 @@ export class HostDisk implements UserDisk, UserArchives {
    * Runs short work on a path, so that a disk that hangs cannot take the threads of the plugin.
    * @param verb completes "cannot ..." in an error message
    */
-  async access<T>(ctx: Ctx, verb: string, file: string, use: (rules: PathRules) => Promise<T>): Promise<T> {
+  async access<T>(ctx: Ctx, verb: string, file: string, use: (rules: PathRules, advance: () => void) => Promise<T>): Promise<T> {
     const { files, findRoot } = this.#deps;
     // A mount that hangs would block a thread of the plugin, so the engine goes there first.
     await files.kindOf(ctx, file);
     const rules = { root: await findRoot(), writable: () => this.writablePaths(ctx), followsInside: true };
-    return onDisk(file, () => use(rules), DISK_MS).catch((reason: unknown) => {
+    return onDisk(file, (advance) => use(rules, advance), DISK_MS).catch((reason: unknown) => {
       throw AppError.from(reason, 'conflict', `cannot ${verb} ${file}`);
     });
   }

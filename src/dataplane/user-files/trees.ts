@@ -19,8 +19,18 @@ export interface Tree {
   readonly parent?: FileRights;
 }
 
+export interface TreeRules {
+  readonly maxBytes: number;
+  /** If it is given, a directory on any other one is a `conflict`. */
+  readonly device?: bigint;
+  /** Called for each file. */
+  readonly advance?: () => void;
+}
+
+type Opened = 'all' | 'only directories';
+
 /** What an entry takes besides its path and its content, as in a tar archive. So empty files count too. */
-const ENTRY_BYTES = 512;
+export const ENTRY_BYTES = 512;
 const NO_CONTENT = Buffer.alloc(0);
 
 export function treeOfFile({ copy, realPath }: Pick<SavedFile, 'copy' | 'realPath'>): Tree {
@@ -35,15 +45,11 @@ export function treeOfFile({ copy, realPath }: Pick<SavedFile, 'copy' | 'realPat
  * Returns a file, or a directory with all that is below it, in the order of their names. Null if they have
  * more than `maxBytes`. A socket, a pipe or a device has the type `special`.
  * @param name that of the first entry, with which all others begin
- * @param device if it is given, a directory on any other one is a `conflict`
  */
-export async function readTree(
-  top: OpenFile,
-  name: string,
-  maxBytes: number,
-  device?: bigint,
-): Promise<TarItem[] | null> {
-  const reading = new TreeReading(maxBytes, device);
+export async function readTree(top: OpenFile, name: string, rules: TreeRules): Promise<TarItem[] | null> {
+  // The names alone show that thousands of tiny files are too many, and each file costs several calls.
+  if (top.stats.isDirectory() && !(await new TreeReading(rules, 'only directories').add(top, name))) return null;
+  const reading = new TreeReading(rules, 'all');
   return (await reading.add(top, name)) ? reading.items : null;
 }
 
@@ -63,15 +69,18 @@ function typeOf(stats: OpenFile['stats']): string {
 /** Each method returns false as soon as the tree is too large. */
 class TreeReading {
   readonly items: TarItem[] = [];
-  readonly #device: bigint | undefined;
+  readonly #rules: TreeRules;
+  readonly #opens: Opened;
   #leftBytes: number;
 
-  constructor(maxBytes: number, device: bigint | undefined) {
-    this.#device = device;
-    this.#leftBytes = maxBytes;
+  constructor(rules: TreeRules, opens: Opened) {
+    this.#rules = rules;
+    this.#opens = opens;
+    this.#leftBytes = rules.maxBytes;
   }
 
   async add(file: OpenFile, name: string, linkname: string | null = null): Promise<boolean> {
+    this.#rules.advance?.();
     const isFile = file.stats.isFile();
     if (isFile && !this.#take(Number(file.stats.size))) return false;
     const entry = { ...itemOf(file, name).entry, linkname };
@@ -80,13 +89,14 @@ class TreeReading {
   }
 
   async #addEntries({ handle, stats }: OpenFile, directory: string): Promise<boolean> {
-    if (this.#device !== undefined && stats.dev !== this.#device)
+    if (stats.dev !== (this.#rules.device ?? stats.dev))
       throw new AppError('conflict', `another file system is mounted at ${quote(directory)}`);
     const names: string[] = [];
-    for await (const { name } of await opendir(pathIn(handle))) {
+    for await (const entry of await opendir(pathIn(handle))) {
+      const { name } = entry;
       // Linux does not limit the depth, so the paths of 2,000 empty files can take 500 MB.
       if (!this.#take(ENTRY_BYTES + directory.length + name.length)) return false;
-      names.push(name);
+      if (this.#opens === 'all' || entry.isDirectory()) names.push(name);
     }
     for (const name of names.toSorted()) {
       const found = await openEntry(handle, name);

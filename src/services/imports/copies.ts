@@ -5,7 +5,7 @@ import { AppError, hasCode } from '../../errors.js';
 import { forEachConcurrently } from '../../lib/concurrently.js';
 import { formatSize, parseSize } from '../../lib/size.js';
 import { sleep } from '../../lib/sleep.js';
-import { quote } from '../../lib/text.js';
+import { forShell, quote } from '../../lib/text.js';
 import type { RunningOperation } from '../../operations/operation.js';
 import type { Population } from '../../operations/populating/populator.js';
 import { rejectUnlessRoom } from '../../operations/populating/space.js';
@@ -201,6 +201,7 @@ export class Copies {
     };
     const copy = (pair: CopyPair) => this.#directories.copy(ctx, pair, equality, progress);
     await this.#withBoth(ctx, source, from, copy).catch((cause: unknown) => {
+      if (hasCode(cause, 'conflict')) throw this.#withRemedy(source, cause);
       if (!hasCode(cause, 'no_space')) throw cause;
       const { options } = this.#operation.parameters;
       const larger =
@@ -210,6 +211,13 @@ export class Copies {
       const text = `${cause.message} into volume ${source.name}${larger} free space in its pool ("docker openebs pool ls")`;
       throw new AppError('no_space', text, { cause });
     });
+  }
+
+  /** For example, XFS stores no link whose target is longer than 1,024 bytes. */
+  #withRemedy({ atPath, name }: Source, cause: AppError): AppError {
+    const isProtecting = this.#operation.parameters.protection !== undefined;
+    const keep = isProtecting ? `. To leave that place as it is, add --keep ${forShell(atPath?.named ?? name)}` : '';
+    return new AppError('conflict', `${cause.message}. If that names a file, change or delete it, and repeat the command${keep}`, { cause });
   }
 
   #findDifference(ctx: Ctx, source: Measured, from: string, equality: Comparison): Promise<string | null> {

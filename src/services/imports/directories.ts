@@ -163,6 +163,7 @@ const RSYNC = [
   '--filter=-x trusted.SGI_ACL_*',
 ];
 const BY: Readonly<Record<Equality, string>> = { times: '--modify-window=-1', contents: '--checksum' };
+const BYTES_COUNT_SINCE: Readonly<Record<Equality, number>> = { times: Number.MAX_SAFE_INTEGER, contents: 0 };
 /**
  * The exit code of rsync if files have vanished during the copy. The comparison detects any resulting
  * difference.
@@ -205,6 +206,7 @@ const MOUNTS = `cut -d' ' -f5 /proc/self/mountinfo | sed -n "s,^$from/,,p" | sor
 const IDENTITY = `"$(stat -f -c %t "$from") $(stat -c %i-%.9W "$from") $(${MOUNTS} | cksum)"`;
 const INSPECT = `echo ${IDENTITY}; ls -AU "$from" | head -c 1 | wc -c; ${MOUNTS}`;
 const ON_PAIR = 'exec "$@" "$from/" "$to/"';
+const LINE_END_LENGTH = 120;
 /** An exit code that rsync does not use. */
 const OTHER_DIRECTORY = 90;
 /**
@@ -283,7 +285,7 @@ export class JobDirectories implements Directories {
     if (pair.to.startsWith(path.join(directory, '/')))
       throw new AppError('conflict', `${directory} contains the new volume: import a directory below it`);
     const end = await this.#runIfSame(ctx, pair.from, {
-      command: [...RSYNC, BY[equality], '--info=progress2', '--no-inc-recursive'],
+      command: [...withoutHoles('copy', equality), ...RSYNC, BY[equality], '--info=progress2', '--no-inc-recursive'],
       mounts: mountsOf(pair, false),
       capabilities: WRITING,
       onLine(line) {
@@ -305,7 +307,7 @@ export class JobDirectories implements Directories {
         : ['sh', '-c', CHANGED, 'import', (comparison.changedSince / 1000).toFixed(3), ...RSYNC, BY.times];
     const end = await this.#runIfSame(ctx, pair.from, {
       // With %i, rsync also names files of which only an attribute differs.
-      command: [...rsync, '--dry-run', '--out-format=%i %n'],
+      command: [...withoutHoles('compare', comparison), ...rsync, '--dry-run', '--out-format=%i %n'],
       mounts: mountsOf(pair, true),
       capabilities: READING,
       onLine(line) {
@@ -415,6 +417,13 @@ export class JobDirectories implements Directories {
   }
 }
 
+/** Returns what goes before a command with rsync, so that it reads no large hole (plugin/roles/SparseFiles.pm). */
+function withoutHoles(action: 'copy' | 'compare', comparison: Comparison): string[] {
+  const sinceMs = typeof comparison === 'string' ? BYTES_COUNT_SINCE[comparison] : comparison.changedSince;
+  const perl = ['perl', '-I/usr/local/lib/openebs', '-MSparseFiles', '-e', 'SparseFiles::run(@ARGV)', '--'];
+  return [...perl, action, String(sinceMs / 1000)];
+}
+
 function containerFor(name: string, series: Series): SharedContainer {
   const { isUrgent = false, read, renamed, volumes = [], written = [] } = series;
   const mounts = [
@@ -451,6 +460,12 @@ function mountsOf({ from, to }: CopyPair, isReadOnly: boolean): JobMount[] {
 }
 
 function failure(what: string, { code, errors }: JobEnd): AppError {
-  const cause = errors.slice(0, 2).map(plain).join('; ') || `exit code ${String(code)}`;
+  const cause = errors.slice(0, 2).map(readable).join('; ') || `exit code ${String(code)}`;
   return new AppError('conflict', `${what}: ${cause}`);
+}
+
+/** Leaves out where a job has its mounts, and the middle of a long path. */
+function readable(line: string): string {
+  const text = plain(line).replace(/"\/(from|to|mounts\/\d+)\/+/g, '"');
+  return text.length > 2 * LINE_END_LENGTH ? `${text.slice(0, LINE_END_LENGTH)}...${text.slice(-LINE_END_LENGTH)}` : text;
 }

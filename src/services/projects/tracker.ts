@@ -282,7 +282,7 @@ export class ProjectTracker {
     }
     // Also once after a move or a failover. From then on, each snapshot corrects the list.
     if (places.some(({ kind }) => kind === 'directory') && (options.scans || !state.smallDirectories)) {
-      const facts = { project: name, deployment: definition.deployment, places };
+      const facts = { project: name, deployment: definition.deployment, places, scans };
       const { copies } = await copySmallDirectories(ctx, this.#deps, facts);
       state = { ...state, smallDirectories: copies.map(({ path }) => path) };
     }

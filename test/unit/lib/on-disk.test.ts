@@ -1,4 +1,4 @@
-import { expect, it } from 'vitest';
+import { expect, it, onTestFinished, vi } from 'vitest';
 import { onDisk } from '../../../src/lib/on-disk.js';
 
 const never = () => Promise.withResolvers<undefined>();
@@ -21,4 +21,24 @@ it('rejects further calls to a disk that does not answer, until it answers again
 
 it('passes on the error of a call', async () => {
   await expect(onDisk('disk c', () => Promise.reject(new Error('no space')))).rejects.toThrow('no space');
+});
+
+it('waits for a call as long as it advances', async () => {
+  vi.useFakeTimers();
+  onTestFinished(() => void vi.useRealTimers());
+  const [call, rejected] = [never(), vi.fn()];
+  let advance: () => void = () => undefined;
+  const operation = (given: () => void) => {
+    advance = given;
+    return call.promise;
+  };
+  void onDisk('disk d', operation, 1000).catch(rejected);
+  for (let step = 0; step < 10; step += 1) {
+    advance();
+    await vi.advanceTimersByTimeAsync(900);
+  }
+  expect(rejected).not.toHaveBeenCalled();
+  await vi.advanceTimersByTimeAsync(2000);
+  expect(rejected).toHaveBeenCalledOnce();
+  call.resolve(undefined);
 });

@@ -120,7 +120,7 @@ function describePlan({ view }: OpenProject, plan: ProtectionPlan): string {
     .map((one) => [
       describePlace(one.place),
       usersOf(one.place),
-      one.bytes === null ? '-' : size(one.bytes),
+      one.bytes === null ? '-' : `${one.hasMore ? 'more than ' : ''}${size(one.bytes)}`,
       moved.includes(one.place.source) ? `moves to pool ${pool}, with a short stop` : planOf(view.name, one),
     ]);
   const lines = facts([

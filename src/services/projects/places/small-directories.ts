@@ -4,6 +4,7 @@
  */
 import path from 'node:path';
 import type { Ctx } from '../../../context.js';
+import { ENTRY_BYTES } from '../../../dataplane/user-files/trees.js';
 import { isOwnContainer, labelsOf, PROJECT_LABEL } from '../../../docker/container-labels.js';
 import { nameOf } from '../../../docker/containers.js';
 import type { ContainerSummary } from '../../../docker/shapes.js';
@@ -16,13 +17,15 @@ import type { Deployment } from '../model/deployment.js';
 import type { SavedDirectory } from '../model/manifest.js';
 import type { Place } from '../model/place.js';
 import { isLeftBehind } from './place.js';
-import { DATABASE_FILE } from './scan.js';
+import { DATABASE_FILE, type Scan } from './scan.js';
 
 /** A project, as far as it decides which directories are copied. */
 export interface DirectoryFacts {
   readonly project: string;
   readonly deployment: Deployment;
   readonly places: readonly Place[];
+  /** By source, if they were just scanned. */
+  readonly scans?: ReadonlyMap<string, Scan>;
 }
 
 export interface DirectoryCopies {
@@ -60,6 +63,7 @@ export async function copySmallDirectories(
     const copy =
       refusalOfPath(facts, source) ??
       refusalOfNeighbours(facts, source, containers) ??
+      refusalOfScan(facts.scans?.get(source)) ??
       (await copyDirectory(ctx, core, facts, { source, former }));
     if (typeof copy === 'string') {
       refusals.set(source, copy);
@@ -98,6 +102,14 @@ function refusalOfPath({ deployment, places }: DirectoryFacts, source: string): 
   return leftOut ? `${leftOut.key} is left out` : null;
 }
 
+const TOO_LARGE = 'it has more than 1 MiB';
+/** A scan counts whole blocks, so 2,000 tiny files take 8 MiB. */
+const MAX_SCANNED_BYTES = 16 * MAX_DIRECTORY_BYTES;
+
+function refusalOfScan({ bytes, files }: Pick<Scan, 'bytes' | 'files'> = { bytes: 0, files: 0 }): string | null {
+  return files * ENTRY_BYTES > MAX_DIRECTORY_BYTES || bytes > MAX_SCANNED_BYTES ? TOO_LARGE : null;
+}
+
 /** A container that mounts a parent, such as a file manager, does not count. */
 function refusalOfNeighbours(
   { project }: DirectoryFacts,
@@ -126,7 +138,7 @@ async function copyDirectory(
     const { items, realPath } = await userDisk.readTree(ctx, source, MAX_DIRECTORY_BYTES);
     if (!isInProject(facts.deployment, realPath)) return OUTSIDE;
     if (former && former.realPath !== realPath) return `it now leads to ${plain(realPath)}`;
-    if (items === null) return 'it has more than 1 MiB';
+    if (items === null) return TOO_LARGE;
     if (items.length === 0) return former ? { path: source, realPath, archive: null } : 'it does not exist';
     const refusal = items.map((item) => refusalOfItem(facts, source, item)).find((one) => one !== null);
     if (refusal !== undefined) return refusal;

@@ -24,6 +24,7 @@ import { type Definition, ownVolumeNames } from '../model/definition.js';
 import { unparsedFilesOf } from '../model/deployment.js';
 import { hasNoData } from '../places/places.js';
 import { type ProjectState, type Protection, protectionShape } from '../model/state.js';
+import { MAX_FILES } from '../places/scan.js';
 import type { Place } from '../model/place.js';
 import { MAX_SCHEDULED_HOLD_MS } from '../snapshots/limits.js';
 import type { Project } from '../model/project.js';
@@ -72,6 +73,8 @@ export interface PlannedPlace {
   /** Why a directory or a local volume stays one. */
   readonly reason: string | null;
   readonly bytes: number | null;
+  /** The scan has ended early, so it has more than `bytes`. */
+  readonly hasMore: boolean;
 }
 
 /** One plan, for the user and for the operation. */
@@ -161,6 +164,7 @@ export class ProtectionPlanner {
         volume: newVolumes.find((one) => one.place === place)?.source.name ?? null,
         reason: choices.find((choice) => choice.place === place)?.reason ?? null,
         bytes: scans.get(place.source)?.bytes ?? null,
+        hasMore: (scans.get(place.source)?.files ?? 0) >= MAX_FILES,
       })),
       stopped,
       recreated: containersWith(

@@ -164,6 +164,51 @@ describe('with real programs', () => {
     await expect(copy()).rejects.toMatchObject({ code: 'no_space' });
   });
 
+  // Reading these holes would take hours.
+  it('copies and compares a file with 8 TiB of holes, with each kind of change', async () => {
+    const host = startReal();
+    const pair = await prepareCopy(host);
+    const name = 'disks/vm [1]*\\.img';
+    const [file, copied] = [join(pair.from.directory, name), join(pair.to, name)];
+    const writeAt = (offset: number, text: string) => {
+      const handle = fs.openSync(file, 'r+');
+      fs.writeSync(handle, text, offset);
+      fs.closeSync(handle);
+    };
+    const stateOf = (one: string) => [
+      run('stat', '-c', '%s %u %a %.9Y', one),
+      run('dd', `if=${one}`, 'bs=1', 'count=4', `skip=${String(2 ** 42)}`, 'status=none'),
+    ];
+    const outside = host.pathOf('outside');
+    fs.mkdirSync(outside);
+    fs.symlinkSync(outside, dirname(copied));
+    const changes = {
+      creation: () => run('sh', '-c', 'mkdir "${0%/*}"; truncate -s 8T "$0"', file),
+      data: () => void writeAt(2 ** 42, 'rows'),
+      owner: () => run('chown', '1234', file),
+      mode: () => run('chmod', '4600', file),
+      size: () => run('truncate', '-s', '9T', file),
+      hole: () => run('fallocate', '--punch-hole', '--offset', String(2 ** 42), '--length', '1M', file),
+    };
+    for (const [change, make] of Object.entries(changes)) {
+      make();
+      expect(await host.directories.compare(ctx, pair, 'times'), change).not.toBeNull();
+      await host.directories.copy(ctx, pair, 'times', () => undefined);
+      expect(stateOf(copied), change).toEqual(stateOf(file));
+      expect(await host.directories.compare(ctx, pair, 'contents'), change).toBeNull();
+    }
+
+    writeAt(2 ** 42, 'late');
+    run('touch', '-r', copied, file);
+    expect(await host.directories.compare(ctx, pair, 'times')).toBeNull();
+    for (const comparison of ['contents', { changedSince: 0 }] as const)
+      expect(await host.directories.compare(ctx, pair, comparison)).toBe(name);
+    await host.directories.copy(ctx, pair, 'contents', () => undefined);
+    expect(stateOf(copied)).toEqual(stateOf(file));
+    expect(await host.directories.compare(ctx, pair, { changedSince: 0 })).toBeNull();
+    expect([fs.statSync(copied).blocks < 1000, fs.readdirSync(outside)]).toEqual([true, []]);
+  });
+
   it('takes an origin with other mounts below it for another directory', async () => {
     const host = startReal();
     const pair = await prepareCopy(host);

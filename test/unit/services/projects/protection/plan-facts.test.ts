@@ -1,5 +1,5 @@
 /** What the plan of `project protect` says before it asks, on a host in memory. */
-import { expect, it } from 'vitest';
+import { expect, it, vi } from 'vitest';
 import { DIRECTORY, planOf, protect, startWiki } from '../../../../fakes/services/projects/protected-host.js';
 import { directoryOf } from '../../../../fakes/services/imports/import-host.js';
 import { ctx } from '../../../../fakes/volume-host.js';
@@ -47,4 +47,19 @@ it('has the objections of services only for a first protection, or a conversion'
   await protect(host, { keep });
   expect((await planOf(host, { options: { updates: '2' } })).objections).toEqual([]);
   expect((await planOf(host, { convert: [DATA] })).objections).toEqual(['no repository']);
+});
+
+it('reads no directory that the scan calls large, and knows if the scan has ended early', async () => {
+  const host = await startWiki();
+  const read = vi.spyOn(host.disk, 'readTree');
+  const resultOf = async (files: number) => {
+    host.scans.set(DATA, { files });
+    await planOf(host);
+    read.mockClear();
+    const { places } = await planOf(host);
+    return [read.mock.calls.length > 0, places.find(({ place }) => place.source === DATA)?.hasMore];
+  };
+  expect(await resultOf(100)).toEqual([true, false]);
+  expect(await resultOf(10_000)).toEqual([false, false]);
+  expect(await resultOf(50_000)).toEqual([false, true]);
 });

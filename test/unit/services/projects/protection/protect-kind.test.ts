@@ -176,6 +176,12 @@ it('fails if the host of a move is lost', async () => {
   expect((await protect(host, WITH_POOL))!.error).toContain('which is unavailable');
 });
 
+it('says how to leave out a place that cannot be copied', async () => {
+  const host = await startWiki();
+  host.afterJob = (job) => (job === 'copy' ? Promise.reject(failure) : undefined);
+  expect((await protect(host, ONLY_DATA))?.error).toContain(`add --keep ${DIRECTORY}/data`);
+});
+
 it('fails if its first backup does, and says that the project is protected', async () => {
   const host = await startWiki();
   host.projects.deps.reports.extensions.push({ beginFirstBackup: () => Promise.reject(failure) });
