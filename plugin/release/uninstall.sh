@@ -106,8 +106,13 @@ converted_projects() {
 }
 
 # field_of_paths NAME: prints that field of each path mount.
-field_of_paths() {
-    grep -Eos '"'"$1"'":"([^"\]|\\.)*"' "${data_dir:-$state_dir}/path-mounts.json" | sed 's/^"[a-z]*":"//; s/"$//; s/\\\(.\)/\1/g'
+field_of_paths() { field_of "$1" "${data_dir:-$state_dir}/path-mounts.json"; }
+
+# field_of NAME FILE...: prints each text with that name in these JSON files.
+field_of() {
+    field=$1
+    shift
+    grep -Ehos '"'"$field"'":"([^"\]|\\.)*"' "$@" | sed 's/^"[a-z]*":"//; s/"$//; s/\\\(.\)/\1/g'
 }
 
 # Prints what would be without its data, or nothing.
@@ -148,9 +153,61 @@ agrees() {
 
 # The immutable directories below these mounts stay, so that no application starts without its data.
 unmount_directories() {
-    field_of_paths path | while IFS= read -r directory; do
-        umount --lazy "$directory" 2>/dev/null || true
-        say "$directory is empty and immutable without its volume. To use it without that data: chattr -i $directory"
+    field_of_paths path | while IFS= read -r directory; do umount --lazy "$directory" 2>/dev/null || true; done
+}
+
+# quoted WORD: prints it for a shell.
+quoted() { printf "'%s'" "$(printf %s "$1" | sed "s/'/'\\\\''/g")"; }
+
+# Also names those that a project has left behind when it moved. A guard has the mode 0.
+name_guards() {
+    { field_of_paths path; cat "${data_dir:-$state_dir}/former-paths" 2>/dev/null || true; } | sort -u | while IFS= read -r directory; do
+        [ "$(stat -c %F:%a "$directory" 2>/dev/null)" = directory:0 ] || continue
+        say "$directory is empty and immutable without its volume. To use it without that data, or to delete it: chattr -i $(quoted "$directory")"
+    done
+}
+
+# Prints the hidden directories that may have originals: one for each local file system, and those that the projects know.
+hiding_places() {
+    {
+        say /var/lib/openebs-originals
+        findmnt -ln -o TARGET -t ext3,ext4,xfs,btrfs,zfs,f2fs 2>/dev/null | sed 's,/*$,/.openebs-originals,'
+        field_of name "${data_dir:-$state_dir}"/projects/*/originals.json | sed -n 's,\(/\.openebs-originals\)/[^/]*$,\1,p'
+    } | sort -u
+}
+
+# An original can be the only copy of its data, so only the user deletes it.
+name_originals() {
+    kept='has data from before a conversion, and stays. The command "docker openebs" is gone, so delete it with'
+    hiding_places | while IFS= read -r place; do
+        [ -d "$place" ] || continue
+        is_empty=1
+        for original in "$place"/*/; do
+            [ -d "$original" ] || continue
+            is_empty=
+            say "${original%/} $kept: rm -r $(quoted "${original%/}")"
+        done
+        [ -n "$is_empty" ] || continue
+        rm -f "$place/.gitignore" "$place/CACHEDIR.TAG"
+        rmdir "$place" 2>/dev/null || say "not removed: $place"
+    done
+    for label in openebs.import openebs.import.late openebs.export; do
+        for name in $(docker volume ls --quiet --filter driver=local --filter "label=$label" 2>/dev/null); do
+            say "the local volume $name $kept: docker volume rm $name"
+        done
+    done
+}
+
+# These are outside of the state directory, on disks of the user.
+name_pools() {
+    for link in "$state_dir"/pool-images/*.xfs; do
+        [ -L "$link" ] || continue
+        image=$(readlink "$link")
+        say "the image of pool $(basename "$link" .xfs) stays, with the data that its volumes had. To delete it: rm $(quoted "$image")"
+    done
+    for note in "$state_dir"/pool-devices/*.uuid; do
+        [ -f "$note" ] || continue
+        say "the device of pool $(basename "$note" .uuid) keeps its file system. To erase it: wipefs -a /dev/disk/by-uuid/$(cat "$note")"
     done
 }
 
@@ -390,6 +447,8 @@ fi
 detach_left_devices
 unmount_left
 rm -rf "$run_dir" "$run_dir-rejected.txt" "$run_dir-read-only.sock"
+name_guards
+name_originals
 if [ -n "$purge" ] && [ -e "$state_dir" ]; then
     say "removing $state_dir${data_dir:+ and the content of $data_dir}"
     # The volumes that this script has removed are in the trash, also on the disks that remove_state leaves alone.
@@ -400,6 +459,7 @@ if [ -n "$purge" ] && [ -e "$state_dir" ]; then
     rm -rf "$state_dir"/pools/*/deleted-v?????????-[0-9]* "$state_dir"/pools/*/unfinished-v?????????-* \
         "$state_dir"/pools/*/incoming-v????????? || true
     unmount_pools
+    name_pools
     remove_all_state 2>/dev/null || say "not removed, usually because a disk or folder is mounted there: $(find "$state_dir" -maxdepth 3 2>/dev/null | tr '\n' ' ')"
 fi
 [ -z "$is_in_swarm" ] || say 'this host stays in the Swarm that the plugin has made, with its networks. To leave it: docker swarm leave --force'

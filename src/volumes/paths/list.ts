@@ -2,7 +2,9 @@
  * Which volume belongs at which path of this host. Only root on this host adds an entry, so the list is a
  * file, and no record. It imports no package, because the boot reads it.
  */
-import { removeDurably } from '../../lib/files.js';
+import { readFile } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
+import { removeDurably, unlessMissing, writeFileAtomic } from '../../lib/files.js';
 import { Format } from '../../lib/formats/format.js';
 import { readJsonFile, writeJsonFile } from '../../lib/formats/json-file.js';
 import { asObject } from '../../lib/json.js';
@@ -32,6 +34,9 @@ export interface StoredPathList {
 
 /** It exists only while it has an entry. uninstall.sh relies on that. */
 export const PATH_LIST_FILE = '/var/lib/openebs/path-mounts.json';
+
+/** Beside it: a line for each path that has left the list, and may still have its guard. For uninstall.sh. */
+const FORMER_PATHS_FILE = 'former-paths';
 
 function isPathMount(value: unknown): value is PathMount {
   const { id, named, path, project, renamedFrom = '', volume } = asObject(value);
@@ -123,9 +128,20 @@ export class PathList {
   #change(change: (now: StoredPathList) => StoredPathList): Promise<void> {
     return this.#writes.run('', new AbortController().signal, async () => {
       const changed = change(this.#stored);
+      const former = this.#stored.mounts.filter(({ path }) => !changed.mounts.some((one) => one.path === path));
+      await this.#noteFormerPaths(former.map(({ path }) => path));
       if (changed.mounts.length === 0) await removeDurably(this.#file);
       else await writeJsonFile(this.#file, pathListFormat, changed);
       this.#stored = changed;
     });
+  }
+
+  async #noteFormerPaths(paths: readonly string[]): Promise<void> {
+    if (paths.length === 0) return;
+    const file = join(dirname(this.#file), FORMER_PATHS_FILE);
+    const known = (await unlessMissing(readFile(file, 'utf8')))?.split('\n').filter(Boolean) ?? [];
+    const lines = Array.from(new Set([...known, ...paths]), (path) => `${path}\n`);
+    // Only a hint of uninstall.sh depends on it, so a full disk must not keep a path in the list.
+    await writeFileAtomic(file, lines.join('')).catch(() => undefined);
   }
 }

@@ -164,6 +164,7 @@ describe('the mount', () => {
     const { guards, mounts } = host.plane.world;
     expect([boundPaths(), [...guards], mounts.size]).toEqual([[], [PATH], 0]);
     expect(host.leftFiles()).not.toContain('path-mounts.json');
+    expect(host.leftFiles()).toContain('former-paths');
     await plugin.service.remove(ctx, 'db');
   });
 
