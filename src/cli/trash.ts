@@ -4,6 +4,7 @@ import type { AdminClient } from '../admin/client.js';
 import { exitCodes, Failure, type Run } from './command.js';
 import { type ForceOption, removeEach } from './inspect.js';
 import { count, size, span } from './output/table.js';
+import { NO_LIMIT } from './volume-size.js';
 import { findPoint, TIME_FORMS, timeSince } from './point-in-time.js';
 import type { removedJson } from './json/common.js';
 import type { JsonOf } from './json/shape.js';
@@ -61,15 +62,19 @@ export const deletedHeads = ['NAME', 'ID', 'SIZE', 'ON DISK', 'DATA ON', 'DELETE
 export function withDeletedColumns(volume: DeletedVolumeView): DeletedVolumeRow {
   return {
     ...volume,
-    size: size(volume.sizeBytes),
+    size: sizeOf(volume),
     onDisk: size(volume.allocatedBytes),
     dataOn: volume.host,
   };
 }
 
+function sizeOf({ hasNoLimit, sizeBytes }: DeletedVolumeView): string {
+  return hasNoLimit === true ? NO_LIMIT : size(sizeBytes);
+}
+
 export function deletedRow(volume: DeletedVolumeView): readonly string[] {
-  const { name, id, sizeBytes, allocatedBytes, host, deletedAt, expiresAt } = volume;
+  const { name, id, allocatedBytes, host, deletedAt, expiresAt } = volume;
   const age = timeSince(deletedAt);
   const left = span(Math.max(0, Date.parse(expiresAt) - Date.now()) / 1000, Math.ceil);
-  return [name, id, size(sizeBytes), size(allocatedBytes), host, `${age} ago`, `up to ${left}`];
+  return [name, id, sizeOf(volume), size(allocatedBytes), host, `${age} ago`, `up to ${left}`];
 }

@@ -9,6 +9,7 @@ import { type Filter, type ListOptions, listOf } from './output/listing.js';
 import { facts, size } from './output/table.js';
 import type { ServiceViews, VolumeColumn } from './service-views.js';
 import { deletedHeads, deletedRow, withDeletedColumns } from './trash.js';
+import { hasNoLimit, NO_LIMIT } from './volume-size.js';
 import type { DeletedVolumeRow, forgottenVolumesJson, VolumeRow } from './json/volumes.js';
 import type { JsonOf } from './json/shape.js';
 
@@ -85,7 +86,7 @@ function withColumns(volume: Volume): VolumeRow {
   const { status } = volume;
   const { state = '', sizeBytes, usedBytes, fs = '', error = '' } = status;
   const { attachedHost = status.attachedTo ?? '' } = status;
-  const sizes = { size: shownSize(sizeBytes), used: shownSize(usedBytes) };
+  const sizes = { size: hasNoLimit(status) ? NO_LIMIT : shownSize(sizeBytes), used: shownSize(usedBytes) };
   return {
     ...volume,
     ...sizes,

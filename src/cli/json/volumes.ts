@@ -92,6 +92,7 @@ export const deletedVolume = named<DeletedVolumeView>('deleted volume', {
   name: string,
   id: string,
   sizeBytes: number,
+  hasNoLimit: maybe(boolean),
   allocatedBytes: number,
   fs: string,
   pool: string,

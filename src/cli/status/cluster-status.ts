@@ -1,4 +1,5 @@
 /** Shows the state of the cluster for people and for programs. */
+import { hasNoLimit } from '../volume-size.js';
 import type { ClusterMessage, NodeMessage, RegistryMessage, VolumeMessage } from '../../admin/messages.js';
 import type { NameOf } from '../../lib/host-names.js';
 import { few, plain } from '../../lib/text.js';
@@ -233,7 +234,9 @@ function listed(texts: readonly string[]): string {
 function poolTable({ ceph, nodes: { nodes }, volumes: { volumes } }: Documents, nameOf: NameOf): string {
   const row = (node: string, pool: string, { sizeBytes, freeBytes }: Space) => {
     const stored = volumes.filter(({ status }) => status.node === node && status.pool === pool);
-    const totalSize = stored.reduce((sum, { status }) => sum + (status.sizeBytes ?? 0), 0);
+    // A volume without a limit was promised nothing beyond what it has.
+    const sizes = stored.map(({ status }) => (hasNoLimit(status) ? status.usedBytes : status.sizeBytes) ?? 0);
+    const totalSize = sizes.reduce((sum, bytes) => sum + bytes, 0);
     const used = sizeBytes === 0 ? 0 : Math.round((100 * (sizeBytes - freeBytes)) / sizeBytes);
     const space = node === '' && sizeBytes === 0 ? ['-', '-'] : [`${String(used)} %`, size(freeBytes)];
     return [node === '' ? '(all)' : nameOf(node), pool, ...space, String(stored.length), size(totalSize)];

@@ -7,6 +7,7 @@ import type { DeletedVolume } from '../records/trash-records.js';
 import type { VolumeRecords } from '../records/volume-records.js';
 import { activeReplica, storingNode } from '../records/volume.js';
 import { describeEarlyDeletion } from './early-deletions.js';
+import { growsWithDisk } from '../space/disk-size.js';
 
 interface Deps {
   readonly node: string;
@@ -18,6 +19,8 @@ export interface DeletedVolumeView {
   readonly name: string;
   readonly id: string;
   readonly sizeBytes: number;
+  /** It grew with the disk of its pool. */
+  readonly hasNoLimit?: boolean;
   /** Space that it takes in its pool. */
   readonly allocatedBytes: number;
   readonly fs: FileSystem;
@@ -70,7 +73,8 @@ export function viewDeleted({ records }: Deps, { volume, deletion }: DeletedVolu
   const { node, pool, sizeBytes } = activeReplica(volume);
   const { allocatedBytes, deletedAt, expiresAt } = deletion;
   const host = node === null ? '' : records.nodeName(node);
-  return { name, id, sizeBytes, allocatedBytes, fs, pool, node: node ?? '', host, deletedAt, expiresAt };
+  const limit = growsWithDisk(volume) && { hasNoLimit: true };
+  return { name, id, sizeBytes, ...limit, allocatedBytes, fs, pool, node: node ?? '', host, deletedAt, expiresAt };
 }
 
 /** Tells the user of a volume how to get an earlier one with the same name back. Null: there is none. */

@@ -14,6 +14,7 @@ import { explainInterrupt, followOperation } from '../../../cli/operations.js';
 import { type ListOptions, listOf } from '../../../cli/output/listing.js';
 import { type WhyOption, withWhyKept } from '../../../cli/output/why-kept.js';
 import { facts, size } from '../../../cli/output/table.js';
+import { hasNoLimit, NO_LIMIT } from '../../../cli/volume-size.js';
 import { describeTime, findPoint, timeSince } from '../../../cli/point-in-time.js';
 import { confirmSnapshotCost } from './cost.js';
 import { requireConsent, type YesOption } from '../../../cli/consent.js';
@@ -128,7 +129,10 @@ export const listSnapshots: Run<ListOptions & WhyOption, readonly JsonOf<typeof 
   { names, options },
   { admin },
 ) => {
-  const volumes = names.length > 0 ? names : await volumesWithSnapshots(admin);
+  const { volumes: all } = await admin.get('/v1/volumes');
+  const withSnapshots = all.filter(({ status }) => status.snapshots !== undefined).map(({ name }) => name);
+  const volumes = names.length > 0 ? names : withSnapshots;
+  const unlimited = all.filter(({ status }) => hasNoLimit(status)).map(({ name }) => name);
   const lists = await Promise.all(volumes.map((volume) => snapshotsOf(admin, volume).catch(asFailure)));
   const failures = lists.filter((list) => list instanceof Failure);
   if (names.length > 0 && failures[0]) throw failures[0];
@@ -136,7 +140,7 @@ export const listSnapshots: Run<ListOptions & WhyOption, readonly JsonOf<typeof 
   const items = snapshots.map((one) => ({
     ...one,
     snapshot: referenceOf(one),
-    size: size(one.sizeBytes),
+    size: unlimited.includes(one.volume) ? NO_LIMIT : size(one.sizeBytes),
     onDisk: onDisk(one),
   }));
   const heads = ['SNAPSHOT', 'CREATED', 'KIND', 'SIZE', 'ON DISK'];
@@ -178,11 +182,6 @@ async function findSnapshot(
   );
 }
 
-async function volumesWithSnapshots(admin: AdminClient): Promise<string[]> {
-  const { volumes } = await admin.get('/v1/volumes');
-  return volumes.filter(({ status }) => status.snapshots !== undefined).map(({ name }) => name);
-}
-
 /** Checks an argument with a rule of the plugin, before anything has changed. */
 function asUsage<Value>(parse: () => Value): Value {
   try {
@@ -209,8 +208,8 @@ function onDisk({ isCopy, allocatedBytes }: SnapshotMessage): string {
   return isCopy ? size(allocatedBytes) : 'shared';
 }
 
-function rowOf(snapshot: SnapshotMessage): readonly string[] {
-  return [referenceOf(snapshot), ageOf(snapshot), snapshot.kind, size(snapshot.sizeBytes), onDisk(snapshot)];
+function rowOf(snapshot: JsonOf<typeof snapshotRowJson>): readonly string[] {
+  return [referenceOf(snapshot), ageOf(snapshot), snapshot.kind, snapshot.size, onDisk(snapshot)];
 }
 
 function detailsOf(snapshot: SnapshotMessage): string {

@@ -1,0 +1,11 @@
+/** The size of a volume in lists. That of a volume that grows with its disk says nothing about data or space. */
+import type { VolumesMessage } from '../admin/messages.js';
+import { UP_TO_DISK } from '../lib/size.js';
+
+type Status = VolumesMessage['volumes'][number]['status'];
+
+export const NO_LIMIT = 'no limit';
+
+export function hasNoLimit({ autogrowBytes, provision }: Status): boolean {
+  return autogrowBytes === UP_TO_DISK && provision !== 'thick';
+}
