@@ -144,7 +144,7 @@ sub for_each_difference {
     my $offset = 0;
     while (my @starts = sort { $a <=> $b } map { sysseek($_, $offset, $SEEK_DATA) // () } $source, $copy) {
         $offset = 0 + $starts[0];
-        my ($end) = sort { $b <=> $a } map { sysseek($_, $offset, $SEEK_HOLE) // $offset } $source, $copy;
+        my ($end) = reverse sort { $a <=> $b } map { sysseek($_, $offset, $SEEK_HOLE) // $offset } $source, $copy;
         my $length = $end - $offset < $CHUNK_BYTES ? $end - $offset : $CHUNK_BYTES;
         my ($wanted, $found) = map { read_at($_, $offset, $length) } $source, $copy;
         return 0 if $wanted ne $found && !$handle->($offset, $wanted);

@@ -144,7 +144,11 @@ export class HostDisk implements UserDisk, UserArchives {
       if (found === null) return { realPath, items: [] };
       return {
         realPath,
-        items: await readTree(found, path.basename(realPath), { maxBytes, device: found.directory.dev, advance }),
+        items: await readTree(found, path.basename(realPath), {
+          maxBytes,
+          device: found.directory.dev,
+          advance,
+        }),
       };
     });
   }
@@ -199,7 +203,10 @@ export class HostDisk implements UserDisk, UserArchives {
     return this.access(ctx, 'read', file, async (rules, advance) => {
       await using opened = await openPath(file, rules);
       if (opened.found === null) throw new AppError('conflict', `cannot read ${file}: it does not exist`);
-      const items = await readTree(opened.found, path.basename(file), { maxBytes: MAX_ARCHIVE_BYTES, advance });
+      const items = await readTree(opened.found, path.basename(file), {
+        maxBytes: MAX_ARCHIVE_BYTES,
+        advance,
+      });
       const archive = items && writeEntries(items.filter(({ entry }) => entry.type !== 'special'));
       return { archive, realPath: opened.realPath };
     });
@@ -225,7 +232,12 @@ export class HostDisk implements UserDisk, UserArchives {
    * Runs short work on a path, so that a disk that hangs cannot take the threads of the plugin.
    * @param verb completes "cannot ..." in an error message
    */
-  async access<T>(ctx: Ctx, verb: string, file: string, use: (rules: PathRules, advance: () => void) => Promise<T>): Promise<T> {
+  async access<T>(
+    ctx: Ctx,
+    verb: string,
+    file: string,
+    use: (rules: PathRules, advance: () => void) => Promise<T>,
+  ): Promise<T> {
     const { files, findRoot } = this.#deps;
     // A mount that hangs would block a thread of the plugin, so the engine goes there first.
     await files.kindOf(ctx, file);

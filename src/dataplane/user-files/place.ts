@@ -82,7 +82,7 @@ async function placeByRule(tree: Tree, ifPresent: IfPresent, root: string): Prom
     const found = await openEntry(parent, name);
     await using _open = found?.handle;
     const { dev } = await parent.stat({ bigint: true });
-    const present = found ? await readTree(found, name, MAX_PRESENT_BYTES, dev) : [];
+    const present = found ? await readTree(found, name, { maxBytes: MAX_PRESENT_BYTES, device: dev }) : [];
     const saved = [...tree.items, ...ifPresent.saved];
     return present?.every((item) => isSaved(item, saved)) ? await replace(present, tree, root) : KEPT;
   }

@@ -48,7 +48,8 @@ export function treeOfFile({ copy, realPath }: Pick<SavedFile, 'copy' | 'realPat
  */
 export async function readTree(top: OpenFile, name: string, rules: TreeRules): Promise<TarItem[] | null> {
   // The names alone show that thousands of tiny files are too many, and each file costs several calls.
-  if (top.stats.isDirectory() && !(await new TreeReading(rules, 'only directories').add(top, name))) return null;
+  if (top.stats.isDirectory() && !(await new TreeReading(rules, 'only directories').add(top, name)))
+    return null;
   const reading = new TreeReading(rules, 'all');
   return (await reading.add(top, name)) ? reading.items : null;
 }

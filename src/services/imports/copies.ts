@@ -216,8 +216,14 @@ export class Copies {
   /** For example, XFS stores no link whose target is longer than 1,024 bytes. */
   #withRemedy({ atPath, name }: Source, cause: AppError): AppError {
     const isProtecting = this.#operation.parameters.protection !== undefined;
-    const keep = isProtecting ? `. To leave that place as it is, add --keep ${forShell(atPath?.named ?? name)}` : '';
-    return new AppError('conflict', `${cause.message}. If that names a file, change or delete it, and repeat the command${keep}`, { cause });
+    const keep = isProtecting
+      ? `. To leave that place as it is, add --keep ${forShell(atPath?.named ?? name)}`
+      : '';
+    return new AppError(
+      'conflict',
+      `${cause.message}. If that names a file, change or delete it, and repeat the command${keep}`,
+      { cause },
+    );
   }
 
   #findDifference(ctx: Ctx, source: Measured, from: string, equality: Comparison): Promise<string | null> {

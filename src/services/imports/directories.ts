@@ -285,7 +285,13 @@ export class JobDirectories implements Directories {
     if (pair.to.startsWith(path.join(directory, '/')))
       throw new AppError('conflict', `${directory} contains the new volume: import a directory below it`);
     const end = await this.#runIfSame(ctx, pair.from, {
-      command: [...withoutHoles('copy', equality), ...RSYNC, BY[equality], '--info=progress2', '--no-inc-recursive'],
+      command: [
+        ...withoutHoles('copy', equality),
+        ...RSYNC,
+        BY[equality],
+        '--info=progress2',
+        '--no-inc-recursive',
+      ],
       mounts: mountsOf(pair, false),
       capabilities: WRITING,
       onLine(line) {
@@ -467,5 +473,7 @@ function failure(what: string, { code, errors }: JobEnd): AppError {
 /** Leaves out where a job has its mounts, and the middle of a long path. */
 function readable(line: string): string {
   const text = plain(line).replace(/"\/(from|to|mounts\/\d+)\/+/g, '"');
-  return text.length > 2 * LINE_END_LENGTH ? `${text.slice(0, LINE_END_LENGTH)}...${text.slice(-LINE_END_LENGTH)}` : text;
+  return text.length > 2 * LINE_END_LENGTH
+    ? `${text.slice(0, LINE_END_LENGTH)}...${text.slice(-LINE_END_LENGTH)}`
+    : text;
 }

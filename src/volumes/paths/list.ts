@@ -128,7 +128,9 @@ export class PathList {
   #change(change: (now: StoredPathList) => StoredPathList): Promise<void> {
     return this.#writes.run('', new AbortController().signal, async () => {
       const changed = change(this.#stored);
-      const former = this.#stored.mounts.filter(({ path }) => !changed.mounts.some((one) => one.path === path));
+      const former = this.#stored.mounts.filter(
+        ({ path }) => !changed.mounts.some((one) => one.path === path),
+      );
       await this.#noteFormerPaths(former.map(({ path }) => path));
       if (changed.mounts.length === 0) await removeDurably(this.#file);
       else await writeJsonFile(this.#file, pathListFormat, changed);

@@ -74,7 +74,19 @@ export function viewDeleted({ records }: Deps, { volume, deletion }: DeletedVolu
   const { allocatedBytes, deletedAt, expiresAt } = deletion;
   const host = node === null ? '' : records.nodeName(node);
   const limit = growsWithDisk(volume) && { hasNoLimit: true };
-  return { name, id, sizeBytes, ...limit, allocatedBytes, fs, pool, node: node ?? '', host, deletedAt, expiresAt };
+  return {
+    name,
+    id,
+    sizeBytes,
+    ...limit,
+    allocatedBytes,
+    fs,
+    pool,
+    node: node ?? '',
+    host,
+    deletedAt,
+    expiresAt,
+  };
 }
 
 /** Tells the user of a volume how to get an earlier one with the same name back. Null: there is none. */

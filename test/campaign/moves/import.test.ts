@@ -181,7 +181,9 @@ it.for(['1', '2.40.1', '5.5.1'])(
     ${compose} exec -T db sh -c 'echo orders > /data/file; echo cache > /anonymous/file'
     ${compose} exec -T web sh -c 'echo photo > /data/file'`);
 
-    expect(await openebs(host, 'project protect shop -o snapshots=none --yes -o backup=none')).toMatchObject({ code: 0 });
+    expect(await openebs(host, 'project protect shop -o snapshots=none --yes -o backup=none')).toMatchObject({
+      code: 0,
+    });
     const containers = await shop.containers();
     const read = `${compose} exec -T db cat /data/file /anonymous/file; ${compose} exec -T web cat /data/file`;
     const upChangesNothing = async () => {

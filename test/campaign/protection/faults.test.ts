@@ -80,7 +80,9 @@ describe.skipIf(whyNoConda !== null)('project protect', () => {
     await album.inside('app', 'echo new >/db/rows');
     await album.run('docker openebs snapshot rollback -p album --yes; docker compose up -d');
     expect(await album.inside('app', 'echo $VERSION $(cat /db/rows)')).toBe('1 old');
-    await album.run('docker compose down; docker openebs project protect album --exclude media --yes -o backup=none');
+    await album.run(
+      'docker compose down; docker openebs project protect album --exclude media --yes -o backup=none',
+    );
   }, 900_000);
 
   it('reports a lost env file, a variable of a shell and a volume of a former project, also in the restore', async () => {
@@ -107,7 +109,8 @@ describe.skipIf(whyNoConda !== null)('project protect', () => {
     expect(code).toBe(1);
     await renamed.run('echo TYPED=secret >.env');
     expect(
-      (await renamed.try('docker openebs project protect renamed --exclude former --yes -o backup=none')).stdout,
+      (await renamed.try('docker openebs project protect renamed --exclude former --yes -o backup=none'))
+        .stdout,
     ).not.toMatch(/gap: (it writes|only a shell)/);
 
     await renamed.run(`mkdir -p /srv/repository
@@ -133,7 +136,9 @@ describe.skipIf(whyNoConda !== null)('project protect', () => {
     expect(await stack.run('docker openebs project protect managed --yes -o backup=none')).toMatch(
       /^files +stack\.env, docker-compose\.yml$/m,
     );
-    expect(await stack.try('docker openebs project protect remote --yes -o backup=none')).toMatchObject({ code: 1 });
+    expect(await stack.try('docker openebs project protect remote --yes -o backup=none')).toMatchObject({
+      code: 1,
+    });
     expect((await stack.try('docker openebs status')).stdout).toContain(
       '/home/laptop/remote/docker-compose.yml',
     );

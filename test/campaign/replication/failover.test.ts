@@ -69,7 +69,12 @@ step('the commands of the page give the project three copies and a standby', asy
   const token = tokenIn(await typeOk(one, init));
   for (const host of lab.hosts.slice(1))
     expect(await type(host, join, `${token}\n`)).toMatchObject({ code: 0 });
-  const printed = await typeOk(one, rest.join('\n').replace(/(sudo )?docker openebs project protect.*safe/, (line) => agreeing(line.replace('sudo ', ''))));
+  const printed = await typeOk(
+    one,
+    rest
+      .join('\n')
+      .replace(/(sudo )?docker openebs project protect.*safe/, (line) => agreeing(line.replace('sudo ', ''))),
+  );
   expect(printed).toMatch(/shop_cache .* moves to pool safe/);
   standby = await untilStandby(1);
   expect((await typeOk(one, 'docker openebs volume ls')).match(/^shop_\w+ .*\bsafe\b/gm)).toHaveLength(3);

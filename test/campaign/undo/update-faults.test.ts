@@ -112,7 +112,9 @@ describe.skipIf(whyNoConda !== null)('a protected project', () => {
       'compose.yaml': { services: { app }, volumes: { data: composeFile.volumes.db } },
       '.env': 'V=1',
     });
-    await slow.run('docker compose up -d; docker openebs project protect --yes -o backup=none; echo V=2 >.env');
+    await slow.run(
+      'docker compose up -d; docker openebs project protect --yes -o backup=none; echo V=2 >.env',
+    );
     // The pause is the fault: it is longer than the lease of a hold.
     await slow.run(
       'docker pause openebs-keeper; (sleep 13; docker unpause openebs-keeper) & docker compose up -d; wait',

@@ -69,9 +69,14 @@ export class ProjectBackupSchedules implements Schedule {
     const { repository, schedule } = projectPlanOf(records, project);
     if (schedule.size === 0) return null;
     await this.#passOnSchedule(ctx, project);
-    const volumes = volumeRecordsOf(records, project.places.filter(({ isLeftOut }) => !isLeftOut));
+    const volumes = volumeRecordsOf(
+      records,
+      project.places.filter(({ isLeftOut }) => !isLeftOut),
+    );
     const hasNewVolume = volumes.some((volume) => backupFields.of(volume).scheduledBackup === undefined);
-    return hasNewVolume || this.#isDue(project) ? this.#backups.beginForProject(ctx, name, repository, { parent }) : null;
+    return hasNewVolume || this.#isDue(project)
+      ? this.#backups.beginForProject(ctx, name, repository, { parent })
+      : null;
   }
 
   #protected(): ProjectRecord[] {

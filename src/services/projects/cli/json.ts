@@ -192,7 +192,9 @@ type ShownPlan = Omit<ProtectionPlan, 'protection'> & {
 const protectionPlan = object<ShownPlan>({
   running: string,
   isNew: boolean,
-  places: list(object({ place, volume: maybe(string), reason: maybe(message), bytes: maybe(number), hasMore: boolean })),
+  places: list(
+    object({ place, volume: maybe(string), reason: maybe(message), bytes: maybe(number), hasMore: boolean }),
+  ),
   protection,
   pool: maybe(string),
   createsPool: boolean,

@@ -81,10 +81,7 @@ export const protectProject: Run<ProtectOptions, JsonOf<typeof protectedProjectJ
     CHANGE_TIMEOUT_MS,
   );
   const notes = operation === null ? nothingNew : (await followMove(context, operation)).remarks;
-  return report(open, operation !== null, [
-    ...notes,
-    ...(asksPerson ? await offerTheRest(context) : []),
-  ]);
+  return report(open, operation !== null, [...notes, ...(asksPerson ? await offerTheRest(context) : [])]);
 };
 
 /** Returns why the offer has failed. The project is protected all the same. */
@@ -147,7 +144,12 @@ function factsOnPaths({ places }: ProtectionPlan): ProtectionPlan['facts'] {
   const anonymous = converted.filter(({ key, source }) => key !== source).map(({ key }) => key);
   const abandoned = `"docker compose down" leaves ${few(anonymous)} behind, as it does today: give it a name in the Compose file`;
   return [
-    ['mounts', converted.some(({ kind }) => kind === 'directory') ? 'each directory keeps its path, where its volume is mounted' : ''],
+    [
+      'mounts',
+      converted.some(({ kind }) => kind === 'directory')
+        ? 'each directory keeps its path, where its volume is mounted'
+        : '',
+    ],
     ['anonymous', anonymous.length > 0 ? abandoned : ''],
   ];
 }

@@ -106,7 +106,9 @@ const TOO_LARGE = 'it has more than 1 MiB';
 /** A scan counts whole blocks, so 2,000 tiny files take 8 MiB. */
 const MAX_SCANNED_BYTES = 16 * MAX_DIRECTORY_BYTES;
 
-function refusalOfScan({ bytes, files }: Pick<Scan, 'bytes' | 'files'> = { bytes: 0, files: 0 }): string | null {
+function refusalOfScan(
+  { bytes, files }: Pick<Scan, 'bytes' | 'files'> = { bytes: 0, files: 0 },
+): string | null {
   return files * ENTRY_BYTES > MAX_DIRECTORY_BYTES || bytes > MAX_SCANNED_BYTES ? TOO_LARGE : null;
 }
 

@@ -52,7 +52,10 @@ export class ProjectOriginals {
     for (const original of await this.#findVolumes(ctx, project)) {
       const hidden = await this.#imports.originals.hide(ctx, original);
       if (hidden === null) continue;
-      await this.#deps.store.changeOriginals(project, (now) => [...without(now, [hidden]), { ...original, ...hidden }]);
+      await this.#deps.store.changeOriginals(project, (now) => [
+        ...without(now, [hidden]),
+        { ...original, ...hidden },
+      ]);
       await this.#imports.originals.delete(ctx, original);
       await this.#forget(project, original);
     }
@@ -61,7 +64,8 @@ export class ProjectOriginals {
   /** Returns a warning for each that `hide` has left. */
   async describeUnhidden(ctx: Ctx, project: string): Promise<string[]> {
     return (await this.#findVolumes(ctx, project)).map(
-      ({ name }) => `warning: the original ${name} stays among Docker's volumes, where a backup job may take it for the live data`,
+      ({ name }) =>
+        `warning: the original ${name} stays among Docker's volumes, where a backup job may take it for the live data`,
     );
   }
 

@@ -17,12 +17,10 @@ export async function describeOtherBackups(
   deps: ProjectDeps,
   converted: readonly Place[],
 ): Promise<Fact[]> {
-  const sourcesOf = (kind: Place['kind']) => converted.filter((one) => one.kind === kind).map(({ source }) => source);
+  const sourcesOf = (kind: Place['kind']) =>
+    converted.filter((one) => one.kind === kind).map(({ source }) => source);
   const volumes = sourcesOf('local volume');
-  return [
-    ...describeDirectories(sourcesOf('directory')),
-    ...(await describeVolumes(ctx, deps, volumes)),
-  ];
+  return [...describeDirectories(sourcesOf('directory')), ...(await describeVolumes(ctx, deps, volumes))];
 }
 
 function describeDirectories(directories: readonly string[]): Fact[] {
@@ -40,20 +38,29 @@ async function describeVolumes(ctx: Ctx, deps: ProjectDeps, volumes: readonly st
     TITLE,
     `${directory} ends. Give your job -v ${name}:/data:ro, or while a container uses the volume, this path: "$(docker volume inspect -f '{{.Mountpoint}}' ${name})/"`,
   ]);
-  const readers = await findReaders(ctx, deps, local.map(([, { directory }]) => directory));
+  const readers = await findReaders(
+    ctx,
+    deps,
+    local.map(([, { directory }]) => directory),
+  );
   if (readers.length === 0) return facts;
   const text = `these containers read Docker's directory of volumes, and will no longer find this data there: ${few(readers, 20)}`;
   return [...facts, ['warning', text]];
 }
 
 /** Includes stopped containers, because cron may start them. */
-async function findReaders(ctx: Ctx, { engine, userDisk }: ProjectDeps, directories: readonly string[]): Promise<string[]> {
+async function findReaders(
+  ctx: Ctx,
+  { engine, userDisk }: ProjectDeps,
+  directories: readonly string[],
+): Promise<string[]> {
   const readers = new Set<string>();
   const containers = (await engine.list(ctx, 'containers')).filter((one) => !isOwnContainer(one));
   for (const container of containers)
     for (const { Source } of container.Mounts.filter(({ Type }) => Type === 'bind')) {
       const real = (await userDisk.targetOf(Source)) ?? Source;
-      if (directories.some((one) => isWithin(one, real) || isWithin(real, one))) readers.add(nameOf(container));
+      if (directories.some((one) => isWithin(one, real) || isWithin(real, one)))
+        readers.add(nameOf(container));
     }
   return [...readers];
 }

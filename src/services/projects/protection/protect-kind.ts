@@ -96,7 +96,12 @@ export function protectKind(
             return [`no snapshot was taken: ${AppError.from(reason).message}`];
           });
           const ofOriginals = await originals.describeUnhidden(ctx, operation.parameters.project);
-          await operation.remark(ctx, ...(await remarksOfChildren(ctx, operation)), ...ofOriginals, ...ofSnapshot);
+          await operation.remark(
+            ctx,
+            ...(await remarksOfChildren(ctx, operation)),
+            ...ofOriginals,
+            ...ofSnapshot,
+          );
         },
       },
       {
@@ -164,11 +169,7 @@ export async function saveWithImport(
 }
 
 /** One at a time, because each move stops and starts the containers of its volume. */
-async function moveVolumes(
-  ctx: Ctx,
-  projects: ProjectService,
-  operation: Running,
-): Promise<void> {
+async function moveVolumes(ctx: Ctx, projects: ProjectService, operation: Running): Promise<void> {
   for (const { pool, volume } of operation.parameters.moves) {
     const child = await operation.children.begin(ctx, moveOf(volume), (parent) =>
       projects.deps.moves.begin(ctx, { volume, pool, restart: true, parent }),
@@ -206,7 +207,9 @@ async function makeFirstBackup(ctx: Ctx, projects: ProjectService, operation: Ru
   const { beginFirstBackup } = projects.deps.reports.extensions.find((one) => one.beginFirstBackup) ?? {};
   if (beginFirstBackup === undefined) return;
   try {
-    const child = await operation.children.begin(ctx, BACKUP, (parent) => beginFirstBackup(ctx, project, parent));
+    const child = await operation.children.begin(ctx, BACKUP, (parent) =>
+      beginFirstBackup(ctx, project, parent),
+    );
     await follow(ctx, projects, operation, child);
   } catch (cause) {
     if (ctx.signal.aborted || isTemporary(cause)) throw cause;

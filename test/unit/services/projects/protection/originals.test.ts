@@ -117,7 +117,9 @@ it.each(['hide', 'inspect'])(
     const hide = () => host.protections.originals.hide(ctx, 'wiki');
     await addService(host, 'reader', [`${VOLUME}:/old`]);
     await hide();
-    expect(await host.protections.originals.describeUnhidden(ctx, 'wiki')).toEqual([expect.stringContaining(VOLUME)]);
+    expect(await host.protections.originals.describeUnhidden(ctx, 'wiki')).toEqual([
+      expect.stringContaining(VOLUME),
+    ]);
     host.engine.containers.delete('reader');
     host.afterJob = (job) => (job === failing ? Promise.reject(new AppError('conflict', 'no')) : undefined);
     await expect(hide()).rejects.toThrow('no');

@@ -26,10 +26,18 @@ it('names the cost of a commit only if it converts something, and unprotected fi
 it("names the paths for the user's own backup, and the containers that read the former ones", async () => {
   const host = await startWiki();
   const cache = directoryOf('wiki_cache');
-  const sources = { job: cache.split('/').slice(0, -2).join('/'), one: `${cache}/logs`, other: directoryOf('other') };
+  const sources = {
+    job: cache.split('/').slice(0, -2).join('/'),
+    one: `${cache}/logs`,
+    other: directoryOf('other'),
+  };
   for (const [name, source] of Object.entries(sources))
-    await host.engine.create(ctx, 'containers', name, { Image: 'app', HostConfig: { Binds: [`${source}:/in:ro`] } });
-  const linesOf = async (keep: string[]) => (await planOf(host, { keep })).facts.slice(1).map(([, text]) => text);
+    await host.engine.create(ctx, 'containers', name, {
+      Image: 'app',
+      HostConfig: { Binds: [`${source}:/in:ro`] },
+    });
+  const linesOf = async (keep: string[]) =>
+    (await planOf(host, { keep })).facts.slice(1).map(([, text]) => text);
   expect(await linesOf(['app:/index'])).toEqual([
     expect.stringContaining(`these paths: ${DATA}.`),
     expect.stringContaining(`${cache} ends. Give your job -v wiki_cache:`),
