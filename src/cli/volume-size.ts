@@ -1,4 +1,4 @@
-/** The size of a volume in lists. That of a volume that grows with its disk says nothing about data or space. */
+/** Lists show no size for a volume that grows with its disk: it says nothing about data or space. */
 import type { VolumesMessage } from '../admin/messages.js';
 import { UP_TO_DISK } from '../lib/size.js';
 

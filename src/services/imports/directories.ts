@@ -423,7 +423,7 @@ export class JobDirectories implements Directories {
   }
 }
 
-/** Returns what goes before a command with rsync, so that it reads no large hole (plugin/roles/SparseFiles.pm). */
+/** Returns the words before a command that keep rsync from large holes (plugin/roles/SparseFiles.pm). */
 function withoutHoles(action: 'copy' | 'compare', comparison: Comparison): string[] {
   const sinceMs = typeof comparison === 'string' ? BYTES_COUNT_SINCE[comparison] : comparison.changedSince;
   const perl = ['perl', '-I/usr/local/lib/openebs', '-MSparseFiles', '-e', 'SparseFiles::run(@ARGV)', '--'];

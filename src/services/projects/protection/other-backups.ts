@@ -1,4 +1,4 @@
-/** What the plan tells users with a backup job of their own: a conversion can end that job without an error. */
+/** What the plan says about a backup job of the user, which a conversion can end without an error. */
 import type { Ctx } from '../../../context.js';
 import { isOwnContainer } from '../../../docker/container-labels.js';
 import { nameOf } from '../../../docker/containers.js';

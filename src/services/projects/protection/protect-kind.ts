@@ -41,7 +41,7 @@ type Running = RunningOperation<ProtectParameters>;
 const MOVING = 'moving the volumes';
 const TAKING_SNAPSHOT = 'taking the first snapshot';
 const BACKING_UP = 'making the first backup';
-/** Moves and backups can take days, in which the project must accept updates. The snapshot takes the lock itself. */
+/** Moves and backups can take days, in which updates must work. The snapshot takes the lock itself. */
 export const UNLOCKED_STEPS = [MOVING, TAKING_SNAPSHOT, BACKING_UP];
 
 /** The names of the children. */

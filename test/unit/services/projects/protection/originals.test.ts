@@ -40,7 +40,7 @@ function hiddenOn({ engine }: ImportHost): string[] {
   return [...engine.directories.keys()].filter((one) => one.startsWith(`${HIDING_PLACE}/`));
 }
 
-/** Also returns the path of the original of `./data`. The other one stays a volume, as in earlier versions. */
+/** Also returns the path of the original of `./data`. The other one stays a local volume. */
 async function startProtected(): Promise<[ImportHost, string]> {
   const host = await start();
   vi.spyOn(host.protections.originals, 'hide').mockResolvedValueOnce();
