@@ -11,6 +11,7 @@ import { runProgram } from '../../src/cli/run.js';
 import { AppError } from '../../src/errors.js';
 import { createLog } from '../../src/log.js';
 import type { VolumeView } from '../../src/volumes/requests/volume-service.js';
+import { UP_TO_DISK } from '../../src/lib/size.js';
 import { rowsIn } from '../support/cli.js';
 import { eventually } from '../support/eventually.js';
 
@@ -226,6 +227,18 @@ describe('docker openebs volume', () => {
       expect(err).toMatch(/^invalid --filter .*use /);
     },
   );
+
+  it('ls and status show no size of a volume that grows with its disk', async () => {
+    const grows = {
+      sizeBytes: 64 * 2 ** 30,
+      usedBytes: 12_288,
+      autogrowBytes: UP_TO_DISK,
+      provision: 'thin',
+    } as const;
+    await restartWith({ volumes: () => Promise.resolve({ volumes: [volume('db', grows)] }) });
+    expect((await run('volume', 'ls')).out).toMatch(/^db +ready +no limit +12 KiB/m);
+    expect((await run('status')).out).toMatch(/ default .* 1 +12 KiB$/m);
+  });
 
   it('ls and status name a removed host, and report its volumes once', async () => {
     const lost = volume('db', { node: 'ID-C', host: 'c', state: 'lost', error: 'its host was removed' });

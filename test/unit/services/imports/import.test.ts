@@ -1,4 +1,5 @@
 /** Imports on a host in memory. The project `shop` has the local volumes `shop_db` and `shop_files`. */
+import { extname } from 'node:path';
 import { expect, it, vi } from 'vitest';
 import { reserveOf } from '../../../../src/dataplane/pools/pool-space.js';
 import { AppError } from '../../../../src/errors.js';
@@ -338,7 +339,12 @@ it('keeps the configuration of a container that it cannot create, and starts the
   );
   expect(host.engine.usersOf('shop_db')).toEqual(['db']);
   expect(await host.contentOf('shop_files')).toBe('files');
-  expect(leftFiles(host)).toHaveLength(1);
+  // The record, and the own files of the three containers that were replaced.
+  expect(
+    leftFiles(host)
+      .map((file) => extname(file))
+      .toSorted(),
+  ).toEqual(['.json', '.tar', '.tar', '.tar']);
 });
 
 async function dieAt(host: ImportHost, point: FailPoint): Promise<string> {

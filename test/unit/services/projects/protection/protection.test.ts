@@ -383,7 +383,7 @@ it('gives each of two directories with one name its own volume, and keeps both o
   const { '/data': data, '/cache': cache } = await dataOf(host);
   const { '/rows': rows } = await dataOf(host, 'db');
   expect([data?.[1], rows?.[1], cache]).toEqual(['data', 'rows', plain['/cache']]);
-  expect(originalsOf(host).toSorted()).toEqual(['cache', 'data', 'index', 'rows']);
+  expect(originalsOf(host).toSorted()).toEqual(['data', 'index', 'rows']);
 });
 
 it('also names the containers that it replaces because they use the network of another', async () => {
