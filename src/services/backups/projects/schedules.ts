@@ -52,7 +52,7 @@ export class ProjectBackupSchedules implements Schedule {
         scheduleTextOf(plan),
         this.#repositoryIdOf(project),
         volumes,
-        { followedChange: unfollowed },
+        unfollowed,
       ]),
       run: (ctx) => this.#run(ctx, project),
     };
@@ -149,7 +149,7 @@ export class ProjectBackupSchedules implements Schedule {
         ctx,
         project.name,
         projectPlanOf(deps.records, project).repository,
-        unfollowed,
+        { followedChange: unfollowed },
       );
       // The next check finds out whether that operation was for an earlier period.
       return (await deps.operations.awaitEnd(ctx, id)).state === 'succeeded' ? 'postponed' : 'failed';

@@ -184,7 +184,9 @@ describe('with real programs', () => {
     fs.symlinkSync(outside, dirname(copied));
     const changes = {
       creation: () => run('sh', '-c', 'mkdir "${0%/*}"; truncate -s 8T "$0"', file),
-      data: () =>  writeAt(2 ** 42, 'rows'),
+      data: () => {
+        writeAt(2 ** 42, 'rows');
+      },
       owner: () => run('chown', '1234', file),
       mode: () => run('chmod', '4600', file),
       size: () => run('truncate', '-s', '9T', file),
