@@ -3,6 +3,7 @@ import path from 'node:path';
 import type { TrashRequests } from '../admin/routes/trash.js';
 import { keys } from '../cluster/state/keys.js';
 import { records } from '../cluster/state/records.js';
+import { readHostMounts } from '../dataplane/mounts/volume-mounts.js';
 import { HostDisk } from '../dataplane/user-files/disk.js';
 import { findWritableMounts } from '../dataplane/user-files/writable.js';
 import { KnownCopiedFiles } from '../docker/copied-files.js';
@@ -52,6 +53,7 @@ export function buildCore({ cluster, driver, host, trashRequests, volumes }: Cor
     userDisk: new HostDisk({
       files: new HostFiles(host.engine, 'openebs-project-files'),
       findRoot: () => findHostRoot(host.paths.view),
+      readMounts: () => readHostMounts(host.paths.view),
       findWritable: (ctx) => findWritableMounts(ctx, host.engine),
     }),
     events,

@@ -21,8 +21,15 @@ export class FakeDisk implements UserDisk {
   /** The directories to which containers can write. */
   readonly writable: string[] = [];
 
+  /** The mountpoints of the disks besides `/`. */
+  readonly disks = new Set<string>();
+
   constructor(files = new Map<string, string>()) {
     this.files = files;
+  }
+
+  mountpoints(): Promise<string[]> {
+    return Promise.resolve([...this.disks]);
   }
 
   readFile(_ctx: unknown, file: string, maxBytes: number): Promise<SavedFile | null> {

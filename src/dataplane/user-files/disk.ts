@@ -7,6 +7,7 @@ import type { HostFiles, PathKind } from '../../docker/host-files.js';
 import { readEntries, type TarEntry, type TarItem, writeEntries } from '../../docker/tar.js';
 import { AppError, hasCode } from '../../errors.js';
 import { followLinks } from '../../lib/host-root.js';
+import type { MountEntry } from '../../lib/mount-info.js';
 import { onDisk } from '../../lib/on-disk.js';
 import { openPath, pathIn, type PathRules, realPathOf, UntrustedLinkError } from './open-path.js';
 import { type IfPresent, place, type Placement } from './place.js';
@@ -40,6 +41,8 @@ export interface UserDisk {
    * nothing, so use the result only to compare it.
    */
   targetOf(file: string): Promise<string | null>;
+  /** Returns the mountpoints of the host's disks and shares, except `/`. It waits for none of them. */
+  mountpoints(): Promise<string[]>;
   /** Returns the real paths of the directories in which containers can make links. */
   writablePaths(ctx: Ctx): Promise<string[]>;
   /**
@@ -78,8 +81,13 @@ export interface DiskDeps {
   /** Returns the root directory of the host, as a path in this process. */
   readonly findRoot: () => Promise<string>;
   readonly findWritable: FindWritable;
+  /** Without it, the host has only one disk. */
+  readonly readMounts?: () => Promise<readonly MountEntry[]>;
 }
 
+const TYPES_WITHOUT_DATA = /^(tmpfs|ramfs|devtmpfs|devpts|proc|sysfs|cgroup2?|mqueue|nsfs|overlay|squashfs)$/;
+/** These come and go by themselves: the snapshots of ZFS, and the volumes of Docker's plugins. */
+const TRANSIENT_MOUNTS = /\/(\.zfs|propagated-mount)(\/|$)/;
 const MAX_ARCHIVE_BYTES = 2 ** 20;
 /** A small directory can have 2,000 files, and a write waits for the disk after each. */
 const DISK_MS = 120_000;
@@ -168,6 +176,14 @@ export class HostDisk implements UserDisk, UserArchives {
     // Linux follows longer chains, so such a path must equal no real one.
     const follow = async () => (await followLinks(root, file)) ?? 'a chain of too many links';
     return onDisk(share, follow).catch(() => null);
+  }
+
+  async mountpoints(): Promise<string[]> {
+    const mounts = (await this.#deps.readMounts?.()) ?? [];
+    const found = mounts
+      .filter(({ type }) => !TYPES_WITHOUT_DATA.test(type))
+      .map(({ mountpoint }) => mountpoint);
+    return [...new Set(found)].filter((one) => one !== '/' && !TRANSIENT_MOUNTS.test(one));
   }
 
   async writablePaths(ctx: Ctx): Promise<string[]> {

@@ -63,7 +63,7 @@ export function withChangedPlan(
 export function withReleasedDrops(summary: BackupSummary, isForGood: boolean): BackupSummary {
   const earlier = summary.releasedDrops === 'all' ? undefined : summary.releasedDrops;
   const releasedDrops = isForGood ? 'all' : (summary.drops?.at(-1)?.after ?? earlier);
-  return { ...summary, drops: undefined, releasedDrops };
+  return { ...summary, drops: undefined, releasedDrops, releasedAt: new Date().toISOString() };
 }
 
 /** Returns the sequence number in this repository up to which the user has released all size drops. */

@@ -3,7 +3,7 @@
  * the tags, so a new host knows as much as the old one. Restores, retention and lists all ask here. Pure.
  */
 import { RECENT_MS, type Span } from '../projects/front.js';
-import { type Backup, rolledBackIn } from './format.js';
+import { type Backup, emptiedAmong, rolledBackIn } from './format.js';
 import type { Flaw } from './runs.js';
 
 /** A backup without an entry is sound. */
@@ -26,6 +26,9 @@ export function flawsOf(all: readonly Backup[]): Flaws {
     const flaw = flawOfRun(run, spans);
     if (flaw) for (const backup of run) flaws.set(backup, flaw);
   }
+  // The other parts of that run are as good as ever, and newer than those of any other one.
+  for (const backup of emptiedAmong(all))
+    if (flaws.get(backup) !== 'rolled back') flaws.set(backup, 'emptied');
   return flaws;
 }
 
@@ -42,10 +45,14 @@ export function preferredOf(backups: readonly Backup[], flaws: Flaws): readonly 
   return tolerable.length > 0 ? tolerable : backups;
 }
 
+export function isRolledBack(time: string, spans: readonly Span[] = []): boolean {
+  const timeMs = Date.parse(time);
+  return spans.some(({ from, to }) => Date.parse(from) < timeMs && timeMs <= Date.parse(to));
+}
+
 function flawOfRun(run: readonly Backup[], spans: ReadonlyMap<string, readonly Span[]>): Flaw | null {
-  const begunMs = Date.parse(run[0]?.time ?? '');
-  const covers = ({ from, to }: Span) => Date.parse(from) < begunMs && begunMs <= Date.parse(to);
-  if (run.some((one) => spans.get(originOf(one))?.some(covers))) return 'rolled back';
+  const begunAt = run[0]?.time ?? '';
+  if (run.some((one) => isRolledBack(begunAt, spans.get(originOf(one))))) return 'rolled back';
   if (run.some(({ health }) => health === 'broken')) return 'broken';
   // The files of a project come last.
   const isOfProject = run.some(({ health, type }) => health !== undefined || type === 'directory');

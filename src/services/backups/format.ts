@@ -115,6 +115,8 @@ const projectDescriptionShape = z.object({
   /** That of the backups of its directories. */
   lineage: projectStateShape.shape.lineage.optional(),
   protection: protectionShape.optional(),
+  /** Where this node had the disks with its directories, and the disks inside of these. */
+  disks: z.object({ node: z.string(), mountpoints: z.array(z.string()) }).optional(),
 });
 /** What is needed to start a project again. */
 export type ProjectDescription = z.infer<typeof projectDescriptionShape>;
@@ -167,6 +169,8 @@ export const identityShape = z.object({
   health: healthShape.optional(),
   /** Only for the files of a project: the times that its user has taken back. Read it with `rolledBackIn`. */
   rolledBack: tagValue.optional(),
+  /** Only for the files of a project: the parts of its run that have lost their files (`formatIds`). */
+  emptied: tagValue.optional(),
 });
 /** Says what a backup contains, and why it was made. */
 export type BackupIdentity = z.infer<typeof identityShape>;
@@ -192,6 +196,7 @@ const HOST_PREFIXES = new Map([
   ['directory', 'directory-'],
 ]);
 const FAILED_RUN_TAG = 'failed-run';
+const MAX_IDS_IN_TAG = 28;
 
 /**
  * False for a backup that has only its description: that of an empty volume, or of a project whose files were
@@ -199,6 +204,11 @@ const FAILED_RUN_TAG = 'failed-run';
  */
 export function hasFiles({ fileCount }: Backup): boolean {
   return fileCount > 1;
+}
+
+/** Does not count the description of an empty backup. */
+export function dataBytesOf(backup: Backup): number {
+  return hasFiles(backup) ? backup.sizeBytes : 0;
 }
 
 /** Returns the value of the tag `rolled-back`; undefined without spans. */
@@ -211,6 +221,24 @@ export function rolledBackIn({ rolledBack = '' }: Backup): Span[] {
     const [from, to] = text.split('/').map((time) => timeShape.safeParse(time).data);
     return from && to ? { from, to } : [];
   });
+}
+
+/** Returns the value of the tag `emptied`: 8 digits of as many IDs as fit. Undefined without any. */
+export function formatIds(backups: readonly Backup[]): string | undefined {
+  return (
+    backups
+      .slice(0, MAX_IDS_IN_TAG)
+      .map(({ id }) => id.slice(0, 8))
+      .join('+') || undefined
+  );
+}
+
+/** Returns the backups that the files of their run name in the tag `emptied`. */
+export function emptiedAmong(all: readonly Backup[]): Set<Backup> {
+  const named = new Set(
+    all.flatMap(({ emptied, run }) => emptied?.split('+').map((id) => `${run} ${id}`) ?? []),
+  );
+  return new Set(all.filter(({ id, run }) => named.has(`${run} ${id.slice(0, 8)}`)));
 }
 
 /** Sorts the oldest backup first. */
@@ -248,6 +276,7 @@ export function tagsOf(identity: BackupIdentity): string[] {
     taken: identity.takenAt,
     health: identity.health,
     'rolled-back': identity.rolledBack,
+    emptied: identity.emptied,
   };
   const tags = Object.entries(values).flatMap(([key, value]) =>
     value === undefined ? [] : `${key}=${String(value)}`,
@@ -264,7 +293,7 @@ export function identityOf(host: string, tags: readonly string[]): BackupIdentit
   // A value of a later version must not hide the backup.
   const takenAt = timeShape.safeParse(valueOf('taken')).data;
   const health = healthShape.safeParse(valueOf('health')).data;
-  const rolledBack = valueOf('rolled-back');
+  const [rolledBack, emptied] = [valueOf('rolled-back'), valueOf('emptied')];
   const parsed = identityShape.safeParse({
     type,
     name: host.slice(HOST_PREFIXES.get(type ?? '')?.length ?? 0),
@@ -282,6 +311,7 @@ export function identityOf(host: string, tags: readonly string[]): BackupIdentit
     ...(takenAt && { takenAt }),
     ...(health && { health }),
     ...(rolledBack && { rolledBack }),
+    ...(emptied && { emptied }),
     ...(tags.includes(FAILED_RUN_TAG) && { isOfFailedRun: true }),
   });
   return parsed.success ? parsed.data : null;

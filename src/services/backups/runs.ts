@@ -2,10 +2,10 @@
 import type { Backup } from './format.js';
 
 /** Why a restore prefers an older backup (flaws.ts). */
-export const FLAWS = ['rolled back', 'broken', 'failed in part'] as const;
+export const FLAWS = ['rolled back', 'emptied', 'broken', 'failed in part'] as const;
 export type Flaw = (typeof FLAWS)[number];
 
-type InRepository = Backup & { readonly repository: string };
+type InRepository = Backup & { readonly repository: string; readonly flaw?: Flaw | undefined };
 
 /** Returns a text that is equal for the backups of one run. */
 export function runKeyOf({ project, repository, run }: InRepository): string {
@@ -27,7 +27,9 @@ export function joinRuns<One extends InRepository>(backups: readonly One[]): One
     });
   }
   return backups.flatMap((backup) => {
-    if (backup.type === 'project') return { ...backup, ...totals.get(runKeyOf(backup)) };
+    const flaw = backup.flaw ?? (backup.emptied === undefined ? undefined : 'emptied');
+    if (backup.type === 'project')
+      return { ...backup, ...totals.get(runKeyOf(backup)), ...(flaw && { flaw }) };
     return projectRuns.has(runKeyOf(backup)) ? [] : backup;
   });
 }

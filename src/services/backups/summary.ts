@@ -29,6 +29,8 @@ export const summaryShape = z.object({
   failure: failedRun.extend({ project: z.string().optional() }).optional(),
   /** The first 8 digits of the ID of each backup that the last successful proof has restored. */
   lastProven: z.array(z.string()).optional(),
+  /** When the user has last said that no files are missing, RFC 3339. */
+  releasedAt: z.string().optional(),
   /** Why its schedule could not remove old backups, and in how many runs in a row. */
   retentionFailure: failedRun.extend({ count: z.int() }).optional(),
 });

@@ -32,3 +32,6 @@ export { isForProject } from './project-locks.js';
 export { PROJECT_UNPROTECT } from './protection/unprotect-kind.js';
 export { hasFixedAddress } from './sending/subnets.js';
 export { afterReturnTo, RECENT_MS } from './snapshots/history.js';
+
+// The disks of this host.
+export { findUserDisks } from './places/disks.js';

@@ -41,6 +41,7 @@ import { type Definition, ownVolumeNames } from './model/definition.js';
 import { isProjectName } from './model/name.js';
 import { observeProject } from './observation.js';
 import { findUnmountedLogs } from './places/database-logs.js';
+import { findUserDisks } from './places/disks.js';
 import { isBackedUpInPlace } from './places/place.js';
 import { placesOf, type ServiceLabels } from './places/places.js';
 import type { Scan, Scanner } from './places/scan.js';
@@ -244,7 +245,17 @@ export class ProjectTracker {
     const labels = new Map<string, ServiceLabels>();
     for (const container of definition.containers)
       labels.set(container.service, await this.#labelsOf(ctx, container));
-    return placesOf({ definition, databases, protection, smallDirectories, unmountedLogs, labels });
+    const hasPaths = definition.volumes.some(({ path }) => path !== undefined);
+    const mountpoints = hasPaths ? await findUserDisks(this.#deps) : [];
+    return placesOf({
+      definition,
+      databases,
+      protection,
+      smallDirectories,
+      unmountedLogs,
+      labels,
+      mountpoints,
+    });
   }
 
   async #addAll(ctx: Ctx): Promise<void> {

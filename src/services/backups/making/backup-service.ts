@@ -150,7 +150,8 @@ export class BackupService {
       const released = drops.map(
         (drop) => [drop.name, isForGood ? Number.MAX_SAFE_INTEGER : drop.sequence] as const,
       );
-      return { ...now, releasedDrops: { ...releasedDrops, ...Object.fromEntries(released) } };
+      const releasedAt = new Date().toISOString();
+      return { ...now, releasedAt, releasedDrops: { ...releasedDrops, ...Object.fromEntries(released) } };
     });
   }
 

@@ -6,15 +6,15 @@ import type { Ctx } from '../../../context.js';
 import { AppError, hasCode } from '../../../errors.js';
 import { expiredOf } from '../../../lib/retention.js';
 import { type Decline, isLargeLoss } from '../../../lib/sharp-drops.js';
-import { roundSize } from '../../../lib/size.js';
 import { few } from '../../../lib/text.js';
 import { duePeriods, periodNumber, periods } from '../../../lib/time-schedule.js';
 import { projectPlanOf } from '../projects/plan.js';
-import { changeSummary, type ProjectBackupSummary } from '../projects/summaries.js';
+import { changeSummary, knownSummary, type ProjectBackupSummary } from '../projects/summaries.js';
 import type { OperationKind, Retry } from '../../../operations/operation.js';
 import { unchanged } from '../../../cluster/state/transaction.js';
 import { backupPlanOf } from '../backup-plan.js';
-import type { Backup } from '../format.js';
+import { type Backup, emptiedAmong } from '../format.js';
+import { describeLoss } from './emptied.js';
 import { forgetExpired } from '../repositories/append-only.js';
 import { hasProblem, type Repository } from '../restic/restic.js';
 import { isRestoringFrom } from '../restore/restore-kinds.js';
@@ -234,16 +234,19 @@ async function reportDrops(
 ): Promise<void> {
   const isLarge = ({ after, before }: Decline<Backup>) =>
     isLargeLoss({ fromBytes: before.sizeBytes, toBytes: after.sizeBytes });
+  const known = knownSummary(deps.summaries, project).drops ?? [];
+  const emptied = emptiedAmong(all);
   const drops = seriesOfDirectories(deps, project).flatMap((series) => {
-    const { name } = series;
+    const { lineage, name } = series;
     const found = dropsOf(all, series);
     const last = found.at(-1);
-    if (last === undefined) return [];
+    if (last === undefined) {
+      // Only a backup by hand may have its files.
+      const newest = all.findLast((one) => one.name === name && one.lineage === lineage);
+      return newest && emptied.has(newest) ? known.filter((drop) => drop.name === name) : [];
+    }
     const shown = found.findLast(isLarge) ?? last;
-    const { after, before } = shown;
-    const sizes = `from ${roundSize(before.sizeBytes).text} to ${roundSize(after.sizeBytes).text}`;
-    const text = `${name} has shrunk ${sizes}, so its backup ${before.id.slice(0, 8)} of ${before.time} does not expire`;
-    return { name, text, sequence: last.after.sequence ?? 0, isLarge: isLarge(shown) };
+    return { name, text: describeLoss(shown), sequence: last.after.sequence ?? 0, isLarge: isLarge(shown) };
   });
   await changeSummary(ctx, deps, project, (now) => ({ ...now, drops: drops.length > 0 ? drops : undefined }));
 }

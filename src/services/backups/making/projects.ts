@@ -4,8 +4,10 @@ import path from 'node:path';
 import type { Ctx } from '../../../context.js';
 import { observeContainers } from '../../../docker/compose-objects.js';
 import { PROJECT_LABEL } from '../../../docker/container-labels.js';
+import { isWithin } from '../../../lib/paths.js';
 import {
   describePlace,
+  findUserDisks,
   gapOf,
   isBackedUpInPlace,
   isLinkInBackup,
@@ -129,6 +131,7 @@ export async function readProject(ctx: Ctx, deps: BackupDeps, name: string): Pro
       places: saved,
       lineage: state.lineage,
       protection: state.protection,
+      disks: { node, mountpoints: await findDisksOf(deps, found) },
     },
     health: await healthOf(ctx, deps, name),
     inspected: found,
@@ -141,6 +144,24 @@ export async function readProject(ctx: Ctx, deps: BackupDeps, name: string): Pro
       ...notesOnDefinition({ ...definition, deployment: { ...deployment, images: [] } }),
     ],
   };
+}
+
+/** True if a directory that backups read is on the disk at this path, or has it inside. */
+export function needsDisk({ places, state }: Project, mountpoint: string): boolean {
+  const realPathOf = ({ source }: Place) => state.realPaths?.[source] ?? source;
+  const isLeftOut = places.some((place) => place.isLeftOut && isWithin(mountpoint, realPathOf(place)));
+  return places
+    .filter((place) => isBackedUpInPlace(place) && place.kind !== 'local volume')
+    .map(realPathOf)
+    .some((one) => isWithin(one, mountpoint) || (isWithin(mountpoint, one) && !isLeftOut));
+}
+
+/** The plugin mounts and unmounts its own disks, which no backup reads. */
+async function findDisksOf(deps: BackupDeps, project: Project): Promise<string[]> {
+  const own = [deps.paths.state, deps.config.dataDirectory];
+  return (await findUserDisks(deps))
+    .filter((mountpoint) => needsDisk(project, mountpoint))
+    .filter((mountpoint) => !own.some((directory) => mountpoint.startsWith(`${directory}/`)));
 }
 
 /** Only the containers of protected projects are watched. */

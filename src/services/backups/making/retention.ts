@@ -35,7 +35,7 @@ import {
   type ScheduledCopy,
 } from '../../../lib/time-schedule.js';
 import { type Flaws, flawsOf } from '../flaws.js';
-import { type Backup, type BackupIdentity, hasFiles } from '../format.js';
+import { type Backup, type BackupIdentity, dataBytesOf, hasFiles } from '../format.js';
 import type { Summary } from '../summary.js';
 
 /** The scheduled backups of a volume or a directory. What this file says of volumes holds for both. */
@@ -259,10 +259,6 @@ function replaces(later: Backup, earlier: Backup): boolean {
 
 function unreleased(series: readonly Backup[], { releasedUpTo }: Series): Backup[] {
   return series.filter(({ sequence = 0 }) => sequence >= releasedUpTo);
-}
-
-function dataBytesOf(backup: Backup): number {
-  return hasFiles(backup) ? backup.sizeBytes : 0;
 }
 
 /** Returns the scheduled backups of a volume, the oldest first. */

@@ -24,12 +24,13 @@ import type { VolumeRecord } from '../../../cluster/state/records.js';
 import { lineageOf } from '../backup-plan.js';
 import type { VolumeKey } from '../../../volumes/records/volume-records.js';
 import { isRestoring } from '../../../volumes/records/volume.js';
-import { type Backup, type BackupIdentity, formatSpans } from '../format.js';
+import { type Backup, type BackupIdentity, formatIds, formatSpans } from '../format.js';
 import type { Repository } from '../restic/restic.js';
 import type { VolumeBackup } from '../watch/backup-reports.js';
 import type { BackupDeps } from '../deps.js';
 import { changeSummary } from '../projects/summaries.js';
 import { directoriesOf, type DirectoryPlace, findHold, uploadDirectory } from './directories.js';
+import { describeLoss, reportEmptied } from './emptied.js';
 import {
   prepareContainers,
   resumeContainers,
@@ -462,6 +463,7 @@ export class BackupRun {
       source: inspected?.state.id,
     };
     const repository = await this.#repositoryForHostFiles(ctx);
+    const emptied = await this.#findEmptied(ctx, project, repository, [...uploaded, ...directories]);
     savedFiles.forget(repository, project);
     const backup = await restic.backup(ctx, repository, {
       identity: {
@@ -470,6 +472,7 @@ export class BackupRun {
         takenAt,
         health,
         rolledBack: formatSpans(inspected?.state.rolledBack),
+        emptied: formatIds(emptied),
         ...this.#failureMark,
       },
       files: filesOfProject({
@@ -480,6 +483,24 @@ export class BackupRun {
     });
     savedFiles.note(repository, project);
     return backup;
+  }
+
+  async #findEmptied(
+    ctx: Ctx,
+    { description, inspected }: ReadProject,
+    repository: Repository,
+    parts: readonly Backup[],
+  ): Promise<Backup[]> {
+    if (inspected === null || this.#operation.parameters.allowsMissingFiles === true) return [];
+    const losses = await reportEmptied(ctx, this.#deps, inspected, repository, parts);
+    const release = `docker openebs backup release --project ${description.name}`;
+    await this.note(
+      ctx,
+      losses.map(
+        (loss) => `${describeLoss(loss)}, and a restore takes that. If nothing is missing: ${release}`,
+      ),
+    );
+    return losses.map(({ after }) => after);
   }
 
   get #failureMark(): Pick<BackupIdentity, 'isOfFailedRun'> {

@@ -9,7 +9,7 @@ import type { Repository } from '../restic/restic.js';
 
 /** A project as a backup has read it. */
 interface SavedProject {
-  readonly description: Pick<ProjectDescription, 'configuration' | 'name' | 'places'>;
+  readonly description: Pick<ProjectDescription, 'configuration' | 'disks' | 'name' | 'places'>;
   readonly inspected: Project | null;
 }
 
@@ -40,8 +40,9 @@ function keyOf({ id }: Repository, { description }: SavedProject): string {
 }
 
 /** The generation grows when the project returns from another host, which has made backups too. */
-function textOf({ description: { configuration, places = [] }, inspected }: SavedProject): string {
+function textOf({ description: { configuration, disks, places = [] }, inspected }: SavedProject): string {
   return JSON.stringify([
+    disks,
     inspected?.state.id,
     inspected?.state.generation,
     configuration.files.map(({ path }) => path),

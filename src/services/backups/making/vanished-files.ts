@@ -7,21 +7,22 @@ import type { Ctx } from '../../../context.js';
 import { AppError, hasCode } from '../../../errors.js';
 import { few, plain, quote } from '../../../lib/text.js';
 import { lineageOf } from '../backup-plan.js';
-import { hasFiles } from '../format.js';
+import { hasFiles, type ProjectDescription } from '../format.js';
 import { hasProblem, type Repository, RepositoryError } from '../restic/restic.js';
-import { readProjectBackup } from '../restore/descriptions.js';
+import { projectBackupOf, readProjectDescription } from '../restore/descriptions.js';
 import type { ProjectBackup } from '../restore/restore-requests.js';
 import type { BackupDeps } from '../deps.js';
-import type { ReadProject } from './projects.js';
+import { needsDisk, type ReadProject } from './projects.js';
 
-type Files = Pick<ProjectBackup, 'source' | 'files' | 'places'>;
+type Files = Pick<ProjectBackup, 'source' | 'files' | 'places'> & Pick<ProjectDescription, 'disks'>;
 
 /**
  * Compares the files of a project with those in its last backup. The paths from the repository are never
  * opened.
  * @returns notes about the files that the project no longer names
- * @throws `conflict` if it still names a file that is gone, or a directory that has become a pipe or the
- * like. Otherwise retention would remove the last copy.
+ * @throws `conflict` if it still names a file that is gone, a directory whose disk is not mounted, or one
+ * that has become a pipe or the like.
+ * Otherwise retention would remove the last copy.
  */
 export async function rejectVanishedFiles(
   ctx: Ctx,
@@ -34,6 +35,12 @@ export async function rejectVanishedFiles(
   const last = await readLastFiles(ctx, deps, repository, project);
   if (last === null) return [];
   const consent = `To go on without it: docker openebs backup create --project ${name} --repo ${repository.name} --allow-missing-files`;
+  const absent = absentDisksOf(project, last);
+  if (absent.length > 0)
+    throw new AppError(
+      'conflict',
+      `no disk is mounted at ${plain(few(absent))}, and its last backup has files from there. Mount it, and restart the project. ${consent}`,
+    );
   // A container can do that to a directory below its mount, while another one still writes to the real one.
   const replaced = last.places
     .filter(
@@ -73,6 +80,14 @@ export async function rejectVanishedFiles(
   );
 }
 
+/** Without its disk, Docker starts a container on an empty directory. Other hosts have other disks. */
+function absentDisksOf({ description: { disks }, inspected }: ReadProject, last: Files): string[] {
+  if (inspected === null || disks === undefined || last.disks?.node !== disks.node) return [];
+  return last.disks.mountpoints.filter(
+    (one) => !disks.mountpoints.includes(one) && needsDisk(inspected, one),
+  );
+}
+
 /** A project of another host or cluster can have the same name, but not the same volumes. */
 async function readLastFiles(
   ctx: Ctx,
@@ -93,7 +108,7 @@ async function readLastFiles(
   // Skips backups dated in the future. Otherwise one from a wrong clock would hide all later ones.
   const backup = own.findLast(({ time }) => Date.parse(time) <= Date.now()) ?? own.at(-1);
   if (backup === undefined) return null;
-  return readProjectBackup(ctx, { restic, repository, backup }).catch((reason: unknown) => {
+  const last = await readProjectDescription(ctx, { restic, repository, backup }).catch((reason: unknown) => {
     // A new backup is the remedy for one that cannot be read.
     const isUnreadable =
       reason instanceof RepositoryError
@@ -102,4 +117,5 @@ async function readLastFiles(
     if (isUnreadable) return null;
     throw reason;
   });
+  return last && { ...projectBackupOf(backup, last), disks: last.disks };
 }

@@ -6,6 +6,7 @@ import type { Flaw } from '../runs.js';
 
 const CAUSES: Readonly<Record<Flaw, string>> = {
   'rolled back': 'its state was rolled back',
+  emptied: 'it has lost its files',
   broken: 'the application did not work then',
   'failed in part': 'its run has failed in part',
 };

@@ -94,6 +94,7 @@ function protectionOf(project: string, place: Place): readonly [string, string] 
     'local volume': ['no', inPlace],
     'foreign volume': ['no', 'GAP: another driver'],
     directory: [place.isSmall ? 'yes, as files' : 'no', inPlace],
+    'inner disk': ['no', 'GAP: a disk in a volume'],
     definition: ['-', 'with its files'],
     'project files': ['no', 'in place'],
     'read-only': ['-', 'no: it is only read'],

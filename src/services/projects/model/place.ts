@@ -12,6 +12,7 @@ export const placeShape = z.object({
    * - `local volume`: one of Docker's own driver, also a network share.
    * - `foreign volume`: one of any other driver.
    * - `directory`: a path of the host to which a container can write. It can also be a single file.
+   * - `inner disk`: a disk or a share that is mounted inside of a volume, at the volume's path.
    * - `definition`: a small read-only path. The definition has its files.
    * - `project files`: a build context, or a large read-only path in the directory of the project.
    * - `read-only`: a large read-only path elsewhere, such as a media library that something else fills.
@@ -26,6 +27,7 @@ export const placeShape = z.object({
     'local volume',
     'foreign volume',
     'directory',
+    'inner disk',
     'definition',
     'project files',
     'read-only',

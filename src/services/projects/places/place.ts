@@ -53,7 +53,7 @@ function describeGap(project: string, place: Place): Finding | null {
   const accept = advice`To leave it out: ${protect('--exclude', key)}`;
   const name = describePlace(place);
   const missing = `no backup has ${name}, because ${reason}`;
-  if (kind === 'foreign volume')
+  if (kind === 'foreign volume' || kind === 'inner disk')
     return wrong('gap-not-backed-up', object, missing, advice`back it up in another way. ${accept}`);
   if (kind === 'missing file')
     return wrong('gap-not-backed-up', object, missing, advice`put it on the host of the project. ${accept}`);

@@ -26,6 +26,8 @@ export interface PlaceFacts extends Pick<
   readonly definition: Omit<Definition, 'networks'>;
   /** By service. */
   readonly labels: ReadonlyMap<string, ServiceLabels>;
+  /** Where the host has disks and shares, without the paths of volumes. */
+  readonly mountpoints?: readonly string[];
 }
 
 /** The key of the place that stands for Compose files whose paths are unknown. */
@@ -86,6 +88,7 @@ export function placesOf(facts: PlaceFacts): Place[] {
       ...missingFilesOf(facts),
       ...acceptedFilesOf(facts),
     ]),
+    ...ofVolumes.flatMap((volume) => innerDisksOf(facts, volume)),
     ...unparsed,
     ...variables,
   ];
@@ -173,6 +176,17 @@ function acceptedFilesOf({ definition: { deployment }, protection }: PlaceFacts)
   return (protection?.kept ?? [])
     .filter((source) => untrustedPaths.includes(source) && files.includes(source))
     .map((source) => ({ kind: 'definition', source, key: source, mounts: [] }));
+}
+
+/** The backup of a directory reads the disks in it, but the snapshot of a volume has only that volume. */
+function innerDisksOf(facts: PlaceFacts, volume: Found): Found[] {
+  const { key, kind, source } = volume;
+  if (kind !== 'volume' || withAnswers(facts, volume).isLeftOut) return [];
+  const inside = (facts.mountpoints ?? []).filter((one) => one.startsWith(`${key}/`));
+  const reason = `it is another disk, which is mounted inside of volume ${source}`;
+  return inside
+    .filter((one) => !inside.some((other) => one.startsWith(`${other}/`)))
+    .map((one) => ({ kind: 'inner disk', source: one, key: one, mounts: [], reason }));
 }
 
 function isInVolume(source: string, { path }: SavedVolume): boolean {

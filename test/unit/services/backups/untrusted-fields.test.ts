@@ -31,14 +31,14 @@ testUntrustedFields({
     backup: 'repository dueAt followedChange node volumes notes failures name id',
     backupDefault: 'backupSchedule backupRepository since',
     projectBackups:
-      'node name id at reason repositoryId text releasedDrops skipped followedChange lastProven project',
+      'node name id at reason repositoryId text releasedDrops skipped followedChange lastProven releasedAt project',
     prune: 'at',
     repository: 'name id node createdAt',
     restore:
-      'labels repository name lineage run upload project periods due source takenAt rolledBack time queue schedules snapshot',
+      'labels repository name lineage run upload project periods due source takenAt rolledBack emptied time queue schedules snapshot',
     'scheduled backup': 'repository dueAt followedChange node volumes notes failures name id',
     verification: 'name id repository time',
     volume:
-      'backupSchedule backupRepository kept formerSchedules at reason repository verifiedAt plannedAt lineage repositoryId scheduleOfProject project lastProven',
+      'backupSchedule backupRepository kept formerSchedules at reason repository verifiedAt plannedAt lineage repositoryId scheduleOfProject project lastProven releasedAt',
   },
 });

@@ -266,6 +266,48 @@ it('dates a volume and the files by their snapshot, and a directory by its uploa
   expect(restoreOf(cluster).times).toEqual(['01T01', '01T02', '01T01']);
 });
 
+async function backUpAt(cluster: BackupCluster, day: string) {
+  vi.setSystemTime(`2026-03-${day}T01:00:00Z`);
+  return cluster.backUp('shop', { type: 'project' });
+}
+
+it.each(['/srv', `${LIBRARY}/films`])(
+  'saves no directory while the disk at %s is absent, until the user accepts that',
+  async (disk) => {
+    const cluster = await start({});
+    cluster.disk.disks.add(disk).add('/mnt/other');
+    await backUpAt(cluster, '01');
+    cluster.disk.disks.delete('/mnt/other');
+    await backUpAt(cluster, '02');
+    cluster.disk.disks.clear();
+    for (const day of ['03', '04'])
+      await expect(backUpAt(cluster, day)).rejects.toThrow(`no disk is mounted at ${disk},`);
+    expect(restoreOf(cluster).times).toEqual(Array(3).fill('02T01'));
+    await cluster.backUp('shop', { type: 'project', allowsMissingFiles: true });
+    await backUpAt(cluster, '05');
+    expect(daysOf(cluster, 'directory')).toEqual(['01', '02', '04', '05']);
+  },
+);
+
+it('reports a directory that a run by hand finds empty, and restores its files until the user releases them', async () => {
+  const cluster = await start({ backup: 'daily:2' });
+  cluster.restic.directories.set(LIBRARY, { '/content': 'x'.repeat(10_000) });
+  await backUpAt(cluster, '01');
+  cluster.restic.directories.set(LIBRARY, { '/.marker': '1' });
+  expect((await backUpAt(cluster, '02')).notes).toEqual([expect.stringContaining('has shrunk')]);
+  await expectReported(cluster, 'has shrunk');
+  await checkOn(cluster, '2026-03-20');
+  await expectReported(cluster, 'has shrunk');
+  expect(restoreOf(cluster)).toEqual({
+    times: ['20T01', '01T01', '20T01'],
+    notes: Array(2).fill(expect.stringContaining('has lost its files')),
+  });
+  await cluster.making('one').service.releaseDirectories(ctx, 'shop', false);
+  await checkOn(cluster, '2026-03-21');
+  await expectReported(cluster);
+  expect(restoreOf(cluster)).toEqual({ times: Array(3).fill('21T01'), notes: [] });
+});
+
 it('keeps the last backup before a disk went missing, until the user releases it', async () => {
   const cluster = await start({ backup: 'daily:1' });
   cluster.restic.directories.set(LIBRARY, { '/content': PHOTOS });
