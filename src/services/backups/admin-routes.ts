@@ -97,8 +97,12 @@ export function repositoryRoutes(deps: RepositoryRouteDeps) {
       handle: ({ name, makesDefault, ...changes }) => service.update(ctx, name, changes, makesDefault),
     }),
     post('/v1/repositories/remove', {
-      input: z.strictObject({ name: repositoryName, isForced: z.boolean() }),
-      handle: ({ name, isForced }) => service.remove(ctx, name, isForced),
+      input: z.strictObject({
+        name: repositoryName,
+        isForced: z.boolean(),
+        isPreview: z.boolean().optional(),
+      }),
+      handle: ({ name, isForced, isPreview }) => service.remove(ctx, name, isForced, isPreview),
     }),
     get('/v1/repositories/backups', {
       isReadOnly: true,

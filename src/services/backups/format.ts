@@ -52,6 +52,14 @@ export const FILES_TAG = 'files=';
 /** The backup has `SPARSE_LIST_FILE`. */
 export const SPARSE_LIST_TAG = 'sparse-list';
 
+const existingShape = z.object({
+  cluster: z.string(),
+  lineages: z.array(z.string()),
+  projects: z.array(z.string()),
+});
+/** The volumes and the projects that a cluster had at the time of a backup. Any other one was deleted. */
+export type Existing = z.infer<typeof existingShape>;
+
 export const volumeDescriptionShape = z.object({
   schema: z.literal(1),
   name: z.string(),
@@ -70,6 +78,7 @@ export const volumeDescriptionShape = z.object({
   schedules: z.record(z.string(), z.string()).optional(),
   /** The kinds of services that the cluster called after a backup. Their URLs are in no backup. */
   notifications: z.array(z.string()).optional(),
+  existing: existingShape.optional(),
 });
 /** What is needed to create a volume again. */
 export type VolumeDescription = z.infer<typeof volumeDescriptionShape>;
@@ -115,6 +124,7 @@ const projectDescriptionShape = z.object({
   /** That of the backups of its directories. */
   lineage: projectStateShape.shape.lineage.optional(),
   protection: protectionShape.optional(),
+  existing: existingShape.optional(),
   /** Where this node had the disks with its directories, and the disks inside of these. */
   disks: z.object({ node: z.string(), mountpoints: z.array(z.string()) }).optional(),
 });

@@ -56,7 +56,7 @@ test('a restore and an import go on when the leader is killed', async () => {
     await runOn(host, name, 'sha256sum -c /data/sum');
     await waitForVoters(host, 3);
   }
-  await openebsOk(host, 'backup repo rm main');
+  await openebsOk(host, 'backup repo rm main --yes');
 });
 
 test('the loss of the leader during an upload does not fail it', async () => {

@@ -109,7 +109,7 @@ test.skipIf(whyNoConda !== null)(
       stdout: '',
       stderr: expect.stringContaining('2 incomplete backups') as string,
     });
-    await openebsOk(host, 'backup repo rm vault');
+    await openebsOk(host, 'backup repo rm vault --yes');
     await server.stop();
   },
 );

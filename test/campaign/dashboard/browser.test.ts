@@ -179,7 +179,7 @@ test('a backup in a directory does not count as safe from the loss of its host',
   await addRepository(web1, 'usb', await makeDirectoryPlace(web1));
   await openebsOk(web1, 'backup create notes --repo usb --yes');
   await shows(card('web1'), 'the backups may be on this host too notes');
-  await openebsOk(web1, 'backup repo rm usb --force');
+  await openebsOk(web1, 'backup repo rm usb --force --yes');
   await shows(card('web1'), 'which have no backup notes');
 });
 

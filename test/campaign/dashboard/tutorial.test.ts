@@ -39,6 +39,6 @@ it('installs, protects a project, undoes an update, rehearses a restore and star
   await shop.run(blockOf('tutorial', 'backup verify'));
   expect(await shop.run('docker openebs project inspect shop')).toContain('it ran again');
   expect((await startDashboard(host)).origin).toContain('127.0.0.1');
-  await shop.run('docker openebs project unprotect shop --yes; docker openebs backup repo rm practice');
+  await shop.run('docker openebs project unprotect shop --yes; docker openebs backup repo rm practice --yes');
   expect(shop.read('data/orders')).toBe('tea\n');
 }, 900_000);

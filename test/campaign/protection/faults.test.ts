@@ -119,7 +119,7 @@ describe.skipIf(whyNoConda !== null)('project protect', () => {
       docker rm -f renamed-app-1`);
     const restored = await renamed.try('docker openebs backup restore --project renamed --yes');
     expect(restored.stdout).toMatch(/gap in project renamed: no backup has \S+app\.env/);
-    await renamed.run('docker openebs backup repo rm nas --force');
+    await renamed.run('docker openebs backup repo rm nas --force --yes');
   });
 
   it('reads the files of Portainer from its volume, and reports those that nobody has', async () => {

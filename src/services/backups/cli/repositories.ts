@@ -5,6 +5,7 @@ import { newSecret } from '../../../lib/secrets.js';
 import { forShell } from '../../../lib/text.js';
 import type { RepositoryView } from '../repositories/repository-service.js';
 import { type CommandContext, exitCodes, Failure, printLines, type Run } from '../../../cli/command.js';
+import { requireConsent, type YesOption } from '../../../cli/consent.js';
 import { removeEach } from '../../../cli/inspect.js';
 import { type ListOptions, listOf } from '../../../cli/output/listing.js';
 import { size } from '../../../cli/output/table.js';
@@ -37,7 +38,7 @@ interface UpdateOptions extends AccessOptions {
   readonly default: boolean;
 }
 
-interface RemoveOptions {
+interface RemoveOptions extends YesOption {
   readonly force: boolean;
 }
 
@@ -151,11 +152,21 @@ export const listRepositories: Run<ListOptions, readonly JsonOf<typeof repositor
   return listOf({ items, heads, rowOf }, options);
 };
 
-export const removeRepositories: Run<RemoveOptions, JsonOf<typeof removedJson>> = async (call, { admin }) => {
+export const removeRepositories: Run<RemoveOptions, JsonOf<typeof removedJson>> = async (call, context) => {
+  const { admin } = context;
   const { repositories } = await admin.get('/v1/repositories');
   const notes: string[] = [];
   const output = await removeEach(call, async (name) => {
-    await admin.post('/v1/repositories/remove', { name, isForced: call.options.force });
+    const request = { name, isForced: call.options.force };
+    if (!call.options.yes) {
+      await admin.post('/v1/repositories/remove', { ...request, isPreview: true });
+      printLines(context, [
+        `The cluster forgets the password of repository ${name}. Unless you have your own copy, all of its backups are lost.`,
+      ]);
+      const question = 'Do you have the password, or need none of these backups?';
+      await requireConsent(context, call.options, { question, outcome: `repository ${name} stays` });
+    }
+    await admin.post('/v1/repositories/remove', request);
     const url = repositories.find((one) => one.name === name)?.url;
     if (url !== undefined)
       notes.push(

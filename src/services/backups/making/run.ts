@@ -42,7 +42,7 @@ import {
 import { OpenUpload } from './open-uploads.js';
 import { type ReadProject, readProject } from './projects.js';
 import type { SeriesPosition } from './retention.js';
-import { filesOfProject, findDockerFacts, uploadCopy } from './upload.js';
+import { filesOfProject, findDockerFacts, listExisting, uploadCopy } from './upload.js';
 import { rejectVanishedFiles } from './vanished-files.js';
 
 export const backupParameters = z.object({
@@ -477,6 +477,7 @@ export class BackupRun {
       },
       files: filesOfProject({
         ...description,
+        existing: listExisting(this.#deps),
         volumes: uploaded.map((one) => one.name),
         backups: [...uploaded, ...directories].map(({ id }) => id),
       }),

@@ -10,13 +10,14 @@ import type { RequestRoute } from '../../../cluster/link/link.js';
 import { type AttemptKey, attemptKey, type PlacedCopy } from '../../snapshots/front.js';
 import type { VolumeRecord } from '../../../cluster/state/records.js';
 import { formatOptions } from '../../../config/volume-options/options.js';
-import { backupPlanOf, schedulesOf } from '../backup-plan.js';
+import { backupPlanOf, lineageOf, schedulesOf } from '../backup-plan.js';
 import { isUnavailable } from '../../../volumes/records/liveness.js';
 import { controllerOf, optionsOf, poolOf, replicaOf } from '../../../volumes/records/volume.js';
 import {
   type Backup,
   type BackupIdentity,
   backupShape,
+  type Existing,
   identityShape,
   PROJECT_FILE,
   PROJECT_FILES_PATH,
@@ -40,6 +41,9 @@ export interface Upload {
   readonly identity: BackupIdentity;
   readonly docker: DockerFacts;
 }
+
+/** A restore reads only 64 KiB of the description of a volume. */
+const MAX_LISTED = 1000;
 
 const dockerShape = volumeDescriptionShape.pick({ labels: true, dockerOptions: true });
 
@@ -124,6 +128,7 @@ async function uploadHere(
       allocatedBytes: (await poolOf(deps.pools, volume).allocatedBytes(replicaOf(volume))) ?? undefined,
       schedules: schedulesOf(backupPlanOf(volume, knownDefault(deps.records))),
       notifications: (await deps.notifications.list(ctx)).map(({ kind }) => kind),
+      existing: listExisting(deps),
     };
     const image = { file, fs, sectorBytes, isFormatted: formatted, owner: { uid, gid, mode } };
     return deps.restic.backup(ctx, repository, {
@@ -133,6 +138,14 @@ async function uploadHere(
       onProgress,
     });
   });
+}
+
+/** Returns undefined unless the list is whole: a restore takes what it lacks for deleted. */
+export function listExisting({ clusterId, projects, records }: BackupDeps): Existing | undefined {
+  const lineages = records.volumes().map(lineageOf);
+  const names = [...new Set(projects.known().map(({ name }) => name))];
+  if (!records.current || lineages.length + names.length > MAX_LISTED) return undefined;
+  return { cluster: clusterId, lineages, projects: names };
 }
 
 /** Returns what the backup of a project contains. */

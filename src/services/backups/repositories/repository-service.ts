@@ -146,13 +146,15 @@ export class RepositoryService {
   /**
    * Deletes the record, and with it the password.
    * @param isForced also if the backups of volumes go there
+   * @param isPreview only throws as the removal would
    * @throws `not_found`; `conflict`
    */
-  async remove(ctx: Ctx, name: string, isForced: boolean): Promise<void> {
+  async remove(ctx: Ctx, name: string, isForced: boolean, isPreview = false): Promise<void> {
     const { records, repositories, state } = this.#deps;
     const entry = await state.get(ctx, backupKeys.repository(name));
     const repository = await repositories.get(ctx, name);
     if (!isForced) rejectIfUsed(records, name, (await repositories.get(ctx)).name === name);
+    if (isPreview) return;
     await forgetBackupsIn(ctx, records, name);
     await this.#write(ctx, 'destroy', repository, unchanged(backupKeys.repository(name), entry));
   }

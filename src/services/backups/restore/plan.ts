@@ -20,6 +20,7 @@ import type { PlannedRestore, RestorePlan, RestoreRequest } from './restore-requ
 import { knownDefault } from '../records.js';
 import { summaryOf } from '../volume-fields.js';
 import type { BackupDeps } from '../deps.js';
+import { withoutDeleted } from './deleted.js';
 import { searchOtherRepositories } from './other-repositories.js';
 import { planVolume } from './volume-plan.js';
 
@@ -30,7 +31,10 @@ import { planVolume } from './volume-plan.js';
 export async function planRestore(ctx: Ctx, deps: BackupDeps, request: RestoreRequest): Promise<RestorePlan> {
   await rejectUnknownHostOrPool(ctx, deps, request);
   const repository = await repositoryFor(ctx, deps, request);
-  const chosen = await chooseCurrentBackups(ctx, deps, request, repository);
+  const current = await chooseCurrentBackups(ctx, deps, request, repository);
+  // No snapshot that is added later may change what an ID restores.
+  const skipsDeleted = wantsAll(request) && request.ids.length === 0;
+  const chosen = skipsDeleted ? await withoutDeleted(ctx, deps.restic, repository, current) : current;
   const planning = { request, repository, operations: await deps.operations.running(ctx) };
   const restores: PlannedRestore[] = [];
   const present: string[] = [];

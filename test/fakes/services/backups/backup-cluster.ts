@@ -141,6 +141,7 @@ export class BackupCluster extends UndoCluster {
       life,
       stub({
         ...parts,
+        clusterId: 'cluster',
         savedFiles: new SavedFiles(),
         state: this.memory,
         restic: stub<BackupDeps['restic']>({

@@ -254,7 +254,8 @@ it('saves a new login or URL only if it leads to the same repository', async () 
     credentials: { user: 'id', secret: 'second' },
     uploadLimit: 10 << 20,
   });
-  expect(await backup('repo rm s3')).toEqual(ends(0, 'the backups stay in s3:'));
+  expect(await backup('repo rm s3 --force')).toEqual(ends(2, 'add --yes'));
+  expect(await backup('repo rm s3 --yes')).toEqual(ends(0, 'the backups stay in s3:'));
   expect(await backup('repo rm s3')).toEqual(ends(1, 'no backup repository "s3": use nas'));
 });
 
@@ -274,8 +275,8 @@ it('removes a repository to which backups go only with --force', async () => {
     since: '',
   };
   expect(await backup('repo rm cluster')).toEqual(ends(1, 'in use by "docker openebs backup default"'));
-  expect(await backup('repo rm free first')).toEqual(ends(0, 'free\nfirst\n'));
-  expect(await backup('repo rm --force cluster')).toEqual(ends(0, 'stay in /mnt/cluster.'));
+  expect(await backup('repo rm -y free first')).toEqual(ends(0, 'free\nfirst\n'));
+  expect(await backup('repo rm --force -y cluster')).toEqual(ends(0, 'stay in /mnt/cluster.'));
   expect(await backup('repo ls -q')).toEqual([0, 'named\n']);
 });
 

@@ -97,9 +97,9 @@ export const repositoryCommands: readonly Command[] = [
     summary: 'Stop using repositories',
     examples: ['backup repo rm nas'],
     details:
-      'Their backups stay. The cluster forgets the password, which you need to add a repository again.',
+      'Their backups stay. The cluster forgets the password, which you need to add a repository again, so the command asks first.',
     arguments: [{ type: repositoryName, isRepeated: true }],
-    options: { force: flag('Also if the backups of volumes go there', 'f') },
+    options: { force: flag('Also if the backups of volumes go there', 'f'), yes: flag('Do not ask', 'y') },
     json: removedJson,
     load: async () => (await import('../repositories.js')).removeRepositories,
   }),

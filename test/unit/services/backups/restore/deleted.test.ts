@@ -1,0 +1,64 @@
+/** What `backup restore --all` leaves out. The cluster has the volume `db`, whose backup is the newest. */
+import { expect, it } from 'vitest';
+import {
+  type BackupIdentity,
+  PROJECT_FILE,
+  VOLUME_FILE,
+} from '../../../../../src/services/backups/format.js';
+import { withoutDeleted } from '../../../../../src/services/backups/restore/deleted.js';
+import { fakeRepository, FakeRestic } from '../../../../fakes/services/backups/restic.js';
+import { ctx } from '../../../../fakes/volume-host.js';
+
+type Saved = readonly [identity: Partial<BackupIdentity> & { name: string }, description: object];
+
+const existing = (cluster: string, projects: string[] = []) => ({ cluster, lineages: ['db'], projects });
+const volume = (name: string, fields: object, project?: string): Saved => [
+  { name, project },
+  { options: {}, labels: {}, ...fields },
+];
+const old = volume('old', { existing: existing('ours') }, 'shop');
+
+function shop(...volumes: string[]): Saved {
+  const configuration = {
+    source: { directory: '/srv', files: [], envFiles: [] },
+    files: [],
+    services: null,
+    volumes,
+  };
+  return [
+    { name: 'shop', project: 'shop', type: 'project' },
+    { host: 'one', configuration, images: [], volumes },
+  ];
+}
+
+it.each<[string, Saved[], string[], string, string[]]>([
+  ['a deleted volume', [old], [], 'db', ['backup restore old']],
+  ['no volume of another cluster', [volume('old', { existing: existing('theirs') })], [], 'old db', []],
+  ['no volume of an earlier version', [volume('old', {})], [], 'old db', []],
+  ['no volume with a damaged description', [volume('old', { options: 1 })], [], 'old db', []],
+  ['a deleted project', [old, shop('old')], [], 'db', ['backup restore --project shop']],
+  ['no volume that a project still names', [old, shop('old')], ['shop'], 'old db shop', []],
+  ['a volume that a project has given up', [old, shop()], ['shop'], 'db shop', ['backup restore old']],
+])('leaves out %s', async (_, earlier, projects, restored, advice) => {
+  const [restic, repository] = [new FakeRestic(), fakeRepository()];
+  const all = [...earlier, volume('db', { existing: existing('ours', projects) })];
+  for (const [day, [fields, description]] of all.entries()) {
+    const { name, type = 'volume' } = fields;
+    restic.now = () => new Date(Date.UTC(2026, 2, day + 1));
+    const content = JSON.stringify({ schema: 1, name, ...description });
+    await restic.backup(ctx, repository, {
+      identity: { type, lineage: name, run: name, kind: 'manual', ...fields },
+      files: [{ path: type === 'project' ? PROJECT_FILE : VOLUME_FILE, content }],
+    });
+  }
+  const listed = await restic.list(ctx, repository);
+  const chosen = await withoutDeleted(ctx, restic, repository, {
+    volumes: listed.filter(({ type }) => type === 'volume'),
+    projects: listed.filter(({ type }) => type === 'project'),
+    directories: [],
+    notes: [],
+    problems: [],
+  });
+  expect([...chosen.volumes, ...chosen.projects].map(({ name }) => name).join(' ')).toBe(restored);
+  expect(chosen.notes.map((note) => note.split('docker openebs ')[1])).toEqual(advice);
+});
