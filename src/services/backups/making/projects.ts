@@ -158,7 +158,7 @@ export function needsDisk({ places, state }: Project, mountpoint: string): boole
 
 /** The plugin mounts and unmounts its own disks, which no backup reads. */
 async function findDisksOf(deps: BackupDeps, project: Project): Promise<string[]> {
-  const own = [deps.paths.state, deps.config.dataDirectory];
+  const own = [deps.paths.state, deps.config.dataDirectory].filter((one) => one !== undefined);
   return (await findUserDisks(deps))
     .filter((mountpoint) => needsDisk(project, mountpoint))
     .filter((mountpoint) => !own.some((directory) => mountpoint.startsWith(`${directory}/`)));
