@@ -77,6 +77,7 @@ describe.skipIf(whyNoConda !== null)('the backups of a protected project', () =>
     }
     await site.run('docker openebs project protect site --yes --exclude /srv/site/data/films');
     expect(await status()).not.toContain('no backup has');
+    await backUp(host, '--project site');
     await site.run(`docker compose down; umount data/films
       docker openebs backup restore --project site --files replace --yes; test -s ${PHOTOS}/holiday`);
   });

@@ -2,6 +2,7 @@
 import { beforeEach, describe, expect, it } from 'vitest';
 import { saveContainer } from '../../../../src/docker/saved-container.js';
 import type { FailPoint } from '../../../../src/lib/fail-points.js';
+import { gapOf } from '../../../../src/services/projects/places/place.js';
 import type { Projects } from '../../../../src/services/projects/projects.js';
 import { type Node, ProjectCluster } from '../../../fakes/services/projects/project-cluster.js';
 import { deploymentOf } from '../../../fakes/services/projects/project-host.js';
@@ -136,6 +137,30 @@ it('a rollback mounts the former volume at the path, if a newer one has taken it
   expect(await one.process.operations.awaitEnd(ctx, operation)).toMatchObject({ error: '' });
   expect([idOf('data'), one.host.plane.world.bound.get(PATH)?.volumeId]).toEqual([former, former]);
   expectOnlyOn('one');
+});
+
+it('a rollback notes the time that it has given up', async () => {
+  const { one } = cluster;
+  const { store, tracker } = one.tracking;
+  const request = {
+    project: 'shop',
+    onDisk: deploymentOf({ db: { image: 'db:1', binds: [`${PATH}:/data`] } }),
+  };
+  await one.process.call(() => tracker.change(ctx, 'shop', (now) => now));
+  const { snapshot } = await one.service.snapshot(ctx, { ...request, name: 'good' });
+  expect(await one.settled()).toMatchObject({ state: 'succeeded' });
+  const { operation } = await one.service.rollbacks.begin(ctx, { ...request, snapshot: 'good' });
+  expect(await one.process.operations.awaitEnd(ctx, operation)).toMatchObject({ error: '' });
+  expect((await store.findState('shop'))?.rolledBack).toMatchObject([{ from: snapshot.createdAt }]);
+});
+
+it('a disk inside of the path is a place of its own, which no backup has', async () => {
+  const { disk, process, tracking } = cluster.one;
+  for (const one of [PATH, `${PATH}/films`, `${PATH}/films/raw`, `${PATH}2`, '/srv']) disk.disks.add(one);
+  const project = await process.call(() => tracking.tracker.inspect(ctx, 'shop', { isNamed: true }));
+  expect(
+    project?.places.filter(({ kind }) => kind === 'inner disk').map((one) => gapOf('shop', one)?.what),
+  ).toEqual([expect.stringContaining(`no backup has ${PATH}/films, because`)]);
 });
 
 describe('a failover', () => {

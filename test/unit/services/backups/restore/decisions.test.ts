@@ -394,6 +394,14 @@ describe('a project', () => {
     });
   });
 
+  it('gives up the time since its backup, if it has that data again', async () => {
+    const request = await backUpShop({ lineage: OWN, protection: protectionOf({}) });
+    await adoptProject(ctx, deps, request);
+    expect(state.rolledBack).toBeUndefined();
+    await adoptProject(ctx, deps, { ...request, isReturn: true });
+    expect(state.rolledBack).toMatchObject([{ from: request.backup.time }]);
+  });
+
   it('keeps the series and the schedules that it has on this host', async () => {
     const present = stub<ProjectState>({ lineage: OWN, protection: protectionOf({ backup: 'daily:30' }) });
     state = present;
