@@ -38,11 +38,11 @@ export const listFiles: Run<FilesOptions, readonly JsonOf<typeof fileRowJson>[]>
   if (volume === undefined && project === undefined)
     throw new Failure(exitCodes.usage, 'say which backup to list: either VOLUME or --project NAME');
   const request = { repository, volume, project, ...readPoints(at), path: options.path };
-  const { backup, entries } = await admin.post(
-    '/v1/backup-files',
-    { ...request, workingDirectory: process.cwd() },
-    READ_TIMEOUT_MS,
-  );
+  const {
+    backup,
+    entries,
+    notes = [],
+  } = await admin.post('/v1/backup-files', { ...request, workingDirectory: process.cwd() }, READ_TIMEOUT_MS);
   const items = entries.map((entry) => ({
     ...entry,
     size: entry.type === 'file' || entry.sizeBytes > 0 ? size(entry.sizeBytes) : '',
@@ -58,7 +58,7 @@ export const listFiles: Run<FilesOptions, readonly JsonOf<typeof fileRowJson>[]>
   };
   return {
     ...listOf(listing, options),
-    notes: options.quiet ? [] : [`backup of ${describeTime(backup.time)}`],
+    notes: options.quiet ? [] : [`backup of ${describeTime(backup.time)}`, ...notes],
   };
 };
 

@@ -8,6 +8,7 @@ import { forShell, quote } from '../../../lib/text.js';
 import type { BackupDeps } from '../deps.js';
 import type { Backup, ProjectDescription } from '../format.js';
 import type { BackupEntry, Repository } from '../restic/restic.js';
+import type { ChosenBackups } from './choice.js';
 import { readProjectDescription } from './descriptions.js';
 import { backupNameIn, findPath, ownPathOf } from './path-search.js';
 import { chooseCurrentBackups, repositoryFor } from './plan.js';
@@ -33,6 +34,8 @@ export interface FileListing {
   readonly entries: readonly BackupEntry[];
   /** Only for a Compose file, or a file that it names: the description of the project has its content. */
   readonly saved?: SavedContent;
+  /** Names the newer backups that it passes over. */
+  readonly notes?: readonly string[] | undefined;
 }
 
 export interface SavedContent {
@@ -45,12 +48,23 @@ const INVALID_BYTE = '\uFFFD';
 
 /** @throws `not_found` with what there is instead; `invalid_argument`; RepositoryError */
 export async function browse(ctx: Ctx, deps: BackupDeps, request: BrowseRequest): Promise<FileListing> {
-  const { path: typed, project, volume, workingDirectory } = request;
+  const { project, volume } = request;
   if ((project === undefined) === (volume === undefined))
     throw new AppError('invalid_argument', 'name either a volume or a project');
   const restore: RestoreRequest = { ...request, paths: [], restart: false };
   const repository = await repositoryFor(ctx, deps, restore);
   const chosen = await chooseCurrentBackups(ctx, deps, restore, repository);
+  return { ...(await browseChosen(ctx, deps, request, repository, chosen)), notes: chosen.notesOnFlaws };
+}
+
+async function browseChosen(
+  ctx: Ctx,
+  deps: BackupDeps,
+  request: BrowseRequest,
+  repository: Repository,
+  chosen: ChosenBackups,
+): Promise<FileListing> {
+  const { path: typed, project, volume, workingDirectory } = request;
   const data = [...chosen.volumes, ...chosen.directories];
   const [origin] = project === undefined ? data : chosen.projects;
   if (origin === undefined)

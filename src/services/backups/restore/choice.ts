@@ -18,6 +18,8 @@ export interface ChosenBackups {
   /** Also those that their project no longer has. Its description says which it needs. */
   readonly directories: readonly Backup[];
   readonly notes: readonly string[];
+  /** Those of `notes` that name the newer backups that it passes over, or a flaw of the chosen one. */
+  readonly notesOnFlaws?: readonly string[] | undefined;
   /** Why a volume is left out. One volume must not hold up all others. */
   readonly problems: readonly string[];
 }
@@ -88,6 +90,11 @@ export function chooseBackups(inventory: BackupInventory, selection: Selection):
     [...volumes, ...directories, ...projects],
     isNamed,
   );
+  const notesOnFlaws = describeFlaws(
+    [...volumes, ...directories, ...projects].filter((one) => !isNamed(one)),
+    eligible,
+    flaws,
+  );
   const hasOnlyIds = selection.ids.length > 0 && selection.atMs === undefined && !wantsAll(selection);
   return {
     volumes,
@@ -95,11 +102,7 @@ export function chooseBackups(inventory: BackupInventory, selection: Selection):
     projects,
     notes: [
       ...notes,
-      ...describeFlaws(
-        [...volumes, ...directories, ...projects].filter((one) => !isNamed(one)),
-        eligible,
-        flaws,
-      ),
+      ...notesOnFlaws,
       ...tooNew.notes,
       ...incomplete.notes,
       ...(hasOnlyIds ? describeUnnamed([...volumes, ...directories].filter((one) => !isNamed(one))) : []),
@@ -111,6 +114,7 @@ export function chooseBackups(inventory: BackupInventory, selection: Selection):
       ),
       ...describeFuture(volumes, inventory),
     ],
+    notesOnFlaws,
     problems: [...problems, ...tooNew.problems, ...incomplete.problems],
   };
 }

@@ -63,6 +63,8 @@ export const restoreBackups: Run<RestoreOptions, JsonOf<typeof restorationJson>>
   if (context.input.isTerminal && !dryRun) await allowDirectory(context, request, call.options);
   if (project === undefined || paths.length === 0) return carryOut(context, request, call.options);
   const listings = await findFiles(context, request);
+  const passedOver = listings[0]?.notes ?? [];
+  if (passedOver.length > 0) printLines(context, passedOver);
   if (directory !== undefined && listings.every(({ found }) => found?.type === 'file'))
     return copyFiles(context, listings, { directory, dryRun, paths });
   const ofVolume = requestFor(listings);

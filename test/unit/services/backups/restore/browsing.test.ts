@@ -19,6 +19,16 @@ it('lists the Compose files of a project after its data', async () => {
   expect(text).toContain(`${shop}/.env`);
 });
 
+it('names the newer backup of a broken project that it passes over', async () => {
+  const { lineage, type } = cluster.restic.stored.find(({ backup }) => backup.name === 'data')!.backup;
+  cluster.restic.now = () => new Date(Date.now() + 60_000);
+  await cluster.backUp({ type, name: 'data', project: 'shop', lineage, run: 'later', health: 'broken' });
+  const passedOver = /passed over: the newer backup of directory data/;
+  expect((await cluster.command('browse --project shop')).notes?.join()).toMatch(passedOver);
+  await cluster.restore(`--project shop --path ${shop}/.env --to ${shop}/copy --dry-run`);
+  expect(cluster.printed.join()).toMatch(passedOver);
+});
+
 it('copies a Compose file out of a backup, and leaves the project as it is', async () => {
   const target = mkdtempSync(join(tmpdir(), 'browsing-'));
   onTestFinished(() => {
