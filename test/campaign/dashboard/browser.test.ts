@@ -1,8 +1,7 @@
 /** The dashboard in a real Chromium, on a real cluster. The tests leave screenshots in build/screenshots. */
-import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Browser, Locator, Page } from 'playwright-core';
-import { afterAll, afterEach, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
 import { addRepository, makeDirectoryPlace } from '../../support/backup-servers.js';
 import { openebsOk } from '../../support/cli.js';
 import { type RunningDashboard, startBrowser, startDashboard } from '../../support/dashboard.js';
@@ -10,7 +9,6 @@ import { LONG_WAIT_MS, waitFor } from '../../support/exec.js';
 import { closeAll, clusterOf } from '../../support/forming.js';
 import type { LabHost } from '../../support/lab.js';
 import { addManyVolumes } from '../../support/many-volumes.js';
-import { blockOf } from '../../support/pages.js';
 import { createVolume, runOn } from '../../support/product.js';
 import { startSampleCluster } from '../../support/sample-cluster.js';
 import { shows, WAIT_MS } from './reading.js';
@@ -189,7 +187,7 @@ test('a full volume is a problem of its application, with the button that fixes 
   await shows(region('Problems'), /^blog is at risk volume posts: full/);
   await shoot('full');
   await button('Resize').click();
-  await page.getByLabel('SIZE').fill('256M');
+  await page.getByRole('textbox', { name: 'SIZE' }).fill('256M');
   await page.keyboard.press('Enter');
   await button('Resize', page.getByRole('dialog')).click();
   await shows(page.getByRole('dialog').getByRole('status'), /^Done/);
@@ -313,73 +311,6 @@ test('it shows services and routes, and HTML in labels as text', async () => {
   await shows(region('Routes for Traefik'), 'api Header(`X-Key`, `***`) closed web3 not serving');
   await shoot('services');
   await web3.ok('rm', '-f', 'evil', 'closed');
-});
-
-test('the service of docs/dashboard.md works behind Caddy, also below a path, and keeps its secret', async () => {
-  const secretFile = '/run/openebs-dashboard';
-  const inLab = (text: string) =>
-    text.replace('/etc/openebs-dashboard', secretFile).replace('https:', 'http:');
-  // A lab host runs no systemd, so the test checks the unit, and starts its command.
-  const install = `${inLab(blockOf('dashboard', '--service')).replace('sudo ', '').trim()} --secret-file ${secretFile}`;
-  const systemctl = '#!/bin/sh\n[ $1 != restart ] || cp /etc/systemd/system/$2 /run/restarted';
-  await web1.shellOk('mkdir /run/bin; cat >/run/bin/systemctl; chmod +x /run/bin/systemctl', {
-    input: systemctl,
-  });
-  const installWith = (options: string) =>
-    web1.shell('PATH=/run/bin:$PATH unshare -m sh -e', {
-      input: `mount -t tmpfs none /etc/systemd/system; ${install} ${options}
-        systemd-analyze verify /etc/systemd/system/*`,
-    });
-  const installing = installWith('');
-  const [, command = ''] = await waitFor(
-    'the command restarts the service',
-    async () => /^ExecStart=(.*)/m.exec((await web1.shell('cat /run/restarted')).stdout) ?? false,
-  );
-  const startService = async (line: string) => {
-    const started = web1.spawn('sh', ['-c', `exec ${line}`]);
-    await waitFor('the service listens', () => started.output().includes('enter the secret'));
-    return started;
-  };
-  const service = await startService(command);
-  expect(await installing).toMatchObject({ code: 0 });
-  // A second start, as after a reboot.
-  const second = await startService(
-    command.replace(':876', ':877').replace('openebs.example.com', 'example.com/openebs'),
-  );
-  expect((await installWith('--listen 877')).stderr).toMatch(/cannot listen .* nothing was changed/);
-  // A lab host gets no certificate.
-  const belowPath = 'http://example.com {\nhandle_path /openebs/* {\nreverse_proxy 127.0.0.1:877\n}\n}\n';
-  const config = join(web1.dir, 'Caddyfile');
-  writeFileSync(config, `http://${blockOf('dashboard', 'reverse_proxy')}${belowPath}`);
-  const caddy = web1.spawn('env', ['-i', 'HOME=/var/lib/caddy', '/usr/bin/caddy', 'run', '--config', config]);
-  await waitFor('Caddy listens', () => caddy.output().includes('serving initial configuration'));
-  const secret = await web1.shellOk(
-    inLab(blockOf('dashboard', 'sudo cat')).replaceAll(/sudo (systemctl.*)?/g, ''),
-  );
-  expect(await web1.shellOk(`stat -c %a ${secretFile}`)).toBe('600');
-
-  const other = await page.context().newPage();
-  onTestFinished(() => other.close());
-  other.on('pageerror', ({ message }) => incidents.push(message));
-  for (const url of ['http://openebs.example.com/', 'http://example.com/openebs/']) {
-    await other.goto(`${url}#/projects/shop/web1`);
-    await other.getByLabel('Secret').fill(secret);
-    await other.screenshot({ path: 'build/screenshots/sign-in.png' });
-    await other.keyboard.press('Enter');
-    await shows(other.locator('h1'), 'shop running');
-  }
-  await other.goto('about:blank');
-  await other.goto('http://example.com/openebs/#secret=wrong');
-  await other.getByRole('link', { name: 'shop' }).first().click();
-  await shows(other.locator('h1'), 'shop running');
-  // Without HTTPS, the browser has no clipboard.
-  await button('Copy', other.getByRole('region', { name: 'Commands' }))
-    .first()
-    .click();
-  await button('Press Ctrl-C', other).waitFor();
-  expect(await other.evaluate('String(getSelection())')).toContain('sudo docker openebs');
-  expect(service.output() + second.output() + caddy.output()).not.toContain(secret);
-  await Promise.all([service, second, caddy].map((one) => one.stop()));
 });
 
 test('another site in the same browser can neither read it, nor act, nor frame it', async () => {

@@ -262,3 +262,39 @@ it('shows a Ceph pool with its space and its volumes, and the applications that 
   await shows(card, 'space unknown');
   await shoot('ceph');
 });
+
+it('shows the routes for Traefik, and recovers from an error', async () => {
+  const route = { name: 'shop', rule: 'Host(`shop.example.com`)', container: 'shop-web', host: 'web1' };
+  await open('services');
+  await page.getByRole('alert').waitFor();
+  const routes = [true, false].map((isServing) => ({ ...route, isServing }));
+  plugin.answers['GET /v1/services'] = { services: [], routes };
+  await shows(
+    region('Routes for Traefik'),
+    /shop Host\(`shop.example.com`\) shop-web web1 serving .* not serving/,
+  );
+  expect(await page.getByRole('alert').count()).toBe(0);
+  await shoot('routes');
+});
+
+it('lets the keyboard correct a refused name, and follow a volume out of the trash', async () => {
+  const { time } = BACKUP;
+  const deleted = { id: 'v1', name: 'draft', allocatedBytes: GIB, deletedAt: time, expiresAt: time };
+  plugin.answers['GET /v1/trash'] = { volumes: [deleted] };
+  plugin.answers['POST /v1/trash/restore'] = ({ newName }: Record<string, string>) => {
+    if (newName === 'draft') throw new Error('volume draft exists');
+    plugin.answers['GET /v1/trash'] = { volumes: [] };
+    return {};
+  };
+  await open('volumes');
+  await button('Restore').press('Enter');
+  await page.locator('input:focus').press('Enter');
+  await shows(dialog().getByRole('alert'), 'volume draft exists');
+  await page.keyboard.press('Control+A');
+  await page.keyboard.type('older\n');
+  await shows(region('Trash'), 'The trash is empty');
+  await shows(dialog(), /^Restore draft Done. Close$/);
+  await page.keyboard.press('Enter');
+  await dialog().waitFor({ state: 'detached' });
+  expect(plugin.posted.at(-1)).toEqual(['/v1/trash/restore', { name: 'v1', newName: 'older' }]);
+});
