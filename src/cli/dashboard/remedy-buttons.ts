@@ -41,6 +41,7 @@ const CORE_KINDS: readonly RemedyKind[] = [
     command: 'openebs host drain --undo',
     plan: 'The host then gets new volumes again.',
   },
+  { label: 'Restore', command: 'openebs volume restore', plan: 'This takes the volume out of the trash.' },
   { label: 'Send a test', command: 'openebs notify test', plan: 'This sends a test notification.' },
 ];
 

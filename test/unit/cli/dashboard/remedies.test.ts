@@ -2,7 +2,9 @@
 import { expect, it } from 'vitest';
 import { createApi } from '../../../../src/cli/dashboard/api.js';
 import type { Overview, Query, RunState } from '../../../../src/cli/dashboard/messages.js';
-import { contextOf, scriptPlugin } from '../../../fakes/scripted-plugin.js';
+import { about, wrong } from '../../../../src/lib/finding.js';
+import { command, onHost } from '../../../../src/lib/remedy.js';
+import { contextOf, type ScriptedPlugin, scriptPlugin } from '../../../fakes/scripted-plugin.js';
 import { commandTable, extensions } from '../../../support/commands.js';
 import { labelsOf } from '../../../support/remedy-buttons.js';
 
@@ -10,6 +12,8 @@ it.each([
   ['openebs snapshot rollback -p shop --at a --keep-data', 'Roll back', 'web2'],
   ['openebs project protect shop', 'Protect', 'web2'],
   ['openebs volume update db -o autogrow=disk', 'Let it grow', undefined],
+  ['openebs volume restore v1', 'Restore', undefined],
+  ['openebs volume restore v1 v2 --replace', 'Get the data back', 'web1'],
   ['restart shop-web', 'Restart container', 'web1'],
 ])('offers %s as %s', (line, label, host) => {
   expect(labelsOf(line, host)).toEqual([label]);
@@ -45,10 +49,15 @@ async function startFullHost() {
   const done = { id: 'op1', kind: 'resize', state: 'succeeded', error: '', remarks: [], progress: null };
   plugin.answers['POST /v1/resizes'] = done;
   plugin.answers['GET /v1/operations'] = { operations: [done] };
+  return { plugin, press: await findButton(plugin, 'volume shop_data') };
+}
+
+/** Returns a function that presses the first button of a card, and waits for its question or its result. */
+async function findButton(plugin: ScriptedPlugin, card: string) {
   const api = createApi(contextOf(plugin));
   const { problems } = (await api['GET /api/overview']!({})) as Overview;
-  const { query } = problems.find(({ object }) => object === 'volume shop_data')!.runs[0]!;
-  const press = async (more: Query) => {
+  const { query } = problems.find(({ object }) => object === card)!.runs[0]!;
+  return async (more: Query) => {
     const { id } = (await api['POST /api/runs']!({ ...query, ...more })) as { id: string };
     const state = () => api['GET /api/run']!({ id }) as Promise<RunState>;
     const next = async () => {
@@ -60,7 +69,6 @@ async function startFullHost() {
     const answer = (yes: string) => api['POST /api/answer']!({ id, yes }).then(next);
     return { ...(await next()), answer };
   };
-  return { plugin, press };
 }
 
 it('shows the command of the remedy, and runs it only after the answer', async () => {
@@ -90,5 +98,20 @@ it('runs no remedy of a problem that has ended, before its plan or after it', as
   plugin.volumes['shop_data'] = {};
   for (const { result } of [await answer('true'), await press({ SIZE: '2G' })])
     expect(result?.text).toContain('nothing was changed, because the problem has ended');
+  expect(plugin.posted).toEqual([]);
+});
+
+it('does not act on the project of this host if the problem is that of its namesake', async () => {
+  const plugin = scriptPlugin();
+  const keep = onHost('web2', command`docker openebs snapshot create -p shop`);
+  const finding = about(
+    { application: 'shop' },
+    wrong('rollback-interrupted', 'project shop', 'waits', keep),
+  );
+  plugin.answers['GET /v1/project-problems'] = { problems: [finding] };
+  plugin.answers['GET /v1/project-hosts/:name'] = { node: 'a', self: 'a', host: 'web1' };
+  plugin.answers['GET /v1/projects/:name'] = { home: 'a' };
+  const press = await findButton(plugin, 'project shop');
+  expect((await press({})).result?.text).toContain('use the dashboard on host web2');
   expect(plugin.posted).toEqual([]);
 });
