@@ -4,4 +4,7 @@ import { volumeImport, volumeRestore } from './commands.js';
 export const cli: CliExtension = {
   commands: [volumeImport],
   replacements: [volumeRestore],
+  remedyKinds: [
+    { label: 'Get the data back', command: 'openebs volume restore', options: ['--replace'], plan: null },
+  ],
 };
