@@ -11,7 +11,7 @@
  */
 import type { Ctx } from '../../../context.js';
 import { projectFilter } from '../../../docker/client.js';
-import type { SavedImage } from '../../../docker/saved-container.js';
+import { imagesUsedBy, type SavedImage } from '../../../docker/saved-container.js';
 import { WorkQueue } from '../../../lib/work-queue.js';
 import { listPins, removePin, startPin } from '../../../operations/suspension/pins.js';
 import type { ProjectDeps } from '../deps.js';
@@ -117,7 +117,11 @@ export class UpdateImages {
     const deps = this.#deps;
     const isWatched = keptUpdatesOf((await deps.store.findState(project)) ?? {}) > 0;
     const definition = isWatched ? await deps.store.findDefinition(project) : null;
-    const images = definition?.containers.map(({ image }) => image.id).join() ?? '';
+    const images =
+      definition?.containers
+        .flatMap(imagesUsedBy)
+        .map(({ id }) => id)
+        .join() ?? '';
     const needsTags = images !== (this.#tagged.get(project) ?? '');
     if (definition && needsTags) await keepImages(ctx, deps, definition);
     const wanted = definition ? await this.#findEndangered(ctx, definition) : [];
@@ -146,11 +150,11 @@ export class UpdateImages {
     const newest = staying.findLast(({ kind }) => kind === 'update');
     // The rollback of that update has told its user how to return to the newer state.
     const kept = newest && staying.slice(staying.indexOf(newest)).findLast(({ kind }) => kind === 'rollback');
-    const unused = [...(newest?.containers ?? []), ...(kept?.containers ?? [])].filter(
-      ({ image }) => !running.some((one) => one.image.id === image.id),
-    );
-    const endangered = new Set(unused.map(({ image }) => image.id));
-    for (const { image } of containers) if (await this.#hasLostItsTag(ctx, image)) endangered.add(image.id);
+    const needed = [...(newest?.containers ?? []), ...(kept?.containers ?? [])].flatMap(imagesUsedBy);
+    const used = new Set(running.flatMap(imagesUsedBy).map(({ id }) => id));
+    const endangered = new Set(needed.map(({ id }) => id).filter((id) => !used.has(id)));
+    for (const image of containers.flatMap(imagesUsedBy))
+      if (await this.#hasLostItsTag(ctx, image)) endangered.add(image.id);
     return [...endangered];
   }
 
