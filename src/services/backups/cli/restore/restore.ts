@@ -25,12 +25,7 @@ import { agreedFilesOf, type FilesPlan, planProjectFiles, withOwnWritablePaths }
 import type { Backup } from '../../format.js';
 import { asShown } from '../../runs.js';
 import { confirmFiles } from './consent.js';
-import {
-  type DirectoriesPlan,
-  type DirectoryChoices,
-  planDirectories,
-  type PlannedDirectory,
-} from './project-directories.js';
+import { type DirectoriesPlan, planDirectories, type PlannedDirectory } from './project-directories.js';
 import { agreedPathsOf, type PathsPlan, planPaths } from './project-paths.js';
 import { prepareDirectory, rejectOpenParent } from './directory.js';
 import { requestFor } from '../files.js';
@@ -180,7 +175,7 @@ class Restore {
    * Changes nothing. With `--project`, a problem with the files fails the command before any data is
    * replaced.
    */
-  async planProjects(choices: DirectoryChoices): Promise<PlannedProject[]> {
+  async planProjects(choices: RestoreOptions): Promise<PlannedProject[]> {
     const { repository, projects } = this.#plan;
     const planned: PlannedProject[] = [];
     for (const one of projects) {
@@ -193,11 +188,12 @@ class Restore {
         const paths = await planPaths({ context: this.#context, project: backup, plan: this.#plan, choices });
         const mounts = paths.paths.filter(({ volume }) => volume !== null);
         const targets = [...directories.directories, ...mounts].map(({ target }) => target);
-        await this.#context.admin.post(
-          '/v1/project-restores/check',
-          { project: backup.name, targets },
-          READ_TIMEOUT_MS,
-        );
+        await this.#context.admin
+          .post('/v1/project-restores/check', { project: backup.name, targets }, READ_TIMEOUT_MS)
+          .catch((reason: unknown) => {
+            if (!choices.dryRun || !(reason instanceof Failure)) throw reason;
+            this.#notes.push(`before the restore: ${reason.message}`);
+          });
         planned.push({ origin: one, backup, files, directories, paths });
       } catch (reason) {
         if (!choices.all) throw reason;
