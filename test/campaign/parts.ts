@@ -218,6 +218,7 @@ export const parts: readonly Part[] = [
           ...engineTests,
           'cluster-api/clients',
           'cluster-api/one-engine',
+          'undo/attributes',
           'undo/built',
           'undo/compose-features',
           'undo/engine',
