@@ -9,6 +9,7 @@ import { KeyedMutex } from '../lib/keyed-mutex.js';
 import type { Log } from '../log.js';
 import { createEtcdState, type EtcdState } from './state/etcd/etcd-state.js';
 import type { State } from './state/state.js';
+import { RecordCopy } from './state-backup/record-copy.js';
 import { StateBackups, type StateBackupsDeps } from './state-backup/state-backups.js';
 import { readRecords } from './state-backup/format.js';
 import { recover } from './state-backup/replace-etcd.js';
@@ -66,6 +67,7 @@ export class OwnCluster {
   readonly state: State;
   readonly tokens: Tokens;
   readonly stateBackups: StateBackups;
+  readonly recordCopy: RecordCopy;
   /**
    * While this host leaves its cluster, the manager removes its etcd member, and it must not register again.
    */
@@ -106,12 +108,9 @@ export class OwnCluster {
     this.port = port;
     this.state = withFullDiskHint(this.#etcd, paths);
     this.tokens = new Tokens(this.state);
-    this.stateBackups = new StateBackups({
-      everyMs: parts.stateBackup.everyMs,
-      keep: parts.stateBackup.keep,
-      paths,
-      read: (ctx) => readRecords(ctx, this.#etcd),
-    });
+    const read = (ctx: Ctx) => readRecords(ctx, this.#etcd);
+    this.stateBackups = new StateBackups({ ...parts.stateBackup, cluster, paths, read });
+    this.recordCopy = new RecordCopy({ paths, read, membership: () => membership.current });
   }
 
   get members(): EtcdState['members'] {

@@ -100,6 +100,7 @@ function startOwnEtcdTasks(ctx: Ctx, parts: BackgroundParts, own: OwnCluster): O
   const loops = [
     teardown.run(ctx),
     own.stateBackups.run(ctx),
+    own.recordCopy.run(ctx),
     followRotation(ctx, {
       state,
       node: identity.node,

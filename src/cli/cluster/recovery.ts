@@ -11,14 +11,14 @@ import type { JsonOf } from '../json/shape.js';
 
 type RecoverOptions = ConfirmOption & TimeoutOption;
 
-/** Runs `cluster recover`, which uses the data of the member on this host. */
+/** Runs `cluster recover`, which uses the records that this host has. */
 export const recoverCluster: Run<RecoverOptions, JsonOf<typeof changedMembershipJson>> = async (
   call,
   context,
 ) => {
   const { id } = await context.admin.get('/v1/cluster');
   const what =
-    "This starts a new etcd with the data of this host's member. Records that only the other members have " +
+    'This starts a new etcd with the records that this host has. Those that only other hosts have ' +
     'are lost. Continue only if most voting members are permanently lost.';
   return recover(call, context, what, { confirm: await confirmClusterId(call, context, what, id) });
 };

@@ -11,7 +11,7 @@ import { decideTransition } from '../transition.js';
 import { type RequestDeps, type ClusterChange, ETCD_MS } from './deps.js';
 
 export interface RecoveryOptions {
-  /** Path of a state backup on this host. Without it, the data of this host's etcd member is used. */
+  /** Path of a state backup on this host. Default: the records that the host has itself. */
   readonly backup?: string | undefined;
   readonly confirm: string;
   /** Only checks. */
@@ -36,13 +36,25 @@ export async function decideRecovery(
       'invalid_argument',
       `a recovery replaces the etcd of cluster ${cluster} with a new one: to confirm, add --confirm ${cluster}`,
     );
+  const source = backup ?? (await findOwnRecords(deps, cluster));
   await rejectWhileUnsafe(ctx, deps, backup);
   rejectFormerAddress(deps);
   if (isPreview) return { cluster, advertise: own.membership().advertise };
   const change = `${new Date().toISOString().replace(/[:.]/g, '-')}-rescue${STATE_BACKUP_SUFFIX}`;
-  await decideTransition(paths, { kind: 'recover', cluster, backup: backup ?? null, rescue: change });
+  await decideTransition(paths, { kind: 'recover', cluster, backup: source, rescue: change });
   restart('the etcd of this cluster is replaced by a new one');
   return { cluster, advertise: own.membership().advertise, change };
+}
+
+/** Returns the path of this host's copy of the records, or null if its member has them. */
+async function findOwnRecords({ own, paths }: RequestDeps, cluster: string): Promise<string | null> {
+  if (await hasMemberData(paths)) return null;
+  const copy = await own.recordCopy.find();
+  if (copy !== null && (await readStateBackup(paths, copy)).head.cluster === cluster) return copy;
+  throw new AppError(
+    'not_found',
+    `this host has no data of an etcd member in ${paths.etcdData}: run this command on a host that has such data, or restore a state backup with "docker openebs cluster state-backup restore FILE"`,
+  );
 }
 
 /**
@@ -55,11 +67,6 @@ async function rejectWhileUnsafe(
   backup: string | undefined,
 ): Promise<void> {
   const hasData = await hasMemberData(paths);
-  if (!hasData && backup === undefined)
-    throw new AppError(
-      'not_found',
-      `this host has no data of an etcd member in ${paths.etcdData}: run this command on a host that has such data, or restore a state backup with "docker openebs cluster state-backup restore FILE"`,
-    );
   if (backup !== undefined && (hasData || own.membership().advertise === null)) return;
   // Without a majority, etcd cannot list its members.
   const list = await own.members.list(withDeadline(ctx, ETCD_MS)).catch(() => null);
@@ -71,7 +78,7 @@ async function rejectWhileUnsafe(
       `this host has no etcd member, and etcd has a majority: restore on a host with a member (${where.join(', ')})`,
     );
   }
-  if (list.members.length > 1)
+  if (list.members.length > 1 || !hasData)
     throw new AppError(
       'conflict',
       'etcd has a majority, so there is nothing to recover. To return to an earlier state, run "docker openebs cluster state-backup restore FILE"',

@@ -63,21 +63,29 @@ export async function encodeStateBackup({ entries, revision }: StateSnapshot, no
       'cannot create a state backup: etcd has no record of the cluster. If the plugin has just started, try again in a moment. Otherwise etcd may have lost its data: restore a state backup with "docker openebs cluster state-backup restore FILE"',
     );
   const { id, incarnation = 0 } = records.cluster.decode(record.key, record.value);
-  const omitted = [keys.authority, keys.inventories, keys.transient];
-  const kept = entries.filter(
-    ({ key, leaseId }) => leaseId === undefined && !omitted.some((prefix) => key.startsWith(prefix)),
-  );
-  const lines = kept.map(({ key, value }) => JSON.stringify([key, withSecret(key, value, '')])).join('\n');
+  const lines = linesOf(entries);
   const first: StateBackupHead = {
     schema: 1,
     cluster: id,
     incarnation,
     createdAt: now.toISOString(),
     revision,
-    keys: kept.length,
-    sum: hash('sha256', lines),
+    keys: lines.length,
+    sum: hash('sha256', lines.join('\n')),
   };
-  return promisify(gzip)(`${headFormat.encode(first)}\n${lines}`);
+  return promisify(gzip)(`${headFormat.encode(first)}\n${lines.join('\n')}`);
+}
+
+/** Equal for two snapshots whose backups have the same records. */
+export function sumOf({ entries }: StateSnapshot): string {
+  return hash('sha256', linesOf(entries).join('\n'));
+}
+
+function linesOf(entries: StateSnapshot['entries']): string[] {
+  const omitted = [keys.authority, keys.inventories, keys.transient];
+  return entries
+    .filter(({ key, leaseId }) => leaseId === undefined && !omitted.some((prefix) => key.startsWith(prefix)))
+    .map(({ key, value }) => JSON.stringify([key, withSecret(key, value, '')]));
 }
 
 /**

@@ -25,6 +25,8 @@ export interface StateBackupFile extends Pick<
 
 export interface StateBackupsDeps {
   readonly paths: HostPaths;
+  /** The ID of this host's cluster. */
+  readonly cluster: string;
   /** Reads all records that a backup contains, as they were at one moment. */
   readonly read: (ctx: Ctx) => Promise<StateSnapshot>;
   /** Time between scheduled backups; 0: only on request. */
@@ -70,7 +72,7 @@ export class StateBackups {
   }
 
   async run(ctx: Ctx): Promise<void> {
-    const { everyMs } = this.#deps;
+    const { cluster, everyMs } = this.#deps;
     if (everyMs === 0) return;
     const { pollMs, dueAgeMs } = timingOf(everyMs);
     await sleep(FIRST_MS, ctx.signal);
@@ -79,7 +81,8 @@ export class StateBackups {
       what: 'create a state backup',
       every: pollMs,
       run: async () => {
-        if ((await this.list()).every((one) => ageOf(one) >= dueAgeMs)) await this.make(ctx);
+        const own = (await this.list()).filter((one) => one.cluster === cluster);
+        if (own.every((one) => ageOf(one) >= dueAgeMs)) await this.make(ctx);
       },
     });
   }

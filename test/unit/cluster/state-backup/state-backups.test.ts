@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { gunzipSync } from 'node:zlib';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { StateBackups, readStateBackup } from '../../../../src/cluster/state-backup/state-backups.js';
+import { RecordCopy } from '../../../../src/cluster/state-backup/record-copy.js';
 import { loadStateBackup } from '../../../../src/cluster/state-backup/replace-etcd.js';
 import type { Ctx } from '../../../../src/context.js';
 import { createHostPaths, type HostPaths } from '../../../../src/dataplane/host-paths.js';
@@ -49,7 +50,35 @@ async function put(key: string, value: string): Promise<void> {
 }
 
 const backups = (keep = 3) =>
-  new StateBackups({ paths, read: (caller) => state.range(caller, keys.root), everyMs: 0, keep });
+  new StateBackups({
+    paths,
+    cluster: 'c1',
+    read: (caller) => state.range(caller, keys.root),
+    everyMs: 0,
+    keep,
+  });
+
+it('a host has a copy of the records that follows them, as long as etcd runs on one other host', async () => {
+  let endpoints = ['https://10.0.0.1:23790'];
+  const copy = new RecordCopy({
+    paths,
+    read: (caller) => state.range(caller, keys.root),
+    membership: () => ({ schema: 1, advertise: '10.0.0.2', endpoints, incarnation: 3 }),
+  });
+  const updated = async () => {
+    await copy.update(ctx);
+    return readStateBackup(paths, (await copy.find())!);
+  };
+  const { head } = await updated();
+  await put(`${keys.transient}other`, 'no reason to write');
+  expect((await updated()).head).toEqual(head);
+  await put(keys.volume('new'), '{}');
+  expect((await updated()).entries).toContainEqual([keys.volume('new'), '{}']);
+  expect(await backups().list()).toEqual([]);
+  endpoints = [...endpoints, 'https://10.0.0.3:23790'];
+  await copy.update(ctx);
+  expect(await copy.find()).toBeNull();
+});
 
 describe('a backup', () => {
   it('contains all records except the key of a new authority and records that have a lease', async () => {
