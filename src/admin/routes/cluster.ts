@@ -13,6 +13,7 @@ const voters = z.literal(voterCounts, 'must be 1, 3 or 5');
 const confirm = z.string();
 /** The request only checks what would refuse it. */
 const isPreview = z.boolean().optional();
+const isNetworkTrusted = z.boolean().optional();
 const force = z.boolean().default(false);
 
 /** @param requests null if the plugin does not run its own etcd: each route then fails with the reason */
@@ -24,7 +25,7 @@ export function clusterRoutes(requests: ClusterRequests | null) {
   const listStateBackups = async () => ({ backups: await cluster().stateBackups() });
   return [
     post('/v1/cluster/init', {
-      input: z.strictObject({ advertise: z.string(), voters: voters.optional() }),
+      input: z.strictObject({ advertise: z.string(), voters: voters.optional(), isNetworkTrusted }),
       handle: (input) => cluster().init(input),
     }),
     post('/v1/cluster/join', {
@@ -32,6 +33,7 @@ export function clusterRoutes(requests: ClusterRequests | null) {
         token: z.string(),
         advertise: z.string().optional(),
         discovery: z.string().optional(),
+        isNetworkTrusted,
       }),
       handle: (input) => cluster().join(input),
     }),

@@ -16,6 +16,7 @@ interface InitOptions extends TimeoutOption {
   readonly voters: VoterCount | undefined;
   readonly hosts: number | undefined;
   readonly clusterApi: boolean;
+  readonly trustedNetwork: boolean;
 }
 
 /**
@@ -32,8 +33,9 @@ export const initCluster: Run<InitOptions, JsonOf<typeof newClusterJson>> = asyn
   await untilStarted(context);
   const { formation } = await context.admin.get('/v1/cluster');
   const former = formation?.advertise ?? address;
+  const body = { advertise: address, voters, isNetworkTrusted: call.options.trustedNetwork || undefined };
   const cluster = await changeCluster(call, context, {
-    request: (timeoutMs) => context.admin.post('/v1/cluster/init', { advertise: address, voters }, timeoutMs),
+    request: (timeoutMs) => context.admin.post('/v1/cluster/init', body, timeoutMs),
     missing: (seen) =>
       seen.formation?.advertise === address ? null : `restarting the plugin with the address ${address}`,
   });

@@ -16,6 +16,7 @@ interface JoinOptions extends TimeoutOption {
   readonly advertise: string | undefined;
   readonly discovery: string | undefined;
   readonly clusterApi: boolean;
+  readonly trustedNetwork: boolean;
 }
 
 export interface LeaveOptions extends TimeoutOption, PlanOptions {
@@ -29,6 +30,7 @@ export const joinCluster: Run<JoinOptions, JsonOf<typeof membershipJson>> = asyn
     token: await tokenOf(call, context),
     advertise: call.options.advertise,
     discovery: call.options.discovery,
+    isNetworkTrusted: call.options.trustedNetwork || undefined,
   };
   await untilStarted(context);
   const cluster = await changeCluster(call, context, {

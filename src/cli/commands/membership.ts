@@ -1,7 +1,7 @@
 /** Declares the commands with which hosts form, join and leave a cluster. */
 import { type Command, flag, optional, required, withOptions } from '../command-line/declaration.js';
 import { always, duration, text, wholeNumber } from '../command-line/values.js';
-import { ignoreMissing, listOptions, planOptions, timeout, voterCount } from './shared.js';
+import { ignoreMissing, listOptions, planOptions, timeout, trustedNetwork, voterCount } from './shared.js';
 import {
   changedMembershipJson,
   membershipJson,
@@ -39,6 +39,7 @@ export const membershipCommands: readonly Command[] = [
       ),
       hosts,
       clusterApi,
+      trustedNetwork,
       timeout: timeout('2m'),
     },
     json: newClusterJson,
@@ -63,6 +64,7 @@ export const membershipCommands: readonly Command[] = [
         'How to find the cluster: token (default), static:HOST[:PORT],..., dns:NAME, multicast, swarm, unix:PATH',
       ),
       clusterApi,
+      trustedNetwork,
       timeout: timeout('2m'),
     },
     json: membershipJson,

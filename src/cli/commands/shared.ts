@@ -65,3 +65,7 @@ export const confirm = optional(
 export function timeout(byDefault: string): Option<number> {
   return withDefault(duration, 'Maximum time to wait for the result', byDefault);
 }
+
+export const trustedNetwork = flag(
+  'Allow public addresses: only your hosts can read and write their network',
+);

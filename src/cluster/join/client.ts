@@ -11,6 +11,7 @@ import { hostPort, isLoopback } from '../../lib/addresses.js';
 import type { Address } from '../link/link.js';
 import { withPass } from '../link/pass.js';
 import type { JoinToken } from './token-text.js';
+import { requirePrivate } from '../private-network.js';
 import {
   BODY_LIMIT_BYTES,
   JOIN_PATH,
@@ -27,6 +28,8 @@ export interface Joining extends Omit<JoinRequestBody, 'id' | 'secret' | 'advert
    * used.
    */
   readonly advertise: string | null;
+  /** Allows public addresses. */
+  readonly isNetworkTrusted?: boolean;
 }
 
 const CONNECT_MS = 4000;
@@ -41,7 +44,7 @@ const WRONG_AUTHORITY =
  * reasons
  */
 export async function askToJoin(ctx: Ctx, candidates: readonly Address[], joining: Joining) {
-  const { token, ...host } = joining;
+  const { token, isNetworkTrusted = false, ...host } = joining;
   const { id, secret } = token;
   const failures: string[] = [];
   for (const candidate of candidates) {
@@ -55,6 +58,7 @@ export async function askToJoin(ctx: Ctx, candidates: readonly Address[], joinin
           'invalid_argument',
           `this host reaches ${at} over loopback, so it does not know at which address other hosts can reach it: give that address with --advertise`,
         );
+      if (!isNetworkTrusted) requirePrivate([advertise, candidate.host]);
       const { signal } = withDeadline(ctx, ANSWER_MS);
       const options = {
         ...candidate,

@@ -23,6 +23,8 @@ export interface JoinOptions {
   readonly advertise?: string | undefined;
   /** How to find hosts of the cluster. Default: the addresses in the token. */
   readonly discovery?: string | undefined;
+  /** Allows public addresses. */
+  readonly isNetworkTrusted?: boolean | undefined;
 }
 
 export interface LeaveOptions {
@@ -57,6 +59,7 @@ export async function join(ctx: Ctx, deps: RequestDeps, options: JoinOptions): P
       node: deps.node,
       hostname: await deps.hostname(ctx).catch(() => ''),
       advertise: options.advertise ?? null,
+      isNetworkTrusted: options.isNetworkTrusted === true,
       port: own.port,
       attempt: hash('sha256', `${token.id} ${caKey.toString()}`),
     });

@@ -2,6 +2,7 @@
 import { type Ctx, withDeadline } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { CLUSTER_CHANGE_MS } from './change-timeout.js';
+import { requirePrivate } from '../private-network.js';
 import { keys } from '../state/keys.js';
 import type { VoterCount } from '../state/cluster-records.js';
 import { records } from '../state/records.js';
@@ -66,13 +67,17 @@ export interface InitOptions {
   /** IP address at which the other hosts reach this one. */
   readonly advertise: string;
   readonly voters?: VoterCount | undefined;
+  /** Allows a public address. */
+  readonly isNetworkTrusted?: boolean | undefined;
 }
 
-async function init(ctx: Ctx, deps: RequestDeps, { advertise, voters }: InitOptions): Promise<ClusterChange> {
+async function init(ctx: Ctx, deps: RequestDeps, options: InitOptions): Promise<ClusterChange> {
+  const { advertise, isNetworkTrusted = false, voters } = options;
   const { own, paths, restart } = deps;
   checkAdvertised(advertise);
   const membership = own.membership();
   const { advertise: from } = membership;
+  if (from !== advertise && !isNetworkTrusted) requirePrivate([advertise]);
   // Other hosts can join only if etcd answers. But if the address of this host has changed, its etcd may
   // answer only after the new address is set here.
   if (from === null || from === advertise) await own.members.list(withDeadline(ctx, ETCD_MS));

@@ -1,6 +1,6 @@
 import { type Command, flag, withOptions } from '../../../cli/command-line/declaration.js';
 import { text } from '../../../cli/command-line/values.js';
-import { listOptions, planOptions } from '../../../cli/commands/shared.js';
+import { listOptions, planOptions, trustedNetwork } from '../../../cli/commands/shared.js';
 import type { CliExtension } from '../../../cli/extension.js';
 import { status } from '../status.js';
 import { networkRowJson, newNetworkJson } from './json.js';
@@ -24,6 +24,7 @@ const commands: readonly Command[] = [
     options: {
       internal: flag('Give its containers no way out through this network'),
       encrypted: flag('Let Docker encrypt its traffic between the hosts, with IPsec'),
+      trustedNetwork,
       ...planOptions,
     },
     json: newNetworkJson,

@@ -1,8 +1,9 @@
 /** The commands `network ...`. */
-import { exitCodes, printLines, type Run } from '../../../cli/command.js';
+import { exitCodes, Failure, printLines, type Run } from '../../../cli/command.js';
 import { outputOfPlan, type PlanOptions, requireConsent } from '../../../cli/consent.js';
 import { type ForceOption, removeEach } from '../../../cli/inspect.js';
 import { type ListOptions, listOf } from '../../../cli/output/listing.js';
+import { whyNotPrivate } from '../../../cluster/private-network.js';
 import { few } from '../../../lib/text.js';
 import type { CreationPlan } from '../plan.js';
 import type { networkRowJson, newNetworkJson } from './json.js';
@@ -15,6 +16,7 @@ const REQUEST_MS = 10 * 60_000;
 interface CreateOptions extends PlanOptions {
   readonly internal: boolean;
   readonly encrypted: boolean;
+  readonly trustedNetwork: boolean;
 }
 
 export const createNetwork: Run<CreateOptions, JsonOf<typeof newNetworkJson>> = async (
@@ -22,6 +24,10 @@ export const createNetwork: Run<CreateOptions, JsonOf<typeof newNetworkJson>> = 
   context,
 ) => {
   const request = { name, isInternal: options.internal, isEncrypted: options.encrypted };
+  const { nodes } = await context.admin.get('/v1/nodes');
+  const problem = whyNotPrivate(nodes.map(({ address }) => address));
+  if (problem !== null && !options.encrypted && !options.trustedNetwork)
+    throw new Failure(exitCodes.failed, problem);
   const plan = await context.admin.post('/v1/networks/plans', request, REQUEST_MS);
   if (options.dryRun)
     return outputOfPlan([`Network ${name} connects ${few(plan.hosts, 9)}.`, ...describePlan(name, plan)]);

@@ -273,3 +273,11 @@ it('a join token cannot be created with an invalid lifetime or number of hosts',
 afterAll(() => {
   rmSync(directory, { recursive: true, force: true });
 });
+
+it('a host with a public address joins only if the user trusts the network', async () => {
+  const token = await newToken();
+  const advertise = '203.0.113.7';
+  await expect(ask(token, { advertise })).rejects.toThrow('not a private address');
+  expect(answered).toBe(0);
+  expect(await ask(token, { advertise, isNetworkTrusted: true })).toMatchObject({ advertise });
+});
