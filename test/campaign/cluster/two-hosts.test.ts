@@ -33,9 +33,8 @@ test('the second goes on with one command after the loss of the first, which can
   await inside(second, 'app', 'echo more >>/data/note; sync /data/note');
 
   await first.powerOn();
-  await waitFor('the first has the new records', () => first.ok('volume', 'inspect', 'copy'), {
-    ignoreErrors: true,
-  });
+  const isListed = async () => (await first.ok('volume', 'ls', '--quiet')).includes('copy');
+  await waitFor('the first has the new records', isListed, { ignoreErrors: true });
   expect(await runOn(first, 'lost', 'cat /data/note')).toBe('back');
   expect((await tryOn(first, 'db', 'true')).stderr).toContain('second');
 });
