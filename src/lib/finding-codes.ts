@@ -5,8 +5,8 @@
 
 /** What the docs say about a code. */
 export type CodeEntry =
-  /** A command ends it. A test follows each of its remedies. */
-  | { readonly means: string; readonly command: string }
+  /** A command ends it, and a test follows each remedy. Give `onlyIf` if the command gives something up. */
+  | { readonly means: string; readonly command: string; readonly onlyIf?: string }
   /** No command can end it. `noCommand` says what only a person can do, or that it ends by itself. */
   | { readonly means: string; readonly noCommand: string }
   /** It is always a note, and needs no action. */
@@ -36,17 +36,23 @@ export const coreCodes = {
   'container-waiting': {
     means: 'a container waits for its volume',
     command: 'docker update --restart no NAME',
+    onlyIf: 'it must stay stopped',
   },
   'container-held-back': {
     means: 'the plugin gave up starting a container',
     command: 'docker update --restart no NAME',
+    onlyIf: 'you do not need it',
   },
   'container-io-errors': { means: 'a container has lost its volume', command: 'docker restart NAME' },
   'containers-left-stopped': {
     means: 'an operation could not restart containers',
     noCommand: 'decide which ones to start or remove',
   },
-  'path-not-mounted': { means: 'a directory lacks its volume', command: 'project protect PROJECT' },
+  'path-not-mounted': {
+    means: 'a directory lacks its volume',
+    command: 'project protect PROJECT',
+    onlyIf: 'you have restored the volume',
+  },
   'path-not-seen': { means: 'a container started before its data', command: 'docker restart NAME' },
   'path-renamed': { means: 'a project directory was renamed', noCommand: 'rename it back' },
 
@@ -55,10 +61,14 @@ export const coreCodes = {
   'volume-nearly-full': { means: 'a volume is nearly full', command: 'volume update NAME -o autogrow=disk' },
   'volume-out-of-files': { means: 'a volume is running out of inodes', command: 'volume resize NAME SIZE' },
   'volume-password-exposed': {
-    means: 'a removed host may know its password',
+    means: 'a removed host may know the password of a volume',
     noCommand: 'choose a time to restart its containers',
   },
-  'orphaned-item': { means: 'data belongs to no volume', command: 'volume restore ID' },
+  'orphaned-item': {
+    means: 'data belongs to no volume',
+    command: 'volume restore ID',
+    onlyIf: 'the records call it deleted',
+  },
   'pool-unusable': { means: 'a pool is not mounted, or in memory', noCommand: 'connect or mount its disk' },
   'system-disk-full': {
     means: 'the disk of Docker or of the plugin is full, or nearly',
@@ -71,11 +81,12 @@ export const coreCodes = {
   'ceph-unavailable': { means: 'hosts cannot use a Ceph pool', noCommand: 'repair Ceph, or the network' },
   'ceph-full': { means: 'your Ceph pool is full, or nearly', noCommand: 'raise its quota, or add OSDs' },
 
-  'host-unavailable': { means: 'a host is down', command: 'host rm HOST' },
+  'host-unavailable': { means: 'a host is down', command: 'host rm HOST', onlyIf: 'it is lost for good' },
   'host-disk-failed': { means: 'the disk of a host fails', noCommand: 'repair or replace the disk' },
   'host-removed': {
     means: 'a removed host still stores volumes',
     command: 'backup restore VOLUME',
+    onlyIf: 'that host does not return',
   },
   'host-duplicate': { means: 'two hosts have one node ID', noCommand: 'decide which one is the clone' },
   'host-drained': { means: 'a host gets no new volumes', command: 'host drain --undo HOST' },
@@ -83,11 +94,16 @@ export const coreCodes = {
   'heartbeat-missing': { means: 'this host writes no heartbeat', noCommand: 'find the cause in the log' },
 
   'etcd-unusable': { means: 'this host cannot use etcd', noCommand: 'fix the cause that it names' },
-  'etcd-majority-lost': { means: 'most hosts with etcd are down', command: 'cluster recover' },
+  'etcd-majority-lost': {
+    means: 'most hosts with etcd are down',
+    command: 'cluster recover',
+    onlyIf: 'they are lost for good',
+  },
   'etcd-member-down': { means: 'a member of etcd does not work', noCommand: 'start or repair its host' },
   'etcd-data-lost': {
     means: 'the data of etcd is damaged or gone',
     command: 'cluster state-backup restore FILE',
+    onlyIf: 'no other member has the data',
   },
   'etcd-alarm': { means: 'etcd rejects writes', noCommand: 'wait: the plugin frees space' },
   'etcd-restart': {

@@ -94,8 +94,9 @@ function flagsOf({ options = {} }: Command): string {
 function codeList(): string {
   const problems = findingCodes.flatMap(([name, entry]) => {
     if ('informs' in entry) return [];
-    const remedy = 'command' in entry ? code(entry.command) : entry.noCommand;
-    return `- ${code(name)}: ${entry.means} → ${remedy}`;
+    if ('noCommand' in entry) return `- ${code(name)}: ${entry.means} → ${entry.noCommand}`;
+    const condition = entry.onlyIf === undefined ? '' : `only if ${entry.onlyIf}: `;
+    return `- ${code(name)}: ${entry.means} → ${condition}${code(entry.command)}`;
   });
   const notes = findingCodes.flatMap(([name, entry]) =>
     'informs' in entry ? `${code(name)} (${entry.informs})` : [],

@@ -15,7 +15,11 @@ export const codes = {
   'backup-failed': { means: 'the last backup has failed', command: 'backup create VOLUME' },
   'backup-overdue': { means: 'a scheduled backup is late', command: 'backup create VOLUME' },
   'backup-lost': { means: 'the last backup is gone', command: 'backup create VOLUME' },
-  'backup-kept': { means: 'files have shrunk, so a backup stays', command: 'backup release VOLUME' },
+  'backup-kept': {
+    means: 'files have shrunk, so a backup stays',
+    command: 'backup release VOLUME',
+    onlyIf: 'nothing is missing',
+  },
   'backup-slow': {
     means: 'scheduled backups hold writers too long',
     command: 'volume move NAME --pool instant --restart',

@@ -10,18 +10,20 @@ export const codes = {
   'failover-unready': {
     means: 'a project could not fail over',
     command: 'project protect PROJECT -o failover=false',
+    onlyIf: 'you cannot remove the cause',
   },
   'failover-not-automatic': {
-    means: 'its host is down, and it does not fail over',
+    means: 'a project does not fail over by itself',
     command: 'project failover PROJECT',
+    onlyIf: 'it must run now',
   },
   'failover-at-risk': {
-    means: 'its standby has other files or networks',
+    means: 'a standby has other files or networks',
     noCommand: 'make both hosts equal',
   },
   'failover-running': { means: 'a project is failing over', noCommand: 'wait: the plugin retries' },
   'failover-failed': {
-    means: 'it does not start after a failover',
+    means: 'a project does not start after a failover',
     noCommand: 'fix the cause that it names',
   },
   'standby-preparing': { informs: 'a standby is being prepared' },

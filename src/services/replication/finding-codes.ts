@@ -7,14 +7,18 @@ declare module '../../lib/finding-codes.js' {
 }
 
 export const codes = {
-  'replicated-down': { means: 'the replicated pool is down', command: 'pool repair NAME' },
-  'replicated-degraded': { means: 'it has fewer than three copies', command: 'pool add NAME HOST' },
+  'replicated-down': {
+    means: 'the replicated pool is down',
+    command: 'pool repair NAME',
+    onlyIf: 'you have removed its lost hosts',
+  },
+  'replicated-degraded': { means: 'that pool has fewer than three copies', command: 'pool add NAME HOST' },
   'replicated-needs-repair': {
-    means: 'it is unfinished, or has damaged blocks',
+    means: 'that pool is unfinished, or has damaged blocks',
     command: 'pool repair NAME',
   },
-  'replicated-full': { means: 'it is full, or nearly', command: 'pool resize NAME SIZE' },
-  'replicated-old-version': { means: 'it runs an older Ceph', command: 'pool upgrade NAME' },
+  'replicated-full': { means: 'that pool is full, or nearly', command: 'pool resize NAME SIZE' },
+  'replicated-old-version': { means: 'that pool runs an older Ceph', command: 'pool upgrade NAME' },
   'replicated-old-copy': { means: 'this host has an unused copy', command: 'pool rm --old-copy NAME' },
   'replicated-host-fault': {
     means: 'a disk, clock or network of its hosts fails',
