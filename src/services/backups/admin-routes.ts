@@ -6,8 +6,8 @@ import type { Ctx } from '../../context.js';
 import { AppError } from '../../errors.js';
 import { changeBackupDefault, readBackupDefault } from './defaults.js';
 import type { BackupDeps } from './deps.js';
-import { flawsOf } from './flaws.js';
-import type { Flaw } from './runs.js';
+import { defectsOf } from './defects.js';
+import type { Defect } from './runs.js';
 import { type Backup, backupShape, byTime } from './format.js';
 import type { BackupService } from './making/backup-service.js';
 import { listPlans } from './plan-list.js';
@@ -54,7 +54,7 @@ export interface BackupMessage extends Backup {
   /** It does not expire, because its volume has shrunk sharply. */
   readonly isKept: boolean;
   /** Missing: it is sound. */
-  readonly flaw?: Flaw | undefined;
+  readonly defect?: Defect | undefined;
   /** Empty: it has expired. */
   readonly whyKept: readonly string[];
 }
@@ -123,12 +123,12 @@ async function listBackups(deps: RepositoryRouteDeps, name: string | undefined):
     try {
       const found = await catalog.listAll(ctx, repository);
       const retention = deps.backups.retentionOf(repository, found);
-      const flaws = flawsOf(found.filter(({ incomplete }) => incomplete === undefined));
+      const defects = defectsOf(found.filter(({ incomplete }) => incomplete === undefined));
       return found.map((backup) => ({
         ...backup,
         repository: repository.name,
         isKept: kept.has(backup.id.slice(0, 8)),
-        flaw: flaws.get(backup),
+        defect: defects.get(backup),
         whyKept: retention.get(backup) ?? ['incomplete'],
       }));
     } catch (reason) {

@@ -1,11 +1,11 @@
 /** A run of a project makes several backups, which users see as one. The command uses this module too. */
 import type { Backup } from './format.js';
 
-/** Why a restore prefers an older backup (flaws.ts). */
-export const FLAWS = ['rolled back', 'emptied', 'broken', 'failed in part'] as const;
-export type Flaw = (typeof FLAWS)[number];
+/** Why a restore prefers an older backup (defects.ts). */
+export const DEFECTS = ['rolled back', 'emptied', 'broken', 'failed in part'] as const;
+export type Defect = (typeof DEFECTS)[number];
 
-type InRepository = Backup & { readonly repository: string; readonly flaw?: Flaw | undefined };
+type InRepository = Backup & { readonly repository: string; readonly defect?: Defect | undefined };
 
 /** Returns a text that is equal for the backups of one run. */
 export function runKeyOf({ project, repository, run }: InRepository): string {
@@ -27,9 +27,9 @@ export function joinRuns<One extends InRepository>(backups: readonly One[]): One
     });
   }
   return backups.flatMap((backup) => {
-    const flaw = backup.flaw ?? (backup.emptied === undefined ? undefined : 'emptied');
+    const defect = backup.defect ?? (backup.emptied === undefined ? undefined : 'emptied');
     if (backup.type === 'project')
-      return { ...backup, ...totals.get(runKeyOf(backup)), ...(flaw && { flaw }) };
+      return { ...backup, ...totals.get(runKeyOf(backup)), ...(defect && { defect }) };
     return projectRuns.has(runKeyOf(backup)) ? [] : backup;
   });
 }

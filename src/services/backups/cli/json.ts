@@ -18,7 +18,7 @@ import {
 } from '../../../cli/json/shape.js';
 import type { VolumeStatus } from '../../../volumes/requests/volume-service.js';
 import type { BackupProblem } from '../problems.js';
-import { FLAWS } from '../runs.js';
+import { DEFECTS } from '../runs.js';
 import type { Backup } from '../format.js';
 import type { RepositoryView } from '../repositories/repository-service.js';
 import type { PlannedRestore } from '../restore/restore-requests.js';
@@ -67,7 +67,7 @@ export const backupRowJson = extended(backup, {
   volume: maybe(string),
   size: message,
   added: message,
-  flaw: maybe(enumOf(...FLAWS)),
+  defect: maybe(enumOf(...DEFECTS)),
   isKept: boolean,
   whyKept: messages,
 });

@@ -40,7 +40,7 @@ export const listBackups: Run<BackupListOptions, readonly JsonOf<typeof backupRo
   const items = (showsParts ? backups.map(asShown) : joinRuns(backups.map(asShown))).map((backup) => ({
     ...backup,
     volume: backup.type === 'volume' ? backup.name : null,
-    flaw: backup.flaw,
+    defect: backup.defect,
     size: size(backup.sizeBytes),
     added: size(backup.addedBytes),
   }));
@@ -73,6 +73,6 @@ function cellsOf(backup: BackupMessage, showsParts: boolean): readonly string[] 
   const toSecond = time.replace(/\.\d+Z$/, 'Z');
   const remark = backup.incomplete ? INCOMPLETE[backup.incomplete] : isKept && 'kept';
   const why = remark ? `${kind} (${remark})` : kind;
-  const state = backup.flaw ?? (backup.health === 'working' ? 'working' : '-');
+  const state = backup.defect ?? (backup.health === 'working' ? 'working' : '-');
   return [content, project, toSecond, why, size(sizeBytes), size(addedBytes), repository, state];
 }

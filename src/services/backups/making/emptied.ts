@@ -1,6 +1,6 @@
 /**
  * Finds the volumes and directories of a project that have lost their files since an earlier backup. Such a
- * backup succeeds, because a user may have emptied the place. But a restore passes it over (../flaws.ts), and
+ * backup succeeds, because a user may have emptied the place. But a restore passes it over (../defects.ts), and
  * `status` reports it, until the user says that nothing is missing.
  */
 import type { Ctx } from '../../../context.js';
@@ -8,7 +8,7 @@ import { allSharpDrops, type Decline, isLargeLoss } from '../../../lib/sharp-dro
 import { roundSize } from '../../../lib/size.js';
 import type { Project } from '../../projects/front.js';
 import type { BackupDeps } from '../deps.js';
-import { isRolledBack } from '../flaws.js';
+import { isRolledBack } from '../defects.js';
 import { type Backup, dataBytesOf, emptiedAmong } from '../format.js';
 import { changeSummary, knownSummary, type ProjectBackupSummary } from '../projects/summaries.js';
 import type { Repository } from '../restic/restic.js';

@@ -9,7 +9,7 @@
  *   interrupted attempt expires once a later attempt has repeated it.
  * - The sequence numbers of a volume's backups say which are the oldest, never their times
  *   (lib/retention.ts).
- * - The newest backup of a volume never expires. A backup with a flaw (../flaws.ts) never makes a sound one
+ * - The newest backup of a volume never expires. A backup with a defect (../defects.ts) never makes a sound one
  *   expire, so the one that a restore takes stays.
  * - The run that was last proven stays until a later one is proven.
  * - The backups around a sharp drop in size stay until the user releases them (lib/sharp-drops.ts).
@@ -34,7 +34,7 @@ import {
   type Schedule,
   type ScheduledCopy,
 } from '../../../lib/time-schedule.js';
-import { type Flaws, flawsOf } from '../flaws.js';
+import { type Defects, defectsOf } from '../defects.js';
 import { type Backup, type BackupIdentity, dataBytesOf, hasFiles } from '../format.js';
 import type { Summary } from '../summary.js';
 
@@ -124,9 +124,9 @@ export function backupRetention(
   subjects: readonly Series[],
   runs: readonly FinishedRun[],
 ): Retention<Backup> {
-  const flaws = flawsOf(all);
-  const ofData = new Map(subjects.flatMap((scheduled) => [...seriesRetention(all, scheduled, flaws)]));
-  const ofFiles = filesRetention(all, subjects, new Set(expiredOf(ofData)), runs, flaws);
+  const defects = defectsOf(all);
+  const ofData = new Map(subjects.flatMap((scheduled) => [...seriesRetention(all, scheduled, defects)]));
+  const ofFiles = filesRetention(all, subjects, new Set(expiredOf(ofData)), runs, defects);
   const ofOthers = ({ kind }: Backup) => [kind === 'schedule' ? NO_SCHEDULE : NEVER_EXPIRES];
   return new Map(all.map((one) => [one, ofData.get(one) ?? ofFiles.get(one) ?? ofOthers(one)]));
 }
@@ -136,18 +136,18 @@ export function dropsOf(all: readonly Backup[], scheduled: Series): Decline<Back
   return allSharpDrops(unreleased(backupsOf(all, scheduled), scheduled), dataBytesOf);
 }
 
-function seriesRetention(all: readonly Backup[], scheduled: Series, flaws: Flaws): Retention<Backup> {
+function seriesRetention(all: readonly Backup[], scheduled: Series, defects: Defects): Retention<Backup> {
   const series = backupsOf(all, scheduled);
-  const sound = series.filter((backup) => !flaws.has(backup));
+  const sound = series.filter((backup) => !defects.has(backup));
   const amongAll = keepOnePerPeriod(scheduled.schedule, series);
   const amongSound = keepOnePerPeriod(scheduled.schedule, sound);
   // The backup after a rollback has the same period, but not the data that the user may still miss.
   const asRolledBack = keepEach(scheduled.schedule, series);
   const bySchedule: Rule<Backup> = (backup) => {
-    if (!flaws.has(backup)) return amongSound(backup);
-    return flaws.get(backup) === 'rolled back' ? asRolledBack(backup) : amongAll(backup);
+    if (!defects.has(backup)) return amongSound(backup);
+    return defects.get(backup) === 'rolled back' ? asRolledBack(backup) : amongAll(backup);
   };
-  // The last backup before a drop may have a flaw. Then the last sound one stays too.
+  // The last backup before a drop may have a defect. Then the last sound one stays too.
   const aroundDrops = [series, sound].flatMap((one) => keptForDrops(unreleased(one, scheduled)));
   return applyRules(series, [
     keepIf('newest', (backup) => backup === series.at(-1)),
@@ -214,7 +214,7 @@ function filesRetention(
   subjects: readonly Series[],
   expiredData: ReadonlySet<Backup>,
   runs: readonly FinishedRun[],
-  flaws: Flaws,
+  defects: Defects,
 ): Retention<Backup> {
   const stayingData = all.filter((one) => one.type !== 'project' && !expiredData.has(one));
   const stayingRuns = new Set(stayingData.map(({ run }) => run));
@@ -233,7 +233,8 @@ function filesRetention(
     const ofRun = newest.filter(({ name }) => name === files.name);
     const later = [...older.slice(older.indexOf(files) + 1), ...ofRun];
     return (
-      ofRun.length > 0 && later.some((one) => replaces(one, files) && (flaws.has(files) || !flaws.has(one)))
+      ofRun.length > 0 &&
+      later.some((one) => replaces(one, files) && (defects.has(files) || !defects.has(one)))
     );
   };
   return applyRules(

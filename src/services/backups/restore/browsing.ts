@@ -54,7 +54,7 @@ export async function browse(ctx: Ctx, deps: BackupDeps, request: BrowseRequest)
   const restore: RestoreRequest = { ...request, paths: [], restart: false };
   const repository = await repositoryFor(ctx, deps, restore);
   const chosen = await chooseCurrentBackups(ctx, deps, restore, repository);
-  return { ...(await browseChosen(ctx, deps, request, repository, chosen)), notes: chosen.notesOnFlaws };
+  return { ...(await browseChosen(ctx, deps, request, repository, chosen)), notes: chosen.notesOnDefects };
 }
 
 async function browseChosen(

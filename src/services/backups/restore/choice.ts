@@ -3,8 +3,8 @@ import { asShown, describeId } from '../runs.js';
 import { AppError } from '../../../errors.js';
 import { formatSize } from '../../../lib/size.js';
 import { count, few, nearest, quote, splitLines } from '../../../lib/text.js';
-import { type Flaws, flawsOf, preferredOf, runOf } from '../flaws.js';
-import { describeFlaws } from './passed-over.js';
+import { type Defects, defectsOf, preferredOf, runOf } from '../defects.js';
+import { describeDefects } from './passed-over.js';
 import { type Backup, byTime, hasFiles } from '../format.js';
 import type { RestoreRequest } from './restore-requests.js';
 
@@ -18,8 +18,8 @@ export interface ChosenBackups {
   /** Also those that their project no longer has. Its description says which it needs. */
   readonly directories: readonly Backup[];
   readonly notes: readonly string[];
-  /** Those of `notes` that name the newer backups that it passes over, or a flaw of the chosen one. */
-  readonly notesOnFlaws?: readonly string[] | undefined;
+  /** Those of `notes` that name the newer backups that it passes over, or a defect of the chosen one. */
+  readonly notesOnDefects?: readonly string[] | undefined;
   /** Why a volume is left out. One volume must not hold up all others. */
   readonly problems: readonly string[];
 }
@@ -56,7 +56,7 @@ export function chooseBackups(inventory: BackupInventory, selection: Selection):
   const wanted = inventory.backups.filter((one) => selected.has(one) || isNamed(one));
   if (wanted.length === 0) throw nothingError(inventory, selection);
   const eligible = upTo(wanted, selection.atMs, isNamed);
-  const flaws = flawsFor(complete, selection);
+  const defects = defectsFor(complete, selection);
   const volumes: Backup[] = [];
   const directories: Backup[] = [];
   const notes: string[] = [];
@@ -66,7 +66,7 @@ export function chooseBackups(inventory: BackupInventory, selection: Selection):
     const { type } = all.findLast(isNamed) ?? all.at(-1) ?? {};
     const backups = all.filter((one) => one.type === type);
     const newest = newestUnlessAmbiguous(backups, inventory.presentOf(name));
-    const chosen = backups.findLast(isNamed) ?? (newest && bestOf(newest, backups, flaws));
+    const chosen = backups.findLast(isNamed) ?? (newest && bestOf(newest, backups, defects));
     if (chosen === undefined) problems.push(describeAmbiguity(name, backups));
     else (type === 'volume' ? volumes : directories).push(chosen);
     if (chosen && !isNamed(chosen) && backups.some((one) => originOf(one) !== originOf(chosen)))
@@ -81,7 +81,7 @@ export function chooseBackups(inventory: BackupInventory, selection: Selection):
   const projects = [...byName(eligible, 'project').values()].flatMap(
     (all) =>
       all.filter(isNamed).findLast(hasNamedId) ??
-      filesFor([...volumes, ...directories], all.filter(isNamed), all, flaws) ??
+      filesFor([...volumes, ...directories], all.filter(isNamed), all, defects) ??
       [],
   );
   const incomplete = describeIncomplete(
@@ -90,10 +90,10 @@ export function chooseBackups(inventory: BackupInventory, selection: Selection):
     [...volumes, ...directories, ...projects],
     isNamed,
   );
-  const notesOnFlaws = describeFlaws(
+  const notesOnDefects = describeDefects(
     [...volumes, ...directories, ...projects].filter((one) => !isNamed(one)),
     eligible,
-    flaws,
+    defects,
   );
   const hasOnlyIds = selection.ids.length > 0 && selection.atMs === undefined && !wantsAll(selection);
   return {
@@ -102,19 +102,19 @@ export function chooseBackups(inventory: BackupInventory, selection: Selection):
     projects,
     notes: [
       ...notes,
-      ...notesOnFlaws,
+      ...notesOnDefects,
       ...tooNew.notes,
       ...incomplete.notes,
       ...(hasOnlyIds ? describeUnnamed([...volumes, ...directories].filter((one) => !isNamed(one))) : []),
       ...describeNameConflicts(directories),
       ...describeMixedRuns(volumes),
       ...describeFailedRuns(
-        volumes.filter((one) => isNamed(one) || !flaws.has(one)),
+        volumes.filter((one) => isNamed(one) || !defects.has(one)),
         eligible,
       ),
       ...describeFuture(volumes, inventory),
     ],
-    notesOnFlaws,
+    notesOnDefects,
     problems: [...problems, ...tooNew.problems, ...incomplete.problems],
   };
 }
@@ -316,17 +316,19 @@ function newestUnlessAmbiguous(
 }
 
 /** A single volume has all of its files, whatever else has failed in its run. */
-function flawsFor(backups: readonly Backup[], { volume }: Selection): Flaws {
-  const flaws = flawsOf(backups);
-  return volume === undefined ? flaws : new Map([...flaws].filter(([, flaw]) => flaw !== 'failed in part'));
+function defectsFor(backups: readonly Backup[], { volume }: Selection): Defects {
+  const defects = defectsOf(backups);
+  return volume === undefined
+    ? defects
+    : new Map([...defects].filter(([, defect]) => defect !== 'failed in part'));
 }
 
-function bestOf(newest: Backup, backups: readonly Backup[], flaws: Flaws): Backup | undefined {
-  if (!flaws.has(newest)) return newest;
+function bestOf(newest: Backup, backups: readonly Backup[], defects: Defects): Backup | undefined {
+  if (!defects.has(newest)) return newest;
   return newestOf(
     preferredOf(
       backups.filter(({ lineage }) => lineage === newest.lineage),
-      flaws,
+      defects,
     ),
   );
 }
@@ -422,13 +424,13 @@ function filesFor(
   volumes: readonly Backup[],
   named: readonly Backup[],
   backups: readonly Backup[],
-  flaws: Flaws,
+  defects: Defects,
 ): Backup | undefined {
   const usable = backups.some(hasFiles) ? backups.filter(hasFiles) : backups;
   const withData = usable.filter((files) => volumes.some((one) => isSameRun(one, files)));
   return (
     usable.findLast((files) => named.includes(files)) ??
-    preferredOf(withData.length > 0 ? withData : usable, flaws).at(-1)
+    preferredOf(withData.length > 0 ? withData : usable, defects).at(-1)
   );
 }
 

@@ -1,10 +1,10 @@
-/** Tells the user of a restore about the backups with a flaw (../flaws.ts). Pure. */
+/** Tells the user of a restore about the backups with a defect (../defects.ts). Pure. */
 import { count } from '../../../lib/text.js';
-import { type Flaws, runOf } from '../flaws.js';
+import { type Defects, runOf } from '../defects.js';
 import { type Backup, byTime } from '../format.js';
-import type { Flaw } from '../runs.js';
+import type { Defect } from '../runs.js';
 
-const CAUSES: Readonly<Record<Flaw, string>> = {
+const CAUSES: Readonly<Record<Defect, string>> = {
   'rolled back': 'its state was rolled back',
   emptied: 'it has lost its files',
   broken: 'the application did not work then',
@@ -13,23 +13,23 @@ const CAUSES: Readonly<Record<Flaw, string>> = {
 const MAX_NAMED = 5;
 
 /**
- * Names the newer backups that a restore passes over, and says if it takes one with a flaw.
+ * Names the newer backups that a restore passes over, and says if it takes one with a defect.
  * @param chosen those that no ID has named
  * @param eligible the oldest first
  */
-export function describeFlaws(
+export function describeDefects(
   chosen: readonly Backup[],
   eligible: readonly Backup[],
-  flaws: Flaws,
+  defects: Defects,
 ): string[] {
   const rivalsOf = (backup: Backup) =>
     eligible.filter(
       ({ lineage, name, type }) => name === backup.name && type === backup.type && lineage === backup.lineage,
     );
-  const causeOf = (backup: Backup) => CAUSES[flaws.get(backup) ?? 'broken'];
+  const causeOf = (backup: Backup) => CAUSES[defects.get(backup) ?? 'broken'];
 
   const newer = chosen.flatMap((taken) =>
-    rivalsOf(taken).filter((one) => flaws.has(one) && byTime(taken, one) < 0),
+    rivalsOf(taken).filter((one) => defects.has(one) && byTime(taken, one) < 0),
   );
   const passed = onePerRun(newer).toSorted(byTime).toReversed();
   const notes = passed
@@ -43,10 +43,10 @@ export function describeFlaws(
       `passed over: ${count(passed.length - MAX_NAMED, 'other backup')}, which "docker openebs backup ls" lists`,
     );
 
-  for (const taken of onePerRun(chosen.filter((one) => flaws.has(one)))) {
-    const sound = rivalsOf(taken).findLast((one) => !flaws.has(one));
+  for (const taken of onePerRun(chosen.filter((one) => defects.has(one)))) {
+    const sound = rivalsOf(taken).findLast((one) => !defects.has(one));
     const other = sound
-      ? `The last one without a flaw is that of ${describe(sound)}: --at ${shortId(sound)}`
+      ? `The last one without a defect is that of ${describe(sound)}: --at ${shortId(sound)}`
       : 'There is no better one';
     notes.push(
       `check the result: this is the backup of ${describe(taken)}, although ${causeOf(taken)}. ${other}`,

@@ -88,7 +88,7 @@ export async function chooseCurrentBackups(
     projects: chosen.projects.filter(isCurrent),
     directories: chosen.directories,
     notes: [...chosen.notes, ...elsewhere.notes],
-    notesOnFlaws: chosen.notesOnFlaws,
+    notesOnDefects: chosen.notesOnDefects,
     problems: [...chosen.problems, ...elsewhere.problems],
   };
 }

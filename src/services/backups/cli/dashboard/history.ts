@@ -44,8 +44,8 @@ export function listRuns(
     Time: { text: `${AGE} ago`, time: backup.time },
     Name: { text: backup.name, detail: backup.type },
     Result: {
-      text: backup.flaw ?? 'succeeded',
-      tone: backup.flaw ? 'warn' : 'good',
+      text: backup.defect ?? 'succeeded',
+      tone: backup.defect ? 'warn' : 'good',
     } satisfies Cell,
     Kind: { text: backup.kind },
     Size: { text: size(backup.sizeBytes), detail: `${size(backup.addedBytes)} added` },
@@ -74,7 +74,7 @@ function pointOf(backup: BackupMessage): Omit<PointInTime, 'wayBack'> {
   const { kind, name, repository, sizeBytes, time, type } = backup;
   const details = [
     kind,
-    ...(backup.flaw ? [backup.flaw] : []),
+    ...(backup.defect ? [backup.defect] : []),
     ...(type === 'volume' ? [`volume ${name}`] : []),
     `${size(sizeBytes)} in ${repository}`,
   ];

@@ -4,13 +4,13 @@
  */
 import { RECENT_MS, type Span } from '../projects/front.js';
 import { type Backup, emptiedAmong, rolledBackIn } from './format.js';
-import type { Flaw } from './runs.js';
+import type { Defect } from './runs.js';
 
 /** A backup without an entry is sound. */
-export type Flaws = ReadonlyMap<Backup, Flaw>;
+export type Defects = ReadonlyMap<Backup, Defect>;
 
 /** An application can run on with these for months, while its data grows. */
-const TOLERABLE: readonly (Flaw | undefined)[] = [undefined, 'broken', 'failed in part'];
+const TOLERABLE: readonly (Defect | undefined)[] = [undefined, 'broken', 'failed in part'];
 
 /** Returns a text that is equal for the backups of one run. */
 export function runOf({ run, project, name }: Backup): string {
@@ -18,18 +18,18 @@ export function runOf({ run, project, name }: Backup): string {
 }
 
 /** @param all the backups of a repository, the oldest first */
-export function flawsOf(all: readonly Backup[]): Flaws {
+export function defectsOf(all: readonly Backup[]): Defects {
   const runs = [...Map.groupBy(all, runOf).values()];
   const spans = rolledBackSpans(runs);
-  const flaws = new Map<Backup, Flaw>();
+  const defects = new Map<Backup, Defect>();
   for (const run of runs) {
-    const flaw = flawOfRun(run, spans);
-    if (flaw) for (const backup of run) flaws.set(backup, flaw);
+    const defect = defectOfRun(run, spans);
+    if (defect) for (const backup of run) defects.set(backup, defect);
   }
   // The other parts of that run are as good as ever, and newer than those of any other one.
   for (const backup of emptiedAmong(all))
-    if (flaws.get(backup) !== 'rolled back') flaws.set(backup, 'emptied');
-  return flaws;
+    if (defects.get(backup) !== 'rolled back') defects.set(backup, 'emptied');
+  return defects;
 }
 
 /**
@@ -37,10 +37,10 @@ export function flawsOf(all: readonly Backup[]): Flaws {
  * at most a week of data for a sound one: after that, the user evidently lives with the fault.
  * @param backups the oldest first
  */
-export function preferredOf(backups: readonly Backup[], flaws: Flaws): readonly Backup[] {
+export function preferredOf(backups: readonly Backup[], defects: Defects): readonly Backup[] {
   const timeOfLast = (some: readonly Backup[]) => Date.parse(some.at(-1)?.time ?? '');
-  const tolerable = backups.filter((one) => TOLERABLE.includes(flaws.get(one)));
-  const sound = tolerable.filter((one) => !flaws.has(one));
+  const tolerable = backups.filter((one) => TOLERABLE.includes(defects.get(one)));
+  const sound = tolerable.filter((one) => !defects.has(one));
   if (timeOfLast(tolerable) - timeOfLast(sound) <= RECENT_MS) return sound;
   return tolerable.length > 0 ? tolerable : backups;
 }
@@ -50,7 +50,7 @@ export function isRolledBack(time: string, spans: readonly Span[] = []): boolean
   return spans.some(({ from, to }) => Date.parse(from) < timeMs && timeMs <= Date.parse(to));
 }
 
-function flawOfRun(run: readonly Backup[], spans: ReadonlyMap<string, readonly Span[]>): Flaw | null {
+function defectOfRun(run: readonly Backup[], spans: ReadonlyMap<string, readonly Span[]>): Defect | null {
   const begunAt = run[0]?.time ?? '';
   if (run.some((one) => isRolledBack(begunAt, spans.get(originOf(one))))) return 'rolled back';
   if (run.some(({ health }) => health === 'broken')) return 'broken';
