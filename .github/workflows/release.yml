@@ -1,6 +1,6 @@
 # Runs for each tag such as v0.1.0, and stops unless its commit is on main. It runs the tests, and builds and tries the release on a
 # runner of each architecture. Only if all succeed, it publishes the plugin and the images, signs them and the files
-# (docs/verify.md), and last publishes the files.
+# (docs/install.md), and last publishes the files.
 name: release
 on:
   push:
@@ -180,7 +180,7 @@ jobs:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
       - uses: actions/download-artifact@634f93cb2916e3fdff6788551b99b062d0335ce0 # v5.0.0
         with: { pattern: 'signed-*', merge-multiple: true, path: signed }
-      - name: Verify the files as docs/verify.md says
+      - name: Verify the files as docs/install.md says
         run: |
           for file in signed/*; do
             gh attestation verify "$file" --repo "$REPOSITORY" --source-ref "$GITHUB_REF" \

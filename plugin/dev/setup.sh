@@ -83,8 +83,8 @@ want_campaign() {
     want 'test -x /sbin/rpcbind' rpcbind 'that NFS server depends on it'
     want 'have chromium' chromium 'tests the dashboard'
     want 'test -d /usr/share/fonts/opentype/inter' fonts-inter 'the font of its screenshots'
-    want 'have caddy' caddy 'tests docs/caddy.md'
-    want 'test -x /usr/sbin/haproxy' haproxy 'tests docs/haproxy.md'
+    want 'have caddy' caddy 'tests docs/proxies.md'
+    want 'test -x /usr/sbin/haproxy' haproxy 'tests docs/proxies.md'
     [ "$(uname -m)" != x86_64 ] || want 'have linux.uml' user-mode-linux 'tests the growth of a mounted ext4'
 }
 

@@ -1,4 +1,4 @@
-/** Describes the declared JSON of the commands: as text for docs/json.md, and as a list of names. */
+/** Describes the declared JSON of the commands: as text for docs/command.md, and as a list of names. */
 import { type Command, longFormOf } from '../../src/cli/command-line/declaration.js';
 import type { ObjectShape, Shape } from '../../src/cli/json/shape.js';
 

@@ -2,7 +2,7 @@
 
 export const LABELS: Readonly<Record<string, string>> = {
   'openebs.node': 'Run it on [this host](docker-api.md)',
-  'openebs.constraint': 'Run it, or its [standby](standby.md), on a host that fits',
+  'openebs.constraint': 'Run it, or its [standby](failover.md#give-a-project-a-standby), on a host that fits',
   'openebs.affinity': 'Run it with, or apart from, something else',
   'openebs.strategy': 'How to choose among the hosts',
   'openebs.failover': '`true`: start it on [another host](failover.md) if its own is lost',

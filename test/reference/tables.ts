@@ -40,7 +40,7 @@ function settingsTable(all: Readonly<Record<string, readonly [string, string]>>)
   return table(['Setting', 'Default', 'Meaning'], rows);
 }
 
-/** The settings that no user should need. docs/tuning.md has them. */
+/** The settings that no user should need. docs/settings.md has them. */
 const TUNING =
   /^(NODE_ID|ACCESS|MEMBER_GRACE|MAX_VOLUMES|TARGET_ADDRESS|VSM_IDLE|SCHEDULER_FAILURE|REGISTRY_AT_STOP|BACKUP_MAX_HOLD|\w+_TIMEOUT|(EVENTS|STATE_BACKUP)_\w+)$/;
 

@@ -170,7 +170,7 @@ export class OrderLab {
     const [one, two, three] = [this.pool.host(1), this.pool.host(2), this.pool.host(3)];
     await importDebianImage(three, 'edge', 'nginx,keepalived,base-files,dash,coreutils');
     await three.shellOk('docker tag edge nginx:1.29');
-    const edge = blockInLab('clients', 'proxy_pass')
+    const edge = blockInLab('failover#bring-clients-back-after-a-failover', 'proxy_pass')
       .replace(/build:[^]*? keepalived\n/, 'image: edge\n')
       .replace('daemon off;', 'user user; daemon off;')
       .replace('    ports:', `    dns: ${NO_DNS}\n    ports:`);

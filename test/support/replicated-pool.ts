@@ -93,7 +93,7 @@ export const SMALL_POOL = '4G --quick';
 
 /** Returns the commands of the page that contain this text, with the smallest sizes. */
 export function commandsWith(text: string): string {
-  return blockOf('replicated-pool', text).replace('100G', SMALL_POOL).replace('200G', '6G');
+  return blockOf('ceph#the-replicated-pool', text).replace('100G', SMALL_POOL).replace('200G', '6G');
 }
 
 export async function poolOf(host: LabHost): Promise<PoolView | null> {

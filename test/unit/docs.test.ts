@@ -96,7 +96,7 @@ describe('the documentation', () => {
         /(?<=\/var\/lib\/openebs\/)[\w.-]+/g,
       ) ?? [];
     expect(Math.min(keys.length, paths.length)).toBeGreaterThan(20);
-    const page = textOf('docs/formats.md');
+    const page = textOf('docs/compatibility.md');
     expect([...keys, ...paths].filter((name) => !page.includes(code(name)))).toEqual([]);
   });
 

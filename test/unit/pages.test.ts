@@ -8,7 +8,7 @@ import { blockOf, blocksOf } from '../support/pages.js';
 /** The blocks that no test can run: the page, a text of the block, and the reason. */
 const EXCEPTIONS = [
   ['../README', 'make up', 'is what starts the tests'],
-  ['verify', 'gh attestation', 'needs a release that GitHub has signed'],
+  ['install', 'gh attestation', 'needs a release that GitHub has signed'],
 ] as const;
 
 /** The functions that take a page and a text, as `blockOf` does. */
@@ -16,11 +16,11 @@ const WITH_PAGE = ['blockOf', 'blockInLab', 'blockWith'];
 
 /** The beginnings of the calls that name only the text, each with its pages. */
 const WITHOUT_PAGE = {
-  'blockOf(page, ': ['caddy', 'haproxy'],
-  'commandsWith(': ['replicated-pool'],
-  'dnsBlock(': ['dns'],
-  'typed(': ['import'],
-  'withPublishedPorts(': ['traefik'],
+  'blockOf(page, ': ['proxies#caddy-for-all-hosts', 'proxies#haproxy-for-all-hosts'],
+  'commandsWith(': ['ceph#the-replicated-pool'],
+  'dnsBlock(': ['proxies#services-in-dns'],
+  'typed(': ['volumes#bring-your-data'],
+  'withPublishedPorts(': ['proxies#one-traefik-for-all-hosts'],
 };
 
 const LITERAL = String.raw`\s*'((?:[^'\\]|\\n)*)'`;
@@ -53,12 +53,13 @@ it('each call of blockOf finds exactly one block', () => {
 });
 
 it.skipIf(lacksService)('a test runs each block of commands, apart from the exceptions', () => {
+  const run = calls.map((call) => ({ page: call.page.split('#')[0], code: matching(call)[0]?.code }));
   const notRun = ['../README', ...globSync('docs/*.md').map((file) => basename(file, '.md'))]
     .toSorted()
     .flatMap((page) =>
       blocksOf(page)
         .filter(({ language }) => language === 'sh')
-        .filter(({ code }) => !calls.some((call) => call.page === page && code.includes(call.text)))
+        .filter(({ code }) => !run.some((one) => one.page === page && one.code === code))
         .map(({ code }) => ({ page, code })),
     );
   expect(notRun, 'blocks to add to test/campaign/pages/').toEqual(

@@ -82,7 +82,7 @@ function isReachable(host: string | null | undefined): host is string {
 }
 
 /**
- * The user's discovery program listens on a unix socket, like Docker's plugins. Protocol: docs/discovery.md.
+ * The user's discovery program listens on a unix socket, like Docker's plugins. Protocol: docs/clustering.md.
  */
 export interface ExternalOptions {
   readonly path: string;

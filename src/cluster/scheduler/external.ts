@@ -1,6 +1,6 @@
 /**
  * A scheduler that runs as a separate program and listens on a unix socket, like Docker's plugins. Protocol:
- * docs/placement.md. It only gets the hosts that pass the built-in filters, so it cannot break the rules of
+ * docs/clustering.md. It only gets the hosts that pass the built-in filters, so it cannot break the rules of
  * the user. It can reject hosts.
  */
 import { z } from 'zod';

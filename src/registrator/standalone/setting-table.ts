@@ -1,6 +1,6 @@
 /**
  * The settings of the stand-alone registrator by name, each with its default and description. `npm run docs`
- * writes them to the table in docs/tuning.md.
+ * writes them to the table in docs/settings.md.
  */
 export const settings = {
   LOG_LEVEL: ['info', 'Log level: debug, info, warn, error, fatal or silent'],

@@ -83,7 +83,7 @@ test('starts a container again that a prune takes during its restore', async () 
 
 test('restores some files, and follows no link that is in their way', async () => {
   await runOn(host, 'db', 'cd /data; rm -rf conf; mkdir victim; ln -s victim conf; echo mine > other');
-  const page = blockOf('one-file', '--to /var/tmp')
+  const page = blockOf('restore#get-a-file-back', '--to /var/tmp')
     .replaceAll('sudo ', '')
     .replace(' --at 7d', '')
     .replace('/var/tmp', '/var/lib');

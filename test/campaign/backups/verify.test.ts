@@ -1,4 +1,4 @@
-/** What docs/backup-checks.md promises, with a real repository in a directory, which the tests damage. */
+/** What docs/backups.md promises, with a real repository in a directory, which the tests damage. */
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { addLocalRepository, type LocalRepository } from '../../support/backups.js';
 import { openebs, openebsOk, withCli } from '../../support/cli.js';

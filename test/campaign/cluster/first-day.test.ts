@@ -85,7 +85,10 @@ test('the page imports a local volume and a directory with their owners', async 
   );
   await type(web1, 'mkdir -p /var/lib/uploads; echo photo >/var/lib/uploads/file');
   for (const words of ['import pgdata', '--from', 'volume rm'])
-    await type(web1, blockOf('import', words).replace('sudo ', '').replace('/srv/', '/var/lib/'));
+    await type(
+      web1,
+      blockOf('volumes#bring-your-data', words).replace('sudo ', '').replace('/srv/', '/var/lib/'),
+    );
   const read =
     'docker run --rm -v pgdata:/db -v uploads:/up lab sh -c "stat -c %u:%g:%a /db; cat /db/file /up/file"';
   expect(await type(web3, read)).toBe('70:71:700\nkept\nphoto\n');

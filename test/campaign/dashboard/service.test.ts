@@ -9,7 +9,7 @@ import { blockOf } from '../../support/pages.js';
 import { startProductHost } from '../../support/product.js';
 import { shows, WAIT_MS } from './reading.js';
 
-test('the service of docs/dashboard.md works behind Caddy, also below a path, and keeps its secret', async () => {
+test('the service of docs/monitoring.md works behind Caddy, also below a path, and keeps its secret', async () => {
   const web1 = await startProductHost({ name: 'web1', bootScript: withCli() });
   onTestFinished(() => web1.close());
   await web1.ok('run', '-d', '--name', 'shop-web', '-l', 'com.docker.compose.project=shop', 'lab');
@@ -17,7 +17,7 @@ test('the service of docs/dashboard.md works behind Caddy, also below a path, an
   const inLab = (text: string) =>
     text.replace('/etc/openebs-dashboard', secretFile).replace('https:', 'http:');
   // A lab host runs no systemd, so the test checks the unit, and starts its command.
-  const install = `${inLab(blockOf('dashboard', '--service')).replace('sudo ', '').trim()} --secret-file ${secretFile}`;
+  const install = `${inLab(blockOf('monitoring#dashboard', '--service')).replace('sudo ', '').trim()} --secret-file ${secretFile}`;
   const systemctl = '#!/bin/sh\n[ $1 != restart ] || cp /etc/systemd/system/$2 /run/restarted';
   await web1.shellOk('mkdir /run/bin; cat >/run/bin/systemctl; chmod +x /run/bin/systemctl', {
     input: systemctl,
@@ -47,11 +47,11 @@ test('the service of docs/dashboard.md works behind Caddy, also below a path, an
   // A lab host gets no certificate.
   const belowPath = 'http://example.com {\nhandle_path /openebs/* {\nreverse_proxy 127.0.0.1:877\n}\n}\n';
   const config = join(web1.dir, 'Caddyfile');
-  writeFileSync(config, `http://${blockOf('dashboard', 'reverse_proxy')}${belowPath}`);
+  writeFileSync(config, `http://${blockOf('monitoring#dashboard', 'reverse_proxy')}${belowPath}`);
   const caddy = web1.spawn('env', ['-i', 'HOME=/var/lib/caddy', '/usr/bin/caddy', 'run', '--config', config]);
   await waitFor('Caddy listens', () => caddy.output().includes('serving initial configuration'));
   const secret = await web1.shellOk(
-    inLab(blockOf('dashboard', 'sudo cat')).replaceAll(/sudo (systemctl.*)?/g, ''),
+    inLab(blockOf('monitoring#dashboard', 'sudo cat')).replaceAll(/sudo (systemctl.*)?/g, ''),
   );
   expect(await web1.shellOk(`stat -c %a ${secretFile}`)).toBe('600');
 

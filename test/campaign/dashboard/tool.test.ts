@@ -126,7 +126,10 @@ describe.skipIf(whyNoConda !== null)('a person with one host', () => {
       expect.stringContaining('(whole project)'),
     ]);
     const at = `--at ${list.split('\n')[1]!.slice(0, 8)}`;
-    const commands = blockOf('one-file', 'backup browse').replaceAll('--project shop', `$& ${at}`);
+    const commands = blockOf('restore#get-a-file-back', 'backup browse').replaceAll(
+      '--project shop',
+      `$& ${at}`,
+    );
     const printed = await shop.run(`export SUDO_UID=1234 SUDO_GID=1234\n${commands}`);
     expect(printed).toMatch(/^\/srv\/shop\/data\/orders +file +4 bytes$/m);
     expect(await shop.run('cat orders; stat -c %u orders')).toBe('tea\n1234');

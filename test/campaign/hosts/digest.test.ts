@@ -1,4 +1,4 @@
-/** Installs the plugin by its digest, as docs/verify.md says. */
+/** Installs the plugin by its digest, as docs/install.md says. */
 import { expect, onTestFinished, test } from 'vitest';
 import { isOlder } from '../../../src/docker/engine-api.js';
 import { registryName } from '../../support/lab-seed.js';
@@ -20,7 +20,7 @@ test('a plugin that is installed by its digest works', async ({ skip }) => {
     host,
     `cd /run
     echo ${repository}@sha256:$(curl -sS --noproxy '*' -H '${accept}' ${manifest} | sha256sum | cut -c1-64) >list
-    ${blockOf('verify', 'docker plugin install').replace(/\/plugin@ \S+\.digests/, '/openebs@ list')}
+    ${blockOf('install#verify-a-release', 'docker plugin install').replace(/\/plugin@ \S+\.digests/, '/openebs@ list')}
     docker openebs status`,
   );
   expect(printed).toContain('All is well.');

@@ -1,5 +1,5 @@
 /**
- * "Retire a host" of docs/hosts.md, on two hosts. The one that goes is the only one that runs etcd at
+ * "Retire a host" of docs/cluster.md, on two hosts. The one that goes is the only one that runs etcd at
  * first.
  */
 import { afterAll, beforeAll, expect, test } from 'vitest';

@@ -1,5 +1,5 @@
 /**
- * Imports on a real engine, with the commands of docs/import.md: what they keep, what Compose makes of it,
+ * Imports on a real engine, with the commands of docs/volumes.md: what they keep, what Compose makes of it,
  * and faults.
  */
 import { afterAll, afterEach, beforeAll, expect, it } from 'vitest';
@@ -31,7 +31,8 @@ afterEach(async () => {
   await waitFor('the import has left no file', async () => (await host.shellOk(findLeft)) === '');
 });
 
-const typed = (text: string) => blockOf('import', text).replace('sudo docker openebs ', '').trim();
+const typed = (text: string) =>
+  blockOf('volumes#bring-your-data', text).replace('sudo docker openebs ', '').trim();
 const volumes = () => host.shellOk('docker volume ls --format "{{.Name}} {{.Driver}}" | sort');
 
 /** One file of each kind that a copy can get wrong. */
@@ -84,7 +85,7 @@ it('keeps every kind of file of a local volume and of a directory, and the origi
   expect([await describeFiles('pgdata'), await describeFiles('uploads')]).toEqual(before);
   expect([await describeFiles('pgdata-original'), await describeFiles('/var/lib/uploads')]).toEqual(before);
   expect(await host.ok('volume', 'inspect', '-f', '{{.Labels.team}}', 'pgdata')).toBe('red');
-  await host.shellOk(blockOf('import', 'volume rm'));
+  await host.shellOk(blockOf('volumes#bring-your-data', 'volume rm'));
   expect(await describeFiles('pgdata')).toBe(before[0]);
 });
 

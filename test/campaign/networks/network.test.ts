@@ -1,4 +1,4 @@
-/** Follows docs/networks.md and parts of docs/address.md, on three and four hosts. */
+/** Follows docs/networks.md and parts of docs/failover.md, on three and four hosts. */
 import { afterAll, beforeAll, expect } from 'vitest';
 import { Application } from '../../support/applications.js';
 import { waitFor } from '../../support/exec.js';
@@ -43,12 +43,15 @@ step(
     const receiver = client.spawn(process.execPath, ['-e', hook]);
     await until(
       two,
-      `cd /run; echo http://${client.address}/ >webhook-url; ${blockOf('address', 'notify add')}`,
+      `cd /run; echo http://${client.address}/ >webhook-url; ${blockOf('failover#an-address-that-survives', 'notify add')}`,
       /has accepted a test/,
     );
-    for (const host of lab.hosts) await typeOk(host, blockInLab('address', 'macvlan'));
+    for (const host of lab.hosts)
+      await typeOk(host, blockInLab('failover#an-address-that-survives', 'macvlan'));
     const site = new Application(three, 'site');
-    await site.write({ 'compose.yaml': serving(blockInLab('address', 'ipv4_address'), 'site') });
+    await site.write({
+      'compose.yaml': serving(blockInLab('failover#an-address-that-survives', 'ipv4_address'), 'site'),
+    });
     await site.run('docker compose up -d; docker network create backend');
     const run = (name: string, ...options: string[]) =>
       three.ok(

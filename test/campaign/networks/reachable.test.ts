@@ -95,14 +95,17 @@ beforeAll(async () => {
   await Promise.all([
     typeOk(
       one,
-      `set -e; ${commandsWith('pool create').split('\n')[0]!}; ${blockOf('traefik', 'network create').trim()} --yes`,
+      `set -e; ${commandsWith('pool create').split('\n')[0]!}; ${blockOf('proxies#one-traefik-for-all-hosts', 'network create').trim()} --yes`,
     ),
     ...[one, two].map(importSoakImage),
     ...lab.hosts.map(installTraefik),
   ]);
   for (const host of lab.hosts)
     await importDebianImage(host, 'keepalived', 'keepalived,curl,base-files,dash,coreutils');
-  const edge = blockInLab('address', 'vrrp_script').replace(/build:[^]*? curl\n/, 'image: keepalived\n');
+  const edge = blockInLab('failover#an-address-that-survives', 'vrrp_script').replace(
+    /build:[^]*? curl\n/,
+    'image: keepalived\n',
+  );
   const database = running(
     blockOf('networks', 'POSTGRES'),
     ['sh', '-ec', DATABASE],
@@ -111,13 +114,17 @@ beforeAll(async () => {
   );
   await Promise.all([
     ...lab.hosts.map(async (host) => {
-      await typeOk(host, blockOf('traefik', 'traefik.json'));
+      await typeOk(host, blockOf('proxies#one-traefik-for-all-hosts', 'traefik.json'));
       await new Application(host, 'edge').write({ 'compose.yaml': edge });
       await new Application(host, 'edge').run('docker compose up -d');
     }),
     new Application(one, 'orders').write({ 'compose.yaml': database }),
     new Application(two, 'shop').write({
-      'compose.yaml': running(blockOf('traefik', 'image: nginx'), ['perl', '-e', SHOP]),
+      'compose.yaml': running(blockOf('proxies#one-traefik-for-all-hosts', 'image: nginx'), [
+        'perl',
+        '-e',
+        SHOP,
+      ]),
     }),
   ]);
   await new Application(one, 'orders').run(`

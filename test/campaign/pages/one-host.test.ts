@@ -90,23 +90,23 @@ describe.skipIf(whyNoConda !== null)('with the plugin,', () => {
   });
 
   page('backups.md', async () => {
-    await type(blockOf('backups', 'backup create'));
+    await type(blockOf('backups', 'backup create --project'));
     await type(blockOf('backups', 'backup ls'), /shop[^]*\bdb\b/);
-    await type(blockOf('backups', 'backup default'));
+    await type(blockOf('backups', 'backup default backup='));
     await type('docker openebs backup default', /daily:7,weekly:4/);
   });
 
   page('backup-checks.md', async () => {
-    await type(blockOf('backup-checks', 'verify --project'), /All is well/);
-    await type(blockOf('backup-checks', 'project protect'));
+    await type(blockOf('backups#know-that-your-backups-work', 'verify --project'), /All is well/);
+    await type(blockOf('backups#know-that-your-backups-work', 'project protect'));
     await type('docker openebs project inspect shop', /weekly/);
-    await type(blockOf('backup-checks', 'verify db'), /matches its checksums/);
-    await type(blockOf('backup-checks', 'repo repair'));
+    await type(blockOf('backups#know-that-your-backups-work', 'verify db'), /matches its checksums/);
+    await type(blockOf('backups#know-that-your-backups-work', 'repo repair'));
   });
 
   page('tutorial.md and dashboard.md', async () => {
     expect(await followToDashboard(host, blockOf('tutorial', 'openebs dashboard'))).toContain('/srv/shop');
-    await followToDashboard(host, blockOf('dashboard', 'sudo docker openebs dashboard\n'));
+    await followToDashboard(host, blockOf('monitoring#dashboard', 'sudo docker openebs dashboard\n'));
   });
 
   page('pools.md, and the repair of a pool in recovery.md', async () => {
@@ -131,11 +131,11 @@ describe.skipIf(whyNoConda !== null)('with the plugin,', () => {
     // The page creates both.
     await ceph.ceph('osd', 'pool', 'rename', RBD_POOL, 'other');
     await ceph.ceph('auth', 'rm', 'client.openebs');
-    const script = `mkdir /var/lib/ceph/page; cd /var/lib/ceph/page\n${blockOf('ceph', 'rbd pool init')}`;
+    const script = `mkdir /var/lib/ceph/page; cd /var/lib/ceph/page\n${blockOf('ceph#volumes-in-ceph', 'rbd pool init')}`;
     expect(await ceph.run('sh', '-ec', script)).toMatchObject({ code: 0 });
     await installCephClient(host);
     await type(`cp ${ceph.dir}/page/* .; docker rm -f app; docker volume rm db`);
-    await type(blockOf('ceph', '--keyring'));
+    await type(blockOf('ceph#volumes-in-ceph', '--keyring'));
     await type(on('db', 'echo stored >/data/note; cat /data/note'), /^stored$/m);
     expect(await ceph.rbd('ls')).toContain('openebs-');
   });
@@ -152,7 +152,7 @@ describe.skipIf(whyNoConsul !== null)('on a host with Docker alone,', () => {
   afterAll(() => host.close());
 
   page('install.md, and the first commands of troubleshooting.md', async () => {
-    await type(`PLUGIN=${registryName}\n${blockOf('install', 'plugin install')}`, /All is well/);
+    await type(`PLUGIN=${registryName}\n${blockOf('install', 'all-permissions "$PLUGIN"')}`, /All is well/);
     await type(blockOf('troubleshooting', 'doctor'), /All is well/);
     await createVolume(host, 'db', { size: '100M' });
     await type(on('db', 'echo kept >/data/note'));
@@ -184,7 +184,7 @@ describe.skipIf(whyNoConsul !== null)('on a host with Docker alone,', () => {
   page('migrate.md', async () => {
     host.spawn(consulProgram, ['agent', '-dev']);
     await untilAnswer('http://127.0.0.1:8500/v1/status/leader', '8300');
-    await type(blockOf('migrate', 'consul://'));
+    await type(blockOf('registrator#migrate-from-another-registrator', 'consul://'));
     await untilAnswer('http://127.0.0.1:8500/v1/catalog/service/nginx', '"10.0.0.7"');
   });
 });

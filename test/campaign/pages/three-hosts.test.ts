@@ -69,7 +69,7 @@ describe.skipIf(whyNoConda !== null)('on three hosts,', () => {
     const token = `${tokenIn(await follow(web1, blockOf('cluster', 'cluster init')))}\n`;
     await follow(web2, blockOf('cluster', 'cluster join'), /^web1 [^]*^web2 /m, token);
     const nameServer = await startNameServer();
-    await follow(web3, blockOf('discovery', 'cluster join'), /host web3 has joined/, token);
+    await follow(web3, blockOf('clustering#discovery', 'cluster join'), /host web3 has joined/, token);
     expect(nameServer.output()).toContain('_openebs._tcp.example.com');
     await waitForVoters(web1, 3);
   });
@@ -90,7 +90,7 @@ describe.skipIf(whyNoConda !== null)('on three hosts,', () => {
 
   page('dashboard.md', async () => {
     await startSshServer();
-    await followToDashboard(web2, blockOf('dashboard', 'ssh -t'));
+    await followToDashboard(web2, blockOf('monitoring#dashboard', 'ssh -t'));
   });
 
   page('the move in volumes.md, and the volumes of other hosts in recovery.md', async () => {
@@ -108,14 +108,14 @@ describe.skipIf(whyNoConda !== null)('on three hosts,', () => {
     await installCompose(web2, '5.5.1');
     await startShop(web1);
     await follow(web1, 'docker openebs project protect shop');
-    await follow(web1, blockOf('project-move', 'project move'));
+    await follow(web1, blockOf('docker-api#move-a-compose-project-to-another-host', 'project move'));
     await follow(web2, 'docker compose exec web cat /data/orders; docker compose down', /^tea$/m);
   });
 
   page('placement.md', async () => {
-    await follow(web1, blockOf('placement', 'host label'));
+    await follow(web1, blockOf('clustering#where-a-volume-is-stored', 'host label'));
     await follow(web1, `${WHERE_IS_DB}; docker openebs volume rm --now db`, /^web2$/m);
-    await follow(web1, blockOf('placement', 'placement default'));
+    await follow(web1, blockOf('clustering#where-a-volume-is-stored', 'placement default'));
     await follow(web3, 'docker openebs placement default', /strategy=spread/);
   });
 
@@ -132,14 +132,17 @@ describe.skipIf(whyNoConda !== null)('on three hosts,', () => {
     await waitFor('db is unavailable', async () => (await statusOf(web2, 'db')).state === 'unavailable', {
       ignoreErrors: true,
     });
-    await follow(web2, blockOf('hosts', 'host rm').replace('--project shop', '$& --yes'));
+    await follow(
+      web2,
+      blockOf('cluster#lose-reboot-or-retire-a-host', 'host rm').replace('--project shop', '$& --yes'),
+    );
     await follow(web2, '! docker openebs backup restore db', /was lost with host web1[^]*add --yes/);
     await follow(web2, 'docker openebs backup restore db --yes --host web2');
 
-    await follow(web2, blockOf('hosts', 'host drain'));
+    await follow(web2, blockOf('cluster#lose-reboot-or-retire-a-host', 'host drain'));
     await follow(web2, 'docker openebs host drain web2 --undo; docker openebs volume move db web2');
     await follow(web2, 'docker openebs project protect shop; docker openebs backup create --project shop');
-    const leave = blockOf('hosts', 'cluster leave').trim();
+    const leave = blockOf('cluster#lose-reboot-or-retire-a-host', 'cluster leave').trim();
     await startIdle(web2, 'single', 'db');
     await follow(web2, `! ${leave} --yes`, /has not left.*: single$/m);
     await follow(web2, 'docker stop single; docker compose stop');

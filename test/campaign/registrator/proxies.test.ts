@@ -1,5 +1,5 @@
 /**
- * Follows docs/dns.md, docs/caddy.md and docs/haproxy.md on two hosts, with the commands and configurations
+ * Follows Caddy, HAProxy and DNS in docs/proxies.md on two hosts, with the commands and configurations
  * of these pages. Caddy runs on the first host and HAProxy on the second. Lab hosts have no systemd, so the
  * test starts the programs itself.
  */
@@ -32,7 +32,7 @@ const fileOf = (path: string) => fileURLToPath(new URL(`../../../${path}`, impor
 /** A host, and the page of the proxy that runs on it. */
 interface Site {
   readonly host: LabHost;
-  readonly page: 'caddy' | 'haproxy';
+  readonly page: string;
 }
 
 let caddy: Site;
@@ -48,8 +48,9 @@ function start(host: LabHost, command: string, ...args: string[]): LabProcess {
 
 const writeFile = (host: LabHost, path: string, input: string) => host.shellOk(`cat >${path}`, { input });
 
-/** A block of docs/dns.md, with the address that etcd has in this test. */
-const dnsBlock = (text: string) => blockOf('dns', text).replaceAll('10.0.0.1', caddy.host.address);
+/** A block of docs/proxies.md, with the address that etcd has in this test. */
+const dnsBlock = (text: string) =>
+  blockOf('proxies#services-in-dns', text).replaceAll('10.0.0.1', caddy.host.address);
 
 /** Returns the DNS server of each host. */
 async function startConsul(): Promise<LabProcess[]> {
@@ -138,9 +139,9 @@ describe.skipIf(whyNoProxies !== null).each([
     let dnsServers: LabProcess[];
 
     beforeAll(async () => {
-      caddy = { host: await startLabHost({ name: 'caddy' }), page: 'caddy' };
+      caddy = { host: await startLabHost({ name: 'caddy' }), page: 'proxies#caddy-for-all-hosts' };
       sites.push(caddy);
-      haproxy = { host: await startLabHost({ name: 'haproxy' }), page: 'haproxy' };
+      haproxy = { host: await startLabHost({ name: 'haproxy' }), page: 'proxies#haproxy-for-all-hosts' };
       sites.push(haproxy);
       for (const { host } of sites) await host.ok('load', '--input', fileOf('build/registrator.tar.gz'));
       dnsServers = await startDns();

@@ -1,6 +1,6 @@
 /**
  * Runs the image of the stand-alone registrator with a Consul agent, with the commands of docs/registrator.md
- * and docs/migrate.md.
+ * and docs/registrator.md.
  */
 import { fileURLToPath } from 'node:url';
 import { afterAll, afterEach, beforeAll, expect, it } from 'vitest';

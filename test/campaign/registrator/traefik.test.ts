@@ -1,5 +1,5 @@
 /**
- * Follows docs/traefik.md with a real Traefik: two hosts with the plugin, and one with the stand-alone
+ * Follows docs/proxies.md with a real Traefik: two hosts with the plugin, and one with the stand-alone
  * registrator.
  */
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
@@ -36,7 +36,7 @@ beforeAll(async () => {
   // Lab hosts share /etc with this machine.
   await follow(
     alone,
-    blockOf('traefik', '--policies traefik')
+    blockOf('proxies#one-traefik-for-all-hosts', '--policies traefik')
       .replace('10.0.0.1', two.address)
       .replace('-v /etc/', '-v /var/lib/'),
   );
@@ -66,7 +66,7 @@ function shopOn({ name }: LabHost): string {
 
 /** Waits until the page's request, several times in a row, gets exactly these answers. */
 async function waitForAnswers(...expected: string[]): Promise<void> {
-  const curl = `for i in $(seq 12); do ${blockOf('traefik', 'curl ').trim()} -s --max-time 5; echo; done`;
+  const curl = `for i in $(seq 12); do ${blockOf('proxies#one-traefik-for-all-hosts', 'curl ').trim()} -s --max-time 5; echo; done`;
   await waitFor(
     `the answers are ${expected.join()}`,
     async () => {
@@ -107,7 +107,10 @@ withTraefik('Traefik also reads a file of the user, and follows changes beside i
   const [one, two] = hosts;
   const own = { http: { middlewares: { deny: { ipAllowList: { sourceRange: ['192.0.2.1'] } } } } };
   writeFileSync(join(one.dir, 'traefik/tls.yml'), JSON.stringify(own));
-  const file = withPublishedPorts('image: traefik').replace(/volumes: .*\n/, blockOf('traefik', './tls.yml'));
+  const file = withPublishedPorts('image: traefik').replace(
+    /volumes: .*\n/,
+    blockOf('proxies#one-traefik-for-all-hosts', './tls.yml'),
+  );
   await compose(one, 'traefik', file, 'up', '-d');
   await waitForAnswers('alone', 'one');
   const denied = `${shopOn(two)}      traefik.http.routers.shop.middlewares: deny@file\n      traefik.http.routers.shop.priority: '1000'\n`;
