@@ -1,4 +1,4 @@
-/* See waiting-room.h. docs/security.md has these numbers. */
+/* See waiting-room.h. src/GUARDS.md has these numbers. */
 #define _GNU_SOURCE
 #include <fcntl.h>
 #include <netinet/in.h>

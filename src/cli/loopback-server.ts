@@ -1,7 +1,7 @@
 /**
  * An HTTP server of the command on 127.0.0.1, which each user of the host can reach. A caller without the
  * secret has the same bounds as an unauthenticated caller at a port of the plugin (waiting-room.ts).
- * docs/security.md has these numbers.
+ * src/GUARDS.md has these numbers.
  */
 import { hash, timingSafeEqual } from 'node:crypto';
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';

@@ -1,7 +1,7 @@
 /**
  * Bounds the number of connections that a TCP server accepts per second. Even one that sends nothing costs an
  * accept and a close. The others wait in the kernel's backlog, and cost this process nothing.
- * docs/security.md has these numbers.
+ * src/GUARDS.md has these numbers.
  *
  * Node has no public way to pause a listener, so this uses its handle: `readStop` takes the socket out of the
  * event loop, and `readStart` puts it back. The plugin brings its own Node, and

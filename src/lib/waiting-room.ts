@@ -1,5 +1,5 @@
 /**
- * Limits what unauthenticated callers cost a server of this process. docs/security.md has these numbers.
+ * Limits what unauthenticated callers cost a server of this process. src/GUARDS.md has these numbers.
  *
  * A new connection (a guest) waits until it has sent its first bytes (the greeting) and is admitted. The
  * server then reads at most a few kilobytes from it, for a few seconds. So the rate of admissions limits

@@ -161,6 +161,8 @@ export const coveredByAll = ['config.json', 'package-lock.json', 'test/vitest.co
 
 /** `make test` shows all defects of these files, or they are not run. */
 export const coveredByNone = [
+  'src/GLOSSARY.md',
+  'src/GUARDS.md',
   'src/README.md',
   'src/context.ts',
   'src/errors.ts',

@@ -1,7 +1,7 @@
 /**
  * Other hosts write the records, so somebody must decide about each new text field. If it is a path, an image
  * or a command, becomes a part of one, or makes a host begin an operation that needs its own request: guard
- * it, and add it to its table in docs/security.md. Otherwise add the field to `harmless`.
+ * it, and add it to its table in src/GUARDS.md. Otherwise add the field to `harmless`.
  */
 import { globSync, readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
@@ -15,7 +15,7 @@ export interface UntrustedFields {
   /** Matches its source files. */
   readonly sources: string;
   /**
-   * By the names that docs/security.md uses. The fields of a service in the record of a volume count as
+   * By the names that src/GUARDS.md uses. The fields of a service in the record of a volume count as
    * `volume`.
    */
   readonly records: Readonly<Record<string, { readonly shape: z.ZodType }>>;
@@ -31,7 +31,7 @@ export interface UntrustedFields {
 const RECORD = /\bcodec\('|= volumeFields\(/g;
 const KIND = /isForAnyHost: true/g;
 
-const page = readFileSync('docs/security.md', 'utf8');
+const page = readFileSync('src/GUARDS.md', 'utf8');
 
 /** Returns the file of each match. */
 function findIn(sources: string, pattern: RegExp): string[] {

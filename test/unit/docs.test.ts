@@ -20,7 +20,7 @@ const pages = ['README.md', 'CHANGELOG.md', ...globSync('docs/*.md').toSorted()]
 /** Pages for developers. */
 const maps = [
   'CONTRIBUTING.md',
-  ...globSync('src/**/README.md').toSorted(),
+  ...globSync('src/**/*.md').toSorted(),
   ...globSync('plugin/**/README.md').toSorted(),
   'test/README.md',
   ...globSync('docs/decisions/*.md').toSorted(),
@@ -100,7 +100,7 @@ describe('the documentation', () => {
     expect([...keys, ...paths].filter((name) => !page.includes(code(name)))).toEqual([]);
   });
 
-  it('classifies each route of the link in docs/security.md', () => {
+  it('classifies each route of the link in src/GUARDS.md', () => {
     const pattern = /name: '([a-z-]+)',\s+action: |\broute\('([a-z-]+)'/g;
     const declared = globSync('src/**/*.ts').flatMap((file) =>
       Array.from(textOf(file).matchAll(pattern), ([, one, other]) => one ?? other),

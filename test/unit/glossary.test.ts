@@ -6,7 +6,8 @@ import { globSync, readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 import { commands } from '../support/commands.js';
 
-const [, productSection = '', codeSection = ''] = readFileSync('docs/glossary.md', 'utf8').split(/^## /m);
+const productSection = readFileSync('docs/glossary.md', 'utf8');
+const codeSection = readFileSync('src/GLOSSARY.md', 'utf8');
 
 /** Returns the terms of each entry. */
 function entriesOf(section: string): string[][] {

@@ -1,6 +1,6 @@
 /**
  * A container floods all ports of another host, from the address of its own host. A machine with many
- * addresses does the same. The test prints what that costs: see the table in docs/security.md. Then an image
+ * addresses does the same. The test prints what that costs: see the table in src/GUARDS.md. Then an image
  * with the labels of the plugin and of Compose runs.
  */
 import { join } from 'node:path';
