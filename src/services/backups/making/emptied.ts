@@ -1,7 +1,7 @@
 /**
  * Finds the volumes and directories of a project that have lost their files since an earlier backup. Such a
- * backup succeeds, because a user may have emptied the place. But a restore passes it over (../defects.ts), and
- * `status` reports it, until the user says that nothing is missing.
+ * backup succeeds, because a user may have emptied the place. But a restore passes it over (../defects.ts),
+ * and `status` reports it, until the user says that nothing is missing.
  */
 import type { Ctx } from '../../../context.js';
 import { allSharpDrops, type Decline, isLargeLoss } from '../../../lib/sharp-drops.js';

@@ -9,8 +9,8 @@
  *   interrupted attempt expires once a later attempt has repeated it.
  * - The sequence numbers of a volume's backups say which are the oldest, never their times
  *   (lib/retention.ts).
- * - The newest backup of a volume never expires. A backup with a defect (../defects.ts) never makes a sound one
- *   expire, so the one that a restore takes stays.
+ * - The newest backup of a volume never expires. A backup with a defect (../defects.ts) never makes a sound
+ *   one expire, so the one that a restore takes stays.
  * - The run that was last proven stays until a later one is proven.
  * - The backups around a sharp drop in size stay until the user releases them (lib/sharp-drops.ts).
  * - The files of a project stay while their run has a backup of a volume, and until a later backup has

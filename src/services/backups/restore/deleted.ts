@@ -6,7 +6,7 @@ import type { ChosenBackups } from './choice.js';
 import { readProjectDescription, readVolumeDescription } from './descriptions.js';
 
 /**
- * Compares the backups with what the newest one lists as existing. If that is unclear, a volume comes back: if it is of
+ * Compares the backups with what the newest one lists as existing. A volume also comes back if it is of
  * another cluster or of an earlier version, if a description cannot be read, or if a project still names it.
  */
 export async function withoutDeleted(
