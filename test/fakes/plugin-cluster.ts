@@ -220,6 +220,7 @@ export class PluginCluster extends UndoCluster implements Hosts {
     const node = parts.node as Node;
     return stub<Core>({
       ...parts,
+      clusterId: 'test',
       config: parseConfig({}, settings),
       link: { ...link, serveTunnel: () => undefined, serveStream: () => undefined },
       engine: asEngine(this.dockers[node]),

@@ -89,9 +89,11 @@ async function placeByRule(tree: Tree, ifPresent: IfPresent, root: string): Prom
   const target = pathIn(parent, name);
   // Docker creates an empty directory where a container mounts a file that is missing.
   const isFree = !(await hasEntry(target)) || (await isEmptyDirectory(target));
-  if (isFree || ifPresent === 'overwrite') return await write(tree, root);
-  if (ifPresent === 'keep') return KEPT;
-  if (ifPresent === 'fail') throw new AppError('conflict', 'somebody has created it meanwhile');
+  // An attempt that was interrupted in the swap below has left its successor.
+  const isInSwap = isFree && (await hasEntry(target + SUCCESSOR));
+  if ((isFree && !isInSwap) || ifPresent === 'overwrite') return await write(tree, root);
+  if (!isFree && ifPresent === 'keep') return KEPT;
+  if (!isFree && ifPresent === 'fail') throw new AppError('conflict', 'somebody has created it meanwhile');
 
   const placement = await write(withSuffix(tree, SUCCESSOR), root);
   await setAside(parent, name, new Date());

@@ -58,7 +58,10 @@ it('an installation advises no volume on a host whose state is in memory, and sa
   const printed: string[] = [];
   const installWith = (...problems: string[]) =>
     describeInstalled(
-      { ...contextWith(() => ({ problems })), printError: (text) => void printed.push(text) },
+      {
+        ...contextWith(() => ({ findings: problems.map((what) => ({ what })) })),
+        printError: (text) => void printed.push(text),
+      },
       '1',
     );
   expect(await installWith()).toContain('docker volume create');

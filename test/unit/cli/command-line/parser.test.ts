@@ -31,7 +31,14 @@ describe('parseCommandLine', () => {
   it('converts values to their declared types, and fills in defaults', () => {
     expect(
       callOf('cluster', 'init', '--advertise', '10.0.0.1', '--voters', '5', '--hosts=2').options,
-    ).toEqual({ advertise: '10.0.0.1', voters: 5, hosts: 2, clusterApi: false, timeout: 120_000 });
+    ).toEqual({
+      advertise: '10.0.0.1',
+      voters: 5,
+      hosts: 2,
+      trustedNetwork: false,
+      clusterApi: false,
+      timeout: 120_000,
+    });
     expect(callOf('cluster', 'leave', '--timeout', '90s').options).toEqual({
       force: false,
       dryRun: false,

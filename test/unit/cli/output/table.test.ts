@@ -40,7 +40,7 @@ it('the output functions format sizes, durations, numbers and lists', () => {
   expect(size(0)).toBe('0 bytes');
   expect(size(10 * 2 ** 30)).toBe('10 GiB');
   expect(size(78_831_000_000)).toBe('73.42 GiB');
-  expect([0, 119, 120, 7199, 7200, 172_800].map(span)).toEqual([
+  expect([0, 119, 120, 7199, 7200, 172_800].map((seconds) => span(seconds))).toEqual([
     '0 s',
     '119 s',
     '2 min',

@@ -279,7 +279,11 @@ describe('a move', () => {
     await expect(begin({ node: 'one' })).rejects.toThrow('project shop is moving to host two');
     (await held)();
     expect(await ended(first)).toMatchObject({ state: 'succeeded' });
-    expect(await begin()).toEqual({ operation: null, notes: ['project shop is on host two already'] });
+    expect(await begin()).toEqual({
+      operation: null,
+      isThere: true,
+      notes: ['project shop is on host two already'],
+    });
     await expect(begin({ project: 'blog' })).rejects.toThrow(
       'no host has containers of a Compose project blog',
     );

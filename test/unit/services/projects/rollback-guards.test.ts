@@ -73,6 +73,7 @@ describe('the operation, which keeps the newer state as snapshot 2,', () => {
     shop.take(BOTH);
     shop.change('2', { kind: 'rollback', state: 'draft' });
     Object.assign(shop.deps, {
+      tracker: { noteRollback: () => Promise.resolve() },
       rollbacks: {
         begin: (_ctx: unknown, { volumes }: { volumes: string[] }) =>
           Promise.resolve(void begun.push(volumes)),

@@ -348,7 +348,7 @@ it.each([LIBRARY, '/srv/shop/compose.yml'])(
     await tracker.checkPaths();
     expect(queued).toHaveBeenCalledWith('shop');
     await tracker.inspect(ctx, 'shop');
-    await expectReported(cluster, `${path} now leads to /mnt/other`);
+    await expectReported(cluster, `${path} now leads to /mnt/other`, 'has no backup yet');
     await expect(cluster.backUp('shop', { type: 'project' })).rejects.toThrow('project accept shop');
     expect(cluster.restic.stored.map(({ backup }) => backup.type)).toEqual(['volume']);
   },
