@@ -34,6 +34,8 @@ export interface VolumeExtension<Fields extends object = object> {
   afterUpdate?(volume: VolumeRecord, changes: Partial<Fields>): VolumeRecord;
   /** Checks whether a container may mount the volume on this host. It answers from memory. */
   checkMount?(host: ExtensionHost, volume: string): void;
+  /** Checks whether the engine of this host may remove the volume. It answers from memory. */
+  checkRemoval?(host: ExtensionHost, volume: string): void;
   /** Returns the fields that it adds to `docker volume inspect`. It answers from memory, and never throws. */
   status?(host: ExtensionHost, volume: VolumeRecord): VolumeStatus;
 }
@@ -62,6 +64,10 @@ export class VolumeExtensions {
 
   checkMount(host: ExtensionHost, volume: string): void {
     for (const one of this.#all) one.checkMount?.(host, volume);
+  }
+
+  checkRemoval(host: ExtensionHost, volume: string): void {
+    for (const one of this.#all) one.checkRemoval?.(host, volume);
   }
 
   status(host: ExtensionHost, volume: VolumeRecord): VolumeStatus {

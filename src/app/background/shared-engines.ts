@@ -60,6 +60,7 @@ async function serveEngines(ctx: Ctx, parts: BackgroundParts, hostname: string):
         const volume = records.volume(name);
         return volume && storingNode(volume);
       },
+      lastUserOf: (name) => records.readableVolume(name)?.lastUse?.node,
       reserveName: (caller, name, action) => reserveName(caller, { node, state }, name, action),
     }),
   ]);

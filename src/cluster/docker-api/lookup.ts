@@ -15,6 +15,8 @@ import type { ApiProxy } from './api-proxy.js';
 export interface LookupDeps {
   readonly proxy: ApiProxy;
   readonly inventory: Inventory;
+  /** Returns the node that has used an openebs volume last. */
+  readonly lastUserOf?: ((volume: string) => string | undefined) | undefined;
 }
 
 export interface ObjectQuery {
@@ -111,7 +113,15 @@ export class Lookup {
     if (best.isUnavailable === true)
       throw unavailableError(`${SINGULAR[collection] ?? ''} ${reference}`, best.host);
     if (best.rank === FULL_ID) this.remember(reference, best.host);
-    return { host: best.host, name: reference };
+    const removesShared = best.isShared === true && search.isRemoval === true;
+    return { host: (removesShared ? this.#lastUser(reference) : null) ?? best.host, name: reference };
+  }
+
+  /** Other engines may not remove the volume of a project. */
+  #lastUser(volume: string): EngineHost | null {
+    const { lastUserOf, proxy } = this.#deps;
+    const node = lastUserOf?.(volume);
+    return proxy.hosts().find((host) => host.node === node && !proxy.isUnavailable(host)) ?? null;
   }
 
   #remembered(id: string): ObjectLocation | null {

@@ -14,7 +14,7 @@ import { FormerContainers, type FormerDeps } from './former-containers.js';
 import { HostFiles } from '../../docker/host-files.js';
 import type { EngineHost } from '../engines/engines.js';
 import { Images } from './images.js';
-import { Lookup, type ObjectLocation } from './lookup.js';
+import { Lookup, type LookupDeps, type ObjectLocation } from './lookup.js';
 import { reportLostHost } from './lost-host.js';
 import { type IsEmpty, ProjectLocator } from './projects.js';
 import {
@@ -33,6 +33,7 @@ export interface ClusterApiDeps
   extends
     ApiProxyDeps,
     Pick<FormerDeps, 'state'>,
+    Pick<LookupDeps, 'lastUserOf'>,
     Pick<AnswerDeps, 'inventory' | 'nodes' | 'reserveName' | 'scheduling' | 'storedOn'> {
   readonly socketPath: string;
   readonly isEmpty: IsEmpty;
@@ -46,7 +47,7 @@ interface ClusterApi extends AnswerDeps {
 export function serveClusterApi(ctx: Ctx, deps: ClusterApiDeps): Promise<void> {
   const { engines, inventory, nodes, reserveName, scheduling, state, storedOn } = deps;
   const proxy = new ApiProxy(deps);
-  const lookup = new Lookup({ proxy, inventory });
+  const lookup = new Lookup({ proxy, inventory, lastUserOf: deps.lastUserOf });
   const projects = new ProjectLocator(proxy, lookup, deps.isEmpty);
   const api: ClusterApi = {
     engines,

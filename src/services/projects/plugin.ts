@@ -14,6 +14,7 @@ import { findComposeOptions } from './definition/compose-options.js';
 import { createParser } from './definition/parser.js';
 import { createCrashLoops } from './health/crash-loops.js';
 import { HealthWatch } from './health/watch.js';
+import { rejectIfOfOtherHost } from './hosts/foreign-volumes.js';
 import { Forwarding } from './hosts/forwarding.js';
 import { clusterExtension, createProjectRecords } from './hosts/records.js';
 import { projectMetrics, type WithReports } from './metrics.js';
@@ -45,6 +46,7 @@ const PROJECTS_DIRECTORY = 'projects';
 export const plugin: ServicePlugin<Projects & WithReports> = {
   status,
   files: [PROJECTS_DIRECTORY],
+  volumes: { checkRemoval: rejectIfOfOtherHost },
   cluster: clusterExtension,
   metrics: [projectMetrics],
   start(ctx, core, apiOf) {

@@ -96,6 +96,7 @@ export class LocalVolumeService implements VolumeService {
 
   async remove(caller: Ctx, name: string): Promise<void> {
     const ctx = withDeadline(caller, REMOVE_MS);
+    this.#deps.extensions.checkRemoval(this.#deps, name);
     await waitForSnapshot(ctx, this.#deps, name);
     await this.recreations.duringRemoval(ctx, name, () =>
       this.#work.locks.run(ctx, name, () => removeVolume(ctx, this.#deps, name, { skipsTrash: false })),

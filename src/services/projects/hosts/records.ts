@@ -6,6 +6,7 @@ import { z } from 'zod';
 import type { ClusterExtension } from '../../../cluster/extension.js';
 import { codec } from '../../../cluster/state/codec.js';
 import { keys } from '../../../cluster/state/keys.js';
+import type { RecordCache } from '../../../cluster/state/record-cache.js';
 import type { VolumeRecords } from '../../../volumes/records/volume-records.js';
 import { CRASH_LOOPS, crashLoopsRecord } from '../health/crash-loops.js';
 import { failureShape } from '../model/failure.js';
@@ -40,6 +41,12 @@ export type ProjectRecords = HostLists<ProjectSummary>;
 
 export function createProjectRecords(deps: HostListDeps): ProjectRecords {
   return new HostLists(deps, PREFIX, projectListRecord);
+}
+
+/** Returns the projects of a host from memory, also before the service has started. */
+export function readProjectRecords(cache: RecordCache, node: string): readonly ProjectSummary[] {
+  const entry = cache.get(`${PREFIX}${node}`);
+  return (entry && projectListRecord.decodeOrNull(entry))?.projects ?? [];
 }
 
 /** Returns the names of the openebs volumes of a project. */

@@ -1,5 +1,6 @@
 /** Options and filters that an engine would evaluate against its own list only. */
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { Lookup } from '../../../../src/cluster/docker-api/lookup.js';
 import { type Ask, startClusterSocket } from '../../../fakes/cluster-socket.js';
 import { type EngineCluster, type FakeHost, startEngineCluster } from '../../../fakes/engine-cluster.js';
 import { ownContainer } from '../../../fakes/own-container.js';
@@ -72,6 +73,16 @@ describe('a volume that all hosts have', () => {
     expect((await ask('GET', '/volumes')).body).toMatchObject({ Volumes: [described] });
     await ask('POST', '/volumes/create', { Name: 'far', Driver: 'openebs', Labels: { backup: 'never' } });
     expect(one.calls).toEqual([]);
+  });
+
+  it('is removed by the host that has used it last', async () => {
+    for (const host of [one, two]) host.objects.volumes.push(shared);
+    const lookup = new Lookup({ ...cluster, lastUserOf: () => two.node });
+    const hostFor = async (isRemoval: boolean) =>
+      (await lookup.find(cluster.ctx, { collection: 'volumes', reference: 'far', isRemoval })).host.name;
+    expect([await hostFor(false), await hostFor(true)]).toEqual(['one', 'two']);
+    two.state = 'unavailable';
+    expect(await hostFor(true)).toBe('one');
   });
 
   it('is dangling only if no host uses it', async () => {
