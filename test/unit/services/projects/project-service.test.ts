@@ -791,6 +791,18 @@ describe('the files of a rollback', () => {
   });
 });
 
+it.each([
+  [false, 1],
+  [true, 0],
+])('a rollback with keepData %s gives up the backups since then %i times', async (keepData, times) => {
+  await succeeded(beginSnapshot('good'));
+  await update();
+  const noteRollback = vi.spyOn(shop.service.deps.tracker, 'noteRollback');
+  const request = { project: 'shop', snapshot: 'good', onDisk: deploymentOf(second), keepData };
+  await succeeded(shop.service.rollbacks.begin(ctx, request));
+  expect(noteRollback).toHaveBeenCalledTimes(times);
+});
+
 describe('a snapshot', () => {
   it('names what it cannot keep, and files that do not describe the containers', async () => {
     await shop.engine.create(ctx, 'volumes', 'logs', { Driver: 'local' });
