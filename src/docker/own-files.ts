@@ -66,7 +66,8 @@ export async function readOwnFiles(
   id: string,
 ): Promise<AsyncIterable<Buffer> | null> {
   const inspected = await engine.inspect(ctx, 'containers', id);
-  if (inspected === null) return null;
+  // A read-only container has only mountpoints, and the engine would refuse to write them.
+  if (inspected === null || inspected.HostConfig['ReadonlyRootfs'] === true) return null;
   const mountpoints = inspected.Mounts.map(({ Destination }) => Destination);
   const changes = await engine.changedPaths(ctx, id, 2 * MAX_LIST_BYTES);
   const isOwn = (path: string) => !mountpoints.some((one) => isWithin(path, posix.resolve('/', one)));
@@ -75,17 +76,18 @@ export async function readOwnFiles(
   return selectFiles(() => engine.exportFiles(ctx, id), paths, mountpoints);
 }
 
-/** Gives the files to a new container, unless that has run already, and so has newer ones. */
+/** Gives the files to a new container. Returns false if that is gone, or has run, and so has newer ones. */
 export async function writeOwnFiles(
   ctx: Ctx,
   engine: DockerClient,
   container: string,
   read: () => Promise<AsyncIterable<Buffer> | null>,
-): Promise<void> {
+): Promise<boolean> {
   const { State } = (await engine.inspect(ctx, 'containers', container)) ?? {};
-  if (State === undefined || State.Running || Date.parse(State.FinishedAt) > 0) return;
+  if (State === undefined || State.Running || Date.parse(State.FinishedAt) > 0) return false;
   const archive = await read();
   if (archive !== null) await engine.importFiles(ctx, container, archive);
+  return true;
 }
 
 /**

@@ -3,7 +3,7 @@
  * be secrets, so only root can read them.
  */
 import { createReadStream } from 'node:fs';
-import { mkdir, readdir, rm, stat } from 'node:fs/promises';
+import { mkdir, readdir, rename, rm, stat } from 'node:fs/promises';
 import path from 'node:path';
 import type { Ctx } from '../../context.js';
 import type { HostPaths } from '../../dataplane/host-paths.js';
@@ -20,6 +20,9 @@ import {
   unlessMissing,
   writeFileAtomic,
 } from '../../lib/files.js';
+
+/** An error has named such an archive, and it is the only copy. So only the user deletes it. */
+const UNDELIVERED = '-undelivered.tar';
 
 /** Has a directory for each operation, with a tar archive for each container. An empty file means none. */
 export class KeptFiles {
@@ -52,21 +55,44 @@ export class KeptFiles {
     }
   }
 
-  /** Gives them to the container that has its name now. */
-  async restore(ctx: Ctx, operation: string, { id, name }: SavedContainer): Promise<void> {
+  /**
+   * Gives them to the successor of a container.
+   * @param create returns the ID of the successor, and so does this
+   */
+  async restore(
+    ctx: Ctx,
+    operation: string,
+    { id, name }: SavedContainer,
+    create: () => Promise<string>,
+  ): Promise<string> {
     const archive = (await this.#namesOf(operation, id)).find((one) => !isUnfinished(one));
-    if (archive === undefined) return;
-    const onHost = path.join(this.#directoryOf(operation), archive);
-    const file = this.#paths.view(onHost);
-    const read = async () => ((await stat(file)).size === 0 ? null : createReadStream(file));
-    await writeOwnFiles(ctx, this.#engine, name, read).catch((cause: unknown) => {
+    if (archive === undefined) return create();
+    const onHost = (file: string) => childOf(this.#directoryOf(operation), file);
+    const file = this.#paths.view(onHost(archive));
+    if ((await stat(file)).size === 0) return create();
+    try {
+      const successor = await create();
+      const read = () => Promise.resolve(chunksOf(file));
+      // A prune can remove the successor too, before its start.
+      if (await writeOwnFiles(ctx, this.#engine, name, read))
+        await rename(file, this.#paths.view(onHost(`${successor}-0.tar`)));
+      return successor;
+    } catch (cause) {
+      const kept = onHost(id + UNDELIVERED);
+      await rename(file, this.#paths.view(kept));
+      await syncPath(path.dirname(file));
       const { code, message } = AppError.from(cause);
-      throw new AppError(code, `${message.trim()} (its own files are in ${onHost})`, { cause });
-    });
+      throw new AppError(code, `${message.trim()} (its own files are in ${kept})`, { cause });
+    }
   }
 
-  remove(operation: string): Promise<void> {
-    return removeDurably(this.#paths.view(this.#directoryOf(operation)));
+  /** Leaves the archives that no successor has taken. */
+  async remove(operation: string): Promise<void> {
+    const directory = this.#paths.view(this.#directoryOf(operation));
+    const names = (await unlessMissing(readdir(directory))) ?? [];
+    const spare = names.filter((name) => !name.endsWith(UNDELIVERED));
+    if (spare.length === names.length) return removeDurably(directory);
+    for (const name of spare) await removeDurably(path.join(directory, name));
   }
 
   async #namesOf(operation: string, id: string): Promise<string[]> {
@@ -77,4 +103,9 @@ export class KeptFiles {
   #directoryOf(operation: string): string {
     return childOf(this.#paths.suspensions, operation);
   }
+}
+
+/** Opens the file only when it is read. A stream that nobody reads would fail unheard after a rename. */
+async function* chunksOf(file: string): AsyncGenerator<Buffer> {
+  yield* createReadStream(file);
 }

@@ -93,8 +93,22 @@ export class Restarter {
   }
 
   async #create(ctx: Ctx, container: SuspendedContainer): Promise<void> {
-    const { engine, keptFiles, records } = this.#deps;
-    const { image, name, spec } = container;
+    const { name } = container;
+    const create = () => this.#createWithoutFiles(ctx, container);
+    const id = await this.#deps.keptFiles.restore(ctx, this.#operation, container, create);
+    const newIds = new Map([[container.id, id]]);
+    const containers = this.#stored.record.containers.map((one): SuspendedContainer => {
+      if (one.name === name) return { ...one, id, state: 'kept', isRestartOff: false };
+      return { ...one, spec: withNewIds(one.spec, newIds) };
+    });
+    await this.#stored.update(ctx, { containers });
+    if (container.isPruned) await this.#stored.reportNote(ctx, name, 'recreate', describeRecreation(name));
+  }
+
+  /** Returns its ID. */
+  async #createWithoutFiles(ctx: Ctx, container: SuspendedContainer): Promise<string> {
+    const { engine, records } = this.#deps;
+    const { image, spec } = container;
     if ((await engine.inspect(ctx, 'images', image.id)) === null)
       throw new AppError('conflict', `it was removed, and so was its image ${image.reference}`);
     for (const volume of volumesOf(spec))
@@ -105,15 +119,7 @@ export class Restarter {
         throw new AppError('conflict', `it was removed, and so was its volume ${volume}`);
     await this.#stored.change(ctx, container, { state: 'creating' });
     // The tag may name a newer image by now. The container keeps its old image, and the tag does not move.
-    const id = await restoreContainer(ctx, { engine, isTagKept: () => true }, container);
-    await keptFiles.restore(ctx, this.#operation, container);
-    const newIds = new Map([[container.id, id]]);
-    const containers = this.#stored.record.containers.map((one): SuspendedContainer => {
-      if (one.name === name) return { ...one, id, state: 'kept', isRestartOff: false };
-      return { ...one, spec: withNewIds(one.spec, newIds) };
-    });
-    await this.#stored.update(ctx, { containers });
-    if (container.isPruned) await this.#stored.reportNote(ctx, name, 'recreate', describeRecreation(name));
+    return restoreContainer(ctx, { engine, isTagKept: () => true }, container);
   }
 
   async #noteFailure(

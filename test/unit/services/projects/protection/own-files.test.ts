@@ -1,5 +1,8 @@
 /** What `project protect` and `unprotect` do with the files that a container has outside of its mounts. */
+import { readdirSync, readFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
 import { expect, it, vi } from 'vitest';
+import { readTar } from '../../../../../src/docker/tar.js';
 import { AppError } from '../../../../../src/errors.js';
 import { gapOf } from '../../../../../src/services/projects/places/place.js';
 import type { ImportHost } from '../../../../fakes/services/imports/import-host.js';
@@ -11,6 +14,7 @@ import {
   startWiki,
 } from '../../../../fakes/services/projects/protected-host.js';
 import { ctx } from '../../../../fakes/volume-host.js';
+import { eventually } from '../../../../support/eventually.js';
 
 const FILES = new Map([['/app/app.db-wal', 4000]]);
 const TOO_LARGE = new Map([['/tmp/film', 2 * 2 ** 30]]);
@@ -51,6 +55,47 @@ it('keeps the container if they cannot be read', async () => {
   vi.spyOn(host.engine, 'exportFiles').mockRejectedValue(new AppError('internal', 'the export has failed'));
   expect(await protect(host)).toMatchObject({ state: 'failed' });
   expect(appOf(host)).toMatchObject({ id, isRunning: true });
+});
+
+it('gives them again if a prune removes the successor before its start', async () => {
+  const host = await startWiki();
+  appOf(host).written = FILES;
+  const start = host.engine.startContainer.bind(host.engine);
+  vi.spyOn(host.engine, 'startContainer').mockImplementationOnce((caller, id) => {
+    host.engine.pruneAll();
+    return start(caller, id);
+  });
+  expect(await protect(host)).toMatchObject({ state: 'succeeded' });
+  expect(appOf(host)).toMatchObject({ written: FILES, isRunning: true });
+});
+
+it('keeps their archive, and no other one, if a successor does not take them', async () => {
+  const host = await startWiki();
+  await addService(host, 'other', ['wiki_cache:/cache']);
+  appOf(host).written = FILES;
+  host.engine.containers.get('other')!.written = new Map([['/delivered', 1]]);
+  const importFiles = host.engine.importFiles.bind(host.engine);
+  vi.spyOn(host.engine, 'importFiles').mockImplementation((caller, name, archive) =>
+    name === 'app'
+      ? Promise.reject(new AppError('internal', 'it has failed'))
+      : importFiles(caller, name, archive),
+  );
+  const [, named = ''] = /its own files are in (\S+\.tar)/.exec(JSON.stringify(await protect(host))) ?? [];
+  const archive = join(host.hosts.one.directory, named);
+  await eventually(() => {
+    expect(readdirSync(dirname(archive))).toHaveLength(1);
+  });
+  expect((await readTar(readFileSync(archive))).map(({ name }) => name)).toEqual(['app/app.db-wal']);
+});
+
+it('gives none to a read-only container, which has only mountpoints', async () => {
+  const host = await startWiki();
+  const app = Object.assign(appOf(host), { written: new Map([['/of-a-tmpfs', 0]]) });
+  app.spec = { ...app.spec, HostConfig: { ...app.spec.HostConfig, ReadonlyRootfs: true } };
+  const refusal = new AppError('invalid_argument', 'container rootfs is marked read-only');
+  vi.spyOn(host.engine, 'importFiles').mockRejectedValue(refusal);
+  expect(await protect(host)).toMatchObject({ state: 'succeeded' });
+  expect(appOf(host).isRunning).toBe(true);
 });
 
 it('refuses large ones before anything stops, unless their container stays', async () => {
